@@ -153,7 +153,7 @@ def without_entries(scene):
 
 def rights():
     """The lines of both tables: API, versions, resource, operation, and the effect if the right is missing."""
-    tables = re.findall(r"pub static (OF_\w+).*?rights!\[(.*?)\n\];", TABLE.read_text(), re.S)
+    tables = re.findall(r"pub static (OF_\w+).*?required_permissions!\[(.*?)\n\];", TABLE.read_text(), re.S)
     line = re.compile(r"^    (\w+)(?: \[(\d+)\.\.=(\S+)\])? (\w+) (\w+) (\w+)(?: \w+)?,$", re.M)
     return {name: [{"api": api, "since": int(since or 0), "until": int(until) if until.isdigit() else None, "resource": resource,
                     "operation": operation, "lack": lack}
@@ -326,7 +326,7 @@ def every_right(scene):
                 body = more.get((api, right["resource"], right["operation"]), body)
             if body is None or (right["until"] is not None and body[0] > right["until"]) or body[0] < right["since"]:
                 continue
-            beside = [line for line in lines if line["api"] == api and line is not right and line["lack"] in ("Fails", "Marks")
+            beside = [line for line in lines if line["api"] == api and line is not right and line["lack"] in ("FailsRequest", "FailsResource")
                       and line["since"] <= body[0]]
             for place, (name, held) in enumerate(cases(right)):
                 host = f"127.{100 * is_controller + 10 + place}.{number // 200 + 1}.{number % 200 + 1}"

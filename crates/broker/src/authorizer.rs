@@ -1,6 +1,6 @@
 //! Who may do what: Kafka's `StandardAuthorizer`. The decision is a function of the metadata, the client and the
 //! request; nothing is remembered, so that a change counts from the next request on. The rights that each API asks for
-//! are in `rights`.
+//! are in `permissions`.
 use std::collections::BTreeSet;
 use std::fmt;
 use std::net::IpAddr;
@@ -16,7 +16,7 @@ use protocol::{ApiKey, ErrorCode};
 use security::Principal;
 use tally::Counter;
 
-use crate::permissions::{self, On, Right};
+use crate::permissions::{self, On, RequiredPermission};
 
 /// Kafka's log has decisions under this name, too: refusals at info, permissions at debug.
 const LOGGER: &str = "kafka.authorizer.logger";
@@ -27,24 +27,24 @@ pub struct Authorizer {
     pub super_users: BTreeSet<Principal>,
     /// `allow.everyone.if.no.acl.found`
     pub allows_without_acls: bool,
-    pub counts: Counts,
+    pub counts: DecisionCounts,
     pub audit: Option<Arc<dyn Audit>>,
 }
 
 /// The number of decisions since the start.
 #[derive(Debug, Default)]
-pub struct Counts {
+pub struct DecisionCounts {
     pub allowed: Counter,
     pub denied: Counter,
 }
 
 /// A client, as access control entries name it.
-pub struct Who<'c> {
+pub struct AclSubject<'c> {
     principal: &'c Principal,
     host: Host,
 }
 
-impl<'c> Who<'c> {
+impl<'c> AclSubject<'c> {
     pub fn new(principal: &'c Principal, address: IpAddr) -> Self {
         Self { principal, host: Host::new(address) }
     }
@@ -52,23 +52,23 @@ impl<'c> Who<'c> {
 
 /// A decision with its reason.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub enum Ruling<'a> {
+pub enum Decision<'a> {
     SuperUser,
     Allowed(&'a AccessControlEntryRecord),
     Denied(&'a AccessControlEntryRecord),
     /// No entry is about the resource.
-    Uncovered {
+    NoAclForResource {
         is_allowed: bool,
     },
     /// Entries are about the resource, and none about this client and operation.
-    Unnamed,
+    NoMatchingAcl,
     /// This node has not read the entries yet.
     Unknown,
 }
 
-impl Ruling<'_> {
+impl Decision<'_> {
     pub fn is_allowed(self) -> bool {
-        matches!(self, Ruling::SuperUser | Ruling::Allowed(_) | Ruling::Uncovered { is_allowed: true })
+        matches!(self, Decision::SuperUser | Decision::Allowed(_) | Decision::NoAclForResource { is_allowed: true })
     }
 }
 
@@ -76,15 +76,15 @@ impl Authorizer {
     pub fn rule<'a>(
         &self,
         image: &'a Image,
-        who: &Who<'_>,
+        who: &AclSubject<'_>,
         operation: Operation,
         (resource, name): (ResourceType, &'a str),
-    ) -> Ruling<'a> {
+    ) -> Decision<'a> {
         if self.super_users.contains(who.principal) {
-            return Ruling::SuperUser;
+            return Decision::SuperUser;
         }
         if image.features.level(MetadataVersion::FEATURE).is_none() {
-            return Ruling::Unknown;
+            return Decision::Unknown;
         }
         let (mut allowed, mut is_covered) = (None, false);
         for entries in image.acls.covering(resource, name) {
@@ -93,7 +93,7 @@ impl Authorizer {
                 let held = Operation::of(entry.operation);
                 match Permission::of(entry.permission_type) {
                     Some(Permission::Deny) if held == Some(operation) || held == Some(Operation::All) => {
-                        return Ruling::Denied(entry);
+                        return Decision::Denied(entry);
                     }
                     Some(Permission::Allow) if held.is_some_and(|held| held.implies(operation)) => {
                         allowed = Some(entry)
@@ -103,18 +103,24 @@ impl Authorizer {
             }
         }
         match allowed {
-            Some(entry) => Ruling::Allowed(entry),
-            None if is_covered => Ruling::Unnamed,
-            None => Ruling::Uncovered { is_allowed: self.allows_without_acls },
+            Some(entry) => Decision::Allowed(entry),
+            None if is_covered => Decision::NoMatchingAcl,
+            None => Decision::NoAclForResource { is_allowed: self.allows_without_acls },
         }
     }
 
     /// Whether there may be a resource of this type that the client has the right to (`Authorizer.authorizeByResourceType`).
-    pub fn allows_some(&self, image: &Image, who: &Who<'_>, operation: Operation, resource: ResourceType) -> bool {
+    pub fn allows_some(
+        &self,
+        image: &Image,
+        who: &AclSubject<'_>,
+        operation: Operation,
+        resource: ResourceType,
+    ) -> bool {
         // Kafka begins with some name, too. The name stands for all that no entry names.
         match self.rule(image, who, operation, (resource, "hardcode")) {
-            Ruling::Unknown => false,
-            ruling if ruling.is_allowed() => true,
+            Decision::Unknown => false,
+            decision if decision.is_allowed() => true,
             _ => has_some(&image.acls, who, operation, resource),
         }
     }
@@ -123,7 +129,7 @@ impl Authorizer {
 /// The entries that name the client or everybody, and the client's host.
 fn of_client<'a>(
     entries: &'a [Arc<AccessControlEntryRecord>],
-    who: &Who<'_>,
+    who: &AclSubject<'_>,
 ) -> impl Iterator<Item = &'a AccessControlEntryRecord> {
     let everybody = ANY_PRINCIPAL.split_once(':').expect("it is a principal");
     let own = of_principal(entries, (&who.principal.kind, &who.principal.name));
@@ -132,7 +138,7 @@ fn of_client<'a>(
 }
 
 /// Whether a pattern allows something that no prohibition covers.
-fn has_some(acls: &Acls, who: &Who<'_>, operation: Operation, resource: ResourceType) -> bool {
+fn has_some(acls: &Acls, who: &AclSubject<'_>, operation: Operation, resource: ResourceType) -> bool {
     let (mut allowed, mut denied) = (BTreeSet::new(), BTreeSet::new());
     for (pattern, name, entries) in acls.of_type(resource) {
         for entry in of_client(entries, who) {
@@ -156,39 +162,39 @@ fn has_some(acls: &Acls, who: &Who<'_>, operation: Operation, resource: Resource
 }
 
 /// A request whose rights are checked.
-pub struct Asking<'c> {
+pub struct AuthorizationContext<'c> {
     pub authorizer: &'c Authorizer,
     pub image: Arc<Image>,
-    pub who: Who<'c>,
+    pub who: AclSubject<'c>,
     /// API and version.
     pub request: (ApiKey, i16),
     /// The rights that this node asks for.
-    pub rights: &'static [Right],
+    pub permissions: &'static [RequiredPermission],
 }
 
-impl Asking<'_> {
+impl AuthorizationContext<'_> {
     /// Checks that the client has the right that its request needs on such a resource. `operation` is given if the
     /// request needs several. The error is for the answer.
     pub fn check(&self, operation: Option<Operation>, on: On<'_>) -> Result<(), ErrorCode> {
-        self.judge(operation, on, true)
+        self.authorize(operation, on, true)
     }
 
     /// Whether the client has the right on a resource that it has not named.
     pub fn finds(&self, operation: Option<Operation>, on: On<'_>) -> bool {
-        self.judge(operation, on, false).is_ok()
+        self.authorize(operation, on, false).is_ok()
     }
 
-    fn judge(&self, operation: Option<Operation>, on: On<'_>, is_named: bool) -> Result<(), ErrorCode> {
+    fn authorize(&self, operation: Option<Operation>, on: On<'_>, is_named: bool) -> Result<(), ErrorCode> {
         let resource = on.resource();
-        let Some(right) = permissions::find(self.rights, self.request, resource.0, operation) else {
+        let Some(right) = permissions::find(self.permissions, self.request, resource.0, operation) else {
             tracing::error!(request = ?self.request, ?on, "a request has looked for a right that the table lacks, and is refused");
             return Err(ErrorCode::UnknownServerError);
         };
-        let ruling = self.authorizer.rule(&self.image, &self.who, right.operation, resource);
-        self.note(right.operation, resource, ruling, is_named);
-        match ruling {
-            Ruling::Unknown => Err(ErrorCode::UnknownServerError),
-            ruling if ruling.is_allowed() => Ok(()),
+        let decision = self.authorizer.rule(&self.image, &self.who, right.operation, resource);
+        self.log_decision(right.operation, resource, decision, is_named);
+        match decision {
+            Decision::Unknown => Err(ErrorCode::UnknownServerError),
+            decision if decision.is_allowed() => Ok(()),
             _ => Err(right.error),
         }
     }
@@ -198,9 +204,15 @@ impl Asking<'_> {
         self.authorizer.allows_some(&self.image, &self.who, Operation::Write, ResourceType::Topic)
     }
 
-    fn note(&self, operation: Operation, resource: (ResourceType, &str), ruling: Ruling<'_>, is_named: bool) {
-        let told = Told { asking: self, operation, resource, ruling };
-        if ruling.is_allowed() {
+    fn log_decision(
+        &self,
+        operation: Operation,
+        resource: (ResourceType, &str),
+        decision: Decision<'_>,
+        is_named: bool,
+    ) {
+        let told = DecisionLogLine { authorization: self, operation, resource, decision };
+        if decision.is_allowed() {
             self.authorizer.counts.allowed.add(1);
             tracing::debug!(target: LOGGER, "{told}");
         } else {
@@ -211,7 +223,7 @@ impl Asking<'_> {
                     let (api, (resource, name)) = (self.request.0, resource);
                     let refused = Event::Refused { api, operation, resource, name };
                     let audit = self.authorizer.audit.iter();
-                    audit.for_each(|audit| audit.note(self.who.principal, self.who.host.address(), &refused));
+                    audit.for_each(|audit| audit.record(self.who.principal, self.who.host.address(), &refused));
                 }
                 false => tracing::trace!(target: LOGGER, "{told}"),
             }
@@ -220,52 +232,55 @@ impl Asking<'_> {
 }
 
 /// The answer if the client has not asked which operations it may use.
-pub const NOT_ASKED: i32 = i32::MIN;
+pub const OPERATIONS_OMITTED: i32 = i32::MIN;
 
 /// All that a client may do with a resource, as bits of Kafka's `AclOperation` codes. Without an authorizer that is
 /// everything.
-pub fn operations(asking: Option<&Asking<'_>>, on: On<'_>) -> i32 {
+pub fn operations(authorization: Option<&AuthorizationContext<'_>>, on: On<'_>) -> i32 {
     let resource = on.resource();
     let may = |operation: &&Operation| {
-        asking
-            .is_none_or(|asking| asking.authorizer.rule(&asking.image, &asking.who, **operation, resource).is_allowed())
+        authorization.is_none_or(|authorization| {
+            authorization.authorizer.rule(&authorization.image, &authorization.who, **operation, resource).is_allowed()
+        })
     };
     resource.0.operations().iter().filter(may).fold(0, |bits, operation| bits | 1 << operation.code())
 }
 
 /// All that a client may do with the cluster: nothing for a client that may not even describe it.
-pub fn cluster_operations(asking: Option<&Asking<'_>>, is_asked: bool) -> i32 {
-    let may_describe = || asking.is_none_or(|asking| asking.check(Some(Operation::Describe), On::Cluster).is_ok());
+pub fn cluster_operations(authorization: Option<&AuthorizationContext<'_>>, is_asked: bool) -> i32 {
+    let may_describe = || {
+        authorization.is_none_or(|authorization| authorization.check(Some(Operation::Describe), On::Cluster).is_ok())
+    };
     match is_asked {
-        false => NOT_ASKED,
-        true if may_describe() => operations(asking, On::Cluster),
+        false => OPERATIONS_OMITTED,
+        true if may_describe() => operations(authorization, On::Cluster),
         true => 0,
     }
 }
 
 /// A decision in the words of Kafka's log, for programs that read it.
-struct Told<'t> {
-    asking: &'t Asking<'t>,
+struct DecisionLogLine<'t> {
+    authorization: &'t AuthorizationContext<'t>,
     operation: Operation,
     resource: (ResourceType, &'t str),
-    ruling: Ruling<'t>,
+    decision: Decision<'t>,
 }
 
-impl fmt::Display for Told<'_> {
+impl fmt::Display for DecisionLogLine<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Told { asking, operation, resource: (resource, name), ruling } = self;
-        let (principal, host) = (asking.who.principal, asking.who.host.text());
-        let verdict = if ruling.is_allowed() { "Allowed" } else { "Denied" };
-        let (operation, request) = (operation.name(), asking.request.0.name());
+        let DecisionLogLine { authorization, operation, resource: (resource, name), decision } = self;
+        let (principal, host) = (authorization.who.principal, authorization.who.host.text());
+        let verdict = if decision.is_allowed() { "Allowed" } else { "Denied" };
+        let (operation, request) = (operation.name(), authorization.request.0.name());
         write!(f, "Principal = {principal} is {verdict} operation = {operation} from host = {host}")?;
         write!(f, " on resource = {resource:?}:LITERAL:{name} for request = {request} with resourceRefCount = 1")?;
         f.write_str(" based on rule ")?;
-        match ruling {
-            Ruling::SuperUser => f.write_str("SuperUser"),
-            Ruling::Uncovered { is_allowed: true } => f.write_str("DefaultAllow"),
-            Ruling::Uncovered { is_allowed: false } | Ruling::Unnamed => f.write_str("DefaultDeny"),
-            Ruling::Unknown => f.write_str("NotReady"),
-            Ruling::Allowed(entry) | Ruling::Denied(entry) => {
+        match decision {
+            Decision::SuperUser => f.write_str("SuperUser"),
+            Decision::NoAclForResource { is_allowed: true } => f.write_str("DefaultAllow"),
+            Decision::NoAclForResource { is_allowed: false } | Decision::NoMatchingAcl => f.write_str("DefaultDeny"),
+            Decision::Unknown => f.write_str("NotReady"),
+            Decision::Allowed(entry) | Decision::Denied(entry) => {
                 let pattern = match PatternType::of(entry.pattern_type) {
                     Some(PatternType::Prefixed) => "PREFIXED",
                     _ => "LITERAL",

@@ -10,9 +10,9 @@ use protocol::ErrorCode;
 use protocol::create_topics_request::{CreatableTopic, CreatableTopicConfig, CreateTopicsRequest};
 use tokio::sync::Notify;
 
-use crate::channels::controller_channel::ToController;
+use crate::channels::controller_channel::ControllerChannel;
 use crate::logging_rate_limit::LogLimit;
-use crate::peer::Asker;
+use crate::peer::Requester;
 
 /// The most topics that are created at a time. Clients ask again for others.
 const NAMES_MAX: usize = 10_000;
@@ -68,7 +68,7 @@ impl AutoCreation {
         self.names.lock().get(name).copied()
     }
 
-    pub fn is_making(&self, names: &BTreeSet<&str>) -> bool {
+    pub fn is_creating(&self, names: &BTreeSet<&str>) -> bool {
         let under_way = self.names.lock();
         !under_way.is_empty() && names.iter().any(|name| under_way.contains_key(*name))
     }
@@ -86,7 +86,7 @@ impl AutoCreation {
         loop {
             let mut has_ended = std::pin::pin!(self.has_ended.notified());
             has_ended.as_mut().enable();
-            if !self.is_making(names) {
+            if !self.is_creating(names) {
                 return;
             }
             has_ended.await;
@@ -120,16 +120,16 @@ const TIMEOUT_MS: i32 = 30_000;
 
 /// What is needed to ask the controller for topics. Topics that could not be created are logged.
 pub struct Creator<'a> {
-    pub to_controller: &'a ToController,
+    pub controller_channel: &'a ControllerChannel,
     pub internal: &'a InternalTopics,
     pub clock: &'a dyn Clock,
     pub warnings: &'a LogLimit,
 }
 
 impl Creator<'_> {
-    pub async fn create(&self, names: &[String], client_id: Option<&str>, asker: &Asker) {
+    pub async fn create(&self, names: &[String], client_id: Option<&str>, requester: &Requester) {
         let topics = names.iter().map(|name| wanted(self.internal, name)).collect();
-        self.create_these(topics, client_id, asker).await;
+        self.create_these(topics, client_id, requester).await;
     }
 
     /// Returns the topics that failed, with the reason.
@@ -137,11 +137,11 @@ impl Creator<'_> {
         &self,
         topics: Vec<CreatableTopic>,
         client_id: Option<&str>,
-        asker: &Asker,
+        requester: &Requester,
     ) -> Vec<(String, String)> {
         let request = CreateTopicsRequest { topics, timeout_ms: TIMEOUT_MS, ..Default::default() };
         let failed: Vec<(String, ErrorCode, Option<String>)> =
-            match self.to_controller.ask(&request, VERSION, client_id, asker).await {
+            match self.controller_channel.submit(&request, VERSION, client_id, requester).await {
                 Ok((response, _)) => {
                     let code = |code| ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError);
                     let failed = response.topics.into_iter().filter(|topic| topic.error_code != 0);

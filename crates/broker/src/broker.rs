@@ -11,7 +11,7 @@ use network::audit::Audit;
 use network::error_counts::ErrorCounts;
 use network::quotas::Quotas;
 use network::request_times::RequestTimes;
-use network::response_memory::AnswerMemory;
+use network::response_memory::ResponseMemory;
 use protocol::ErrorCode;
 use quorum::kraft::Quorum;
 use record::BrokerId;
@@ -19,20 +19,20 @@ use replication::{Partition, Replicas};
 
 use crate::authorizer::Authorizer;
 use crate::auto_topic_creation::{AutoCreation, InternalTopics};
-use crate::channels::controller_channel::ToController;
+use crate::channels::controller_channel::ControllerChannel;
 use crate::client_telemetry::Telemetry;
 use crate::fetch_session::FetchSessions;
 use crate::group_coordinator::GroupCoordinators;
 use crate::loggers::Loggers;
 use crate::peer::Peer;
 use crate::producer_ids::ProducerIds;
-use crate::share::coordinator::ShareStates;
+use crate::share::coordinator::ShareCoordinators;
 use crate::share::latest_offsets::LatestOffsets;
 use crate::share::partitions::SharePartitions;
 use crate::share::persister::SharePersister;
 use crate::share::sessions::ShareSessions;
-use crate::suspected_brokers::Doubts;
-use crate::transactions::{MarkerWriter, Transactions};
+use crate::suspected_brokers::SuspectedBrokers;
+use crate::transactions::{MarkerWriter, TransactionCoordinators};
 
 pub struct Broker {
     pub env: Env,
@@ -40,28 +40,28 @@ pub struct Broker {
     pub cluster_id: String,
     /// This node's view of the metadata, and its controller while it is the active one.
     pub controller: Handle,
-    pub to_controller: Arc<ToController>,
+    pub controller_channel: Arc<ControllerChannel>,
     pub quorum: Quorum,
     pub replicas: Arc<Replicas>,
     /// `None`: everybody may do everything.
     pub authorizer: Option<Arc<Authorizer>>,
     pub audit: Option<Arc<dyn Audit>>,
     pub groups: GroupCoordinators,
-    pub transactions: Transactions,
+    pub transactions: TransactionCoordinators,
     pub marker_writer: Arc<MarkerWriter>,
     pub share_partitions: SharePartitions,
     pub share_persister: SharePersister,
     pub share_sessions: ShareSessions<Peer>,
-    pub share_states: ShareStates,
+    pub share_coordinators: ShareCoordinators,
     pub latest_offsets: LatestOffsets,
     pub loggers: Arc<Loggers>,
     pub fetch_sessions: FetchSessions,
-    pub answer_memory: Arc<AnswerMemory>,
+    pub response_memory: Arc<ResponseMemory>,
     pub producer_ids: Arc<ProducerIds>,
     pub quotas: Arc<Quotas>,
     pub telemetry: Arc<Telemetry>,
     pub auto_creation: AutoCreation,
-    pub doubts: Arc<Doubts>,
+    pub suspected_brokers: Arc<SuspectedBrokers>,
     /// Times of requests, by the place of their API in `SERVED`.
     pub request_times: RequestTimes,
     /// Errors in answers, by the place of their API in `SERVED`.
@@ -102,7 +102,7 @@ impl Broker {
     /// The image, once it knows what has become of brokers whose process has just ended. `concerns` says whether those
     /// brokers matter.
     pub async fn settled_image(&self, concerns: impl Fn(&Image, &dyn Fn(BrokerId) -> bool) -> bool) -> Arc<Image> {
-        self.doubts.settled(&*self.env.clock, || self.image(), concerns).await
+        self.suspected_brokers.settled(&*self.env.clock, || self.image(), concerns).await
     }
 
     /// The epoch of this node's registration in the metadata; -1 before there is one.

@@ -15,18 +15,18 @@ use rustc_hash::{FxHashMap, FxHasher};
 /// The most clients that are remembered. The longest silent is forgotten first.
 const INSTANCES_MAX: usize = 16_384;
 /// A client is forgotten after this silence, or after three of its intervals where that is longer.
-const SILENCE_MAX: Duration = Duration::from_secs(60);
+const IDLE_MAX: Duration = Duration::from_secs(60);
 /// Ids that no client has (`Uuid.RESERVED`).
 const RESERVED: [Uuid; 2] = [Uuid::ZERO, Uuid::METADATA_TOPIC];
 
 pub struct Telemetry {
     /// `telemetry.max.bytes`
     bytes_max: usize,
-    state: Mutex<State>,
+    state: Mutex<ClientInstances>,
 }
 
 #[derive(Default)]
-struct State {
+struct ClientInstances {
     instances: FxHashMap<Uuid, Instance>,
     /// Instances by when they were last heard of.
     order: BTreeMap<u64, Uuid>,
@@ -37,11 +37,11 @@ struct State {
 
 /// A client that has asked for its subscription.
 struct Instance {
-    client: About,
+    client: ClientAttributes,
     subscribed: Subscribed,
     subscription_id: i32,
     version: u64,
-    asked_at: Option<Instant>,
+    subscribed_at: Option<Instant>,
     pushed_at: Option<Instant>,
     is_terminating: bool,
     /// Why its last push was refused.
@@ -52,10 +52,10 @@ struct Instance {
 
 /// The last instance that was made for a connection. It is forgotten with the connection.
 #[derive(Default)]
-pub struct Teller(Mutex<Option<Uuid>>);
+pub struct TelemetrySlot(Mutex<Option<Uuid>>);
 
 /// What is known of a client, by the names that subscriptions have for it.
-pub type About = BTreeMap<&'static str, String>;
+pub type ClientAttributes = BTreeMap<&'static str, String>;
 
 /// What a client is to send.
 #[derive(Clone, Debug)]
@@ -66,8 +66,8 @@ pub struct Subscription {
 
 pub struct Client<'c> {
     pub id: Uuid,
-    pub about: About,
-    pub teller: &'c Teller,
+    pub attributes: ClientAttributes,
+    pub telemetry_slot: &'c TelemetrySlot,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -93,12 +93,12 @@ impl Telemetry {
     }
 
     /// Answers GetTelemetrySubscriptions.
-    pub fn ask(&self, client: Client<'_>, configs: &Configs, now: Instant) -> Result<Subscription, ErrorCode> {
+    pub fn subscription(&self, client: Client<'_>, configs: &Configs, now: Instant) -> Result<Subscription, ErrorCode> {
         let mut state = self.state.lock();
         let instance = state.instance(client, configs, now);
-        match instance.may_ask(now) {
-            true => instance.asked_at = Some(now),
-            false if instance.is_to_ask() => {}
+        match instance.may_get_subscription(now) {
+            true => instance.subscribed_at = Some(now),
+            false if instance.must_get_subscription() => {}
             false => return Err(ErrorCode::ThrottlingQuotaExceeded),
         }
         instance.refused = None;
@@ -131,23 +131,23 @@ impl Telemetry {
     }
 
     /// Forgets a client whose connection has ended.
-    pub fn forget(&self, teller: &Teller) {
-        if let Some(id) = teller.0.lock().take() {
+    pub fn forget(&self, telemetry_slot: &TelemetrySlot) {
+        if let Some(id) = telemetry_slot.0.lock().take() {
             self.state.lock().remove(id);
         }
     }
 }
 
-impl State {
+impl ClientInstances {
     fn instance(&mut self, client: Client<'_>, configs: &Configs, now: Instant) -> &mut Instance {
-        let Client { id, about, teller } = client;
+        let Client { id, attributes, telemetry_slot } = client;
         let known = self.remove(id).filter(|known| !known.is_forgotten(now));
         let mut instance = match known {
             Some(known) if known.version == self.version => known,
             known => {
-                *teller.0.lock() = Some(id);
+                *telemetry_slot.0.lock() = Some(id);
                 // The instance is judged anew, by what was known of the client at first.
-                Instance::new(id, known.map_or(about, |known| known.client), configs, self.version, now)
+                Instance::new(id, known.map_or(attributes, |known| known.client), configs, self.version, now)
             }
         };
         if self.instances.len() >= INSTANCES_MAX {
@@ -168,16 +168,16 @@ impl State {
 }
 
 impl Instance {
-    fn new(id: Uuid, client: About, configs: &Configs, version: u64, now: Instant) -> Self {
+    fn new(id: Uuid, client: ClientAttributes, configs: &Configs, version: u64, now: Instant) -> Self {
         let subscribed = subscribed(configs, &client);
         let subscription_id = subscription_id(id, &subscribed);
-        let (asked_at, pushed_at) = (None, None);
+        let (subscribed_at, pushed_at) = (None, None);
         Self {
             client,
             subscribed,
             subscription_id,
             version,
-            asked_at,
+            subscribed_at,
             pushed_at,
             is_terminating: false,
             refused: None,
@@ -191,21 +191,21 @@ impl Instance {
     }
 
     fn is_forgotten(&self, now: Instant) -> bool {
-        now.since(self.heard_at) >= SILENCE_MAX.max(self.interval() * 3)
+        now.since(self.heard_at) >= IDLE_MAX.max(self.interval() * 3)
     }
 
-    fn may_ask(&self, now: Instant) -> bool {
-        self.asked_at.max(self.pushed_at).is_none_or(|last| now.since(last) >= self.interval())
+    fn may_get_subscription(&self, now: Instant) -> bool {
+        self.subscribed_at.max(self.pushed_at).is_none_or(|last| now.since(last) >= self.interval())
     }
 
     /// Whether the last push was refused because the client did not know its subscription.
-    fn is_to_ask(&self) -> bool {
+    fn must_get_subscription(&self) -> bool {
         matches!(self.refused, Some(ErrorCode::UnknownSubscriptionId | ErrorCode::UnsupportedCompressionType))
     }
 
     /// Whether the client may push. It may at once after it has asked, since clients do not wait a whole interval then.
     fn may_push(&self, now: Instant) -> bool {
-        self.asked_at > self.pushed_at || self.pushed_at.is_none_or(|last| now.since(last) >= self.interval())
+        self.subscribed_at > self.pushed_at || self.pushed_at.is_none_or(|last| now.since(last) >= self.interval())
     }
 
     fn push(&mut self, push: &Push<'_>, bytes_max: usize, now: Instant) -> Result<Compression, ErrorCode> {

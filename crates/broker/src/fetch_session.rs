@@ -11,11 +11,11 @@ use protocol::{ErrorCode, Uuid};
 /// All sessions of a broker: at most `max.incremental.fetch.session.cache.slots`.
 pub struct FetchSessions {
     slots_max: usize,
-    state: Mutex<State>,
+    state: Mutex<SessionCache>,
 }
 
 #[derive(Default)]
-struct State {
+struct SessionCache {
     sessions: BTreeMap<i32, Session>,
 }
 
@@ -28,10 +28,10 @@ struct Session {
     /// Partitions in the order in which they are served. One that had records goes to the end.
     order: BTreeMap<u64, PartitionKey>,
     next_place: u64,
-    partitions: BTreeMap<PartitionKey, Cached>,
+    partitions: BTreeMap<PartitionKey, CachedPartition>,
 }
 
-struct Cached {
+struct CachedPartition {
     place: u64,
     request: PartitionRequest,
     topic: Option<Arc<str>>,
@@ -54,7 +54,7 @@ pub enum TopicKey {
 }
 
 /// A partition to be fetched.
-pub struct AskedPartition {
+pub struct RequestedPartition {
     pub key: PartitionKey,
     pub request: PartitionRequest,
     /// The name of the topic with this id, if the session has ever known it: the topic may be gone by now.
@@ -73,13 +73,13 @@ pub struct PartitionRequest {
 
 /// What the answer says of a partition, as far as a session must know.
 #[derive(Clone, Copy, Debug)]
-pub struct PartitionAnswer {
+pub struct PartitionResult {
     pub has_records: bool,
     pub high_watermark: i64,
     pub log_start_offset: i64,
     pub error: bool,
     /// The answer has a preferred read replica or a diverging epoch, which must be told in any case.
-    pub must_be_told: bool,
+    pub must_respond: bool,
 }
 
 /// The session fields of a request.
@@ -88,17 +88,17 @@ pub struct SessionRequest {
     pub session_epoch: i32,
     pub uses_topic_ids: bool,
     pub is_follower: bool,
-    pub partitions: Vec<AskedPartition>,
+    pub partitions: Vec<RequestedPartition>,
     pub forgotten: Vec<PartitionKey>,
 }
 
 /// What is fetched, and how it will be answered.
 pub struct FetchContext {
-    kind: Kind,
-    pub partitions: Vec<AskedPartition>,
+    kind: FetchKind,
+    pub partitions: Vec<RequestedPartition>,
 }
 
-enum Kind {
+enum FetchKind {
     Sessionless,
     Full { uses_topic_ids: bool, is_follower: bool },
     Incremental { session_id: i32, epoch: i32 },
@@ -106,20 +106,20 @@ enum Kind {
 
 /// What goes into the response besides the partitions.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub struct SessionAnswer {
+pub struct SessionResult {
     pub error: ErrorCode,
     pub session_id: i32,
 }
 
 /// A partition of the context with its answer, in their order.
-pub struct Answered<'a> {
+pub struct FetchedPartition<'a> {
     pub key: &'a PartitionKey,
     pub request: &'a PartitionRequest,
     /// The name of the topic, if the topic exists.
     pub topic: Option<&'a Arc<str>>,
-    pub answer: PartitionAnswer,
+    pub answer: PartitionResult,
     /// Whether the response names the partition. [`FetchSessions::finish`] sets this.
-    pub is_told: &'a mut bool,
+    pub in_response: &'a mut bool,
 }
 
 const NO_SESSION: i32 = 0;
@@ -149,8 +149,8 @@ impl FetchSessions {
                 state.sessions.remove(&request.session_id);
                 let SessionRequest { uses_topic_ids, is_follower, partitions, .. } = request;
                 let kind = match request.session_epoch {
-                    EPOCH_FINAL => Kind::Sessionless,
-                    _ => Kind::Full { uses_topic_ids, is_follower },
+                    EPOCH_FINAL => FetchKind::Sessionless,
+                    _ => FetchKind::Full { uses_topic_ids, is_follower },
                 };
                 Ok(FetchContext { kind, partitions })
             }
@@ -162,36 +162,36 @@ impl FetchSessions {
     pub fn finish<'a>(
         &self,
         context: &FetchContext,
-        answers: impl ExactSizeIterator<Item = Answered<'a>>,
+        answers: impl ExactSizeIterator<Item = FetchedPartition<'a>>,
         now: Instant,
         rng: &dyn Rng,
-    ) -> SessionAnswer {
+    ) -> SessionResult {
         match context.kind {
-            Kind::Sessionless => {
-                answers.for_each(|answered| *answered.is_told = true);
-                SessionAnswer { error: ErrorCode::None, session_id: NO_SESSION }
+            FetchKind::Sessionless => {
+                answers.for_each(|answered| *answered.in_response = true);
+                SessionResult { error: ErrorCode::None, session_id: NO_SESSION }
             }
-            Kind::Full { uses_topic_ids, is_follower } => {
+            FetchKind::Full { uses_topic_ids, is_follower } => {
                 let mut state = self.state.lock();
-                let fits = state.make_room(self.slots_max, is_follower, answers.len(), now);
+                let fits = state.make_space(self.slots_max, is_follower, answers.len(), now);
                 let mut session = Session::new(uses_topic_ids, is_follower, now);
                 for answered in answers {
-                    *answered.is_told = true;
+                    *answered.in_response = true;
                     session.begin_with(&answered);
                 }
                 let session_id = if fits { state.free_id(rng) } else { NO_SESSION };
                 if session_id != NO_SESSION {
                     state.sessions.insert(session_id, session);
                 }
-                SessionAnswer { error: ErrorCode::None, session_id }
+                SessionResult { error: ErrorCode::None, session_id }
             }
-            Kind::Incremental { session_id, epoch } => {
+            FetchKind::Incremental { session_id, epoch } => {
                 let mut state = self.state.lock();
                 let answer = state.of_incremental(session_id, epoch);
                 if answer.error == ErrorCode::None
                     && let Some(session) = state.sessions.get_mut(&session_id)
                 {
-                    answers.for_each(|answered| *answered.is_told = session.tell(&answered));
+                    answers.for_each(|answered| *answered.in_response = session.update_result(&answered));
                 }
                 answer
             }
@@ -199,15 +199,17 @@ impl FetchSessions {
     }
 
     /// Answers nothing of what was read, as the client is over its quota: the session is told nothing, and none begins.
-    pub fn hold_back(&self, context: &FetchContext) -> SessionAnswer {
+    pub fn finish_throttled(&self, context: &FetchContext) -> SessionResult {
         match context.kind {
-            Kind::Sessionless | Kind::Full { .. } => SessionAnswer { error: ErrorCode::None, session_id: NO_SESSION },
-            Kind::Incremental { session_id, epoch } => self.state.lock().of_incremental(session_id, epoch),
+            FetchKind::Sessionless | FetchKind::Full { .. } => {
+                SessionResult { error: ErrorCode::None, session_id: NO_SESSION }
+            }
+            FetchKind::Incremental { session_id, epoch } => self.state.lock().of_incremental(session_id, epoch),
         }
     }
 }
 
-impl State {
+impl SessionCache {
     fn resume(&mut self, request: SessionRequest, now: Instant) -> Result<FetchContext, ErrorCode> {
         let session_id = request.session_id;
         let session = self.sessions.get_mut(&session_id).ok_or(ErrorCode::FetchSessionIdNotFound)?;
@@ -220,33 +222,33 @@ impl State {
         session.update(&request);
         if session.partitions.is_empty() {
             self.sessions.remove(&session_id);
-            return Ok(FetchContext { kind: Kind::Sessionless, partitions: request.partitions });
+            return Ok(FetchContext { kind: FetchKind::Sessionless, partitions: request.partitions });
         }
         session.epoch = next_epoch(session.epoch);
         session.used_at = now;
         let epoch = session.epoch;
         let asked = |key: &PartitionKey| {
             let cached = &session.partitions[key];
-            AskedPartition { key: key.clone(), request: cached.request, topic: cached.topic.clone() }
+            RequestedPartition { key: key.clone(), request: cached.request, topic: cached.topic.clone() }
         };
         let partitions = session.order.values().map(asked).collect();
-        Ok(FetchContext { kind: Kind::Incremental { session_id, epoch }, partitions })
+        Ok(FetchContext { kind: FetchKind::Incremental { session_id, epoch }, partitions })
     }
 
     /// The session's fields in the answer. With an error the answer names no partition.
     #[inline]
-    fn of_incremental(&self, session_id: i32, epoch: i32) -> SessionAnswer {
+    fn of_incremental(&self, session_id: i32, epoch: i32) -> SessionResult {
         match self.sessions.get(&session_id) {
-            Some(session) if session.epoch == epoch => SessionAnswer { error: ErrorCode::None, session_id },
+            Some(session) if session.epoch == epoch => SessionResult { error: ErrorCode::None, session_id },
             // Another request of the same session came in between.
-            Some(_) => SessionAnswer { error: ErrorCode::InvalidFetchSessionEpoch, session_id },
-            None => SessionAnswer { error: ErrorCode::FetchSessionIdNotFound, session_id: NO_SESSION },
+            Some(_) => SessionResult { error: ErrorCode::InvalidFetchSessionEpoch, session_id },
+            None => SessionResult { error: ErrorCode::FetchSessionIdNotFound, session_id: NO_SESSION },
         }
     }
 
     /// Whether a session of `size` partitions fits, if need be in the place of another: one that is stale, or one that is
     /// worth less and not too young.
-    fn make_room(&mut self, slots_max: usize, is_follower: bool, size: usize, now: Instant) -> bool {
+    fn make_space(&mut self, slots_max: usize, is_follower: bool, size: usize, now: Instant) -> bool {
         if self.sessions.len() < slots_max {
             return true;
         }
@@ -289,14 +291,14 @@ impl Session {
         }
     }
 
-    fn begin_with(&mut self, answered: &Answered<'_>) {
-        self.ask(answered.key, answered.request);
-        self.partitions.get_mut(answered.key).expect("asked for right before").told(answered);
+    fn begin_with(&mut self, answered: &FetchedPartition<'_>) {
+        self.update_partition(answered.key, answered.request);
+        self.partitions.get_mut(answered.key).expect("asked for right before").remember(answered);
     }
 
     fn update(&mut self, request: &SessionRequest) {
         for asked in &request.partitions {
-            self.ask(&asked.key, &asked.request);
+            self.update_partition(&asked.key, &asked.request);
         }
         for key in &request.forgotten {
             if let Some(cached) = self.partitions.remove(key) {
@@ -305,7 +307,7 @@ impl Session {
         }
     }
 
-    fn ask(&mut self, key: &PartitionKey, request: &PartitionRequest) {
+    fn update_partition(&mut self, key: &PartitionKey, request: &PartitionRequest) {
         if let Some(cached) = self.partitions.get_mut(key) {
             cached.request = *request;
             return;
@@ -313,22 +315,23 @@ impl Session {
         let place = self.next_place;
         self.next_place += 1;
         self.order.insert(place, key.clone());
-        let cached = Cached { place, request: *request, topic: None, high_watermark: -1, log_start_offset: -1 };
+        let cached =
+            CachedPartition { place, request: *request, topic: None, high_watermark: -1, log_start_offset: -1 };
         self.partitions.insert(key.clone(), cached);
     }
 
     /// Whether the answer says anything new. A partition that had records goes to the end, so that all are served in
     /// turn.
     #[inline]
-    fn tell(&mut self, answered: &Answered<'_>) -> bool {
-        let Answered { key, answer, .. } = answered;
+    fn update_result(&mut self, answered: &FetchedPartition<'_>) -> bool {
+        let FetchedPartition { key, answer, .. } = answered;
         let Some(cached) = self.partitions.get_mut(*key) else { return false };
         let is_new = answer.has_records
             || answer.error
-            || answer.must_be_told
+            || answer.must_respond
             || cached.high_watermark != answer.high_watermark
             || cached.log_start_offset != answer.log_start_offset;
-        cached.told(answered);
+        cached.remember(answered);
         if answer.has_records {
             self.order.remove(&cached.place);
             cached.place = self.next_place;
@@ -339,9 +342,9 @@ impl Session {
     }
 }
 
-impl Cached {
+impl CachedPartition {
     #[inline]
-    fn told(&mut self, answered: &Answered<'_>) {
+    fn remember(&mut self, answered: &FetchedPartition<'_>) {
         if self.topic.is_none() {
             self.topic = answered.topic.cloned();
         }

@@ -3,11 +3,11 @@ use std::future::poll_fn;
 use std::pin::Pin;
 use std::task::Poll;
 
-/// Futures for [`together`]: at most some thousand, as each is polled whenever one may go on.
-pub type Waits<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
+/// Futures for [`join_all`]: at most some thousand, as each is polled whenever one may go on.
+pub type BoxedFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
 /// Lets others run before it goes on.
-pub async fn breathe() {
+pub async fn yield_now() {
     let mut has_waited = false;
     poll_fn(|context| {
         if std::mem::replace(&mut has_waited, true) {
@@ -20,7 +20,7 @@ pub async fn breathe() {
 }
 
 /// Runs futures side by side. Returns their outputs in order.
-pub async fn together<T: Unpin>(mut futures: Vec<Waits<'_, T>>) -> Vec<T> {
+pub async fn join_all<T: Unpin>(mut futures: Vec<BoxedFuture<'_, T>>) -> Vec<T> {
     let mut done: Vec<Option<T>> = futures.iter().map(|_| None).collect();
     poll_fn(|context| {
         let mut is_ready = true;

@@ -20,19 +20,19 @@ use storage::Guard;
 use storage::validate::Origin;
 use tokio::sync::oneshot;
 
-use crate::coordinator_host::{Answers, Coordinator, Host, PartitionLog, Shard, Written};
-use crate::futures::breathe;
+use crate::coordinator_host::{Coordinator, CoordinatorHost, CoordinatorRecord, PartitionLog, Responses, Shard};
+use crate::futures::yield_now;
 use crate::share::persister::SharePersister;
 use crate::transaction_marker::Marker;
 
 pub const OFFSETS_TOPIC: &str = "__consumer_offsets";
 
-type Machine = GroupShard<oneshot::Sender<GroupAnswer>>;
+type StateMachine = GroupShard<oneshot::Sender<GroupAnswer>>;
 
 /// The group coordinators of this node. All clones share them.
 #[derive(Clone)]
 pub struct GroupCoordinators {
-    host: Host<Machine>,
+    host: CoordinatorHost<StateMachine>,
     /// The metadata that new coordinators begin with.
     image: Arc<Mutex<Arc<Image>>>,
     serves_consumer_protocol: bool,
@@ -47,7 +47,7 @@ impl GroupCoordinators {
         let newest = image.clone();
         let make = Box::new(move || GroupShard::new(config.clone(), rng.clone(), newest.lock().clone()));
         let around = env.clone();
-        let look_after = Box::new(move |shard: &Arc<Shard<Machine>>| {
+        let after_use = Box::new(move |shard: &Arc<Shard<StateMachine>>| {
             let unmatched = shard.with(&*around.clock, |machine, _, _| (machine.take_unmatched(), Vec::new()));
             for group in unmatched.into_iter().flatten() {
                 around.spawn.task("patterns of groups", Box::pin(match_patterns(around.clone(), shard.clone(), group)));
@@ -60,7 +60,7 @@ impl GroupCoordinators {
             }
         });
         Self {
-            host: Host::new(env, replicas, make, look_after),
+            host: CoordinatorHost::new(env, replicas, make, after_use),
             image,
             serves_consumer_protocol,
             serves_streams_protocol,
@@ -96,7 +96,7 @@ impl GroupCoordinators {
     /// Asks the coordinator of a group; the answer may take as long as a rebalance.
     pub async fn request(&self, group_id: &str, caller: &Caller, request: GroupRequest) -> GroupAnswer {
         match self.host.shard_of(group_id) {
-            Some(shard) => self.ask(&shard, caller, request).await,
+            Some(shard) => self.submit(&shard, caller, request).await,
             None => request.refused(ErrorCode::NotCoordinator),
         }
     }
@@ -106,15 +106,15 @@ impl GroupCoordinators {
         let shards = self.host.shards();
         let mut answers = Vec::with_capacity(shards.len());
         for shard in shards {
-            answers.push(self.ask(&shard, caller, request.clone()).await);
+            answers.push(self.submit(&shard, caller, request.clone()).await);
         }
         answers
     }
 
-    async fn ask(&self, shard: &Arc<Shard<Machine>>, caller: &Caller, request: GroupRequest) -> GroupAnswer {
+    async fn submit(&self, shard: &Arc<Shard<StateMachine>>, caller: &Caller, request: GroupRequest) -> GroupAnswer {
         let refused = request.refused(ErrorCode::NotCoordinator);
         let asked =
-            self.host.ask(shard, |machine, log, ticket, now| machine.request(log, caller, request, ticket, now));
+            self.host.submit(shard, |machine, log, ticket, now| machine.request(log, caller, request, ticket, now));
         asked.await.unwrap_or(refused)
     }
 
@@ -128,7 +128,7 @@ impl GroupCoordinators {
             version: marker.version,
         };
         let error = match self.host.shard(index) {
-            Some(shard) => self.ask(&shard, &Caller::default(), request).await.into_end_transaction(),
+            Some(shard) => self.submit(&shard, &Caller::default(), request).await.into_end_transaction(),
             None => ErrorCode::NotCoordinator,
         };
         match error {
@@ -167,7 +167,7 @@ impl GroupCoordinators {
 }
 
 /// Matches a group's patterns, one topic at a time, so that other tasks get their turn.
-async fn match_patterns(env: Env, shard: Arc<Shard<Machine>>, group: Unmatched) {
+async fn match_patterns(env: Env, shard: Arc<Shard<StateMachine>>, group: Unmatched) {
     let mut matched = Matched::new();
     for pattern in group.patterns {
         let (compiled, mut topics) = (metadata::Pattern::new(&pattern), BTreeSet::new());
@@ -175,14 +175,19 @@ async fn match_patterns(env: Env, shard: Arc<Shard<Machine>>, group: Unmatched) 
             if compiled.matches_whole(&topic.name) && group.sight.has(&topic.name) {
                 topics.insert(topic.name.to_string());
             }
-            breathe().await;
+            yield_now().await;
         }
         matched.insert(pattern, topics);
     }
     shard.with(&*env.clock, |machine, log, now| ((), machine.patterns_matched(log, &group.group_id, &matched, now)));
 }
 
-async fn initialize(env: Env, shard: Arc<Shard<Machine>>, persister: SharePersister, initialization: Initialization) {
+async fn initialize(
+    env: Env,
+    shard: Arc<Shard<StateMachine>>,
+    persister: SharePersister,
+    initialization: Initialization,
+) {
     let failed = persister.initialize_all(&initialization).await;
     if let Some(((topic_id, index), error)) = failed.first_key_value() {
         let (group, count) = (&*initialization.group_id, failed.len());
@@ -194,12 +199,12 @@ async fn initialize(env: Env, shard: Arc<Shard<Machine>>, persister: SharePersis
 }
 
 fn note_initialized(
-    machine: &mut Machine,
+    machine: &mut StateMachine,
     log: &mut PartitionLog,
     initialization: &Initialization,
     is_done: bool,
     now: Now,
-) -> Answers<Machine> {
+) -> Responses<StateMachine> {
     machine.partitions_initialized(log, &initialization.group_id, &initialization.by_topic(), is_done, now)
 }
 
@@ -215,9 +220,9 @@ fn concerns_groups(before: &Image, update: &Update) -> bool {
         || delta.configs.iter().any(has_group_configs)
 }
 
-impl Coordinator for Machine {
+impl Coordinator for StateMachine {
     type Record = GroupRecord;
-    type Answer = GroupAnswer;
+    type Response = GroupAnswer;
 
     const TOPIC: &'static str = OFFSETS_TOPIC;
     const SERVES: &'static str = "groups";
@@ -236,11 +241,11 @@ impl Coordinator for Machine {
         replayed.map_err(|error| format!("{error:?}"))
     }
 
-    fn loaded(&mut self, log: &mut PartitionLog, log_end: Offset, high_watermark: Offset, now: Now) -> Answers<Self> {
+    fn loaded(&mut self, log: &mut PartitionLog, log_end: Offset, high_watermark: Offset, now: Now) -> Responses<Self> {
         GroupShard::loaded(self, log, log_end, high_watermark, now)
     }
 
-    fn committed(&mut self, high_watermark: Offset) -> Answers<Self> {
+    fn committed(&mut self, high_watermark: Offset) -> Responses<Self> {
         GroupShard::committed(self, high_watermark)
     }
 
@@ -248,7 +253,7 @@ impl Coordinator for Machine {
         GroupShard::next_deadline(self)
     }
 
-    fn tick(&mut self, log: &mut PartitionLog, now: Now) -> Answers<Self> {
+    fn tick(&mut self, log: &mut PartitionLog, now: Now) -> Responses<Self> {
         GroupShard::tick(self, log, now)
     }
 
@@ -256,12 +261,12 @@ impl Coordinator for Machine {
         GroupShard::is_lost(self)
     }
 
-    fn resign(self) -> Answers<Self> {
+    fn resign(self) -> Responses<Self> {
         GroupShard::resign(self)
     }
 }
 
-impl Written for GroupRecord {
+impl CoordinatorRecord for GroupRecord {
     fn batch(records: &[GroupRecord], now: Timestamp) -> (Vec<u8>, Origin) {
         let mut batch = BatchBuilder::new(Compression::None);
         let mut origin = Origin::Coordinator;

@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 
 pub const ROOT: &str = "root";
 /// The crates that write logs.
-pub const ROOMS: [&str; 9] =
+pub const CRATES: [&str; 9] =
     ["admin", "controller", "coordinator", "node", "ottla", "quorum", "replication", "server", "storage"];
 
 /// Kafka's `LogLevelConfig`.
@@ -57,12 +57,12 @@ impl FromStr for Level {
     }
 }
 
-pub struct Loggers(Mutex<State>);
+pub struct Loggers(Mutex<LoggerLevels>);
 
-struct State {
+struct LoggerLevels {
     root: Level,
     /// Levels of the rooms that have one of their own.
-    rooms: BTreeMap<&'static str, Level>,
+    crates: BTreeMap<&'static str, Level>,
     listener: Option<Box<Listener>>,
 }
 
@@ -71,7 +71,7 @@ type Listener = dyn Fn(&str) + Send;
 
 impl Default for Loggers {
     fn default() -> Self {
-        Self(Mutex::new(State { root: Level::Info, rooms: BTreeMap::new(), listener: None }))
+        Self(Mutex::new(LoggerLevels { root: Level::Info, crates: BTreeMap::new(), listener: None }))
     }
 }
 
@@ -92,8 +92,8 @@ impl Loggers {
     /// The level of each logger, the root first.
     pub fn levels(&self) -> Vec<(&'static str, Level)> {
         let state = self.0.lock();
-        let of_rooms = ROOMS.iter().map(|room| (*room, state.rooms.get(room).copied().unwrap_or(state.root)));
-        [(ROOT, state.root)].into_iter().chain(of_rooms).collect()
+        let of_crates = CRATES.iter().map(|logger| (*logger, state.crates.get(logger).copied().unwrap_or(state.root)));
+        [(ROOT, state.root)].into_iter().chain(of_crates).collect()
     }
 
     /// Changes all these levels at once. Without a level, a logger has the root's.
@@ -108,25 +108,25 @@ impl Loggers {
     }
 }
 
-impl State {
+impl LoggerLevels {
     fn set(&mut self, name: &str, level: Option<Level>) {
-        let room = ROOMS.iter().find(|room| **room == name);
-        match (room, level) {
-            (Some(room), Some(level)) => drop(self.rooms.insert(room, level)),
-            (Some(room), None) => drop(self.rooms.remove(room)),
+        let logger = CRATES.iter().find(|logger| **logger == name);
+        match (logger, level) {
+            (Some(logger), Some(level)) => drop(self.crates.insert(logger, level)),
+            (Some(logger), None) => drop(self.crates.remove(logger)),
             (None, Some(level)) if name == ROOT => self.root = level,
             (None, _) => {}
         }
     }
 
     fn directives(&self) -> String {
-        let rooms = self.rooms.iter().map(|(room, level)| format!(",{room}={}", level.directive()));
-        format!("{}{}", self.root.directive(), rooms.collect::<String>())
+        let crates = self.crates.iter().map(|(logger, level)| format!(",{logger}={}", level.directive()));
+        format!("{}{}", self.root.directive(), crates.collect::<String>())
     }
 }
 
 pub fn exists(name: &str) -> bool {
-    name == ROOT || ROOMS.contains(&name)
+    name == ROOT || CRATES.contains(&name)
 }
 
 #[cfg(test)]
@@ -136,7 +136,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_room_logs_like_the_root_until_it_has_a_level_of_its_own() {
+    fn a_logger_inherits_the_root_level_until_it_has_its_own() {
         let loggers = Loggers::default();
         let heard = Arc::<Mutex<Vec<String>>>::default();
         let listener = heard.clone();

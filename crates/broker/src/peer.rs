@@ -5,7 +5,7 @@ use std::sync::{Arc, OnceLock};
 
 use security::Principal;
 
-use crate::client_telemetry::Teller;
+use crate::client_telemetry::TelemetrySlot;
 
 /// The other end of a connection, and the listener that it came through.
 pub struct Peer {
@@ -16,7 +16,7 @@ pub struct Peer {
     pub listener: Arc<str>,
     /// The name and version of the client's software, once ApiVersions has told them.
     pub software: OnceLock<Box<(String, String)>>,
-    pub teller: Teller,
+    pub telemetry_slot: TelemetrySlot,
     /// Whether this peer fetches as a follower.
     pub is_follower: AtomicBool,
 }
@@ -29,14 +29,14 @@ impl Peer {
             address,
             listener,
             software: OnceLock::new(),
-            teller: Teller::default(),
+            telemetry_slot: TelemetrySlot::default(),
             is_follower: AtomicBool::new(false),
         }
     }
 
     /// Who asks, for a request that is passed on.
-    pub fn asker(&self) -> Asker {
-        Asker {
+    pub fn requester(&self) -> Requester {
+        Requester {
             principal: self.principal.clone(),
             is_by_token: self.is_by_token,
             address: self.address.ip(),
@@ -53,7 +53,7 @@ impl Peer {
 
 /// Who sends a request.
 #[derive(Clone, Debug)]
-pub struct Asker {
+pub struct Requester {
     /// The client's own name, also if a broker has passed its request on.
     pub principal: Arc<Principal>,
     /// Whether the client has logged in with a delegation token.
@@ -66,9 +66,9 @@ pub struct Asker {
     pub was_forwarded: bool,
 }
 
-impl Asker {
+impl Requester {
     /// This process, with a request of its own.
-    pub fn here() -> Self {
+    pub fn local() -> Self {
         Self {
             principal: Arc::new(Principal::anonymous()),
             is_by_token: false,
@@ -78,7 +78,7 @@ impl Asker {
         }
     }
 
-    pub fn is_here(&self) -> bool {
+    pub fn is_local(&self) -> bool {
         self.listener.is_empty()
     }
 

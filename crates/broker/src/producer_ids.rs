@@ -8,17 +8,17 @@ use protocol::allocate_producer_ids_request::AllocateProducerIdsRequest;
 use record::ProducerId;
 use tokio::sync::Mutex;
 
-use crate::channels::controller_channel::{Purpose, ToController};
+use crate::channels::controller_channel::{ControllerChannel, Purpose};
 
 pub struct ProducerIds {
-    controller: Arc<ToController>,
+    controller: Arc<ControllerChannel>,
     /// The rest of the block. Locked while the next one is asked for: requests that come meanwhile wait for the same
     /// block.
     block: Mutex<Range<i64>>,
 }
 
 impl ProducerIds {
-    pub fn new(controller: Arc<ToController>) -> Self {
+    pub fn new(controller: Arc<ControllerChannel>) -> Self {
         Self { controller, block: Mutex::new(0..0) }
     }
 

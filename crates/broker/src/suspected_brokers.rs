@@ -18,13 +18,13 @@ use tokio::sync::Notify;
 const ELECTED_WITHIN: Duration = Duration::from_millis(300);
 
 #[derive(Debug, Default)]
-pub struct Doubts {
+pub struct SuspectedBrokers {
     /// Doubted brokers, each with the epoch of the registration that is meant.
     brokers: Mutex<BTreeMap<BrokerId, i64>>,
     changed: Notify,
 }
 
-impl Doubts {
+impl SuspectedBrokers {
     /// The connection to this broker's process has ended.
     pub fn begin(&self, broker: BrokerId, epoch: i64) {
         self.brokers.lock().insert(broker, epoch);
@@ -37,7 +37,7 @@ impl Doubts {
         }
     }
 
-    fn is_doubted(&self, image: &Image, broker: BrokerId) -> bool {
+    fn is_suspected(&self, image: &Image, broker: BrokerId) -> bool {
         let epoch = self.brokers.lock().get(&broker).copied();
         epoch.is_some() && image.brokers.find(broker).is_some_and(|known| !known.fenced && Some(known.epoch) == epoch)
     }
@@ -58,7 +58,7 @@ impl Doubts {
             let mut changed = pin!(self.changed.notified());
             changed.as_mut().enable();
             let image = newest();
-            if clock.now() >= late || !concerns(&image, &|leader| self.is_doubted(&image, leader)) {
+            if clock.now() >= late || !concerns(&image, &|leader| self.is_suspected(&image, leader)) {
                 return image;
             }
             tokio::select! { biased;
@@ -87,26 +87,28 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_waits_until_the_metadata_knows_or_the_broker_answers_or_it_takes_too_long() {
+    fn a_response_waits_until_the_suspected_broker_is_fenced_or_the_timeout() {
         simulate(Settings::seed(1), |world| async move {
             let env = world.machine("broker").env();
-            let (dead, doubts) = (BrokerId(3), Arc::new(Doubts::default()));
+            let (dead, suspected_brokers) = (BrokerId(3), Arc::new(SuspectedBrokers::default()));
             let newest = Arc::new(Mutex::new(image(dead, false)));
             let waited = async |is_asked_for: bool| {
                 let began = env.clock.now();
                 let look = || newest.lock().unwrap().clone();
-                doubts.settled(&*env.clock, look, |_, is_doubted| is_asked_for && is_doubted(dead)).await;
+                suspected_brokers
+                    .settled(&*env.clock, look, |_, is_suspected| is_asked_for && is_suspected(dead))
+                    .await;
                 (env.clock.now() - began).as_millis() // The simulated clock moves a little with each look.
             };
             assert_eq!(waited(true).await, 0, "nobody is doubted");
-            doubts.begin(dead, 6);
+            suspected_brokers.begin(dead, 6);
             assert_eq!(waited(true).await, 0, "an earlier process was meant");
-            doubts.begin(dead, 7);
+            suspected_brokers.begin(dead, 7);
             assert_eq!(waited(false).await, 0, "it is about other topics");
             assert_eq!(waited(true).await, ELECTED_WITHIN.as_millis());
 
             let soon = Duration::from_millis(20);
-            let (later, knows, news) = (env.clone(), doubts.clone(), newest.clone());
+            let (later, knows, news) = (env.clone(), suspected_brokers.clone(), newest.clone());
             let fenced = async move {
                 later.clock.sleep_until(later.clock.now() + soon).await;
                 *news.lock().unwrap() = image(dead, true);

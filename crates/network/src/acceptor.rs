@@ -10,21 +10,21 @@ use security::Principal;
 use security::sasl::Proven;
 use tokio::sync::Semaphore;
 
-use crate::audit::{Audit, LoginAudit};
-use crate::authentication::{Entered, Entrance, Session, TLS, Turned};
-use crate::connection::{self, Ended, InPlace, Limits, RequestResult, Service, Times};
+use crate::audit::{Audit, AuthenticationAudit};
+use crate::authentication::{Authenticated, AuthenticationError, ListenerSecurity, SaslSession, TLS};
+use crate::connection::{self, AppliedSignal, ConnectionSettings, Ended, RequestResult, RequestTimestamps, Service};
 use crate::connection_quotas::{
-    ConnectionCounts, ConnectionLimits, ConnectionPlace, Leave, ListenerCounts, PlaceAnswer, Seat,
+    CloseSignal, ConnectionCounts, ConnectionHandle, ConnectionLimits, ConnectionSlot, ListenerCounts, SlotOutcome,
 };
 use crate::frame::{Frame, FrameError};
 
 /// One listener, and who may come through it.
-pub struct Door {
+pub struct Acceptor {
     pub name: Arc<str>,
     /// The connections of all listeners.
     pub counts: Arc<ConnectionCounts>,
     pub of_listener: Arc<ListenerCounts>,
-    pub entrance: Arc<Entrance>,
+    pub security: Arc<ListenerSecurity>,
     /// Who is told of logins.
     pub audit: Option<Arc<dyn Audit>>,
     /// Returns the present limits.
@@ -32,17 +32,17 @@ pub struct Door {
 }
 
 enum Admission {
-    Given(ConnectionPlace),
-    HeldBack(Duration),
+    Given(ConnectionSlot),
+    Throttled(Duration),
     Refused,
 }
 
 /// The pause after a failed accept. The process may be out of descriptors, which passes.
 const ACCEPT_RETRY: Duration = Duration::from_millis(100);
 /// The pause before another look at the limits, while there is no place.
-const PLACE_RETRY: Duration = Duration::from_secs(1);
+const SLOT_RETRY: Duration = Duration::from_secs(1);
 
-impl Door {
+impl Acceptor {
     /// Waits for a place. Connections behind this one wait, too, as with Kafka's acceptor (`ConnectionQuotas.inc`).
     async fn admit(&self, ip: IpAddr, clock: &dyn Clock) -> Admission {
         let arrived = clock.now();
@@ -53,16 +53,16 @@ impl Door {
         }
         loop {
             let freed = self.counts.freed.notified(); // Before the question, so that nothing is missed between.
-            match self.counts.ask(ip, &self.name, &self.of_listener, &(self.limits)(), clock.now()) {
-                PlaceAnswer::Given(place) => return Admission::Given(place),
-                PlaceAnswer::TooFast(silence) => return Admission::HeldBack(silence),
-                PlaceAnswer::TooManyOfAddress => return Admission::Refused,
-                PlaceAnswer::Full => {}
+            match self.counts.acquire_slot(ip, &self.name, &self.of_listener, &(self.limits)(), clock.now()) {
+                SlotOutcome::Given(slot) => return Admission::Given(slot),
+                SlotOutcome::TooFast(throttle) => return Admission::Throttled(throttle),
+                SlotOutcome::TooManyOfAddress => return Admission::Refused,
+                SlotOutcome::Full => {}
             }
             tokio::select! {
                 biased;
                 () = freed => {}
-                () = clock.sleep_until(clock.now() + PLACE_RETRY) => {}
+                () = clock.sleep_until(clock.now() + SLOT_RETRY) => {}
             }
         }
     }
@@ -72,12 +72,12 @@ impl Door {
 pub async fn accept<S: Service>(
     mut listener: Box<dyn Listener>,
     env: Env,
-    door: Door,
-    limits: Limits,
+    acceptor: Acceptor,
+    limits: ConnectionSettings,
     service: impl Fn(&Connection) -> S,
 ) {
     let closing: Arc<Semaphore> = limits.closing.clone();
-    let complaints = Arc::new(Complaints::default());
+    let error_log = Arc::new(ClientErrorLog::default());
     loop {
         let accepted = tokio::select! {
             biased;
@@ -96,13 +96,13 @@ pub async fn accept<S: Service>(
         let admission = tokio::select! {
             biased;
             _ = closing.acquire() => return,
-            admission = door.admit(peer.ip(), &*env.clock) => admission,
+            admission = acceptor.admit(peer.ip(), &*env.clock) => admission,
         };
-        let place = match admission {
-            Admission::Given(place) => place,
-            Admission::HeldBack(silence) => {
-                tracing::debug!(%peer, ?silence, "a connection is closed after a while: its address is over its quota of connections");
-                env.spawn.connection(Box::pin(close_after(connection, silence, env.clock.clone(), closing.clone())));
+        let slot = match admission {
+            Admission::Given(slot) => slot,
+            Admission::Throttled(throttle) => {
+                tracing::debug!(%peer, ?throttle, "a connection is closed after a while: its address is over its quota of connections");
+                env.spawn.connection(Box::pin(close_after(connection, throttle, env.clock.clone(), closing.clone())));
                 continue;
             }
             Admission::Refused => {
@@ -110,57 +110,60 @@ pub async fn accept<S: Service>(
                 continue;
             }
         };
-        let mut service = Seated { service: service(&connection), seat: place.seat.clone(), session: None };
-        let (limits, of_listener, entrance) = (limits.clone(), door.of_listener.clone(), door.entrance.clone());
-        let (complaints, clock) = (complaints.clone(), env.clock.clone());
-        let audit =
-            door.audit.clone().map(|audit| LoginAudit { audit, listener: door.name.clone(), address: peer.ip() });
+        let mut service = TrackedService { service: service(&connection), handle: slot.handle.clone(), session: None };
+        let (limits, of_listener, security) = (limits.clone(), acceptor.of_listener.clone(), acceptor.security.clone());
+        let (error_log, clock) = (error_log.clone(), env.clock.clone());
+        let audit = acceptor.audit.clone().map(|audit| AuthenticationAudit {
+            audit,
+            listener: acceptor.name.clone(),
+            address: peer.ip(),
+        });
         let request_bytes_max = limits.frame_bytes_max;
         let serve = async move {
             tokio::select! {
                 biased;
-                ended = enter_and_serve(&entrance, connection, &mut service, limits, &of_listener, audit) => {
-                    log(peer, ended, request_bytes_max, &complaints, clock.now());
+                ended = authenticate_and_serve(&security, connection, &mut service, limits, &of_listener, audit) => {
+                    log(peer, ended, request_bytes_max, &error_log, clock.now());
                 }
-                () = Leave::of(&place.seat) => if !of_listener.is_closed() {
+                () = CloseSignal::of(&slot.handle) => if !of_listener.is_closed() {
                     of_listener.excess.add(1);
                     tracing::info!(%peer, "connection closed: there are more than max.connections, and it was silent for longest");
                 }
             }
-            drop(place);
+            drop(slot);
         };
         env.spawn.connection(Box::pin(serve));
     }
 }
 
 /// Lets a client in and serves it.
-async fn enter_and_serve<S: Service>(
-    entrance: &Entrance,
+async fn authenticate_and_serve<S: Service>(
+    security: &ListenerSecurity,
     connection: Connection,
-    service: &mut Seated<S>,
-    limits: Limits,
+    service: &mut TrackedService<S>,
+    limits: ConnectionSettings,
     counts: &ListenerCounts,
-    audit: Option<LoginAudit>,
+    audit: Option<AuthenticationAudit>,
 ) -> Ended {
-    if entrance.is_open() {
+    if security.is_plaintext() {
         return connection::serve(connection, service, limits).await;
     }
     // The login is boxed, as it is over long before the connection is.
-    match Box::pin(entrance.enter(connection, service, &limits)).await {
-        Ok(Entered { connection, proven, session }) => {
-            counts.logged_in.add(1);
-            let mechanism = session.as_ref().map_or(TLS, Session::mechanism);
+    match Box::pin(security.authenticate(connection, service, &limits)).await {
+        Ok(Authenticated { connection, proven, session }) => {
+            counts.authenticated.add(1);
+            let mechanism = session.as_ref().map_or(TLS, SaslSession::mechanism);
             audit.iter().for_each(|audit| audit.succeeded(&proven.principal, mechanism));
-            service.log_in(&proven);
+            service.set_principal(&proven);
             service.session = session.map(|session| session.with_audit(audit));
             connection::serve(connection, service, limits).await
         }
-        Err(Turned::Left(error)) => {
-            counts.turned_away.add(1);
+        Err(AuthenticationError::Disconnected(error)) => {
+            counts.failed_authentications.add(1);
             Ended::Receive(error)
         }
-        Err(Turned::Refused(failure)) => {
-            counts.turned_away.add(1);
+        Err(AuthenticationError::Refused(failure)) => {
+            counts.failed_authentications.add(1);
             audit.iter().for_each(|audit| audit.failed(&Principal::anonymous(), &failure));
             Ended::Refused(failure.to_string())
         }
@@ -168,24 +171,24 @@ async fn enter_and_serve<S: Service>(
 }
 
 /// Notes when the connection was last active, and checks that its session lasts.
-struct Seated<S> {
+struct TrackedService<S> {
     service: S,
-    seat: Arc<Seat>,
-    session: Option<Session>,
+    handle: Arc<ConnectionHandle>,
+    session: Option<SaslSession>,
 }
 
-impl<S: Service> Service for Seated<S> {
-    fn may_run_ahead(&self, frame: &[u8]) -> bool {
-        self.service.may_run_ahead(frame)
+impl<S: Service> Service for TrackedService<S> {
+    fn may_pipeline(&self, frame: &[u8]) -> bool {
+        self.service.may_pipeline(frame)
     }
 
-    fn begin(&self, frame: Frame, in_place: InPlace) -> BoxFuture<RequestResult> {
+    fn begin(&self, frame: Frame, applied: AppliedSignal) -> BoxFuture<RequestResult> {
         let of_session = self.session.as_ref().and_then(|session| session.answer(&frame.bytes));
-        of_session.unwrap_or_else(|| self.service.begin(frame, in_place))
+        of_session.unwrap_or_else(|| self.service.begin(frame, applied))
     }
 
-    fn log_in(&mut self, proven: &Proven) {
-        self.service.log_in(proven);
+    fn set_principal(&mut self, proven: &Proven) {
+        self.service.set_principal(proven);
     }
 
     fn kind(&self, frame: &[u8]) -> usize {
@@ -196,62 +199,62 @@ impl<S: Service> Service for Seated<S> {
         self.service.is_held(is_held);
     }
 
-    fn served(&self, kind: usize, times: &Times) {
-        self.seat.active(times.sent);
+    fn served(&self, kind: usize, times: &RequestTimestamps) {
+        self.handle.active(times.sent);
         self.service.served(kind, times);
     }
 }
 
-async fn close_after(connection: Connection, silence: Duration, clock: Arc<dyn Clock>, closing: Arc<Semaphore>) {
+async fn close_after(connection: Connection, throttle: Duration, clock: Arc<dyn Clock>, closing: Arc<Semaphore>) {
     tokio::select! {
         biased;
         _ = closing.acquire() => {}
-        () = clock.sleep_until(clock.now() + silence) => {}
+        () = clock.sleep_until(clock.now() + throttle) => {}
     }
     drop(connection);
 }
 
 /// Addresses whose mistakes were logged a while ago. Each kind of mistake counts by itself, so that none hides another.
 #[derive(Default)]
-struct Complaints(Mutex<BTreeMap<(IpAddr, Mistake), Told>>);
+struct ClientErrorLog(Mutex<BTreeMap<(IpAddr, ClientError), Suppression>>);
 
 #[derive(Clone, Copy, Eq, Ord, PartialEq, PartialOrd)]
-enum Mistake {
+enum ClientError {
     Refused,
     WrongLength,
     TooSlow,
 }
 
-struct Told {
+struct Suppression {
     /// Until then further mistakes are only counted.
     until: Instant,
-    untold: u64,
+    suppressed: u64,
 }
 
 /// How long an address's further mistakes are not logged. Clients repeat their mistakes.
-const COMPLAINT_PAUSE: Duration = Duration::from_secs(60);
-const COMPLAINTS_MAX: usize = 1_000;
+const LOG_INTERVAL: Duration = Duration::from_secs(60);
+const LOG_ENTRIES_MAX: usize = 1_000;
 
-impl Complaints {
+impl ClientErrorLog {
     /// Whether a mistake of this address may be logged now, and how many were not logged since the last one.
-    fn may_tell(&self, address: IpAddr, mistake: Mistake, now: Instant) -> Option<u64> {
+    fn may_log(&self, address: IpAddr, mistake: ClientError, now: Instant) -> Option<u64> {
         let mut all = self.0.lock();
-        if all.len() >= COMPLAINTS_MAX {
+        if all.len() >= LOG_ENTRIES_MAX {
             all.retain(|_, told| told.until > now);
         }
-        let is_full = all.len() >= COMPLAINTS_MAX;
+        let is_full = all.len() >= LOG_ENTRIES_MAX;
         match all.get_mut(&(address, mistake)) {
             Some(told) if told.until > now => {
-                told.untold += 1;
+                told.suppressed += 1;
                 None
             }
             Some(told) => {
-                told.until = now + COMPLAINT_PAUSE;
-                Some(std::mem::take(&mut told.untold))
+                told.until = now + LOG_INTERVAL;
+                Some(std::mem::take(&mut told.suppressed))
             }
             None if is_full => None,
             None => {
-                all.insert((address, mistake), Told { until: now + COMPLAINT_PAUSE, untold: 0 });
+                all.insert((address, mistake), Suppression { until: now + LOG_INTERVAL, suppressed: 0 });
                 Some(0)
             }
         }
@@ -259,7 +262,7 @@ impl Complaints {
 }
 
 /// The protocol that a client speaks, if the first four bytes are no length of a request.
-fn speaker(length: i32) -> Option<&'static str> {
+fn foreign_protocol(length: i32) -> Option<&'static str> {
     match &length.to_be_bytes() {
         b"GET " | b"POST" | b"PUT " | b"HEAD" | b"DELE" | b"OPTI" | b"PATC" | b"CONN" | b"PRI " => Some("HTTP"),
         [0x16, 3, ..] => Some("TLS, and this listener is PLAINTEXT"),
@@ -270,21 +273,21 @@ fn speaker(length: i32) -> Option<&'static str> {
 }
 
 /// Logs why a connection ended. A client's mistake is worth a line; that it left is not.
-fn log(peer: std::net::SocketAddr, ended: Ended, request_bytes_max: usize, complaints: &Complaints, now: Instant) {
+fn log(peer: std::net::SocketAddr, ended: Ended, request_bytes_max: usize, error_log: &ClientErrorLog, now: Instant) {
     let mistake = match ended {
-        Ended::Refused(_) => Some(Mistake::Refused),
-        Ended::Receive(FrameError::Length(_)) => Some(Mistake::WrongLength),
-        Ended::Receive(FrameError::Evicted) => Some(Mistake::TooSlow),
+        Ended::Refused(_) => Some(ClientError::Refused),
+        Ended::Receive(FrameError::Length(_)) => Some(ClientError::WrongLength),
+        Ended::Receive(FrameError::Evicted) => Some(ClientError::TooSlow),
         _ => None,
     };
-    let more = match mistake.map(|mistake| complaints.may_tell(peer.ip(), mistake, now)) {
+    let more = match mistake.map(|mistake| error_log.may_log(peer.ip(), mistake, now)) {
         Some(None) => return,
         Some(Some(more)) => more,
         None => 0,
     };
     match ended {
         Ended::Refused(reason) => tracing::info!(%peer, reason, more, "connection closed"),
-        Ended::Receive(FrameError::Length(length)) => match speaker(length) {
+        Ended::Receive(FrameError::Length(length)) => match foreign_protocol(length) {
             Some(speaks) => tracing::warn!(%peer, more, "connection closed: the client speaks {speaks}"),
             None => tracing::warn!(
                 %peer, length, more,
@@ -307,8 +310,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_speaks_something_else_is_recognised() {
-        let speaks = |bytes: &[u8; 4]| speaker(i32::from_be_bytes(*bytes));
+    fn other_protocols_are_recognised() {
+        let speaks = |bytes: &[u8; 4]| foreign_protocol(i32::from_be_bytes(*bytes));
         assert_eq!(speaks(b"GET "), Some("HTTP"));
         assert!(speaks(&[0x16, 3, 1, 2]).is_some_and(|speaks| speaks.starts_with("TLS")));
         assert!(speaks(b"PROX").is_some() && speaks(b"\r\n\r\n").is_some());
@@ -316,13 +319,13 @@ mod tests {
     }
 
     #[test]
-    fn one_client_is_told_of_once_a_minute() {
-        let (complaints, address) = (Complaints::default(), IpAddr::from([10, 0, 0, 1]));
+    fn a_client_error_is_logged_once_a_minute() {
+        let (error_log, address) = (ClientErrorLog::default(), IpAddr::from([10, 0, 0, 1]));
         let start = Instant(0);
-        assert_eq!(complaints.may_tell(address, Mistake::WrongLength, start), Some(0));
-        assert_eq!(complaints.may_tell(address, Mistake::WrongLength, start + COMPLAINT_PAUSE / 2), None);
-        assert_eq!(complaints.may_tell(IpAddr::from([10, 0, 0, 2]), Mistake::WrongLength, start), Some(0));
-        assert_eq!(complaints.may_tell(address, Mistake::WrongLength, start + COMPLAINT_PAUSE), Some(1));
-        assert_eq!(complaints.may_tell(address, Mistake::Refused, start + COMPLAINT_PAUSE), Some(0));
+        assert_eq!(error_log.may_log(address, ClientError::WrongLength, start), Some(0));
+        assert_eq!(error_log.may_log(address, ClientError::WrongLength, start + LOG_INTERVAL / 2), None);
+        assert_eq!(error_log.may_log(IpAddr::from([10, 0, 0, 2]), ClientError::WrongLength, start), Some(0));
+        assert_eq!(error_log.may_log(address, ClientError::WrongLength, start + LOG_INTERVAL), Some(1));
+        assert_eq!(error_log.may_log(address, ClientError::Refused, start + LOG_INTERVAL), Some(0));
     }
 }

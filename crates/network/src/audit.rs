@@ -7,18 +7,18 @@ use metadata::{Operation, ResourceType};
 use protocol::{ApiKey, ErrorCode};
 use security::Principal;
 
-use crate::authentication::failure::Failure;
+use crate::authentication::failure::AuthenticationFailure;
 
 /// Takes note of events. Requests call this on their way, so it must not wait.
 pub trait Audit: Send + Sync {
-    fn note(&self, who: &Principal, address: IpAddr, event: &Event<'_>);
+    fn record(&self, who: &Principal, address: IpAddr, event: &Event<'_>);
 }
 
 #[derive(Clone, Copy, Debug)]
 pub enum Event<'e> {
     /// Somebody has proven who it is, or has failed to. `mechanism` is SASL's, or `TLS`. `user` is the name
     /// that a client has tried without success.
-    Login { listener: &'e str, mechanism: &'e str, failure: Option<&'e str>, user: Option<&'e str> },
+    Authentication { listener: &'e str, mechanism: &'e str, failure: Option<&'e str>, user: Option<&'e str> },
     /// A client lacked a right on a resource that it has named.
     Refused { api: ApiKey, operation: Operation, resource: ResourceType, name: &'e str },
     /// A client has asked for a change of the cluster. `errors` are those in the response. Without a response, as
@@ -28,23 +28,24 @@ pub enum Event<'e> {
 
 /// Notes the authentications of one connection.
 #[derive(Clone)]
-pub(crate) struct LoginAudit {
+pub(crate) struct AuthenticationAudit {
     pub audit: Arc<dyn Audit>,
     pub listener: Arc<str>,
     pub address: IpAddr,
 }
 
-impl LoginAudit {
+impl AuthenticationAudit {
     pub fn succeeded(&self, who: &Principal, mechanism: &str) {
-        let event = Event::Login { listener: &self.listener, mechanism, failure: None, user: None };
-        self.audit.note(who, self.address, &event);
+        let event = Event::Authentication { listener: &self.listener, mechanism, failure: None, user: None };
+        self.audit.record(who, self.address, &event);
     }
 
     /// `who` is anonymous unless the connection has authenticated before.
-    pub fn failed(&self, who: &Principal, failure: &Failure) {
-        let Failure { mechanism, user, reason } = failure;
-        let event = Event::Login { listener: &self.listener, mechanism, failure: Some(reason), user: user.as_deref() };
-        self.audit.note(who, self.address, &event);
+    pub fn failed(&self, who: &Principal, failure: &AuthenticationFailure) {
+        let AuthenticationFailure { mechanism, user, reason } = failure;
+        let event =
+            Event::Authentication { listener: &self.listener, mechanism, failure: Some(reason), user: user.as_deref() };
+        self.audit.record(who, self.address, &event);
     }
 }
 

@@ -14,15 +14,15 @@ use rustc_hash::FxHashMap;
 use tally::{Counter, Level};
 use tokio::sync::Notify;
 
-pub(crate) use self::connection_handle::{Leave, Seat};
+pub(crate) use self::connection_handle::{CloseSignal, ConnectionHandle};
 use crate::quotas::{Rate, Throttled, Windows, usage_map};
 
 /// The limits of connections, looked up at each new one: they can be altered while the broker runs.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ConnectionLimits {
-    pub of_broker: Limits,
+    pub of_broker: ConnectionQuota,
     /// The limits of listeners, by name. Others have only the broker's limits.
-    pub of_listeners: BTreeMap<Arc<str>, Limits>,
+    pub of_listeners: BTreeMap<Arc<str>, ConnectionQuota>,
     /// The listener of brokers, if there are others too: the broker's limits do not apply to it.
     pub protected: Option<Arc<str>>,
     /// `max.connections.per.ip`: a further connection is closed at once.
@@ -35,7 +35,7 @@ pub struct ConnectionLimits {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub struct Limits {
+pub struct ConnectionQuota {
     /// `max.connections`: a further connection waits until another one ends. If there are too many, since the limit was
     /// lowered or a protected listener's connection came, the longest silent are closed. A listener's own limit closes
     /// none.
@@ -44,14 +44,14 @@ pub struct Limits {
     pub created_per_second_max: f64,
 }
 
-impl Limits {
+impl ConnectionQuota {
     pub const NONE: Self = Self { connections_max: usize::MAX, created_per_second_max: f64::INFINITY };
 }
 
 impl ConnectionLimits {
     pub fn none() -> Self {
         Self {
-            of_broker: Limits::NONE,
+            of_broker: ConnectionQuota::NONE,
             of_listeners: BTreeMap::new(),
             protected: None,
             per_ip_max: usize::MAX,
@@ -61,8 +61,8 @@ impl ConnectionLimits {
         }
     }
 
-    fn of_listener(&self, listener: &str) -> Limits {
-        self.of_listeners.get(listener).copied().unwrap_or(Limits::NONE)
+    fn of_listener(&self, listener: &str) -> ConnectionQuota {
+        self.of_listeners.get(listener).copied().unwrap_or(ConnectionQuota::NONE)
     }
 
     fn is_protected(&self, listener: &str) -> bool {
@@ -92,9 +92,9 @@ pub struct ListenerCounts {
     /// Connections that waited: too many came at a time.
     pub delayed: Throttled,
     /// Clients that have logged in, on a listener that asks for it.
-    pub logged_in: Counter,
+    pub authenticated: Counter,
     /// Clients that came and did not log in.
-    pub turned_away: Counter,
+    pub failed_authentications: Counter,
     is_closed: AtomicBool,
 }
 
@@ -108,16 +108,16 @@ impl ListenerCounts {
 /// The open connections, and those that came in the last moments.
 pub struct ConnectionCounts {
     windows: Windows,
-    known: Mutex<Known>,
+    known: Mutex<OpenConnections>,
     /// Notifies when a connection has ended.
     pub(crate) freed: Notify,
 }
 
 #[derive(Default)]
-struct Known {
+struct OpenConnections {
     /// The open connections, in the order in which they came.
-    seats: BTreeMap<u64, Arc<Seat>>,
-    next_seat: u64,
+    handles: BTreeMap<u64, Arc<ConnectionHandle>>,
+    next_handle: u64,
     by_ip: BTreeMap<IpAddr, usize>,
     by_listener: BTreeMap<Arc<str>, usize>,
     /// The rate of new connections, without the protected listener's.
@@ -127,17 +127,17 @@ struct Known {
 }
 
 /// A place among the open connections. Dropping it gives it back.
-pub(crate) struct ConnectionPlace {
+pub(crate) struct ConnectionSlot {
     counts: Arc<ConnectionCounts>,
     listener: Arc<str>,
     of_listener: Arc<ListenerCounts>,
     ip: IpAddr,
     number: u64,
-    pub seat: Arc<Seat>,
+    pub handle: Arc<ConnectionHandle>,
 }
 
-pub(crate) enum PlaceAnswer {
-    Given(ConnectionPlace),
+pub(crate) enum SlotOutcome {
+    Given(ConnectionSlot),
     /// There will be a place once another connection ends.
     Full,
     /// The connection must close after this time.
@@ -175,44 +175,44 @@ impl ConnectionCounts {
     }
 
     /// Asks for a place for a connection that has come.
-    pub(crate) fn ask(
+    pub(crate) fn acquire_slot(
         self: &Arc<Self>,
         ip: IpAddr,
         listener: &Arc<str>,
         of_listener: &Arc<ListenerCounts>,
         limits: &ConnectionLimits,
         now: Instant,
-    ) -> PlaceAnswer {
+    ) -> SlotOutcome {
         let mut known = self.known.lock();
-        if !known.has_room(listener, limits) {
-            return PlaceAnswer::Full;
+        if !known.has_capacity(listener, limits) {
+            return SlotOutcome::Full;
         }
-        if let Some(silence) = self.too_fast(&mut known, ip, limits, now) {
+        if let Some(throttle) = self.too_fast(&mut known, ip, limits, now) {
             // A refused connection does not count.
             if !limits.is_protected(listener) {
                 known.created.record(-1.0, now, self.windows);
             }
             known.created_by_listener.entry(listener.clone()).or_default().record(-1.0, now, self.windows);
-            of_listener.throttled.record(silence);
-            return PlaceAnswer::TooFast(silence);
+            of_listener.throttled.record(throttle);
+            return SlotOutcome::TooFast(throttle);
         }
         let of_ip = known.by_ip.get(&ip).copied().unwrap_or(0);
         if of_ip >= limits.of_ip(ip) {
             of_listener.refused.add(1);
-            return PlaceAnswer::TooManyOfAddress;
+            return SlotOutcome::TooManyOfAddress;
         }
         known.by_ip.insert(ip, of_ip + 1);
         *known.by_listener.entry(listener.clone()).or_default() += 1;
         of_listener.open.enter();
         of_listener.opened.add(1);
-        let (number, seat) = (known.next_seat, Arc::new(Seat::new(listener.clone(), now)));
-        known.next_seat += 1;
-        known.seats.insert(number, seat.clone());
+        let (number, handle) = (known.next_handle, Arc::new(ConnectionHandle::new(listener.clone(), now)));
+        known.next_handle += 1;
+        known.handles.insert(number, handle.clone());
         if limits.is_protected(listener) {
             known.close_excess(limits);
         }
         let (counts, listener, of_listener) = (self.clone(), listener.clone(), of_listener.clone());
-        PlaceAnswer::Given(ConnectionPlace { counts, listener, of_listener, ip, number, seat })
+        SlotOutcome::Given(ConnectionSlot { counts, listener, of_listener, ip, number, handle })
     }
 
     /// Closes the connections that new limits have made too many.
@@ -225,31 +225,37 @@ impl ConnectionCounts {
         of_listener.is_closed.store(true, Ordering::Release);
         let mut known = self.known.lock();
         known.created_by_listener.remove(listener);
-        known.seats.values().filter(|seat| *seat.listener == *listener).for_each(|seat| seat.leave());
+        known.handles.values().filter(|handle| *handle.listener == *listener).for_each(|handle| handle.close());
     }
 
     /// Counts a connection for its address. If it comes too fast, it is not counted: returns how long it is held back
     /// before it is closed.
-    fn too_fast(&self, known: &mut Known, ip: IpAddr, limits: &ConnectionLimits, now: Instant) -> Option<Duration> {
+    fn too_fast(
+        &self,
+        known: &mut OpenConnections,
+        ip: IpAddr,
+        limits: &ConnectionLimits,
+        now: Instant,
+    ) -> Option<Duration> {
         let limit = limits.created_by_ip(ip)?;
         let is_forgotten = |rate: &mut Rate| rate.is_forgotten(now, self.windows);
         let rate = usage_map::entry(&mut known.created_by_ip, ip, OTHERS, is_forgotten, Rate::default);
         rate.record(1.0, now, self.windows);
-        let silence = rate.throttle(limit, now, self.windows).min(self.windows.length);
-        if silence.is_zero() {
+        let throttle = rate.throttle(limit, now, self.windows).min(self.windows.length);
+        if throttle.is_zero() {
             return None;
         }
         rate.record(-1.0, now, self.windows);
-        Some(silence)
+        Some(throttle)
     }
 }
 
-impl Known {
+impl OpenConnections {
     fn total(&self) -> usize {
         self.by_ip.values().sum()
     }
 
-    fn has_room(&self, listener: &Arc<str>, limits: &ConnectionLimits) -> bool {
+    fn has_capacity(&self, listener: &Arc<str>, limits: &ConnectionLimits) -> bool {
         let of_listener = self.by_listener.get(listener).copied().unwrap_or(0);
         of_listener < limits.of_listener(listener).connections_max
             && (limits.is_protected(listener) || self.total() < limits.of_broker.connections_max)
@@ -258,22 +264,23 @@ impl Known {
     /// As `SocketServer.closeExcessConnections`, but closes the longest silent of all, not those of each network
     /// thread.
     fn close_excess(&mut self, limits: &ConnectionLimits) {
-        let staying = self.seats.values().filter(|seat| !seat.is_to_leave());
+        let staying = self.handles.values().filter(|handle| !handle.must_close());
         let excess = staying.clone().count().saturating_sub(limits.of_broker.connections_max);
         if excess == 0 {
             return;
         }
-        let mut unprotected: Vec<&Arc<Seat>> = staying.filter(|seat| !limits.is_protected(&seat.listener)).collect();
-        unprotected.sort_by_key(|seat| seat.active_at()); // Stable: of those that came at once, the earliest.
-        unprotected.into_iter().take(excess).for_each(|seat| seat.leave());
+        let mut unprotected: Vec<&Arc<ConnectionHandle>> =
+            staying.filter(|handle| !limits.is_protected(&handle.listener)).collect();
+        unprotected.sort_by_key(|handle| handle.active_at()); // Stable: of those that came at once, the earliest.
+        unprotected.into_iter().take(excess).for_each(|handle| handle.close());
     }
 }
 
-impl Drop for ConnectionPlace {
+impl Drop for ConnectionSlot {
     fn drop(&mut self) {
         self.of_listener.open.leave();
         let mut known = self.counts.known.lock();
-        known.seats.remove(&self.number);
+        known.handles.remove(&self.number);
         *known.by_listener.get_mut(&self.listener).expect("counted when the place was given") -= 1;
         match known.by_ip[&self.ip] - 1 {
             0 => known.by_ip.remove(&self.ip),

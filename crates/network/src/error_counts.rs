@@ -61,7 +61,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_place_of_a_code_counts() {
+    fn each_occurrence_of_a_code_counts() {
         let counts = ErrorCounts::new(2);
         let partition = |error: ErrorCode| MetadataResponsePartition { error_code: error.code(), ..Default::default() };
         let topic = MetadataResponseTopic {

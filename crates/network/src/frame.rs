@@ -8,7 +8,7 @@ use env::Clock;
 use env::net::Receive;
 use tokio::io::AsyncReadExt;
 
-use crate::request_memory::{Charge, FREE_BYTES, FrameMemory};
+use crate::request_memory::{Charge, FREE_BYTES, RequestMemory};
 
 /// The receiving half of a connection. `next` may be dropped and called again: nothing that came is lost.
 pub struct FrameReader {
@@ -17,7 +17,7 @@ pub struct FrameReader {
     /// A length is believed up to this, the size of the last frame.
     believed_bytes: usize,
     charge: Option<Charge>,
-    memory: Arc<FrameMemory>,
+    memory: Arc<RequestMemory>,
     clock: Arc<dyn Clock>,
     frame_bytes_max: usize,
     has_received: bool,
@@ -52,7 +52,7 @@ const PREFIX_BYTES: usize = 4;
 impl FrameReader {
     pub fn new(
         receiver: Box<dyn Receive>,
-        memory: Arc<FrameMemory>,
+        memory: Arc<RequestMemory>,
         clock: Arc<dyn Clock>,
         frame_bytes_max: usize,
     ) -> Self {

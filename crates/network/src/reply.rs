@@ -10,18 +10,18 @@ use env::net::Send;
 use smallvec::{SmallVec, smallvec};
 use tokio::io::AsyncWriteExt;
 
-use crate::response_memory::Share;
+use crate::response_memory::Reservation;
 
 /// One response, whole: its length prefix included.
 pub struct Reply {
     /// A frame, or two halves of one with records in between.
-    pieces: SmallVec<[Piece; 3]>,
+    chunks: SmallVec<[Chunk; 3]>,
     /// The share of the memory for records, held until everything has left.
-    share: Option<Share>,
+    reservation: Option<Reservation>,
 }
 
 /// Bytes in memory, or a range of a file.
-pub enum Piece {
+pub enum Chunk {
     /// An encoded response that nobody else holds.
     Frame(Vec<u8>),
     Memory(Bytes),
@@ -32,13 +32,13 @@ pub enum Piece {
     },
 }
 
-impl Piece {
+impl Chunk {
     #[inline]
     pub fn memory_bytes(&self) -> usize {
         match self {
-            Piece::Frame(bytes) => bytes.len(),
-            Piece::Memory(bytes) => bytes.len(),
-            Piece::File { .. } => 0,
+            Chunk::Frame(bytes) => bytes.len(),
+            Chunk::Memory(bytes) => bytes.len(),
+            Chunk::File { .. } => 0,
         }
     }
 
@@ -58,15 +58,15 @@ impl Piece {
 }
 
 /// The records of one partition. Mostly one piece.
-pub type Pieces = SmallVec<[Piece; 1]>;
+pub type Chunks = SmallVec<[Chunk; 1]>;
 
 /// The replies that leave together. Lives as long as the connection, and keeps its memory.
 #[derive(Default)]
 pub struct Outgoing {
-    pieces: VecDeque<Piece>,
+    chunks: VecDeque<Chunk>,
     /// How much of the first piece has left.
     sent_bytes: u64,
-    shares: Vec<Share>,
+    reservations: Vec<Reservation>,
 }
 
 /// How many pieces one system call takes.
@@ -75,13 +75,13 @@ const IO_SLICES_MAX: usize = 64;
 impl Reply {
     #[inline]
     pub fn from_bytes(frame: Vec<u8>) -> Self {
-        Self { pieces: smallvec![Piece::Frame(frame)], share: None }
+        Self { chunks: smallvec![Chunk::Frame(frame)], reservation: None }
     }
 
     #[cfg(test)]
     pub(crate) fn bytes(&self) -> &[u8] {
-        match &self.pieces[..] {
-            [Piece::Frame(frame)] => frame,
+        match &self.chunks[..] {
+            [Chunk::Frame(frame)] => frame,
             _ => panic!("it has records"),
         }
     }
@@ -89,44 +89,48 @@ impl Reply {
     /// Whether the first field behind a header without tags is an error code other than NONE: so it is in ApiVersions.
     pub(crate) fn begins_with_error(&self) -> bool {
         const ERROR_AT: usize = 8;
-        match self.pieces.first() {
-            Some(Piece::Frame(frame)) => frame.get(ERROR_AT..ERROR_AT + 2) != Some(&[0, 0]),
+        match self.chunks.first() {
+            Some(Chunk::Frame(frame)) => frame.get(ERROR_AT..ERROR_AT + 2) != Some(&[0, 0]),
             _ => false,
         }
     }
 
-    /// A frame whose records are elsewhere: `records` fills its holes, in order, hole by hole. `share` is for records
+    /// A frame whose records are elsewhere: `records` fills its holes, in order, hole by hole. `reservation` is for records
     /// in memory.
-    pub fn with_records(frame: protocol::Segments, mut records: impl Iterator<Item = Pieces>, share: Share) -> Self {
-        let mut pieces = SmallVec::new();
+    pub fn with_records(
+        frame: protocol::Segments,
+        mut records: impl Iterator<Item = Chunks>,
+        reservation: Reservation,
+    ) -> Self {
+        let mut chunks = SmallVec::new();
         for segment in frame.into_segments() {
             match segment {
-                protocol::Segment::Bytes(bytes) => pieces.push(Piece::Memory(bytes)),
+                protocol::Segment::Bytes(bytes) => chunks.push(Chunk::Memory(bytes)),
                 protocol::Segment::Records { length } => {
                     let hole = records.next().expect("there are pieces for each hole");
-                    let bytes: u64 = hole.iter().map(Piece::len).sum();
+                    let bytes: u64 = hole.iter().map(Chunk::len).sum();
                     assert_eq!(bytes, length as u64, "the frame says how many bytes");
-                    pieces.extend(hole);
+                    chunks.extend(hole);
                 }
             }
         }
         assert!(records.next().is_none(), "there is a hole for each list of pieces");
-        Self { pieces, share: (!share.is_empty()).then_some(share) }
+        Self { chunks, reservation: (!reservation.is_empty()).then_some(reservation) }
     }
 }
 
 impl Outgoing {
     pub fn push(&mut self, reply: Reply) {
-        self.pieces.extend(reply.pieces);
-        self.shares.extend(reply.share);
+        self.chunks.extend(reply.chunks);
+        self.reservations.extend(reply.reservation);
     }
 
     /// Sends everything, in as few system calls as it takes.
     pub async fn send(&mut self, sender: &mut dyn Send) -> io::Result<()> {
-        while let Some(piece) = self.pieces.front() {
-            let sent_bytes = match piece {
-                Piece::Frame(_) | Piece::Memory(_) => self.send_memory(sender).await?,
-                Piece::File { file, at, len } => {
+        while let Some(chunk) = self.chunks.front() {
+            let sent_bytes = match chunk {
+                Chunk::Frame(_) | Chunk::Memory(_) => self.send_memory(sender).await?,
+                Chunk::File { file, at, len } => {
                     let left = usize::try_from(*len - self.sent_bytes).unwrap_or(usize::MAX);
                     let sent = sender.send_file(&**file, *at + self.sent_bytes, left).await?;
                     if sent == 0 && left > 0 {
@@ -141,8 +145,8 @@ impl Outgoing {
             };
             self.advance(sent_bytes);
         }
-        self.pieces.shrink_to(IO_SLICES_MAX);
-        self.shares.clear();
+        self.chunks.shrink_to(IO_SLICES_MAX);
+        self.reservations.clear();
         sender.flush().await
     }
 
@@ -150,11 +154,11 @@ impl Outgoing {
     async fn send_memory(&self, sender: &mut dyn Send) -> io::Result<u64> {
         let mut slices = SmallVec::<[IoSlice<'_>; IO_SLICES_MAX]>::new();
         let mut skipped = self.sent_bytes as usize;
-        for piece in self.pieces.iter().take(IO_SLICES_MAX) {
-            let bytes: &[u8] = match piece {
-                Piece::Frame(bytes) => bytes,
-                Piece::Memory(bytes) => bytes,
-                Piece::File { .. } => break,
+        for chunk in self.chunks.iter().take(IO_SLICES_MAX) {
+            let bytes: &[u8] = match chunk {
+                Chunk::Frame(bytes) => bytes,
+                Chunk::Memory(bytes) => bytes,
+                Chunk::File { .. } => break,
             };
             slices.push(IoSlice::new(&bytes[std::mem::take(&mut skipped)..]));
         }
@@ -170,11 +174,11 @@ impl Outgoing {
     /// Drops what has left, and pieces that are empty.
     fn advance(&mut self, bytes: u64) {
         self.sent_bytes += bytes;
-        while let Some(piece) = self.pieces.front()
-            && self.sent_bytes >= piece.len()
+        while let Some(chunk) = self.chunks.front()
+            && self.sent_bytes >= chunk.len()
         {
-            self.sent_bytes -= piece.len();
-            self.pieces.pop_front();
+            self.sent_bytes -= chunk.len();
+            self.chunks.pop_front();
         }
     }
 }

@@ -12,29 +12,29 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 /// The budget. Small frames, up to [`FREE_BYTES`], are not charged: the number of connections bounds them.
-pub struct FrameMemory {
+pub struct RequestMemory {
     bytes_max: usize,
-    state: Mutex<State>,
+    state: Mutex<Allocations>,
     freed: Notify,
 }
 
 /// What every connection may hold without being charged.
 pub const FREE_BYTES: usize = 16 * 1024;
 /// How long a frame waits for others to be served before it asks which one is too slow.
-const PATIENCE: Duration = Duration::from_secs(1);
+const EVICTION_DELAY: Duration = Duration::from_secs(1);
 /// Only a frame that is this many times slower than the one that waits is evicted.
 const SLOWER: u64 = 4;
 
 #[derive(Default)]
-struct State {
+struct Allocations {
     bytes: usize,
     next_id: u64,
-    receiving: BTreeMap<u64, Arc<Receiving>>,
+    receiving: BTreeMap<u64, Arc<IncomingFrame>>,
     /// The frame that may go beyond the budget, until it has been served or fits.
     beyond: Option<u64>,
 }
 
-struct Receiving {
+struct IncomingFrame {
     since: Instant,
     bytes: AtomicUsize,
     /// How long the frame has waited for memory, which is not the sender's fault.
@@ -46,8 +46,8 @@ struct Receiving {
 
 /// One frame's share of the budget. Dropping it gives the share back.
 pub struct Charge {
-    memory: Arc<FrameMemory>,
-    receiving: Arc<Receiving>,
+    memory: Arc<RequestMemory>,
+    receiving: Arc<IncomingFrame>,
     id: u64,
     complete: bool,
 }
@@ -56,13 +56,13 @@ pub struct Charge {
 #[derive(Debug, PartialEq)]
 pub struct Evicted;
 
-impl FrameMemory {
+impl RequestMemory {
     pub fn new(bytes_max: usize) -> Arc<Self> {
         Arc::new(Self { bytes_max, state: Mutex::default(), freed: Notify::new() })
     }
 
     pub fn begin(self: &Arc<Self>, now: Instant) -> Charge {
-        let receiving = Arc::new(Receiving {
+        let receiving = Arc::new(IncomingFrame {
             since: now,
             bytes: AtomicUsize::new(0),
             waited_ms: AtomicU64::new(0),
@@ -82,7 +82,7 @@ impl FrameMemory {
     }
 }
 
-impl Receiving {
+impl IncomingFrame {
     /// The rate at which the frame has come since it began, with `more` bytes added.
     fn bytes_per_second(&self, more: usize, now: Instant) -> u64 {
         let age_ms = now.since(self.since).as_millis() as u64;
@@ -95,7 +95,7 @@ impl Receiving {
     }
 }
 
-impl State {
+impl Allocations {
     /// Whether this frame may have this many bytes more. If so they are counted.
     fn admits(&mut self, id: u64, bytes: usize, bytes_max: usize) -> bool {
         let is_admitted = self.bytes + bytes <= bytes_max || *self.beyond.get_or_insert(id) == id;
@@ -136,7 +136,7 @@ impl Charge {
         if may_have() {
             return Ok(());
         }
-        let waiting = Waiting::new(receiving, clock);
+        let waiting = WaitGuard::new(receiving, clock);
         let own_bytes_per_second = receiving.bytes_per_second(bytes, waiting.began);
         while !receiving.is_evicted() {
             let freed = memory.freed.notified(); // Before the question, so that nothing is missed between.
@@ -144,14 +144,14 @@ impl Charge {
                 return Ok(());
             }
             let now = clock.now();
-            if now.since(waiting.began) >= PATIENCE {
+            if now.since(waiting.began) >= EVICTION_DELAY {
                 memory.state.lock().evict_slowest(own_bytes_per_second, now);
             }
             tokio::select! {
                 biased;
                 () = receiving.wake.notified() => {}
                 () = freed => {}
-                () = clock.sleep_until(now + PATIENCE) => {}
+                () = clock.sleep_until(now + EVICTION_DELAY) => {}
             }
         }
         Err(Evicted)
@@ -172,20 +172,20 @@ impl Charge {
 }
 
 /// A frame waits for memory as long as this lives.
-struct Waiting<'w> {
-    receiving: &'w Receiving,
+struct WaitGuard<'w> {
+    receiving: &'w IncomingFrame,
     clock: &'w dyn Clock,
     began: Instant,
 }
 
-impl<'w> Waiting<'w> {
-    fn new(receiving: &'w Receiving, clock: &'w dyn Clock) -> Self {
+impl<'w> WaitGuard<'w> {
+    fn new(receiving: &'w IncomingFrame, clock: &'w dyn Clock) -> Self {
         receiving.is_waiting.store(true, Ordering::Relaxed);
         Self { receiving, clock, began: clock.now() }
     }
 }
 
-impl Drop for Waiting<'_> {
+impl Drop for WaitGuard<'_> {
     fn drop(&mut self) {
         let waited_ms = self.clock.now().since(self.began).as_millis() as u64;
         self.receiving.waited_ms.fetch_add(waited_ms, Ordering::Relaxed);

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tally::{Distribution, Histogram, Level};
 
-use crate::connection::Times;
+use crate::connection::RequestTimestamps;
 
 pub struct RequestTimes {
     /// Requests that have come and may not begin yet.
@@ -55,7 +55,7 @@ impl RequestTimes {
     }
 
     #[inline]
-    pub fn record(&self, api: usize, times: &Times) {
+    pub fn record(&self, api: usize, times: &RequestTimestamps) {
         let Some(of_api) = self.by_api.get(api) else { return };
         let of_api = of_api.get_or_init(Box::default);
         of_api.total.record(times.sent - times.received);
@@ -89,7 +89,7 @@ impl ApiDistributions {
 
 impl RequestPhase {
     #[inline]
-    fn took(self, times: &Times) -> Duration {
+    fn took(self, times: &RequestTimestamps) -> Duration {
         match self {
             RequestPhase::RequestQueue => times.begun - times.received,
             RequestPhase::Local => times.waits - times.begun,
@@ -110,8 +110,14 @@ mod tests {
         let times = RequestTimes::new(2);
         assert!(times.read(1).is_none());
         let at = |millis: u64| Instant(millis * 1_000_000);
-        times.record(1, &Times { received: at(10), begun: at(10), waits: at(12), answered: at(15), sent: at(16) });
-        times.record(1, &Times { received: at(20), begun: at(21), waits: at(22), answered: at(22), sent: at(23) });
+        times.record(
+            1,
+            &RequestTimestamps { received: at(10), begun: at(10), waits: at(12), answered: at(15), sent: at(16) },
+        );
+        times.record(
+            1,
+            &RequestTimestamps { received: at(20), begun: at(21), waits: at(22), answered: at(22), sent: at(23) },
+        );
         let read = times.read(1).unwrap();
         assert_eq!(read.total.count(), 2);
         assert!(read.parts.iter().all(|part| part.count() == 2));
@@ -119,6 +125,6 @@ mod tests {
         assert_eq!(sums, [1, 3, 3, 2]);
         assert_eq!(read.total.sum().as_millis(), 9);
         assert!(times.read(0).is_none() && times.read(7).is_none());
-        times.record(7, &Times::default()); // No such API: nothing happens.
+        times.record(7, &RequestTimestamps::default()); // No such API: nothing happens.
     }
 }

@@ -8,7 +8,7 @@ use std::time::Duration;
 use env::Clock;
 use tokio::sync::Notify;
 
-pub struct AnswerMemory {
+pub struct ResponseMemory {
     bytes_max: usize,
     bytes: AtomicUsize,
     /// An answer has not found enough memory.
@@ -17,23 +17,23 @@ pub struct AnswerMemory {
 }
 
 /// One answer's part of the budget. Dropping it gives the memory back.
-pub struct Share {
-    memory: Arc<AnswerMemory>,
+pub struct Reservation {
+    memory: Arc<ResponseMemory>,
     bytes: usize,
 }
 
 /// The pause before another look. New records come to their file within a second, and then need no memory.
-const LOOK_AGAIN: Duration = Duration::from_millis(100);
+const RETRY_BACKOFF: Duration = Duration::from_millis(100);
 
-impl AnswerMemory {
+impl ResponseMemory {
     pub fn new(bytes_max: usize) -> Arc<Self> {
         Arc::new(Self { bytes_max, bytes: AtomicUsize::new(0), is_short: AtomicBool::new(false), freed: Notify::new() })
     }
 
     /// The share of a new answer, which is still empty.
     #[inline]
-    pub fn share(self: &Arc<Self>) -> Share {
-        Share { memory: self.clone(), bytes: 0 }
+    pub fn reserve(self: &Arc<Self>) -> Reservation {
+        Reservation { memory: self.clone(), bytes: 0 }
     }
 
     pub fn bytes(&self) -> usize {
@@ -47,12 +47,12 @@ impl AnswerMemory {
         tokio::select! {
             biased;
             () = freed => {}
-            () = clock.sleep_until(clock.now() + LOOK_AGAIN) => {}
+            () = clock.sleep_until(clock.now() + RETRY_BACKOFF) => {}
         }
     }
 }
 
-impl Share {
+impl Reservation {
     /// Takes memory. False if there is not enough: then nothing is taken. An answer that is alone has as much as it
     /// wants.
     #[inline]
@@ -79,7 +79,7 @@ impl Share {
     }
 }
 
-impl Drop for Share {
+impl Drop for Reservation {
     #[inline]
     fn drop(&mut self) {
         if self.bytes == 0 {
@@ -98,9 +98,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_answer_has_what_others_leave_and_gives_it_back() {
-        let memory = AnswerMemory::new(100);
-        let (mut first, mut second) = (memory.share(), memory.share());
+    fn a_response_reserves_free_memory_and_returns_it() {
+        let memory = ResponseMemory::new(100);
+        let (mut first, mut second) = (memory.reserve(), memory.reserve());
         assert!(first.take(60) && second.take(40) && !second.take(1) && !first.take(1));
         assert_eq!(memory.bytes(), 100);
         drop(first);
@@ -110,9 +110,9 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_larger_than_the_budget_passes_when_it_is_alone() {
-        let memory = AnswerMemory::new(100);
-        let (mut large, mut small) = (memory.share(), memory.share());
+    fn a_response_larger_than_the_budget_passes_when_it_is_alone() {
+        let memory = ResponseMemory::new(100);
+        let (mut large, mut small) = (memory.reserve(), memory.reserve());
         assert!(large.take(90) && large.take(90) && !small.take(1));
     }
 }

@@ -42,12 +42,12 @@ fn image_of(entries: &[&str]) -> Image {
 
 fn may(authorizer: &Authorizer, image: &Image, user: &str, operation: Operation, topic: &str) -> bool {
     let principal: Principal = user.parse().unwrap();
-    let who = Who::new(&principal, "10.1.2.3".parse().unwrap());
+    let who = AclSubject::new(&principal, "10.1.2.3".parse().unwrap());
     authorizer.rule(image, &who, operation, (ResourceType::Topic, topic)).is_allowed()
 }
 
 #[test]
-fn a_prohibition_wins_over_every_right_but_a_super_user_s() {
+fn deny_wins_over_allow_except_for_super_users() {
     let authorizer = Authorizer { super_users: ["User:root".parse().unwrap()].into(), ..Default::default() };
     let image = image_of(&["User:* allow all topic *", "User:* deny read topic se*", "User:root deny all topic *"]);
     let may = |user, operation, topic| may(&authorizer, &image, user, operation, topic);
@@ -58,7 +58,7 @@ fn a_prohibition_wins_over_every_right_but_a_super_user_s() {
 }
 
 #[test]
-fn what_no_entry_is_about_may_be_free() {
+fn a_resource_without_acls_can_be_open_to_everyone() {
     let open = Authorizer { allows_without_acls: true, ..Default::default() };
     let closed = Authorizer::default();
     let image = image_of(&["User:b allow read topic orders", "User:b allow read topic pay*"]);
@@ -71,7 +71,7 @@ fn what_no_entry_is_about_may_be_free() {
 }
 
 #[test]
-fn until_the_entries_are_known_only_super_users_may_ask() {
+fn until_the_acls_are_loaded_only_super_users_are_allowed() {
     let authorizer =
         Authorizer { super_users: [Principal::user("c")].into(), allows_without_acls: true, ..Default::default() };
     let image = Image::default();
@@ -83,7 +83,7 @@ fn until_the_entries_are_known_only_super_users_may_ask() {
 fn some_topic_is_left_to_write_to_unless_all_are_prohibited() {
     let writes = |entries: &[&str]| {
         let principal = Principal::user("a");
-        let who = Who::new(&principal, "10.1.2.3".parse().unwrap());
+        let who = AclSubject::new(&principal, "10.1.2.3".parse().unwrap());
         Authorizer::default().allows_some(&image_of(entries), &who, Operation::Write, ResourceType::Topic)
     };
     assert!(!writes(&[]) && !writes(&["User:a allow read topic q*"]) && !writes(&["User:b allow write topic q"]));
@@ -108,14 +108,14 @@ fn naive(
         4 => topic.starts_with(&entry.resource_name),
         _ => entry.resource_name == topic || entry.resource_name == "*",
     };
-    let about: Vec<_> = entries.iter().filter(|entry| entry.resource_type == 2).filter(is_about).collect();
-    if about.is_empty() {
+    let attributes: Vec<_> = entries.iter().filter(|entry| entry.resource_type == 2).filter(is_about).collect();
+    if attributes.is_empty() {
         return free;
     }
     let is_meant = |entry: &&&AccessControlEntryRecord| {
         (entry.principal == user || entry.principal == "User:*") && (entry.host == host || entry.host == "*")
     };
-    let mine: Vec<_> = about.iter().filter(is_meant).collect();
+    let mine: Vec<_> = attributes.iter().filter(is_meant).collect();
     let has = |permission, operations: &[i8]| {
         mine.iter().any(|entry| entry.permission_type == permission && operations.contains(&entry.operation))
     };
@@ -130,7 +130,7 @@ fn naive(
 }
 
 #[test]
-fn random_entries_are_judged_as_one_by_one() {
+fn random_acls_match_the_reference_implementation() {
     let state = Cell::new(4u64);
     let pick = |count: usize| {
         // Knuth's MMIX, of which the upper half is random enough.
@@ -159,10 +159,10 @@ fn random_entries_are_judged_as_one_by_one() {
             let (user, host) = (text(&["User:x", "User:y", "Group:x"]), text(&["10.0.0.1", "10.0.0.2"]));
             let (topic, operation) = (text(&["a", "ab", "abcd", "b", "c", "*"]), Operation::EACH[1 + pick(9)]);
             let principal: Principal = user.parse().unwrap();
-            let who = Who::new(&principal, host.parse().unwrap());
-            let ruling = authorizer.rule(&image, &who, operation, (ResourceType::Topic, &topic));
+            let who = AclSubject::new(&principal, host.parse().unwrap());
+            let decision = authorizer.rule(&image, &who, operation, (ResourceType::Topic, &topic));
             let wanted = naive(&entries, &user, &host, operation, &topic, authorizer.allows_without_acls);
-            assert_eq!(ruling.is_allowed(), wanted, "{user} {host} {operation:?} {topic}: {entries:#?}");
+            assert_eq!(decision.is_allowed(), wanted, "{user} {host} {operation:?} {topic}: {entries:#?}");
             *(if wanted { &mut allowed } else { &mut denied }) += 1;
         }
     }

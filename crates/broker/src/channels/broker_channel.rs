@@ -11,7 +11,7 @@ use protocol::Request;
 use record::BrokerId;
 use tokio::sync::Mutex;
 
-pub struct ToBrokers {
+pub struct BrokerChannel {
     env: Env,
     links: Links,
     node_id: BrokerId,
@@ -34,7 +34,7 @@ pub enum Purpose {
     /// The end of a transaction, to the leaders of its partitions.
     Markers,
     /// From the leader of a partition that a share group consumes, or the group's coordinator, to a share coordinator.
-    ShareStates,
+    ShareCoordinators,
     /// From the leader of a partition to the coordinator of a transaction.
     Verification,
 }
@@ -42,7 +42,7 @@ pub enum Purpose {
 /// How often a request that waits for its connection checks whether the broker is still there.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
-impl ToBrokers {
+impl BrokerChannel {
     pub fn new(
         env: Env,
         links: Links,
@@ -129,7 +129,7 @@ impl Purpose {
             Purpose::DeadLetters => "dead-letters",
             Purpose::LatestOffsets => "latest-offsets",
             Purpose::Markers => "transaction-markers",
-            Purpose::ShareStates => "share-states",
+            Purpose::ShareCoordinators => "share-states",
             Purpose::Verification => "transaction-verification",
         }
     }

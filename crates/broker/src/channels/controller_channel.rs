@@ -15,18 +15,18 @@ use protocol::{ErrorCode, Message, Request, RequestFrame, View, decode_response_
 use record::BrokerId;
 use tokio::sync::Mutex;
 
-use super::local_controller::{Answered, LocalController};
-use crate::peer::Asker;
+use super::local_controller::{ControllerResponse, LocalController};
+use crate::peer::Requester;
 
 /// Who leads the quorum, and where it listens for others.
 pub type FindActive = dyn Fn() -> Option<(BrokerId, Option<Address>)> + Send + Sync;
 
-pub struct ToController {
+pub struct ControllerChannel {
     env: Env,
     links: Links,
     node_id: BrokerId,
     /// The controller of this node, if it has one.
-    here: Option<Arc<dyn LocalController>>,
+    local: Option<Arc<dyn LocalController>>,
     find_active: Box<FindActive>,
     /// `controller.socket.timeout.ms`
     timeout: Duration,
@@ -50,18 +50,18 @@ pub enum Purpose {
 
 const PURPOSES: usize = 6;
 /// The pause before another try, while no leader is known or the node that was asked does not lead.
-const PAUSE: Duration = Duration::from_millis(50);
+const RETRY_BACKOFF: Duration = Duration::from_millis(50);
 /// How often to look, while an answer is awaited, whether its controller still leads.
-const LOOK_EVERY: Duration = Duration::from_millis(100);
+const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// How long a request is sent again, to whoever leads then, if the answer is NOT_CONTROLLER or there is none.
 const RETRY_MAX: Duration = Duration::from_secs(60);
 
-impl ToController {
+impl ControllerChannel {
     pub fn new(
         env: Env,
         links: Links,
         node_id: BrokerId,
-        here: Option<Arc<impl LocalController>>,
+        local: Option<Arc<impl LocalController>>,
         find_active: Box<FindActive>,
         timeout: Duration,
     ) -> Self {
@@ -69,7 +69,7 @@ impl ToController {
             env,
             links,
             node_id,
-            here: here.map(|here| here as _),
+            local: local.map(|local| local as _),
             find_active,
             timeout,
             connections: Default::default(),
@@ -114,8 +114,8 @@ impl ToController {
         let unknown =
             || CallError::Closed { peer: "the active controller".to_owned(), reason: "nobody leads".to_owned() };
         let (id, address) = (self.find_active)().ok_or_else(unknown)?;
-        match &self.here {
-            Some(here) if id == self.node_id => self.call_here(here, request, *versions.end()).await,
+        match &self.local {
+            Some(local) if id == self.node_id => self.call_local(local, request, *versions.end()).await,
             _ => {
                 let call = async {
                     let address = address.ok_or_else(unknown)?;
@@ -142,35 +142,35 @@ impl ToController {
     /// Ends when another node leads. A leader that stands still answers nobody, and the next one waits for heartbeats.
     async fn until_another_leads(&self, asked: BrokerId) {
         while (self.find_active)().is_none_or(|(id, _)| id == asked) {
-            self.env.clock.sleep_until(self.env.clock.now() + LOOK_EVERY).await;
+            self.env.clock.sleep_until(self.env.clock.now() + CHECK_INTERVAL).await;
         }
     }
 
     /// Asks this node's controller as if it were elsewhere, but without sockets.
-    async fn call_here<R: Request>(
+    async fn call_local<R: Request>(
         &self,
-        here: &Arc<dyn LocalController>,
+        local: &Arc<dyn LocalController>,
         request: &R,
         version: i16,
     ) -> Result<R::Response, CallError> {
         let encode = |error| CallError::Encode { api_key: R::KEY, version, error };
         let frame = protocol::encode_request(request, version, 0, None).map_err(encode)?;
-        let answered = here.clone().begin(Bytes::from(frame).slice(4..), Asker::here()).await;
+        let answered = local.clone().begin(Bytes::from(frame).slice(4..), Requester::local()).await;
         let closed = |Close(reason)| CallError::Closed { peer: "this node's controller".to_owned(), reason };
-        let Answered { frame, .. } = answered.map_err(closed)?;
+        let ControllerResponse { frame, .. } = answered.map_err(closed)?;
         let decode = |error| CallError::Decode { api_key: R::KEY, version, error };
         let (_, body) = decode_response_header(R::KEY, version, &frame[4..]).map_err(decode)?;
         Ok(<R::Response as protocol::Message>::View::decode(version, body).map_err(decode)?.to_message())
     }
 
     /// Passes a client's request on as it came, without its length. The answer is a whole frame. Tries again while nobody leads.
-    pub async fn forward(&self, frame: &Bytes, client: &Asker) -> Result<Answered, ErrorCode> {
+    pub async fn forward(&self, frame: &Bytes, client: &Requester) -> Result<ControllerResponse, ErrorCode> {
         let give_up_at = self.env.clock.now() + RETRY_MAX;
         loop {
-            let answered = match ((self.find_active)(), &self.here) {
-                (Some((id, _)), Some(here)) if id == self.node_id => {
-                    let asker = Asker { was_forwarded: true, ..client.clone() };
-                    Some(here.clone().begin(frame.clone(), asker).await.map_err(|Close(reason)| {
+            let answered = match ((self.find_active)(), &self.local) {
+                (Some((id, _)), Some(local)) if id == self.node_id => {
+                    let requester = Requester { was_forwarded: true, ..client.clone() };
+                    Some(local.clone().begin(frame.clone(), requester).await.map_err(|Close(reason)| {
                         tracing::debug!(reason, "a request that was passed on to the controller is refused");
                         ErrorCode::UnsupportedVersion
                     }))
@@ -179,52 +179,52 @@ impl ToController {
                 (None | Some((_, None)), _) => None,
             };
             match answered {
-                Some(Ok(answered)) if answered.is_of_no_controller() => {}
+                Some(Ok(answered)) if answered.is_not_controller() => {}
                 Some(answered) => return answered,
                 None => {}
             }
             if self.env.clock.now() >= give_up_at {
                 return Err(ErrorCode::RequestTimedOut);
             }
-            self.env.clock.sleep_until(self.env.clock.now() + PAUSE).await;
+            self.env.clock.sleep_until(self.env.clock.now() + RETRY_BACKOFF).await;
         }
     }
 
     /// As [`Self::forward`], for a request that has no frame yet. Requests of this node's own go in its own name.
-    pub async fn ask<R: Request>(
+    pub async fn submit<R: Request>(
         &self,
         request: &R,
         version: i16,
         client_id: Option<&str>,
-        client: &Asker,
+        client: &Requester,
     ) -> Result<(R::Response, Duration), ErrorCode> {
-        if client.is_here() {
-            return Ok((self.ask_for_itself(request, version).await?, Duration::ZERO));
+        if client.is_local() {
+            return Ok((self.send_own(request, version).await?, Duration::ZERO));
         }
         let unreadable = |error: &dyn std::fmt::Display| {
             tracing::error!(api = ?R::KEY, version, %error, "a request to the controller cannot be encoded, or its answer cannot be read");
             ErrorCode::UnknownServerError
         };
         let frame = protocol::encode_request(request, version, 0, client_id).map_err(|error| unreadable(&error))?;
-        let Answered { frame, silence, .. } = self.forward(&Bytes::from(frame).slice(4..), client).await?;
+        let ControllerResponse { frame, throttle, .. } = self.forward(&Bytes::from(frame).slice(4..), client).await?;
         let (_, body) = decode_response_header(R::KEY, version, &frame[4..]).map_err(|error| unreadable(&error))?;
         let response = <R::Response as protocol::Message>::decode(version, body).map_err(|error| unreadable(&error))?;
-        Ok((response, silence))
+        Ok((response, throttle))
     }
 
     /// Sends this node's own request. Tries again while nobody leads.
-    async fn ask_for_itself<R: Request>(&self, request: &R, version: i16) -> Result<R::Response, ErrorCode> {
+    async fn send_own<R: Request>(&self, request: &R, version: i16) -> Result<R::Response, ErrorCode> {
         let give_up_at = self.env.clock.now() + RETRY_MAX;
         while self.env.clock.now() < give_up_at {
             if let Ok(response) = self.call_at(Purpose::Forwarding, request, version..=version, self.timeout).await {
-                let mut is_of_no_controller = false;
+                let mut is_not_controller = false;
                 let not_controller = ErrorCode::NotController.code();
-                response.each_error_code(version, &mut |code| is_of_no_controller |= code == not_controller);
-                if !is_of_no_controller {
+                response.each_error_code(version, &mut |code| is_not_controller |= code == not_controller);
+                if !is_not_controller {
                     return Ok(response);
                 }
             }
-            self.env.clock.sleep_until(self.env.clock.now() + PAUSE).await;
+            self.env.clock.sleep_until(self.env.clock.now() + RETRY_BACKOFF).await;
         }
         Err(ErrorCode::RequestTimedOut)
     }
@@ -235,8 +235,8 @@ impl ToController {
         id: BrokerId,
         address: Address,
         frame: &Bytes,
-        client: &Asker,
-    ) -> Option<Result<Answered, ErrorCode>> {
+        client: &Requester,
+    ) -> Option<Result<ControllerResponse, ErrorCode>> {
         let principal = DefaultPrincipalData {
             r#type: client.principal.kind.clone(),
             name: client.principal.name.clone(),
@@ -264,7 +264,7 @@ impl ToController {
             (Some(ErrorCode::None), Some(data)) => {
                 let length = (data.len() as u32).to_be_bytes();
                 let errors = errors_of(frame, &data);
-                Some(Ok(Answered { frame: [&length[..], &data].concat(), silence: Duration::ZERO, errors }))
+                Some(Ok(ControllerResponse { frame: [&length[..], &data].concat(), throttle: Duration::ZERO, errors }))
             }
             (Some(ErrorCode::NotController), _) => None,
             (error, _) => Some(Err(error.unwrap_or(ErrorCode::UnknownServerError))),

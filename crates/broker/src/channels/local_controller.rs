@@ -7,29 +7,29 @@ use env::BoxFuture;
 use network::connection::Close;
 use protocol::ErrorCode;
 
-use crate::peer::Asker;
+use crate::peer::Requester;
 
 pub trait LocalController: Send + Sync + 'static {
     /// Starts to handle a request frame without its length prefix. If the request cannot be decoded or is not
     /// supported, the result is the reason to close the connection.
-    fn begin(self: Arc<Self>, frame: Bytes, asker: Asker) -> BoxFuture<ControllerAnswer>;
+    fn begin(self: Arc<Self>, frame: Bytes, requester: Requester) -> BoxFuture<ControllerResult>;
 }
 
-pub type ControllerAnswer = Result<Answered, Close>;
+pub type ControllerResult = Result<ControllerResponse, Close>;
 
 /// An answer that is ready to be sent.
-pub struct Answered {
+pub struct ControllerResponse {
     /// The whole frame, with its length.
     pub frame: Vec<u8>,
     /// The client's throttle time.
-    pub silence: Duration,
+    pub throttle: Duration,
     /// Every error code in the answer, as Kafka's metrics count them.
     pub errors: Vec<i16>,
 }
 
-impl Answered {
+impl ControllerResponse {
     /// Whether the node is not the active controller, so that another one must be asked.
-    pub fn is_of_no_controller(&self) -> bool {
+    pub fn is_not_controller(&self) -> bool {
         self.errors.contains(&ErrorCode::NotController.code())
     }
 }

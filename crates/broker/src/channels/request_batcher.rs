@@ -11,7 +11,7 @@ use tokio::sync::oneshot;
 /// Sends questions to a broker, and gives as many answers, in their order.
 type Send<Q, A> = dyn Fn(BrokerId, Vec<Q>) -> BoxFuture<Vec<A>> + std::marker::Send + Sync;
 
-pub struct Batches<Q, A> {
+pub struct RequestBatcher<Q, A> {
     env: Env,
     name: &'static str,
     send: Box<Send<Q, A>>,
@@ -21,25 +21,25 @@ pub struct Batches<Q, A> {
 struct Queue<Q, A> {
     /// Questions, each with the sender for its answer.
     waiting: Vec<(Q, oneshot::Sender<A>)>,
-    is_asking: bool,
+    is_sending: bool,
 }
 
 /// The most questions in one request.
-const QUESTIONS_MAX: usize = 1000;
+const REQUESTS_MAX: usize = 1000;
 
-impl<Q: std::marker::Send + 'static, A: std::marker::Send + 'static> Batches<Q, A> {
+impl<Q: std::marker::Send + 'static, A: std::marker::Send + 'static> RequestBatcher<Q, A> {
     pub fn new(env: Env, name: &'static str, send: Box<Send<Q, A>>) -> Arc<Self> {
         Arc::new(Self { env, name, send, queues: Mutex::default() })
     }
 
     /// `None` only if the node stops meanwhile.
-    pub async fn ask(self: &Arc<Self>, broker: BrokerId, question: Q) -> Option<A> {
+    pub async fn submit(self: &Arc<Self>, broker: BrokerId, question: Q) -> Option<A> {
         let (answer, answered) = oneshot::channel();
         let begins = {
             let mut queues = self.queues.lock();
-            let queue = queues.entry(broker).or_insert_with(|| Queue { waiting: Vec::new(), is_asking: false });
+            let queue = queues.entry(broker).or_insert_with(|| Queue { waiting: Vec::new(), is_sending: false });
             queue.waiting.push((question, answer));
-            !std::mem::replace(&mut queue.is_asking, true)
+            !std::mem::replace(&mut queue.is_sending, true)
         };
         if begins {
             self.env.spawn.task(self.name, Box::pin(self.clone().work(broker)));
@@ -53,16 +53,16 @@ impl<Q: std::marker::Send + 'static, A: std::marker::Send + 'static> Batches<Q, 
                 let mut queues = self.queues.lock();
                 let queue = queues.get_mut(&broker).expect("who asks has made it");
                 if queue.waiting.is_empty() {
-                    queue.is_asking = false;
+                    queue.is_sending = false;
                     return;
                 }
-                let count = queue.waiting.len().min(QUESTIONS_MAX);
+                let count = queue.waiting.len().min(REQUESTS_MAX);
                 queue.waiting.drain(..count).collect()
             };
             let (questions, askers): (Vec<Q>, Vec<oneshot::Sender<A>>) = asked.into_iter().unzip();
             let answers = (self.send)(broker, questions).await;
-            for (asker, answer) in askers.into_iter().zip(answers) {
-                let _ = asker.send(answer);
+            for (requester, answer) in askers.into_iter().zip(answers) {
+                let _ = requester.send(answer);
             }
         }
     }

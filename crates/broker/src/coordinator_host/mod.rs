@@ -20,61 +20,61 @@ use replication::{Partition, Replicas};
 use tokio::sync::{Notify, oneshot};
 
 use self::loader::replay;
-pub use self::partition_writer::{PartitionLog, Written};
+pub use self::partition_writer::{CoordinatorRecord, PartitionLog};
 pub use self::shard::Shard;
-use self::state_machine::Ticket;
-pub use self::state_machine::{Answers, Coordinator};
+use self::state_machine::ResponseSender;
+pub use self::state_machine::{Coordinator, Responses};
 
 /// The coordinators of one kind. All clones share them.
-pub struct Host<C: Coordinator> {
-    inner: Arc<Inner<C>>,
+pub struct CoordinatorHost<C: Coordinator> {
+    inner: Arc<HostInner<C>>,
 }
 
-impl<C: Coordinator> Clone for Host<C> {
+impl<C: Coordinator> Clone for CoordinatorHost<C> {
     fn clone(&self) -> Self {
         Self { inner: self.inner.clone() }
     }
 }
 
-type LookAfter<C> = dyn Fn(&Arc<Shard<C>>) + Send + Sync;
+type AfterUse<C> = dyn Fn(&Arc<Shard<C>>) + Send + Sync;
 
-struct Inner<C: Coordinator> {
+struct HostInner<C: Coordinator> {
     env: Env,
     replicas: Arc<Replicas>,
     make: Box<dyn Fn() -> C + Send + Sync>,
     /// Called after every use of a machine.
-    look_after: Box<LookAfter<C>>,
-    state: Mutex<State<C>>,
+    after_use: Box<AfterUse<C>>,
+    state: Mutex<HostedShards<C>>,
     wake: Notify,
-    /// When `keep_time` looks again by itself, in nanoseconds. Whoever has an earlier deadline wakes it.
-    next_look: AtomicU64,
+    /// When `run_timers` looks again by itself, in nanoseconds. Whoever has an earlier deadline wakes it.
+    next_wakeup: AtomicU64,
     closed: AtomicBool,
 }
 
-struct State<C: Coordinator> {
+struct HostedShards<C: Coordinator> {
     /// How many partitions the topic has; 0 before it exists.
     partitions: i32,
     shards: BTreeMap<i32, Arc<Shard<C>>>,
 }
 
-impl<C: Coordinator> Host<C> {
+impl<C: Coordinator> CoordinatorHost<C> {
     pub fn new(
         env: Env,
         replicas: Arc<Replicas>,
         make: Box<dyn Fn() -> C + Send + Sync>,
-        look_after: Box<LookAfter<C>>,
+        after_use: Box<AfterUse<C>>,
     ) -> Self {
-        let inner = Arc::new(Inner {
+        let inner = Arc::new(HostInner {
             env,
             replicas,
             make,
-            look_after,
-            state: Mutex::new(State { partitions: 0, shards: BTreeMap::new() }),
+            after_use,
+            state: Mutex::new(HostedShards { partitions: 0, shards: BTreeMap::new() }),
             wake: Notify::new(),
-            next_look: AtomicU64::new(u64::MAX),
+            next_wakeup: AtomicU64::new(u64::MAX),
             closed: AtomicBool::new(false),
         });
-        inner.env.spawn.task(C::SERVES, Box::pin(keep_time(inner.clone())));
+        inner.env.spawn.task(C::SERVES, Box::pin(run_timers(inner.clone())));
         Self { inner }
     }
 
@@ -114,7 +114,7 @@ impl<C: Coordinator> Host<C> {
     pub fn with<T>(
         &self,
         shard: &Arc<Shard<C>>,
-        work: impl FnOnce(&mut C, &mut PartitionLog, Now) -> (T, Answers<C>),
+        work: impl FnOnce(&mut C, &mut PartitionLog, Now) -> (T, Responses<C>),
     ) -> Option<T> {
         let done = shard.with(&*self.inner.env.clock, work);
         self.inner.after(shard);
@@ -122,11 +122,11 @@ impl<C: Coordinator> Host<C> {
     }
 
     /// Asks a machine. `None` if it resigns before it has answered.
-    pub async fn ask(
+    pub async fn submit(
         &self,
         shard: &Arc<Shard<C>>,
-        request: impl FnOnce(&mut C, &mut PartitionLog, Ticket<C>, Now) -> Answers<C>,
-    ) -> Option<C::Answer> {
+        request: impl FnOnce(&mut C, &mut PartitionLog, ResponseSender<C>, Now) -> Responses<C>,
+    ) -> Option<C::Response> {
         let (ticket, answer) = oneshot::channel();
         self.with(shard, |machine, log, now| ((), request(machine, log, ticket, now)));
         answer.await.ok()
@@ -140,12 +140,12 @@ impl<C: Coordinator> Host<C> {
     }
 }
 
-impl<C: Coordinator> Inner<C> {
+impl<C: Coordinator> HostInner<C> {
     fn lead_or_resign(self: &Arc<Self>, index: i32) {
         let partition = self.replicas.partition(C::TOPIC, index).filter(|partition| partition.is_leader());
         let mut state = self.state.lock();
-        let here = state.shards.get(&index);
-        if let (Some(shard), Some(partition)) = (here, &partition)
+        let local = state.shards.get(&index);
+        if let (Some(shard), Some(partition)) = (local, &partition)
             && shard.leads(partition)
         {
             return;
@@ -178,11 +178,11 @@ impl<C: Coordinator> Inner<C> {
 
     /// Called after every use of a shard: its deadline may have moved, or a failed append may have ended it.
     fn after(self: &Arc<Self>, shard: &Arc<Shard<C>>) {
-        (self.look_after)(shard);
+        (self.after_use)(shard);
         if shard.is_lost() {
             self.lead_or_resign(shard.index());
         }
-        if shard.next_deadline().is_some_and(|deadline| deadline.0 < self.next_look.load(Ordering::Acquire)) {
+        if shard.next_deadline().is_some_and(|deadline| deadline.0 < self.next_wakeup.load(Ordering::Acquire)) {
             self.wake.notify_one();
         }
     }
@@ -194,21 +194,21 @@ impl<C: Coordinator> Inner<C> {
 }
 
 /// The only task of all coordinators of a kind. It tells them what has been committed and what time it is.
-async fn keep_time<C: Coordinator>(inner: Arc<Inner<C>>) {
+async fn run_timers<C: Coordinator>(inner: Arc<HostInner<C>>) {
     while !inner.closed.load(Ordering::Acquire) {
         let clock = &*inner.env.clock;
-        inner.next_look.store(0, Ordering::Release); // Nobody needs to wake this task now.
+        inner.next_wakeup.store(0, Ordering::Release); // Nobody needs to wake this task now.
         let shards: Vec<Arc<Shard<C>>> = inner.state.lock().shards.values().cloned().collect();
         for shard in &shards {
-            if shard.look(clock) {
-                (inner.look_after)(shard);
+            if shard.catch_up(clock) {
+                (inner.after_use)(shard);
             }
             if shard.is_lost() {
                 inner.lead_or_resign(shard.index());
             }
         }
         let next = shards.iter().filter_map(|shard| shard.next_deadline()).min().unwrap_or(Instant::NEVER);
-        inner.next_look.store(next.0, Ordering::Release);
+        inner.next_wakeup.store(next.0, Ordering::Release);
         // A deadline that came in between has seen the 0 and woken nobody.
         let missed =
             shards.iter().filter_map(|shard| shard.next_deadline()).min().is_some_and(|deadline| deadline < next);
@@ -225,9 +225,9 @@ async fn keep_time<C: Coordinator>(inner: Arc<Inner<C>>) {
 }
 
 /// The pause after a failed attempt.
-const PAUSE: Duration = Duration::from_secs(10);
+const RETRY_BACKOFF: Duration = Duration::from_secs(10);
 
-async fn load<C: Coordinator>(inner: Arc<Inner<C>>, shard: Arc<Shard<C>>) {
+async fn load<C: Coordinator>(inner: Arc<HostInner<C>>, shard: Arc<Shard<C>>) {
     match replay(&shard).await {
         Ok(end) => {
             shard.loaded(&*inner.env.clock, end);
@@ -239,7 +239,7 @@ async fn load<C: Coordinator>(inner: Arc<Inner<C>>, shard: Arc<Shard<C>>) {
             let partition = shard.partition().name();
             tracing::error!(%partition, reason, "the {} of this partition cannot be loaded; the next attempt is in 10 s", C::SERVES);
             let clock = &*inner.env.clock;
-            clock.sleep_until(clock.now() + PAUSE).await;
+            clock.sleep_until(clock.now() + RETRY_BACKOFF).await;
             // What was loaded so far goes with the machine.
             shard.resign();
             inner.lead_or_resign(shard.index());

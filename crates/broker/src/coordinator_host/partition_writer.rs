@@ -10,7 +10,7 @@ use storage::producer_state::ProducerError;
 use storage::validate::{Origin, ValidateError};
 
 /// Records that a partition can hold.
-pub trait Written: Sized {
+pub trait CoordinatorRecord: Sized {
     /// The batch with the records of one step, and its origin.
     fn batch(records: &[Self], now: Timestamp) -> (Vec<u8>, Origin);
 }
@@ -26,7 +26,7 @@ impl PartitionLog {
         Self { partition, epoch, now: Timestamp(wall_ms) }
     }
 
-    fn append_batch<R: Written>(&self, records: &[R]) -> Result<Offset, AppendError> {
+    fn append_batch<R: CoordinatorRecord>(&self, records: &[R]) -> Result<Offset, AppendError> {
         // In a later epoch, the leader has another machine, which may have written already.
         if self.partition.leader_epoch() != self.epoch {
             return Err(AppendError::NotLeader);
@@ -59,7 +59,7 @@ impl PartitionLog {
     }
 }
 
-impl<R: Written> MachineLog<R> for PartitionLog {
+impl<R: CoordinatorRecord> MachineLog<R> for PartitionLog {
     fn append(&mut self, records: &[R], atomic: bool) -> Result<Offset, AppendError> {
         match self.append_batch(records) {
             Err(AppendError::TooLarge) if !atomic && records.len() > 1 => {

@@ -9,7 +9,7 @@ use record::{BatchView, LeaderEpoch, Offset, Record};
 use replication::Partition;
 
 use super::partition_writer::PartitionLog;
-use super::state_machine::{Answers, Coordinator};
+use super::state_machine::{Coordinator, Responses};
 
 pub struct Shard<C: Coordinator> {
     partition: Arc<Partition>,
@@ -54,7 +54,7 @@ impl<C: Coordinator> Shard<C> {
 
     /// Tells the machine what has been committed since the last look, and what is due. Returns false if there was
     /// nothing.
-    pub(super) fn look(&self, clock: &dyn Clock) -> bool {
+    pub(super) fn catch_up(&self, clock: &dyn Clock) -> bool {
         let has_committed = self.committed.swap(false, Ordering::AcqRel);
         if has_committed {
             let high_watermark = self.high_watermark();
@@ -107,7 +107,7 @@ impl<C: Coordinator> Shard<C> {
     pub fn with<T>(
         &self,
         clock: &dyn Clock,
-        work: impl FnOnce(&mut C, &mut PartitionLog, Now) -> (T, Answers<C>),
+        work: impl FnOnce(&mut C, &mut PartitionLog, Now) -> (T, Responses<C>),
     ) -> Option<T> {
         let now = Now::of(clock);
         let mut log = PartitionLog::new(self.partition.clone(), self.epoch, now.wall_ms);
@@ -120,7 +120,7 @@ impl<C: Coordinator> Shard<C> {
 }
 
 /// Sends the answers. Clients that have gone away get none.
-fn send<C: Coordinator>(answers: Answers<C>) {
+fn send<C: Coordinator>(answers: Responses<C>) {
     for (ticket, answer) in answers {
         let _ = ticket.send(answer);
     }

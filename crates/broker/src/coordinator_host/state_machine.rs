@@ -4,17 +4,17 @@ use machine::Now;
 use record::{BatchView, Offset, Record};
 use tokio::sync::oneshot;
 
-use super::partition_writer::{PartitionLog, Written};
+use super::partition_writer::{CoordinatorRecord, PartitionLog};
 
 /// The way of an answer to whoever has asked.
-pub type Ticket<C> = oneshot::Sender<<C as Coordinator>::Answer>;
+pub type ResponseSender<C> = oneshot::Sender<<C as Coordinator>::Response>;
 
-pub type Answers<C> = Vec<(Ticket<C>, <C as Coordinator>::Answer)>;
+pub type Responses<C> = Vec<(ResponseSender<C>, <C as Coordinator>::Response)>;
 
 /// The machine that coordinates one partition.
 pub trait Coordinator: Sized + Send + 'static {
-    type Record: Written;
-    type Answer: Send + 'static;
+    type Record: CoordinatorRecord;
+    type Response: Send + 'static;
 
     const TOPIC: &'static str;
     /// What this coordinator serves, in words for the log.
@@ -22,10 +22,10 @@ pub trait Coordinator: Sized + Send + 'static {
 
     /// Takes a record of the log while the machine loads, in the log's order. It may be a control record.
     fn replay(&mut self, batch: &BatchView<'_>, record: &Record<'_>) -> Result<(), String>;
-    fn loaded(&mut self, log: &mut PartitionLog, log_end: Offset, high_watermark: Offset, now: Now) -> Answers<Self>;
-    fn committed(&mut self, high_watermark: Offset) -> Answers<Self>;
+    fn loaded(&mut self, log: &mut PartitionLog, log_end: Offset, high_watermark: Offset, now: Now) -> Responses<Self>;
+    fn committed(&mut self, high_watermark: Offset) -> Responses<Self>;
     fn next_deadline(&self) -> Option<Instant>;
-    fn tick(&mut self, log: &mut PartitionLog, now: Now) -> Answers<Self>;
+    fn tick(&mut self, log: &mut PartitionLog, now: Now) -> Responses<Self>;
     fn is_lost(&self) -> bool;
-    fn resign(self) -> Answers<Self>;
+    fn resign(self) -> Responses<Self>;
 }

@@ -18,7 +18,7 @@ fn key(partition: i32) -> PartitionKey {
     PartitionKey { topic: TopicKey::Name("t".into()), partition }
 }
 
-fn wanted(partitions: &[i32]) -> Vec<AskedPartition> {
+fn wanted(partitions: &[i32]) -> Vec<RequestedPartition> {
     let request = PartitionRequest {
         fetch_offset: 0,
         bytes_max: 100,
@@ -26,7 +26,7 @@ fn wanted(partitions: &[i32]) -> Vec<AskedPartition> {
         last_fetched_epoch: -1,
         log_start_offset: -1,
     };
-    partitions.iter().map(|partition| AskedPartition { key: key(*partition), request, topic: None }).collect()
+    partitions.iter().map(|partition| RequestedPartition { key: key(*partition), request, topic: None }).collect()
 }
 
 fn request(session_id: i32, session_epoch: i32, partitions: &[i32]) -> SessionRequest {
@@ -40,25 +40,25 @@ fn request(session_id: i32, session_epoch: i32, partitions: &[i32]) -> SessionRe
     }
 }
 
-const QUIET: PartitionAnswer =
-    PartitionAnswer { has_records: false, high_watermark: 5, log_start_offset: 0, error: false, must_be_told: false };
-const RECORDS: PartitionAnswer = PartitionAnswer { has_records: true, ..QUIET };
-const ERROR: PartitionAnswer = PartitionAnswer { error: true, high_watermark: -1, log_start_offset: -1, ..QUIET };
+const QUIET: PartitionResult =
+    PartitionResult { has_records: false, high_watermark: 5, log_start_offset: 0, error: false, must_respond: false };
+const RECORDS: PartitionResult = PartitionResult { has_records: true, ..QUIET };
+const ERROR: PartitionResult = PartitionResult { error: true, high_watermark: -1, log_start_offset: -1, ..QUIET };
 const NOW: Instant = Instant(0);
 
 /// The session's answer, and what it tells.
 fn finish(
     sessions: &FetchSessions,
     context: &FetchContext,
-    answers: &[PartitionAnswer],
+    answers: &[PartitionResult],
     now: Instant,
-) -> (SessionAnswer, Vec<bool>) {
+) -> (SessionResult, Vec<bool>) {
     assert_eq!(context.partitions.len(), answers.len(), "every partition has an answer");
     let mut told = vec![false; answers.len()];
     let answered = context.partitions.iter().zip(answers).zip(&mut told);
-    let answered = answered.map(|((asked, answer), is_told)| {
-        let AskedPartition { key, request, .. } = asked;
-        Answered { key, request, topic: None, answer: *answer, is_told }
+    let answered = answered.map(|((asked, answer), in_response)| {
+        let RequestedPartition { key, request, .. } = asked;
+        FetchedPartition { key, request, topic: None, answer: *answer, in_response }
     });
     (sessions.finish(context, answered, now, &rng()), told)
 }
@@ -68,7 +68,7 @@ fn open(sessions: &FetchSessions, partitions: &[i32]) -> i32 {
     finish(sessions, &context, &vec![QUIET; partitions.len()], NOW).0.session_id
 }
 
-fn resume(sessions: &FetchSessions, id: i32, epoch: i32, answers: &[PartitionAnswer]) -> Vec<bool> {
+fn resume(sessions: &FetchSessions, id: i32, epoch: i32, answers: &[PartitionResult]) -> Vec<bool> {
     let context = sessions.begin(request(id, epoch, &[]), NOW).expect("the session goes on");
     let (answer, told) = finish(sessions, &context, answers, NOW);
     assert_eq!((answer.error, answer.session_id), (ErrorCode::None, id));
@@ -76,20 +76,20 @@ fn resume(sessions: &FetchSessions, id: i32, epoch: i32, answers: &[PartitionAns
 }
 
 #[test]
-fn a_session_tells_only_what_is_new() {
+fn an_incremental_response_has_only_changed_partitions() {
     let sessions = FetchSessions::new(10);
     let id = open(&sessions, &[0, 1]);
     assert_eq!(resume(&sessions, id, 1, &[QUIET, QUIET]), [false, false]);
-    assert_eq!(resume(&sessions, id, 2, &[QUIET, PartitionAnswer { high_watermark: 6, ..QUIET }]), [false, true]);
-    assert_eq!(resume(&sessions, id, 3, &[PartitionAnswer { log_start_offset: 1, ..QUIET }, QUIET]), [true, true]);
+    assert_eq!(resume(&sessions, id, 2, &[QUIET, PartitionResult { high_watermark: 6, ..QUIET }]), [false, true]);
+    assert_eq!(resume(&sessions, id, 3, &[PartitionResult { log_start_offset: 1, ..QUIET }, QUIET]), [true, true]);
     assert_eq!(
-        resume(&sessions, id, 4, &[PartitionAnswer { must_be_told: true, log_start_offset: 1, ..QUIET }, QUIET]),
+        resume(&sessions, id, 4, &[PartitionResult { must_respond: true, log_start_offset: 1, ..QUIET }, QUIET]),
         [true, false]
     );
 }
 
 #[test]
-fn after_an_error_the_next_answer_is_new() {
+fn after_an_error_the_next_response_includes_the_partition() {
     let sessions = FetchSessions::new(10);
     let id = open(&sessions, &[0]);
     assert_eq!(resume(&sessions, id, 1, &[ERROR]), [true]);
@@ -98,7 +98,7 @@ fn after_an_error_the_next_answer_is_new() {
 }
 
 #[test]
-fn who_got_records_goes_to_the_end() {
+fn a_partition_that_returned_records_moves_to_the_end() {
     let sessions = FetchSessions::new(10);
     let id = open(&sessions, &[0, 1, 2]);
     resume(&sessions, id, 1, &[RECORDS, QUIET, QUIET]);
@@ -199,7 +199,7 @@ fn a_full_cache_opens_no_session_until_one_is_stale_or_old_and_smaller() {
 }
 
 #[test]
-fn a_session_makes_room_only_if_it_was_old_when_it_was_used_last() {
+fn a_session_is_evicted_only_if_it_was_old_when_last_used() {
     let sessions = FetchSessions::new(1);
     let first = open(&sessions, &[0]);
     let (used, later) = (NOW + Duration::from_secs(119), NOW + Duration::from_secs(200));
@@ -228,8 +228,8 @@ fn a_session_knows_how_a_topic_was_called_for_as_long_as_it_asks_for_it() {
     let context = sessions.begin(request(0, 0, &[0]), NOW).expect("a full fetch");
     let name: Arc<str> = "called".into();
     let answer = |context: &FetchContext, topic: Option<&Arc<str>>| {
-        let AskedPartition { key, request, .. } = &context.partitions[0];
-        let answered = Answered { key, request, topic, answer: QUIET, is_told: &mut false };
+        let RequestedPartition { key, request, .. } = &context.partitions[0];
+        let answered = FetchedPartition { key, request, topic, answer: QUIET, in_response: &mut false };
         sessions.finish(context, std::iter::once(answered), NOW, &rng()).session_id
     };
     let id = answer(&context, None);

@@ -14,29 +14,29 @@ use replication::{Partition, Replicas};
 use storage::validate::Origin;
 use tokio::sync::oneshot;
 
-use crate::coordinator_host::{Answers, Coordinator, Host, PartitionLog, Shard, Written};
+use crate::coordinator_host::{Coordinator, CoordinatorHost, CoordinatorRecord, PartitionLog, Responses, Shard};
 
-type Machine = ShareStateShard<oneshot::Sender<ShareStateAnswer>>;
+type StateMachine = ShareStateShard<oneshot::Sender<ShareStateAnswer>>;
 
 /// The share coordinators of this node. All clones share them.
 #[derive(Clone)]
-pub struct ShareStates {
-    host: Host<Machine>,
+pub struct ShareCoordinators {
+    host: CoordinatorHost<StateMachine>,
 }
 
-impl ShareStates {
+impl ShareCoordinators {
     pub fn new(env: Env, replicas: Arc<Replicas>, config: ShareStateConfig) -> Self {
         let config = Arc::new(config);
         let make = Box::new(move || ShareStateShard::new(config.clone()));
         let around = env.clone();
-        let look_after = Box::new(move |shard: &Arc<Shard<Machine>>| {
+        let after_use = Box::new(move |shard: &Arc<Shard<StateMachine>>| {
             let prunable = shard.with(&*around.clock, |machine, _, _| (machine.take_prunable(), Vec::new()));
             if let Some(needed_from) = prunable.flatten() {
                 let pruned = prune(shard.partition().clone(), needed_from);
                 around.spawn.task("pruning of share states", Box::pin(pruned));
             }
         });
-        Self { host: Host::new(env, replicas, make, look_after) }
+        Self { host: CoordinatorHost::new(env, replicas, make, after_use) }
     }
 
     /// Takes in a change of the cluster: which partitions of the topic this node leads, and which topics are gone.
@@ -59,7 +59,7 @@ impl ShareStates {
     pub async fn request(&self, request: &ShareStateRequest) -> ShareStateAnswer {
         let refused = request.refused(ShareStateError::Unserved(ErrorCode::NotCoordinator));
         let Some(shard) = self.host.shard_of(&request.share.to_string()) else { return refused };
-        let answer = self.host.ask(&shard, |machine, log, ticket, now| machine.request(log, request, ticket, now));
+        let answer = self.host.submit(&shard, |machine, log, ticket, now| machine.request(log, request, ticket, now));
         answer.await.unwrap_or(refused)
     }
 
@@ -76,9 +76,9 @@ async fn prune(partition: Arc<Partition>, needed_from: Offset) {
     }
 }
 
-impl Coordinator for Machine {
+impl Coordinator for StateMachine {
     type Record = ShareStateRecord;
-    type Answer = ShareStateAnswer;
+    type Response = ShareStateAnswer;
 
     const TOPIC: &'static str = SHARE_GROUP_STATE_TOPIC;
     const SERVES: &'static str = "share states";
@@ -90,11 +90,11 @@ impl Coordinator for Machine {
         ShareStateShard::replay(self, record.offset, record.key, record.value).map_err(|error| format!("{error:?}"))
     }
 
-    fn loaded(&mut self, log: &mut PartitionLog, log_end: Offset, high_watermark: Offset, now: Now) -> Answers<Self> {
+    fn loaded(&mut self, log: &mut PartitionLog, log_end: Offset, high_watermark: Offset, now: Now) -> Responses<Self> {
         ShareStateShard::loaded(self, log, log_end, high_watermark, now)
     }
 
-    fn committed(&mut self, high_watermark: Offset) -> Answers<Self> {
+    fn committed(&mut self, high_watermark: Offset) -> Responses<Self> {
         ShareStateShard::committed(self, high_watermark)
     }
 
@@ -102,7 +102,7 @@ impl Coordinator for Machine {
         ShareStateShard::next_deadline(self)
     }
 
-    fn tick(&mut self, log: &mut PartitionLog, now: Now) -> Answers<Self> {
+    fn tick(&mut self, log: &mut PartitionLog, now: Now) -> Responses<Self> {
         ShareStateShard::tick(self, log, now)
     }
 
@@ -110,12 +110,12 @@ impl Coordinator for Machine {
         ShareStateShard::is_lost(self)
     }
 
-    fn resign(self) -> Answers<Self> {
+    fn resign(self) -> Responses<Self> {
         ShareStateShard::resign(self)
     }
 }
 
-impl Written for ShareStateRecord {
+impl CoordinatorRecord for ShareStateRecord {
     fn batch(records: &[ShareStateRecord], now: Timestamp) -> (Vec<u8>, Origin) {
         let mut batch = BatchBuilder::new(Compression::None);
         for record in records {

@@ -8,9 +8,9 @@ use protocol::{ApiKey, ErrorCode};
 use record::{BrokerId, Offset};
 use replication::Replicas;
 
-use crate::channels::broker_channel::{Purpose, ToBrokers};
+use crate::channels::broker_channel::{BrokerChannel, Purpose};
 use crate::error_codes;
-use crate::futures::{Waits, together};
+use crate::futures::{BoxedFuture, join_all};
 
 /// The ends of partitions, by topic and index.
 pub type LatestEnds = BTreeMap<(String, i32), Result<Offset, ErrorCode>>;
@@ -19,7 +19,7 @@ pub struct LatestOffsets {
     pub node_id: BrokerId,
     pub controller: Handle,
     pub replicas: Arc<Replicas>,
-    pub to_brokers: Arc<ToBrokers>,
+    pub broker_channel: Arc<BrokerChannel>,
 }
 
 const LATEST: i64 = -1;
@@ -45,8 +45,8 @@ impl LatestOffsets {
         }
         let asked = by_leader
             .into_iter()
-            .map(|(leader, partitions)| -> Waits<'_, LatestEnds> { Box::pin(self.ask(leader, partitions)) });
-        ends.extend(together(asked.collect()).await.into_iter().flatten());
+            .map(|(leader, partitions)| -> BoxedFuture<'_, LatestEnds> { Box::pin(self.submit(leader, partitions)) });
+        ends.extend(join_all(asked.collect()).await.into_iter().flatten());
         ends
     }
 
@@ -55,7 +55,7 @@ impl LatestOffsets {
         partition.ends(None).map(|ends| ends.high_watermark).map_err(|error| error_codes::of_read(&error))
     }
 
-    async fn ask(&self, leader: BrokerId, partitions: Vec<(String, i32)>) -> LatestEnds {
+    async fn submit(&self, leader: BrokerId, partitions: Vec<(String, i32)>) -> LatestEnds {
         let mut topics: BTreeMap<&str, Vec<ListOffsetsPartition>> = BTreeMap::new();
         for (topic, partition_index) in &partitions {
             let partition =
@@ -71,7 +71,7 @@ impl LatestOffsets {
         let request = ListOffsetsRequest { replica_id: CONSUMER, topics, ..Default::default() };
         let versions = ApiKey::ListOffsets.stable_versions();
         let mut ends: LatestEnds = partitions.into_iter().map(|key| (key, Err(ErrorCode::NetworkException))).collect();
-        match self.to_brokers.call(leader, Purpose::LatestOffsets, &request, versions).await {
+        match self.broker_channel.call(leader, Purpose::LatestOffsets, &request, versions).await {
             Err(error) => tracing::debug!(leader = leader.0, %error, "a leader has not said where its partitions end"),
             Ok(response) => {
                 for topic in response.topics {

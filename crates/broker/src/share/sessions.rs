@@ -31,7 +31,7 @@ struct Session<C> {
     /// The partitions in the order in which they are served. One that had records goes to the end.
     order: BTreeMap<u64, SharePartitionId>,
     next_place: u64,
-    partitions: BTreeMap<SharePartitionId, Cached>,
+    partitions: BTreeMap<SharePartitionId, CachedPartition>,
 }
 
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
@@ -40,16 +40,16 @@ pub struct SharePartitionId {
     pub partition: i32,
 }
 
-struct Cached {
+struct CachedPartition {
     place: u64,
     topic: Option<Arc<str>>,
     /// Whether the next answer names the partition in any case, as it is new or the last answer was an error.
-    must_be_told: bool,
+    must_respond: bool,
 }
 
 /// A partition of a ShareFetch, with the name that its topic had when the session first asked for it.
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub struct AskedSharePartition {
+pub struct RequestedSharePartition {
     pub id: SharePartitionId,
     pub topic: Option<Arc<str>>,
 }
@@ -57,14 +57,14 @@ pub struct AskedSharePartition {
 pub struct SessionRequest {
     pub key: SessionKey,
     pub epoch: i32,
-    pub partitions: Vec<AskedSharePartition>,
+    pub partitions: Vec<RequestedSharePartition>,
     pub forgotten: Vec<SharePartitionId>,
     /// Whether the request acknowledges records.
     pub acknowledges: bool,
 }
 
 /// The answer for a partition, as its session sees it.
-pub struct Answered {
+pub struct PartitionOutcome {
     pub id: SharePartitionId,
     pub has_records: bool,
     pub is_error: bool,
@@ -88,7 +88,11 @@ impl<C> ShareSessions<C> {
 
     /// Begins a ShareFetch, and returns its partitions. The caller must delay `SHARE_SESSION_LIMIT_REACHED`, or the
     /// client asks again at once.
-    pub fn begin(&self, request: &SessionRequest, connection: &Arc<C>) -> Result<Vec<AskedSharePartition>, ErrorCode> {
+    pub fn begin(
+        &self,
+        request: &SessionRequest,
+        connection: &Arc<C>,
+    ) -> Result<Vec<RequestedSharePartition>, ErrorCode> {
         let mut sessions = self.sessions.lock();
         match request.epoch {
             EPOCH_FINAL => match sessions.contains_key(&request.key) {
@@ -142,7 +146,7 @@ impl<C> ShareSessions<C> {
 
     /// Which of the answers to the request of this epoch are sent: only those that say something new. The first request
     /// of a session is answered in full.
-    pub fn finish(&self, key: &SessionKey, epoch: i32, answers: &[Answered]) -> Result<Vec<bool>, ErrorCode> {
+    pub fn finish(&self, key: &SessionKey, epoch: i32, answers: &[PartitionOutcome]) -> Result<Vec<bool>, ErrorCode> {
         let mut sessions = self.sessions.lock();
         let session = match epoch {
             EPOCH_INITIAL | EPOCH_FINAL => None,
@@ -153,7 +157,7 @@ impl<C> ShareSessions<C> {
         if session.epoch != next_epoch(epoch) {
             return Err(ErrorCode::InvalidShareSessionEpoch);
         }
-        Ok(answers.iter().map(|answer| session.tell(answer)).collect())
+        Ok(answers.iter().map(|answer| session.update_result(answer)).collect())
     }
 
     /// Ends a session. Returns its partitions; `None` if there is no session.
@@ -188,11 +192,11 @@ impl<C> Session<C> {
         Self { epoch, connection, order: BTreeMap::new(), next_place: 0, partitions: BTreeMap::new() }
     }
 
-    fn update(&mut self, request: &SessionRequest, must_be_told: bool) {
+    fn update(&mut self, request: &SessionRequest, must_respond: bool) {
         for asked in &request.partitions {
             if !self.partitions.contains_key(&asked.id) {
                 let place = self.put_last(asked.id);
-                self.partitions.insert(asked.id, Cached { place, topic: asked.topic.clone(), must_be_told });
+                self.partitions.insert(asked.id, CachedPartition { place, topic: asked.topic.clone(), must_respond });
             }
         }
         for id in &request.forgotten {
@@ -209,17 +213,17 @@ impl<C> Session<C> {
         place
     }
 
-    fn asked(&self) -> Vec<AskedSharePartition> {
+    fn asked(&self) -> Vec<RequestedSharePartition> {
         self.order
             .values()
-            .map(|id| AskedSharePartition { id: *id, topic: self.partitions[id].topic.clone() })
+            .map(|id| RequestedSharePartition { id: *id, topic: self.partitions[id].topic.clone() })
             .collect()
     }
 
-    fn tell(&mut self, answer: &Answered) -> bool {
+    fn update_result(&mut self, answer: &PartitionOutcome) -> bool {
         let Some(cached) = self.partitions.get_mut(&answer.id) else { return answer.has_records || answer.is_error };
-        let is_told = answer.has_records || answer.is_error || cached.must_be_told;
-        cached.must_be_told = answer.is_error;
+        let in_response = answer.has_records || answer.is_error || cached.must_respond;
+        cached.must_respond = answer.is_error;
         if answer.has_records {
             self.order.remove(&cached.place);
             let place = self.next_place;
@@ -227,7 +231,7 @@ impl<C> Session<C> {
             self.next_place += 1;
             self.order.insert(place, answer.id);
         }
-        is_told
+        in_response
     }
 
     fn into_partitions(self) -> Vec<SharePartitionId> {

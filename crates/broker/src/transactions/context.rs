@@ -10,27 +10,27 @@ use record::{BrokerId, ProducerId};
 use replication::Replicas;
 use tokio::sync::oneshot;
 
-use crate::channels::broker_channel::ToBrokers;
+use crate::channels::broker_channel::BrokerChannel;
 use crate::group_coordinator::GroupCoordinators;
 use crate::producer_ids::ProducerIds;
 
-pub(super) type Machine = TransactionShard<oneshot::Sender<TransactionAnswer>>;
+pub(super) type StateMachine = TransactionShard<oneshot::Sender<TransactionAnswer>>;
 
 /// The outcome for each partition.
-pub type Verdicts = BTreeMap<(String, i32), ErrorCode>;
+pub type PartitionErrors = BTreeMap<(String, i32), ErrorCode>;
 
 /// What the coordinators use of this node.
-pub struct Parts {
+pub struct TransactionContext {
     pub env: Env,
     pub node_id: BrokerId,
     pub controller: Handle,
     pub replicas: Arc<Replicas>,
     pub groups: GroupCoordinators,
     pub producer_ids: Arc<ProducerIds>,
-    pub to_brokers: Arc<ToBrokers>,
+    pub broker_channel: Arc<BrokerChannel>,
 }
 
-impl Parts {
+impl TransactionContext {
     pub(super) async fn next_producer_id(&self) -> Result<ProducerId, ErrorCode> {
         let epoch = self.controller.image().brokers.find(self.node_id).map_or(-1, |broker| broker.epoch);
         self.producer_ids.next(self.node_id.0, epoch).await
@@ -41,6 +41,6 @@ pub fn each(partitions: &Partitions) -> impl Iterator<Item = (String, i32)> {
     partitions.iter().flat_map(|(topic, indexes)| indexes.iter().map(|index| (topic.clone(), *index)))
 }
 
-pub fn same_for_all(partitions: &Partitions, error: ErrorCode) -> Verdicts {
+pub fn same_for_all(partitions: &Partitions, error: ErrorCode) -> PartitionErrors {
     each(partitions).map(|partition| (partition, error)).collect()
 }

@@ -14,31 +14,31 @@ use protocol::ErrorCode;
 use record::{BatchBuilder, BatchView, Compression, Offset, Record, Timestamp};
 use storage::validate::Origin;
 
-use super::context::{Machine, Parts, Verdicts, each, same_for_all};
+use super::context::{PartitionErrors, StateMachine, TransactionContext, each, same_for_all};
 use super::marker_writer::MarkerWriter;
-use super::verification::{self, Question};
-use crate::channels::request_batcher::Batches;
-use crate::coordinator_host::{Answers, Coordinator, Host, PartitionLog, Shard, Written};
+use super::verification::{self, VerificationRequest};
+use crate::channels::request_batcher::RequestBatcher;
+use crate::coordinator_host::{Coordinator, CoordinatorHost, CoordinatorRecord, PartitionLog, Responses, Shard};
 use crate::features::TRANSACTION_VERSION;
 
 /// The transaction coordinators of this node. All clones share them.
 #[derive(Clone)]
-pub struct Transactions {
-    host: Host<Machine>,
-    parts: Arc<Parts>,
+pub struct TransactionCoordinators {
+    host: CoordinatorHost<StateMachine>,
+    context: Arc<TransactionContext>,
     config: Arc<TransactionConfig>,
-    elsewhere: Arc<Batches<Question, Verdicts>>,
+    remote: Arc<RequestBatcher<VerificationRequest, PartitionErrors>>,
     writer: Arc<MarkerWriter>,
 }
 
-impl Transactions {
-    pub fn new(parts: Parts, config: TransactionConfig) -> Self {
-        let parts = Arc::new(parts);
+impl TransactionCoordinators {
+    pub fn new(context: TransactionContext, config: TransactionConfig) -> Self {
+        let context = Arc::new(context);
         let config = Arc::new(config);
-        let writer = MarkerWriter::new(parts.clone());
-        let (env, around, of_shards) = (parts.env.clone(), parts.clone(), writer.clone());
+        let writer = MarkerWriter::new(context.clone());
+        let (env, around, of_shards) = (context.env.clone(), context.clone(), writer.clone());
         let make = {
-            let (controller, config) = (parts.controller.clone(), config.clone());
+            let (controller, config) = (context.controller.clone(), config.clone());
             Box::new(move || {
                 TransactionShard::new(
                     config.clone(),
@@ -46,7 +46,7 @@ impl Transactions {
                 )
             })
         };
-        let look_after = Box::new(move |shard: &Arc<Shard<Machine>>| {
+        let after_use = Box::new(move |shard: &Arc<Shard<StateMachine>>| {
             let found = shard.with(&*around.env.clock, |machine, _, _| {
                 ((machine.take_markers(), machine.take_lacks_producer_id()), Vec::new())
             });
@@ -60,9 +60,9 @@ impl Transactions {
             }
         });
         Self {
-            host: Host::new(env, parts.replicas.clone(), make, look_after),
-            elsewhere: verification::elsewhere(&parts),
-            parts,
+            host: CoordinatorHost::new(env, context.replicas.clone(), make, after_use),
+            remote: verification::remote(&context),
+            context,
             config,
             writer,
         }
@@ -99,9 +99,9 @@ impl Transactions {
         };
         loop {
             let asked = request.clone();
-            let answer = self.host.ask(&shard, |machine, log, ticket, now| machine.request(log, asked, ticket, now));
+            let answer = self.host.submit(&shard, |machine, log, ticket, now| machine.request(log, asked, ticket, now));
             match answer.await {
-                Some(TransactionAnswer::NeedsProducerId) => match self.parts.next_producer_id().await {
+                Some(TransactionAnswer::NeedsProducerId) => match self.context.next_producer_id().await {
                     Ok(id) => {
                         self.host.with(&shard, |machine, _, _| (machine.give_producer_id(id), Vec::new()));
                     }
@@ -120,34 +120,35 @@ impl Transactions {
         producer: Producer,
         partitions: Partitions,
         adds: bool,
-    ) -> Verdicts {
-        let image = self.parts.controller.image();
+    ) -> PartitionErrors {
+        let image = self.context.controller.image();
         let index = self.partition_of(transactional_id);
         let leader =
             index.and_then(|index| image.topics.by_name(TRANSACTION_STATE_TOPIC)?.partitions.find(index)?.leader);
         match leader {
             None => same_for_all(&partitions, ErrorCode::CoordinatorNotAvailable),
-            Some(leader) if leader == self.parts.node_id => {
-                self.verify_here(transactional_id, producer, partitions, adds).await
+            Some(leader) if leader == self.context.node_id => {
+                self.verify_local(transactional_id, producer, partitions, adds).await
             }
             Some(leader) => {
-                let question = Question { transactional_id: transactional_id.to_owned(), producer, partitions, adds };
+                let question =
+                    VerificationRequest { transactional_id: transactional_id.to_owned(), producer, partitions, adds };
                 let unanswered = question.refused(ErrorCode::NetworkException);
-                self.elsewhere.ask(leader, question).await.unwrap_or(unanswered)
+                self.remote.submit(leader, question).await.unwrap_or(unanswered)
             }
         }
     }
 
     /// Like [`Self::verify`], for ids that are coordinated on this node.
-    pub async fn verify_here(
+    pub async fn verify_local(
         &self,
         transactional_id: &str,
         producer: Producer,
         partitions: Partitions,
         adds: bool,
-    ) -> Verdicts {
+    ) -> PartitionErrors {
         let transactional_id = transactional_id.to_owned();
-        let image = self.parts.controller.image();
+        let image = self.context.controller.image();
         let is_known = |(topic, index): &(String, i32)| {
             image.topics.by_name(topic).is_some_and(|topic| topic.partitions.find(*index).is_some())
         };
@@ -225,15 +226,15 @@ impl Transactions {
 }
 
 /// Gives the machine a producer id for a transaction that it aborts by itself.
-async fn give_producer_id(parts: Arc<Parts>, shard: Arc<Shard<Machine>>) {
-    if let Ok(id) = parts.next_producer_id().await {
-        shard.with(&*parts.env.clock, |machine, _, _| (machine.give_producer_id(id), Vec::new()));
+async fn give_producer_id(context: Arc<TransactionContext>, shard: Arc<Shard<StateMachine>>) {
+    if let Ok(id) = context.next_producer_id().await {
+        shard.with(&*context.env.clock, |machine, _, _| (machine.give_producer_id(id), Vec::new()));
     }
 }
 
-impl Coordinator for Machine {
+impl Coordinator for StateMachine {
     type Record = TransactionRecord;
-    type Answer = TransactionAnswer;
+    type Response = TransactionAnswer;
 
     const TOPIC: &'static str = TRANSACTION_STATE_TOPIC;
     const SERVES: &'static str = "transactions";
@@ -245,12 +246,18 @@ impl Coordinator for Machine {
         TransactionShard::replay(self, record.offset, record.key, record.value).map_err(|error| format!("{error:?}"))
     }
 
-    fn loaded(&mut self, _log: &mut PartitionLog, log_end: Offset, high_watermark: Offset, now: Now) -> Answers<Self> {
+    fn loaded(
+        &mut self,
+        _log: &mut PartitionLog,
+        log_end: Offset,
+        high_watermark: Offset,
+        now: Now,
+    ) -> Responses<Self> {
         TransactionShard::loaded(self, log_end, high_watermark, now);
         Vec::new()
     }
 
-    fn committed(&mut self, high_watermark: Offset) -> Answers<Self> {
+    fn committed(&mut self, high_watermark: Offset) -> Responses<Self> {
         TransactionShard::committed(self, high_watermark)
     }
 
@@ -258,7 +265,7 @@ impl Coordinator for Machine {
         TransactionShard::next_deadline(self)
     }
 
-    fn tick(&mut self, log: &mut PartitionLog, now: Now) -> Answers<Self> {
+    fn tick(&mut self, log: &mut PartitionLog, now: Now) -> Responses<Self> {
         TransactionShard::tick(self, log, now)
     }
 
@@ -266,12 +273,12 @@ impl Coordinator for Machine {
         TransactionShard::is_lost(self)
     }
 
-    fn resign(self) -> Answers<Self> {
+    fn resign(self) -> Responses<Self> {
         TransactionShard::resign(self)
     }
 }
 
-impl Written for TransactionRecord {
+impl CoordinatorRecord for TransactionRecord {
     fn batch(records: &[TransactionRecord], now: Timestamp) -> (Vec<u8>, Origin) {
         let mut batch = BatchBuilder::new(Compression::None);
         for record in records {

@@ -13,22 +13,22 @@ use record::{BrokerId, Decompressor, Timestamp};
 use replication::acknowledged::{Outcome, PendingAppend, acknowledged};
 use replication::partition::Acks;
 
-use super::context::{Machine, Parts, Verdicts, each, same_for_all};
+use super::context::{PartitionErrors, StateMachine, TransactionContext, each, same_for_all};
 use crate::channels::broker_channel::Purpose;
-use crate::channels::request_batcher::Batches;
+use crate::channels::request_batcher::RequestBatcher;
 use crate::coordinator_host::Shard;
 use crate::error_codes;
-use crate::futures::{Waits, together};
+use crate::futures::{BoxedFuture, join_all};
 use crate::group_coordinator::OFFSETS_TOPIC;
 use crate::transaction_marker::Marker;
 
 pub struct MarkerWriter {
-    parts: Arc<Parts>,
-    elsewhere: Arc<Batches<(Marker, Partitions), Verdicts>>,
+    context: Arc<TransactionContext>,
+    remote: Arc<RequestBatcher<(Marker, Partitions), PartitionErrors>>,
 }
 
-const PAUSE_MIN: Duration = Duration::from_millis(20);
-const PAUSE_MAX: Duration = Duration::from_millis(500);
+const BACKOFF_MIN: Duration = Duration::from_millis(20);
+const BACKOFF_MAX: Duration = Duration::from_millis(500);
 /// This node's metadata may be a little behind that of the node that added a partition: only a topic that is unknown
 /// for longer than this is gone.
 const GONE_AFTER: Duration = Duration::from_secs(1);
@@ -36,24 +36,25 @@ const GONE_AFTER: Duration = Duration::from_secs(1);
 const COMMIT_MAX: Duration = Duration::from_secs(10);
 
 impl MarkerWriter {
-    pub(super) fn new(parts: Arc<Parts>) -> Arc<Self> {
-        let asked = parts.clone();
-        let send = move |leader: BrokerId, markers: Vec<(Marker, Partitions)>| -> env::BoxFuture<Vec<Verdicts>> {
-            Box::pin(send(asked.clone(), leader, markers))
-        };
-        let elsewhere = Batches::new(parts.env.clone(), "transaction markers", Box::new(send));
-        Arc::new(Self { parts, elsewhere })
+    pub(super) fn new(context: Arc<TransactionContext>) -> Arc<Self> {
+        let asked = context.clone();
+        let send =
+            move |leader: BrokerId, markers: Vec<(Marker, Partitions)>| -> env::BoxFuture<Vec<PartitionErrors>> {
+                Box::pin(send(asked.clone(), leader, markers))
+            };
+        let remote = RequestBatcher::new(context.env.clone(), "transaction markers", Box::new(send));
+        Arc::new(Self { context, remote })
     }
 
-    pub(super) async fn end(self: Arc<Self>, shard: Arc<Shard<Machine>>, markers: Markers) {
-        let clock = self.parts.env.clock.clone();
+    pub(super) async fn end(self: Arc<Self>, shard: Arc<Shard<StateMachine>>, markers: Markers) {
+        let clock = self.context.env.clock.clone();
         let Markers { producer, commits, version, .. } = markers;
         let marker = Marker { producer, commits, version, coordinator_epoch: shard.epoch().0 };
         let mut left = markers.partitions.clone();
-        let mut pause = PAUSE_MIN;
+        let mut pause = BACKOFF_MIN;
         let gone_at = clock.now() + GONE_AFTER;
         while !left.is_empty() && !shard.is_lost() {
-            left = match self.tell(&marker, left, gone_at).await {
+            left = match self.send_to_leaders(&marker, left, gone_at).await {
                 Ok(left) => left,
                 Err(error) => {
                     return tracing::warn!(
@@ -65,21 +66,26 @@ impl MarkerWriter {
             };
             if !left.is_empty() {
                 clock.sleep_until(clock.now() + pause).await;
-                pause = (pause * 2).min(PAUSE_MAX);
+                pause = (pause * 2).min(BACKOFF_MAX);
             }
         }
         // The log may lack replicas for a while.
         while let Some(false) = shard.with(&*clock, |machine, log, now| machine.complete(log, &markers, now)) {
-            clock.sleep_until(clock.now() + PAUSE_MAX).await;
+            clock.sleep_until(clock.now() + BACKOFF_MAX).await;
         }
     }
 
     /// Tells each partition's leader once. Returns the partitions that do not have the marker yet.
-    async fn tell(&self, marker: &Marker, partitions: Partitions, gone_at: Instant) -> Result<Partitions, ErrorCode> {
+    async fn send_to_leaders(
+        &self,
+        marker: &Marker,
+        partitions: Partitions,
+        gone_at: Instant,
+    ) -> Result<Partitions, ErrorCode> {
         let mut by_leader: BTreeMap<BrokerId, Partitions> = BTreeMap::new();
         let mut left = Partitions::new();
-        let may_be_gone = self.parts.env.clock.now() >= gone_at;
-        let image = self.parts.controller.image();
+        let may_be_gone = self.context.env.clock.now() >= gone_at;
+        let image = self.context.controller.image();
         for (topic, index) in each(&partitions) {
             let known = image.topics.by_name(&topic).and_then(|topic| topic.partitions.find(index));
             let to = match known.map(|partition| partition.leader) {
@@ -90,16 +96,16 @@ impl MarkerWriter {
             };
             to.entry(topic).or_default().insert(index);
         }
-        let told = by_leader.iter().map(|(leader, partitions)| -> Waits<'_, Verdicts> {
-            match *leader == self.parts.node_id {
+        let told = by_leader.iter().map(|(leader, partitions)| -> BoxedFuture<'_, PartitionErrors> {
+            match *leader == self.context.node_id {
                 true => Box::pin(self.write(marker, partitions)),
                 false => Box::pin(async {
-                    let told = self.elsewhere.ask(*leader, (*marker, partitions.clone())).await;
+                    let told = self.remote.submit(*leader, (*marker, partitions.clone())).await;
                     told.unwrap_or_else(|| unanswered(partitions))
                 }),
             }
         });
-        let verdicts = together(told.collect()).await.into_iter().flatten();
+        let verdicts = join_all(told.collect()).await.into_iter().flatten();
         for ((topic, index), error) in verdicts {
             match error {
                 ErrorCode::None => {}
@@ -113,9 +119,9 @@ impl MarkerWriter {
     }
 
     /// Writes the marker to partitions that are led here, and waits until all in-sync replicas have it.
-    pub async fn write(&self, marker: &Marker, partitions: &Partitions) -> Verdicts {
-        let parts = &self.parts;
-        let mut verdicts = Verdicts::new();
+    pub async fn write(&self, marker: &Marker, partitions: &Partitions) -> PartitionErrors {
+        let context = &self.context;
+        let mut verdicts = PartitionErrors::new();
         let mut appended = Vec::new();
         for (topic, index) in each(partitions) {
             if topic == OFFSETS_TOPIC {
@@ -127,11 +133,11 @@ impl MarkerWriter {
             }
         }
         for &index in partitions.get(OFFSETS_TOPIC).into_iter().flatten() {
-            let error = parts.groups.end_transaction(index, marker).await;
+            let error = context.groups.end_transaction(index, marker).await;
             verdicts.insert((OFFSETS_TOPIC.to_owned(), index), error);
         }
         let (keys, mut appended): (Vec<_>, Vec<_>) = appended.into_iter().unzip();
-        let clock = &*parts.env.clock;
+        let clock = &*context.env.clock;
         acknowledged(&mut appended, Acks::All, clock, clock.now() + COMMIT_MAX).await;
         for (key, appended) in keys.into_iter().zip(appended) {
             let error = match appended.outcome {
@@ -145,8 +151,8 @@ impl MarkerWriter {
     }
 
     fn append(&self, marker: &Marker, topic: &str, index: i32) -> Result<PendingAppend, ErrorCode> {
-        let partition = self.parts.replicas.partition(topic, index).ok_or(ErrorCode::UnknownTopicOrPartition)?;
-        let now = Timestamp(self.parts.env.clock.wall_ms());
+        let partition = self.context.replicas.partition(topic, index).ok_or(ErrorCode::UnknownTopicOrPartition)?;
+        let now = Timestamp(self.context.env.clock.wall_ms());
         let bytes = Bytes::from(marker.batch(now));
         let appended = partition.append(&bytes, marker.origin(), Acks::All, now, &mut Decompressor::default());
         let end = appended.map_err(|error| error_codes::of_append(&error))?.end;
@@ -154,12 +160,16 @@ impl MarkerWriter {
     }
 }
 
-fn unanswered(partitions: &Partitions) -> Verdicts {
+fn unanswered(partitions: &Partitions) -> PartitionErrors {
     same_for_all(partitions, ErrorCode::NetworkException)
 }
 
 /// Sends all markers in one request.
-async fn send(parts: Arc<Parts>, leader: BrokerId, markers: Vec<(Marker, Partitions)>) -> Vec<Verdicts> {
+async fn send(
+    context: Arc<TransactionContext>,
+    leader: BrokerId,
+    markers: Vec<(Marker, Partitions)>,
+) -> Vec<PartitionErrors> {
     let topic = |(name, indexes): (&String, &BTreeSet<i32>)| WritableTxnMarkerTopic {
         name: name.clone(),
         partition_indexes: indexes.iter().copied().collect(),
@@ -176,9 +186,9 @@ async fn send(parts: Arc<Parts>, leader: BrokerId, markers: Vec<(Marker, Partiti
     });
     let request = WriteTxnMarkersRequest { markers: written.collect(), ..Default::default() };
     // Without an answer, no partition has its marker.
-    let mut verdicts: Vec<Verdicts> = markers.iter().map(|(_, partitions)| unanswered(partitions)).collect();
+    let mut verdicts: Vec<PartitionErrors> = markers.iter().map(|(_, partitions)| unanswered(partitions)).collect();
     let versions = protocol::ApiKey::WriteTxnMarkers.stable_versions();
-    let response = match parts.to_brokers.call(leader, Purpose::Markers, &request, versions).await {
+    let response = match context.broker_channel.call(leader, Purpose::Markers, &request, versions).await {
         Ok(response) => response,
         Err(error) => {
             tracing::debug!(leader = leader.0, %error, "transaction markers could not be sent");

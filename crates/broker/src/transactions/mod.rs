@@ -4,6 +4,6 @@ mod coordinator;
 mod marker_writer;
 mod verification;
 
-pub use self::context::{Parts, Verdicts, each, same_for_all};
-pub use self::coordinator::Transactions;
+pub use self::context::{PartitionErrors, TransactionContext, each, same_for_all};
+pub use self::coordinator::TransactionCoordinators;
 pub use self::marker_writer::MarkerWriter;

@@ -9,22 +9,22 @@ use protocol::add_partitions_to_txn_request::{
 use protocol::{ApiKey, ErrorCode};
 use record::BrokerId;
 
-use super::context::{Parts, Verdicts, same_for_all};
+use super::context::{PartitionErrors, TransactionContext, same_for_all};
 use crate::channels::broker_channel::Purpose;
-use crate::channels::request_batcher::Batches;
+use crate::channels::request_batcher::RequestBatcher;
 
 /// The first version of AddPartitionsToTxn that is for brokers.
 const OF_BROKERS_SINCE: i16 = 4;
 
-pub(super) struct Question {
+pub(super) struct VerificationRequest {
     pub transactional_id: String,
     pub producer: Producer,
     pub partitions: Partitions,
     pub adds: bool,
 }
 
-impl Question {
-    pub fn refused(&self, error: ErrorCode) -> Verdicts {
+impl VerificationRequest {
+    pub fn refused(&self, error: ErrorCode) -> PartitionErrors {
         same_for_all(&self.partitions, error)
     }
 
@@ -45,17 +45,22 @@ impl Question {
     }
 }
 
-pub(super) fn elsewhere(parts: &Arc<Parts>) -> Arc<Batches<Question, Verdicts>> {
-    let asked = parts.clone();
-    let send = move |coordinator: BrokerId, questions: Vec<Question>| -> env::BoxFuture<Vec<Verdicts>> {
-        Box::pin(ask_all(asked.clone(), coordinator, questions))
-    };
-    Batches::new(parts.env.clone(), "transaction verification", Box::new(send))
+pub(super) fn remote(context: &Arc<TransactionContext>) -> Arc<RequestBatcher<VerificationRequest, PartitionErrors>> {
+    let asked = context.clone();
+    let send =
+        move |coordinator: BrokerId, questions: Vec<VerificationRequest>| -> env::BoxFuture<Vec<PartitionErrors>> {
+            Box::pin(send_all(asked.clone(), coordinator, questions))
+        };
+    RequestBatcher::new(context.env.clone(), "transaction verification", Box::new(send))
 }
 
 /// A request names each transactional id once. A second question about the same id goes into the next request.
-async fn ask_all(parts: Arc<Parts>, coordinator: BrokerId, questions: Vec<Question>) -> Vec<Verdicts> {
-    let mut verdicts: Vec<Verdicts> = questions.iter().map(|_| Verdicts::new()).collect();
+async fn send_all(
+    context: Arc<TransactionContext>,
+    coordinator: BrokerId,
+    questions: Vec<VerificationRequest>,
+) -> Vec<PartitionErrors> {
+    let mut verdicts: Vec<PartitionErrors> = questions.iter().map(|_| PartitionErrors::new()).collect();
     let mut left: Vec<usize> = (0..questions.len()).collect();
     while !left.is_empty() {
         let mut named = BTreeMap::new();
@@ -71,7 +76,7 @@ async fn ask_all(parts: Arc<Parts>, coordinator: BrokerId, questions: Vec<Questi
             ..Default::default()
         };
         let versions = OF_BROKERS_SINCE..=*ApiKey::AddPartitionsToTxn.stable_versions().end();
-        let answer = parts.to_brokers.call(coordinator, Purpose::Verification, &request, versions).await;
+        let answer = context.broker_channel.call(coordinator, Purpose::Verification, &request, versions).await;
         let (of_all, answered) = match answer {
             Ok(answer) => (ErrorCode::from_code(answer.error_code), answer.results_by_transaction),
             Err(error) => {

@@ -41,6 +41,6 @@ impl Drop for PendingChange {
     fn drop(&mut self) {
         let errors = self.errors.get().map(Vec::as_slice);
         let event = Event::Changed { api: self.api, subjects: &self.subjects.0, errors };
-        self.audit.iter().for_each(|audit| audit.note(&self.who, self.address, &event));
+        self.audit.iter().for_each(|audit| audit.record(&self.who, self.address, &event));
     }
 }

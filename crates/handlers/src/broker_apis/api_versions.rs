@@ -8,7 +8,7 @@ use protocol::api_versions_request::ApiVersionsRequestView;
 use protocol::api_versions_response::{ApiVersion, ApiVersionsResponse};
 use protocol::{ApiKey, ErrorCode};
 
-use super::call::{Call, Served};
+use super::call::{Call, ServedApi};
 use crate::clock_report;
 use crate::controller_apis::envelope::FORWARDABLE;
 
@@ -16,7 +16,7 @@ use crate::controller_apis::envelope::FORWARDABLE;
 /// cannot read compressed batches (KAFKA-18659).
 const PRODUCE_ADVERTISED_MIN: i16 = 0;
 
-pub async fn handle(call: Call, apis: &[Served]) -> RequestResult {
+pub async fn handle(call: Call, apis: &[ServedApi]) -> RequestResult {
     let request: ApiVersionsRequestView<'_> = call.request()?;
     if let Some((name, version)) = software(call.version, &request) {
         // If a client sends several names on one connection, the first one counts.
@@ -25,7 +25,7 @@ pub async fn handle(call: Call, apis: &[Served]) -> RequestResult {
     call.reply(&respond(&call, apis, &request))
 }
 
-fn respond(call: &Call, apis: &[Served], request: &ApiVersionsRequestView<'_>) -> ApiVersionsResponse {
+fn respond(call: &Call, apis: &[ServedApi], request: &ApiVersionsRequestView<'_>) -> ApiVersionsResponse {
     let (broker, version) = (&call.broker, call.version);
     if version >= 3 && software(version, request).is_none() {
         return ApiVersionsResponse { error_code: ErrorCode::InvalidRequest.code(), ..Default::default() };
@@ -46,7 +46,7 @@ fn software<'r>(version: i16, request: &ApiVersionsRequestView<'r>) -> Option<(&
 }
 
 /// The answer to a version that is not served. It has the form of version 0 and names only ApiVersions (KIP-511).
-pub fn unsupported_version(call: &Call, served: &Served) -> RequestResult {
+pub fn unsupported_version(call: &Call, served: &ServedApi) -> RequestResult {
     let response = ApiVersionsResponse {
         error_code: ErrorCode::UnsupportedVersion.code(),
         api_keys: vec![advertised(served)],
@@ -55,8 +55,8 @@ pub fn unsupported_version(call: &Call, served: &Served) -> RequestResult {
     call.reply_at(&response, 0)
 }
 
-fn all(broker: &Broker, apis: &[Served], version: i16) -> ApiVersionsResponse {
-    let (image, of_controller) = (broker.image(), broker.to_controller.controller_versions());
+fn all(broker: &Broker, apis: &[ServedApi], version: i16) -> ApiVersionsResponse {
+    let (image, of_controller) = (broker.image(), broker.controller_channel.controller_versions());
     let api_keys = apis.iter().filter(|served| served.is_advertised).filter_map(|served| match &of_controller {
         Some(of_controller) if FORWARDABLE.contains(&served.key) => shared_with(of_controller, served),
         _ => Some(advertised(served)),
@@ -71,7 +71,7 @@ fn all(broker: &Broker, apis: &[Served], version: i16) -> ApiVersionsResponse {
     }
 }
 
-fn advertised(served: &Served) -> ApiVersion {
+fn advertised(served: &ServedApi) -> ApiVersion {
     let versions: &RangeInclusive<i16> = &served.versions;
     let min_version = if served.key == ApiKey::Produce { PRODUCE_ADVERTISED_MIN } else { *versions.start() };
     ApiVersion { api_key: served.key.code(), min_version, max_version: *versions.end(), ..Default::default() }
@@ -79,7 +79,7 @@ fn advertised(served: &Served) -> ApiVersion {
 
 /// A request is forwarded in the version in which it came, so only versions that the controller serves too are advertised
 /// (`ApiVersionsResponse.intersectForwardableApis`). `None` if there are none.
-fn shared_with(of_controller: &Versions, served: &Served) -> Option<ApiVersion> {
+fn shared_with(of_controller: &Versions, served: &ServedApi) -> Option<ApiVersion> {
     let (ours, theirs) = (advertised(served), of_controller.of(served.key)?);
     let (min_version, max_version) = (ours.min_version.max(*theirs.start()), ours.max_version.min(*theirs.end()));
     (min_version <= max_version).then_some(ApiVersion { min_version, max_version, ..ours })
@@ -90,8 +90,8 @@ fn misrouted(broker: &Broker, request: &ApiVersionsRequestView<'_>) -> Option<Er
     match (request.cluster_id, request.node_id) {
         (None, -1) => None,
         (Some(cluster_id), node_id) if node_id >= 0 => {
-            let here = cluster_id == broker.cluster_id && node_id == broker.node_id.0;
-            (!here).then_some(ErrorCode::RebootstrapRequired)
+            let local = cluster_id == broker.cluster_id && node_id == broker.node_id.0;
+            (!local).then_some(ErrorCode::RebootstrapRequired)
         }
         _ => Some(ErrorCode::InvalidRequest),
     }

@@ -1,6 +1,6 @@
 //! What the client of a call may do. Without an authorizer it may do everything, and nothing is looked up: Produce and
 //! Fetch check every partition.
-use broker::authorizer::{Asking, Who, cluster_operations, operations};
+use broker::authorizer::{AclSubject, AuthorizationContext, cluster_operations, operations};
 use broker::permissions::{OF_BROKERS, On};
 use coordinator::group::Sight;
 use metadata::{Operation, ResourceType};
@@ -12,43 +12,43 @@ impl Call {
     /// Checks that the client has the right that this API needs on the resource; the error belongs into the answer.
     /// Callers check before they look whether the resource exists.
     pub fn check(&self, on: On<'_>) -> Result<(), ErrorCode> {
-        self.asking().map_or(Ok(()), |asking| asking.check(None, on))
+        self.authorization().map_or(Ok(()), |authorization| authorization.check(None, on))
     }
 
     /// Like `check`, for one of several rights that the API needs.
     pub fn check_to(&self, operation: Operation, on: On<'_>) -> Result<(), ErrorCode> {
-        self.asking().map_or(Ok(()), |asking| asking.check(Some(operation), on))
+        self.authorization().map_or(Ok(()), |authorization| authorization.check(Some(operation), on))
     }
 
     /// Like `check`, for resources that the client has not named: the answer leaves out what it may not see.
     pub fn may(&self, on: On<'_>) -> bool {
-        self.asking().is_none_or(|asking| asking.finds(None, on))
+        self.authorization().is_none_or(|authorization| authorization.finds(None, on))
     }
 
     pub fn may_to(&self, operation: Operation, on: On<'_>) -> bool {
-        self.asking().is_none_or(|asking| asking.finds(Some(operation), on))
+        self.authorization().is_none_or(|authorization| authorization.finds(Some(operation), on))
     }
 
     /// Whether there can be a topic that the client may write to.
     pub fn may_write_somewhere(&self) -> bool {
-        self.asking().is_none_or(|asking| asking.writes_somewhere())
+        self.authorization().is_none_or(|authorization| authorization.writes_somewhere())
     }
 
     /// The operations that the client may use on a resource, as bits of Kafka's `AclOperation` codes.
     pub fn operations(&self, on: On<'_>) -> i32 {
-        operations(self.asking().as_ref(), on)
+        operations(self.authorization().as_ref(), on)
     }
 
     pub fn cluster_operations(&self, is_asked: bool) -> i32 {
-        cluster_operations(self.asking().as_ref(), is_asked)
+        cluster_operations(self.authorization().as_ref(), is_asked)
     }
 
     /// Which topics the client may describe, for use after the request.
-    pub fn sight(&self) -> Sight {
+    pub fn topic_visibility(&self) -> Sight {
         let Some(authorizer) = self.broker.authorizer.clone() else { return Sight::default() };
         let (controller, peer) = (self.broker.controller.clone(), self.peer.clone());
         Sight::of(move |topic| {
-            let who = Who::new(&peer.principal, peer.address.ip());
+            let who = AclSubject::new(&peer.principal, peer.address.ip());
             let resource = (ResourceType::Topic, topic);
             authorizer.rule(&controller.image(), &who, Operation::Describe, resource).is_allowed()
         })
@@ -58,14 +58,14 @@ impl Call {
         self.broker.authorizer.is_some()
     }
 
-    fn asking(&self) -> Option<Asking<'_>> {
+    fn authorization(&self) -> Option<AuthorizationContext<'_>> {
         let authorizer = self.broker.authorizer.as_deref()?;
-        Some(Asking {
+        Some(AuthorizationContext {
             authorizer,
             image: self.broker.image(),
-            who: Who::new(&self.peer.principal, self.peer.address.ip()),
+            who: AclSubject::new(&self.peer.principal, self.peer.address.ip()),
             request: (self.api_key, self.version),
-            rights: OF_BROKERS,
+            permissions: OF_BROKERS,
         })
     }
 }

@@ -6,15 +6,15 @@ use std::time::Duration;
 
 use broker::Broker;
 use broker::auto_topic_creation::{Creator, INTERNAL_TOPIC_WAIT};
-use broker::peer::Asker;
+use broker::peer::Requester;
 use protocol::create_topics_request::CreatableTopic;
 
 /// Asks the controller for topics in the background, in the name of a client or of this node. `names` come from
 /// [`AutoCreation::begin`].
-pub fn spawn(broker: &Arc<Broker>, names: Vec<String>, client_id: Option<String>, asker: Asker) {
+pub fn spawn(broker: &Arc<Broker>, names: Vec<String>, client_id: Option<String>, requester: Requester) {
     let around = broker.clone();
     let create = async move {
-        creator(&around).create(&names, client_id.as_deref(), &asker).await;
+        creator(&around).create(&names, client_id.as_deref(), &requester).await;
         around.auto_creation.ended(&names);
     };
     broker.env.spawn.task("auto-creation", Box::pin(create));
@@ -26,9 +26,9 @@ pub async fn create_internal(broker: &Arc<Broker>, name: &str) {
     let (creation, clock) = (&broker.auto_creation, &broker.env.clock);
     let begun = creation.begin([name].into_iter(), clock.now());
     if !begun.is_empty() {
-        spawn(broker, begun, None, Asker::here());
+        spawn(broker, begun, None, Requester::local());
     }
-    let Some(since) = creation.started_at(name).filter(|_| broker.to_controller.knows_active()) else { return };
+    let Some(since) = creation.started_at(name).filter(|_| broker.controller_channel.knows_active()) else { return };
     let names = BTreeSet::from([name]);
     tokio::select! { biased;
         () = creation.until_ended(&names) => {}
@@ -42,7 +42,7 @@ pub fn create_for_streams(
     broker: &Arc<Broker>,
     topics: &[CreatableTopic],
     client_id: &str,
-    asker: Asker,
+    requester: Requester,
     told_for: Duration,
 ) {
     let now = broker.env.clock.now();
@@ -55,7 +55,7 @@ pub fn create_for_streams(
     let topics: Vec<CreatableTopic> = topics.iter().filter(|topic| begun.contains(&topic.name)).cloned().collect();
     let (around, client_id) = (broker.clone(), client_id.to_owned());
     let create = async move {
-        for (name, why) in creator(&around).create_these(topics, Some(&client_id), &asker).await {
+        for (name, why) in creator(&around).create_these(topics, Some(&client_id), &requester).await {
             let now = around.env.clock.now();
             around.auto_creation.refused(&name, why, now + told_for, now);
         }
@@ -66,7 +66,7 @@ pub fn create_for_streams(
 
 fn creator(broker: &Broker) -> Creator<'_> {
     Creator {
-        to_controller: &broker.to_controller,
+        controller_channel: &broker.controller_channel,
         internal: &broker.settings.internal_topics,
         clock: &*broker.env.clock,
         warnings: &broker.auto_creation.warnings,

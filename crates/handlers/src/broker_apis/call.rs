@@ -6,17 +6,17 @@ use std::time::Duration;
 use broker::Broker;
 use broker::peer::Peer;
 use env::BoxFuture;
-use network::connection::{Close, Handled, InPlace, RequestResult};
+use network::connection::{AppliedSignal, Close, Handled, RequestResult};
 use network::frame::Frame;
 use network::quotas::{Client, Flow, Meter};
-use network::reply::{Pieces, Reply};
-use network::response_memory::Share;
+use network::reply::{Chunks, Reply};
+use network::response_memory::Reservation;
 use protocol::{ApiKey, EncodeError, Message, RequestFrame, View};
 use security::Principal;
 
 use crate::audit::pending_change::PendingChange;
 
-pub struct Served {
+pub struct ServedApi {
     pub key: ApiKey,
     pub versions: RangeInclusive<i16>,
     /// Whether ApiVersions names the API.
@@ -37,14 +37,14 @@ pub struct Call {
     /// Where in the frame the body begins.
     pub(super) body_at: usize,
     /// What quotas need; `None` without quotas.
-    pub(super) measured: Option<Measured>,
-    pub(super) in_place: InPlace,
+    pub(super) quota_usage: Option<QuotaUsage>,
+    pub(super) applied: AppliedSignal,
     /// Set if the request belongs into the audit log.
     pub(super) change: Option<Box<PendingChange>>,
 }
 
 /// What quotas need to know of a request, also after its frame is dropped.
-pub(super) struct Measured {
+pub(super) struct QuotaUsage {
     user: Arc<Principal>,
     client_id: String,
     request_bytes: usize,
@@ -52,7 +52,7 @@ pub(super) struct Measured {
     pub(super) meter: Option<Arc<Meter>>,
 }
 
-impl Measured {
+impl QuotaUsage {
     pub(super) fn of(
         broker: &Broker,
         user: &Arc<Principal>,
@@ -64,11 +64,11 @@ impl Measured {
             return None;
         }
         let client_id = client_id.unwrap_or("").to_owned();
-        let mut measured = Self { user: user.clone(), client_id, request_bytes, meter: None };
-        if broker.quotas.limits_requests(&image.quotas, measured.client()) {
-            measured.meter = Some(Meter::new(broker.env.clock.clone()));
+        let mut quota_usage = Self { user: user.clone(), client_id, request_bytes, meter: None };
+        if broker.quotas.limits_requests(&image.quotas, quota_usage.client()) {
+            quota_usage.meter = Some(Meter::new(broker.env.clock.clone()));
         }
-        Some(measured)
+        Some(quota_usage)
     }
 
     fn client(&self) -> Client<'_> {
@@ -93,70 +93,70 @@ impl Call {
     }
 
     /// Lets the next request like this one begin, as only the answer still waits. Gives back the request's memory.
-    pub async fn say_in_place(&mut self) {
+    pub async fn signal_applied(&mut self) {
         self.frame = Frame::default();
         self.body_at = 0;
-        self.in_place.say().await;
+        self.applied.signal().await;
     }
 
     /// A field of the request that shares the frame's memory: nothing is copied.
-    pub fn share(&self, field: &[u8]) -> bytes::Bytes {
+    pub fn slice_of_frame(&self, field: &[u8]) -> bytes::Bytes {
         self.frame.bytes.slice_ref(field)
     }
 
     pub fn reply<M: Message>(&self, response: &M) -> RequestResult {
-        self.reply_after(response, self.request_silence())
+        self.reply_after(response, self.request_throttle())
     }
 
     /// Tells the client its throttle time, and does not read from it for so long.
-    pub fn reply_after<M: Message>(&self, response: &M, silence: Duration) -> RequestResult {
-        if silence.is_zero() {
+    pub fn reply_after<M: Message>(&self, response: &M, throttle: Duration) -> RequestResult {
+        if throttle.is_zero() {
             return self.reply_at(response, self.version);
         }
         let mut told = response.clone();
-        told.set_throttle_time_ms(i32::try_from(silence.as_millis()).unwrap_or(i32::MAX));
+        told.set_throttle_time_ms(i32::try_from(throttle.as_millis()).unwrap_or(i32::MAX));
         match self.reply_at(&told, self.version)? {
-            Handled::Reply(reply) => Ok(Handled::Throttled { reply: Some(reply), silence }),
+            Handled::Reply(reply) => Ok(Handled::Throttled { reply: Some(reply), throttle }),
             handled => Ok(handled),
         }
     }
 
     /// Counts the request's time, and returns the throttle time.
-    pub(super) fn request_silence(&self) -> Duration {
-        let Some(measured) = &self.measured else { return Duration::ZERO };
-        let Some(meter) = &measured.meter else { return Duration::ZERO };
+    pub(super) fn request_throttle(&self) -> Duration {
+        let Some(quota_usage) = &self.quota_usage else { return Duration::ZERO };
+        let Some(meter) = &quota_usage.meter else { return Duration::ZERO };
         let broker = &self.broker;
         let now = broker.env.clock.now();
-        broker.quotas.record_request(&broker.image().quotas, measured.client(), meter.spent(), now)
+        broker.quotas.record_request(&broker.image().quotas, quota_usage.client(), meter.spent(), now)
     }
 
     /// Counts the bytes of a Produce, and returns the throttle time.
-    pub(super) fn produce_silence(&self) -> Duration {
-        let Some(measured) = &self.measured else { return Duration::ZERO };
+    pub(super) fn produce_throttle(&self) -> Duration {
+        let Some(quota_usage) = &self.quota_usage else { return Duration::ZERO };
         let broker = &self.broker;
-        let (now, bytes) = (broker.env.clock.now(), measured.request_bytes as f64);
-        broker.quotas.record(&broker.image().quotas, Flow::Produce, measured.client(), bytes, now)
+        let (now, bytes) = (broker.env.clock.now(), quota_usage.request_bytes as f64);
+        broker.quotas.record(&broker.image().quotas, Flow::Produce, quota_usage.client(), bytes, now)
     }
 
     /// Counts the bytes of a Fetch, and returns the throttle time. A throttled Fetch gets no records, so its bytes do
     /// not count.
-    pub(super) fn fetch_silence(&self, bytes: impl FnOnce() -> u64) -> Duration {
-        let Some(measured) = &self.measured else { return Duration::ZERO };
+    pub(super) fn fetch_throttle(&self, bytes: impl FnOnce() -> u64) -> Duration {
+        let Some(quota_usage) = &self.quota_usage else { return Duration::ZERO };
         let (broker, bytes) = (&self.broker, bytes() as f64);
         let (image, now) = (broker.image(), broker.env.clock.now());
-        let of_bytes = broker.quotas.record(&image.quotas, Flow::Fetch, measured.client(), bytes, now);
-        let silence = of_bytes.max(self.request_silence());
-        if !silence.is_zero() {
-            broker.quotas.unrecord(&image.quotas, Flow::Fetch, measured.client(), bytes, now);
+        let of_bytes = broker.quotas.record(&image.quotas, Flow::Fetch, quota_usage.client(), bytes, now);
+        let throttle = of_bytes.max(self.request_throttle());
+        if !throttle.is_zero() {
+            broker.quotas.unrecord(&image.quotas, Flow::Fetch, quota_usage.client(), bytes, now);
         }
-        silence
+        throttle
     }
 
     /// How many bytes a Fetch of this client may ask for at once.
     pub(super) fn fetch_bytes_max(&self) -> usize {
-        let burst = self.measured.as_ref().and_then(|measured| {
+        let burst = self.quota_usage.as_ref().and_then(|quota_usage| {
             let broker = &self.broker;
-            broker.quotas.burst_bytes(&broker.image().quotas, Flow::Fetch, measured.client())
+            broker.quotas.burst_bytes(&broker.image().quotas, Flow::Fetch, quota_usage.client())
         });
         burst.unwrap_or(usize::MAX)
     }
@@ -165,13 +165,13 @@ impl Call {
     pub fn reply_with_records<M: Message>(
         &self,
         response: &M,
-        records: impl Iterator<Item = Pieces>,
-        share: Share,
+        records: impl Iterator<Item = Chunks>,
+        reservation: Reservation,
     ) -> RequestResult {
         self.count_errors(response, self.version);
         let frame = protocol::encode_response_in_segments(response, self.api_key, self.version, self.correlation_id);
         let frame = frame.map_err(|error| self.unwritten(error))?;
-        Ok(Handled::Reply(Reply::with_records(frame, records, share)))
+        Ok(Handled::Reply(Reply::with_records(frame, records, reservation)))
     }
 
     pub fn reply_at<M: Message>(&self, response: &M, version: i16) -> RequestResult {

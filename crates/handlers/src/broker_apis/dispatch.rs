@@ -7,13 +7,13 @@ use std::sync::{Arc, LazyLock};
 use broker::Broker;
 use broker::peer::Peer;
 use env::BoxFuture;
-use network::connection::{Close, InPlace, RequestResult, Service, Times};
+use network::connection::{AppliedSignal, Close, RequestResult, RequestTimestamps, Service};
 use network::frame::Frame;
 use network::quotas::Metered;
 use protocol::{ApiKey, RequestFrame};
 use security::sasl::Proven;
 
-use super::call::{Call, Measured, Served};
+use super::call::{Call, QuotaUsage, ServedApi};
 use super::cluster::{
     client_quotas, client_telemetry, config_resources, configs, describe_cluster, describe_topic_partitions, metadata,
 };
@@ -33,7 +33,7 @@ use crate::audit::pending_change::PendingChange;
 /// A line of the table: an API, its versions, and its handler.
 macro_rules! served {
     ($($key:ident $least:literal..=$most:literal => $handler:expr,)*) => {
-        &[$(Served {
+        &[$(ServedApi {
             key: ApiKey::$key,
             versions: $least..=$most,
             is_advertised: !matches!(ApiKey::$key, ApiKey::GetTelemetrySubscriptions | ApiKey::PushTelemetry),
@@ -42,7 +42,7 @@ macro_rules! served {
     };
 }
 
-pub static SERVED: &[Served] = served![
+pub static SERVED: &[ServedApi] = served![
     Produce 3..=13 => produce::handle,
     Fetch 4..=18 => fetch::handle,
     ListOffsets 1..=11 => list_offsets::handle,
@@ -125,7 +125,7 @@ pub static SERVED: &[Served] = served![
 ];
 
 /// The index of each API in [`SERVED`], by its key. APIs that are not served have the one behind the last.
-static PLACES: LazyLock<[u8; 256]> = LazyLock::new(|| {
+static API_INDEXES: LazyLock<[u8; 256]> = LazyLock::new(|| {
     let mut places = [SERVED.len() as u8; 256];
     for (place, served) in SERVED.iter().enumerate() {
         places[served.key.code() as usize] = place as u8;
@@ -137,34 +137,34 @@ static PLACES: LazyLock<[u8; 256]> = LazyLock::new(|| {
 /// not served.
 pub const FETCH_FOLLOWER: usize = SERVED.len() + 1;
 
-fn place_of(key: i16) -> usize {
-    let place = usize::try_from(key).ok().and_then(|key| PLACES.get(key));
+fn index_of(key: i16) -> usize {
+    let place = usize::try_from(key).ok().and_then(|key| API_INDEXES.get(key));
     place.map_or(SERVED.len(), |place| (*place).into())
 }
 
 /// Handles the frames of one connection.
-pub struct Api {
+pub struct BrokerConnection {
     pub broker: Arc<Broker>,
     pub peer: Arc<Peer>,
 }
 
-impl Drop for Api {
+impl Drop for BrokerConnection {
     fn drop(&mut self) {
-        self.broker.telemetry.forget(&self.peer.teller);
+        self.broker.telemetry.forget(&self.peer.telemetry_slot);
         acknowledgements::connection_ended(&self.broker, &self.peer);
     }
 }
 
-impl Service for Api {
-    fn may_run_ahead(&self, frame: &[u8]) -> bool {
+impl Service for BrokerConnection {
+    fn may_pipeline(&self, frame: &[u8]) -> bool {
         frame.starts_with(&ApiKey::Produce.code().to_be_bytes())
     }
 
     fn kind(&self, frame: &[u8]) -> usize {
-        frame.first_chunk().map_or(SERVED.len(), |key| place_of(i16::from_be_bytes(*key)))
+        frame.first_chunk().map_or(SERVED.len(), |key| index_of(i16::from_be_bytes(*key)))
     }
 
-    fn log_in(&mut self, proven: &Proven) {
+    fn set_principal(&mut self, proven: &Proven) {
         let peer = Arc::get_mut(&mut self.peer).expect("no request is under way before the login");
         peer.principal = Arc::new(proven.principal.clone());
         peer.is_by_token = proven.is_by_token;
@@ -175,26 +175,26 @@ impl Service for Api {
         if is_held { queued.enter() } else { queued.leave() }
     }
 
-    fn served(&self, kind: usize, times: &Times) {
-        let is_followers = self.peer.is_follower.load(Ordering::Relaxed) && kind == place_of(ApiKey::Fetch.code());
+    fn served(&self, kind: usize, times: &RequestTimestamps) {
+        let is_followers = self.peer.is_follower.load(Ordering::Relaxed) && kind == index_of(ApiKey::Fetch.code());
         self.broker.request_times.record(if is_followers { FETCH_FOLLOWER } else { kind }, times);
     }
 
-    fn begin(&self, frame: Frame, in_place: InPlace) -> BoxFuture<RequestResult> {
+    fn begin(&self, frame: Frame, applied: AppliedSignal) -> BoxFuture<RequestResult> {
         let parsed = match RequestFrame::parse(&frame.bytes) {
             Ok(parsed) => parsed,
             Err(error) => return closed(error.to_string()),
         };
         let RequestFrame { api_key, api_version: version, correlation_id, body, .. } = parsed;
-        let api_index = place_of(api_key.code());
+        let api_index = index_of(api_key.code());
         let Some(served) = SERVED.get(api_index) else {
             return closed(format!("{api_key:?} is not served"));
         };
         let answered_at = parsed.answered_at(&served.versions);
         let body_at = frame.bytes.len() - body.len();
         let (broker, peer) = (self.broker.clone(), self.peer.clone());
-        let measured = Measured::of(&broker, &peer.principal, parsed.client_id, frame.bytes.len());
-        let meter = measured.as_ref().and_then(|measured| measured.meter.clone());
+        let quota_usage = QuotaUsage::of(&broker, &peer.principal, parsed.client_id, frame.bytes.len());
+        let meter = quota_usage.as_ref().and_then(|quota_usage| quota_usage.meter.clone());
         let change = broker.audit.as_ref().and_then(|audit| {
             let subjects = changes_at_broker(&broker, &parsed)?;
             Some(Box::new(PendingChange::new(audit, &peer.principal, peer.address.ip(), api_key, subjects)))
@@ -209,8 +209,8 @@ impl Service for Api {
             api_index,
             frame,
             body_at,
-            measured,
-            in_place,
+            quota_usage,
+            applied,
             change,
         };
         match answered_at {

@@ -74,14 +74,14 @@ async fn find(call: &Call, key_type: i8, key: &str) -> Coordinator {
     };
     let partition_of = || match key_type {
         GROUP => call.broker.groups.partition_of(&name),
-        SHARE => call.broker.share_states.partition_of(&name),
+        SHARE => call.broker.share_coordinators.partition_of(&name),
         _ => call.broker.transactions.partition_of(&name),
     };
     if partition_of().is_none() {
         auto_topic_creation::create_internal(&call.broker, topic).await;
     }
     let leader_in = |image: &Image| image.topics.by_name(topic)?.partitions.find(partition_of()?)?.leader;
-    let is_led = |image: &Image, is_doubted: &dyn Fn(BrokerId) -> bool| leader_in(image).is_some_and(is_doubted);
+    let is_led = |image: &Image, is_suspected: &dyn Fn(BrokerId) -> bool| leader_in(image).is_some_and(is_suspected);
     let leader = leader_in(&*call.broker.settled_image(is_led).await);
     let address = leader.and_then(|leader| Some((leader, call.broker.endpoint_of(leader, &call.peer.listener)?)));
     match address {

@@ -2,7 +2,7 @@
 //! answer. All of it passes as it is, but for the throttle time (KIP-590).
 use std::time::Duration;
 
-use broker::channels::local_controller::Answered;
+use broker::channels::local_controller::ControllerResponse;
 use network::connection::{Close, Handled, RequestResult};
 use network::reply::Reply;
 use protocol::{ErrorCode, Request};
@@ -15,7 +15,7 @@ const THROTTLE_BYTES: usize = 4;
 
 pub async fn handle(call: Call) -> RequestResult {
     let frame = call.frame().clone();
-    let answered = call.broker.to_controller.forward(&frame, &call.peer.asker()).await;
+    let answered = call.broker.controller_channel.forward(&frame, &call.peer.requester()).await;
     match answered {
         Ok(answered) => answer(&call, answered),
         Err(error) => Err(Close(format!("{:?} could not be passed on to the controller: {error}", call.api_key))),
@@ -23,19 +23,19 @@ pub async fn handle(call: Call) -> RequestResult {
 }
 
 /// Answers the client with the longer of the controller's and this broker's throttle time.
-fn answer(call: &Call, answered: Answered) -> RequestResult {
-    let Answered { mut frame, silence, errors } = answered;
+fn answer(call: &Call, answered: ControllerResponse) -> RequestResult {
+    let ControllerResponse { mut frame, throttle, errors } = answered;
     call.broker.error_counts.count_codes(call.api_index.into(), errors);
     let told = throttle_at(call).and_then(|at| frame.get_mut(at..at + THROTTLE_BYTES));
     let Some(told) = told else { return Ok(Handled::Reply(Reply::from_bytes(frame))) };
     let of_controller = i32::from_be_bytes(told.try_into().expect("it has four bytes"));
-    let of_controller = silence.max(Duration::from_millis(of_controller.max(0) as u64));
-    let silence = of_controller.max(call.request_silence());
-    if silence.is_zero() {
+    let of_controller = throttle.max(Duration::from_millis(of_controller.max(0) as u64));
+    let throttle = of_controller.max(call.request_throttle());
+    if throttle.is_zero() {
         return Ok(Handled::Reply(Reply::from_bytes(frame)));
     }
-    told.copy_from_slice(&i32::try_from(silence.as_millis()).unwrap_or(i32::MAX).to_be_bytes());
-    Ok(Handled::Throttled { reply: Some(Reply::from_bytes(frame)), silence })
+    told.copy_from_slice(&i32::try_from(throttle.as_millis()).unwrap_or(i32::MAX).to_be_bytes());
+    Ok(Handled::Throttled { reply: Some(Reply::from_bytes(frame)), throttle })
 }
 
 fn throttle_at(call: &Call) -> Option<usize> {
@@ -46,7 +46,7 @@ fn throttle_at(call: &Call) -> Option<usize> {
 
 /// Sends the controller a request that this broker has changed or made for this client. Returns the response and the
 /// throttle time.
-pub async fn ask<R: Request>(call: &Call, request: &R) -> Result<(R::Response, Duration), ErrorCode> {
+pub async fn submit<R: Request>(call: &Call, request: &R) -> Result<(R::Response, Duration), ErrorCode> {
     let client_id = Some(call.client_id()).filter(|id| !id.is_empty());
-    call.broker.to_controller.ask(request, call.version, client_id, &call.peer.asker()).await
+    call.broker.controller_channel.submit(request, call.version, client_id, &call.peer.requester()).await
 }

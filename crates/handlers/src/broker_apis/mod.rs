@@ -14,5 +14,5 @@ pub(crate) mod security;
 mod share;
 mod transactions;
 
-pub use self::call::Served;
-pub use self::dispatch::{Api, FETCH_FOLLOWER, SERVED};
+pub use self::call::ServedApi;
+pub use self::dispatch::{BrokerConnection, FETCH_FOLLOWER, SERVED};

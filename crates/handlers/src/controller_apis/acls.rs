@@ -1,5 +1,5 @@
 //! DescribeAcls, CreateAcls and DeleteAcls, as a controller answers them.
-use broker::channels::local_controller::ControllerAnswer;
+use broker::channels::local_controller::ControllerResult;
 use broker::permissions::{self, On};
 use protocol::ErrorCode;
 use protocol::create_acls_request::CreateAclsRequest;
@@ -9,7 +9,7 @@ use protocol::describe_acls_request::DescribeAclsRequestView;
 use super::call::ControllerCall;
 use crate::broker_apis::security::acls::{described, refused};
 
-pub async fn describe(call: ControllerCall) -> ControllerAnswer {
+pub async fn describe(call: ControllerCall) -> ControllerResult {
     let request: DescribeAclsRequestView<'_> = call.request()?;
     call.reply(&match call.check(On::Cluster) {
         Ok(()) => described(call.node.authorizer.is_some().then(|| call.node.image()).as_deref(), &request),
@@ -17,12 +17,12 @@ pub async fn describe(call: ControllerCall) -> ControllerAnswer {
     })
 }
 
-pub async fn create(call: ControllerCall) -> ControllerAnswer {
+pub async fn create(call: ControllerCall) -> ControllerResult {
     let request: CreateAclsRequest = call.message()?;
     call.reply(&acl_controller(&call).create_acls(request).await)
 }
 
-pub async fn delete(call: ControllerCall) -> ControllerAnswer {
+pub async fn delete(call: ControllerCall) -> ControllerResult {
     let request: DeleteAclsRequest = call.message()?;
     call.reply(&acl_controller(&call).delete_acls(request).await)
 }

@@ -1,14 +1,14 @@
 //! ApiVersions: the APIs that a controller serves. It is answered at every version, even an unknown one (KIP-511).
-use broker::channels::local_controller::ControllerAnswer;
+use broker::channels::local_controller::ControllerResult;
 use broker::features;
 use protocol::ErrorCode;
 use protocol::api_versions_request::ApiVersionsRequestView;
 use protocol::api_versions_response::{ApiVersion, ApiVersionsResponse};
 
-use super::call::{ControllerCall, Served};
+use super::call::{ControllerCall, ServedApi};
 use crate::clock_report;
 
-pub async fn handle(call: ControllerCall, apis: &[Served]) -> ControllerAnswer {
+pub async fn handle(call: ControllerCall, apis: &[ServedApi]) -> ControllerResult {
     let request: ApiVersionsRequestView<'_> = call.request()?;
     let image = call.node.image();
     call.reply(&ApiVersionsResponse {
@@ -22,7 +22,7 @@ pub async fn handle(call: ControllerCall, apis: &[Served]) -> ControllerAnswer {
 }
 
 /// The answer to a version that is not served. It has the form of version 0 and names only ApiVersions.
-pub fn unsupported_version(call: &ControllerCall, served: &Served) -> ControllerAnswer {
+pub fn unsupported_version(call: &ControllerCall, served: &ServedApi) -> ControllerResult {
     let response = ApiVersionsResponse {
         error_code: ErrorCode::UnsupportedVersion.code(),
         api_keys: vec![advertised(served)],
@@ -31,7 +31,7 @@ pub fn unsupported_version(call: &ControllerCall, served: &Served) -> Controller
     call.reply_at(&response, 0)
 }
 
-fn advertised(served: &Served) -> ApiVersion {
+fn advertised(served: &ServedApi) -> ApiVersion {
     let (min_version, max_version) = (*served.versions.start(), *served.versions.end());
     ApiVersion { api_key: served.key.code(), min_version, max_version, ..Default::default() }
 }

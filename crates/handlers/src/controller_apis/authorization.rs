@@ -1,6 +1,6 @@
 //! What the client of a request to a controller may do. This process may do everything; if a broker has passed the
 //! request on, the client's rights count.
-use broker::authorizer::{Asking, Who, cluster_operations};
+use broker::authorizer::{AclSubject, AuthorizationContext, cluster_operations};
 use broker::permissions::{OF_CONTROLLERS, On, UNFORWARDED};
 use controller::Handle;
 use metadata::Operation;
@@ -11,36 +11,40 @@ use super::call::ControllerCall;
 impl ControllerCall {
     /// Checks that the client has the right that this API needs on the resource; the error belongs into the answer.
     pub fn check(&self, on: On<'_>) -> Result<(), ErrorCode> {
-        self.asking().map_or(Ok(()), |asking| asking.check(None, on))
+        self.authorization().map_or(Ok(()), |authorization| authorization.check(None, on))
     }
 
     /// Like `check`, for one of several rights that the API needs.
     pub fn check_to(&self, operation: Operation, on: On<'_>) -> Result<(), ErrorCode> {
-        self.asking().map_or(Ok(()), |asking| asking.check(Some(operation), on))
+        self.authorization().map_or(Ok(()), |authorization| authorization.check(Some(operation), on))
     }
 
     /// Like `check`, for resources that the client has not named: the answer leaves out what it may not see.
     pub fn may(&self, on: On<'_>) -> bool {
-        self.asking().is_none_or(|asking| asking.finds(None, on))
+        self.authorization().is_none_or(|authorization| authorization.finds(None, on))
     }
 
     pub fn may_to(&self, operation: Operation, on: On<'_>) -> bool {
-        self.asking().is_none_or(|asking| asking.finds(Some(operation), on))
+        self.authorization().is_none_or(|authorization| authorization.finds(Some(operation), on))
     }
 
     /// Like `check`, for what no broker forwards.
     pub fn check_unforwarded(&self, on: On<'_>) -> Result<(), ErrorCode> {
-        self.asking().map_or(Ok(()), |asking| Asking { rights: UNFORWARDED, ..asking }.check(None, on))
+        self.authorization().map_or(Ok(()), |authorization| {
+            AuthorizationContext { permissions: UNFORWARDED, ..authorization }.check(None, on)
+        })
     }
 
     /// Like `may`, for what no broker forwards.
     pub fn may_unforwarded(&self, on: On<'_>) -> bool {
-        self.asking().is_none_or(|asking| Asking { rights: UNFORWARDED, ..asking }.finds(None, on))
+        self.authorization().is_none_or(|authorization| {
+            AuthorizationContext { permissions: UNFORWARDED, ..authorization }.finds(None, on)
+        })
     }
 
     /// The operations that the client may use on the cluster, as bits of Kafka's `AclOperation` codes.
     pub fn cluster_operations(&self, is_asked: bool) -> i32 {
-        cluster_operations(self.asking().as_ref(), is_asked)
+        cluster_operations(self.authorization().as_ref(), is_asked)
     }
 
     /// The controller, for a request that needs a right on the cluster. Without the right, it answers nothing but that
@@ -53,14 +57,14 @@ impl ControllerCall {
     }
 
     /// `None` means that nothing is looked up.
-    fn asking(&self) -> Option<Asking<'_>> {
-        let authorizer = self.node.authorizer.as_deref().filter(|_| !self.asker.is_here())?;
-        Some(Asking {
+    fn authorization(&self) -> Option<AuthorizationContext<'_>> {
+        let authorizer = self.node.authorizer.as_deref().filter(|_| !self.requester.is_local())?;
+        Some(AuthorizationContext {
             authorizer,
             image: self.node.image(),
-            who: Who::new(&self.asker.principal, self.asker.address),
+            who: AclSubject::new(&self.requester.principal, self.requester.address),
             request: (self.api_key, self.version),
-            rights: OF_CONTROLLERS,
+            permissions: OF_CONTROLLERS,
         })
     }
 }

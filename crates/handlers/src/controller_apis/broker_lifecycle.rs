@@ -1,5 +1,5 @@
 //! The life of brokers: their registration and heartbeats, the directories of their replicas, and their producer ids.
-use broker::channels::local_controller::ControllerAnswer;
+use broker::channels::local_controller::ControllerResult;
 use controller::OldProcess;
 use protocol::allocate_producer_ids_request::AllocateProducerIdsRequest;
 use protocol::assign_replicas_to_dirs_request::AssignReplicasToDirsRequest;
@@ -9,31 +9,31 @@ use protocol::unregister_broker_request::UnregisterBrokerRequest;
 
 use super::call::ControllerCall;
 
-pub async fn register(call: ControllerCall) -> ControllerAnswer {
+pub async fn register(call: ControllerCall) -> ControllerResult {
     let request: BrokerRegistrationRequest = call.message()?;
     // This is the node's own broker. Its directories are locked, so no earlier process has them, and nobody has to wait
     // for the end of its session.
-    let is_here = call.asker.is_here() && request.broker_id == call.node.node_id.0;
-    let old = if is_here { OldProcess::SurelyGone } else { OldProcess::MayLive };
+    let is_local = call.requester.is_local() && request.broker_id == call.node.node_id.0;
+    let old = if is_local { OldProcess::SurelyGone } else { OldProcess::MayLive };
     call.reply(&call.controller().register_broker(request, old).await)
 }
 
-pub async fn heartbeat(call: ControllerCall) -> ControllerAnswer {
+pub async fn heartbeat(call: ControllerCall) -> ControllerResult {
     let request: BrokerHeartbeatRequest = call.message()?;
     call.reply(&call.controller().broker_heartbeat(request).await)
 }
 
-pub async fn unregister(call: ControllerCall) -> ControllerAnswer {
+pub async fn unregister(call: ControllerCall) -> ControllerResult {
     let request: UnregisterBrokerRequest = call.message()?;
     call.reply(&call.controller().unregister_broker(request).await)
 }
 
-pub async fn allocate_producer_ids(call: ControllerCall) -> ControllerAnswer {
+pub async fn allocate_producer_ids(call: ControllerCall) -> ControllerResult {
     let request: AllocateProducerIdsRequest = call.message()?;
     call.reply(&call.controller().allocate_producer_ids(request).await)
 }
 
-pub async fn assign_replicas_to_dirs(call: ControllerCall) -> ControllerAnswer {
+pub async fn assign_replicas_to_dirs(call: ControllerCall) -> ControllerResult {
     let request: AssignReplicasToDirsRequest = call.message()?;
     call.reply(&call.controller().assign_replicas_to_dirs(request).await)
 }

@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker::authorizer::Authorizer;
-use broker::channels::local_controller::{Answered, ControllerAnswer};
+use broker::channels::local_controller::{ControllerResponse, ControllerResult};
 use broker::loggers::Loggers;
-use broker::peer::Asker;
+use broker::peer::Requester;
 use bytes::Bytes;
 use controller::Handle;
 use env::{BoxFuture, Env};
@@ -38,16 +38,16 @@ impl ControllerNode {
     }
 }
 
-pub struct Served {
+pub struct ServedApi {
     pub key: ApiKey,
     pub versions: RangeInclusive<i16>,
-    pub begin: fn(ControllerCall) -> BoxFuture<ControllerAnswer>,
+    pub begin: fn(ControllerCall) -> BoxFuture<ControllerResult>,
 }
 
 /// One request, with its header parsed.
 pub struct ControllerCall {
     pub node: Arc<ControllerNode>,
-    pub asker: Asker,
+    pub requester: Requester,
     pub api_key: ApiKey,
     pub version: i16,
     pub(super) correlation_id: i32,
@@ -72,21 +72,21 @@ impl ControllerCall {
         RequestFrame::parse(&self.frame).ok().and_then(|frame| frame.client_id).unwrap_or("")
     }
 
-    pub fn reply<M: Message>(&self, response: &M) -> ControllerAnswer {
+    pub fn reply<M: Message>(&self, response: &M) -> ControllerResult {
         self.reply_at(response, self.version)
     }
 
     /// Tells the client its throttle time.
-    pub fn reply_after<M: Message>(&self, response: &M, silence: Duration) -> ControllerAnswer {
-        if silence.is_zero() {
+    pub fn reply_after<M: Message>(&self, response: &M, throttle: Duration) -> ControllerResult {
+        if throttle.is_zero() {
             return self.reply(response);
         }
         let mut told = response.clone();
-        told.set_throttle_time_ms(i32::try_from(silence.as_millis()).unwrap_or(i32::MAX));
-        Ok(Answered { silence, ..self.reply(&told)? })
+        told.set_throttle_time_ms(i32::try_from(throttle.as_millis()).unwrap_or(i32::MAX));
+        Ok(ControllerResponse { throttle, ..self.reply(&told)? })
     }
 
-    pub fn reply_at<M: Message>(&self, response: &M, version: i16) -> ControllerAnswer {
+    pub fn reply_at<M: Message>(&self, response: &M, version: i16) -> ControllerResult {
         let frame = protocol::encode_response(response, self.api_key, version, self.correlation_id);
         let unwritten = |error: EncodeError| {
             tracing::error!(api = ?self.api_key, version, %error, "a response cannot be written");
@@ -94,6 +94,6 @@ impl ControllerCall {
         };
         let mut errors = Vec::new();
         response.each_error_code(version, &mut |code| errors.push(code));
-        Ok(Answered { frame: frame.map_err(unwritten)?, silence: Duration::ZERO, errors })
+        Ok(ControllerResponse { frame: frame.map_err(unwritten)?, throttle: Duration::ZERO, errors })
     }
 }

@@ -1,5 +1,5 @@
 //! The cluster as a whole: the finalized levels of its features, and its controllers.
-use broker::channels::local_controller::ControllerAnswer;
+use broker::channels::local_controller::ControllerResult;
 use broker::permissions::{self, On};
 use metadata::Image;
 use protocol::ErrorCode;
@@ -14,23 +14,23 @@ use super::call::ControllerCall;
 /// `DescribeClusterRequest.EndpointType`: a controller describes controllers, and brokers describe brokers.
 const CONTROLLERS: i8 = 2;
 
-pub async fn update_features(call: ControllerCall) -> ControllerAnswer {
+pub async fn update_features(call: ControllerCall) -> ControllerResult {
     let request: UpdateFeaturesRequest = call.message()?;
     call.reply(&call.controller().update_features(request, call.version).await)
 }
 
-pub async fn register_controller(call: ControllerCall) -> ControllerAnswer {
+pub async fn register_controller(call: ControllerCall) -> ControllerResult {
     let request: ControllerRegistrationRequest = call.message()?;
     call.reply(&call.controller().register_controller(request).await)
 }
 
-pub async fn unregister_controller(call: ControllerCall) -> ControllerAnswer {
+pub async fn unregister_controller(call: ControllerCall) -> ControllerResult {
     let request: UnregisterControllerRequest = call.message()?;
     call.reply(&call.controller().unregister_controller(request).await)
 }
 
 /// Describes the controllers, with their addresses on the request's listener (KIP-919).
-pub async fn describe(call: ControllerCall) -> ControllerAnswer {
+pub async fn describe(call: ControllerCall) -> ControllerResult {
     let request: DescribeClusterRequestView<'_> = call.request()?;
     if let Err(error) = call.check(On::Cluster) {
         return call.reply(&DescribeClusterResponse {
@@ -47,7 +47,7 @@ pub async fn describe(call: ControllerCall) -> ControllerAnswer {
             ..Default::default()
         });
     }
-    let brokers = controllers(&call.node.image(), &call.asker.listener);
+    let brokers = controllers(&call.node.image(), &call.requester.listener);
     // As in Kafka, an active controller that is not listed is not named.
     let active = call.node.quorum.role().leader_id.filter(|id| brokers.iter().any(|listed| listed.broker_id == id.0));
     call.reply(&DescribeClusterResponse {

@@ -1,7 +1,7 @@
 //! AlterConfigs and IncrementalAlterConfigs, as a controller answers them.
 use std::collections::BTreeMap;
 
-use broker::channels::local_controller::ControllerAnswer;
+use broker::channels::local_controller::ControllerResult;
 use broker::permissions::{self, On};
 use controller::Sender;
 use metadata::Resource;
@@ -14,7 +14,7 @@ use protocol::incremental_alter_configs_response::{AlterConfigsResourceResponse,
 use super::call::ControllerCall;
 use crate::broker_apis::cluster::broker_loggers;
 
-pub async fn alter(call: ControllerCall) -> ControllerAnswer {
+pub async fn alter(call: ControllerCall) -> ControllerResult {
     let mut request: AlterConfigsRequest = call.message()?;
     let sender = sender(&call);
     let refused = refuse(&call, &mut request.resources, |asked| (asked.resource_type, &asked.resource_name));
@@ -29,7 +29,7 @@ pub async fn alter(call: ControllerCall) -> ControllerAnswer {
     call.reply(&response)
 }
 
-pub async fn incremental_alter(call: ControllerCall) -> ControllerAnswer {
+pub async fn incremental_alter(call: ControllerCall) -> ControllerResult {
     let mut request: IncrementalAlterConfigsRequest = call.message()?;
     let node = &call.node;
     let of_loggers =
@@ -53,7 +53,7 @@ pub async fn incremental_alter(call: ControllerCall) -> ControllerAnswer {
 }
 
 fn sender(call: &ControllerCall) -> Sender {
-    if call.asker.was_forwarded { Sender::Broker } else { Sender::Client }
+    if call.requester.was_forwarded { Sender::Broker } else { Sender::Client }
 }
 
 /// Takes out the resources that the client may not configure. The controller refuses those that are named twice, or

@@ -3,14 +3,14 @@
 //! unchanged. `controller` decides about them, and `quorum` elects the active controller.
 use std::sync::Arc;
 
-use broker::channels::local_controller::{ControllerAnswer, LocalController};
-use broker::peer::Asker;
+use broker::channels::local_controller::{ControllerResult, LocalController};
+use broker::peer::Requester;
 use bytes::Bytes;
 use env::BoxFuture;
 use network::connection::Close;
 use protocol::{ApiKey, RequestFrame};
 
-use super::call::{ControllerCall, ControllerNode, Served};
+use super::call::{ControllerCall, ControllerNode, ServedApi};
 use super::{
     acls, api_versions, broker_lifecycle, cluster, configs, describe_requests, envelope, partitions,
     quotas_and_credentials, raft, topics,
@@ -21,7 +21,7 @@ use crate::audit::pending_change::PendingChange;
 /// A line of the table: an API, its versions, and its handler.
 macro_rules! served {
     ($($key:ident $least:literal..=$most:literal => $handler:expr,)*) => {
-        &[$(Served {
+        &[$(ServedApi {
             key: ApiKey::$key,
             versions: $least..=$most,
             begin: |call| Box::pin($handler(call)),
@@ -29,7 +29,7 @@ macro_rules! served {
     };
 }
 
-static SERVED: &[Served] = served![
+static SERVED: &[ServedApi] = served![
     Fetch 12..=18 => raft::fetch,
     ApiVersions 0..=5 => |call| api_versions::handle(call, SERVED),
     CreateTopics 2..=7 => topics::create,
@@ -73,9 +73,9 @@ static SERVED: &[Served] = served![
 ];
 
 impl LocalController for ControllerNode {
-    fn begin(self: Arc<Self>, frame: Bytes, asker: Asker) -> BoxFuture<ControllerAnswer> {
+    fn begin(self: Arc<Self>, frame: Bytes, requester: Requester) -> BoxFuture<ControllerResult> {
         let closed =
-            |reason: String| -> BoxFuture<ControllerAnswer> { Box::pin(std::future::ready(Err(Close(reason)))) };
+            |reason: String| -> BoxFuture<ControllerResult> { Box::pin(std::future::ready(Err(Close(reason)))) };
         let parsed = match RequestFrame::parse(&frame) {
             Ok(parsed) => parsed,
             Err(error) => return closed(error.to_string()),
@@ -86,11 +86,11 @@ impl LocalController for ControllerNode {
         };
         let answered_at = parsed.answered_at(&served.versions);
         let body_at = frame.len() - body.len();
-        let change = self.audit.as_ref().filter(|_| !asker.is_here()).and_then(|audit| {
+        let change = self.audit.as_ref().filter(|_| !requester.is_local()).and_then(|audit| {
             let subjects = changes_at_controller(api_key, version, body)?;
-            Some(PendingChange::new(audit, &asker.principal, asker.address, api_key, subjects))
+            Some(PendingChange::new(audit, &requester.principal, requester.address, api_key, subjects))
         });
-        let call = ControllerCall { node: self, asker, api_key, version, correlation_id, frame, body_at };
+        let call = ControllerCall { node: self, requester, api_key, version, correlation_id, frame, body_at };
         match answered_at {
             Some(at) if at == version => match change {
                 Some(change) => Box::pin(audited((served.begin)(call), change)),
@@ -103,11 +103,11 @@ impl LocalController for ControllerNode {
 }
 
 /// Writes a change that somebody has asked for into the audit log, with its outcome.
-async fn audited(answered: BoxFuture<ControllerAnswer>, change: PendingChange) -> ControllerAnswer {
+async fn audited(answered: BoxFuture<ControllerResult>, change: PendingChange) -> ControllerResult {
     let answered = answered.await?;
     change.answered(&answered.errors);
     // The broker will ask the next controller, which has an audit log as well.
-    if answered.is_of_no_controller() {
+    if answered.is_not_controller() {
         change.withdraw();
     }
     Ok(answered)

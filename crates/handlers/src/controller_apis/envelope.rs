@@ -2,8 +2,8 @@
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::sync::Arc;
 
-use broker::channels::local_controller::{Answered, ControllerAnswer, LocalController};
-use broker::peer::Asker;
+use broker::channels::local_controller::{ControllerResponse, ControllerResult, LocalController};
+use broker::peer::Requester;
 use broker::permissions::On;
 use protocol::default_principal_data::DefaultPrincipalDataView;
 use protocol::envelope_request::EnvelopeRequestView;
@@ -38,7 +38,7 @@ pub const FORWARDABLE: &[ApiKey] = &[
     ApiKey::UpdateFeatures,
 ];
 
-pub async fn handle(call: ControllerCall) -> ControllerAnswer {
+pub async fn handle(call: ControllerCall) -> ControllerResult {
     let request: EnvelopeRequestView<'_> = call.request()?;
     let refused = |error: ErrorCode| EnvelopeResponse { error_code: error.code(), ..Default::default() };
     // This right is the broker's. The client needs those for its own request.
@@ -52,13 +52,14 @@ pub async fn handle(call: ControllerCall) -> ControllerAnswer {
         (false, _) | (_, (None, _)) => refused(ErrorCode::InvalidRequest),
         (_, (_, None)) => refused(ErrorCode::PrincipalDeserializationFailure),
         (true, (Some(address), Some((principal, is_by_token)))) => {
-            let listener = call.asker.listener.clone();
-            let asker = Asker { principal: Arc::new(principal), is_by_token, address, listener, was_forwarded: true };
+            let listener = call.requester.listener.clone();
+            let requester =
+                Requester { principal: Arc::new(principal), is_by_token, address, listener, was_forwarded: true };
             let frame = call.frame.slice_ref(request.request_data);
-            match call.node.clone().begin(frame, asker).await {
-                Ok(answered) if answered.is_of_no_controller() => refused(ErrorCode::NotController),
+            match call.node.clone().begin(frame, requester).await {
+                Ok(answered) if answered.is_not_controller() => refused(ErrorCode::NotController),
                 // The frame goes without its length: the envelope has one.
-                Ok(Answered { frame, .. }) => {
+                Ok(ControllerResponse { frame, .. }) => {
                     EnvelopeResponse { response_data: Some(frame[4..].to_vec().into()), ..Default::default() }
                 }
                 // The controller does not serve this version of the request.

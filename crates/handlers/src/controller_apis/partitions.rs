@@ -1,5 +1,5 @@
 //! Which replicas a partition has, which of them leads, and which are in sync.
-use broker::channels::local_controller::ControllerAnswer;
+use broker::channels::local_controller::ControllerResult;
 use protocol::alter_partition_reassignments_request::AlterPartitionReassignmentsRequest;
 use protocol::alter_partition_request::{AlterPartitionRequest, BrokerState};
 use protocol::elect_leaders_request::ElectLeadersRequest;
@@ -12,7 +12,7 @@ const ELECTION_ERROR_SINCE: i16 = 1;
 /// Before this version, a leader names the in-sync replicas without their epochs.
 const EPOCHS_SINCE: i16 = 3;
 
-pub async fn elect_leaders(call: ControllerCall) -> ControllerAnswer {
+pub async fn elect_leaders(call: ControllerCall) -> ControllerResult {
     let request: ElectLeadersRequest = call.message()?;
     let mut response = call.controller().elect_leaders(request).await;
     if call.version < ELECTION_ERROR_SINCE {
@@ -21,17 +21,17 @@ pub async fn elect_leaders(call: ControllerCall) -> ControllerAnswer {
     call.reply(&response)
 }
 
-pub async fn reassign(call: ControllerCall) -> ControllerAnswer {
+pub async fn reassign(call: ControllerCall) -> ControllerResult {
     let request: AlterPartitionReassignmentsRequest = call.message()?;
     call.reply(&call.controller().reassign_partitions(request).await)
 }
 
-pub async fn list_reassignments(call: ControllerCall) -> ControllerAnswer {
+pub async fn list_reassignments(call: ControllerCall) -> ControllerResult {
     let request: ListPartitionReassignmentsRequest = call.message()?;
     call.reply(&call.controller().list_partition_reassignments(request).await)
 }
 
-pub async fn alter(call: ControllerCall) -> ControllerAnswer {
+pub async fn alter(call: ControllerCall) -> ControllerResult {
     let mut request: AlterPartitionRequest = call.message()?;
     if call.version < EPOCHS_SINCE {
         for partition in request.topics.iter_mut().flat_map(|topic| &mut topic.partitions) {

@@ -2,7 +2,7 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
-use broker::channels::local_controller::ControllerAnswer;
+use broker::channels::local_controller::ControllerResult;
 use broker::permissions::On;
 use metadata::QuotaEntity;
 use protocol::ErrorCode;
@@ -21,7 +21,7 @@ use super::call::ControllerCall;
 /// count as unknown.
 const HOSTS_MAX: usize = 100;
 
-pub async fn alter_quotas(call: ControllerCall) -> ControllerAnswer {
+pub async fn alter_quotas(call: ControllerCall) -> ControllerResult {
     let request: AlterClientQuotasRequest = call.message()?;
     let controller = call.controller();
     // A client that may not change quotas cannot make this node look up names.
@@ -46,19 +46,19 @@ async fn unresolved(call: &ControllerCall, request: &AlterClientQuotasRequest) -
     unresolved
 }
 
-pub async fn alter_scram_credentials(call: ControllerCall) -> ControllerAnswer {
+pub async fn alter_scram_credentials(call: ControllerCall) -> ControllerResult {
     let request: AlterUserScramCredentialsRequest = call.message()?;
     call.reply(&call.controller().alter_user_scram_credentials(request).await)
 }
 
-pub async fn create_delegation_token(call: ControllerCall) -> ControllerAnswer {
+pub async fn create_delegation_token(call: ControllerCall) -> ControllerResult {
     let request: CreateDelegationTokenRequest = call.message()?;
-    let requester = call.asker.principal.clone();
+    let requester = call.requester.principal.clone();
     let named = request.owner_principal_name.as_deref().filter(|name| !name.is_empty());
     let owner = named.map(|name| format!("{}:{name}", request.owner_principal_type.as_deref().unwrap_or_default()));
     let for_another = owner.filter(|owner| *owner != requester.to_string());
     let refusal = match for_another.map_or(Ok(()), |owner| call.check(On::User(&owner))) {
-        _ if !call.asker.may_have_tokens() => Some(TOKEN_REFUSED),
+        _ if !call.requester.may_have_tokens() => Some(TOKEN_REFUSED),
         Ok(()) => None,
         Err(error) => Some(error.code()),
     };
@@ -73,23 +73,23 @@ pub async fn create_delegation_token(call: ControllerCall) -> ControllerAnswer {
     call.reply(&response)
 }
 
-pub async fn renew_delegation_token(call: ControllerCall) -> ControllerAnswer {
+pub async fn renew_delegation_token(call: ControllerCall) -> ControllerResult {
     let request: RenewDelegationTokenRequest = call.message()?;
-    call.reply(&match call.asker.may_have_tokens() {
+    call.reply(&match call.requester.may_have_tokens() {
         false => {
             RenewDelegationTokenResponse { error_code: TOKEN_REFUSED, expiry_timestamp_ms: -1, ..Default::default() }
         }
-        true => call.node.controller.renew_delegation_token(request, call.asker.principal.clone()).await,
+        true => call.node.controller.renew_delegation_token(request, call.requester.principal.clone()).await,
     })
 }
 
-pub async fn expire_delegation_token(call: ControllerCall) -> ControllerAnswer {
+pub async fn expire_delegation_token(call: ControllerCall) -> ControllerResult {
     let request: ExpireDelegationTokenRequest = call.message()?;
-    call.reply(&match call.asker.may_have_tokens() {
+    call.reply(&match call.requester.may_have_tokens() {
         false => {
             ExpireDelegationTokenResponse { error_code: TOKEN_REFUSED, expiry_timestamp_ms: -1, ..Default::default() }
         }
-        true => call.node.controller.expire_delegation_token(request, call.asker.principal.clone()).await,
+        true => call.node.controller.expire_delegation_token(request, call.requester.principal.clone()).await,
     })
 }
 

@@ -1,6 +1,6 @@
 //! The quorum's own requests: votes, its log, its snapshots and its voters. `quorum` answers them if the client has the
 //! right.
-use broker::channels::local_controller::ControllerAnswer;
+use broker::channels::local_controller::ControllerResult;
 use broker::permissions::{self, On};
 use protocol::add_raft_voter_response::AddRaftVoterResponse;
 use protocol::begin_quorum_epoch_response::BeginQuorumEpochResponse;
@@ -17,7 +17,7 @@ use super::call::ControllerCall;
 
 /// The listener and the version of a request. The leader's address in the answer depends on them.
 fn through(call: &ControllerCall) -> Through<'_> {
-    Through { listener: &call.asker.listener, version: call.version }
+    Through { listener: &call.requester.listener, version: call.version }
 }
 
 /// Ends the handler if the client lacks the right; the error is one for the whole answer.
@@ -30,47 +30,47 @@ macro_rules! check {
     };
 }
 
-pub async fn vote(call: ControllerCall) -> ControllerAnswer {
+pub async fn vote(call: ControllerCall) -> ControllerResult {
     check!(call, VoteResponse);
     call.reply(&call.node.quorum.vote(&call.message()?, through(&call)).await)
 }
 
-pub async fn begin_quorum_epoch(call: ControllerCall) -> ControllerAnswer {
+pub async fn begin_quorum_epoch(call: ControllerCall) -> ControllerResult {
     check!(call, BeginQuorumEpochResponse);
     call.reply(&call.node.quorum.begin_quorum_epoch(&call.message()?, through(&call)).await)
 }
 
-pub async fn end_quorum_epoch(call: ControllerCall) -> ControllerAnswer {
+pub async fn end_quorum_epoch(call: ControllerCall) -> ControllerResult {
     check!(call, EndQuorumEpochResponse);
     call.reply(&call.node.quorum.end_quorum_epoch(&call.message()?, through(&call)).await)
 }
 
-pub async fn fetch(call: ControllerCall) -> ControllerAnswer {
+pub async fn fetch(call: ControllerCall) -> ControllerResult {
     check!(call, FetchResponse);
     call.reply(&call.node.quorum.fetch(&call.message()?, through(&call)).await)
 }
 
-pub async fn fetch_snapshot(call: ControllerCall) -> ControllerAnswer {
+pub async fn fetch_snapshot(call: ControllerCall) -> ControllerResult {
     check!(call, FetchSnapshotResponse);
     call.reply(&call.node.quorum.fetch_snapshot(&call.message()?, through(&call)).await)
 }
 
-pub async fn describe_quorum(call: ControllerCall) -> ControllerAnswer {
+pub async fn describe_quorum(call: ControllerCall) -> ControllerResult {
     check!(call, DescribeQuorumResponse);
     call.reply(&call.node.quorum.describe_quorum(&call.message()?, through(&call)))
 }
 
-pub async fn add_voter(call: ControllerCall) -> ControllerAnswer {
+pub async fn add_voter(call: ControllerCall) -> ControllerResult {
     check!(call, AddRaftVoterResponse, error_message);
     call.reply(&call.node.quorum.add_raft_voter(&call.message()?).await)
 }
 
-pub async fn remove_voter(call: ControllerCall) -> ControllerAnswer {
+pub async fn remove_voter(call: ControllerCall) -> ControllerResult {
     check!(call, RemoveRaftVoterResponse, error_message);
     call.reply(&call.node.quorum.remove_raft_voter(&call.message()?).await)
 }
 
-pub async fn update_voter(call: ControllerCall) -> ControllerAnswer {
+pub async fn update_voter(call: ControllerCall) -> ControllerResult {
     check!(call, UpdateRaftVoterResponse);
     call.reply(&call.node.quorum.update_raft_voter(&call.message()?, through(&call)).await)
 }

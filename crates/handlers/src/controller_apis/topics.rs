@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::channels::local_controller::ControllerAnswer;
+use broker::channels::local_controller::ControllerResult;
 use broker::permissions::{self, On};
 use controller::{Allowance, Handle};
 use metadata::Operation;
@@ -30,10 +30,10 @@ const CREATE_PARTITIONS_REFUSED_FROM: i16 = 3;
 /// KRaft's own log. Nobody may create this topic, whatever their rights.
 const CLUSTER_METADATA_TOPIC: &str = "__cluster_metadata";
 
-pub async fn create(call: ControllerCall) -> ControllerAnswer {
+pub async fn create(call: ControllerCall) -> ControllerResult {
     let mut request: CreateTopicsRequest = call.message()?;
     let refused = refuse_creations(&call, &mut request);
-    let quoted = Quoted::of(&call, CREATE_REFUSED_FROM);
+    let quoted = QuotaLimitedController::of(&call, CREATE_REFUSED_FROM);
     let mut response = quoted.controller.create_topics(request).await;
     hide_configs(&call, &mut response);
     response.topics.extend(refused);
@@ -85,7 +85,7 @@ fn hide_configs(call: &ControllerCall, response: &mut CreateTopicsResponse) {
     }
 }
 
-pub async fn delete(call: ControllerCall) -> ControllerAnswer {
+pub async fn delete(call: ControllerCall) -> ControllerResult {
     let request: DeleteTopicsRequestView<'_> = call.request()?;
     let mut request = match call.version {
         ..=5 => DeleteTopicsRequest {
@@ -96,7 +96,7 @@ pub async fn delete(call: ControllerCall) -> ControllerAnswer {
         _ => request.to_message(),
     };
     let refused = refuse_deletions(&call, &mut request);
-    let quoted = Quoted::of(&call, DELETE_REFUSED_FROM);
+    let quoted = QuotaLimitedController::of(&call, DELETE_REFUSED_FROM);
     let mut response = quoted.controller.delete_topics(request).await;
     response.responses.extend(refused);
     if call.version < DELETE_DISABLED_SINCE {
@@ -151,7 +151,7 @@ fn refuse_deletions(call: &ControllerCall, request: &mut DeleteTopicsRequest) ->
     refused
 }
 
-pub async fn create_partitions(call: ControllerCall) -> ControllerAnswer {
+pub async fn create_partitions(call: ControllerCall) -> ControllerResult {
     let mut request: CreatePartitionsRequest = call.message()?;
     let times = times(request.topics.iter().map(|topic| topic.name.clone()));
     let mut refused = Vec::new();
@@ -161,41 +161,41 @@ pub async fn create_partitions(call: ControllerCall) -> ControllerAnswer {
         refused.extend(lack.map(|_| CreatePartitionsTopicResult { name, error_code, ..Default::default() }));
         lack.is_none()
     });
-    let quoted = Quoted::of(&call, CREATE_PARTITIONS_REFUSED_FROM);
+    let quoted = QuotaLimitedController::of(&call, CREATE_PARTITIONS_REFUSED_FROM);
     let mut response = quoted.controller.create_partitions(request).await;
     response.results.extend(refused);
     quoted.reply(&call, &response)
 }
 
 /// The controller, within the client's quota of changes.
-struct Quoted {
+struct QuotaLimitedController {
     controller: Handle,
     /// The throttle time that comes from the quota.
-    silence: Arc<Mutex<Duration>>,
+    throttle: Arc<Mutex<Duration>>,
 }
 
-impl Quoted {
+impl QuotaLimitedController {
     fn of(call: &ControllerCall, refused_from: i16) -> Self {
-        let (silence, node) = (Arc::<Mutex<Duration>>::default(), call.node.clone());
+        let (throttle, node) = (Arc::<Mutex<Duration>>::default(), call.node.clone());
         if node.image().quotas.is_empty() {
-            return Self { controller: node.controller.clone(), silence };
+            return Self { controller: node.controller.clone(), throttle };
         }
-        let (principal, client_id) = (call.asker.principal.clone(), call.client_id().to_owned());
-        let (longest, is_strict) = (silence.clone(), call.version >= refused_from);
+        let (principal, client_id) = (call.requester.principal.clone(), call.client_id().to_owned());
+        let (longest, is_strict) = (throttle.clone(), call.version >= refused_from);
         let controller = node.controller.clone();
         let allowance = Allowance::new(move |partitions| {
             let (image, now) = (node.image(), node.env.clock.now());
             let client = Client { user: &principal.name, client_id: &client_id };
-            let (is_allowed, silence) =
+            let (is_allowed, throttle) =
                 node.quotas.record_mutations(&image.quotas, client, partitions as f64, is_strict, now);
             let mut longest = longest.lock();
-            *longest = longest.max(silence);
+            *longest = longest.max(throttle);
             is_allowed
         });
-        Self { controller: controller.within(allowance), silence }
+        Self { controller: controller.within(allowance), throttle }
     }
 
-    fn reply<M: Message>(&self, call: &ControllerCall, response: &M) -> ControllerAnswer {
-        call.reply_after(response, *self.silence.lock())
+    fn reply<M: Message>(&self, call: &ControllerCall, response: &M) -> ControllerResult {
+        call.reply_after(response, *self.throttle.lock())
     }
 }

@@ -15,16 +15,16 @@ use env::{Clock, TlsServer};
 use security::Principal;
 use security::sasl::Proven;
 
-use self::failure::Failure;
-use self::sasl_authenticator::{Dialogue, Next};
+use self::failure::AuthenticationFailure;
+use self::sasl_authenticator::{NextAction, SaslAuthenticator};
 pub use self::sasl_server::{SaslServer, SaslSettings};
-pub(crate) use self::sasl_session::Session;
-use crate::connection::{Close, Handled, InPlace, Limits, Service};
+pub(crate) use self::sasl_session::SaslSession;
+use crate::connection::{AppliedSignal, Close, ConnectionSettings, Handled, Service};
 use crate::frame::{FrameError, FrameReader};
 use crate::reply::Outgoing;
 
 /// The way in through one listener.
-pub struct Entrance {
+pub struct ListenerSecurity {
     pub tls: Option<Arc<dyn TlsServer>>,
     /// The name of a certificate's subject, by `ssl.principal.mapping.rules`. `None` if no rule names the subject.
     pub name_of: Box<NameOf>,
@@ -38,42 +38,43 @@ const HANDSHAKE_MAX: Duration = Duration::from_secs(30);
 
 /// Why somebody was not let in.
 #[derive(Debug)]
-pub(crate) enum Turned {
+pub(crate) enum AuthenticationError {
     /// The peer left, or the network failed.
-    Left(FrameError),
-    Refused(Failure),
+    Disconnected(FrameError),
+    Refused(AuthenticationFailure),
 }
 
 /// The mechanism of a client that proves who it is by its certificate.
 pub(crate) const TLS: &str = "TLS";
 
 /// A connection whose peer has a name.
-pub(crate) struct Entered {
+pub(crate) struct Authenticated {
     pub connection: Connection,
     pub proven: Proven,
     /// The session of a client that has logged in by SASL.
-    pub session: Option<Session>,
+    pub session: Option<SaslSession>,
 }
 
-impl Entrance {
+impl ListenerSecurity {
     /// An entrance for everybody. All who come in are anonymous.
-    pub fn open() -> Self {
+    pub fn plaintext() -> Self {
         Self { tls: None, name_of: Box::new(|subject| Some(subject.to_owned())), sasl: None }
     }
 
-    pub(crate) fn is_open(&self) -> bool {
+    pub(crate) fn is_plaintext(&self) -> bool {
         self.tls.is_none() && self.sasl.is_none()
     }
 
     /// `service` answers the ApiVersions that may come before a login.
-    pub(crate) async fn enter(
+    pub(crate) async fn authenticate(
         &self,
         connection: Connection,
         service: &dyn Service,
-        limits: &Limits,
-    ) -> Result<Entered, Turned> {
+        limits: &ConnectionSettings,
+    ) -> Result<Authenticated, AuthenticationError> {
         let clock = &*limits.clock;
-        let refused = |reason| Turned::Refused(Failure { mechanism: TLS, user: None, reason });
+        let refused =
+            |reason| AuthenticationError::Refused(AuthenticationFailure { mechanism: TLS, user: None, reason });
         let (connection, subject) = match &self.tls {
             Some(tls) => {
                 let shaken =
@@ -84,9 +85,11 @@ impl Entrance {
             None => (connection, None),
         };
         if let Some(sasl) = &self.sasl {
-            let mut dialogue = Dialogue::first();
-            let outcome = within(clock, "logged in", log_in(sasl, &mut dialogue, connection, service, limits)).await;
-            return outcome.unwrap_or_else(|reason| Err(Turned::Refused(dialogue.failure(reason))));
+            let mut authenticator = SaslAuthenticator::first();
+            let outcome =
+                within(clock, "logged in", authenticate_sasl(sasl, &mut authenticator, connection, service, limits))
+                    .await;
+            return outcome.unwrap_or_else(|reason| Err(AuthenticationError::Refused(authenticator.failure(reason))));
         }
         let principal = match subject {
             Some(subject) => {
@@ -97,7 +100,7 @@ impl Entrance {
             None => Principal::anonymous(),
         };
         let proven = Proven { principal, is_by_token: false, expires_ms: None };
-        Ok(Entered { connection, proven, session: None })
+        Ok(Authenticated { connection, proven, session: None })
     }
 }
 
@@ -113,47 +116,49 @@ async fn within<T>(clock: &dyn Clock, done: &str, work: impl Future<Output = T>)
     }
 }
 
-async fn log_in(
+async fn authenticate_sasl(
     sasl: &Arc<SaslServer>,
-    dialogue: &mut Dialogue,
+    authenticator: &mut SaslAuthenticator,
     connection: Connection,
     service: &dyn Service,
-    limits: &Limits,
-) -> Result<Entered, Turned> {
+    limits: &ConnectionSettings,
+) -> Result<Authenticated, AuthenticationError> {
     let Connection { receiver, mut sender, peer, local, renew_at } = connection;
     let (memory, clock) = (limits.memory.clone(), limits.clock.clone());
     let mut reader = FrameReader::new(receiver, memory, clock, sasl.settings.message_bytes_max);
-    let refused = |dialogue: &Dialogue, reason: &str| Turned::Refused(dialogue.failure(reason.to_owned()));
+    let refused = |authenticator: &SaslAuthenticator, reason: &str| {
+        AuthenticationError::Refused(authenticator.failure(reason.to_owned()))
+    };
     // A client that leaves after it has named a user or shown a token has made an attempt, too.
-    let left = |dialogue: &Dialogue, error| match dialogue.has_attempt() {
-        true => refused(dialogue, "the connection ended during the authentication"),
-        false => Turned::Left(error),
+    let left = |authenticator: &SaslAuthenticator, error| match authenticator.has_attempt() {
+        true => refused(authenticator, "the connection ended during the authentication"),
+        false => AuthenticationError::Disconnected(error),
     };
     loop {
-        let frame = reader.next().await.map_err(|error| left(dialogue, error))?;
+        let frame = reader.next().await.map_err(|error| left(authenticator, error))?;
         let mut outgoing = Outgoing::default();
-        let next = match dialogue.take(&frame.bytes, sasl) {
-            Next::Versions => {
-                let answered = service.begin(frame, InPlace::default()).await;
+        let next = match authenticator.take(&frame.bytes, sasl) {
+            NextAction::Versions => {
+                let answered = service.begin(frame, AppliedSignal::default()).await;
                 let reply = match answered {
                     Ok(Handled::Reply(reply) | Handled::Throttled { reply: Some(reply), .. }) => reply,
-                    Ok(_) => return Err(refused(dialogue, "the client's request has no answer")),
-                    Err(Close(reason)) => return Err(refused(dialogue, &reason)),
+                    Ok(_) => return Err(refused(authenticator, "the client's request has no answer")),
+                    Err(Close(reason)) => return Err(refused(authenticator, &reason)),
                 };
                 // After an error, such as a version that is not served, the client may ask once more.
-                dialogue.greeted(reply.begins_with_error());
+                authenticator.api_versions_sent(reply.begins_with_error());
                 outgoing.push(reply);
                 None
             }
-            Next::Answer(answer) => {
+            NextAction::Respond(answer) => {
                 outgoing.push(answer);
                 None
             }
-            Next::Proven { answer, proven, ends } => {
+            NextAction::Proven { answer, proven, ends } => {
                 outgoing.push(answer);
                 Some(Ok((proven, ends)))
             }
-            Next::Refused { answer, reason } => {
+            NextAction::Refused { answer, reason } => {
                 if let Some(answer) = answer {
                     limits.clock.sleep_until(limits.clock.now() + sasl.settings.failure_delay).await;
                     outgoing.push(answer);
@@ -162,15 +167,15 @@ async fn log_in(
             }
         };
         match (next, outgoing.send(&mut *sender).await) {
-            (Some(Err(reason)), _) => return Err(refused(dialogue, &reason)),
-            (_, Err(error)) => return Err(left(dialogue, FrameError::Io(error))),
+            (Some(Err(reason)), _) => return Err(refused(authenticator, &reason)),
+            (_, Err(error)) => return Err(left(authenticator, FrameError::Io(error))),
             (None, Ok(_)) => {}
             (Some(Ok((proven, ends))), Ok(_)) => {
-                let ahead = || refused(dialogue, "the client sent requests before it had logged in");
+                let ahead = || refused(authenticator, "the client sent requests before it had logged in");
                 let connection =
                     Connection { receiver: reader.into_receiver().ok_or_else(ahead)?, sender, peer, local, renew_at };
-                let session = Session::new(sasl.clone(), dialogue.mechanism(), proven.principal.clone(), ends);
-                return Ok(Entered { connection, proven, session: Some(session) });
+                let session = SaslSession::new(sasl.clone(), authenticator.mechanism(), proven.principal.clone(), ends);
+                return Ok(Authenticated { connection, proven, session: Some(session) });
             }
         }
     }

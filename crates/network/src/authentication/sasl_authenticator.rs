@@ -12,39 +12,39 @@ use protocol::{ApiKey, ErrorCode, Message, RequestFrame, View};
 use security::Principal;
 use security::sasl::{Attempt, Exchange, Mechanism, Proven, Step};
 
-use super::failure::Failure;
+use super::failure::AuthenticationFailure;
 use super::sasl_server::SaslServer;
 use crate::audit::truncated;
 use crate::reply::Reply;
 
-pub(crate) struct Dialogue {
-    state: State,
+pub(crate) struct SaslAuthenticator {
+    state: SaslState,
     mechanism: Option<Mechanism>,
     /// Whose connection it is already: another login makes it nobody else's.
     principal: Option<Principal>,
     attempt: Attempt,
 }
 
-enum State {
-    Begins {
+enum SaslState {
+    AwaitsHandshake {
         /// ApiVersions was answered, and may not come again.
-        is_greeted: bool,
+        has_api_versions: bool,
     },
     /// The client and the mechanism exchange messages, which have no header if `is_bare`.
-    Exchanges {
+    AwaitsMessage {
         exchange: Exchange,
         is_bare: bool,
     },
     /// The client has asked for another mechanism than it has logged in with.
-    Changed,
-    Over,
+    MechanismChanged,
+    Finished,
 }
 
 /// What is to be done about a frame.
-pub(crate) enum Next {
+pub(crate) enum NextAction {
     /// The client asks which versions there are. The service of the listener answers.
     Versions,
-    Answer(Reply),
+    Respond(Reply),
     Proven {
         answer: Reply,
         proven: Proven,
@@ -57,16 +57,16 @@ pub(crate) enum Next {
     },
 }
 
-impl Next {
+impl NextAction {
     fn closed(reason: impl Into<String>) -> Self {
-        Next::Refused { answer: None, reason: reason.into() }
+        NextAction::Refused { answer: None, reason: reason.into() }
     }
 }
 
-impl Dialogue {
+impl SaslAuthenticator {
     pub fn first() -> Self {
         Self {
-            state: State::Begins { is_greeted: false },
+            state: SaslState::AwaitsHandshake { has_api_versions: false },
             mechanism: None,
             principal: None,
             attempt: Attempt::default(),
@@ -75,7 +75,7 @@ impl Dialogue {
 
     /// The dialogue of a client that has logged in by this mechanism, and does so again.
     pub fn again(mechanism: Mechanism, principal: Principal) -> Self {
-        let state = State::Begins { is_greeted: true };
+        let state = SaslState::AwaitsHandshake { has_api_versions: true };
         Self { state, mechanism: Some(mechanism), principal: Some(principal), attempt: Attempt::default() }
     }
 
@@ -91,58 +91,60 @@ impl Dialogue {
 
     /// Describes an authentication that has ended for this reason. A refused token is the real reason, whatever the
     /// client did afterwards.
-    pub fn failure(&self, reason: String) -> Failure {
+    pub fn failure(&self, reason: String) -> AuthenticationFailure {
         let Attempt { user, token_error } = &self.attempt;
-        Failure {
+        AuthenticationFailure {
             mechanism: self.mechanism.map_or("SASL", Mechanism::name),
             user: user.as_deref().map(truncated),
             reason: token_error.as_ref().map_or(reason, |error| format!("a token is refused: {error}")),
         }
     }
 
-    pub fn greeted(&mut self, has_failed: bool) {
-        self.state = State::Begins { is_greeted: !has_failed };
+    pub fn api_versions_sent(&mut self, has_failed: bool) {
+        self.state = SaslState::AwaitsHandshake { has_api_versions: !has_failed };
     }
 
     /// `frame` is without its length.
-    pub fn take(&mut self, frame: &[u8], sasl: &SaslServer) -> Next {
-        match std::mem::replace(&mut self.state, State::Over) {
-            State::Begins { is_greeted } => self.begin(frame, is_greeted, sasl),
-            State::Exchanges { exchange, is_bare: true } => self.go_on(exchange, frame, sasl, None),
-            State::Exchanges { exchange, is_bare: false } => {
+    pub fn take(&mut self, frame: &[u8], sasl: &SaslServer) -> NextAction {
+        match std::mem::replace(&mut self.state, SaslState::Finished) {
+            SaslState::AwaitsHandshake { has_api_versions } => self.begin(frame, has_api_versions, sasl),
+            SaslState::AwaitsMessage { exchange, is_bare: true } => self.exchange_message(exchange, frame, sasl, None),
+            SaslState::AwaitsMessage { exchange, is_bare: false } => {
                 let request = match RequestFrame::parse(frame) {
                     Ok(request) if is_served(&request, ApiKey::SaslAuthenticate) => request,
                     Ok(request) => {
                         let reason = format!("{:?} came amid the login", request.api_key);
-                        return Next::Refused { answer: illegal_state(&request), reason };
+                        return NextAction::Refused { answer: illegal_state(&request), reason };
                     }
-                    Err(error) => return Next::closed(error.to_string()),
+                    Err(error) => return NextAction::closed(error.to_string()),
                 };
                 match SaslAuthenticateRequestView::decode(request.api_version, request.body) {
-                    Ok(message) => self.go_on(exchange, message.auth_bytes, sasl, Some(&request)),
-                    Err(error) => Next::closed(format!("the client's SaslAuthenticate cannot be read: {error}")),
+                    Ok(message) => self.exchange_message(exchange, message.auth_bytes, sasl, Some(&request)),
+                    Err(error) => NextAction::closed(format!("the client's SaslAuthenticate cannot be read: {error}")),
                 }
             }
-            State::Changed => Next::closed("the client has changed its SASL mechanism"),
-            State::Over => Next::closed("the login is over"),
+            SaslState::MechanismChanged => NextAction::closed("the client has changed its SASL mechanism"),
+            SaslState::Finished => NextAction::closed("the login is over"),
         }
     }
 
-    fn begin(&mut self, frame: &[u8], is_greeted: bool, sasl: &SaslServer) -> Next {
+    fn begin(&mut self, frame: &[u8], has_api_versions: bool, sasl: &SaslServer) -> NextAction {
         let request = match RequestFrame::parse(frame) {
             Ok(request) => request,
-            Err(error) => return Next::closed(error.to_string()),
+            Err(error) => return NextAction::closed(error.to_string()),
         };
         match request.api_key {
-            ApiKey::ApiVersions if !is_greeted => return Next::Versions,
+            ApiKey::ApiVersions if !has_api_versions => return NextAction::Versions,
             ApiKey::SaslHandshake if is_served(&request, ApiKey::SaslHandshake) => {}
             other => {
-                return Next::closed(format!("{other:?} came before the login by SASL that this listener asks for"));
+                return NextAction::closed(format!(
+                    "{other:?} came before the login by SASL that this listener asks for"
+                ));
             }
         }
         let asked = match SaslHandshakeRequestView::decode(request.api_version, request.body) {
             Ok(asked) => asked.mechanism,
-            Err(error) => return Next::closed(format!("the client's SaslHandshake cannot be read: {error}")),
+            Err(error) => return NextAction::closed(format!("the client's SaslHandshake cannot be read: {error}")),
         };
         let served = &sasl.settings.mechanisms;
         let response = SaslHandshakeResponse {
@@ -152,28 +154,32 @@ impl Dialogue {
         let Some(mechanism) = served.iter().copied().find(|mechanism| mechanism.name() == asked) else {
             let error_code = ErrorCode::UnsupportedSaslMechanism.code();
             let answer = reply(&request, &SaslHandshakeResponse { error_code, ..response });
-            return Next::Refused { answer, reason: format!("the mechanism {:?} is not served", truncated(asked)) };
+            return NextAction::Refused {
+                answer,
+                reason: format!("the mechanism {:?} is not served", truncated(asked)),
+            };
         };
         self.state = match self.mechanism.replace(mechanism) {
-            Some(before) if before != mechanism => State::Changed,
-            _ => State::Exchanges { exchange: Exchange::new(mechanism), is_bare: request.api_version == 0 },
+            Some(before) if before != mechanism => SaslState::MechanismChanged,
+            _ => SaslState::AwaitsMessage { exchange: Exchange::new(mechanism), is_bare: request.api_version == 0 },
         };
-        reply(&request, &response).map_or_else(|| Next::closed("the answer cannot be written"), Next::Answer)
+        reply(&request, &response)
+            .map_or_else(|| NextAction::closed("the answer cannot be written"), NextAction::Respond)
     }
 
     /// Takes a message of the mechanism. Without a request, the answer has no header either.
-    fn go_on(
+    fn exchange_message(
         &mut self,
         mut exchange: Exchange,
         message: &[u8],
         sasl: &SaslServer,
         request: Option<&RequestFrame<'_>>,
-    ) -> Next {
+    ) -> NextAction {
         let answer = |response: SaslAuthenticateResponse| match request {
             Some(request) => reply(request, &response),
             None => Some(bare(&response.auth_bytes)),
         };
-        let unwritten = || Next::closed("the answer cannot be written");
+        let unwritten = || NextAction::closed("the answer cannot be written");
         let step = match (exchange.answer(message, &sasl.judge()), &self.principal) {
             (Step::Proven { proven, .. }, Some(before)) if proven.principal != *before => Step::Failed(format!(
                 "This connection is that of {before} and cannot become that of {}",
@@ -184,10 +190,10 @@ impl Dialogue {
         self.attempt.clone_from(exchange.attempt());
         match step {
             Step::Challenge(bytes) => {
-                self.state = State::Exchanges { exchange, is_bare: request.is_none() };
+                self.state = SaslState::AwaitsMessage { exchange, is_bare: request.is_none() };
                 let auth_bytes = bytes.into();
                 answer(SaslAuthenticateResponse { auth_bytes, ..Default::default() })
-                    .map_or_else(unwritten, Next::Answer)
+                    .map_or_else(unwritten, NextAction::Respond)
             }
             Step::Proven { answer: bytes, proven } => {
                 let (lifetime_ms, ends) = sasl.lifetime(exchange.mechanism(), &proven);
@@ -201,7 +207,7 @@ impl Dialogue {
                     },
                     ..Default::default()
                 };
-                answer(response).map_or_else(unwritten, |answer| Next::Proven { answer, proven, ends })
+                answer(response).map_or_else(unwritten, |answer| NextAction::Proven { answer, proven, ends })
             }
             Step::Failed(text) => {
                 let response = SaslAuthenticateResponse {
@@ -209,7 +215,7 @@ impl Dialogue {
                     error_message: Some(text.clone()),
                     ..Default::default()
                 };
-                Next::Refused { answer: request.and_then(|request| reply(request, &response)), reason: text }
+                NextAction::Refused { answer: request.and_then(|request| reply(request, &response)), reason: text }
             }
         }
     }

@@ -51,7 +51,7 @@ impl SaslServer {
 
     /// Judges a whole message by one image.
     pub(super) fn judge(&self) -> impl Judge + '_ {
-        Checks { server: self, image: (self.image)() }
+        CredentialChecks { server: self, image: (self.image)() }
     }
 
     /// The lifetime that the client is told, and when the session ends
@@ -67,12 +67,12 @@ impl SaslServer {
     }
 }
 
-struct Checks<'s> {
+struct CredentialChecks<'s> {
     server: &'s SaslServer,
     image: Arc<Image>,
 }
 
-impl Judge for Checks<'_> {
+impl Judge for CredentialChecks<'_> {
     fn is_password(&self, user: &str, password: &str) -> bool {
         let known = self.server.settings.plain_users.get(user);
         known.is_some_and(|known| known.reveal().as_bytes().ct_eq(password.as_bytes()).into())

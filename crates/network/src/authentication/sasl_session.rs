@@ -8,38 +8,44 @@ use protocol::ApiKey;
 use security::Principal;
 use security::sasl::Mechanism;
 
-use super::sasl_authenticator::{Dialogue, Next};
+use super::sasl_authenticator::{NextAction, SaslAuthenticator};
 use super::sasl_server::SaslServer;
-use crate::audit::LoginAudit;
+use crate::audit::AuthenticationAudit;
 use crate::connection::{Close, Handled, RequestResult};
 
-pub(crate) struct Session {
+pub(crate) struct SaslSession {
     sasl: Arc<SaslServer>,
     mechanism: Mechanism,
     principal: Principal,
-    state: Mutex<State>,
-    audit: Option<LoginAudit>,
+    state: Mutex<SessionState>,
+    audit: Option<AuthenticationAudit>,
 }
 
-struct State {
+struct SessionState {
     /// When the session ends. `Instant::NEVER` if it does not.
     ends: Instant,
     /// When the last login began.
     began: Instant,
-    dialogue: Option<Dialogue>,
+    authenticator: Option<SaslAuthenticator>,
 }
 
 /// A client that logs in again sooner gets an error, as in Kafka.
-const PAUSE_MIN: Duration = Duration::from_secs(1);
+const REAUTHENTICATION_INTERVAL_MIN: Duration = Duration::from_secs(1);
 
-impl Session {
+impl SaslSession {
     pub fn new(sasl: Arc<SaslServer>, mechanism: Mechanism, principal: Principal, ends: Instant) -> Self {
         let began = sasl.env.clock.now();
-        Self { sasl, mechanism, principal, state: Mutex::new(State { ends, began, dialogue: None }), audit: None }
+        Self {
+            sasl,
+            mechanism,
+            principal,
+            state: Mutex::new(SessionState { ends, began, authenticator: None }),
+            audit: None,
+        }
     }
 
     /// Lets the session note its reauthentications.
-    pub fn with_audit(self, audit: Option<LoginAudit>) -> Self {
+    pub fn with_audit(self, audit: Option<AuthenticationAudit>) -> Self {
         Self { audit, ..self }
     }
 
@@ -51,41 +57,41 @@ impl Session {
     pub fn answer(&self, frame: &[u8]) -> Option<BoxFuture<RequestResult>> {
         let now = self.sasl.env.clock.now();
         let mut state = self.state.lock();
-        if state.dialogue.is_none() {
+        if state.authenticator.is_none() {
             let is_handshake = frame.starts_with(&ApiKey::SaslHandshake.code().to_be_bytes());
-            if is_handshake && state.ends != Instant::NEVER && now >= state.began + PAUSE_MIN {
+            if is_handshake && state.ends != Instant::NEVER && now >= state.began + REAUTHENTICATION_INTERVAL_MIN {
                 state.began = now;
-                state.dialogue = Some(Dialogue::again(self.mechanism, self.principal.clone()));
+                state.authenticator = Some(SaslAuthenticator::again(self.mechanism, self.principal.clone()));
             } else if now >= state.ends {
                 return Some(ready(Err(Close("the session has ended without another login".to_owned()))));
             } else {
                 return None;
             }
         }
-        let dialogue = state.dialogue.as_mut().expect("it was just begun");
-        let mut next = dialogue.take(frame, &self.sasl);
-        if let Next::Refused { reason, .. } = &mut next {
-            let failure = dialogue.failure(std::mem::take(reason));
+        let authenticator = state.authenticator.as_mut().expect("it was just begun");
+        let mut next = authenticator.take(frame, &self.sasl);
+        if let NextAction::Refused { reason, .. } = &mut next {
+            let failure = authenticator.failure(std::mem::take(reason));
             self.audit.iter().for_each(|audit| audit.failed(&self.principal, &failure));
             *reason = failure.to_string();
         }
         Some(match next {
-            Next::Answer(answer) => ready(Ok(Handled::Reply(answer))),
-            Next::Proven { answer, ends, .. } => {
+            NextAction::Respond(answer) => ready(Ok(Handled::Reply(answer))),
+            NextAction::Proven { answer, ends, .. } => {
                 self.audit.iter().for_each(|audit| audit.succeeded(&self.principal, self.mechanism()));
                 state.ends = ends;
-                state.dialogue = None;
+                state.authenticator = None;
                 ready(Ok(Handled::Reply(answer)))
             }
-            Next::Refused { answer: Some(answer), reason } => {
+            NextAction::Refused { answer: Some(answer), reason } => {
                 let delayed = self.sasl.env.clock.sleep_until(now + self.sasl.settings.failure_delay);
                 Box::pin(async move {
                     delayed.await;
-                    Ok(Handled::Farewell { answer, reason })
+                    Ok(Handled::ReplyAndClose { answer, reason })
                 })
             }
-            Next::Refused { answer: None, reason } => ready(Err(Close(reason))),
-            Next::Versions => ready(Err(Close("ApiVersions came amid the login".to_owned()))),
+            NextAction::Refused { answer: None, reason } => ready(Err(Close(reason))),
+            NextAction::Versions => ready(Err(Close("ApiVersions came amid the login".to_owned()))),
         })
     }
 }

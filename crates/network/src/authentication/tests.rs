@@ -18,13 +18,13 @@ use super::*;
 use crate::connection::tests::ManualClock;
 use crate::reply::Reply;
 
-struct Rig {
+struct Fixture {
     clock: Arc<ManualClock>,
     sasl: Arc<SaslServer>,
     _runtime: env::real::Runtime,
 }
 
-fn rig(session_max: Option<Duration>) -> Rig {
+fn fixture(session_max: Option<Duration>) -> Fixture {
     let runtime = env::real::Runtime::new(1).unwrap();
     let clock = Arc::new(ManualClock::default());
     let env = Env { clock: clock.clone(), ..runtime.env() };
@@ -39,7 +39,7 @@ fn rig(session_max: Option<Duration>) -> Rig {
         failure_delay: Duration::from_millis(100),
     };
     let sasl = Arc::new(SaslServer::new(env, settings, Box::new(Default::default)));
-    Rig { clock, sasl, _runtime: runtime }
+    Fixture { clock, sasl, _runtime: runtime }
 }
 
 /// A request without its length.
@@ -62,148 +62,162 @@ fn decoded<R: Request>(answer: &Reply, version: i16) -> R::Response {
     R::Response::decode(version, body).unwrap()
 }
 
-fn closed(next: Next) -> String {
+fn closed(next: NextAction) -> String {
     match next {
-        Next::Refused { answer: None, reason } => reason,
+        NextAction::Refused { answer: None, reason } => reason,
         _ => panic!("the connection is to be closed without an answer"),
     }
 }
 
 #[test]
-fn a_login_is_a_handshake_and_a_password() {
-    let rig = rig(None);
-    let mut dialogue = Dialogue::first();
-    assert!(matches!(dialogue.take(&frame(&ApiVersionsRequest::default(), 0), &rig.sasl), Next::Versions));
-    dialogue.greeted(true);
-    assert!(matches!(dialogue.take(&frame(&ApiVersionsRequest::default(), 0), &rig.sasl), Next::Versions), "once more");
-    dialogue.greeted(false);
-    let Next::Answer(answer) = dialogue.take(&handshake("PLAIN", 1), &rig.sasl) else { panic!("it is served") };
+fn plain_authenticates_with_a_handshake_and_a_password() {
+    let fixture = fixture(None);
+    let mut authenticator = SaslAuthenticator::first();
+    assert!(matches!(
+        authenticator.take(&frame(&ApiVersionsRequest::default(), 0), &fixture.sasl),
+        NextAction::Versions
+    ));
+    authenticator.api_versions_sent(true);
+    assert!(
+        matches!(authenticator.take(&frame(&ApiVersionsRequest::default(), 0), &fixture.sasl), NextAction::Versions),
+        "once more"
+    );
+    authenticator.api_versions_sent(false);
+    let NextAction::Respond(answer) = authenticator.take(&handshake("PLAIN", 1), &fixture.sasl) else {
+        panic!("it is served")
+    };
     let answer: SaslHandshakeResponse = decoded::<SaslHandshakeRequest>(&answer, 1);
     assert_eq!((answer.error_code, answer.mechanisms), (0, vec!["PLAIN".to_owned(), "OAUTHBEARER".to_owned()]));
-    let Next::Proven { answer, proven, ends } = dialogue.take(&password("alice", "alice-secret"), &rig.sasl) else {
+    let NextAction::Proven { answer, proven, ends } =
+        authenticator.take(&password("alice", "alice-secret"), &fixture.sasl)
+    else {
         panic!("the password is right");
     };
     assert_eq!((proven.principal, ends), (Principal::user("alice"), Instant::NEVER));
     let answer: SaslAuthenticateResponse = decoded::<SaslAuthenticateRequest>(&answer, 2);
     assert_eq!((answer.error_code, answer.session_lifetime_ms), (0, 0));
-    closed(dialogue.take(&handshake("PLAIN", 1), &rig.sasl));
+    closed(authenticator.take(&handshake("PLAIN", 1), &fixture.sasl));
 }
 
 #[test]
 fn a_wrong_password_and_an_unknown_mechanism_are_answered_before_the_end() {
-    let rig = rig(None);
-    let mut dialogue = Dialogue::first();
-    dialogue.take(&handshake("PLAIN", 1), &rig.sasl);
-    let next = dialogue.take(&password("alice", "wrong"), &rig.sasl);
-    let Next::Refused { answer: Some(answer), reason } = next else { panic!("it is told") };
+    let fixture = fixture(None);
+    let mut authenticator = SaslAuthenticator::first();
+    authenticator.take(&handshake("PLAIN", 1), &fixture.sasl);
+    let next = authenticator.take(&password("alice", "wrong"), &fixture.sasl);
+    let NextAction::Refused { answer: Some(answer), reason } = next else { panic!("it is told") };
     let answer: SaslAuthenticateResponse = decoded::<SaslAuthenticateRequest>(&answer, 2);
     assert_eq!(answer.error_code, ErrorCode::SaslAuthenticationFailed.code());
     assert_eq!(answer.error_message.as_deref(), Some("Authentication failed: Invalid username or password"));
     assert!(!reason.contains("wrong"));
-    let next = Dialogue::first().take(&handshake("plain", 1), &rig.sasl);
-    let Next::Refused { answer: Some(answer), .. } = next else { panic!("it is told") };
+    let next = SaslAuthenticator::first().take(&handshake("plain", 1), &fixture.sasl);
+    let NextAction::Refused { answer: Some(answer), .. } = next else { panic!("it is told") };
     let answer: SaslHandshakeResponse = decoded::<SaslHandshakeRequest>(&answer, 1);
     assert_eq!((answer.error_code, answer.mechanisms.len()), (ErrorCode::UnsupportedSaslMechanism.code(), 2));
 }
 
 #[test]
-fn whatever_else_comes_before_a_login_ends_the_connection_without_a_word() {
-    let rig = rig(None);
+fn other_requests_before_authentication_close_the_connection() {
+    let fixture = fixture(None);
     let metadata = frame(&MetadataRequest::default(), 12);
-    closed(Dialogue::first().take(&metadata, &rig.sasl));
-    closed(Dialogue::first().take(&password("alice", "alice-secret"), &rig.sasl));
-    closed(Dialogue::first().take(b"", &rig.sasl));
-    let mut greeted = Dialogue::first();
-    greeted.greeted(false);
-    closed(greeted.take(&frame(&ApiVersionsRequest::default(), 0), &rig.sasl));
-    let mut amid = Dialogue::first();
-    amid.take(&handshake("PLAIN", 1), &rig.sasl);
-    closed(amid.take(&frame(&HeartbeatRequest::default(), 4), &rig.sasl));
+    closed(SaslAuthenticator::first().take(&metadata, &fixture.sasl));
+    closed(SaslAuthenticator::first().take(&password("alice", "alice-secret"), &fixture.sasl));
+    closed(SaslAuthenticator::first().take(b"", &fixture.sasl));
+    let mut api_versions_sent = SaslAuthenticator::first();
+    api_versions_sent.api_versions_sent(false);
+    closed(api_versions_sent.take(&frame(&ApiVersionsRequest::default(), 0), &fixture.sasl));
+    let mut amid = SaslAuthenticator::first();
+    amid.take(&handshake("PLAIN", 1), &fixture.sasl);
+    closed(amid.take(&frame(&HeartbeatRequest::default(), 4), &fixture.sasl));
 }
 
 /// So kafkajs learns that its token is refused.
 #[test]
-fn the_first_requests_of_clients_are_told_that_they_come_amid_a_login() {
-    let rig = rig(None);
+fn metadata_during_authentication_gets_illegal_sasl_state() {
+    let fixture = fixture(None);
     let topics = vec![MetadataRequestTopic { name: Some("t".into()), ..Default::default() }];
-    let mut dialogue = Dialogue::first();
-    dialogue.take(&handshake("PLAIN", 1), &rig.sasl);
+    let mut authenticator = SaslAuthenticator::first();
+    authenticator.take(&handshake("PLAIN", 1), &fixture.sasl);
     let metadata = frame(&MetadataRequest { topics: Some(topics), ..Default::default() }, 6);
-    let Next::Refused { answer: Some(answer), .. } = dialogue.take(&metadata, &rig.sasl) else { panic!("it is told") };
+    let NextAction::Refused { answer: Some(answer), .. } = authenticator.take(&metadata, &fixture.sasl) else {
+        panic!("it is told")
+    };
     let answer: MetadataResponse = decoded::<MetadataRequest>(&answer, 6);
     assert_eq!(answer.topics[0].error_code, ErrorCode::IllegalSaslState.code());
 }
 
 #[test]
 fn after_an_old_handshake_messages_have_no_header() {
-    let rig = rig(None);
-    let mut dialogue = Dialogue::first();
-    assert!(matches!(dialogue.take(&handshake("PLAIN", 0), &rig.sasl), Next::Answer(_)));
-    let Next::Proven { answer, .. } = dialogue.take(b"\0alice\0alice-secret", &rig.sasl) else { panic!("it is right") };
+    let fixture = fixture(None);
+    let mut authenticator = SaslAuthenticator::first();
+    assert!(matches!(authenticator.take(&handshake("PLAIN", 0), &fixture.sasl), NextAction::Respond(_)));
+    let NextAction::Proven { answer, .. } = authenticator.take(b"\0alice\0alice-secret", &fixture.sasl) else {
+        panic!("it is right")
+    };
     assert_eq!(answer.bytes(), [0; 4]);
-    let mut dialogue = Dialogue::first();
-    dialogue.take(&handshake("PLAIN", 0), &rig.sasl);
-    closed(dialogue.take(b"\0alice\0wrong", &rig.sasl));
+    let mut authenticator = SaslAuthenticator::first();
+    authenticator.take(&handshake("PLAIN", 0), &fixture.sasl);
+    closed(authenticator.take(b"\0alice\0wrong", &fixture.sasl));
 }
 
 const SECOND: Duration = Duration::from_secs(1);
 
-fn session(rig: &Rig, ends: Instant) -> Session {
-    Session::new(rig.sasl.clone(), Mechanism::Plain, Principal::user("alice"), ends)
+fn session(fixture: &Fixture, ends: Instant) -> SaslSession {
+    SaslSession::new(fixture.sasl.clone(), Mechanism::Plain, Principal::user("alice"), ends)
 }
 
-fn answered(rig: &Rig, session: &Session, frame: &[u8]) -> Result<Handled, String> {
+fn answered(fixture: &Fixture, session: &SaslSession, frame: &[u8]) -> Result<Handled, String> {
     let answer = session.answer(frame).expect("it belongs to a login, or comes too late");
-    rig.clock.advance(SECOND / 10);
-    rig._runtime.block_on(answer).map_err(|Close(reason)| reason)
+    fixture.clock.advance(SECOND / 10);
+    fixture._runtime.block_on(answer).map_err(|Close(reason)| reason)
 }
 
 #[test]
-fn a_session_goes_on_if_its_client_logs_in_again() {
-    let rig = rig(Some(10 * SECOND));
+fn reauthentication_extends_a_session() {
+    let fixture = fixture(Some(10 * SECOND));
     let metadata = frame(&MetadataRequest::default(), 12);
-    let session = session(&rig, Instant::default() + 10 * SECOND);
+    let session = session(&fixture, Instant::default() + 10 * SECOND);
     assert!(session.answer(&handshake("PLAIN", 1)).is_none(), "it is too early, which the API itself says");
-    rig.clock.advance(9 * SECOND);
+    fixture.clock.advance(9 * SECOND);
     assert!(session.answer(&metadata).is_none());
-    assert!(matches!(answered(&rig, &session, &handshake("PLAIN", 1)), Ok(Handled::Reply(_))));
-    let Ok(Handled::Reply(answer)) = answered(&rig, &session, &password("alice", "alice-secret")) else { panic!() };
+    assert!(matches!(answered(&fixture, &session, &handshake("PLAIN", 1)), Ok(Handled::Reply(_))));
+    let Ok(Handled::Reply(answer)) = answered(&fixture, &session, &password("alice", "alice-secret")) else { panic!() };
     let answer: SaslAuthenticateResponse = decoded::<SaslAuthenticateRequest>(&answer, 2);
     assert_eq!((answer.error_code, answer.session_lifetime_ms), (0, 10_000));
-    rig.clock.advance(9 * SECOND);
+    fixture.clock.advance(9 * SECOND);
     assert!(session.answer(&metadata).is_none());
-    rig.clock.advance(SECOND);
-    assert!(answered(&rig, &session, &metadata).is_err(), "it has ended");
-    assert!(answered(&rig, &session, &handshake("PLAIN", 1)).is_ok(), "and may still be renewed");
+    fixture.clock.advance(SECOND);
+    assert!(answered(&fixture, &session, &metadata).is_err(), "it has ended");
+    assert!(answered(&fixture, &session, &handshake("PLAIN", 1)).is_ok(), "and may still be renewed");
 }
 
 #[test]
-fn nobody_becomes_somebody_else() {
-    let rig = rig(Some(10 * SECOND));
+fn reauthentication_cannot_change_the_mechanism_or_principal() {
+    let fixture = fixture(Some(10 * SECOND));
     for messages in [
         [handshake("OAUTHBEARER", 1), password("alice", "alice-secret")],
         [handshake("PLAIN", 1), frame(&HeartbeatRequest::default(), 4)],
     ] {
-        let session = session(&rig, rig.clock.now() + 10 * SECOND);
-        rig.clock.advance(2 * SECOND);
-        assert!(matches!(answered(&rig, &session, &messages[0]), Ok(Handled::Reply(_))));
-        assert!(answered(&rig, &session, &messages[1]).is_err());
+        let session = session(&fixture, fixture.clock.now() + 10 * SECOND);
+        fixture.clock.advance(2 * SECOND);
+        assert!(matches!(answered(&fixture, &session, &messages[0]), Ok(Handled::Reply(_))));
+        assert!(answered(&fixture, &session, &messages[1]).is_err());
     }
     for (user, secret) in [("alice", "wrong"), ("bob", "bob-secret")] {
-        let session = session(&rig, rig.clock.now() + 10 * SECOND);
-        rig.clock.advance(2 * SECOND);
-        answered(&rig, &session, &handshake("PLAIN", 1)).unwrap();
-        let told = answered(&rig, &session, &password(user, secret));
-        let Ok(Handled::Farewell { answer, .. }) = told else { panic!("{user} is told before the end") };
+        let session = session(&fixture, fixture.clock.now() + 10 * SECOND);
+        fixture.clock.advance(2 * SECOND);
+        answered(&fixture, &session, &handshake("PLAIN", 1)).unwrap();
+        let told = answered(&fixture, &session, &password(user, secret));
+        let Ok(Handled::ReplyAndClose { answer, .. }) = told else { panic!("{user} is told before the end") };
         let answer: SaslAuthenticateResponse = decoded::<SaslAuthenticateRequest>(&answer, 2);
         assert_eq!(answer.error_code, ErrorCode::SaslAuthenticationFailed.code(), "{user}");
     }
 }
 
 #[test]
-fn a_session_without_an_end_is_never_looked_into() {
-    let rig = rig(None);
-    let session = session(&rig, Instant::NEVER);
-    rig.clock.advance(1000 * SECOND);
+fn a_session_without_expiry_intercepts_no_request() {
+    let fixture = fixture(None);
+    let session = session(&fixture, Instant::NEVER);
+    fixture.clock.advance(1000 * SECOND);
     assert!(session.answer(&handshake("PLAIN", 1)).is_none());
 }

@@ -96,7 +96,7 @@ struct Recorder {
 struct RecorderService(Arc<Recorder>);
 
 impl Service for RecorderService {
-    fn may_run_ahead(&self, frame: &[u8]) -> bool {
+    fn may_pipeline(&self, frame: &[u8]) -> bool {
         frame.first() == Some(&b'p')
     }
 
@@ -108,12 +108,12 @@ impl Service for RecorderService {
         *self.0.queued.lock() += if is_held { 1 } else { -1 };
     }
 
-    fn served(&self, kind: usize, times: &Times) {
+    fn served(&self, kind: usize, times: &RequestTimestamps) {
         let parts = [times.begun - times.received, times.waits - times.begun, times.answered - times.waits];
         self.0.served.lock().push((kind as u8 as char, parts.map(|part| part.as_secs())));
     }
 
-    fn begin(&self, frame: Frame, in_place: InPlace) -> BoxFuture<RequestResult> {
+    fn begin(&self, frame: Frame, applied: AppliedSignal) -> BoxFuture<RequestResult> {
         let name = String::from_utf8_lossy(&frame.bytes).into_owned();
         self.0.begun.lock().push(name.clone());
         let reply = Handled::Reply(Reply::from_bytes(name.clone().into_bytes()));
@@ -122,16 +122,16 @@ impl Service for RecorderService {
                 let (release, released) = oneshot::channel();
                 self.0.waiting.lock().push_back(release);
                 Box::pin(async move {
-                    in_place.say().await;
+                    applied.signal().await;
                     drop(released.await);
                     Ok(reply)
                 })
             }
-            b's' => Box::pin(std::future::ready(Ok(Handled::Silent))),
+            b's' => Box::pin(std::future::ready(Ok(Handled::NoResponse))),
             b't' => {
                 let Handled::Reply(reply) = reply else { unreachable!("made above") };
-                let silence = Duration::from_secs(10);
-                Box::pin(std::future::ready(Ok(Handled::Throttled { reply: Some(reply), silence })))
+                let throttle = Duration::from_secs(10);
+                Box::pin(std::future::ready(Ok(Handled::Throttled { reply: Some(reply), throttle })))
             }
             b'x' => Box::pin(std::future::ready(Err(Close("x".into())))),
             _ => Box::pin(std::future::ready(Ok(reply))),
@@ -162,10 +162,10 @@ impl Fixture {
         };
         let (recorder, clock) = (Arc::<Recorder>::default(), Arc::<ManualClock>::default());
         let closing = Arc::new(Semaphore::new(0));
-        let limits = Limits {
+        let limits = ConnectionSettings {
             frame_bytes_max: 1000,
             idle_max: Duration::from_secs(600),
-            memory: FrameMemory::new(1024 * 1024),
+            memory: RequestMemory::new(1024 * 1024),
             clock: clock.clone(),
             closing: closing.clone(),
         };
@@ -275,7 +275,7 @@ fn at_most_sixteen_wait_and_the_rest_stays_in_the_socket() {
 }
 
 #[test]
-fn a_request_that_closes_waits_until_earlier_answers_have_left() {
+fn earlier_responses_are_sent_before_a_request_closes_the_connection() {
     run(async {
         let mut fixture = Fixture::new();
         fixture.send(&["p1", "x", "q"]).await;
@@ -289,7 +289,7 @@ fn a_request_that_closes_waits_until_earlier_answers_have_left() {
 }
 
 #[test]
-fn a_silent_request_is_not_answered() {
+fn a_request_without_a_response_sends_nothing() {
     run(async {
         let mut fixture = Fixture::new();
         fixture.send(&["s", "q"]).await;
@@ -386,7 +386,7 @@ fn a_server_that_shuts_down_answers_what_has_begun() {
 }
 
 #[test]
-fn a_client_over_its_quota_is_answered_at_once_and_then_not_heard_for_as_long() {
+fn a_throttled_client_gets_its_response_and_is_then_muted() {
     run(async {
         let mut fixture = Fixture::new();
         fixture.send(&["p1", "p2", "t", "q"]).await;
@@ -403,7 +403,7 @@ fn a_client_over_its_quota_is_answered_at_once_and_then_not_heard_for_as_long() 
 }
 
 #[test]
-fn a_server_that_shuts_down_does_not_wait_for_a_client_that_is_not_heard() {
+fn shutdown_does_not_wait_for_a_muted_connection() {
     run(async {
         let mut fixture = Fixture::new();
         fixture.send(&["t", "q"]).await;

@@ -7,16 +7,16 @@ use std::task::{Context, Poll, Waker};
 use env::Instant;
 use parking_lot::Mutex;
 
-pub(crate) struct Seat {
+pub(crate) struct ConnectionHandle {
     pub listener: Arc<str>,
     active_at: AtomicU64,
-    is_to_leave: AtomicBool,
+    must_close: AtomicBool,
     waker: Mutex<Option<Waker>>,
 }
 
-impl Seat {
+impl ConnectionHandle {
     pub fn new(listener: Arc<str>, now: Instant) -> Self {
-        Self { listener, active_at: now.0.into(), is_to_leave: false.into(), waker: Mutex::default() }
+        Self { listener, active_at: now.0.into(), must_close: false.into(), waker: Mutex::default() }
     }
 
     pub fn active(&self, now: Instant) {
@@ -27,46 +27,46 @@ impl Seat {
         Instant(self.active_at.load(Ordering::Relaxed))
     }
 
-    pub fn leave(&self) {
+    pub fn close(&self) {
         let mut waker = self.waker.lock();
-        // The flag is set under the lock, as `Leave` reads it there before it waits.
-        self.is_to_leave.store(true, Ordering::Relaxed);
+        // The flag is set under the lock, as `CloseSignal` reads it there before it waits.
+        self.must_close.store(true, Ordering::Relaxed);
         let waiting = waker.take();
         drop(waker);
         waiting.into_iter().for_each(Waker::wake);
     }
 
-    pub fn is_to_leave(&self) -> bool {
-        self.is_to_leave.load(Ordering::Relaxed)
+    pub fn must_close(&self) -> bool {
+        self.must_close.load(Ordering::Relaxed)
     }
 }
 
 /// Ready when a seat is told to leave.
-pub(crate) struct Leave<'s> {
-    seat: &'s Seat,
+pub(crate) struct CloseSignal<'s> {
+    handle: &'s ConnectionHandle,
     /// A copy of the waker in `seat.waker`.
     waker: Option<Waker>,
 }
 
-impl<'s> Leave<'s> {
-    pub fn of(seat: &'s Seat) -> Self {
-        Self { seat, waker: None }
+impl<'s> CloseSignal<'s> {
+    pub fn of(handle: &'s ConnectionHandle) -> Self {
+        Self { handle, waker: None }
     }
 }
 
-impl Future for Leave<'_> {
+impl Future for CloseSignal<'_> {
     type Output = ();
 
     fn poll(mut self: std::pin::Pin<&mut Self>, context: &mut Context<'_>) -> Poll<()> {
-        if self.seat.is_to_leave() {
+        if self.handle.must_close() {
             return Poll::Ready(());
         }
         if self.waker.as_ref().is_some_and(|known| known.will_wake(context.waker())) {
             return Poll::Pending; // As nearly always: a task keeps its waker.
         }
-        let seat = self.seat;
-        let mut waker = seat.waker.lock();
-        if seat.is_to_leave() {
+        let handle = self.handle;
+        let mut waker = handle.waker.lock();
+        if handle.must_close() {
             return Poll::Ready(());
         }
         *waker = Some(context.waker().clone());

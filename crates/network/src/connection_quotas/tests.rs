@@ -28,30 +28,30 @@ impl Fixture {
         self.counts.arrive(&listener.into(), &self.limits, at(ms))
     }
 
-    fn ask(&self, listener: &str, from: IpAddr, ms: u64) -> PlaceAnswer {
-        self.counts.ask(from, &listener.into(), &self.of_listener, &self.limits, at(ms))
+    fn acquire_slot(&self, listener: &str, from: IpAddr, ms: u64) -> SlotOutcome {
+        self.counts.acquire_slot(from, &listener.into(), &self.of_listener, &self.limits, at(ms))
     }
 
-    fn place(&self, listener: &str, from: IpAddr) -> ConnectionPlace {
-        match self.ask(listener, from, 0) {
-            PlaceAnswer::Given(place) => place,
+    fn slot(&self, listener: &str, from: IpAddr) -> ConnectionSlot {
+        match self.acquire_slot(listener, from, 0) {
+            SlotOutcome::Given(slot) => slot,
             _ => panic!("no place on {listener} for {from}"),
         }
     }
 
     fn is_full(&self, listener: &str) -> bool {
-        matches!(self.ask(listener, ip(9), 0), PlaceAnswer::Full)
+        matches!(self.acquire_slot(listener, ip(9), 0), SlotOutcome::Full)
     }
 }
 
 #[test]
-fn a_place_comes_back_when_its_connection_ends() {
+fn a_slot_is_freed_when_its_connection_ends() {
     let mut fixture = Fixture::new();
     fixture.limits.of_broker.connections_max = 2;
-    fixture.limits.of_listeners.insert("INNER".into(), Limits { connections_max: 1, ..Limits::NONE });
-    let inner = fixture.place("INNER", ip(1));
+    fixture.limits.of_listeners.insert("INNER".into(), ConnectionQuota { connections_max: 1, ..ConnectionQuota::NONE });
+    let inner = fixture.slot("INNER", ip(1));
     assert!(fixture.is_full("INNER") && !fixture.is_full("OUTER"));
-    let outer = fixture.place("OUTER", ip(1));
+    let outer = fixture.slot("OUTER", ip(1));
     assert!(fixture.is_full("OUTER"));
     assert_eq!((fixture.counts.total(), fixture.of_listener.open.value()), (2, 2));
     drop(inner);
@@ -61,12 +61,12 @@ fn a_place_comes_back_when_its_connection_ends() {
 }
 
 #[test]
-fn the_listener_of_brokers_has_its_own_limit_and_not_that_of_all() {
+fn the_inter_broker_listener_is_exempt_from_broker_wide_limits() {
     let mut fixture = Fixture::new();
-    fixture.limits.of_broker = Limits { connections_max: 1, created_per_second_max: 1.0 };
+    fixture.limits.of_broker = ConnectionQuota { connections_max: 1, created_per_second_max: 1.0 };
     fixture.limits.protected = Some("INNER".into());
-    fixture.limits.of_listeners.insert("INNER".into(), Limits { connections_max: 3, ..Limits::NONE });
-    let places: Vec<ConnectionPlace> = (0..3).map(|_| fixture.place("INNER", ip(1))).collect();
+    fixture.limits.of_listeners.insert("INNER".into(), ConnectionQuota { connections_max: 3, ..ConnectionQuota::NONE });
+    let places: Vec<ConnectionSlot> = (0..3).map(|_| fixture.slot("INNER", ip(1))).collect();
     assert!(fixture.is_full("INNER") && fixture.is_full("OUTER"));
     drop(places);
     // Connections of the protected listener do not count towards the others' rate either.
@@ -76,7 +76,7 @@ fn the_listener_of_brokers_has_its_own_limit_and_not_that_of_all() {
 }
 
 #[test]
-fn those_that_come_too_fast_wait_for_a_window_at_most() {
+fn connections_above_the_rate_are_delayed_by_at_most_a_window() {
     let mut fixture = Fixture::new();
     fixture.limits.of_broker.created_per_second_max = 5.0;
     assert!((0..50).all(|_| fixture.arrive("OUTER", 0).is_zero()));
@@ -84,23 +84,26 @@ fn those_that_come_too_fast_wait_for_a_window_at_most() {
     assert_eq!(fixture.arrive("OUTER", 0), Duration::from_millis(200));
     assert!((0..50).all(|_| fixture.arrive("OUTER", 0) > Duration::ZERO));
     assert_eq!(fixture.arrive("OUTER", 0), WINDOWS.length);
-    fixture.limits.of_listeners.insert("INNER".into(), Limits { created_per_second_max: 0.0, ..Limits::NONE });
+    fixture
+        .limits
+        .of_listeners
+        .insert("INNER".into(), ConnectionQuota { created_per_second_max: 0.0, ..ConnectionQuota::NONE });
     assert_eq!(fixture.arrive("INNER", 20_000), WINDOWS.length);
 }
 
 #[test]
-fn an_address_that_comes_too_fast_is_held_back_and_counts_nowhere() {
+fn an_address_above_its_rate_is_throttled_and_not_counted() {
     let mut fixture = Fixture::new();
     fixture.limits.of_broker.created_per_second_max = 1.0;
     fixture.limits.created_per_second_and_ip_max = Some(1.0);
     fixture.limits.created_per_second_overrides.insert(ip(3), 0.1);
-    let is_held_back = |from, ms| match fixture.ask("OUTER", from, ms) {
-        PlaceAnswer::TooFast(silence) => {
-            assert!(silence <= WINDOWS.length);
+    let is_held_back = |from, ms| match fixture.acquire_slot("OUTER", from, ms) {
+        SlotOutcome::TooFast(throttle) => {
+            assert!(throttle <= WINDOWS.length);
             true
         }
-        PlaceAnswer::Given(_) => false,
-        PlaceAnswer::Full | PlaceAnswer::TooManyOfAddress => panic!("there is no other limit"),
+        SlotOutcome::Given(_) => false,
+        SlotOutcome::Full | SlotOutcome::TooManyOfAddress => panic!("there is no other limit"),
     };
     for _ in 0..10 {
         assert!(fixture.arrive("OUTER", 0).is_zero() && !is_held_back(ip(2), 0));
@@ -121,24 +124,24 @@ fn an_address_has_its_own_number_of_connections() {
     let mut fixture = Fixture::new();
     fixture.limits.per_ip_max = 2;
     fixture.limits.per_ip_overrides.insert(ip(3), 1);
-    let places = [fixture.place("OUTER", ip(2)), fixture.place("INNER", ip(2)), fixture.place("OUTER", ip(3))];
-    assert!(matches!(fixture.ask("OUTER", ip(2), 0), PlaceAnswer::TooManyOfAddress));
-    assert!(matches!(fixture.ask("OUTER", ip(3), 0), PlaceAnswer::TooManyOfAddress));
+    let places = [fixture.slot("OUTER", ip(2)), fixture.slot("INNER", ip(2)), fixture.slot("OUTER", ip(3))];
+    assert!(matches!(fixture.acquire_slot("OUTER", ip(2), 0), SlotOutcome::TooManyOfAddress));
+    assert!(matches!(fixture.acquire_slot("OUTER", ip(3), 0), SlotOutcome::TooManyOfAddress));
     assert_eq!(fixture.of_listener.refused.value(), 2);
     drop(places);
-    fixture.place("OUTER", ip(3));
+    fixture.slot("OUTER", ip(3));
 }
 
 #[test]
-fn above_the_limit_of_all_those_leave_that_were_silent_for_longest() {
+fn above_max_connections_the_longest_idle_are_closed() {
     let mut fixture = Fixture::new();
     fixture.limits.protected = Some("INNER".into());
-    let inner = fixture.place("INNER", ip(1));
-    let outer = [1, 2, 3, 4].map(|last| fixture.place("OUTER", ip(last)));
-    outer[0].seat.active(at(30));
-    outer[2].seat.active(at(20));
-    let leaving = || [&outer[0], &outer[1], &outer[2], &outer[3]].map(|place| place.seat.is_to_leave());
-    fixture.limits.of_listeners.insert("OUTER".into(), Limits { connections_max: 1, ..Limits::NONE });
+    let inner = fixture.slot("INNER", ip(1));
+    let outer = [1, 2, 3, 4].map(|last| fixture.slot("OUTER", ip(last)));
+    outer[0].handle.active(at(30));
+    outer[2].handle.active(at(20));
+    let leaving = || [&outer[0], &outer[1], &outer[2], &outer[3]].map(|slot| slot.handle.must_close());
+    fixture.limits.of_listeners.insert("OUTER".into(), ConnectionQuota { connections_max: 1, ..ConnectionQuota::NONE });
     fixture.limits.of_broker.connections_max = 5;
     fixture.counts.close_excess(&fixture.limits);
     assert_eq!(leaving(), [false; 4], "a listener's own limit closes nobody");
@@ -148,25 +151,25 @@ fn above_the_limit_of_all_those_leave_that_were_silent_for_longest() {
     fixture.counts.close_excess(&fixture.limits);
     assert_eq!(leaving(), [false, true, false, true], "who leaves is not counted again");
     // A connection of the protected listener gets its place, and another one has to leave.
-    let another = fixture.place("INNER", ip(2));
+    let another = fixture.slot("INNER", ip(2));
     assert_eq!(leaving(), [false, true, true, true]);
     fixture.limits.of_broker.connections_max = 0;
     fixture.counts.close_excess(&fixture.limits);
     assert_eq!(leaving(), [true; 4]);
-    assert!(!inner.seat.is_to_leave() && !another.seat.is_to_leave());
+    assert!(!inner.handle.must_close() && !another.handle.must_close());
 }
 
 #[test]
-fn who_is_told_to_leave_is_woken() {
+fn closing_a_connection_wakes_its_task() {
     let fixture = Fixture::new();
-    let place = fixture.place("OUTER", ip(1));
+    let slot = fixture.slot("OUTER", ip(1));
     let woken = Arc::new(Woken::default());
     let waker = Waker::from(woken.clone());
-    let mut leave = std::pin::pin!(Leave::of(&place.seat));
+    let mut leave = std::pin::pin!(CloseSignal::of(&slot.handle));
     let mut poll = || leave.as_mut().poll(&mut Context::from_waker(&waker));
     assert!(poll().is_pending() && poll().is_pending());
     assert!(!woken.0.load(Ordering::Relaxed));
-    place.seat.leave();
+    slot.handle.close();
     assert!(woken.0.load(Ordering::Relaxed));
     assert!(poll().is_ready());
 }

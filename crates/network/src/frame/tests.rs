@@ -22,7 +22,7 @@ impl Clock for StoppedClock {
 
 fn reader(frame_bytes_max: usize) -> (DuplexStream, FrameReader) {
     let (client, server) = tokio::io::duplex(64 * 1024);
-    let memory = FrameMemory::new(1024 * 1024);
+    let memory = RequestMemory::new(1024 * 1024);
     (client, FrameReader::new(Box::new(server), memory, Arc::new(StoppedClock), frame_bytes_max))
 }
 
@@ -31,7 +31,7 @@ fn block_on<T>(future: impl Future<Output = T>) -> T {
 }
 
 #[test]
-fn frames_come_whole_however_they_were_cut() {
+fn frames_are_reassembled_however_they_were_split() {
     block_on(async {
         let (mut client, mut reader) = reader(100);
         for byte in [0, 0, 0, 3, b'a', b'b', b'c', 0, 0, 0, 0, 0, 0, 0, 1] {

@@ -56,12 +56,12 @@ pub struct Client<'c> {
 #[derive(Clone, Debug, PartialEq)]
 struct Quota {
     limit: Limit,
-    shared_by: Shared,
+    shared_by: QuotaKey,
 }
 
 /// All clients that have this in common use one quota together.
 #[derive(Clone, Debug, Default, Eq, Hash, PartialEq)]
-struct Shared {
+struct QuotaKey {
     user: Option<String>,
     client_id: Option<String>,
 }
@@ -70,10 +70,10 @@ pub struct Quotas {
     windows: Windows,
     /// `controller.quota.window.num`, `controller.quota.window.size.seconds`
     mutation_windows: Windows,
-    fetched: Counted<Rate>,
-    produced: Counted<Rate>,
-    requests: Counted<Rate>,
-    mutations: Counted<(TokenBucket, Limit)>,
+    fetched: UsageMap<Rate>,
+    produced: UsageMap<Rate>,
+    requests: UsageMap<Rate>,
+    mutations: UsageMap<(TokenBucket, Limit)>,
     throttled: [Throttled; KINDS.len()],
 }
 
@@ -97,16 +97,16 @@ pub struct Throttled {
 }
 
 impl Throttled {
-    pub(crate) fn record(&self, silence: Duration) {
-        if !silence.is_zero() {
+    pub(crate) fn record(&self, throttle: Duration) {
+        if !throttle.is_zero() {
             self.times.add(1);
-            self.nanos.add(silence.as_nanos() as u64);
+            self.nanos.add(throttle.as_nanos() as u64);
         }
     }
 }
 
 /// The usage of each quota.
-type Counted<T> = Mutex<FxHashMap<Shared, T>>;
+type UsageMap<T> = Mutex<FxHashMap<QuotaKey, T>>;
 
 impl Quotas {
     pub fn new(windows: Windows, mutation_windows: Windows) -> Self {
@@ -130,7 +130,7 @@ impl Quotas {
         now: Instant,
     ) -> Duration {
         match find(quotas, flow.key(), client) {
-            Some(quota) => self.told(flow.kind(), self.record_rate(self.of_flow(flow), quota, bytes, now)),
+            Some(quota) => self.count_throttle(flow.kind(), self.record_rate(self.of_flow(flow), quota, bytes, now)),
             None => Duration::ZERO,
         }
     }
@@ -164,8 +164,8 @@ impl Quotas {
         let Some(quota) = find(quotas, REQUEST_KEY, client) else { return Duration::ZERO };
         let percent = spent.as_secs_f64() * 100.0;
         // The throttle time is a window at most: such a client is slowed down and not cut off.
-        let silence = self.record_rate(&self.requests, quota, percent, now).min(self.windows.length);
-        self.told(QuotaKind::Request, silence)
+        let throttle = self.record_rate(&self.requests, quota, percent, now).min(self.windows.length);
+        self.count_throttle(QuotaKind::Request, throttle)
     }
 
     /// Takes changes of partitions out of the client's bucket; with `is_strict` not if the bucket is overdrawn already.
@@ -185,39 +185,39 @@ impl Quotas {
         let mut counted = self.mutations.lock();
         let is_full = |(bucket, limit): &mut (TokenBucket, Limit)| bucket.is_full(limit.value(), now);
         let (bucket, known_limit) =
-            usage_map::entry(&mut counted, shared_by, Shared::default(), is_full, || (TokenBucket::default(), limit));
+            usage_map::entry(&mut counted, shared_by, QuotaKey::default(), is_full, || (TokenBucket::default(), limit));
         *known_limit = limit;
         let overdrawn = bucket.throttle(limit.value(), now, windows);
         if is_strict && !overdrawn.is_zero() {
-            return (false, self.told(QuotaKind::ControllerMutation, overdrawn));
+            return (false, self.count_throttle(QuotaKind::ControllerMutation, overdrawn));
         }
         bucket.take(mutations, limit.value(), now);
         match is_strict {
             // The request that overdraws the bucket was let through.
             true => (true, Duration::ZERO),
             false => {
-                let silence = bucket.throttle(limit.value(), now, windows);
-                (true, self.told(QuotaKind::ControllerMutation, silence))
+                let throttle = bucket.throttle(limit.value(), now, windows);
+                (true, self.count_throttle(QuotaKind::ControllerMutation, throttle))
             }
         }
     }
 
-    fn told(&self, kind: QuotaKind, silence: Duration) -> Duration {
-        self.throttled(kind).record(silence);
-        silence
+    fn count_throttle(&self, kind: QuotaKind, throttle: Duration) -> Duration {
+        self.throttled(kind).record(throttle);
+        throttle
     }
 
-    fn of_flow(&self, flow: Flow) -> &Counted<Rate> {
+    fn of_flow(&self, flow: Flow) -> &UsageMap<Rate> {
         match flow {
             Flow::Fetch => &self.fetched,
             Flow::Produce => &self.produced,
         }
     }
 
-    fn record_rate(&self, counted: &Counted<Rate>, quota: Quota, used: f64, now: Instant) -> Duration {
+    fn record_rate(&self, counted: &UsageMap<Rate>, quota: Quota, used: f64, now: Instant) -> Duration {
         let mut counted = counted.lock();
         let is_forgotten = |rate: &mut Rate| rate.is_forgotten(now, self.windows);
-        let rate = usage_map::entry(&mut counted, quota.shared_by, Shared::default(), is_forgotten, Rate::default);
+        let rate = usage_map::entry(&mut counted, quota.shared_by, QuotaKey::default(), is_forgotten, Rate::default);
         rate.record(used, now, self.windows);
         rate.throttle(quota.limit.value(), now, self.windows)
     }
@@ -242,7 +242,7 @@ fn find(quotas: &metadata::Quotas, key: &str, client: Client<'_>) -> Option<Quot
         (QuotaEntityPart::Absent, QuotaEntityPart::Default),
     ];
     candidates.into_iter().find_map(|(user, client_id)| {
-        let shared_by = Shared {
+        let shared_by = QuotaKey {
             user: (user != QuotaEntityPart::Absent).then(|| client.user.to_owned()),
             client_id: (client_id != QuotaEntityPart::Absent).then(|| client.client_id.to_owned()),
         };

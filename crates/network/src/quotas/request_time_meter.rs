@@ -9,11 +9,11 @@ use parking_lot::Mutex;
 
 pub struct Meter {
     clock: Arc<dyn Clock>,
-    state: Mutex<State>,
+    state: Mutex<MeterState>,
 }
 
 #[derive(Default)]
-struct State {
+struct MeterState {
     spent: Duration,
     polled_at: Option<Instant>,
 }

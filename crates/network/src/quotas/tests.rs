@@ -44,14 +44,14 @@ fn the_closest_quota_counts_and_says_who_shares_it() {
     let app = || Some("app".to_owned());
     // From the farthest to the closest: each takes the place of the one before.
     let steps = [
-        (QuotaEntityPart::Absent, QuotaEntityPart::Default, Shared { user: None, client_id: app() }),
-        (QuotaEntityPart::Absent, named("app"), Shared { user: None, client_id: app() }),
-        (QuotaEntityPart::Default, QuotaEntityPart::Absent, Shared { user: ada(), client_id: None }),
-        (QuotaEntityPart::Default, QuotaEntityPart::Default, Shared { user: ada(), client_id: app() }),
-        (QuotaEntityPart::Default, named("app"), Shared { user: ada(), client_id: app() }),
-        (named("ada"), QuotaEntityPart::Absent, Shared { user: ada(), client_id: None }),
-        (named("ada"), QuotaEntityPart::Default, Shared { user: ada(), client_id: app() }),
-        (named("ada"), named("app"), Shared { user: ada(), client_id: app() }),
+        (QuotaEntityPart::Absent, QuotaEntityPart::Default, QuotaKey { user: None, client_id: app() }),
+        (QuotaEntityPart::Absent, named("app"), QuotaKey { user: None, client_id: app() }),
+        (QuotaEntityPart::Default, QuotaEntityPart::Absent, QuotaKey { user: ada(), client_id: None }),
+        (QuotaEntityPart::Default, QuotaEntityPart::Default, QuotaKey { user: ada(), client_id: app() }),
+        (QuotaEntityPart::Default, named("app"), QuotaKey { user: ada(), client_id: app() }),
+        (named("ada"), QuotaEntityPart::Absent, QuotaKey { user: ada(), client_id: None }),
+        (named("ada"), QuotaEntityPart::Default, QuotaKey { user: ada(), client_id: app() }),
+        (named("ada"), named("app"), QuotaKey { user: ada(), client_id: app() }),
     ];
     assert_eq!(find(&image.quotas, PRODUCER, client("app")), None);
     for (place, (user, client_id, shared_by)) in steps.into_iter().enumerate() {
@@ -91,7 +91,7 @@ fn what_is_taken_back_was_never_used() {
 }
 
 #[test]
-fn a_busy_client_is_held_back_for_a_window_at_most() {
+fn the_request_quota_throttles_for_at_most_a_window() {
     let mut image = metadata::Image::default();
     set(&mut image, QuotaEntityPart::Absent, QuotaEntityPart::Default, "request_percentage", 1.0);
     let quotas = Quotas::new(WINDOWS, WINDOWS);
@@ -102,7 +102,7 @@ fn a_busy_client_is_held_back_for_a_window_at_most() {
 }
 
 #[test]
-fn mutations_overdraw_once_and_then_only_those_who_know_no_better_go_on() {
+fn an_overdrawn_mutation_quota_rejects_only_in_strict_mode() {
     let mut image = metadata::Image::default();
     set(&mut image, QuotaEntityPart::Absent, QuotaEntityPart::Default, MUTATION_KEY, 1.0);
     let quotas = Quotas::new(WINDOWS, WINDOWS);

@@ -29,7 +29,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn those_beyond_the_bound_are_counted_together() {
+    fn keys_beyond_the_bound_share_one_entry() {
         let mut counted: FxHashMap<usize, u32> = FxHashMap::default();
         for number in 1..=COUNTED_MAX + 10 {
             *entry(&mut counted, number, 0, |_| false, || 0) += 1;

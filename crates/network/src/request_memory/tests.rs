@@ -12,15 +12,15 @@ fn poll<T>(future: std::pin::Pin<&mut impl Future<Output = T>>) -> Poll<T> {
 
 /// A clock that is moved by hand, and wakes nobody: these tests poll.
 #[derive(Clone, Default)]
-struct Hand(Arc<AtomicU64>);
+struct ManualClock(Arc<AtomicU64>);
 
-impl Hand {
+impl ManualClock {
     fn pass(&self, span: Duration) {
         self.0.fetch_add(span.as_nanos() as u64, Ordering::Relaxed);
     }
 }
 
-impl Clock for Hand {
+impl Clock for ManualClock {
     fn now(&self) -> Instant {
         Instant(self.0.load(Ordering::Relaxed))
     }
@@ -37,7 +37,7 @@ impl Clock for Hand {
 
 #[test]
 fn what_a_frame_holds_is_given_back_when_it_ends() {
-    let (memory, clock) = (FrameMemory::new(100), Hand::default());
+    let (memory, clock) = (RequestMemory::new(100), ManualClock::default());
     let mut charge = memory.begin(clock.now());
     assert_eq!(poll(pin!(charge.add(60, &clock))), Poll::Ready(Ok(())));
     assert_eq!(memory.bytes(), 60);
@@ -47,7 +47,7 @@ fn what_a_frame_holds_is_given_back_when_it_ends() {
 
 #[test]
 fn one_frame_goes_beyond_the_budget_and_the_next_waits_for_it() {
-    let (memory, clock) = (FrameMemory::new(100), Hand::default());
+    let (memory, clock) = (RequestMemory::new(100), ManualClock::default());
     let mut frames = [(); 3].map(|()| memory.begin(clock.now()));
     for frame in &mut frames[..2] {
         assert_eq!(poll(pin!(frame.add(50, &clock))), Poll::Ready(Ok(())));
@@ -68,8 +68,8 @@ fn one_frame_goes_beyond_the_budget_and_the_next_waits_for_it() {
 }
 
 #[test]
-fn the_frame_with_the_least_progress_for_its_age_makes_room() {
-    let (memory, clock) = (FrameMemory::new(100), Hand::default());
+fn the_slowest_frame_is_evicted() {
+    let (memory, clock) = (RequestMemory::new(100), ManualClock::default());
     let mut dribblers = [(); 2].map(|()| memory.begin(clock.now()));
     for dribbler in &mut dribblers {
         assert_eq!(poll(pin!(dribbler.add(60, &clock))), Poll::Ready(Ok(())), "the second goes beyond the budget");
@@ -80,7 +80,7 @@ fn the_frame_with_the_least_progress_for_its_age_makes_room() {
     assert_eq!(poll(more.as_mut()), Poll::Pending);
     let [first, second] = dribblers;
     assert!(!first.receiving.is_evicted() && !second.receiving.is_evicted(), "others may be served in a moment");
-    clock.pass(PATIENCE);
+    clock.pass(EVICTION_DELAY);
     assert_eq!(poll(more.as_mut()), Poll::Pending);
     assert_eq!(poll(pin!(first.evicted())), Poll::Ready(()));
     assert!(!second.receiving.is_evicted(), "one at a time");
@@ -89,8 +89,8 @@ fn the_frame_with_the_least_progress_for_its_age_makes_room() {
 }
 
 #[test]
-fn who_waits_or_is_served_is_not_evicted() {
-    let (memory, clock) = (FrameMemory::new(100), Hand::default());
+fn waiting_and_complete_frames_are_not_evicted() {
+    let (memory, clock) = (RequestMemory::new(100), ManualClock::default());
     let [mut served, mut beyond, mut waiting, mut next] = [(); 4].map(|()| memory.begin(clock.now()));
     assert_eq!(poll(pin!(served.add(60, &clock))), Poll::Ready(Ok(())));
     served.received();
@@ -102,7 +102,7 @@ fn who_waits_or_is_served_is_not_evicted() {
         for _ in 0..3 {
             assert_eq!(poll(of_waiting.as_mut()), Poll::Pending);
             assert_eq!(poll(of_next.as_mut()), Poll::Pending);
-            clock.pass(PATIENCE / 2);
+            clock.pass(EVICTION_DELAY / 2);
         }
     }
     assert!(!served.receiving.is_evicted() && !waiting.receiving.is_evicted() && !next.receiving.is_evicted());

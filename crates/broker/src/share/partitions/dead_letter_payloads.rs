@@ -9,7 +9,7 @@ use replication::partition::{Fetch, Visibility};
 use super::fetched_records::ReadRecords;
 
 #[derive(Default)]
-pub struct Originals {
+pub struct OriginalRecords {
     records: BTreeMap<Offset, Original>,
 }
 
@@ -23,10 +23,10 @@ const READ_BYTES_MAX: usize = 1 << 20;
 /// The largest size of a batch when decompressed. Letters for a larger one have no copy.
 const DECOMPRESSED_BYTES_MAX: usize = 8 << 20;
 
-impl Originals {
+impl OriginalRecords {
     /// Reads the records as far as possible: letters can do without a copy.
-    pub async fn read(partition: &Partition, offsets: &Range<Offset>) -> Originals {
-        let mut originals = Originals::default();
+    pub async fn read(partition: &Partition, offsets: &Range<Offset>) -> OriginalRecords {
+        let mut originals = OriginalRecords::default();
         let fetch = Fetch {
             from: offsets.start,
             bytes_max: READ_BYTES_MAX,

@@ -15,18 +15,18 @@ use protocol::produce_request::{PartitionProduceData, ProduceRequest, TopicProdu
 use protocol::{ErrorCode, Records, Uuid};
 use record::{BatchBuilder, BrokerId, Compression, Offset, Timestamp};
 
-use super::dead_letter_payloads::Originals;
-use super::share_partition::LedSharePartition;
-use crate::channels::broker_channel::{Purpose, ToBrokers};
-use crate::channels::controller_channel::ToController;
-use crate::peer::Asker;
+use super::dead_letter_payloads::OriginalRecords;
+use super::share_partition::LeaderSharePartition;
+use crate::channels::broker_channel::{BrokerChannel, Purpose};
+use crate::channels::controller_channel::ControllerChannel;
+use crate::peer::Requester;
 
-pub struct DeadLetterOffice {
+pub struct DeadLetterQueue {
     pub env: Env,
     pub node_id: BrokerId,
     pub controller: Handle,
-    pub to_brokers: Arc<ToBrokers>,
-    pub to_controller: Arc<ToController>,
+    pub broker_channel: Arc<BrokerChannel>,
+    pub controller_channel: Arc<ControllerChannel>,
     pub settings: DeadLetterSettings,
 }
 
@@ -40,19 +40,19 @@ pub struct DeadLetterSettings {
 }
 
 #[derive(Debug)]
-enum Unwritten {
+enum DeadLetterError {
     /// The group's topic does not exist, or is not for dead letters.
     NoTopic(&'static str),
     /// A broker refuses them, and would do so again.
     Refused(ErrorCode),
     /// Another try may succeed.
-    NotYet,
+    Retriable,
     TooLarge,
 }
 
 const TRIES_MAX: u32 = 5;
-const PAUSE_MIN: Duration = Duration::from_secs(1);
-const PAUSE_MAX: Duration = Duration::from_secs(30);
+const BACKOFF_MIN: Duration = Duration::from_secs(1);
+const BACKOFF_MAX: Duration = Duration::from_secs(30);
 const TIMEOUT_MS: i32 = 30_000;
 /// The most records in a batch. If the topic does not take so large a batch, there are fewer.
 const RECORDS_MAX: i64 = 500;
@@ -66,9 +66,9 @@ pub fn topic_of<'i>(image: &'i Image, group_id: &str) -> Option<&'i str> {
     named.map(str::trim).filter(|name| !name.is_empty())
 }
 
-impl DeadLetterOffice {
+impl DeadLetterQueue {
     /// Writes dead letters. Ready when they are written or given up.
-    pub async fn bury(&self, led: &LedSharePartition, letters: &DeadLetters) {
+    pub async fn write_dead_letters(&self, led: &LeaderSharePartition, letters: &DeadLetters) {
         let (mut next, mut records_max, mut tries) = (letters.offsets.start, RECORDS_MAX, 0);
         while next < letters.offsets.end {
             let end = Offset((next.0 + records_max).min(letters.offsets.end.0));
@@ -77,46 +77,47 @@ impl DeadLetterOffice {
                     (next, tries) = (end, 0);
                     continue;
                 }
-                Err(Unwritten::TooLarge) if end.0 - next.0 > 1 => {
+                Err(DeadLetterError::TooLarge) if end.0 - next.0 > 1 => {
                     records_max = (end.0 - next.0) / 2;
                     continue;
                 }
                 Err(error) => error,
             };
             tries += 1;
-            if !matches!(error, Unwritten::NotYet) || tries >= TRIES_MAX {
+            if !matches!(error, DeadLetterError::Retriable) || tries >= TRIES_MAX {
                 let (group, partition) = (&led.key.group_id, led.partition.name());
                 let offsets = format!("{next}-{}", letters.offsets.end.0 - 1);
                 tracing::error!(%group, %partition, offsets, %error, "records were given up without a dead letter");
                 return;
             }
-            let pause = PAUSE_MAX.min(PAUSE_MIN * 2u32.pow(tries - 1));
+            let pause = BACKOFF_MAX.min(BACKOFF_MIN * 2u32.pow(tries - 1));
             self.env.clock.sleep_until(self.env.clock.now() + pause).await;
         }
     }
 
     async fn write(
         &self,
-        led: &LedSharePartition,
+        led: &LeaderSharePartition,
         letters: &DeadLetters,
         offsets: std::ops::Range<Offset>,
-    ) -> Result<(), Unwritten> {
+    ) -> Result<(), DeadLetterError> {
         let image = self.controller.image();
         let topic = self.find(&image, &led.key.group_id).await?;
         let partition = led.key.partition % i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX).max(1);
-        let leader = topic.partitions.find(partition).and_then(|found| found.leader).ok_or(Unwritten::NotYet)?;
+        let leader =
+            topic.partitions.find(partition).and_then(|found| found.leader).ok_or(DeadLetterError::Retriable)?;
         let copies = image.configs.value(&group(led), "errors.deadletterqueue.copy.record.enable");
         let originals = match copies.is_some_and(|text| text.trim().eq_ignore_ascii_case("true")) {
-            true => Originals::read(&led.partition, &offsets).await,
-            false => Originals::default(),
+            true => OriginalRecords::read(&led.partition, &offsets).await,
+            false => OriginalRecords::default(),
         };
         let batch = self.batch(led, letters, offsets, &originals);
         self.produce(leader, topic, partition, batch).await
     }
 
     /// The group's topic, if it is for dead letters. A missing topic is created where that is allowed.
-    async fn find<'i>(&self, image: &'i Image, group_id: &str) -> Result<&'i Arc<Topic>, Unwritten> {
-        let refused = |why| Err(Unwritten::NoTopic(why));
+    async fn find<'i>(&self, image: &'i Image, group_id: &str) -> Result<&'i Arc<Topic>, DeadLetterError> {
+        let refused = |why| Err(DeadLetterError::NoTopic(why));
         let Some(name) = topic_of(image, group_id) else { return refused("the group names none") };
         let dynamic = |key: &str| image.configs.dynamic_broker_value(self.node_id, key).map(str::trim);
         let prefix = dynamic("errors.deadletterqueue.topic.name.prefix").unwrap_or(&self.settings.prefix);
@@ -138,10 +139,10 @@ impl DeadLetterOffice {
             return refused("it does not exist");
         }
         self.create(name).await?;
-        Err(Unwritten::NotYet)
+        Err(DeadLetterError::Retriable)
     }
 
-    async fn create(&self, name: &str) -> Result<(), Unwritten> {
+    async fn create(&self, name: &str) -> Result<(), DeadLetterError> {
         let config = |name: &str, value: &str| CreatableTopicConfig {
             name: name.to_owned(),
             value: Some(value.to_owned()),
@@ -158,20 +159,20 @@ impl DeadLetterOffice {
             ..Default::default()
         };
         let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: TIMEOUT_MS, ..Default::default() };
-        let answer = self.to_controller.ask(&request, CREATE_TOPICS, None, &Asker::here()).await;
-        let (response, _) = answer.map_err(|_| Unwritten::NotYet)?;
+        let answer = self.controller_channel.submit(&request, CREATE_TOPICS, None, &Requester::local()).await;
+        let (response, _) = answer.map_err(|_| DeadLetterError::Retriable)?;
         match response.topics.first().and_then(|topic| ErrorCode::from_code(topic.error_code)) {
             Some(ErrorCode::None | ErrorCode::ThrottlingQuotaExceeded | ErrorCode::TopicAlreadyExists) => Ok(()),
-            error => Err(Unwritten::Refused(error.unwrap_or(ErrorCode::UnknownServerError))),
+            error => Err(DeadLetterError::Refused(error.unwrap_or(ErrorCode::UnknownServerError))),
         }
     }
 
     fn batch(
         &self,
-        led: &LedSharePartition,
+        led: &LeaderSharePartition,
         letters: &DeadLetters,
         offsets: std::ops::Range<Offset>,
-        originals: &Originals,
+        originals: &OriginalRecords,
     ) -> Vec<u8> {
         let now = Timestamp(self.env.clock.wall_ms());
         let name = led.partition.name();
@@ -198,7 +199,13 @@ impl DeadLetterOffice {
         batch.build()
     }
 
-    async fn produce(&self, leader: BrokerId, topic: &Topic, partition: i32, batch: Vec<u8>) -> Result<(), Unwritten> {
+    async fn produce(
+        &self,
+        leader: BrokerId,
+        topic: &Topic,
+        partition: i32,
+        batch: Vec<u8>,
+    ) -> Result<(), DeadLetterError> {
         let data = PartitionProduceData {
             index: partition,
             records: Some(Records::Here(Bytes::from(batch))),
@@ -206,29 +213,29 @@ impl DeadLetterOffice {
         };
         let data = TopicProduceData { topic_id: Uuid(topic.id.0), partition_data: vec![data], ..Default::default() };
         let request = ProduceRequest { acks: -1, timeout_ms: TIMEOUT_MS, topic_data: vec![data], ..Default::default() };
-        let answer = self.to_brokers.call(leader, Purpose::DeadLetters, &request, PRODUCE).await;
-        let response = answer.map_err(|_| Unwritten::NotYet)?;
+        let answer = self.broker_channel.call(leader, Purpose::DeadLetters, &request, PRODUCE).await;
+        let response = answer.map_err(|_| DeadLetterError::Retriable)?;
         let answered = response.responses.first().and_then(|topic| topic.partition_responses.first());
         match answered.and_then(|answered| ErrorCode::from_code(answered.error_code)) {
             Some(ErrorCode::None) => Ok(()),
-            Some(ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge) => Err(Unwritten::TooLarge),
-            Some(ErrorCode::NotLeaderOrFollower | ErrorCode::UnknownTopicId) => Err(Unwritten::NotYet),
-            error => Err(Unwritten::Refused(error.unwrap_or(ErrorCode::UnknownServerError))),
+            Some(ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge) => Err(DeadLetterError::TooLarge),
+            Some(ErrorCode::NotLeaderOrFollower | ErrorCode::UnknownTopicId) => Err(DeadLetterError::Retriable),
+            error => Err(DeadLetterError::Refused(error.unwrap_or(ErrorCode::UnknownServerError))),
         }
     }
 }
 
-fn group(led: &LedSharePartition) -> Resource {
+fn group(led: &LeaderSharePartition) -> Resource {
     Resource::Group((&*led.key.group_id).into())
 }
 
-impl fmt::Display for Unwritten {
+impl fmt::Display for DeadLetterError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Unwritten::NoTopic(why) => write!(f, "there is no topic for them: {why}"),
-            Unwritten::NotYet => f.write_str("no broker could take them"),
-            Unwritten::Refused(error) => write!(f, "the broker answered {error:?}"),
-            Unwritten::TooLarge => f.write_str("a single one is too large for the topic"),
+            DeadLetterError::NoTopic(why) => write!(f, "there is no topic for them: {why}"),
+            DeadLetterError::Retriable => f.write_str("no broker could take them"),
+            DeadLetterError::Refused(error) => write!(f, "the broker answered {error:?}"),
+            DeadLetterError::TooLarge => f.write_str("a single one is too large for the topic"),
         }
     }
 }

@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use coordinator::share_partition::{Acquired, LogBatch};
-use network::reply::{Piece, Pieces};
+use network::reply::{Chunk, Chunks};
 use protocol::ErrorCode;
 use record::control::EndTxnMarker;
 use record::{BatchView, Batches};
@@ -87,8 +87,8 @@ impl ReadRecords {
     }
 
     /// The batches from the first acquired record to the last one.
-    pub fn pieces(&self, acquired: &[Acquired]) -> Pieces {
-        let (Some(first), Some(last)) = (acquired.first(), acquired.last()) else { return Pieces::new() };
+    pub fn response_chunks(&self, acquired: &[Acquired]) -> Chunks {
+        let (Some(first), Some(last)) = (acquired.first(), acquired.last()) else { return Chunks::new() };
         let mut pieces: Vec<(usize, Range<usize>)> = Vec::new();
         for (batch, (chunk, place)) in self.batches.iter().zip(&self.places) {
             if batch.offsets.end <= first.offsets.start || batch.offsets.start >= last.offsets.end {
@@ -99,7 +99,7 @@ impl ReadRecords {
                 _ => pieces.push((*chunk, place.clone())),
             }
         }
-        pieces.into_iter().map(|(chunk, place)| Piece::Memory(self.chunks[chunk].slice(place))).collect()
+        pieces.into_iter().map(|(chunk, place)| Chunk::Memory(self.chunks[chunk].slice(place))).collect()
     }
 }
 

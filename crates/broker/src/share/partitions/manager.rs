@@ -15,28 +15,28 @@ use record::BrokerId;
 use replication::Partition;
 use tokio::sync::oneshot;
 
-use super::dead_letter_queue::DeadLetterOffice;
-use super::metrics::{AcknowledgementCounts, KINDS, Standing};
+use super::dead_letter_queue::DeadLetterQueue;
+use super::metrics::{AcknowledgementCounts, KINDS, SharePartitionMetrics};
 use super::settings::ShareGroupSettings;
-use super::share_partition::{LedSharePartition, SharePartitionKey};
+use super::share_partition::{LeaderSharePartition, SharePartitionKey};
 use super::{persistence, state_loader};
 use crate::share::persister::SharePersister;
 
 /// All share partitions of this node. Clones are cheap and share the same ones.
 #[derive(Clone)]
-pub struct SharePartitions(Arc<Inner>);
+pub struct SharePartitions(Arc<SharePartitionManager>);
 
-struct Inner {
+struct SharePartitionManager {
     env: Env,
     node_id: BrokerId,
     /// Its image has the configs of groups.
     controller: Handle,
     persister: Arc<SharePersister>,
-    dead_letters: DeadLetterOffice,
+    dead_letters: DeadLetterQueue,
     settings: ShareGroupSettings,
     acknowledged: AcknowledgementCounts,
     /// The share partitions that members have fetched from, in groups that the share coordinators know.
-    led: Mutex<BTreeMap<SharePartitionKey, Arc<LedSharePartition>>>,
+    led: Mutex<BTreeMap<SharePartitionKey, Arc<LeaderSharePartition>>>,
 }
 
 /// The outcome of an acknowledgement, which is there at once or when it is written.
@@ -61,10 +61,10 @@ impl SharePartitions {
         node_id: BrokerId,
         controller: Handle,
         persister: Arc<SharePersister>,
-        dead_letters: DeadLetterOffice,
+        dead_letters: DeadLetterQueue,
         settings: ShareGroupSettings,
     ) -> Self {
-        Self(Arc::new(Inner {
+        Self(Arc::new(SharePartitionManager {
             env,
             node_id,
             controller,
@@ -77,9 +77,9 @@ impl SharePartitions {
     }
 
     /// Returns the metrics of all active share partitions.
-    pub fn standings(&self) -> Vec<Standing> {
-        let all: Vec<Arc<LedSharePartition>> = self.0.led.lock().values().cloned().collect();
-        all.iter().filter_map(|led| Standing::of(led)).collect()
+    pub fn metrics(&self) -> Vec<SharePartitionMetrics> {
+        let all: Vec<Arc<LeaderSharePartition>> = self.0.led.lock().values().cloned().collect();
+        all.iter().filter_map(|led| SharePartitionMetrics::of(led)).collect()
     }
 
     /// Returns the number of acknowledged records for each acknowledge type.
@@ -96,7 +96,7 @@ impl SharePartitions {
         &self,
         key: SharePartitionKey,
         partition: &Arc<Partition>,
-    ) -> Result<Arc<LedSharePartition>, ErrorCode> {
+    ) -> Result<Arc<LeaderSharePartition>, ErrorCode> {
         let mut all = self.0.led.lock();
         if let Some(led) = all.get(&key) {
             return Ok(led.clone());
@@ -104,14 +104,14 @@ impl SharePartitions {
         if !partition.is_leader() {
             return Err(ErrorCode::NotLeaderOrFollower);
         }
-        let led = LedSharePartition::new(key.clone(), partition.clone());
+        let led = LeaderSharePartition::new(key.clone(), partition.clone());
         all.insert(key, led.clone());
         drop(all);
         self.0.env.spawn.task("state of a share partition", Box::pin(self.clone().load(led.clone())));
         Ok(led)
     }
 
-    async fn load(self, led: Arc<LedSharePartition>) {
+    async fn load(self, led: Arc<LeaderSharePartition>) {
         let inner = &self.0;
         let loaded = state_loader::load(&inner.env, &inner.controller, &inner.persister, &led).await;
         if let Err(error) = &loaded {
@@ -122,11 +122,11 @@ impl SharePartitions {
         }
         led.loaded(loaded);
         let rules = self.rules(&inner.controller.image(), &led.key.group_id);
-        self.bury(&led, led.with(|machine| machine.unburied(&rules)).unwrap_or_default());
+        self.write_dead_letters(&led, led.with(|machine| machine.unburied(&rules)).unwrap_or_default());
     }
 
     /// Lets the next fetch load a share partition again.
-    fn forget(&self, led: &Arc<LedSharePartition>) {
+    fn forget(&self, led: &Arc<LeaderSharePartition>) {
         let mut all = self.0.led.lock();
         if all.get(&led.key).is_some_and(|known| Arc::ptr_eq(known, led)) {
             all.remove(&led.key);
@@ -135,7 +135,7 @@ impl SharePartitions {
 
     /// Takes in a change of the cluster. Other nodes have already loaded the partitions that this node no longer leads.
     pub fn apply(&self, update: &Update) {
-        let is_led = |key: &SharePartitionKey, led: &LedSharePartition| {
+        let is_led = |key: &SharePartitionKey, led: &LeaderSharePartition| {
             let partition = update.image.topics.partition((key.topic, key.partition));
             let partition = partition.filter(|partition| partition.leader == Some(self.0.node_id));
             partition.is_some_and(|partition| led.has_led_until(partition.leader_epoch))
@@ -182,7 +182,7 @@ impl SharePartitions {
         match done {
             Ok(Some(write)) => self.write_for(led, write),
             Ok(None) => {
-                self.look_after(&led); // Locks may have been renewed.
+                self.start_lock_timer(&led); // Locks may have been renewed.
                 Acknowledged::Now(Ok(()))
             }
             Err(error) => Acknowledged::Now(Err(error)),
@@ -200,13 +200,13 @@ impl SharePartitions {
     }
 
     /// Whoever has acquired records must call this, so that their locks end.
-    pub fn look_after(&self, led: &Arc<LedSharePartition>) {
+    pub fn start_lock_timer(&self, led: &Arc<LeaderSharePartition>) {
         if led.begin_timing() {
-            self.0.env.spawn.task("locks of a share partition", Box::pin(self.clone().keep_time(led.clone())));
+            self.0.env.spawn.task("locks of a share partition", Box::pin(self.clone().expire_locks(led.clone())));
         }
     }
 
-    async fn keep_time(self, led: Arc<LedSharePartition>) {
+    async fn expire_locks(self, led: Arc<LeaderSharePartition>) {
         let clock = &self.0.env.clock;
         while let Some(deadline) = led.next_deadline() {
             clock.sleep_until(deadline).await;
@@ -221,33 +221,38 @@ impl SharePartitions {
 
     /// Writes dead letters for records that were given up. The records are done once their letters are written, or
     /// cannot be.
-    fn bury(&self, led: &Arc<LedSharePartition>, letters: Vec<DeadLetters>) {
+    fn write_dead_letters(&self, led: &Arc<LeaderSharePartition>, letters: Vec<DeadLetters>) {
         for letters in letters {
             let (this, led) = (self.clone(), led.clone());
-            let bury = async move {
-                this.0.dead_letters.bury(&led, &letters).await;
+            let write_dead_letters = async move {
+                this.0.dead_letters.write_dead_letters(&led, &letters).await;
                 if let Some(write) = led.with(|machine| machine.buried(&letters)).flatten() {
                     this.write(led, write, None);
                 }
             };
-            self.0.env.spawn.task("dead letters", Box::pin(bury));
+            self.0.env.spawn.task("dead letters", Box::pin(write_dead_letters));
         }
     }
 
-    fn write_for(&self, led: Arc<LedSharePartition>, write: Write) -> Acknowledged {
+    fn write_for(&self, led: Arc<LeaderSharePartition>, write: Write) -> Acknowledged {
         let (done, outcome) = oneshot::channel();
         self.write(led, write, Some(done));
         Acknowledged::Later(outcome)
     }
 
     /// Writes a state in a task of its own: the write must go on even if the client has gone.
-    fn write(&self, led: Arc<LedSharePartition>, write: Write, done: Option<oneshot::Sender<Result<(), ErrorCode>>>) {
+    fn write(
+        &self,
+        led: Arc<LeaderSharePartition>,
+        write: Write,
+        done: Option<oneshot::Sender<Result<(), ErrorCode>>>,
+    ) {
         let this = self.clone();
         let write = async move {
             let outcome = persistence::write(&this.0.persister, &led, &write).await;
             let (rules, now) = (this.rules(&this.0.controller.image(), &led.key.group_id), this.0.env.clock.now());
             let letters = led.with(|machine| machine.written(&write, outcome.is_ok(), &rules, now));
-            this.bury(&led, letters.unwrap_or_default());
+            this.write_dead_letters(&led, letters.unwrap_or_default());
             if let Err(error) = outcome {
                 tracing::debug!(group = %led.key.group_id, partition = %led.partition.name(), ?error, "not written");
                 if done.is_some() && persistence::is_fenced(error) {

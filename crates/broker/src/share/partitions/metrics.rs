@@ -5,7 +5,7 @@ use coordinator::share_partition::{AcknowledgeType, Acknowledgement};
 use record::TopicPartition;
 use tally::Counter;
 
-use super::share_partition::LedSharePartition;
+use super::share_partition::LeaderSharePartition;
 
 /// The kinds of acknowledgements, with their names in Kafka's metrics.
 pub(super) const KINDS: [(AcknowledgeType, &str); 4] = [
@@ -16,7 +16,7 @@ pub(super) const KINDS: [(AcknowledgeType, &str); 4] = [
 ];
 
 /// The counts of one share partition.
-pub struct Standing {
+pub struct SharePartitionMetrics {
     pub group_id: Arc<str>,
     pub partition: TopicPartition,
     pub in_flight: u64,
@@ -25,9 +25,9 @@ pub struct Standing {
     pub expired: u64,
 }
 
-impl Standing {
+impl SharePartitionMetrics {
     /// Returns `None` unless the share partition is active.
-    pub(super) fn of(led: &LedSharePartition) -> Option<Self> {
+    pub(super) fn of(led: &LeaderSharePartition) -> Option<Self> {
         let (in_flight, batches) = led.with(|machine| (machine.in_flight(), machine.batches_in_flight()))?;
         Some(Self {
             group_id: led.key.group_id.clone(),

@@ -9,9 +9,9 @@ mod settings;
 mod share_partition;
 mod state_loader;
 
-pub use self::dead_letter_queue::{DeadLetterOffice, DeadLetterSettings};
+pub use self::dead_letter_queue::{DeadLetterQueue, DeadLetterSettings};
 pub use self::fetched_records::ReadRecords;
 pub use self::manager::{Acknowledged, SharePartitions};
-pub use self::metrics::Standing;
+pub use self::metrics::SharePartitionMetrics;
 pub use self::settings::{Bounded, ShareGroupSettings, visibility};
-pub use self::share_partition::{Chance, LedSharePartition, SharePartitionKey, Turn};
+pub use self::share_partition::{FetchLock, LeaderSharePartition, ReadAttempt, SharePartitionKey};

@@ -4,10 +4,10 @@ use coordinator::share_partition::{StateBatch, Write};
 use protocol::ErrorCode;
 use record::Offset;
 
-use super::share_partition::LedSharePartition;
+use super::share_partition::LeaderSharePartition;
 use crate::share::persister::{self, SharePersister, WriteState};
 
-pub async fn write(persister: &SharePersister, led: &LedSharePartition, write: &Write) -> Result<(), ErrorCode> {
+pub async fn write(persister: &SharePersister, led: &LeaderSharePartition, write: &Write) -> Result<(), ErrorCode> {
     let state = WriteState {
         state_epoch: write.state_epoch,
         leader_epoch: led.leader_epoch.0,
@@ -15,7 +15,7 @@ pub async fn write(persister: &SharePersister, led: &LedSharePartition, write: &
         delivery_complete_count: write.delivery_complete_count,
         batches: write.batches.iter().map(to_write).collect(),
     };
-    persister.write(&led.key.group_id, led.key.topic, led.key.partition, state).await.map_err(told)
+    persister.write(&led.key.group_id, led.key.topic, led.key.partition, state).await.map_err(client_error)
 }
 
 fn to_write(batch: &StateBatch) -> persister::StateBatch {
@@ -28,7 +28,7 @@ fn to_write(batch: &StateBatch) -> persister::StateBatch {
 }
 
 /// The error that a client is told.
-pub fn told(error: ErrorCode) -> ErrorCode {
+pub fn client_error(error: ErrorCode) -> ErrorCode {
     match error {
         ErrorCode::CoordinatorLoadInProgress | ErrorCode::CoordinatorNotAvailable | ErrorCode::NotCoordinator => {
             ErrorCode::CoordinatorNotAvailable

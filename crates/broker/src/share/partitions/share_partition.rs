@@ -21,13 +21,13 @@ pub struct SharePartitionKey {
     pub partition: i32,
 }
 
-pub struct LedSharePartition {
+pub struct LeaderSharePartition {
     pub key: SharePartitionKey,
     pub partition: Arc<Partition>,
     /// The leader epoch in which the state was read. A leader that reads it later has taken over.
     pub leader_epoch: LeaderEpoch,
     /// The last leader epoch that this node has heard of. It leads in this epoch.
-    told_epoch: AtomicI32,
+    seen_epoch: AtomicI32,
     /// How many locks of records have run out.
     pub expired: Counter,
     phase: Mutex<Phase>,
@@ -38,7 +38,7 @@ pub struct LedSharePartition {
     /// Wakes fetches that found nothing to acquire.
     changes: Arc<Watch>,
     /// Wakes fetches that found another one reading.
-    turns: Arc<Watch>,
+    fetch_locks: Arc<Watch>,
 }
 
 enum Phase {
@@ -55,8 +55,8 @@ enum Phase {
 }
 
 /// What a fetch finds.
-pub enum Chance {
-    Read(Turn),
+pub enum ReadAttempt {
+    Read(FetchLock),
     /// Another fetch is reading.
     Busy,
     /// The state is not loaded, or as many records are in flight as may be.
@@ -65,32 +65,32 @@ pub enum Chance {
 }
 
 /// The right to read, which ends when this is dropped.
-pub struct Turn {
-    led: Arc<LedSharePartition>,
+pub struct FetchLock {
+    led: Arc<LeaderSharePartition>,
     pub from: Offset,
 }
 
-impl Drop for Turn {
+impl Drop for FetchLock {
     fn drop(&mut self) {
         self.led.is_being_read.store(false, Ordering::Release);
-        self.led.turns.abandon();
+        self.led.fetch_locks.abandon();
     }
 }
 
-impl LedSharePartition {
+impl LeaderSharePartition {
     pub fn new(key: SharePartitionKey, partition: Arc<Partition>) -> Arc<Self> {
         let leader_epoch = partition.leader_epoch();
         Arc::new(Self {
             key,
             partition,
             leader_epoch,
-            told_epoch: AtomicI32::new(leader_epoch.0),
+            seen_epoch: AtomicI32::new(leader_epoch.0),
             expired: Counter::new(),
             phase: Mutex::new(Phase::Loading),
             is_being_read: AtomicBool::new(false),
             changes_count: AtomicU64::new(0),
             changes: Arc::default(),
-            turns: Arc::default(),
+            fetch_locks: Arc::default(),
         })
     }
 
@@ -115,7 +115,7 @@ impl LedSharePartition {
     /// changes at once: another node may have led between two of them, and what was acknowledged there is not known
     /// here.
     pub fn has_led_until(&self, epoch: LeaderEpoch) -> bool {
-        epoch.0 <= self.told_epoch.swap(epoch.0, Ordering::Relaxed).saturating_add(1)
+        epoch.0 <= self.seen_epoch.swap(epoch.0, Ordering::Relaxed).saturating_add(1)
     }
 
     /// Lets the machine do something, if the state is loaded.
@@ -126,32 +126,32 @@ impl LedSharePartition {
         }
     }
 
-    pub fn try_to_read(self: &Arc<Self>, rules: &Rules) -> Chance {
+    pub fn try_to_read(self: &Arc<Self>, rules: &Rules) -> ReadAttempt {
         let phase = self.phase.lock();
         let machine = match &*phase {
             Phase::Active { machine, .. } => machine,
-            Phase::Failed(error) => return Chance::Failed(*error),
-            Phase::Loading | Phase::Fenced => return Chance::Nothing,
+            Phase::Failed(error) => return ReadAttempt::Failed(*error),
+            Phase::Loading | Phase::Fenced => return ReadAttempt::Nothing,
         };
         if !machine.can_acquire(rules) {
-            return Chance::Nothing;
+            return ReadAttempt::Nothing;
         }
         let from = machine.next_fetch_offset();
         match self.is_being_read.swap(true, Ordering::AcqRel) {
-            true => Chance::Busy,
-            false => Chance::Read(Turn { led: self.clone(), from }),
+            true => ReadAttempt::Busy,
+            false => ReadAttempt::Read(FetchLock { led: self.clone(), from }),
         }
     }
 
-    /// Wakes `waiting` at the next change. The caller must compare [`LedSharePartition::changes`] after this.
+    /// Wakes `waiting` at the next change. The caller must compare [`LeaderSharePartition::changes`] after this.
     pub fn register_for_change(&self, waiting: &Arc<Waiting>) -> Registration {
         self.changes.register(Until::Committed(Offset::default()), waiting)
     }
 
-    /// Wakes `waiting` at the end of the present turn. The caller must check [`LedSharePartition::is_being_read`] after
+    /// Wakes `waiting` at the end of the present turn. The caller must check [`LeaderSharePartition::is_being_read`] after
     /// this.
-    pub fn register_for_turn(&self, waiting: &Arc<Waiting>) -> Registration {
-        self.turns.register(Until::Committed(Offset::default()), waiting)
+    pub fn register_for_unlock(&self, waiting: &Arc<Waiting>) -> Registration {
+        self.fetch_locks.register(Until::Committed(Offset::default()), waiting)
     }
 
     pub fn changes(&self) -> u64 {

@@ -7,7 +7,7 @@ use metadata::configs::OffsetReset;
 use protocol::ErrorCode;
 use record::{Offset, Timestamp};
 
-use super::share_partition::LedSharePartition;
+use super::share_partition::LeaderSharePartition;
 use super::{persistence, settings};
 use crate::error_codes;
 use crate::share::persister::{self, SharePersister};
@@ -16,10 +16,10 @@ pub async fn load(
     env: &Env,
     controller: &Handle,
     persister: &SharePersister,
-    led: &LedSharePartition,
+    led: &LeaderSharePartition,
 ) -> Result<SharePartition, ErrorCode> {
     let state = persister.read(&led.key.group_id, led.key.topic, led.key.partition, led.leader_epoch.0);
-    let state = state.await.map_err(persistence::told)?;
+    let state = state.await.map_err(persistence::client_error)?;
     let start = match state.start_offset {
         Some(start) => start,
         None => {
@@ -37,7 +37,7 @@ fn read_batch(read: &persister::StateBatch) -> Option<StateBatch> {
     Some(StateBatch { offsets, state: RecordState::of_code(read.delivery_state)?, deliveries: read.delivery_count })
 }
 
-async fn first_offset(env: &Env, led: &LedSharePartition, reset: OffsetReset) -> Result<Offset, ErrorCode> {
+async fn first_offset(env: &Env, led: &LeaderSharePartition, reset: OffsetReset) -> Result<Offset, ErrorCode> {
     let ends = led.partition.ends(Some(led.leader_epoch)).map_err(|error| error_codes::of_read(&error))?;
     match reset {
         OffsetReset::Earliest => Ok(ends.log_start),

@@ -7,29 +7,29 @@ use protocol::{ErrorCode, Uuid};
 use record::TopicId;
 
 use super::SharePersister;
-use crate::futures::{Waits, together};
+use crate::futures::{BoxedFuture, join_all};
 
 const AT_ONCE: usize = 1000;
 
 /// The results by topic and partition.
-pub type Each<T> = BTreeMap<(Uuid, i32), T>;
+pub type PerPartition<T> = BTreeMap<(Uuid, i32), T>;
 
 impl SharePersister {
     pub async fn each<T: Unpin, F: Future<Output = T> + Send>(
         &self,
         partitions: Vec<(Uuid, i32)>,
-        ask: impl Fn((Uuid, i32)) -> F,
-    ) -> Each<T> {
-        let mut each = Each::new();
+        submit: impl Fn((Uuid, i32)) -> F,
+    ) -> PerPartition<T> {
+        let mut each = PerPartition::new();
         for some in partitions.chunks(AT_ONCE) {
-            let asked = some.iter().map(|partition| -> Waits<'_, T> { Box::pin(ask(*partition)) });
-            each.extend(some.iter().copied().zip(together(asked.collect()).await));
+            let asked = some.iter().map(|partition| -> BoxedFuture<'_, T> { Box::pin(submit(*partition)) });
+            each.extend(some.iter().copied().zip(join_all(asked.collect()).await));
         }
         each
     }
 
     /// Returns the partitions that failed.
-    pub async fn initialize_all(&self, initialization: &Initialization) -> Each<ErrorCode> {
+    pub async fn initialize_all(&self, initialization: &Initialization) -> PerPartition<ErrorCode> {
         let Initialization { group_id, state_epoch, partitions } = initialization;
         let initialize = |partition: (Uuid, i32)| {
             let (topic_id, index) = partition;
@@ -39,13 +39,13 @@ impl SharePersister {
     }
 
     /// Returns the partitions that failed.
-    pub async fn delete_all(&self, group_id: &str, partitions: &SharePartitions) -> Each<ErrorCode> {
+    pub async fn delete_all(&self, group_id: &str, partitions: &SharePartitions) -> PerPartition<ErrorCode> {
         let all = partitions.iter().flat_map(|(topic_id, indexes)| indexes.iter().map(|index| (*topic_id, *index)));
         let delete = |(topic_id, index): (Uuid, i32)| self.delete(group_id, TopicId(topic_id.0), index);
         failed(self.each(all.collect(), delete).await)
     }
 }
 
-fn failed(each: Each<Result<(), ErrorCode>>) -> Each<ErrorCode> {
+fn failed(each: PerPartition<Result<(), ErrorCode>>) -> PerPartition<ErrorCode> {
     each.into_iter().filter_map(|(partition, done)| Some((partition, done.err()?))).collect()
 }

@@ -16,48 +16,48 @@ use protocol::{ErrorCode, Uuid};
 use record::{BrokerId, Offset, TopicId};
 use tokio::sync::Mutex;
 
-use super::coordinator::ShareStates;
+use super::coordinator::ShareCoordinators;
 use crate::auto_topic_creation::{Creator, INTERNAL_TOPIC_WAIT, InternalTopics};
-use crate::channels::broker_channel::ToBrokers;
-use crate::channels::controller_channel::ToController;
-use crate::channels::request_batcher::Batches;
+use crate::channels::broker_channel::BrokerChannel;
+use crate::channels::controller_channel::ControllerChannel;
+use crate::channels::request_batcher::RequestBatcher;
 use crate::logging_rate_limit::LogLimit;
-use crate::peer::Asker;
+use crate::peer::Requester;
 
 /// Asks the share coordinators of the cluster. Clones are cheap and share the same requests.
 #[derive(Clone)]
 pub struct SharePersister {
-    parts: Arc<Parts>,
-    elsewhere: Arc<Batches<ShareStateRequest, ShareStateAnswer>>,
+    context: Arc<PersisterContext>,
+    remote: Arc<RequestBatcher<ShareStateRequest, ShareStateAnswer>>,
     /// Held by the task that creates the topic. It limits the warnings about that.
     creation: Arc<Mutex<LogLimit>>,
 }
 
 /// What is needed to find the share coordinators.
-pub struct Parts {
+pub struct PersisterContext {
     pub env: Env,
     pub node_id: BrokerId,
     pub controller: Handle,
-    pub states: ShareStates,
-    pub to_brokers: Arc<ToBrokers>,
-    pub to_controller: Arc<ToController>,
+    pub states: ShareCoordinators,
+    pub broker_channel: Arc<BrokerChannel>,
+    pub controller_channel: Arc<ControllerChannel>,
     pub internal_topics: InternalTopics,
 }
 
-const PAUSE_MIN: Duration = Duration::from_millis(20);
-const PAUSE_MAX: Duration = Duration::from_secs(1);
+const BACKOFF_MIN: Duration = Duration::from_millis(20);
+const BACKOFF_MAX: Duration = Duration::from_secs(1);
 /// How long to wait for a coordinator that moves. Kafka makes five attempts.
 const RETRY_MAX: Duration = Duration::from_secs(15);
 
 impl SharePersister {
-    pub fn new(parts: Parts) -> Self {
-        let (env, to_brokers) = (parts.env.clone(), parts.to_brokers.clone());
+    pub fn new(context: PersisterContext) -> Self {
+        let (env, broker_channel) = (context.env.clone(), context.broker_channel.clone());
         let send =
             move |coordinator: BrokerId, requests: Vec<ShareStateRequest>| -> env::BoxFuture<Vec<ShareStateAnswer>> {
-                Box::pin(remote_requests::ask_all(to_brokers.clone(), coordinator, requests))
+                Box::pin(remote_requests::send_all(broker_channel.clone(), coordinator, requests))
             };
-        let elsewhere = Batches::new(env, "share states elsewhere", Box::new(send));
-        Self { parts: Arc::new(parts), elsewhere, creation: Arc::default() }
+        let remote = RequestBatcher::new(env, "share states elsewhere", Box::new(send));
+        Self { context: Arc::new(context), remote, creation: Arc::default() }
     }
 
     /// Reads the state of a partition. From then on, its coordinator refuses the writes of leaders of earlier epochs.
@@ -68,7 +68,7 @@ impl SharePersister {
         partition: i32,
         leader_epoch: i32,
     ) -> Result<ReadState, ErrorCode> {
-        let answer = self.ask(group_id, topic, partition, Operation::Read { leader_epoch }).await;
+        let answer = self.submit(group_id, topic, partition, Operation::Read { leader_epoch }).await;
         answer.into_read().map_err(ShareStateError::error_code)
     }
 
@@ -81,7 +81,7 @@ impl SharePersister {
         partition: i32,
         state: WriteState,
     ) -> Result<(), ErrorCode> {
-        let answer = self.ask(group_id, topic, partition, Operation::Write(state)).await;
+        let answer = self.submit(group_id, topic, partition, Operation::Write(state)).await;
         answer.into_done().map_err(ShareStateError::error_code)
     }
 
@@ -96,72 +96,72 @@ impl SharePersister {
         start_offset: Option<Offset>,
     ) -> Result<(), ErrorCode> {
         let operation = Operation::Initialize { state_epoch, start_offset };
-        self.ask(group_id, topic, partition, operation).await.into_done().map_err(ShareStateError::error_code)
+        self.submit(group_id, topic, partition, operation).await.into_done().map_err(ShareStateError::error_code)
     }
 
     pub async fn delete(&self, group_id: &str, topic: TopicId, partition: i32) -> Result<(), ErrorCode> {
-        let answer = self.ask(group_id, topic, partition, Operation::Delete).await;
+        let answer = self.submit(group_id, topic, partition, Operation::Delete).await;
         answer.into_done().map_err(ShareStateError::error_code)
     }
 
     /// Reads a summary and fences nobody. If there is no state, its offsets are unknown.
     pub async fn read_summary(&self, group_id: &str, topic: TopicId, partition: i32) -> Result<Summary, ErrorCode> {
-        let answer = self.ask(group_id, topic, partition, Operation::ReadSummary).await;
+        let answer = self.submit(group_id, topic, partition, Operation::ReadSummary).await;
         answer.into_summary().map_err(ShareStateError::error_code)
     }
 
-    async fn ask(&self, group_id: &str, topic: TopicId, partition: i32, operation: Operation) -> ShareStateAnswer {
-        let clock = &*self.parts.env.clock;
+    async fn submit(&self, group_id: &str, topic: TopicId, partition: i32, operation: Operation) -> ShareStateAnswer {
+        let clock = &*self.context.env.clock;
         let share = ShareKey { group_id: group_id.into(), topic_id: Uuid(topic.0), partition };
         let mut request = ShareStateRequest { share, is_known: false, operation };
         let give_up_at = clock.now() + RETRY_MAX;
-        let mut pause = PAUSE_MIN;
+        let mut pause = BACKOFF_MIN;
         loop {
-            let answer = self.ask_once(&mut request).await;
-            if !answer.error().is_some_and(is_passing) || clock.now() + pause >= give_up_at {
+            let answer = self.submit_once(&mut request).await;
+            if !answer.error().is_some_and(is_retriable) || clock.now() + pause >= give_up_at {
                 return answer;
             }
             clock.sleep_until(clock.now() + pause).await;
-            pause = (pause * 2).min(PAUSE_MAX);
+            pause = (pause * 2).min(BACKOFF_MAX);
         }
     }
 
-    async fn ask_once(&self, request: &mut ShareStateRequest) -> ShareStateAnswer {
-        let parts = &self.parts;
+    async fn submit_once(&self, request: &mut ShareStateRequest) -> ShareStateAnswer {
+        let context = &self.context;
         let name = request.share.to_string();
-        if parts.states.partition_of(&name).is_none() {
-            let clock = &parts.env.clock;
+        if context.states.partition_of(&name).is_none() {
+            let clock = &context.env.clock;
             tokio::select! { biased;
                 () = self.create_topic(&name) => {}
                 () = clock.sleep_until(clock.now() + INTERNAL_TOPIC_WAIT) => {}
             }
         }
-        let image = parts.controller.image();
-        let index = parts.states.partition_of(&name);
+        let image = context.controller.image();
+        let index = context.states.partition_of(&name);
         let leader =
             index.and_then(|index| image.topics.by_name(SHARE_GROUP_STATE_TOPIC)?.partitions.find(index)?.leader);
         match leader {
             None => request.refused(ShareStateError::Unserved(ErrorCode::CoordinatorNotAvailable)),
-            Some(leader) if leader == parts.node_id => {
+            Some(leader) if leader == context.node_id => {
                 request.is_known = is_known(&image, &request.share);
-                parts.states.request(request).await
+                context.states.request(request).await
             }
             Some(leader) => {
                 let unanswered = request.refused(ShareStateError::Unserved(ErrorCode::NetworkException));
-                self.elsewhere.ask(leader, request.clone()).await.unwrap_or(unanswered)
+                self.remote.submit(leader, request.clone()).await.unwrap_or(unanswered)
             }
         }
     }
 
     /// Creates the topic. The first caller does it, and the others wait.
     async fn create_topic(&self, name: &str) {
-        let parts = &self.parts;
+        let context = &self.context;
         let warnings = self.creation.lock().await;
-        if parts.states.partition_of(name).is_none() {
+        if context.states.partition_of(name).is_none() {
             let names = [SHARE_GROUP_STATE_TOPIC.to_owned()];
-            let (to_controller, internal) = (&parts.to_controller, &parts.internal_topics);
-            let creator = Creator { to_controller, internal, clock: &*parts.env.clock, warnings: &warnings };
-            creator.create(&names, None, &Asker::here()).await;
+            let (controller_channel, internal) = (&context.controller_channel, &context.internal_topics);
+            let creator = Creator { controller_channel, internal, clock: &*context.env.clock, warnings: &warnings };
+            creator.create(&names, None, &Requester::local()).await;
         }
     }
 }
@@ -173,7 +173,7 @@ pub fn is_known(image: &metadata::Image, share: &ShareKey) -> bool {
 }
 
 /// Whether the error passes: the coordinator has moved, or does not know yet what this node knows.
-fn is_passing(error: ShareStateError) -> bool {
+fn is_retriable(error: ShareStateError) -> bool {
     matches!(
         error.error_code(),
         ErrorCode::CoordinatorLoadInProgress

@@ -14,14 +14,14 @@ use protocol::write_share_group_state_request::{self, WriteShareGroupStateReques
 use protocol::{ErrorCode, Uuid};
 use record::{BrokerId, Offset};
 
-use crate::channels::broker_channel::{Purpose, ToBrokers};
-use crate::futures::{Waits, together};
+use crate::channels::broker_channel::{BrokerChannel, Purpose};
+use crate::futures::{BoxedFuture, join_all};
 
 /// The answers by topic and partition.
-type Answered = BTreeMap<(Uuid, i32), ShareStateAnswer>;
+type PartitionResults = BTreeMap<(Uuid, i32), ShareStateAnswer>;
 
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
-enum Kind {
+enum OperationKind {
     Delete,
     Initialize,
     Read,
@@ -30,8 +30,8 @@ enum Kind {
 }
 
 /// A second request for the same partition goes into the next round, so that writes stay in order.
-pub(super) async fn ask_all(
-    to: Arc<ToBrokers>,
+pub(super) async fn send_all(
+    to: Arc<BrokerChannel>,
     coordinator: BrokerId,
     requests: Vec<ShareStateRequest>,
 ) -> Vec<ShareStateAnswer> {
@@ -43,16 +43,16 @@ pub(super) async fn ask_all(
         let mut named = BTreeSet::new();
         let (round, rest) = left.into_iter().partition(|index| named.insert(&requests[*index].share));
         left = rest;
-        let mut by_kind: BTreeMap<(Kind, &str), Vec<usize>> = BTreeMap::new();
+        let mut by_kind: BTreeMap<(OperationKind, &str), Vec<usize>> = BTreeMap::new();
         for index in round {
             let request = &requests[index];
             by_kind.entry((kind(&request.operation), &request.share.group_id)).or_default().push(index);
         }
-        let asked = by_kind.iter().map(|((kind, group_id), indexes)| -> Waits<'_, Option<Answered>> {
+        let asked = by_kind.iter().map(|((kind, group_id), indexes)| -> BoxedFuture<'_, Option<PartitionResults>> {
             let requests = indexes.iter().map(|index| &requests[*index]).collect();
-            Box::pin(ask(&to, coordinator, *kind, group_id, requests))
+            Box::pin(submit(&to, coordinator, *kind, group_id, requests))
         });
-        let answered = together(asked.collect()).await;
+        let answered = join_all(asked.collect()).await;
         for (indexes, mut answered) in by_kind.values().zip(answered) {
             for &index in indexes {
                 let share = &requests[index].share;
@@ -64,13 +64,13 @@ pub(super) async fn ask_all(
     answers
 }
 
-fn kind(operation: &Operation) -> Kind {
+fn kind(operation: &Operation) -> OperationKind {
     match operation {
-        Operation::Delete => Kind::Delete,
-        Operation::Initialize { .. } => Kind::Initialize,
-        Operation::Read { .. } => Kind::Read,
-        Operation::ReadSummary => Kind::ReadSummary,
-        Operation::Write(_) => Kind::Write,
+        Operation::Delete => OperationKind::Delete,
+        Operation::Initialize { .. } => OperationKind::Initialize,
+        Operation::Read { .. } => OperationKind::Read,
+        Operation::ReadSummary => OperationKind::ReadSummary,
+        Operation::Write(_) => OperationKind::Write,
     }
 }
 
@@ -89,11 +89,11 @@ macro_rules! exchange {
             ..Default::default()
         };
         let versions = <$request as protocol::Request>::KEY.stable_versions();
-        let response = $to.call($coordinator, Purpose::ShareStates, &request, versions).await;
+        let response = $to.call($coordinator, Purpose::ShareCoordinators, &request, versions).await;
         let response = response.inspect_err(|error| {
             tracing::debug!(coordinator = $coordinator.0, %error, "a share coordinator has not answered");
         });
-        let mut answered = Answered::new();
+        let mut answered = PartitionResults::new();
         for topic in response.ok()?.results {
             for $result in topic.partitions {
                 answered.insert((topic.topic_id, $result.partition), $answer);
@@ -103,15 +103,15 @@ macro_rules! exchange {
     }};
 }
 
-async fn ask(
-    to: &ToBrokers,
+async fn submit(
+    to: &BrokerChannel,
     coordinator: BrokerId,
-    kind: Kind,
+    kind: OperationKind,
     group_id: &str,
     requests: Vec<&ShareStateRequest>,
-) -> Option<Answered> {
+) -> Option<PartitionResults> {
     match kind {
-        Kind::Delete => exchange!(
+        OperationKind::Delete => exchange!(
             to,
             coordinator,
             group_id,
@@ -124,7 +124,7 @@ async fn ask(
             },
             |result| ShareStateAnswer::Done(outcome(result.error_code))
         ),
-        Kind::Initialize => exchange!(
+        OperationKind::Initialize => exchange!(
             to,
             coordinator,
             group_id,
@@ -145,7 +145,7 @@ async fn ask(
             },
             |result| ShareStateAnswer::Done(outcome(result.error_code))
         ),
-        Kind::Read => exchange!(
+        OperationKind::Read => exchange!(
             to,
             coordinator,
             group_id,
@@ -177,7 +177,7 @@ async fn ask(
                 }
             }))
         ),
-        Kind::ReadSummary => exchange!(
+        OperationKind::ReadSummary => exchange!(
             to,
             coordinator,
             group_id,
@@ -195,7 +195,7 @@ async fn ask(
                 delivery_complete_count: result.delivery_complete_count,
             }))
         ),
-        Kind::Write => exchange!(
+        OperationKind::Write => exchange!(
             to,
             coordinator,
             group_id,

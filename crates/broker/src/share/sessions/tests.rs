@@ -10,7 +10,7 @@ fn id(partition: i32) -> SharePartitionId {
 }
 
 fn request(epoch: i32, partitions: &[i32], forgotten: &[i32]) -> SessionRequest {
-    let asked = |partition: &i32| AskedSharePartition { id: id(*partition), topic: Some("t".into()) };
+    let asked = |partition: &i32| RequestedSharePartition { id: id(*partition), topic: Some("t".into()) };
     SessionRequest {
         key: key("m"),
         epoch,
@@ -20,12 +20,12 @@ fn request(epoch: i32, partitions: &[i32], forgotten: &[i32]) -> SessionRequest 
     }
 }
 
-fn partitions(asked: Result<Vec<AskedSharePartition>, ErrorCode>) -> Result<Vec<i32>, ErrorCode> {
+fn partitions(asked: Result<Vec<RequestedSharePartition>, ErrorCode>) -> Result<Vec<i32>, ErrorCode> {
     asked.map(|asked| asked.iter().map(|asked| asked.id.partition).collect())
 }
 
-fn answer(partition: i32, has_records: bool, is_error: bool) -> Answered {
-    Answered { id: id(partition), has_records, is_error }
+fn answer(partition: i32, has_records: bool, is_error: bool) -> PartitionOutcome {
+    PartitionOutcome { id: id(partition), has_records, is_error }
 }
 
 #[test]
@@ -53,10 +53,10 @@ fn the_last_epoch_is_followed_by_the_first() {
 }
 
 #[test]
-fn only_what_is_new_is_told() {
+fn an_incremental_response_has_only_changed_partitions() {
     let (sessions, connection) = (ShareSessions::new(10), Arc::new(()));
     sessions.begin(&request(0, &[0, 1], &[]), &connection).unwrap();
-    let finish = |epoch, answers: &[Answered]| sessions.finish(&key("m"), epoch, answers);
+    let finish = |epoch, answers: &[PartitionOutcome]| sessions.finish(&key("m"), epoch, answers);
     assert_eq!(finish(0, &[answer(0, false, false), answer(1, false, false)]), Ok(vec![true, true]));
     sessions.begin(&request(1, &[2], &[]), &connection).unwrap();
     let answers = [answer(0, true, false), answer(1, false, false), answer(2, false, false)];
@@ -70,7 +70,7 @@ fn only_what_is_new_is_told() {
 }
 
 #[test]
-fn a_full_broker_begins_no_session_but_a_member_may_begin_its_own_anew() {
+fn a_full_cache_opens_no_session_but_a_member_may_reopen_its_own() {
     let (sessions, connection) = (ShareSessions::new(1), Arc::new(()));
     sessions.begin(&request(0, &[0], &[]), &connection).unwrap();
     assert!(sessions.begin(&request(0, &[0], &[]), &connection).is_ok());

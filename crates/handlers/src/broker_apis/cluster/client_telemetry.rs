@@ -1,6 +1,6 @@
 //! GetTelemetrySubscriptions and PushTelemetry: which metrics clients are to send. As by a Kafka without a receiver,
 //! both are answered but not advertised, so that no client asks by itself.
-use broker::client_telemetry::{About, Client, Push};
+use broker::client_telemetry::{Client, ClientAttributes, Push};
 use network::connection::RequestResult;
 use protocol::get_telemetry_subscriptions_request::GetTelemetrySubscriptionsRequestView;
 use protocol::get_telemetry_subscriptions_response::GetTelemetrySubscriptionsResponse;
@@ -25,7 +25,7 @@ pub async fn subscriptions(call: Call) -> RequestResult {
         false => request.client_instance_id,
     };
     let (image, now) = (broker.image(), broker.env.clock.now());
-    let response = match broker.telemetry.ask(client(&call, id), &image.configs, now) {
+    let response = match broker.telemetry.subscription(client(&call, id), &image.configs, now) {
         Ok(subscription) => GetTelemetrySubscriptionsResponse {
             client_instance_id: id,
             subscription_id: subscription.id,
@@ -61,7 +61,7 @@ fn client(call: &Call, id: Uuid) -> Client<'_> {
     let peer = &call.peer;
     let (name, version) = peer.software();
     // As in Kafka's `ClientMetricsInstanceMetadata`.
-    let about = About::from([
+    let attributes = ClientAttributes::from([
         ("client_id", call.client_id().to_owned()),
         ("client_instance_id", id.to_string()),
         ("client_software_name", name.to_owned()),
@@ -69,5 +69,5 @@ fn client(call: &Call, id: Uuid) -> Client<'_> {
         ("client_source_address", peer.address.ip().to_string()),
         ("client_source_port", peer.address.port().to_string()),
     ]);
-    Client { id, about, teller: &peer.teller }
+    Client { id, attributes, telemetry_slot: &peer.telemetry_slot }
 }

@@ -33,7 +33,7 @@ const DESCRIBED: [i8; 5] = [
 ];
 
 /// What a broker or a controller describes configs from.
-pub struct NodeConfigs<'a> {
+pub struct ConfigSources<'a> {
     pub node_id: BrokerId,
     pub image: Arc<Image>,
     /// The configuration that the node was started with.
@@ -43,7 +43,7 @@ pub struct NodeConfigs<'a> {
 
 pub async fn describe(call: Call) -> RequestResult {
     let broker = &call.broker;
-    let configs = NodeConfigs {
+    let configs = ConfigSources {
         node_id: broker.node_id,
         image: broker.image(),
         fixed: broker.replicas.broker_configs(),
@@ -52,7 +52,7 @@ pub async fn describe(call: Call) -> RequestResult {
     call.reply(&configs.describe(&call.request()?, |on| call.check(on)))
 }
 
-impl NodeConfigs<'_> {
+impl ConfigSources<'_> {
     pub fn describe(
         &self,
         request: &DescribeConfigsRequestView<'_>,
@@ -109,40 +109,40 @@ fn refused(error: ErrorCode, message: String) -> DescribeConfigsResult {
 
 pub async fn alter(call: Call) -> RequestResult {
     let mut request: AlterConfigsRequest = call.request::<AlterConfigsRequestView<'_>>()?.to_message();
-    let order = Order::of(request.resources.iter().map(|asked| (asked.resource_type, &*asked.resource_name)));
+    let order = RequestOrder::of(request.resources.iter().map(|asked| (asked.resource_type, &*asked.resource_name)));
     let mut responses = call.broker.controller.as_asked_broker(|broker| broker.refuse_legacy(&mut request));
-    let mut silence = Duration::ZERO;
+    let mut throttle = Duration::ZERO;
     if !request.resources.is_empty() || responses.is_empty() {
-        let (rest, of_controller) = forwarding::ask(&call, &request).await.map_err(unanswered)?;
+        let (rest, of_controller) = forwarding::submit(&call, &request).await.map_err(unanswered)?;
         responses.extend(rest.responses);
-        silence = of_controller;
+        throttle = of_controller;
     }
     let responses = order.restore(responses, |answer| (answer.resource_type, answer.resource_name.clone()));
-    call.reply_after(&AlterConfigsResponse { responses, ..Default::default() }, silence.max(call.request_silence()))
+    call.reply_after(&AlterConfigsResponse { responses, ..Default::default() }, throttle.max(call.request_throttle()))
 }
 
 pub async fn incremental_alter(call: Call) -> RequestResult {
     let mut request: IncrementalAlterConfigsRequest =
         call.request::<IncrementalAlterConfigsRequestView<'_>>()?.to_message();
-    let order = Order::of(request.resources.iter().map(|asked| (asked.resource_type, &*asked.resource_name)));
+    let order = RequestOrder::of(request.resources.iter().map(|asked| (asked.resource_type, &*asked.resource_name)));
     let mut responses =
         broker_loggers::alter_all(&call.broker.loggers, call.broker.node_id, &mut request, |on| call.check(on));
     responses.extend(call.broker.controller.as_asked_broker(|broker| broker.refuse_incremental(&mut request)));
-    let mut silence = Duration::ZERO;
+    let mut throttle = Duration::ZERO;
     if !request.resources.is_empty() || responses.is_empty() {
-        let (rest, of_controller) = forwarding::ask(&call, &request).await.map_err(unanswered)?;
+        let (rest, of_controller) = forwarding::submit(&call, &request).await.map_err(unanswered)?;
         responses.extend(rest.responses);
-        silence = of_controller;
+        throttle = of_controller;
     }
     let responses = order.restore(responses, |answer| (answer.resource_type, answer.resource_name.clone()));
     let response = IncrementalAlterConfigsResponse { responses, ..Default::default() };
-    call.reply_after(&response, silence.max(call.request_silence()))
+    call.reply_after(&response, throttle.max(call.request_throttle()))
 }
 
 /// In which order resources were asked for: the answers come from several places, and leave in that order.
-struct Order(BTreeMap<(i8, String), VecDeque<usize>>);
+struct RequestOrder(BTreeMap<(i8, String), VecDeque<usize>>);
 
-impl Order {
+impl RequestOrder {
     fn of<'a>(resources: impl Iterator<Item = (i8, &'a str)>) -> Self {
         let mut places: BTreeMap<(i8, String), VecDeque<usize>> = BTreeMap::new();
         for (place, (kind, name)) in resources.enumerate() {

@@ -2,7 +2,7 @@
 //! `DescribeTopicPartitionsRequestHandler`.
 use std::collections::BTreeSet;
 
-use broker::authorizer::NOT_ASKED;
+use broker::authorizer::OPERATIONS_OMITTED;
 use broker::permissions::On;
 use metadata::{Image, Partition, Topic};
 use network::connection::RequestResult;
@@ -102,7 +102,7 @@ fn refused(name: &str, error: ErrorCode) -> DescribeTopicPartitionsResponseTopic
     DescribeTopicPartitionsResponseTopic {
         error_code: error.code(),
         name: Some(name.to_owned()),
-        topic_authorized_operations: NOT_ASKED,
+        topic_authorized_operations: OPERATIONS_OMITTED,
         ..Default::default()
     }
 }
@@ -148,7 +148,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn replicas_that_may_lead_are_named_beside_those_in_sync() {
+    fn the_elr_is_described_beside_the_isr() {
         let [one, two, three] = [1, 2, 3].map(BrokerId);
         let partition = Partition {
             replicas: [one, two, three].into_iter().collect(),

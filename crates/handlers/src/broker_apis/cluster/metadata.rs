@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::authorizer::NOT_ASKED;
+use broker::authorizer::OPERATIONS_OMITTED;
 use broker::permissions::On;
 use metadata::{Image, Operation, Partition, Topic};
 use network::connection::RequestResult;
@@ -23,22 +23,23 @@ pub async fn handle(call: Call) -> RequestResult {
     if let Some(refused) = impossible(&call, &request) {
         return call.reply(&refused);
     }
-    let asked = Asked::of(call.version, &request);
-    let mut image = call.broker.settled_image(|image, is_doubted| asked.are_led_by(image, is_doubted)).await;
+    let asked = RequestedTopics::of(call.version, &request);
+    let mut image = call.broker.settled_image(|image, is_suspected| asked.are_led_by(image, is_suspected)).await;
     let (asked, refused) = allowed(&call, &request, &image, asked);
-    if let Asked::Names(names) = &asked
+    if let RequestedTopics::Names(names) = &asked
         && create_missing(&call, &request, &image, names)
     {
-        image = until_there(&call, names).await;
+        image = until_created(&call, names).await;
     }
-    let describe = Describe { call: &call, image: &image, operations: request.include_topic_authorized_operations };
+    let describe =
+        TopicDescriber { call: &call, image: &image, operations: request.include_topic_authorized_operations };
     let mut topics: Vec<MetadataResponseTopic> = match asked {
-        Asked::All => {
+        RequestedTopics::All => {
             let seen = image.topics.iter().filter(|topic| call.may(On::Topic(&topic.name)));
             seen.map(|topic| describe.topic(topic)).collect()
         }
-        Asked::Ids(ids) => ids.into_iter().map(|id| describe.by_id(id)).collect(),
-        Asked::Names(names) => names.into_iter().map(|name| describe.by_name(name)).collect(),
+        RequestedTopics::Ids(ids) => ids.into_iter().map(|id| describe.by_id(id)).collect(),
+        RequestedTopics::Names(names) => names.into_iter().map(|name| describe.by_name(name)).collect(),
     };
     topics.extend(refused);
     call.reply(&MetadataResponse {
@@ -53,13 +54,13 @@ pub async fn handle(call: Call) -> RequestResult {
 }
 
 /// What a request asks for, with each topic once.
-enum Asked<'r> {
+enum RequestedTopics<'r> {
     All,
     Ids(BTreeSet<Uuid>),
     Names(BTreeSet<&'r str>),
 }
 
-impl<'r> Asked<'r> {
+impl<'r> RequestedTopics<'r> {
     fn of(version: i16, request: &MetadataRequestView<'r>) -> Self {
         let Some(topics) = request.topics else { return Self::All };
         if topics.is_empty() && version == 0 {
@@ -117,8 +118,8 @@ fn allowed<'r>(
     call: &Call,
     request: &MetadataRequestView<'r>,
     image: &Image,
-    mut asked: Asked<'r>,
-) -> (Asked<'r>, Vec<MetadataResponseTopic>) {
+    mut asked: RequestedTopics<'r>,
+) -> (RequestedTopics<'r>, Vec<MetadataResponseTopic>) {
     let mut refused = Vec::new();
     if !call.has_authorizer() {
         return (asked, refused);
@@ -128,14 +129,14 @@ fn allowed<'r>(
         refused.push(MetadataResponseTopic { error_code, name, topic_id, is_internal, ..Default::default() });
     };
     match &mut asked {
-        Asked::All => {}
-        Asked::Ids(ids) => ids.retain(|id| {
+        RequestedTopics::All => {}
+        RequestedTopics::Ids(ids) => ids.retain(|id| {
             let known = image.topics.by_id(TopicId(id.0));
             let lack = known.and_then(|topic| call.check(On::Topic(&topic.name)).err());
             lack.into_iter().for_each(|error| refuse(error, None, *id, false));
             lack.is_none()
         }),
-        Asked::Names(names) => {
+        RequestedTopics::Names(names) => {
             names.retain(|name| {
                 let lack = call.check(On::Topic(name)).err();
                 lack.into_iter().for_each(|error| refuse(error, Some(name), Uuid::ZERO, false));
@@ -170,25 +171,25 @@ fn create_missing(call: &Call, request: &MetadataRequestView<'_>, image: &Image,
     let missing =
         call.broker.auto_creation.begin(names.iter().copied().filter(is_missing), call.broker.env.clock.now());
     if missing.is_empty() {
-        return call.broker.auto_creation.is_making(names);
+        return call.broker.auto_creation.is_creating(names);
     }
-    auto_topic_creation::spawn(&call.broker, missing, Some(call.client_id().to_owned()), call.peer.asker());
+    auto_topic_creation::spawn(&call.broker, missing, Some(call.client_id().to_owned()), call.peer.requester());
     true
 }
 
 /// This is long enough for a change of the metadata. After it, the answer is UNKNOWN_TOPIC_OR_PARTITION, and the client
 /// asks again.
-const MADE_WITHIN: Duration = Duration::from_millis(300);
+const CREATION_WAIT: Duration = Duration::from_millis(300);
 
 /// Waits for the new topics and returns the metadata with them. Kafka answers for a while that they are unknown. Here
 /// they would exist by the second request, and clients that wait for two equal answers take that for a change of the
 /// cluster.
-async fn until_there(call: &Call, names: &BTreeSet<&str>) -> Arc<Image> {
+async fn until_created(call: &Call, names: &BTreeSet<&str>) -> Arc<Image> {
     let clock = &call.broker.env.clock;
     tokio::select! {
         biased;
         () = call.broker.auto_creation.until_ended(names) => {}
-        () = clock.sleep_until(clock.now() + MADE_WITHIN) => {}
+        () = clock.sleep_until(clock.now() + CREATION_WAIT) => {}
     }
     call.broker.image()
 }
@@ -207,13 +208,13 @@ fn brokers(call: &Call, image: &Image) -> Vec<MetadataResponseBroker> {
     image.brokers.iter().filter(|broker| !broker.fenced).filter_map(|one| broker(one)).collect()
 }
 
-struct Describe<'c> {
+struct TopicDescriber<'c> {
     call: &'c Call,
     image: &'c Image,
     operations: bool,
 }
 
-impl Describe<'_> {
+impl TopicDescriber<'_> {
     fn by_name(&self, name: &str) -> MetadataResponseTopic {
         match self.image.topics.by_name(name) {
             Some(topic) => self.topic(topic),
@@ -276,7 +277,7 @@ impl Describe<'_> {
     }
 
     fn operations(&self, topic: &str) -> i32 {
-        if self.operations { self.call.operations(On::Topic(topic)) } else { NOT_ASKED }
+        if self.operations { self.call.operations(On::Topic(topic)) } else { OPERATIONS_OMITTED }
     }
 }
 

@@ -1,5 +1,5 @@
 //! Checks the tables of required permissions against the table of served APIs.
-use broker::permissions::{OF_BROKERS, OF_CONTROLLERS, Right, UNFORWARDED};
+use broker::permissions::{OF_BROKERS, OF_CONTROLLERS, RequiredPermission, UNFORWARDED};
 use metadata::{Operation, ResourceType};
 use protocol::ApiKey;
 
@@ -19,16 +19,18 @@ const FREE: [ApiKey; 8] = [
 ];
 
 #[test]
-fn every_api_has_its_rights() {
+fn every_api_has_required_permissions() {
     for served in SERVED.iter().filter(|served| !FREE.contains(&served.key)) {
-        let has = |rights: &[Right]| rights.iter().any(|right| right.api == served.key);
+        let has = |permissions: &[RequiredPermission]| permissions.iter().any(|right| right.api == served.key);
         assert!(has(OF_BROKERS) || has(OF_CONTROLLERS), "{:?} asks for no right", served.key);
     }
 }
 
 #[test]
 fn an_operation_suits_its_resource() {
-    for Right { api, resource, operation, .. } in OF_BROKERS.iter().chain(OF_CONTROLLERS).chain(UNFORWARDED) {
+    for RequiredPermission { api, resource, operation, .. } in
+        OF_BROKERS.iter().chain(OF_CONTROLLERS).chain(UNFORWARDED)
+    {
         // Kafka asks for this one, which only an entry of all operations gives.
         let is_odd = (*resource, *operation) == (ResourceType::Cluster, Operation::Delete);
         assert!(is_odd || resource.operations().contains(operation), "{api:?}: {operation:?} on {resource:?}");

@@ -15,7 +15,7 @@ const NAMES_PROTOCOL_SINCE: i16 = 5;
 pub async fn join(call: Call) -> RequestResult {
     let request = call.request::<JoinGroupRequestView<'_>>()?.to_message();
     let group_id = request.group_id.clone();
-    let answer = call.ask_own_group(&group_id, GroupRequest::JoinGroup(request)).await;
+    let answer = call.authorize_and_send(&group_id, GroupRequest::JoinGroup(request)).await;
     call.reply(&answer.into_join_group(call.version))
 }
 
@@ -25,7 +25,7 @@ pub async fn sync(call: Call) -> RequestResult {
     let is_complete = request.protocol_type.is_some() && request.protocol_name.is_some();
     let answer = match call.version >= NAMES_PROTOCOL_SINCE && !is_complete {
         true => GroupRequest::SyncGroup(request).refused(ErrorCode::InconsistentGroupProtocol),
-        false => call.ask_own_group(&group_id, GroupRequest::SyncGroup(request)).await,
+        false => call.authorize_and_send(&group_id, GroupRequest::SyncGroup(request)).await,
     };
     call.reply(&answer.into_sync_group())
 }
@@ -33,7 +33,7 @@ pub async fn sync(call: Call) -> RequestResult {
 pub async fn heartbeat(call: Call) -> RequestResult {
     let request = call.request::<HeartbeatRequestView<'_>>()?.to_message();
     let group_id = request.group_id.clone();
-    let answer = call.ask_own_group(&group_id, GroupRequest::Heartbeat(request)).await;
+    let answer = call.authorize_and_send(&group_id, GroupRequest::Heartbeat(request)).await;
     call.reply(&answer.into_heartbeat())
 }
 
@@ -44,6 +44,6 @@ pub async fn leave(call: Call) -> RequestResult {
         request.members = vec![MemberIdentity { member_id, ..Default::default() }];
     }
     let group_id = request.group_id.clone();
-    let answer = call.ask_own_group(&group_id, GroupRequest::LeaveGroup(request)).await;
+    let answer = call.authorize_and_send(&group_id, GroupRequest::LeaveGroup(request)).await;
     call.reply(&answer.into_leave_group(call.version))
 }

@@ -9,7 +9,7 @@ use protocol::consumer_group_heartbeat_request::ConsumerGroupHeartbeatRequestVie
 use protocol::consumer_group_heartbeat_response::ConsumerGroupHeartbeatResponse;
 use protocol::{ErrorCode, View};
 
-use super::coordinator_requests::UNSEEN_TOPICS;
+use super::coordinator_requests::UNAUTHORIZED_TOPICS;
 use crate::broker_apis::call::Call;
 
 pub async fn heartbeat(call: Call) -> RequestResult {
@@ -23,7 +23,7 @@ pub async fn heartbeat(call: Call) -> RequestResult {
         return call.reply(&ConsumerGroupHeartbeatResponse { error_code: error.code(), ..Default::default() });
     }
     let group_id = request.group_id.clone();
-    let answer = call.ask_group(&group_id, GroupRequest::ConsumerGroupHeartbeat(request)).await;
+    let answer = call.send_to_group(&group_id, GroupRequest::ConsumerGroupHeartbeat(request)).await;
     call.reply(&answer.into_consumer_group_heartbeat())
 }
 
@@ -44,7 +44,7 @@ pub async fn describe(call: Call) -> RequestResult {
         let assignments = group.members.iter().flat_map(|member| [&member.assignment, &member.target_assignment]);
         let topics = assignments.flat_map(|assignment| &assignment.topic_partitions);
         if let Err(error) = call.check_all_topics(topics.map(|topic| &*topic.topic_name)) {
-            let (error_message, group_id) = (Some(UNSEEN_TOPICS.to_owned()), std::mem::take(&mut group.group_id));
+            let (error_message, group_id) = (Some(UNAUTHORIZED_TOPICS.to_owned()), std::mem::take(&mut group.group_id));
             *group = DescribedGroup { error_code: error.code(), error_message, group_id, ..Default::default() };
         }
     }

@@ -9,22 +9,22 @@ use protocol::ErrorCode;
 use crate::broker_apis::call::Call;
 
 /// The error text for a group whose members have topics that the client may not describe.
-pub const UNSEEN_TOPICS: &str = "The group has described topic(s) that the client is not authorized to describe.";
+pub const UNAUTHORIZED_TOPICS: &str = "The group has described topic(s) that the client is not authorized to describe.";
 
 impl Call {
     pub fn caller(&self) -> Caller {
         let host = format!("/{}", self.peer.address.ip().to_canonical());
-        Caller { version: self.version, client_id: self.client_id().to_owned(), host, sight: self.sight() }
+        Caller { version: self.version, client_id: self.client_id().to_owned(), host, sight: self.topic_visibility() }
     }
 
-    pub async fn ask_group(&self, group_id: &str, request: GroupRequest) -> GroupAnswer {
+    pub async fn send_to_group(&self, group_id: &str, request: GroupRequest) -> GroupAnswer {
         self.broker.groups.request(group_id, &self.caller(), request).await
     }
 
-    /// Like `ask_group`, for a client that must have the right to the group.
-    pub async fn ask_own_group(&self, group_id: &str, request: GroupRequest) -> GroupAnswer {
+    /// Like `send_to_group`, for a client that must have the right to the group.
+    pub async fn authorize_and_send(&self, group_id: &str, request: GroupRequest) -> GroupAnswer {
         match self.check(On::Group(group_id)) {
-            Ok(()) => self.ask_group(group_id, request).await,
+            Ok(()) => self.send_to_group(group_id, request).await,
             Err(error) => request.refused(error),
         }
     }
@@ -48,7 +48,7 @@ impl Call {
                 () if group_id.is_empty() => groups.push(refused(ErrorCode::InvalidGroupId, group_id)),
                 () => {
                     let asked = request(vec![group_id.clone()]);
-                    groups.extend(described(self.ask_group(&group_id, asked).await));
+                    groups.extend(described(self.send_to_group(&group_id, asked).await));
                 }
             }
         }
@@ -74,8 +74,8 @@ impl Call {
         level >= 1 && self.broker.groups.serves_consumer_protocol()
     }
 
-    pub async fn ask_share_group(&self, group_id: &str, request: ShareGroupRequest) -> ShareGroupAnswer {
-        self.ask_group(group_id, GroupRequest::ShareGroup(request)).await.into_share_group()
+    pub async fn send_to_share_group(&self, group_id: &str, request: ShareGroupRequest) -> ShareGroupAnswer {
+        self.send_to_group(group_id, GroupRequest::ShareGroup(request)).await.into_share_group()
     }
 
     pub fn serves_share_groups(&self) -> bool {

@@ -23,7 +23,7 @@ pub async fn describe(call: Call) -> RequestResult {
     }
     for asked in by_coordinator(&call, allowed) {
         let any = asked[0].clone();
-        groups.extend(call.ask_group(&any, GroupRequest::DescribeGroups(asked)).await.into_describe_groups());
+        groups.extend(call.send_to_group(&any, GroupRequest::DescribeGroups(asked)).await.into_describe_groups());
     }
     if request.include_authorized_operations {
         for group in groups.iter_mut().filter(|group| group.error_code == 0) {
@@ -66,7 +66,7 @@ pub async fn delete(call: Call) -> RequestResult {
             ..Default::default()
         }));
         if !asked.is_empty() {
-            results.extend(call.ask_group(&any, GroupRequest::DeleteGroups(asked)).await.into_delete_groups());
+            results.extend(call.send_to_group(&any, GroupRequest::DeleteGroups(asked)).await.into_delete_groups());
         }
     }
     results.extend(lacks.into_iter().map(|(group_id, error)| DeletableGroupResult {
@@ -92,7 +92,7 @@ fn allowed<'n>(call: &Call, names: impl IntoIterator<Item = &'n str>) -> (Vec<&'
 /// Lets the share coordinators forget the share groups among these, which all have one coordinator. Returns the groups
 /// that have to stay.
 async fn forget_shares(call: &Call, groups: &[String]) -> BTreeMap<String, ErrorCode> {
-    let begun = match call.ask_share_group(&groups[0], ShareGroupRequest::Delete(groups.to_vec())).await {
+    let begun = match call.send_to_share_group(&groups[0], ShareGroupRequest::Delete(groups.to_vec())).await {
         ShareGroupAnswer::Delete(begun) => begun,
         ShareGroupAnswer::Refused(error) => return groups.iter().map(|group_id| (group_id.clone(), error)).collect(),
         other => panic!("a ticket got the answer to another request: {other:?}"),

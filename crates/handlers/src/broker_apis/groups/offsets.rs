@@ -46,7 +46,7 @@ pub async fn commit(call: Call) -> RequestResult {
 
 async fn pass_on(call: &Call, request: OffsetCommitRequest) -> OffsetCommitResponse {
     let group_id = request.group_id.clone();
-    call.ask_group(&group_id, GroupRequest::OffsetCommit(request)).await.into_offset_commit()
+    call.send_to_group(&group_id, GroupRequest::OffsetCommit(request)).await.into_offset_commit()
 }
 
 /// Fills in the topic's name or id, whichever the request lacks. Takes out partitions that do not exist, or for which
@@ -180,7 +180,7 @@ async fn fetch_group(
         });
     });
     let asks_all = group.topics.is_none();
-    let answer = call.ask_group(&group_id, GroupRequest::OffsetFetch { group, require_stable }).await;
+    let answer = call.send_to_group(&group_id, GroupRequest::OffsetFetch { group, require_stable }).await;
     let mut fetched = answer.into_offset_fetch(call.version);
     if asks_all {
         fetched.topics.retain(|topic| call.may(On::Topic(&topic.name)));
@@ -247,7 +247,7 @@ pub async fn delete(call: Call) -> RequestResult {
         }
     }
     let mut response: OffsetDeleteResponse =
-        call.ask_group(&group_id, GroupRequest::OffsetDelete(known)).await.into_offset_delete();
+        call.send_to_group(&group_id, GroupRequest::OffsetDelete(known)).await.into_offset_delete();
     // Partitions that were refused here come first, as in Kafka's `OffsetDeleteResponse.Builder.merge`. If none were, a
     // topic that was named twice is answered twice.
     if response.error_code == 0 && !refused.is_empty() {

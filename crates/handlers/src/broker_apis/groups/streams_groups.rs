@@ -20,10 +20,10 @@ use crate::broker_apis::auto_topic_creation;
 use crate::broker_apis::call::Call;
 
 /// The most topics that one answer names because they could not be created.
-const REFUSALS_TOLD_MAX: usize = 3;
+const REPORTED_FAILURES_MAX: usize = 3;
 /// Says that nobody has stored a description of the topology: in Kafka, only a plugin does that.
 const DESCRIPTION_NOT_STORED: i8 = 1;
-const UNSEEN_TOPICS: &str = "The described group uses topics that the client is not authorized to describe.";
+const UNAUTHORIZED_TOPICS: &str = "The described group uses topics that the client is not authorized to describe.";
 
 pub async fn heartbeat(call: Call) -> RequestResult {
     let request = call.request::<StreamsGroupHeartbeatRequestView<'_>>()?.to_message();
@@ -32,7 +32,7 @@ pub async fn heartbeat(call: Call) -> RequestResult {
         return call.reply(&StreamsGroupHeartbeatResponse { error_code, error_message, ..Default::default() });
     }
     let group_id = request.group_id.clone();
-    let answer = call.ask_group(&group_id, GroupRequest::StreamsGroupHeartbeat(Box::new(request))).await;
+    let answer = call.send_to_group(&group_id, GroupRequest::StreamsGroupHeartbeat(Box::new(request))).await;
     let mut heartbeat = answer.into_streams_group_heartbeat();
     if !heartbeat.missing_topics.is_empty() {
         make_topics(&call, &mut heartbeat);
@@ -81,16 +81,16 @@ fn make_topics(call: &Call, heartbeat: &mut StreamsHeartbeat) {
         }
     }
     let told_for = Duration::from_millis(u64::try_from(heartbeat.response.heartbeat_interval_ms).unwrap_or(0)) * 2;
-    auto_topic_creation::create_for_streams(broker, &topics, call.client_id(), call.peer.asker(), told_for);
+    auto_topic_creation::create_for_streams(broker, &topics, call.client_id(), call.peer.requester(), told_for);
     let names = topics.iter().map(|topic| topic.name.as_str());
     let refusals = broker.auto_creation.refusals(names, broker.env.clock.now());
     if refusals.is_empty() {
         return;
     }
-    let told = refusals.iter().take(REFUSALS_TOLD_MAX).map(|(name, why)| format!("{name} ({why})"));
+    let told = refusals.iter().take(REPORTED_FAILURES_MAX).map(|(name, why)| format!("{name} ({why})"));
     let mut detail = format!("; Creation failed: {}", told.collect::<Vec<_>>().join(", "));
-    if refusals.len() > REFUSALS_TOLD_MAX {
-        detail += &format!(" and {} more", refusals.len() - REFUSALS_TOLD_MAX);
+    if refusals.len() > REPORTED_FAILURES_MAX {
+        detail += &format!(" and {} more", refusals.len() - REPORTED_FAILURES_MAX);
     }
     heartbeat.add_to_missing_topics(&(detail + "."));
 }
@@ -119,7 +119,7 @@ pub async fn describe(call: Call) -> RequestResult {
             internal.map(|topic| topic.name.as_str()).chain(others.map(String::as_str))
         });
         if let Err(error) = call.check_all_topics(topics) {
-            let error_message = Some(UNSEEN_TOPICS.to_owned());
+            let error_message = Some(UNAUTHORIZED_TOPICS.to_owned());
             let group_id = std::mem::take(&mut group.group_id);
             *group = DescribedGroup { error_code: error.code(), error_message, group_id, ..Default::default() };
         }

@@ -9,11 +9,13 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use broker::fetch_session::{AskedPartition, FetchContext, PartitionKey, PartitionRequest, SessionRequest, TopicKey};
+use broker::fetch_session::{
+    FetchContext, PartitionKey, PartitionRequest, RequestedPartition, SessionRequest, TopicKey,
+};
 use broker::permissions::On;
 use env::Instant;
 use network::connection::{Close, RequestResult};
-use network::response_memory::Share;
+use network::response_memory::Reservation;
 use protocol::fetch_request::FetchRequestView;
 use protocol::fetch_response::{FetchResponse, FetchableTopicResponse, PartitionData};
 use protocol::{ErrorCode, Uuid};
@@ -22,7 +24,7 @@ use replication::leader::FollowerFetch;
 use replication::partition::Partition;
 use replication::watch::{Registration, Waiting};
 
-use self::partition::Target;
+use self::partition::PartitionFetch;
 use self::reader::{Follower, Reader};
 use crate::broker_apis::call::Call;
 
@@ -43,15 +45,15 @@ pub fn handle(call: Call) -> impl Future<Output = RequestResult> {
         let partitions = std::mem::take(&mut context.partitions);
         // A follower needs one right for all partitions, a consumer one for each topic.
         let of_follower = reader.follower.map(|_| call.check(On::Cluster));
-        let find = |asked| Target::find(&call, asked, of_follower);
-        let mut targets: Vec<Target> = partitions.into_iter().map(find).collect();
+        let find = |asked| PartitionFetch::find(&call, asked, of_follower);
+        let mut targets: Vec<PartitionFetch> = partitions.into_iter().map(find).collect();
         read_enough(&call, &reader, &mut targets, deadline).await;
-        let mut share = call.broker.answer_memory.share();
-        while !find_pieces(&call, &mut targets, &mut share).await {
+        let mut reservation = call.broker.response_memory.reserve();
+        while !find_chunks(&call, &mut targets, &mut reservation).await {
             // This is rare and therefore boxed: the future of a Fetch stays small.
             Box::pin(read_later(&call, &reader, &mut targets)).await;
         }
-        answer(call, &reader, &context, targets, share)
+        answer(call, &reader, &context, targets, reservation)
     }
 }
 
@@ -84,7 +86,7 @@ fn session_request(call: &Call, request: &FetchRequestView<'_>, reader: &Reader)
                 log_start_offset: partition.log_start_offset,
             };
             let key = PartitionKey { topic: topic_key.clone(), partition: partition.partition };
-            AskedPartition { key, request, topic: None }
+            RequestedPartition { key, request, topic: None }
         }));
     }
     once_each(&mut partitions);
@@ -105,12 +107,12 @@ fn session_request(call: &Call, request: &FetchRequestView<'_>, reader: &Reader)
 }
 
 /// If a partition is asked for twice, its last entry counts, in the place of the first (Kafka's `LinkedHashMap`).
-fn once_each(partitions: &mut Vec<AskedPartition>) {
+fn once_each(partitions: &mut Vec<RequestedPartition>) {
     if partitions.len() < 2 {
         return;
     }
     let mut places = BTreeMap::new();
-    let mut kept: Vec<AskedPartition> = Vec::with_capacity(partitions.len());
+    let mut kept: Vec<RequestedPartition> = Vec::with_capacity(partitions.len());
     for asked in partitions.drain(..) {
         match places.get(&asked.key) {
             Some(&place) => kept[place] = asked,
@@ -124,7 +126,7 @@ fn once_each(partitions: &mut Vec<AskedPartition>) {
 }
 
 /// Reads, and reads again when records have come, until there is enough, or an error, or the deadline is over.
-async fn read_enough(call: &Call, reader: &Reader, targets: &mut [Target], deadline: Instant) {
+async fn read_enough(call: &Call, reader: &Reader, targets: &mut [PartitionFetch], deadline: Instant) {
     let clock = &*call.broker.env.clock;
     let arrived = clock.now();
     let mut is_first = true;
@@ -160,7 +162,7 @@ async fn read_enough(call: &Call, reader: &Reader, targets: &mut [Target], deadl
 
 /// The offsets that a follower asks for say what it has. That counts from the moment at which it asked, and only if its
 /// log matches.
-fn note_follower(call: &Call, follower: Follower, targets: &mut [Target], at: Instant) {
+fn note_follower(call: &Call, follower: Follower, targets: &mut [PartitionFetch], at: Instant) {
     let replicas = &call.broker.replicas;
     for target in targets {
         let (Ok(partition), Ok(fetched)) = (&target.partition, &target.read) else { continue };
@@ -177,8 +179,8 @@ fn note_follower(call: &Call, follower: Follower, targets: &mut [Target], at: In
     }
 }
 
-async fn read_all(call: &Call, reader: &Reader, targets: &mut [Target]) {
-    let is_late = patience(call, targets);
+async fn read_all(call: &Call, reader: &Reader, targets: &mut [PartitionFetch]) {
+    let is_late = read_timeout(call, targets);
     let mut bytes_left = reader.bytes_max;
     // The first batch of an answer comes whatever its size, or a consumer would be stuck for ever (KIP-74).
     let mut minimum_one = true;
@@ -196,40 +198,40 @@ async fn read_all(call: &Call, reader: &Reader, targets: &mut [Target]) {
 
 /// Finds the bytes of what was read, which may take reading a file from the disk. Returns false if there are records,
 /// but no memory for any of them.
-async fn find_pieces(call: &Call, targets: &mut [Target], share: &mut Share) -> bool {
-    let is_late = patience(call, targets);
+async fn find_chunks(call: &Call, targets: &mut [PartitionFetch], reservation: &mut Reservation) -> bool {
+    let is_late = read_timeout(call, targets);
     let (mut has_any, mut lacks_memory, mut copied_bytes) = (false, false, 0);
     for target in &mut *targets {
         if has_any && target.is_in_file() && (copied_bytes >= COPIED_BYTES_MAX || is_late()) {
             target.leave_for_later();
         }
         let tail_bytes = target.tail_bytes();
-        if tail_bytes > 0 && !share.take(tail_bytes) {
+        if tail_bytes > 0 && !reservation.take(tail_bytes) {
             target.leave_for_later();
             lacks_memory = true;
         }
-        copied_bytes += target.find_pieces(share).await;
-        has_any |= !target.pieces.is_empty();
+        copied_bytes += target.find_chunks(reservation).await;
+        has_any |= !target.chunks.is_empty();
     }
-    let says_nothing = |target: &Target| target.read.as_ref().is_ok_and(|fetched| fetched.diverging.is_none());
+    let says_nothing = |target: &PartitionFetch| target.read.as_ref().is_ok_and(|fetched| fetched.diverging.is_none());
     !lacks_memory || has_any || !targets.iter().all(says_nothing)
 }
 
 /// Waits for memory and reads again. New records may be in their file by then, which needs none.
-async fn read_later(call: &Call, reader: &Reader, targets: &mut [Target]) {
-    call.broker.answer_memory.wait(&*call.broker.env.clock).await;
+async fn read_later(call: &Call, reader: &Reader, targets: &mut [PartitionFetch]) {
+    call.broker.response_memory.wait(&*call.broker.env.clock).await;
     read_all(call, reader, targets).await;
 }
 
 /// Returns a check whether reading has gone on for long enough.
-fn patience<'c>(call: &'c Call, targets: &[Target]) -> impl Fn() -> bool + use<'c> {
+fn read_timeout<'c>(call: &'c Call, targets: &[PartitionFetch]) -> impl Fn() -> bool + use<'c> {
     let clock = &*call.broker.env.clock;
     // A single partition is read however long it takes.
     let ends = (targets.len() > 1).then(|| clock.now() + READ_MAX);
     move || ends.is_some_and(|ends| clock.now() >= ends)
 }
 
-fn is_enough(reader: &Reader, targets: &[Target]) -> bool {
+fn is_enough(reader: &Reader, targets: &[PartitionFetch]) -> bool {
     let mut bytes = 0;
     for target in targets {
         match &target.read {
@@ -245,40 +247,40 @@ fn answer(
     call: Call,
     reader: &Reader,
     context: &FetchContext,
-    mut targets: Vec<Target>,
-    share: Share,
+    mut targets: Vec<PartitionFetch>,
+    reservation: Reservation,
 ) -> RequestResult {
     let broker = &call.broker;
     let is_follower = reader.follower.is_some();
     call.peer.is_follower.store(is_follower, Ordering::Relaxed);
     if !is_follower {
-        let silence = call.fetch_silence(|| response_bytes(&targets));
-        if !silence.is_zero() {
-            let session = broker.fetch_sessions.hold_back(context);
+        let throttle = call.fetch_throttle(|| response_bytes(&targets));
+        if !throttle.is_zero() {
+            let session = broker.fetch_sessions.finish_throttled(context);
             let (error_code, session_id) = (session.error.code(), session.session_id);
-            return call.reply_after(&FetchResponse { error_code, session_id, ..Default::default() }, silence);
+            return call.reply_after(&FetchResponse { error_code, session_id, ..Default::default() }, throttle);
         }
     }
-    let answers = targets.iter_mut().map(Target::for_session);
+    let answers = targets.iter_mut().map(PartitionFetch::for_session);
     let session = broker.fetch_sessions.finish(context, answers, broker.env.clock.now(), &*broker.env.rng);
     let mut response =
         FetchResponse { error_code: session.error.code(), session_id: session.session_id, ..Default::default() };
     for target in &targets {
         target.count(is_follower);
-        if target.is_told {
+        if target.in_response {
             let data = target.data(&call, &mut response.node_endpoints);
             add(&mut response.responses, &target.key.topic, data);
         }
     }
-    let told = targets.into_iter().filter(|target| target.is_told && !target.pieces.is_empty());
-    call.reply_with_records(&response, told.map(|target| target.pieces), share)
+    let told = targets.into_iter().filter(|target| target.in_response && !target.chunks.is_empty());
+    call.reply_with_records(&response, told.map(|target| target.chunks), reservation)
 }
 
 /// About the size of a partition's fields, which count as well.
 const PARTITION_BYTES: u64 = 64;
 
 /// The bytes that count for a quota.
-fn response_bytes(targets: &[Target]) -> u64 {
+fn response_bytes(targets: &[PartitionFetch]) -> u64 {
     targets.iter().map(|target| PARTITION_BYTES + target.size_bytes()).sum()
 }
 

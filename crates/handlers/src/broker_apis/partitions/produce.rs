@@ -44,11 +44,11 @@ pub fn handle(mut call: Call) -> impl Future<Output = RequestResult> {
             return silent(&call, &produced.response);
         }
         if !produced.waits.is_empty() {
-            call.say_in_place().await;
+            call.signal_applied().await;
             acknowledge(&call, &mut produced).await;
         }
-        let silence = call.produce_silence().max(call.request_silence());
-        call.reply_after(&produced.response, silence)
+        let throttle = call.produce_throttle().max(call.request_throttle());
+        call.reply_after(&produced.response, throttle)
     }
 }
 
@@ -91,7 +91,7 @@ async fn append(call: &Call, request: &ProduceRequestView<'_>, produced: &mut Pr
         let mut responses = Vec::with_capacity(topic.partition_data.len());
         for (place, partition) in topic.partition_data.into_iter().enumerate() {
             let index = partition.index;
-            let records = partition.records.map(|records| call.share(records)).unwrap_or_default();
+            let records = partition.records.map(|records| call.slice_of_frame(records)).unwrap_or_default();
             let appended = appender.append(&known, index, &records).await;
             responses.push(PartitionProduceResponse { index, ..failed(ErrorCode::None) });
             let response = &mut responses[place];
@@ -177,8 +177,8 @@ impl Refused {
                     partition.traffic().failed_produce_requests.add(1);
                 }
                 *response = PartitionProduceResponse { index: response.index, ..failed(error_codes::of_append(error)) };
-                tell_more(response, partition, error);
-                tell_leader(call, response, partition, endpoints);
+                add_error_details(response, partition, error);
+                add_current_leader(call, response, partition, endpoints);
             }
             Self::Code(error) => {
                 response.error_code = error.code();
@@ -201,7 +201,7 @@ fn failed(error: ErrorCode) -> PartitionProduceResponse {
 }
 
 /// Tells the faulty records and the log's start where Kafka does (`ReplicaManager.appendRecordsToLocalLog`).
-fn tell_more(response: &mut PartitionProduceResponse, partition: &Partition, error: &AppendError) {
+fn add_error_details(response: &mut PartitionProduceResponse, partition: &Partition, error: &AppendError) {
     if let AppendError::Invalid(error) = error {
         response.error_message = error.response_message(partition.name());
     }
@@ -229,7 +229,7 @@ fn tell_more(response: &mut PartitionProduceResponse, partition: &Partition, err
 }
 
 /// Tells a client that asked the wrong node where the leader is (KIP-951).
-fn tell_leader(
+fn add_current_leader(
     call: &Call,
     response: &mut PartitionProduceResponse,
     partition: &Partition,
@@ -259,9 +259,9 @@ fn silent(call: &Call, response: &ProduceResponse) -> RequestResult {
             let error = ErrorCode::from_code(partition.error_code).unwrap_or(ErrorCode::UnknownServerError);
             Err(Close(format!("{}-{}: a produce with acks=0 failed: {error}", topic.name, partition.index)))
         }
-        None => match call.produce_silence() {
-            Duration::ZERO => Ok(Handled::Silent),
-            silence => Ok(Handled::Throttled { reply: None, silence }),
+        None => match call.produce_throttle() {
+            Duration::ZERO => Ok(Handled::NoResponse),
+            throttle => Ok(Handled::Throttled { reply: None, throttle }),
         },
     }
 }
@@ -277,7 +277,7 @@ async fn acknowledge(call: &Call, produced: &mut Produced) {
             Acknowledgement::Acknowledged => {}
             Acknowledgement::Failed(error) => {
                 response.error_code = error_codes::of_append(error).code();
-                tell_leader(call, response, &appended.partition, &mut produced.response.node_endpoints);
+                add_current_leader(call, response, &appended.partition, &mut produced.response.node_endpoints);
             }
             Acknowledgement::Waits => response.error_code = ErrorCode::RequestTimedOut.code(),
         }

@@ -1,6 +1,6 @@
 //! The APIs of delegation tokens, for clients that have logged in with a password or a certificate of their own. As in
 //! Kafka's `KafkaApis`, the broker checks who asks; the controller makes and changes the tokens.
-use broker::peer::Asker;
+use broker::peer::Requester;
 use broker::permissions::On;
 use env::tls::Secret;
 use metadata::Image;
@@ -37,7 +37,7 @@ pub async fn create(call: Call) -> RequestResult {
     let for_another = || call.check(On::User(&owner.to_string()));
     let is_odd = request.renewers.iter().any(|renewer| renewer.principal_type != Principal::USER);
     let error = match () {
-        () if !call.peer.asker().may_have_tokens() => REFUSED,
+        () if !call.peer.requester().may_have_tokens() => REFUSED,
         () if owner != **requester && for_another().is_err() => ErrorCode::DelegationTokenAuthorizationFailed,
         () if is_odd => ErrorCode::InvalidPrincipalType,
         () => return forwarding::handle(call).await,
@@ -60,7 +60,7 @@ pub async fn create(call: Call) -> RequestResult {
 
 pub async fn renew(call: Call) -> RequestResult {
     let _: RenewDelegationTokenRequestView<'_> = call.request()?;
-    if call.peer.asker().may_have_tokens() {
+    if call.peer.requester().may_have_tokens() {
         return forwarding::handle(call).await;
     }
     let error_code = REFUSED.code();
@@ -69,7 +69,7 @@ pub async fn renew(call: Call) -> RequestResult {
 
 pub async fn expire(call: Call) -> RequestResult {
     let _: ExpireDelegationTokenRequestView<'_> = call.request()?;
-    if call.peer.asker().may_have_tokens() {
+    if call.peer.requester().may_have_tokens() {
         return forwarding::handle(call).await;
     }
     let error_code = REFUSED.code();
@@ -78,7 +78,7 @@ pub async fn expire(call: Call) -> RequestResult {
 
 pub async fn describe(call: Call) -> RequestResult {
     let (image, key) = (call.broker.image(), call.broker.settings.token_key.as_ref());
-    call.reply(&description(&call.request()?, call.version, &image, &call.peer.asker(), key, |on| call.may(on)))
+    call.reply(&description(&call.request()?, call.version, &image, &call.peer.requester(), key, |on| call.may(on)))
 }
 
 /// Describes the tokens of these owners. Clients see their own tokens and those that they may renew; others need a
@@ -87,12 +87,12 @@ pub fn description(
     request: &DescribeDelegationTokenRequestView<'_>,
     version: i16,
     image: &Image,
-    asker: &Asker,
+    requester: &Requester,
     key: Option<&Secret>,
     may: impl Fn(On<'_>) -> bool,
 ) -> DescribeDelegationTokenResponse {
     let refused = |error: ErrorCode| DescribeDelegationTokenResponse { error_code: error.code(), ..Default::default() };
-    if !asker.may_have_tokens() {
+    if !requester.may_have_tokens() {
         return refused(REFUSED);
     }
     let Some(key) = key else {
@@ -101,7 +101,7 @@ pub fn description(
     let owners: Option<Vec<String>> = request.owners.map(|owners| {
         owners.iter().map(|owner| format!("{}:{}", owner.principal_type, owner.principal_name)).collect()
     });
-    let requester = asker.principal.to_string();
+    let requester = requester.principal.to_string();
     let is_of = |token: &DelegationTokenRecord, name: &String| token.owner == *name || token.renewers.contains(name);
     let tokens = image.delegation_tokens.iter().filter(|token| {
         let is_asked_for = owners.as_ref().is_none_or(|owners| owners.iter().any(|owner| is_of(token, owner)));

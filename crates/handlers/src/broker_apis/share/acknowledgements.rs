@@ -35,7 +35,11 @@ impl Call {
     }
 
     /// Acknowledgements of one partition are accepted together or not at all.
-    pub fn acknowledge(&self, session: &SessionKey, said: Said) -> BTreeMap<SharePartitionId, Acknowledged> {
+    pub fn acknowledge(
+        &self,
+        session: &SessionKey,
+        said: RequestAcknowledgements,
+    ) -> BTreeMap<SharePartitionId, Acknowledged> {
         let image = self.broker.image();
         let check = |(id, said): (SharePartitionId, Result<Vec<Acknowledgement>, ErrorCode>)| {
             let topic = image.topics.by_id(id.topic).ok_or(ErrorCode::UnknownTopicId);
@@ -71,7 +75,7 @@ impl Call {
 
 /// The acknowledgements in a request, by partition; `Err` if they make no sense.
 #[derive(Default)]
-pub struct Said {
+pub struct RequestAcknowledgements {
     partitions: BTreeMap<SharePartitionId, Result<Vec<Acknowledgement>, ErrorCode>>,
     /// How many partitions of the request have acknowledgements, valid or not.
     count: usize,
@@ -84,7 +88,7 @@ pub struct Batch<'a> {
     pub kinds: Array<'a, i8>,
 }
 
-impl Said {
+impl RequestAcknowledgements {
     pub fn is_empty(&self) -> bool {
         self.count == 0
     }

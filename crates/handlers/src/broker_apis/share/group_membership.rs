@@ -11,7 +11,7 @@ use protocol::{ErrorCode, View};
 
 use super::acknowledgements::is_member_id;
 use crate::broker_apis::call::Call;
-use crate::broker_apis::groups::coordinator_requests::UNSEEN_TOPICS;
+use crate::broker_apis::groups::coordinator_requests::UNAUTHORIZED_TOPICS;
 
 pub async fn heartbeat(call: Call) -> RequestResult {
     let request = call.request::<ShareGroupHeartbeatRequestView<'_>>()?.to_message();
@@ -19,7 +19,7 @@ pub async fn heartbeat(call: Call) -> RequestResult {
         return call.reply(&ShareGroupHeartbeatResponse { error_code: error.code(), ..Default::default() });
     }
     let group_id = request.group_id.clone();
-    let answer = call.ask_group(&group_id, GroupRequest::ShareGroupHeartbeat(request)).await;
+    let answer = call.send_to_group(&group_id, GroupRequest::ShareGroupHeartbeat(request)).await;
     call.reply(&answer.into_share_group_heartbeat())
 }
 
@@ -49,7 +49,7 @@ pub async fn describe(call: Call) -> RequestResult {
     for group in &mut groups {
         let topics = group.members.iter().flat_map(|member| &member.assignment.topic_partitions);
         if let Err(error) = call.check_all_topics(topics.map(|topic| &*topic.topic_name)) {
-            let (error_message, group_id) = (Some(UNSEEN_TOPICS.to_owned()), std::mem::take(&mut group.group_id));
+            let (error_message, group_id) = (Some(UNAUTHORIZED_TOPICS.to_owned()), std::mem::take(&mut group.group_id));
             *group = DescribedGroup { error_code: error.code(), error_message, group_id, ..Default::default() };
         }
     }

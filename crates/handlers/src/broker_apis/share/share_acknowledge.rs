@@ -11,7 +11,7 @@ use protocol::share_acknowledge_response::{
 use protocol::{ErrorCode, Uuid};
 use record::TopicId;
 
-use super::acknowledgements::{self, Batch, Said};
+use super::acknowledgements::{self, Batch, RequestAcknowledgements};
 use crate::broker_apis::call::Call;
 
 pub async fn handle(call: Call) -> RequestResult {
@@ -23,7 +23,7 @@ pub async fn handle(call: Call) -> RequestResult {
         Ok(session) => session,
         Err(error) => return call.reply(&ShareAcknowledgeResponse { error_code: error.code(), ..Default::default() }),
     };
-    let mut said = Said::default();
+    let mut said = RequestAcknowledgements::default();
     for topic in request.topics {
         for partition in topic.partitions {
             let batches = partition.acknowledgement_batches.iter().map(|batch| Batch {

@@ -77,7 +77,10 @@ async fn describe_group(
             }
         }
         None => {
-            match call.ask_share_group(&group_id, ShareGroupRequest::Partitions { group_id: group_id.clone() }).await {
+            match call
+                .send_to_share_group(&group_id, ShareGroupRequest::Partitions { group_id: group_id.clone() })
+                .await
+            {
                 ShareGroupAnswer::Partitions(partitions) => {
                     asked = partitions;
                     asked.retain(|topic_id, _| {
@@ -192,7 +195,7 @@ pub async fn alter(call: Call) -> RequestResult {
         _ if !call.serves_share_groups() => Err(ErrorCode::UnsupportedVersion),
         Some(error) => Err(error),
         None if group_id.is_empty() => Err(ErrorCode::InvalidGroupId),
-        None => match call.ask_share_group(&group_id, ShareGroupRequest::AlterOffsets(request)).await {
+        None => match call.send_to_share_group(&group_id, ShareGroupRequest::AlterOffsets(request)).await {
             ShareGroupAnswer::AlterOffsets(response, initialization) => Ok((response, initialization)),
             ShareGroupAnswer::Refused(error) => Err(error),
             other => panic!("a ticket got the answer to another request: {other:?}"),
@@ -280,7 +283,7 @@ pub async fn delete(call: Call) -> RequestResult {
         _ if !call.serves_share_groups() => Err(ErrorCode::UnsupportedVersion),
         Some(error) => Err(error),
         None if group_id.is_empty() => Err(ErrorCode::InvalidGroupId),
-        None => match call.ask_share_group(&group_id, ShareGroupRequest::DeleteOffsets(request)).await {
+        None => match call.send_to_share_group(&group_id, ShareGroupRequest::DeleteOffsets(request)).await {
             ShareGroupAnswer::DeleteOffsets(partitions, refused) => Ok((partitions, refused)),
             ShareGroupAnswer::Refused(error) => Err(error),
             other => panic!("a ticket got the answer to another request: {other:?}"),
@@ -332,7 +335,7 @@ async fn forget(
     if !responses.is_empty() {
         let topics: BTreeSet<Uuid> = responses.iter().map(|topic| topic.topic_id).collect();
         let deleted = ShareGroupRequest::OffsetsDeleted { group_id: group_id.to_owned(), topics };
-        if let ShareGroupAnswer::Refused(error) = call.ask_share_group(group_id, deleted).await {
+        if let ShareGroupAnswer::Refused(error) = call.send_to_share_group(group_id, deleted).await {
             return Err(error);
         }
     }

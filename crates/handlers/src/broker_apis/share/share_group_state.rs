@@ -3,7 +3,7 @@
 //! is empty if no group, topic or partition is named.
 use std::collections::BTreeMap;
 
-use broker::futures::{Waits, together};
+use broker::futures::{BoxedFuture, join_all};
 use broker::permissions::On;
 use broker::share::persister::is_known;
 use coordinator::share_state::{
@@ -43,7 +43,7 @@ macro_rules! serve {
             }
         }
         let mut results: Vec<$topic> = Vec::new();
-        for ((topic_id, $index), $state) in ask(&$call, &request.group_id, asked).await {
+        for ((topic_id, $index), $state) in submit(&$call, &request.group_id, asked).await {
             let partition = $result;
             match results.last_mut() {
                 Some(last) if last.topic_id == topic_id => last.partitions.push(partition),
@@ -54,7 +54,7 @@ macro_rules! serve {
     }};
 }
 
-async fn ask(
+async fn submit(
     call: &Call,
     group_id: &str,
     asked: BTreeMap<(Uuid, i32), Operation>,
@@ -65,12 +65,13 @@ async fn ask(
         ShareStateRequest { is_known: is_known(&image, &share), share, operation }
     };
     let requests: Vec<ShareStateRequest> = asked.into_iter().map(request).collect();
-    let states = &call.broker.share_states;
+    let states = &call.broker.share_coordinators;
     let answers = match call.check(On::Cluster) {
         Ok(()) => {
-            let answers =
-                requests.iter().map(|request| -> Waits<'_, ShareStateAnswer> { Box::pin(states.request(request)) });
-            together(answers.collect()).await
+            let answers = requests
+                .iter()
+                .map(|request| -> BoxedFuture<'_, ShareStateAnswer> { Box::pin(states.request(request)) });
+            join_all(answers.collect()).await
         }
         Err(error) => requests.iter().map(|request| request.refused(ShareStateError::Unserved(error))).collect(),
     };

@@ -2,10 +2,10 @@
 //! EndTxn. With AddPartitionsToTxn, brokers also ask whether what they are to write belongs to a transaction.
 use std::collections::BTreeMap;
 
-use broker::futures::{Waits, together};
+use broker::futures::{BoxedFuture, join_all};
 use broker::group_coordinator::OFFSETS_TOPIC;
 use broker::permissions::On;
-use broker::transactions::{Verdicts, each, same_for_all};
+use broker::transactions::{PartitionErrors, each, same_for_all};
 use coordinator::transaction::{Partitions, Producer, TransactionRequest};
 use network::connection::RequestResult;
 use protocol::ErrorCode;
@@ -37,7 +37,7 @@ fn producer(id: i64, epoch: i16) -> Producer {
     Producer { id: ProducerId(id), epoch: ProducerEpoch(epoch) }
 }
 
-fn told(error: ErrorCode, says_fenced: bool) -> ErrorCode {
+fn client_error(error: ErrorCode, says_fenced: bool) -> ErrorCode {
     match error {
         ErrorCode::ProducerFenced if !says_fenced => ErrorCode::InvalidProducerEpoch,
         error => error,
@@ -53,7 +53,7 @@ pub async fn init_producer_id(call: Call) -> RequestResult {
             ..Default::default()
         },
         Err(error) => InitProducerIdResponse {
-            error_code: told(error, call.version >= INIT_SAYS_FENCED_SINCE).code(),
+            error_code: client_error(error, call.version >= INIT_SAYS_FENCED_SINCE).code(),
             producer_id: ProducerId::NONE.0,
             producer_epoch: ProducerEpoch::NONE.0,
             ..Default::default()
@@ -103,18 +103,18 @@ pub async fn add_partitions(call: Call) -> RequestResult {
         let refused = AddPartitionsToTxnResponse { error_code: error.code(), ..Default::default() };
         return call.reply_at(&refused, call.version);
     }
-    let verified = request.transactions.into_iter().map(|transaction| -> Waits<'_, _> {
+    let verified = request.transactions.into_iter().map(|transaction| -> BoxedFuture<'_, _> {
         let who = producer(transaction.producer_id, transaction.producer_epoch);
         let partitions = partitions_of(transaction.topics);
         let (id, adds) = (transaction.transactional_id, !transaction.verify_only);
         let transactions = &call.broker.transactions;
         Box::pin(async move {
-            let verdicts = transactions.verify_here(id, who, partitions, adds).await;
+            let verdicts = transactions.verify_local(id, who, partitions, adds).await;
             let (transactional_id, topic_results) = (id.to_owned(), results(verdicts, true));
             AddPartitionsToTxnResult { transactional_id, topic_results, ..Default::default() }
         })
     });
-    let results_by_transaction = together(verified.collect()).await;
+    let results_by_transaction = join_all(verified.collect()).await;
     // The producers of other brokers wait for this answer: no quota holds it back.
     call.reply_at(&AddPartitionsToTxnResponse { results_by_transaction, ..Default::default() }, call.version)
 }
@@ -129,7 +129,7 @@ fn partitions_of<'a>(topics: impl IntoIterator<Item = AddPartitionsToTxnTopicVie
 }
 
 /// Refuses all partitions if anything is wrong with one of them.
-fn refused(call: &Call, partitions: &Partitions) -> Option<Verdicts> {
+fn refused(call: &Call, partitions: &Partitions) -> Option<PartitionErrors> {
     let image = call.broker.image();
     let mut is_refused = false;
     let lack = |topic: &str| match metadata::is_internal(topic) {
@@ -147,21 +147,21 @@ fn refused(call: &Call, partitions: &Partitions) -> Option<Verdicts> {
         is_refused |= error != ErrorCode::OperationNotAttempted;
         ((topic, index), error)
     };
-    let verdicts: Verdicts = each(partitions).map(verdict).collect();
+    let verdicts: PartitionErrors = each(partitions).map(verdict).collect();
     is_refused.then_some(verdicts)
 }
 
-async fn add(call: &Call, transactional_id: &str, producer: Producer, partitions: Partitions) -> Verdicts {
+async fn add(call: &Call, transactional_id: &str, producer: Producer, partitions: Partitions) -> PartitionErrors {
     let (transactional_id, added) = (transactional_id.to_owned(), partitions.clone());
     let request = TransactionRequest::AddPartitions { transactional_id, producer, partitions: added, version: 0 };
     let error = call.broker.transactions.request(request).await.into_added().err().unwrap_or(ErrorCode::None);
     same_for_all(&partitions, error)
 }
 
-fn results(verdicts: Verdicts, says_fenced: bool) -> Vec<AddPartitionsToTxnTopicResult> {
+fn results(verdicts: PartitionErrors, says_fenced: bool) -> Vec<AddPartitionsToTxnTopicResult> {
     let mut topics: Vec<AddPartitionsToTxnTopicResult> = Vec::new();
     for ((name, partition_index), error) in verdicts {
-        let partition_error_code = told(error, says_fenced).code();
+        let partition_error_code = client_error(error, says_fenced).code();
         let result = AddPartitionsToTxnPartitionResult { partition_index, partition_error_code, ..Default::default() };
         match topics.last_mut() {
             Some(last) if last.name == name => last.results_by_partition.push(result),
@@ -182,7 +182,7 @@ pub async fn add_offsets(call: Call) -> RequestResult {
         Err(error) => error,
         Ok(()) => add_group(&call, &request).await,
     };
-    let error_code = told(error, call.version >= SAYS_FENCED_SINCE).code();
+    let error_code = client_error(error, call.version >= SAYS_FENCED_SINCE).code();
     call.reply(&AddOffsetsToTxnResponse { error_code, ..Default::default() })
 }
 
@@ -222,9 +222,10 @@ pub async fn end(call: Call) -> RequestResult {
         Ok(producer) => {
             EndTxnResponse { producer_id: producer.id.0, producer_epoch: producer.epoch.0, ..Default::default() }
         }
-        Err(error) => {
-            EndTxnResponse { error_code: told(error, call.version >= SAYS_FENCED_SINCE).code(), ..Default::default() }
-        }
+        Err(error) => EndTxnResponse {
+            error_code: client_error(error, call.version >= SAYS_FENCED_SINCE).code(),
+            ..Default::default()
+        },
     };
     call.reply(&response)
 }

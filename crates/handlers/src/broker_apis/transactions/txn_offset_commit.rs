@@ -97,7 +97,7 @@ async fn commit(call: &Call, request: TxnOffsetCommitRequest) -> TxnOffsetCommit
     match verify(call, &request).await {
         Ok(guard) => {
             let asked = GroupRequest::TxnOffsetCommit { request, guard: guard.0 };
-            call.ask_group(&group_id, asked).await.into_txn_offset_commit()
+            call.send_to_group(&group_id, asked).await.into_txn_offset_commit()
         }
         Err(error) => {
             let error = match error {

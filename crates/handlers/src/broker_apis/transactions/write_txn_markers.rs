@@ -1,6 +1,6 @@
 //! WriteTxnMarkers: the coordinator of a transaction tells the partitions that are led here how it ended. Kafka's tool
 //! also ends hanging transactions with it.
-use broker::futures::{Waits, together};
+use broker::futures::{BoxedFuture, join_all};
 use broker::permissions::On;
 use broker::transaction_marker::Marker;
 use broker::transactions::same_for_all;
@@ -22,8 +22,9 @@ pub async fn handle(call: Call) -> RequestResult {
         true => Ok(()),
         false => call.check_to(Operation::ClusterAction, On::Cluster),
     };
-    let written = request.markers.into_iter().map(|asked| -> Waits<'_, _> { Box::pin(write(&call, asked, allowed)) });
-    let markers = together(written.collect()).await;
+    let written =
+        request.markers.into_iter().map(|asked| -> BoxedFuture<'_, _> { Box::pin(write(&call, asked, allowed)) });
+    let markers = join_all(written.collect()).await;
     // No quota holds back the end of a transaction.
     call.reply_at(&WriteTxnMarkersResponse { markers, ..Default::default() }, call.version)
 }

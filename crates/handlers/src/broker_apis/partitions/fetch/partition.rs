@@ -1,12 +1,14 @@
 //! One partition of a Fetch: where it is, what was read of it, and what the answer says about it.
 use std::sync::Arc;
 
-use broker::fetch_session::{Answered, AskedPartition, PartitionAnswer, PartitionKey, PartitionRequest, TopicKey};
+use broker::fetch_session::{
+    FetchedPartition, PartitionKey, PartitionRequest, PartitionResult, RequestedPartition, TopicKey,
+};
 use broker::permissions::On;
 use broker::{NodeAddress, error_codes};
 use metadata::Topics;
-use network::reply::{Piece, Pieces};
-use network::response_memory::Share;
+use network::reply::{Chunk, Chunks};
+use network::response_memory::Reservation;
 use protocol::fetch_response::{AbortedTransaction, EpochEndOffset, LeaderIdAndEpoch, NodeEndpoint, PartitionData};
 use protocol::{ErrorCode, Records};
 use record::{LeaderEpoch, Offset, TopicId};
@@ -22,7 +24,7 @@ const SEND_FILE_BYTES_MIN: usize = 64 * 1024;
 const UNKNOWN: i64 = -1;
 
 /// A partition of the request, and its result.
-pub struct Target {
+pub struct PartitionFetch {
     pub key: PartitionKey,
     request: PartitionRequest,
     /// The name of the key's topic. A session keeps the name from when the topic was first asked for.
@@ -31,14 +33,14 @@ pub struct Target {
     pub partition: Result<Arc<Partition>, ErrorCode>,
     pub read: Result<Fetched, ErrorCode>,
     /// Where the bytes of what was read are, when they go to the socket.
-    pub pieces: Pieces,
-    pub is_told: bool,
+    pub chunks: Chunks,
+    pub in_response: bool,
 }
 
-impl Target {
+impl PartitionFetch {
     /// `of_follower` is a follower's check, for all partitions. A consumer is checked for each topic.
-    pub fn find(call: &Call, asked: AskedPartition, of_follower: Option<Result<(), ErrorCode>>) -> Self {
-        let AskedPartition { key, request, topic: was_called } = asked;
+    pub fn find(call: &Call, asked: RequestedPartition, of_follower: Option<Result<(), ErrorCode>>) -> Self {
+        let RequestedPartition { key, request, topic: was_called } = asked;
         let image = call.broker.image();
         let found = match &key.topic {
             TopicKey::Id(id) => {
@@ -59,7 +61,7 @@ impl Target {
         let allowed = of_follower.unwrap_or_else(|| name.map_or(Ok(()), |name| call.check(On::Topic(name))));
         let partition = allowed.and(found).and_then(|topic| call.broker.partition_of(topic, key.partition));
         let read = Err(partition.as_ref().err().copied().unwrap_or(ErrorCode::None));
-        Self { key, request, topic, partition, read, pieces: Pieces::new(), is_told: false }
+        Self { key, request, topic, partition, read, chunks: Chunks::new(), in_response: false }
     }
 
     pub fn from(&self) -> Offset {
@@ -72,7 +74,7 @@ impl Target {
     }
 
     pub fn size_bytes(&self) -> u64 {
-        self.pieces.iter().map(Piece::len).sum()
+        self.chunks.iter().map(Chunk::len).sum()
     }
 
     pub async fn fetch(&self, reader: &Reader, bytes_left: usize, minimum_one: bool) -> Result<Fetched, ErrorCode> {
@@ -107,30 +109,30 @@ impl Target {
         }
     }
 
-    pub fn for_session(&mut self) -> Answered<'_> {
+    pub fn for_session(&mut self) -> FetchedPartition<'_> {
         let has_records = self.size_bytes() > 0;
         let answer = match &self.read {
-            Ok(fetched) => PartitionAnswer {
+            Ok(fetched) => PartitionResult {
                 has_records,
                 high_watermark: fetched.high_watermark.0,
                 log_start_offset: fetched.log_start.0,
                 error: false,
-                must_be_told: fetched.diverging.is_some(),
+                must_respond: fetched.diverging.is_some(),
             },
-            Err(_) => PartitionAnswer {
+            Err(_) => PartitionResult {
                 has_records,
                 high_watermark: UNKNOWN,
                 log_start_offset: UNKNOWN,
                 error: true,
-                must_be_told: false,
+                must_respond: false,
             },
         };
-        Answered {
+        FetchedPartition {
             key: &self.key,
             request: &self.request,
             topic: self.topic.as_ref(),
             answer,
-            is_told: &mut self.is_told,
+            in_response: &mut self.in_response,
         }
     }
 
@@ -205,24 +207,24 @@ impl Target {
         }
     }
 
-    /// Finds the bytes to send. Returns how many were read from files into memory; `share` already counts those of
+    /// Finds the bytes to send. Returns how many were read from files into memory; `reservation` already counts those of
     /// tails.
-    pub async fn find_pieces(&mut self, share: &mut Share) -> usize {
+    pub async fn find_chunks(&mut self, reservation: &mut Reservation) -> usize {
         let Ok(fetched) = &mut self.read else { return 0 };
         let mut copied_bytes = 0;
         for slice in std::mem::take(&mut fetched.slices) {
-            let piece = match slice {
-                Slice::Memory(bytes) => Ok(Piece::Memory(bytes)),
+            let chunk = match slice {
+                Slice::Memory(bytes) => Ok(Chunk::Memory(bytes)),
                 Slice::File(slice) => {
-                    let piece = from_file(&self.partition, slice, share).await;
-                    copied_bytes += piece.as_ref().map_or(0, Piece::memory_bytes);
-                    piece
+                    let chunk = from_file(&self.partition, slice, reservation).await;
+                    copied_bytes += chunk.as_ref().map_or(0, Chunk::memory_bytes);
+                    chunk
                 }
             };
-            match piece {
-                Ok(piece) => self.pieces.push(piece),
+            match chunk {
+                Ok(chunk) => self.chunks.push(chunk),
                 Err(error) => {
-                    self.pieces.clear();
+                    self.chunks.clear();
                     self.read = Err(error);
                     return 0;
                 }
@@ -252,14 +254,14 @@ fn of_gone(topics: &Topics, was_called: Option<&str>, partition: i32) -> ErrorCo
 async fn from_file(
     partition: &Result<Arc<Partition>, ErrorCode>,
     slice: FileSlice,
-    share: &mut Share,
-) -> Result<Piece, ErrorCode> {
+    reservation: &mut Reservation,
+) -> Result<Chunk, ErrorCode> {
     let is_large = slice.size_bytes >= SEND_FILE_BYTES_MIN;
     if is_large && (slice.is_checked || slice.may_be_sent()) {
         return Ok(as_it_is(slice));
     }
     if !is_large && let Ok(Some(bytes)) = slice.read_cached() {
-        return Ok(if share.take(bytes.len()) { Piece::Memory(bytes) } else { as_it_is(slice) });
+        return Ok(if reservation.take(bytes.len()) { Chunk::Memory(bytes) } else { as_it_is(slice) });
     }
     if slice.is_checked {
         return Ok(as_it_is(slice)); // Some file systems, such as overlayfs, cannot say what is in the page cache.
@@ -274,9 +276,9 @@ async fn from_file(
     // The range is sound and warm now. Memory would be held for as long as the client is slow, so the file is sent. Of
     // a damaged range, only the sound part was read.
     let is_whole = read.len() == slice.size_bytes;
-    Ok(if is_whole && (is_large || !share.take(read.len())) { as_it_is(slice) } else { Piece::Memory(read) })
+    Ok(if is_whole && (is_large || !reservation.take(read.len())) { as_it_is(slice) } else { Chunk::Memory(read) })
 }
 
-fn as_it_is(slice: FileSlice) -> Piece {
-    Piece::File { file: slice.file, at: slice.position, len: slice.size_bytes as u64 }
+fn as_it_is(slice: FileSlice) -> Chunk {
+    Chunk::File { file: slice.file, at: slice.position, len: slice.size_bytes as u64 }
 }

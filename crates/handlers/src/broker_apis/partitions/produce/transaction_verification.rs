@@ -82,7 +82,7 @@ pub async fn verify(
         }
     }
     if let Some(producer) = asked.filter(|_| !partitions.is_empty()) {
-        for (partition, error) in ask(call, transactional_id, producer, partitions, adds).await {
+        for (partition, error) in submit(call, transactional_id, producer, partitions, adds).await {
             if error != ErrorCode::None {
                 verified.insert(partition, Err(error));
             }
@@ -93,9 +93,9 @@ pub async fn verify(
 
 /// The end of a transaction takes two or three writes to the disk. A fixed pause of 20 ms, Kafka's default, would be most of the time of a
 /// short transaction.
-const FIRST_PAUSE: Duration = Duration::from_millis(1);
+const FIRST_BACKOFF: Duration = Duration::from_millis(1);
 
-async fn ask(
+async fn submit(
     call: &Call,
     transactional_id: &str,
     producer: Producer,
@@ -106,7 +106,7 @@ async fn ask(
     let clock = &*broker.env.clock;
     let give_up_at = clock.now() + broker.settings.add_partitions_retry_max;
     let pause_max: Duration = broker.settings.add_partitions_retry_backoff;
-    let mut pause = FIRST_PAUSE.min(pause_max);
+    let mut pause = FIRST_BACKOFF.min(pause_max);
     let verdicts = loop {
         let verdicts = broker.transactions.verify(transactional_id, producer, partitions.clone(), adds).await;
         // The previous transaction is about to end. Waiting here is quicker than a retry of the client.
@@ -117,11 +117,11 @@ async fn ask(
         clock.sleep_until(clock.now() + pause).await;
         pause = (pause * 2).min(pause_max);
     };
-    verdicts.into_iter().map(|(partition, error)| (partition, told(error, call.version))).collect()
+    verdicts.into_iter().map(|(partition, error)| (partition, client_error(error, call.version))).collect()
 }
 
 /// What the client is told, as in Kafka's `AddPartitionsToTxnManager` and `ReplicaManager`.
-fn told(error: ErrorCode, version: i16) -> ErrorCode {
+fn client_error(error: ErrorCode, version: i16) -> ErrorCode {
     match error {
         ErrorCode::ConcurrentTransactions if version >= ADDS_SINCE => error,
         ErrorCode::ConcurrentTransactions

@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use broker::error_codes;
 use broker::permissions::On;
-use broker::share::partitions::{self, Chance, LedSharePartition, ReadRecords, SharePartitionKey, Turn};
-use broker::share::sessions::{Answered, AskedSharePartition, SessionKey, SharePartitionId};
+use broker::share::partitions::{self, FetchLock, LeaderSharePartition, ReadAttempt, ReadRecords, SharePartitionKey};
+use broker::share::sessions::{PartitionOutcome, RequestedSharePartition, SessionKey, SharePartitionId};
 use coordinator::share_partition::{AcquireMode, Acquired, Fetched as Read, Rules, Wanted};
 use env::Instant;
-use network::reply::{Piece, Pieces};
+use network::reply::{Chunk, Chunks};
 use protocol::ErrorCode;
 use record::Offset;
 use replication::Partition;
@@ -22,7 +22,7 @@ use crate::broker_apis::call::Call;
 const READ_BYTES_MAX: usize = 4 << 20;
 
 /// How much a member wants.
-pub struct Wish {
+pub struct FetchLimits {
     pub mode: AcquireMode,
     pub batch_records: i32,
     pub records_max: i64,
@@ -31,34 +31,34 @@ pub struct Wish {
 }
 
 /// The answer for one partition.
-pub struct PartitionAnswer {
+pub struct PartitionResult {
     pub id: SharePartitionId,
     pub error: ErrorCode,
     pub acquired: Vec<Acquired>,
-    pub records: Pieces,
+    pub records: Chunks,
 }
 
-impl PartitionAnswer {
+impl PartitionResult {
     fn of_error(id: SharePartitionId, error: ErrorCode) -> Self {
-        Self { id, error, acquired: Vec::new(), records: Pieces::new() }
+        Self { id, error, acquired: Vec::new(), records: Chunks::new() }
     }
 
     pub fn size_bytes(&self) -> u64 {
-        self.records.iter().map(Piece::len).sum()
+        self.records.iter().map(Chunk::len).sum()
     }
 
-    pub fn answered(&self) -> Answered {
-        Answered { id: self.id, has_records: self.size_bytes() > 0, is_error: self.error != ErrorCode::None }
+    pub fn answered(&self) -> PartitionOutcome {
+        PartitionOutcome { id: self.id, has_records: self.size_bytes() > 0, is_error: self.error != ErrorCode::None }
     }
 }
 
 /// A share partition that is fetched from, and what the last look at it has shown.
-struct Target {
-    led: Arc<LedSharePartition>,
-    seen: Seen,
+struct PartitionFetch {
+    led: Arc<LeaderSharePartition>,
+    seen: LastAttempt,
 }
 
-enum Seen {
+enum LastAttempt {
     /// Another fetch was reading the partition.
     Busy,
     /// After so many changes, there was nothing to acquire.
@@ -76,25 +76,25 @@ enum Seen {
 /// A target that was read in its turn.
 struct Reading {
     target: usize,
-    turn: Turn,
+    fetch_lock: FetchLock,
     fetched: Result<Fetched, ReadError>,
 }
 
 pub async fn fetch(
     call: &Call,
     session: &SessionKey,
-    asked: Vec<AskedSharePartition>,
-    wish: &Wish,
+    asked: Vec<RequestedSharePartition>,
+    limits: &FetchLimits,
     deadline: Instant,
-) -> Vec<PartitionAnswer> {
+) -> Vec<PartitionResult> {
     let (mut answers, mut targets) = (Vec::new(), Vec::new());
     for asked in asked {
         match find(call, session, &asked) {
-            Ok(led) => targets.push(Target { led, seen: Seen::Busy }),
-            Err(error) => answers.push(PartitionAnswer::of_error(asked.id, error)),
+            Ok(led) => targets.push(PartitionFetch { led, seen: LastAttempt::Busy }),
+            Err(error) => answers.push(PartitionResult::of_error(asked.id, error)),
         }
     }
-    if targets.is_empty() || wish.bytes_max == 0 || wish.records_max <= 0 {
+    if targets.is_empty() || limits.bytes_max == 0 || limits.records_max <= 0 {
         return answers;
     }
     let clock = &*call.broker.env.clock;
@@ -103,29 +103,33 @@ pub async fn fetch(
         let image = call.broker.image();
         let rules = call.broker.share_partitions.rules(&image, &session.group_id);
         let visibility = partitions::visibility(&image, &session.group_id);
-        let readings = read_all(&mut targets, wish, &rules, visibility).await;
+        let readings = read_all(&mut targets, limits, &rules, visibility).await;
         let bytes: usize =
             readings.iter().filter_map(|reading| reading.fetched.as_ref().ok()).map(|fetched| fetched.size_bytes).sum();
         let is_any_wrong = readings.iter().any(|reading| reading.fetched.is_err());
-        if is_late || is_any_wrong || (!readings.is_empty() && bytes >= wish.bytes_min) {
-            let taking = Taking { call, session, wish, rules: &rules };
+        if is_late || is_any_wrong || (!readings.is_empty() && bytes >= limits.bytes_min) {
+            let taking = RecordAcquirer { call, session, limits, rules: &rules };
             answers.extend(taking.all(&targets, readings).await);
-            answers.extend(targets.iter().filter_map(Target::failure));
+            answers.extend(targets.iter().filter_map(PartitionFetch::failure));
             return answers;
         }
         drop(readings);
         let waiting = Waiting::new(1);
         let _registrations: Vec<Registration> = targets.iter().flat_map(|target| target.register(&waiting)).collect();
         // What came between the look and the registration has woken nobody.
-        if targets.iter().all(Target::is_as_seen) {
+        if targets.iter().all(PartitionFetch::is_as_seen) {
             waiting.until(clock, deadline).await;
         }
     }
 }
 
 /// The share partition, if its leader is here.
-fn find(call: &Call, session: &SessionKey, asked: &AskedSharePartition) -> Result<Arc<LedSharePartition>, ErrorCode> {
-    let AskedSharePartition { id, topic } = asked;
+fn find(
+    call: &Call,
+    session: &SessionKey,
+    asked: &RequestedSharePartition,
+) -> Result<Arc<LeaderSharePartition>, ErrorCode> {
+    let RequestedSharePartition { id, topic } = asked;
     let topic = topic.as_ref().ok_or(ErrorCode::UnknownTopicId)?;
     call.check(On::Topic(topic))?;
     let image = call.broker.image();
@@ -137,83 +141,94 @@ fn find(call: &Call, session: &SessionKey, asked: &AskedSharePartition) -> Resul
 }
 
 /// Reads all targets that can be read now, in their order. Each gets an equal part of the bytes.
-async fn read_all(targets: &mut [Target], wish: &Wish, rules: &Rules, visibility: Visibility) -> Vec<Reading> {
-    let mut turns = Vec::new();
+async fn read_all(
+    targets: &mut [PartitionFetch],
+    limits: &FetchLimits,
+    rules: &Rules,
+    visibility: Visibility,
+) -> Vec<Reading> {
+    let mut fetch_locks = Vec::new();
     for (index, target) in targets.iter_mut().enumerate() {
         let changes = target.led.changes();
         target.seen = match target.led.try_to_read(rules) {
-            Chance::Read(turn) => {
-                turns.push((index, turn));
-                Seen::Read { changes, high_watermark: Offset::default() }
+            ReadAttempt::Read(fetch_lock) => {
+                fetch_locks.push((index, fetch_lock));
+                LastAttempt::Read { changes, high_watermark: Offset::default() }
             }
-            Chance::Busy => Seen::Busy,
-            Chance::Nothing => Seen::Nothing { changes },
-            Chance::Failed(error) => Seen::Failed(error),
+            ReadAttempt::Busy => LastAttempt::Busy,
+            ReadAttempt::Nothing => LastAttempt::Nothing { changes },
+            ReadAttempt::Failed(error) => LastAttempt::Failed(error),
         };
     }
-    let bytes_max = wish.bytes_max.min(READ_BYTES_MAX) / turns.len().max(1);
-    let (mut readings, mut minimum_one) = (Vec::with_capacity(turns.len()), true);
-    for (index, turn) in turns {
+    let bytes_max = limits.bytes_max.min(READ_BYTES_MAX) / fetch_locks.len().max(1);
+    let (mut readings, mut minimum_one) = (Vec::with_capacity(fetch_locks.len()), true);
+    for (index, fetch_lock) in fetch_locks {
         let target = &mut targets[index];
-        let fetch =
-            Fetch { from: turn.from, bytes_max, minimum_one, visibility, leader_epoch: None, last_fetched_epoch: None };
+        let fetch = Fetch {
+            from: fetch_lock.from,
+            bytes_max,
+            minimum_one,
+            visibility,
+            leader_epoch: None,
+            last_fetched_epoch: None,
+        };
         let fetched = target.led.partition.read(&fetch).await;
-        if let (Ok(fetched), Seen::Read { high_watermark, .. }) = (&fetched, &mut target.seen) {
+        if let (Ok(fetched), LastAttempt::Read { high_watermark, .. }) = (&fetched, &mut target.seen) {
             *high_watermark = fetched.high_watermark;
             minimum_one &= fetched.size_bytes == 0;
         }
-        readings.push(Reading { target: index, turn, fetched });
+        readings.push(Reading { target: index, fetch_lock, fetched });
     }
     readings
 }
 
-impl Target {
+impl PartitionFetch {
     fn id(&self) -> SharePartitionId {
         SharePartitionId { topic: self.led.key.topic, partition: self.led.key.partition }
     }
 
-    fn failure(&self) -> Option<PartitionAnswer> {
-        let Seen::Failed(error) = self.seen else { return None };
-        Some(PartitionAnswer::of_error(self.id(), error))
+    fn failure(&self) -> Option<PartitionResult> {
+        let LastAttempt::Failed(error) = self.seen else { return None };
+        Some(PartitionResult::of_error(self.id(), error))
     }
 
     fn register(&self, waiting: &Arc<Waiting>) -> Vec<Registration> {
         match self.seen {
-            Seen::Busy => vec![self.led.register_for_turn(waiting)],
-            Seen::Nothing { .. } => vec![self.led.register_for_change(waiting)],
-            Seen::Read { high_watermark, .. } => vec![
+            LastAttempt::Busy => vec![self.led.register_for_unlock(waiting)],
+            LastAttempt::Nothing { .. } => vec![self.led.register_for_change(waiting)],
+            LastAttempt::Read { high_watermark, .. } => vec![
                 self.led.register_for_change(waiting),
                 self.led.partition.register(Until::Committed(high_watermark.next()), waiting),
             ],
-            Seen::Failed(_) => Vec::new(), // Only the next fetch tries it again.
+            LastAttempt::Failed(_) => Vec::new(), // Only the next fetch tries it again.
         }
     }
 
     fn is_as_seen(&self) -> bool {
         match self.seen {
-            Seen::Busy => self.led.is_being_read(),
-            Seen::Nothing { changes } => self.led.changes() == changes,
-            Seen::Read { changes, high_watermark } => {
+            LastAttempt::Busy => self.led.is_being_read(),
+            LastAttempt::Nothing { changes } => self.led.changes() == changes,
+            LastAttempt::Read { changes, high_watermark } => {
                 let ends = self.led.partition.ends(None);
                 self.led.changes() == changes && ends.is_ok_and(|ends| ends.high_watermark == high_watermark)
             }
-            Seen::Failed(_) => true,
+            LastAttempt::Failed(_) => true,
         }
     }
 }
 
 /// Gives a member the records that were read for it.
-struct Taking<'a> {
+struct RecordAcquirer<'a> {
     call: &'a Call,
     session: &'a SessionKey,
-    wish: &'a Wish,
+    limits: &'a FetchLimits,
     rules: &'a Rules,
 }
 
-impl Taking<'_> {
-    async fn all(&self, targets: &[Target], readings: Vec<Reading>) -> Vec<PartitionAnswer> {
-        let (mut answers, mut records_left) = (Vec::with_capacity(readings.len()), self.wish.records_max);
-        for Reading { target, turn, fetched } in readings {
+impl RecordAcquirer<'_> {
+    async fn all(&self, targets: &[PartitionFetch], readings: Vec<Reading>) -> Vec<PartitionResult> {
+        let (mut answers, mut records_left) = (Vec::with_capacity(readings.len()), self.limits.records_max);
+        for Reading { target, fetch_lock, fetched } in readings {
             let target = &targets[target];
             let read = match fetched {
                 Ok(fetched) => ReadRecords::of(&target.led.partition, fetched).await,
@@ -225,12 +240,12 @@ impl Taking<'_> {
             };
             answers.push(match read {
                 Ok(read) => {
-                    let answer = self.one(&target.led, &turn, &read, records_left, target.id());
+                    let answer = self.one(&target.led, &fetch_lock, &read, records_left, target.id());
                     records_left -=
                         answer.acquired.iter().map(|one| one.offsets.end.0 - one.offsets.start.0).sum::<i64>();
                     answer
                 }
-                Err(error) => PartitionAnswer::of_error(target.id(), error),
+                Err(error) => PartitionResult::of_error(target.id(), error),
             });
         }
         answers
@@ -238,19 +253,19 @@ impl Taking<'_> {
 
     fn one(
         &self,
-        led: &Arc<LedSharePartition>,
-        turn: &Turn,
+        led: &Arc<LeaderSharePartition>,
+        fetch_lock: &FetchLock,
         read: &ReadRecords,
         records_max: i64,
         id: SharePartitionId,
-    ) -> PartitionAnswer {
-        let Wish { mode, batch_records, .. } = *self.wish;
+    ) -> PartitionResult {
+        let FetchLimits { mode, batch_records, .. } = *self.limits;
         let wanted = Wanted { member: &self.session.member, mode, batch_records, records_max };
-        let fetched = Read { from: turn.from, batches: &read.batches };
+        let fetched = Read { from: fetch_lock.from, batches: &read.batches };
         let acquired = led.acquire(&wanted, &fetched, self.rules, self.call.broker.env.clock.now());
-        self.call.broker.share_partitions.look_after(led);
-        let records = read.pieces(&acquired);
-        led.partition.traffic().bytes_out.add(records.iter().map(Piece::len).sum());
-        PartitionAnswer { id, error: ErrorCode::None, acquired, records }
+        self.call.broker.share_partitions.start_lock_timer(led);
+        let records = read.response_chunks(&acquired);
+        led.partition.traffic().bytes_out.add(records.iter().map(Chunk::len).sum());
+        PartitionResult { id, error: ErrorCode::None, acquired, records }
     }
 }

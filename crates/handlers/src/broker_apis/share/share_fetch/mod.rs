@@ -6,29 +6,29 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use broker::share::sessions::{
-    Answered, AskedSharePartition, EPOCH_FINAL, EPOCH_INITIAL, SessionKey, SessionRequest, SharePartitionId,
+    EPOCH_FINAL, EPOCH_INITIAL, PartitionOutcome, RequestedSharePartition, SessionKey, SessionRequest, SharePartitionId,
 };
 use coordinator::share_partition::AcquireMode;
 use network::connection::{Close, RequestResult};
-use network::reply::Piece;
+use network::reply::Chunk;
 use protocol::share_fetch_request::ShareFetchRequestView;
 use protocol::share_fetch_response::ShareFetchResponse;
 use protocol::{ErrorCode, Uuid};
 use record::TopicId;
 
-use self::delayed_fetch::{PartitionAnswer, Wish};
-use self::response::Answers;
-use super::acknowledgements::{self, Batch, Said};
+use self::delayed_fetch::{FetchLimits, PartitionResult};
+use self::response::ResponseBuilder;
+use super::acknowledgements::{self, Batch, RequestAcknowledgements};
 use crate::broker_apis::call::Call;
 
 /// All of the request that is needed, so that nothing of it stays in memory while it waits.
 struct Request {
     session: SessionRequest,
-    said: Said,
+    said: RequestAcknowledgements,
     /// Whether the request only renews locks.
     renews: bool,
     max_wait: Duration,
-    wish: Result<Wish, ErrorCode>,
+    limits: Result<FetchLimits, ErrorCode>,
 }
 
 pub async fn handle(call: Call) -> RequestResult {
@@ -36,7 +36,7 @@ pub async fn handle(call: Call) -> RequestResult {
         Ok(request) => request,
         Err(error) => return refuse(&call, error),
     };
-    let Request { session, said, renews, max_wait, wish } = request;
+    let Request { session, said, renews, max_wait, limits } = request;
     let deadline = call.broker.env.clock.now() + max_wait;
     let asked = match call.broker.share_sessions.begin(&session, &call.peer) {
         Ok(asked) => asked,
@@ -49,9 +49,9 @@ pub async fn handle(call: Call) -> RequestResult {
     };
     let (key, epoch) = (session.key, session.epoch);
     let acknowledged = if said.is_empty() { BTreeMap::new() } else { call.acknowledge(&key, said) };
-    let fetched = match wish {
+    let fetched = match limits {
         _ if renews => Vec::new(),
-        Ok(wish) => delayed_fetch::fetch(&call, &key, rotated(asked, epoch), &wish, deadline).await,
+        Ok(limits) => delayed_fetch::fetch(&call, &key, rotated(asked, epoch), &limits, deadline).await,
         Err(error) if !asked.is_empty() => return refuse(&call, error),
         Err(_) => Vec::new(),
     };
@@ -71,17 +71,17 @@ fn reply(
     call: Call,
     session: &SessionKey,
     epoch: i32,
-    mut fetched: Vec<PartitionAnswer>,
+    mut fetched: Vec<PartitionResult>,
     outcomes: BTreeMap<SharePartitionId, Result<(), ErrorCode>>,
 ) -> RequestResult {
-    let size_bytes = fetched.iter().map(PartitionAnswer::size_bytes).sum();
-    let silence = call.fetch_silence(|| size_bytes);
-    let is_throttled = !silence.is_zero();
+    let size_bytes = fetched.iter().map(PartitionResult::size_bytes).sum();
+    let throttle = call.fetch_throttle(|| size_bytes);
+    let is_throttled = !throttle.is_zero();
     let told = if is_throttled {
         Ok(vec![false; fetched.len()])
     } else {
-        let answered = fetched.iter().map(PartitionAnswer::answered);
-        call.broker.share_sessions.finish(session, epoch, &answered.collect::<Vec<Answered>>())
+        let answered = fetched.iter().map(PartitionResult::answered);
+        call.broker.share_sessions.finish(session, epoch, &answered.collect::<Vec<PartitionOutcome>>())
     };
     let (error, told) = match told {
         Ok(told) => (ErrorCode::None, told),
@@ -95,14 +95,14 @@ fn reply(
         acquisition_lock_timeout_ms: lock_duration.as_millis() as i32,
         ..Default::default()
     };
-    let records = Answers::new(&call, fetched, outcomes).write(&mut response);
+    let records = ResponseBuilder::new(&call, fetched, outcomes).write(&mut response);
     if is_throttled {
-        call.reply_after(&response, silence)
+        call.reply_after(&response, throttle)
     } else {
         // The records are acquired already: they are sent even without free memory.
-        let mut share = call.broker.answer_memory.share();
-        share.add(records.iter().flatten().map(Piece::memory_bytes).sum());
-        call.reply_with_records(&response, records.into_iter(), share)
+        let mut reservation = call.broker.response_memory.reserve();
+        reservation.add(records.iter().flatten().map(Chunk::memory_bytes).sum());
+        call.reply_with_records(&response, records.into_iter(), reservation)
     }
 }
 
@@ -111,7 +111,7 @@ fn refuse(call: &Call, error: ErrorCode) -> RequestResult {
 }
 
 /// Rotates the partitions, so that each is the first one in its turn.
-fn rotated(mut asked: Vec<AskedSharePartition>, epoch: i32) -> Vec<AskedSharePartition> {
+fn rotated(mut asked: Vec<RequestedSharePartition>, epoch: i32) -> Vec<RequestedSharePartition> {
     if epoch > EPOCH_INITIAL && !asked.is_empty() {
         let first = epoch as usize % asked.len();
         asked.rotate_left(first);
@@ -133,13 +133,13 @@ impl Request {
         }
         let image = call.broker.image();
         let name_of = |id: Uuid| image.topics.by_id(TopicId(id.0)).map(|topic| topic.name.clone());
-        let (mut partitions, mut said) = (Vec::new(), Said::default());
+        let (mut partitions, mut said) = (Vec::new(), RequestAcknowledgements::default());
         for topic in request.topics {
             let name = name_of(topic.topic_id);
             for partition in topic.partitions {
                 let index = partition.partition_index;
                 let id = SharePartitionId { topic: TopicId(topic.topic_id.0), partition: index };
-                partitions.push(AskedSharePartition { id, topic: name.clone() });
+                partitions.push(RequestedSharePartition { id, topic: name.clone() });
                 let batches = partition.acknowledgement_batches.iter().map(|batch| Batch {
                     first_offset: batch.first_offset,
                     last_offset: batch.last_offset,
@@ -165,16 +165,16 @@ impl Request {
             said,
             renews: request.is_renew_ack,
             max_wait: Duration::from_millis(request.max_wait_ms.max(0) as u64),
-            wish: Wish::read(call, &request),
+            limits: FetchLimits::read(call, &request),
         }))
     }
 }
 
-impl Wish {
-    fn read(call: &Call, request: &ShareFetchRequestView<'_>) -> Result<Wish, ErrorCode> {
+impl FetchLimits {
+    fn read(call: &Call, request: &ShareFetchRequestView<'_>) -> Result<FetchLimits, ErrorCode> {
         let bytes_max =
             (request.max_bytes.max(0) as usize).min(call.broker.settings.fetch_bytes_max).min(call.fetch_bytes_max());
-        Ok(Wish {
+        Ok(FetchLimits {
             mode: match request.share_acquire_mode {
                 0 => AcquireMode::BatchOptimized,
                 1 => AcquireMode::RecordLimit,

@@ -3,35 +3,35 @@ use std::collections::BTreeMap;
 
 use broker::NodeAddress;
 use broker::share::sessions::SharePartitionId;
-use network::reply::Pieces;
+use network::reply::Chunks;
 use protocol::share_fetch_response::{
     AcquiredRecords, LeaderIdAndEpoch, NodeEndpoint, PartitionData, ShareFetchResponse, ShareFetchableTopicResponse,
 };
 use protocol::{ErrorCode, Records, Uuid};
 
-use super::delayed_fetch::PartitionAnswer;
+use super::delayed_fetch::PartitionResult;
 use crate::broker_apis::call::Call;
 use crate::broker_apis::share::acknowledgements;
 
-pub struct Answers<'c> {
+pub struct ResponseBuilder<'c> {
     call: &'c Call,
-    fetched: Vec<PartitionAnswer>,
+    fetched: Vec<PartitionResult>,
     outcomes: BTreeMap<SharePartitionId, Result<(), ErrorCode>>,
 }
 
-impl<'c> Answers<'c> {
+impl<'c> ResponseBuilder<'c> {
     pub fn new(
         call: &'c Call,
-        fetched: Vec<PartitionAnswer>,
+        fetched: Vec<PartitionResult>,
         outcomes: BTreeMap<SharePartitionId, Result<(), ErrorCode>>,
     ) -> Self {
         Self { call, fetched, outcomes }
     }
 
     /// Writes the answers into the response. Returns the records, in the order of their partitions there.
-    pub fn write(mut self, response: &mut ShareFetchResponse) -> Vec<Pieces> {
-        let mut topics: Vec<(Uuid, Vec<(PartitionData, Pieces)>)> = Vec::new();
-        let mut put = |id: SharePartitionId, data: PartitionData, records: Pieces| {
+    pub fn write(mut self, response: &mut ShareFetchResponse) -> Vec<Chunks> {
+        let mut topics: Vec<(Uuid, Vec<(PartitionData, Chunks)>)> = Vec::new();
+        let mut put = |id: SharePartitionId, data: PartitionData, records: Chunks| {
             let topic_id = Uuid(id.topic.0);
             match topics.iter_mut().find(|(known, _)| *known == topic_id) {
                 Some((_, partitions)) => partitions.push((data, records)),
@@ -49,18 +49,18 @@ impl<'c> Answers<'c> {
             let mut data =
                 PartitionData { partition_index: id.partition, records: Records::default(), ..Default::default() };
             tell(&mut data, outcome);
-            put(id, data, Pieces::new());
+            put(id, data, Chunks::new());
         }
         let mut records = Vec::new();
         for (topic_id, partitions) in topics {
-            let (partitions, pieces): (Vec<_>, Vec<_>) = partitions.into_iter().unzip();
-            records.extend(pieces.into_iter().filter(|pieces: &Pieces| !pieces.is_empty()));
+            let (partitions, chunks): (Vec<_>, Vec<_>) = partitions.into_iter().unzip();
+            records.extend(chunks.into_iter().filter(|chunks: &Chunks| !chunks.is_empty()));
             response.responses.push(ShareFetchableTopicResponse { topic_id, partitions, ..Default::default() });
         }
         records
     }
 
-    fn of_fetched(&self, answer: &PartitionAnswer, endpoints: &mut Vec<NodeEndpoint>) -> PartitionData {
+    fn of_fetched(&self, answer: &PartitionResult, endpoints: &mut Vec<NodeEndpoint>) -> PartitionData {
         let acquired = answer.acquired.iter().map(|acquired| AcquiredRecords {
             first_offset: acquired.offsets.start.0,
             last_offset: acquired.offsets.end.0 - 1,
