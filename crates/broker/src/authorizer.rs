@@ -187,7 +187,7 @@ impl AuthorizationContext<'_> {
     fn authorize(&self, operation: Option<Operation>, on: On<'_>, is_named: bool) -> Result<(), ErrorCode> {
         let resource = on.resource();
         let Some(right) = permissions::find(self.permissions, self.request, resource.0, operation) else {
-            tracing::error!(request = ?self.request, ?on, "a request has looked for a right that the table lacks, and is refused");
+            tracing::error!(request = ?self.request, ?on, "a request is denied: its permission is missing from the table");
             return Err(ErrorCode::UnknownServerError);
         };
         let decision = self.authorizer.rule(&self.image, &self.who, right.operation, resource);

@@ -293,7 +293,7 @@ impl Session {
 
     fn begin_with(&mut self, answered: &FetchedPartition<'_>) {
         self.update_partition(answered.key, answered.request);
-        self.partitions.get_mut(answered.key).expect("asked for right before").remember(answered);
+        self.partitions.get_mut(answered.key).expect("inserted above").remember(answered);
     }
 
     fn update(&mut self, request: &SessionRequest) {

@@ -50,13 +50,15 @@ impl GroupCoordinators {
         let after_use = Box::new(move |shard: &Arc<Shard<StateMachine>>| {
             let unmatched = shard.with(&*around.clock, |machine, _, _| (machine.take_unmatched(), Vec::new()));
             for group in unmatched.into_iter().flatten() {
-                around.spawn.task("patterns of groups", Box::pin(match_patterns(around.clone(), shard.clone(), group)));
+                around
+                    .spawn
+                    .task("regex subscriptions", Box::pin(match_patterns(around.clone(), shard.clone(), group)));
             }
             let initializations =
                 shard.with(&*around.clock, |machine, _, _| (machine.take_initializations(), Vec::new()));
             for initialization in initializations.into_iter().flatten() {
                 let initialize = initialize(around.clone(), shard.clone(), persister.clone(), initialization);
-                around.spawn.task("beginnings of share groups", Box::pin(initialize));
+                around.spawn.task("share group initialization", Box::pin(initialize));
             }
         });
         Self {
@@ -191,7 +193,7 @@ async fn initialize(
     let failed = persister.initialize_all(&initialization).await;
     if let Some(((topic_id, index), error)) = failed.first_key_value() {
         let (group, count) = (&*initialization.group_id, failed.len());
-        tracing::warn!(group, %topic_id, index, ?error, count, "share coordinators do not know yet where a group begins");
+        tracing::warn!(group, %topic_id, index, ?error, count, "the state of a share group could not be initialized");
     }
     shard.with(&*env.clock, |machine, log, now| {
         ((), note_initialized(machine, log, &initialization, failed.is_empty(), now))

@@ -277,6 +277,6 @@ pub fn message(error: ErrorCode) -> &'static str {
         ErrorCode::GroupAuthorizationFailed => "Group authorization failed.",
         ErrorCode::TopicAuthorizationFailed => "Topic authorization failed.",
         ErrorCode::TransactionalIdAuthorizationFailed => "Transactional Id authorization failed.",
-        _ => "The rights of the client are not known yet.",
+        _ => "The ACLs are not loaded yet.",
     }
 }

@@ -100,11 +100,11 @@ mod tests {
                     .await;
                 (env.clock.now() - began).as_millis() // The simulated clock moves a little with each look.
             };
-            assert_eq!(waited(true).await, 0, "nobody is doubted");
+            assert_eq!(waited(true).await, 0, "no broker is suspected");
             suspected_brokers.begin(dead, 6);
-            assert_eq!(waited(true).await, 0, "an earlier process was meant");
+            assert_eq!(waited(true).await, 0, "an earlier broker epoch is suspected");
             suspected_brokers.begin(dead, 7);
-            assert_eq!(waited(false).await, 0, "it is about other topics");
+            assert_eq!(waited(false).await, 0, "the request is for other topics");
             assert_eq!(waited(true).await, ELECTED_WITHIN.as_millis());
 
             let soon = Duration::from_millis(20);

@@ -101,7 +101,7 @@ pub async fn accept<S: Service>(
         let slot = match admission {
             Admission::Given(slot) => slot,
             Admission::Throttled(throttle) => {
-                tracing::debug!(%peer, ?throttle, "a connection is closed after a while: its address is over its quota of connections");
+                tracing::debug!(%peer, ?throttle, "connection throttled and closed: its IP address exceeds its connection rate quota");
                 env.spawn.connection(Box::pin(close_after(connection, throttle, env.clock.clone(), closing.clone())));
                 continue;
             }
@@ -127,7 +127,7 @@ pub async fn accept<S: Service>(
                 }
                 () = CloseSignal::of(&slot.handle) => if !of_listener.is_closed() {
                     of_listener.excess.add(1);
-                    tracing::info!(%peer, "connection closed: there are more than max.connections, and it was silent for longest");
+                    tracing::info!(%peer, "connection closed: there are more than max.connections, and it was idle the longest");
                 }
             }
             drop(slot);

@@ -336,7 +336,7 @@ impl RequestPipeline<'_> {
         let alone = self.begun.is_none() && self.pending.is_empty();
         let after_its_like = self.begun.is_none() && ahead && self.pending.iter().all(|pending| pending.ahead);
         if alone || after_its_like {
-            let WaitingRequest { frame, received, queued } = self.held.take().expect("looked at above");
+            let WaitingRequest { frame, received, queued } = self.held.take().expect("checked above");
             let begun = queued.map_or(received, |_| self.clock.now());
             let times = RequestTimestamps { received, begun, ..RequestTimestamps::default() };
             let kind = self.service.kind(&frame.bytes);
@@ -367,7 +367,7 @@ async fn ready(pending: &mut VecDeque<InFlightRequest>, answers: &mut ReadyRespo
 }
 
 async fn over(throttle: &mut Option<Throttle>) {
-    throttle.as_mut().expect("asked only if there is one").over.as_mut().await;
+    throttle.as_mut().expect("polled only while it is set").over.as_mut().await;
 }
 
 /// Takes the request when it need not be run any further before the next one.
@@ -377,7 +377,7 @@ async fn completed_or_applied(
     clock: &dyn Clock,
 ) -> InFlightRequest {
     std::future::poll_fn(|context| {
-        let InFlightRequest { times, has_run, state, .. } = begun.as_mut().expect("asked only if there is one");
+        let InFlightRequest { times, has_run, state, .. } = begun.as_mut().expect("polled only while it is set");
         let polled = state.poll(context);
         if !std::mem::replace(has_run, true) {
             times.waits = clock.now();
@@ -391,7 +391,7 @@ async fn completed_or_applied(
         Poll::Ready(())
     })
     .await;
-    begun.take().expect("asked only if there is one")
+    begun.take().expect("polled only while it is set")
 }
 
 /// One timer for the whole life of a connection: it looks, when it fires, whether anything has happened since.

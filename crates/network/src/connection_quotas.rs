@@ -281,7 +281,7 @@ impl Drop for ConnectionSlot {
         self.of_listener.open.leave();
         let mut known = self.counts.known.lock();
         known.handles.remove(&self.number);
-        *known.by_listener.get_mut(&self.listener).expect("counted when the place was given") -= 1;
+        *known.by_listener.get_mut(&self.listener).expect("counted when the slot was acquired") -= 1;
         match known.by_ip[&self.ip] - 1 {
             0 => known.by_ip.remove(&self.ip),
             left => known.by_ip.insert(self.ip, left),

@@ -107,14 +107,14 @@ impl Reply {
             match segment {
                 protocol::Segment::Bytes(bytes) => chunks.push(Chunk::Memory(bytes)),
                 protocol::Segment::Records { length } => {
-                    let hole = records.next().expect("there are pieces for each hole");
+                    let hole = records.next().expect("each placeholder has its chunks");
                     let bytes: u64 = hole.iter().map(Chunk::len).sum();
-                    assert_eq!(bytes, length as u64, "the frame says how many bytes");
+                    assert_eq!(bytes, length as u64, "the chunks fill their placeholder exactly");
                     chunks.extend(hole);
                 }
             }
         }
-        assert!(records.next().is_none(), "there is a hole for each list of pieces");
+        assert!(records.next().is_none(), "each list of chunks has a placeholder");
         Self { chunks, reservation: (!reservation.is_empty()).then_some(reservation) }
     }
 }

@@ -52,7 +52,7 @@ fn deny_wins_over_allow_except_for_super_users() {
     let image = image_of(&["User:* allow all topic *", "User:* deny read topic se*", "User:root deny all topic *"]);
     let may = |user, operation, topic| may(&authorizer, &image, user, operation, topic);
     assert!(may("User:a", Operation::Read, "orders") && !may("User:a", Operation::Read, "secrets"));
-    assert!(may("User:a", Operation::Describe, "secrets"), "that somebody may not read does not hide a topic");
+    assert!(may("User:a", Operation::Describe, "secrets"), "denying Read does not deny Describe");
     assert!(may("Service:a", Operation::Write, "secrets"), "User:* is everybody, whatever the type");
     assert!(may("User:root", Operation::Read, "secrets"));
 }
@@ -67,7 +67,7 @@ fn a_resource_without_acls_can_be_open_to_everyone() {
         assert!(!may(&closed, &image, "User:a", Operation::Read, topic), "{topic}");
     }
     let image = image_of(&["User:b allow read topic *"]);
-    assert!(!may(&open, &image, "User:a", Operation::Read, "letters"), "an entry for all topics is about each");
+    assert!(!may(&open, &image, "User:a", Operation::Read, "letters"), "a wildcard ACL covers every topic");
 }
 
 #[test]
@@ -91,7 +91,10 @@ fn some_topic_is_left_to_write_to_unless_all_are_prohibited() {
     assert!(!writes(&["User:a allow write topic q*", "User:a deny write topic *"]));
     assert!(!writes(&["User:a allow write topic quick*", "User:a deny write topic q*"]));
     assert!(!writes(&["User:a allow write topic q", "User:a deny write topic q"]));
-    assert!(writes(&["User:a allow write topic q*", "User:a deny write topic q"]), "all others that begin so are left");
+    assert!(
+        writes(&["User:a allow write topic q*", "User:a deny write topic q"]),
+        "other topics with the prefix remain"
+    );
     assert!(!writes(&["User:a allow write topic q 10.9.9.9"]) && writes(&["User:a allow write topic q 10.1.0.0/16"]));
 }
 

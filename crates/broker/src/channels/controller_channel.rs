@@ -112,7 +112,7 @@ impl ControllerChannel {
         timeout: Duration,
     ) -> Result<R::Response, CallError> {
         let unknown =
-            || CallError::Closed { peer: "the active controller".to_owned(), reason: "nobody leads".to_owned() };
+            || CallError::Closed { peer: "the active controller".to_owned(), reason: "there is none".to_owned() };
         let (id, address) = (self.find_active)().ok_or_else(unknown)?;
         match &self.local {
             Some(local) if id == self.node_id => self.call_local(local, request, *versions.end()).await,
@@ -132,7 +132,7 @@ impl ControllerChannel {
                 tokio::select! { biased;
                     answer = call => answer,
                     () = self.until_another_leads(id) => {
-                        Err(CallError::Closed { peer: format!("node {id}"), reason: "another node leads by now".to_owned() })
+                        Err(CallError::Closed { peer: format!("node {id}"), reason: "another controller is active by now".to_owned() })
                     }
                 }
             }
@@ -171,7 +171,7 @@ impl ControllerChannel {
                 (Some((id, _)), Some(local)) if id == self.node_id => {
                     let requester = Requester { was_forwarded: true, ..client.clone() };
                     Some(local.clone().begin(frame.clone(), requester).await.map_err(|Close(reason)| {
-                        tracing::debug!(reason, "a request that was passed on to the controller is refused");
+                        tracing::debug!(reason, "the controller has rejected a forwarded request");
                         ErrorCode::UnsupportedVersion
                     }))
                 }
@@ -202,7 +202,7 @@ impl ControllerChannel {
             return Ok((self.send_own(request, version).await?, Duration::ZERO));
         }
         let unreadable = |error: &dyn std::fmt::Display| {
-            tracing::error!(api = ?R::KEY, version, %error, "a request to the controller cannot be encoded, or its answer cannot be read");
+            tracing::error!(api = ?R::KEY, version, %error, "a request to the controller cannot be encoded, or its response cannot be decoded");
             ErrorCode::UnknownServerError
         };
         let frame = protocol::encode_request(request, version, 0, client_id).map_err(|error| unreadable(&error))?;

@@ -51,7 +51,7 @@ impl<Q: std::marker::Send + 'static, A: std::marker::Send + 'static> RequestBatc
         loop {
             let asked: Vec<_> = {
                 let mut queues = self.queues.lock();
-                let queue = queues.get_mut(&broker).expect("who asks has made it");
+                let queue = queues.get_mut(&broker).expect("`submit` has created the queue");
                 if queue.waiting.is_empty() {
                     queue.is_sending = false;
                     return;

@@ -53,7 +53,7 @@ fn finish(
     answers: &[PartitionResult],
     now: Instant,
 ) -> (SessionResult, Vec<bool>) {
-    assert_eq!(context.partitions.len(), answers.len(), "every partition has an answer");
+    assert_eq!(context.partitions.len(), answers.len(), "every partition has a result");
     let mut told = vec![false; answers.len()];
     let answered = context.partitions.iter().zip(answers).zip(&mut told);
     let answered = answered.map(|((asked, answer), in_response)| {

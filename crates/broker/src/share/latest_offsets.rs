@@ -72,7 +72,7 @@ impl LatestOffsets {
         let versions = ApiKey::ListOffsets.stable_versions();
         let mut ends: LatestEnds = partitions.into_iter().map(|key| (key, Err(ErrorCode::NetworkException))).collect();
         match self.broker_channel.call(leader, Purpose::LatestOffsets, &request, versions).await {
-            Err(error) => tracing::debug!(leader = leader.0, %error, "a leader has not said where its partitions end"),
+            Err(error) => tracing::debug!(leader = leader.0, %error, "ListOffsets to a partition leader failed"),
             Ok(response) => {
                 for topic in response.topics {
                     for partition in topic.partitions {

@@ -60,7 +60,7 @@ impl MarkerWriter {
                     return tracing::warn!(
                         transactional_id = &*markers.transactional_id,
                         ?error,
-                        "a partition refuses the end of a transaction: the next coordinator tries again"
+                        "a partition rejected a transaction marker: the next coordinator will retry"
                     );
                 }
             };

@@ -80,7 +80,7 @@ async fn send_all(
         let (of_all, answered) = match answer {
             Ok(answer) => (ErrorCode::from_code(answer.error_code), answer.results_by_transaction),
             Err(error) => {
-                tracing::debug!(coordinator = coordinator.0, %error, "the coordinator of a transaction has not answered");
+                tracing::debug!(coordinator = coordinator.0, %error, "a request to a transaction coordinator failed");
                 (Some(ErrorCode::NetworkException), Vec::new())
             }
         };

@@ -165,7 +165,7 @@ impl Service for BrokerConnection {
     }
 
     fn set_principal(&mut self, proven: &Proven) {
-        let peer = Arc::get_mut(&mut self.peer).expect("no request is under way before the login");
+        let peer = Arc::get_mut(&mut self.peer).expect("no request is in flight before authentication");
         peer.principal = Arc::new(proven.principal.clone());
         peer.is_by_token = proven.is_by_token;
     }

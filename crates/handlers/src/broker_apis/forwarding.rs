@@ -18,7 +18,7 @@ pub async fn handle(call: Call) -> RequestResult {
     let answered = call.broker.controller_channel.forward(&frame, &call.peer.requester()).await;
     match answered {
         Ok(answered) => answer(&call, answered),
-        Err(error) => Err(Close(format!("{:?} could not be passed on to the controller: {error}", call.api_key))),
+        Err(error) => Err(Close(format!("{:?} could not be forwarded to the controller: {error}", call.api_key))),
     }
 }
 

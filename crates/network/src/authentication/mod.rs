@@ -86,9 +86,12 @@ impl ListenerSecurity {
         };
         if let Some(sasl) = &self.sasl {
             let mut authenticator = SaslAuthenticator::first();
-            let outcome =
-                within(clock, "logged in", authenticate_sasl(sasl, &mut authenticator, connection, service, limits))
-                    .await;
+            let outcome = within(
+                clock,
+                "completed SASL authentication",
+                authenticate_sasl(sasl, &mut authenticator, connection, service, limits),
+            )
+            .await;
             return outcome.unwrap_or_else(|reason| Err(AuthenticationError::Refused(authenticator.failure(reason))));
         }
         let principal = match subject {
@@ -142,7 +145,7 @@ async fn authenticate_sasl(
                 let answered = service.begin(frame, AppliedSignal::default()).await;
                 let reply = match answered {
                     Ok(Handled::Reply(reply) | Handled::Throttled { reply: Some(reply), .. }) => reply,
-                    Ok(_) => return Err(refused(authenticator, "the client's request has no answer")),
+                    Ok(_) => return Err(refused(authenticator, "the client's request has no response")),
                     Err(Close(reason)) => return Err(refused(authenticator, &reason)),
                 };
                 // After an error, such as a version that is not served, the client may ask once more.
@@ -171,7 +174,7 @@ async fn authenticate_sasl(
             (_, Err(error)) => return Err(left(authenticator, FrameError::Io(error))),
             (None, Ok(_)) => {}
             (Some(Ok((proven, ends))), Ok(_)) => {
-                let ahead = || refused(authenticator, "the client sent requests before it had logged in");
+                let ahead = || refused(authenticator, "the client sent requests before SASL authentication ended");
                 let connection =
                     Connection { receiver: reader.into_receiver().ok_or_else(ahead)?, sender, peer, local, renew_at };
                 let session = SaslSession::new(sasl.clone(), authenticator.mechanism(), proven.principal.clone(), ends);

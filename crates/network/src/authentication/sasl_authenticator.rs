@@ -81,7 +81,7 @@ impl SaslAuthenticator {
 
     /// The mechanism of a login that is complete.
     pub fn mechanism(&self) -> Mechanism {
-        self.mechanism.expect("a login has a mechanism")
+        self.mechanism.expect("a completed authentication has a mechanism")
     }
 
     /// Whether the client has named a user or shown a token.
@@ -113,7 +113,7 @@ impl SaslAuthenticator {
                 let request = match RequestFrame::parse(frame) {
                     Ok(request) if is_served(&request, ApiKey::SaslAuthenticate) => request,
                     Ok(request) => {
-                        let reason = format!("{:?} came amid the login", request.api_key);
+                        let reason = format!("unexpected {:?} request during SASL authentication", request.api_key);
                         return NextAction::Refused { answer: illegal_state(&request), reason };
                     }
                     Err(error) => return NextAction::closed(error.to_string()),
@@ -124,7 +124,7 @@ impl SaslAuthenticator {
                 }
             }
             SaslState::MechanismChanged => NextAction::closed("the client has changed its SASL mechanism"),
-            SaslState::Finished => NextAction::closed("the login is over"),
+            SaslState::Finished => NextAction::closed("SASL authentication has already ended"),
         }
     }
 
@@ -137,9 +137,7 @@ impl SaslAuthenticator {
             ApiKey::ApiVersions if !has_api_versions => return NextAction::Versions,
             ApiKey::SaslHandshake if is_served(&request, ApiKey::SaslHandshake) => {}
             other => {
-                return NextAction::closed(format!(
-                    "{other:?} came before the login by SASL that this listener asks for"
-                ));
+                return NextAction::closed(format!("unexpected {other:?} request before SASL authentication"));
             }
         }
         let asked = match SaslHandshakeRequestView::decode(request.api_version, request.body) {
@@ -156,7 +154,7 @@ impl SaslAuthenticator {
             let answer = reply(&request, &SaslHandshakeResponse { error_code, ..response });
             return NextAction::Refused {
                 answer,
-                reason: format!("the mechanism {:?} is not served", truncated(asked)),
+                reason: format!("the mechanism {:?} is not enabled", truncated(asked)),
             };
         };
         self.state = match self.mechanism.replace(mechanism) {
@@ -164,7 +162,7 @@ impl SaslAuthenticator {
             _ => SaslState::AwaitsMessage { exchange: Exchange::new(mechanism), is_bare: request.api_version == 0 },
         };
         reply(&request, &response)
-            .map_or_else(|| NextAction::closed("the answer cannot be written"), NextAction::Respond)
+            .map_or_else(|| NextAction::closed("the response cannot be encoded"), NextAction::Respond)
     }
 
     /// Takes a message of the mechanism. Without a request, the answer has no header either.
@@ -179,7 +177,7 @@ impl SaslAuthenticator {
             Some(request) => reply(request, &response),
             None => Some(bare(&response.auth_bytes)),
         };
-        let unwritten = || NextAction::closed("the answer cannot be written");
+        let unwritten = || NextAction::closed("the response cannot be encoded");
         let step = match (exchange.answer(message, &sasl.judge()), &self.principal) {
             (Step::Proven { proven, .. }, Some(before)) if proven.principal != *before => Step::Failed(format!(
                 "This connection is that of {before} and cannot become that of {}",

@@ -63,12 +63,12 @@ impl SaslSession {
                 state.began = now;
                 state.authenticator = Some(SaslAuthenticator::again(self.mechanism, self.principal.clone()));
             } else if now >= state.ends {
-                return Some(ready(Err(Close("the session has ended without another login".to_owned()))));
+                return Some(ready(Err(Close("the SASL session expired without re-authentication".to_owned()))));
             } else {
                 return None;
             }
         }
-        let authenticator = state.authenticator.as_mut().expect("it was just begun");
+        let authenticator = state.authenticator.as_mut().expect("it was set above");
         let mut next = authenticator.take(frame, &self.sasl);
         if let NextAction::Refused { reason, .. } = &mut next {
             let failure = authenticator.failure(std::mem::take(reason));
@@ -91,7 +91,7 @@ impl SaslSession {
                 })
             }
             NextAction::Refused { answer: None, reason } => ready(Err(Close(reason))),
-            NextAction::Versions => ready(Err(Close("ApiVersions came amid the login".to_owned()))),
+            NextAction::Versions => ready(Err(Close("unexpected ApiVersions during SASL authentication".to_owned()))),
         })
     }
 }

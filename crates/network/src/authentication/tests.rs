@@ -65,7 +65,7 @@ fn decoded<R: Request>(answer: &Reply, version: i16) -> R::Response {
 fn closed(next: NextAction) -> String {
     match next {
         NextAction::Refused { answer: None, reason } => reason,
-        _ => panic!("the connection is to be closed without an answer"),
+        _ => panic!("the connection must be closed without a response"),
     }
 }
 
@@ -105,13 +105,13 @@ fn a_wrong_password_and_an_unknown_mechanism_are_answered_before_the_end() {
     let mut authenticator = SaslAuthenticator::first();
     authenticator.take(&handshake("PLAIN", 1), &fixture.sasl);
     let next = authenticator.take(&password("alice", "wrong"), &fixture.sasl);
-    let NextAction::Refused { answer: Some(answer), reason } = next else { panic!("it is told") };
+    let NextAction::Refused { answer: Some(answer), reason } = next else { panic!("an error response is sent") };
     let answer: SaslAuthenticateResponse = decoded::<SaslAuthenticateRequest>(&answer, 2);
     assert_eq!(answer.error_code, ErrorCode::SaslAuthenticationFailed.code());
     assert_eq!(answer.error_message.as_deref(), Some("Authentication failed: Invalid username or password"));
     assert!(!reason.contains("wrong"));
     let next = SaslAuthenticator::first().take(&handshake("plain", 1), &fixture.sasl);
-    let NextAction::Refused { answer: Some(answer), .. } = next else { panic!("it is told") };
+    let NextAction::Refused { answer: Some(answer), .. } = next else { panic!("an error response is sent") };
     let answer: SaslHandshakeResponse = decoded::<SaslHandshakeRequest>(&answer, 1);
     assert_eq!((answer.error_code, answer.mechanisms.len()), (ErrorCode::UnsupportedSaslMechanism.code(), 2));
 }
@@ -140,7 +140,7 @@ fn metadata_during_authentication_gets_illegal_sasl_state() {
     authenticator.take(&handshake("PLAIN", 1), &fixture.sasl);
     let metadata = frame(&MetadataRequest { topics: Some(topics), ..Default::default() }, 6);
     let NextAction::Refused { answer: Some(answer), .. } = authenticator.take(&metadata, &fixture.sasl) else {
-        panic!("it is told")
+        panic!("an error response is sent")
     };
     let answer: MetadataResponse = decoded::<MetadataRequest>(&answer, 6);
     assert_eq!(answer.topics[0].error_code, ErrorCode::IllegalSaslState.code());
@@ -152,7 +152,7 @@ fn after_an_old_handshake_messages_have_no_header() {
     let mut authenticator = SaslAuthenticator::first();
     assert!(matches!(authenticator.take(&handshake("PLAIN", 0), &fixture.sasl), NextAction::Respond(_)));
     let NextAction::Proven { answer, .. } = authenticator.take(b"\0alice\0alice-secret", &fixture.sasl) else {
-        panic!("it is right")
+        panic!("the password is right")
     };
     assert_eq!(answer.bytes(), [0; 4]);
     let mut authenticator = SaslAuthenticator::first();
@@ -167,7 +167,7 @@ fn session(fixture: &Fixture, ends: Instant) -> SaslSession {
 }
 
 fn answered(fixture: &Fixture, session: &SaslSession, frame: &[u8]) -> Result<Handled, String> {
-    let answer = session.answer(frame).expect("it belongs to a login, or comes too late");
+    let answer = session.answer(frame).expect("it re-authenticates, or the session has expired");
     fixture.clock.advance(SECOND / 10);
     fixture._runtime.block_on(answer).map_err(|Close(reason)| reason)
 }
@@ -177,7 +177,7 @@ fn reauthentication_extends_a_session() {
     let fixture = fixture(Some(10 * SECOND));
     let metadata = frame(&MetadataRequest::default(), 12);
     let session = session(&fixture, Instant::default() + 10 * SECOND);
-    assert!(session.answer(&handshake("PLAIN", 1)).is_none(), "it is too early, which the API itself says");
+    assert!(session.answer(&handshake("PLAIN", 1)).is_none(), "it is too early, so the API handler rejects it");
     fixture.clock.advance(9 * SECOND);
     assert!(session.answer(&metadata).is_none());
     assert!(matches!(answered(&fixture, &session, &handshake("PLAIN", 1)), Ok(Handled::Reply(_))));
@@ -208,7 +208,7 @@ fn reauthentication_cannot_change_the_mechanism_or_principal() {
         fixture.clock.advance(2 * SECOND);
         answered(&fixture, &session, &handshake("PLAIN", 1)).unwrap();
         let told = answered(&fixture, &session, &password(user, secret));
-        let Ok(Handled::ReplyAndClose { answer, .. }) = told else { panic!("{user} is told before the end") };
+        let Ok(Handled::ReplyAndClose { answer, .. }) = told else { panic!("{user} gets a response before the close") };
         let answer: SaslAuthenticateResponse = decoded::<SaslAuthenticateRequest>(&answer, 2);
         assert_eq!(answer.error_code, ErrorCode::SaslAuthenticationFailed.code(), "{user}");
     }

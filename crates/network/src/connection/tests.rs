@@ -177,8 +177,8 @@ impl Fixture {
 
     async fn send(&mut self, names: &[&str]) {
         for name in names {
-            self.writer.write_all(&(name.len() as i32).to_be_bytes()).await.expect("room");
-            self.writer.write_all(name.as_bytes()).await.expect("room");
+            self.writer.write_all(&(name.len() as i32).to_be_bytes()).await.expect("the stream has capacity");
+            self.writer.write_all(name.as_bytes()).await.expect("the stream has capacity");
         }
         settle().await;
     }
@@ -188,13 +188,13 @@ impl Fixture {
     }
 
     fn release(&self) {
-        let release = self.recorder.waiting.lock().pop_front().expect("one waits");
-        release.send(()).expect("the connection lives");
+        let release = self.recorder.waiting.lock().pop_front().expect("one request waits");
+        release.send(()).expect("the connection is open");
     }
 
     async fn answered(&mut self, expected: &str) {
         let mut bytes = vec![0; expected.len()];
-        self.reader.read_exact(&mut bytes).await.expect("an answer");
+        self.reader.read_exact(&mut bytes).await.expect("a response");
         assert_eq!(String::from_utf8_lossy(&bytes), expected);
     }
 }
@@ -217,7 +217,7 @@ fn produces_run_ahead_of_each_other_and_are_answered_in_order() {
         fixture.send(&["p1", "p2", "p3"]).await;
         assert_eq!(fixture.begun(), "p1 p2 p3");
         let third = fixture.recorder.waiting.lock().pop_back().expect("three wait");
-        third.send(()).expect("the connection lives");
+        third.send(()).expect("the connection is open");
         fixture.release();
         fixture.answered("p1").await;
         fixture.release();
@@ -329,11 +329,11 @@ fn an_idle_connection_is_closed_and_activity_puts_it_off() {
 fn a_connection_that_is_busy_with_one_request_is_not_idle() {
     run(async {
         let mut fixture = Fixture::new();
-        fixture.writer.write_all(&3_i32.to_be_bytes()).await.expect("room");
+        fixture.writer.write_all(&3_i32.to_be_bytes()).await.expect("the stream has capacity");
         for letter in ["q", "q", "q"] {
             settle().await;
             fixture.clock.advance(Duration::from_secs(599));
-            fixture.writer.write_all(letter.as_bytes()).await.expect("room");
+            fixture.writer.write_all(letter.as_bytes()).await.expect("the stream has capacity");
         }
         fixture.answered("qqq").await;
         // A Produce whose disk takes its time.
@@ -357,8 +357,8 @@ fn a_client_that_never_reads_holds_its_own_connection_only_and_not_for_ever() {
         let mut fixture = Fixture::new();
         let name = "q".repeat(900);
         for _ in 0..100 {
-            fixture.writer.write_all(&900_i32.to_be_bytes()).await.expect("room");
-            fixture.writer.write_all(name.as_bytes()).await.expect("room");
+            fixture.writer.write_all(&900_i32.to_be_bytes()).await.expect("the stream has capacity");
+            fixture.writer.write_all(name.as_bytes()).await.expect("the stream has capacity");
             settle().await;
             if fixture.recorder.begun.lock().len() > 72 {
                 break;
@@ -366,7 +366,7 @@ fn a_client_that_never_reads_holds_its_own_connection_only_and_not_for_ever() {
         }
         // 64 KiB of answers fill the stream; the connection then reads nothing more.
         let begun = fixture.recorder.begun.lock().len();
-        assert!(begun <= 74, "{begun} answers of 900 bytes for a peer with room for 72");
+        assert!(begun <= 74, "{begun} responses of 900 bytes for a peer that buffers 72");
         fixture.clock.advance(Duration::from_secs(601));
         assert!(matches!(fixture.ended.await, Ok(Ended::Idle)));
     });

@@ -35,7 +35,7 @@ impl Fixture {
     fn slot(&self, listener: &str, from: IpAddr) -> ConnectionSlot {
         match self.acquire_slot(listener, from, 0) {
             SlotOutcome::Given(slot) => slot,
-            _ => panic!("no place on {listener} for {from}"),
+            _ => panic!("no slot on {listener} for {from}"),
         }
     }
 
@@ -144,12 +144,12 @@ fn above_max_connections_the_longest_idle_are_closed() {
     fixture.limits.of_listeners.insert("OUTER".into(), ConnectionQuota { connections_max: 1, ..ConnectionQuota::NONE });
     fixture.limits.of_broker.connections_max = 5;
     fixture.counts.close_excess(&fixture.limits);
-    assert_eq!(leaving(), [false; 4], "a listener's own limit closes nobody");
+    assert_eq!(leaving(), [false; 4], "a listener's own limit closes no connection");
     fixture.limits.of_broker.connections_max = 3;
     fixture.counts.close_excess(&fixture.limits);
     assert_eq!(leaving(), [false, true, false, true]);
     fixture.counts.close_excess(&fixture.limits);
-    assert_eq!(leaving(), [false, true, false, true], "who leaves is not counted again");
+    assert_eq!(leaving(), [false, true, false, true], "closing connections are not counted again");
     // A connection of the protected listener gets its place, and another one has to leave.
     let another = fixture.slot("INNER", ip(2));
     assert_eq!(leaving(), [false, true, true, true]);

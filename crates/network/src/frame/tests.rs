@@ -35,13 +35,13 @@ fn frames_are_reassembled_however_they_were_split() {
     block_on(async {
         let (mut client, mut reader) = reader(100);
         for byte in [0, 0, 0, 3, b'a', b'b', b'c', 0, 0, 0, 0, 0, 0, 0, 1] {
-            client.write_all(&[byte]).await.expect("room");
+            client.write_all(&[byte]).await.expect("the stream has capacity");
             if byte == b'c' {
                 assert_eq!(&reader.next().await.expect("a frame").bytes[..], b"abc");
             }
         }
         assert_eq!(&reader.next().await.expect("an empty frame").bytes[..], b"");
-        client.write_all(b"z").await.expect("room");
+        client.write_all(b"z").await.expect("the stream has capacity");
         assert_eq!(&reader.next().await.expect("a frame").bytes[..], b"z");
         drop(client);
         assert!(matches!(reader.next().await, Err(FrameError::Closed)));
@@ -53,7 +53,7 @@ fn a_length_that_is_negative_or_too_large_ends_the_connection() {
     block_on(async {
         for length in [-1, i32::MIN, 101, i32::MAX] {
             let (mut client, mut reader) = reader(100);
-            client.write_all(&length.to_be_bytes()).await.expect("room");
+            client.write_all(&length.to_be_bytes()).await.expect("the stream has capacity");
             assert!(matches!(reader.next().await, Err(FrameError::Length(found)) if found == length));
         }
     });
@@ -63,8 +63,8 @@ fn a_length_that_is_negative_or_too_large_ends_the_connection() {
 fn a_lying_length_allocates_only_for_what_has_come() {
     block_on(async {
         let (mut client, mut reader) = reader(100 * 1024 * 1024);
-        client.write_all(&(100 * 1024 * 1024_i32).to_be_bytes()).await.expect("room");
-        client.write_all(&[7; 1000]).await.expect("room");
+        client.write_all(&(100 * 1024 * 1024_i32).to_be_bytes()).await.expect("the stream has capacity");
+        client.write_all(&[7; 1000]).await.expect("the stream has capacity");
         drop(client);
         assert!(matches!(reader.next().await, Err(FrameError::Truncated)));
         assert!(reader.buffer.capacity() <= 2 * BUFFER_BYTES_MIN, "{} bytes for 1,004", reader.buffer.capacity());
@@ -76,11 +76,11 @@ fn a_length_is_believed_up_to_what_the_last_frame_brought() {
     block_on(async {
         let (mut client, mut reader) = reader(100 * 1024 * 1024);
         let body = vec![7; 40_000];
-        client.write_all(&40_000_i32.to_be_bytes()).await.expect("room");
-        client.write_all(&body).await.expect("room");
+        client.write_all(&40_000_i32.to_be_bytes()).await.expect("the stream has capacity");
+        client.write_all(&body).await.expect("the stream has capacity");
         assert_eq!(reader.next().await.expect("a frame").bytes.len(), body.len());
-        client.write_all(&(100 * 1024 * 1024_i32).to_be_bytes()).await.expect("room");
-        client.write_all(&[7; 1000]).await.expect("room");
+        client.write_all(&(100 * 1024 * 1024_i32).to_be_bytes()).await.expect("the stream has capacity");
+        client.write_all(&[7; 1000]).await.expect("the stream has capacity");
         drop(client);
         assert!(matches!(reader.next().await, Err(FrameError::Truncated)));
         assert!(reader.buffer.capacity() <= 45_000, "{} bytes after a frame of 40,000", reader.buffer.capacity());

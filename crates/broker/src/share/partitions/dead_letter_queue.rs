@@ -87,7 +87,7 @@ impl DeadLetterQueue {
             if !matches!(error, DeadLetterError::Retriable) || tries >= TRIES_MAX {
                 let (group, partition) = (&led.key.group_id, led.partition.name());
                 let offsets = format!("{next}-{}", letters.offsets.end.0 - 1);
-                tracing::error!(%group, %partition, offsets, %error, "records were given up without a dead letter");
+                tracing::error!(%group, %partition, offsets, %error, "records were archived without a dead letter record");
                 return;
             }
             let pause = BACKOFF_MAX.min(BACKOFF_MIN * 2u32.pow(tries - 1));
@@ -122,16 +122,12 @@ impl DeadLetterQueue {
         let dynamic = |key: &str| image.configs.dynamic_broker_value(self.node_id, key).map(str::trim);
         let prefix = dynamic("errors.deadletterqueue.topic.name.prefix").unwrap_or(&self.settings.prefix);
         if name.starts_with("__") || !name.starts_with(prefix) {
-            return refused("its name is not one for dead letters");
+            return refused("its name is internal or lacks the required prefix");
         }
         if let Some(topic) = image.topics.by_name(name) {
             let allows = image.configs.value(&Resource::topic(name), "errors.deadletterqueue.group.enable");
             let is_allowed = allows.is_some_and(|text| text.trim().eq_ignore_ascii_case("true"));
-            return if is_allowed {
-                Ok(topic)
-            } else {
-                refused("errors.deadletterqueue.group.enable of it is not true")
-            };
+            return if is_allowed { Ok(topic) } else { refused("it lacks errors.deadletterqueue.group.enable=true") };
         }
         let creates = dynamic("errors.deadletterqueue.auto.create.topics.enable")
             .map_or(self.settings.creates_topics, |text| text.eq_ignore_ascii_case("true"));
@@ -233,9 +229,9 @@ impl fmt::Display for DeadLetterError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             DeadLetterError::NoTopic(why) => write!(f, "there is no topic for them: {why}"),
-            DeadLetterError::Retriable => f.write_str("no broker could take them"),
-            DeadLetterError::Refused(error) => write!(f, "the broker answered {error:?}"),
-            DeadLetterError::TooLarge => f.write_str("a single one is too large for the topic"),
+            DeadLetterError::Retriable => f.write_str("no broker could accept them"),
+            DeadLetterError::Refused(error) => write!(f, "the broker returned {error:?}"),
+            DeadLetterError::TooLarge => f.write_str("a single record is too large for the topic"),
         }
     }
 }

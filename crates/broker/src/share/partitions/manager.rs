@@ -254,7 +254,7 @@ impl SharePartitions {
             let letters = led.with(|machine| machine.written(&write, outcome.is_ok(), &rules, now));
             this.write_dead_letters(&led, letters.unwrap_or_default());
             if let Err(error) = outcome {
-                tracing::debug!(group = %led.key.group_id, partition = %led.partition.name(), ?error, "not written");
+                tracing::debug!(group = %led.key.group_id, partition = %led.partition.name(), ?error, "share state write failed");
                 if done.is_some() && persistence::is_fenced(error) {
                     this.forget(&led);
                     led.fence();

@@ -56,7 +56,7 @@ impl SharePersister {
             move |coordinator: BrokerId, requests: Vec<ShareStateRequest>| -> env::BoxFuture<Vec<ShareStateAnswer>> {
                 Box::pin(remote_requests::send_all(broker_channel.clone(), coordinator, requests))
             };
-        let remote = RequestBatcher::new(env, "share states elsewhere", Box::new(send));
+        let remote = RequestBatcher::new(env, "share state requests", Box::new(send));
         Self { context: Arc::new(context), remote, creation: Arc::default() }
     }
 

@@ -91,7 +91,7 @@ macro_rules! exchange {
         let versions = <$request as protocol::Request>::KEY.stable_versions();
         let response = $to.call($coordinator, Purpose::ShareCoordinators, &request, versions).await;
         let response = response.inspect_err(|error| {
-            tracing::debug!(coordinator = $coordinator.0, %error, "a share coordinator has not answered");
+            tracing::debug!(coordinator = $coordinator.0, %error, "a request to a share coordinator failed");
         });
         let mut answered = PartitionResults::new();
         for topic in response.ok()?.results {

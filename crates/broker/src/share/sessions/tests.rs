@@ -41,7 +41,7 @@ fn a_session_counts_the_requests_of_both_kinds() {
     assert_eq!(begin(1, &[], &[]), Err(ErrorCode::InvalidShareSessionEpoch));
     assert_eq!(begin(2, &[2], &[0]), Ok(vec![1, 2]));
     assert_eq!(sessions.acknowledge(&key("m"), 2), Err(ErrorCode::InvalidShareSessionEpoch));
-    assert_eq!(begin(0, &[5], &[]), Ok(vec![5]), "it begins anew");
+    assert_eq!(begin(0, &[5], &[]), Ok(vec![5]), "the session is reopened");
     assert_eq!(begin(-1, &[], &[]), Ok(vec![]));
     assert_eq!(sessions.end(&key("m")), Some(vec![id(5)]));
     assert_eq!(begin(-1, &[], &[]), Err(ErrorCode::ShareSessionNotFound));

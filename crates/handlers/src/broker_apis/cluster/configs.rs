@@ -161,5 +161,5 @@ impl RequestOrder {
 }
 
 fn unanswered(error: ErrorCode) -> Close {
-    Close(format!("a change of configs could not be passed on to the controller: {error}"))
+    Close(format!("a change of configs could not be forwarded to the controller: {error}"))
 }

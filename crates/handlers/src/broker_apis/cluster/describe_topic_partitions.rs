@@ -162,6 +162,6 @@ mod tests {
         assert_eq!(described.isr_nodes, [1]);
         assert_eq!((described.eligible_leader_replicas, described.last_known_elr), (Some(vec![2]), Some(vec![3])));
         assert_eq!(described.offline_replicas, [1, 2, 3], "no broker is registered");
-        assert_eq!(described.leader_id, -1, "its leader is away");
+        assert_eq!(described.leader_id, -1, "its leader is offline");
     }
 }

@@ -22,7 +22,7 @@ const FREE: [ApiKey; 8] = [
 fn every_api_has_required_permissions() {
     for served in SERVED.iter().filter(|served| !FREE.contains(&served.key)) {
         let has = |permissions: &[RequiredPermission]| permissions.iter().any(|right| right.api == served.key);
-        assert!(has(OF_BROKERS) || has(OF_CONTROLLERS), "{:?} asks for no right", served.key);
+        assert!(has(OF_BROKERS) || has(OF_CONTROLLERS), "{:?} requires no permission", served.key);
     }
 }
 

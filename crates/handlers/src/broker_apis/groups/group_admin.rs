@@ -95,7 +95,7 @@ async fn forget_shares(call: &Call, groups: &[String]) -> BTreeMap<String, Error
     let begun = match call.send_to_share_group(&groups[0], ShareGroupRequest::Delete(groups.to_vec())).await {
         ShareGroupAnswer::Delete(begun) => begun,
         ShareGroupAnswer::Refused(error) => return groups.iter().map(|group_id| (group_id.clone(), error)).collect(),
-        other => panic!("a ticket got the answer to another request: {other:?}"),
+        other => panic!("the coordinator's response is for another request type: {other:?}"),
     };
     let mut failed = BTreeMap::new();
     for (group_id, partitions) in begun {

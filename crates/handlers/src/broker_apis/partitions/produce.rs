@@ -269,7 +269,7 @@ fn silent(call: &Call, response: &ProduceResponse) -> RequestResult {
 /// Waits until all batches are as safe as `acks` asks, and writes the errors of the others into the response.
 async fn acknowledge(call: &Call, produced: &mut Produced) {
     let clock = &*call.broker.env.clock;
-    let acks = produced.acks.expect("with wrong acks nothing is appended");
+    let acks = produced.acks.expect("nothing is appended with invalid acks");
     acknowledged(&mut produced.waits, acks, clock, clock.now() + produced.timeout).await;
     for (&(topic, partition), appended) in produced.places.iter().zip(&produced.waits) {
         let response = &mut produced.response.responses[topic].partition_responses[partition];

@@ -31,7 +31,7 @@ fn message(error: ErrorCode) -> Option<String> {
     Some(match error {
         ErrorCode::InvalidGroupId => "The group id is invalid.".to_owned(),
         ErrorCode::NonEmptyGroup => "The group is not empty.".to_owned(),
-        _ => format!("The group could not be asked or changed: {}.", error.name()),
+        _ => format!("The group could not be read or changed: {}.", error.name()),
     })
 }
 
@@ -97,7 +97,7 @@ async fn describe_group(
                         ..Default::default()
                     };
                 }
-                other => panic!("a ticket got the answer to another request: {other:?}"),
+                other => panic!("the coordinator's response is for another request type: {other:?}"),
             }
         }
     }
@@ -198,7 +198,7 @@ pub async fn alter(call: Call) -> RequestResult {
         None => match call.send_to_share_group(&group_id, ShareGroupRequest::AlterOffsets(request)).await {
             ShareGroupAnswer::AlterOffsets(response, initialization) => Ok((response, initialization)),
             ShareGroupAnswer::Refused(error) => Err(error),
-            other => panic!("a ticket got the answer to another request: {other:?}"),
+            other => panic!("the coordinator's response is for another request type: {other:?}"),
         },
     };
     let response = match answered {
@@ -286,7 +286,7 @@ pub async fn delete(call: Call) -> RequestResult {
         None => match call.send_to_share_group(&group_id, ShareGroupRequest::DeleteOffsets(request)).await {
             ShareGroupAnswer::DeleteOffsets(partitions, refused) => Ok((partitions, refused)),
             ShareGroupAnswer::Refused(error) => Err(error),
-            other => panic!("a ticket got the answer to another request: {other:?}"),
+            other => panic!("the coordinator's response is for another request type: {other:?}"),
         },
     };
     let ended = match begun {
