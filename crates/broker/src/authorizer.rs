@@ -1,6 +1,5 @@
-//! Who may do what: Kafka's `StandardAuthorizer`. The decision is a function of the metadata, the client and the
-//! request; nothing is remembered, so that a change counts from the next request on. The rights that each API asks for
-//! are in `permissions`.
+//! Authorizes requests by ACLs, like Kafka's `StandardAuthorizer`. Decisions are not cached, so an ACL change applies
+//! from the next request on. The `permissions` module lists what each API requires.
 use std::collections::BTreeSet;
 use std::fmt;
 use std::net::IpAddr;
@@ -18,12 +17,12 @@ use tally::Counter;
 
 use crate::permissions::{self, On, RequiredPermission};
 
-/// Kafka's log has decisions under this name, too: refusals at info, permissions at debug.
+/// The logger name that Kafka also uses: denied operations are logged at INFO, allowed ones at DEBUG.
 const LOGGER: &str = "kafka.authorizer.logger";
 
 #[derive(Default)]
 pub struct Authorizer {
-    /// `super.users`: known before any metadata is, so that controllers can elect.
+    /// `super.users`. They are known before any metadata is loaded, so that controllers can elect a leader.
     pub super_users: BTreeSet<Principal>,
     /// `allow.everyone.if.no.acl.found`
     pub allows_without_acls: bool,
@@ -31,14 +30,14 @@ pub struct Authorizer {
     pub audit: Option<Arc<dyn Audit>>,
 }
 
-/// The number of decisions since the start.
+/// The number of authorization decisions since the node started.
 #[derive(Debug, Default)]
 pub struct DecisionCounts {
     pub allowed: Counter,
     pub denied: Counter,
 }
 
-/// A client, as access control entries name it.
+/// The principal and host of a client, which ACLs are matched against.
 pub struct AclSubject<'c> {
     principal: &'c Principal,
     host: Host,
@@ -50,19 +49,19 @@ impl<'c> AclSubject<'c> {
     }
 }
 
-/// A decision with its reason.
+/// An authorization decision, with the reason for it.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Decision<'a> {
     SuperUser,
     Allowed(&'a AccessControlEntryRecord),
     Denied(&'a AccessControlEntryRecord),
-    /// No entry is about the resource.
+    /// The resource has no ACLs, so `allow.everyone.if.no.acl.found` decides.
     NoAclForResource {
         is_allowed: bool,
     },
-    /// Entries are about the resource, and none about this client and operation.
+    /// The resource has ACLs, but none matches this client and operation.
     NoMatchingAcl,
-    /// This node has not read the entries yet.
+    /// This node has not loaded the ACLs from the metadata log yet.
     Unknown,
 }
 
@@ -109,7 +108,7 @@ impl Authorizer {
         }
     }
 
-    /// Whether there may be a resource of this type that the client has the right to (`Authorizer.authorizeByResourceType`).
+    /// Whether the client may use the operation on any resource of this type (`Authorizer.authorizeByResourceType`).
     pub fn allows_some(
         &self,
         image: &Image,
@@ -117,7 +116,7 @@ impl Authorizer {
         operation: Operation,
         resource: ResourceType,
     ) -> bool {
-        // Kafka begins with some name, too. The name stands for all that no entry names.
+        // Like Kafka, first try an arbitrary name, which represents all resources that no ACL names.
         match self.rule(image, who, operation, (resource, "hardcode")) {
             Decision::Unknown => false,
             decision if decision.is_allowed() => true,
@@ -126,7 +125,7 @@ impl Authorizer {
     }
 }
 
-/// The entries that name the client or everybody, and the client's host.
+/// Returns the ACLs that match the client's principal (or the wildcard principal) and its host.
 fn of_client<'a>(
     entries: &'a [Arc<AccessControlEntryRecord>],
     who: &AclSubject<'_>,
@@ -137,7 +136,7 @@ fn of_client<'a>(
     named.filter(|entry| who.host.is_meant_by(&entry.host)).map(|entry| &**entry)
 }
 
-/// Whether a pattern allows something that no prohibition covers.
+/// Whether some ALLOW ACL has a resource pattern that no DENY ACL covers completely.
 fn has_some(acls: &Acls, who: &AclSubject<'_>, operation: Operation, resource: ResourceType) -> bool {
     let (mut allowed, mut denied) = (BTreeSet::new(), BTreeSet::new());
     for (pattern, name, entries) in acls.of_type(resource) {
@@ -161,25 +160,25 @@ fn has_some(acls: &Acls, who: &AclSubject<'_>, operation: Operation, resource: R
     !denied.contains(&everything) && (allowed.contains(&everything) || !allowed.iter().all(is_denied))
 }
 
-/// A request whose rights are checked.
+/// Everything that is needed to authorize one request.
 pub struct AuthorizationContext<'c> {
     pub authorizer: &'c Authorizer,
     pub image: Arc<Image>,
     pub who: AclSubject<'c>,
-    /// API and version.
+    /// The API key and version of the request.
     pub request: (ApiKey, i16),
-    /// The rights that this node asks for.
+    /// The table of required permissions that applies: the broker's or the controller's.
     pub permissions: &'static [RequiredPermission],
 }
 
 impl AuthorizationContext<'_> {
-    /// Checks that the client has the right that its request needs on such a resource. `operation` is given if the
-    /// request needs several. The error is for the answer.
+    /// Checks the permission that the request needs on the resource, and returns the error code for the response.
+    /// `operation` selects the permission if the API needs several.
     pub fn check(&self, operation: Option<Operation>, on: On<'_>) -> Result<(), ErrorCode> {
         self.authorize(operation, on, true)
     }
 
-    /// Whether the client has the right on a resource that it has not named.
+    /// Like `check`, for a resource that the client did not name in its request. A denial is not audited.
     pub fn finds(&self, operation: Option<Operation>, on: On<'_>) -> bool {
         self.authorize(operation, on, false).is_ok()
     }
@@ -199,7 +198,7 @@ impl AuthorizationContext<'_> {
         }
     }
 
-    /// Whether the client may write to any topic at all.
+    /// Whether the client may write to at least one topic.
     pub fn writes_somewhere(&self) -> bool {
         self.authorizer.allows_some(&self.image, &self.who, Operation::Write, ResourceType::Topic)
     }
@@ -231,11 +230,11 @@ impl AuthorizationContext<'_> {
     }
 }
 
-/// The answer if the client has not asked which operations it may use.
+/// The value of an "authorized operations" field if the client did not request it.
 pub const OPERATIONS_OMITTED: i32 = i32::MIN;
 
-/// All that a client may do with a resource, as bits of Kafka's `AclOperation` codes. Without an authorizer that is
-/// everything.
+/// Returns the operations that a client may use on a resource, as a bit field of Kafka's `AclOperation` codes. Without
+/// an authorizer, all operations are allowed.
 pub fn operations(authorization: Option<&AuthorizationContext<'_>>, on: On<'_>) -> i32 {
     let resource = on.resource();
     let may = |operation: &&Operation| {
@@ -246,7 +245,7 @@ pub fn operations(authorization: Option<&AuthorizationContext<'_>>, on: On<'_>) 
     resource.0.operations().iter().filter(may).fold(0, |bits, operation| bits | 1 << operation.code())
 }
 
-/// All that a client may do with the cluster: nothing for a client that may not even describe it.
+/// Returns the authorized operations on the cluster. There are none for a client that may not describe the cluster.
 pub fn cluster_operations(authorization: Option<&AuthorizationContext<'_>>, is_asked: bool) -> i32 {
     let may_describe = || {
         authorization.is_none_or(|authorization| authorization.check(Some(Operation::Describe), On::Cluster).is_ok())
@@ -258,7 +257,7 @@ pub fn cluster_operations(authorization: Option<&AuthorizationContext<'_>>, is_a
     }
 }
 
-/// A decision in the words of Kafka's log, for programs that read it.
+/// Formats a decision exactly as Kafka's authorizer log does, for tools that parse that log.
 struct DecisionLogLine<'t> {
     authorization: &'t AuthorizationContext<'t>,
     operation: Operation,

@@ -1,5 +1,5 @@
-//! Topics that are being created because somebody has asked for their metadata, each once at a time
-//! (Kafka's `AutoTopicCreationManager`). The controller creates them.
+//! Tracks the topics that are being created automatically, and sends CreateTopics for them to the controller, like
+//! Kafka's `AutoTopicCreationManager`.
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -14,28 +14,27 @@ use crate::channels::controller_channel::ControllerChannel;
 use crate::logging_rate_limit::LogLimit;
 use crate::peer::Requester;
 
-/// The most topics that are created at a time. Clients ask again for others.
+/// The maximum number of topics that are being created at a time. Clients retry for the others.
 const NAMES_MAX: usize = 10_000;
 
-/// The most topics for which a refusal is kept, as in Kafka.
+/// The maximum number of cached creation errors, as in Kafka.
 const REFUSALS_MAX: usize = 1_000;
 
-/// How long after the beginning of its creation requests wait for an internal topic. Kafka does not wait at all, and its
-/// clients ask again.
+/// How long requests wait for an internal topic after its creation began. Kafka does not wait; its clients retry.
 pub const INTERNAL_TOPIC_WAIT: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Default)]
 pub struct AutoCreation {
-    /// The topics that are being created, and since when.
+    /// The topics that are being created, each with the time at which its creation began.
     names: Mutex<BTreeMap<String, Instant>>,
     has_ended: Notify,
-    /// Why topics could not be made, and until when clients are told so instead of a new attempt.
+    /// The cached creation errors by topic, each with its expiry. Creation is not retried until then.
     refusals: Mutex<BTreeMap<String, (Instant, String)>>,
     pub warnings: LogLimit,
 }
 
 impl AutoCreation {
-    /// Returns the names that are to be created now. `ended` must be called with them afterwards.
+    /// Marks topics as being created, and returns those that were not yet. The caller must pass them to `ended` later.
     pub fn begin<'n>(&self, names: impl Iterator<Item = &'n str>, now: Instant) -> Vec<String> {
         let mut under_way = self.names.lock();
         let mut begun = Vec::new();
@@ -48,7 +47,7 @@ impl AutoCreation {
         begun
     }
 
-    /// The names of topics that could not be made lately, with the reason.
+    /// Returns those of the topics whose creation has failed recently, with the reason.
     pub fn refusals<'n>(&self, names: impl Iterator<Item = &'n str>, now: Instant) -> BTreeMap<&'n str, String> {
         let refusals = self.refusals.lock();
         let refusal =
@@ -81,7 +80,7 @@ impl AutoCreation {
         self.has_ended.notify_waiters();
     }
 
-    /// Ready when none of these topics is being created any more.
+    /// Waits until none of these topics is being created any more.
     pub async fn until_ended(&self, names: &BTreeSet<&str>) {
         loop {
             let mut has_ended = std::pin::pin!(self.has_ended.notified());
@@ -94,10 +93,10 @@ impl AutoCreation {
     }
 }
 
-/// How the topics of the coordinators are made when they are first needed, and the topics of clients.
+/// The settings with which internal topics and client topics are created automatically.
 #[derive(Clone, Copy, Debug)]
 pub struct InternalTopics {
-    /// `num.partitions`, if this broker's configuration sets it. Otherwise the controller's value counts.
+    /// `num.partitions`, if this broker's configuration sets it. Otherwise the controller's value applies.
     pub default_partitions: Option<i32>,
     /// `default.replication.factor`, if this broker's configuration sets it.
     pub default_replication_factor: Option<i16>,
@@ -114,11 +113,11 @@ pub struct InternalTopics {
     pub transactions_min_isr: i32,
 }
 
-/// The version of `CreateTopics`. From 6 on a quota of changes refuses, and nobody would hear of that.
+/// The CreateTopics version. From version 6 the controller mutation quota could reject the request unnoticed.
 const VERSION: i16 = 5;
 const TIMEOUT_MS: i32 = 30_000;
 
-/// What is needed to ask the controller for topics. Topics that could not be created are logged.
+/// Sends CreateTopics requests to the controller, and logs the topics that could not be created.
 pub struct Creator<'a> {
     pub controller_channel: &'a ControllerChannel,
     pub internal: &'a InternalTopics,
@@ -132,7 +131,7 @@ impl Creator<'_> {
         self.create_these(topics, client_id, requester).await;
     }
 
-    /// Returns the topics that failed, with the reason.
+    /// Creates the topics, and returns those that failed, with the reason.
     pub async fn create_these(
         &self,
         topics: Vec<CreatableTopic>,
@@ -163,7 +162,8 @@ impl Creator<'_> {
     }
 }
 
-/// Kafka's `DefaultAutoTopicCreationManager.creatableTopic`.
+/// Returns the partitions, replication factor and configs of a topic
+/// (`DefaultAutoTopicCreationManager.creatableTopic`).
 fn wanted(internal: &InternalTopics, name: &str) -> CreatableTopic {
     let topic = |partitions: i32, factor: i16, configs: &[(&str, String)]| {
         let config = |(name, value): &(&str, String)| CreatableTopicConfig {
@@ -246,7 +246,7 @@ mod tests {
         assert_eq!(configs, ["cleanup.policy=compact", "compression.type=producer", "segment.bytes=104857600"]);
         let (partitions, factor, configs) = shape("__share_group_state");
         assert_eq!((partitions, factor), (30, 1));
-        // Old states are deleted by the coordinator, and by nobody else.
+        // Only the share coordinator deletes old share states, so time-based retention is off.
         assert!(
             configs.contains(&"cleanup.policy=delete".to_owned()) && configs.contains(&"retention.ms=-1".to_owned())
         );

@@ -1,5 +1,4 @@
-//! What the APIs of one node work on: its image of the cluster, its partitions, its groups, the controller. Put together
-//! by `node`; knows no socket.
+//! The `Broker` struct, which gives request handlers the metadata, replicas and coordinators of this node.
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -38,12 +37,12 @@ pub struct Broker {
     pub env: Env,
     pub node_id: BrokerId,
     pub cluster_id: String,
-    /// This node's view of the metadata, and its controller while it is the active one.
+    /// This node's view of the cluster metadata, and its controller while that is the active one.
     pub controller: Handle,
     pub controller_channel: Arc<ControllerChannel>,
     pub quorum: Quorum,
     pub replicas: Arc<Replicas>,
-    /// `None`: everybody may do everything.
+    /// The ACL authorizer. If there is none, all requests are allowed.
     pub authorizer: Option<Arc<Authorizer>>,
     pub audit: Option<Arc<dyn Audit>>,
     pub groups: GroupCoordinators,
@@ -62,14 +61,14 @@ pub struct Broker {
     pub telemetry: Arc<Telemetry>,
     pub auto_creation: AutoCreation,
     pub suspected_brokers: Arc<SuspectedBrokers>,
-    /// Times of requests, by the place of their API in `SERVED`.
+    /// Request latencies, indexed by the position of the API in the table of served APIs.
     pub request_times: RequestTimes,
-    /// Errors in answers, by the place of their API in `SERVED`.
+    /// Error codes in responses, indexed by the position of the API in the table of served APIs.
     pub error_counts: ErrorCounts,
     pub settings: Settings,
 }
 
-/// What the APIs must know of the node's configuration. Comments give Kafka's names where they differ.
+/// The broker configs that request handlers need.
 #[derive(Clone, Debug)]
 pub struct Settings {
     pub auto_create_topics: bool,
@@ -86,7 +85,7 @@ pub struct Settings {
     pub request_partitions_max: usize,
 }
 
-/// Where a client reaches a node.
+/// The advertised address and the rack of a broker.
 pub struct NodeAddress {
     pub host: String,
     pub port: i32,
@@ -99,18 +98,18 @@ impl Broker {
         self.controller.image()
     }
 
-    /// The image, once it knows what has become of brokers whose process has just ended. `concerns` says whether those
-    /// brokers matter.
+    /// Returns the metadata image, after a short wait for new leaders if a broker is suspected to have died. `concerns`
+    /// tells whether the suspected brokers matter to the request.
     pub async fn settled_image(&self, concerns: impl Fn(&Image, &dyn Fn(BrokerId) -> bool) -> bool) -> Arc<Image> {
         self.suspected_brokers.settled(&*self.env.clock, || self.image(), concerns).await
     }
 
-    /// The epoch of this node's registration in the metadata; -1 before there is one.
+    /// Returns this broker's broker epoch, or -1 before it is registered.
     pub fn epoch(&self) -> i64 {
         self.image().brokers.find(self.node_id).map_or(-1, |broker| broker.epoch)
     }
 
-    /// The address of a node for clients of this listener.
+    /// Returns the address that a broker advertises for this listener.
     pub fn endpoint_of(&self, node: BrokerId, listener: &str) -> Option<NodeAddress> {
         let image = self.image();
         let broker = image.brokers.find(node)?;
@@ -118,14 +117,14 @@ impl Broker {
         Some(NodeAddress { host, port: port.into(), rack: broker.rack.clone() })
     }
 
-    /// The replica of a partition that the cluster knows; the error if it does not, or if it is not on this node.
+    /// Returns the local replica of a partition, or the error code if the partition is unknown or not hosted here.
     pub fn partition(&self, topic: &str, index: i32) -> Result<Arc<Partition>, ErrorCode> {
         let image = self.image();
         let topic = image.topics.by_name(topic).ok_or(ErrorCode::UnknownTopicOrPartition)?;
         self.partition_of(topic, index)
     }
 
-    /// The replica of a partition of a topic that was found already.
+    /// Like `partition`, for a topic that has already been looked up in the metadata.
     #[inline]
     pub fn partition_of(&self, topic: &Topic, index: i32) -> Result<Arc<Partition>, ErrorCode> {
         match topic.partitions.find(index) {
@@ -134,7 +133,7 @@ impl Broker {
         }
     }
 
-    /// The replica of a partition, if it is on this node (`ReplicaManager.getPartitionOrError`).
+    /// Returns the local replica of a partition (`ReplicaManager.getPartitionOrError`).
     #[inline]
     pub fn replica(&self, topic: &str, index: i32) -> Result<Arc<Partition>, ErrorCode> {
         match self.replicas.partition(topic, index) {

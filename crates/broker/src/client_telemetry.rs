@@ -1,6 +1,5 @@
-//! Which of its metrics a client is asked for, and when it may tell them (KIP-714): rules of Kafka's
-//! `ClientMetricsManager`. There is no receiver: metrics that clients push go nowhere, as with Kafka without a
-//! receiver.
+//! Client metrics subscriptions and push validation (KIP-714), like Kafka's `ClientMetricsManager`. Pushed metrics are
+//! discarded, as in Kafka without a telemetry receiver plugin.
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -12,11 +11,11 @@ use protocol::{ErrorCode, Uuid};
 use record::{Compression, Decompressor};
 use rustc_hash::{FxHashMap, FxHasher};
 
-/// The most clients that are remembered. The longest silent is forgotten first.
+/// The maximum number of cached client instances. The least recently used one is evicted first.
 const INSTANCES_MAX: usize = 16_384;
-/// A client is forgotten after this silence, or after three of its intervals where that is longer.
+/// A client instance expires after this idle time, or after three push intervals if that is longer.
 const IDLE_MAX: Duration = Duration::from_secs(60);
-/// Ids that no client has (`Uuid.RESERVED`).
+/// The ids that are not valid as a client instance id (Kafka's `Uuid.RESERVED`).
 const RESERVED: [Uuid; 2] = [Uuid::ZERO, Uuid::METADATA_TOPIC];
 
 pub struct Telemetry {
@@ -28,14 +27,14 @@ pub struct Telemetry {
 #[derive(Default)]
 struct ClientInstances {
     instances: FxHashMap<Uuid, Instance>,
-    /// Instances by when they were last heard of.
+    /// The client instance ids, from the least to the most recently used.
     order: BTreeMap<u64, Uuid>,
     heard: u64,
-    /// Grows whenever a subscription changes.
+    /// Incremented whenever a client metrics subscription changes.
     version: u64,
 }
 
-/// A client that has asked for its subscription.
+/// The telemetry state of one client instance.
 struct Instance {
     client: ClientAttributes,
     subscribed: Subscribed,
@@ -44,20 +43,20 @@ struct Instance {
     subscribed_at: Option<Instant>,
     pushed_at: Option<Instant>,
     is_terminating: bool,
-    /// Why its last push was refused.
+    /// The error with which the instance's last PushTelemetry request was rejected.
     refused: Option<ErrorCode>,
     heard: u64,
     heard_at: Instant,
 }
 
-/// The last instance that was made for a connection. It is forgotten with the connection.
+/// Holds the id of the last client instance created on a connection, so that it is removed when the connection closes.
 #[derive(Default)]
 pub struct TelemetrySlot(Mutex<Option<Uuid>>);
 
-/// What is known of a client, by the names that subscriptions have for it.
+/// The attributes of a client that a subscription's `match` patterns can refer to, such as `client_id`.
 pub type ClientAttributes = BTreeMap<&'static str, String>;
 
-/// What a client is to send.
+/// The metrics that a client must push and the push interval, with the id of that subscription.
 #[derive(Clone, Debug)]
 pub struct Subscription {
     pub id: i32,
@@ -87,12 +86,12 @@ impl Telemetry {
         self.bytes_max
     }
 
-    /// A subscription was set, or changed, or is gone.
+    /// Invalidates the cached subscriptions of all instances, after one was added, changed or deleted.
     pub fn subscriptions_changed(&self) {
         self.state.lock().version += 1;
     }
 
-    /// Answers GetTelemetrySubscriptions.
+    /// Handles a GetTelemetrySubscriptions request.
     pub fn subscription(&self, client: Client<'_>, configs: &Configs, now: Instant) -> Result<Subscription, ErrorCode> {
         let mut state = self.state.lock();
         let instance = state.instance(client, configs, now);
@@ -105,7 +104,7 @@ impl Telemetry {
         Ok(Subscription { id: instance.subscription_id, subscribed: instance.subscribed.clone() })
     }
 
-    /// Answers PushTelemetry.
+    /// Handles a PushTelemetry request.
     pub fn push(&self, client: Client<'_>, push: &Push<'_>, configs: &Configs, now: Instant) -> Result<(), ErrorCode> {
         if RESERVED.contains(&client.id) {
             return Err(ErrorCode::InvalidRequest);
@@ -121,7 +120,7 @@ impl Telemetry {
         self.read(pushed?, push.metrics)
     }
 
-    /// Checks that metrics can be decompressed, as a receiver must. They may be as long as uncompressed ones.
+    /// Checks that the pushed metrics can be decompressed within `telemetry.max.bytes`.
     fn read(&self, compression: Compression, metrics: &[u8]) -> Result<(), ErrorCode> {
         if compression == Compression::None || metrics.is_empty() {
             return Ok(());
@@ -130,7 +129,7 @@ impl Telemetry {
         read.map_err(|_| ErrorCode::InvalidRecord)
     }
 
-    /// Forgets a client whose connection has ended.
+    /// Removes the client instance of a connection that has closed.
     pub fn forget(&self, telemetry_slot: &TelemetrySlot) {
         if let Some(id) = telemetry_slot.0.lock().take() {
             self.state.lock().remove(id);
@@ -146,7 +145,7 @@ impl ClientInstances {
             Some(known) if known.version == self.version => known,
             known => {
                 *telemetry_slot.0.lock() = Some(id);
-                // The instance is judged anew, by what was known of the client at first.
+                // The subscriptions are matched again, against the attributes that the client had at first.
                 Instance::new(id, known.map_or(attributes, |known| known.client), configs, self.version, now)
             }
         };
@@ -198,19 +197,19 @@ impl Instance {
         self.subscribed_at.max(self.pushed_at).is_none_or(|last| now.since(last) >= self.interval())
     }
 
-    /// Whether the last push was refused because the client did not know its subscription.
+    /// Whether the last push was rejected in a way that makes the client request its subscription again.
     fn must_get_subscription(&self) -> bool {
         matches!(self.refused, Some(ErrorCode::UnknownSubscriptionId | ErrorCode::UnsupportedCompressionType))
     }
 
-    /// Whether the client may push. It may at once after it has asked, since clients do not wait a whole interval then.
+    /// Whether a push is allowed now. The first one after GetTelemetrySubscriptions need not wait a whole interval.
     fn may_push(&self, now: Instant) -> bool {
         self.subscribed_at > self.pushed_at || self.pushed_at.is_none_or(|last| now.since(last) >= self.interval())
     }
 
     fn push(&mut self, push: &Push<'_>, bytes_max: usize, now: Instant) -> Result<Compression, ErrorCode> {
         if self.is_terminating {
-            return Err(ErrorCode::InvalidRequest); // The client has said that its last push was the last.
+            return Err(ErrorCode::InvalidRequest); // The client has already sent its terminating push.
         }
         match self.may_push(now) {
             true => self.pushed_at = Some(now),
@@ -229,7 +228,7 @@ impl Instance {
     }
 }
 
-/// The id of a subscription. It changes with the subscription: clients ask anew when their id is not known.
+/// Hashes a subscription into its id. When the id changes, the client requests the subscription again.
 fn subscription_id(id: Uuid, subscribed: &Subscribed) -> i32 {
     use std::hash::{Hash, Hasher};
     let mut hasher = FxHasher::default();

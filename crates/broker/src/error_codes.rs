@@ -1,4 +1,4 @@
-//! Maps the errors of the lower layers to Kafka's codes, with one exhaustive match per error.
+//! Maps the errors of the storage and replication layers to Kafka's error codes.
 use protocol::ErrorCode;
 use replication::partition::{AppendError, ReadError};
 use storage::producer_state::ProducerError;
@@ -15,13 +15,12 @@ pub fn of_append(error: &AppendError) -> ErrorCode {
     }
 }
 
-/// Whether a Produce counts as failed. What clients meet in the course of things does not count
-/// (`ReplicaManager.appendRecordsToLeader`).
+/// Whether an error counts in the failed produce requests metric. As in Kafka, routine errors do not.
 pub fn is_failed_produce(error: ErrorCode) -> bool {
     error != ErrorCode::CorruptMessage && is_failed_fetch(error)
 }
 
-/// Whether a Fetch counts as failed (`ReplicaManager.readFromLog`).
+/// Whether an error counts in the failed fetch requests metric (`ReplicaManager.readFromLog`).
 pub fn is_failed_fetch(error: ErrorCode) -> bool {
     !matches!(
         error,
@@ -87,8 +86,8 @@ pub fn of_log_read(error: &storage::ReadError) -> ErrorCode {
     match error {
         storage::ReadError::Deleted => ErrorCode::NotLeaderOrFollower,
         storage::ReadError::OutOfRange { .. } => ErrorCode::OffsetOutOfRange,
-        // This is Kafka's CorruptRecordException. Consumers tell the application, which may seek past the damage; after
-        // KAFKA_STORAGE_ERROR they would retry for ever.
+        // Consumers report CORRUPT_MESSAGE to the application, which may seek past the damage. They would retry
+        // KAFKA_STORAGE_ERROR forever.
         storage::ReadError::Corrupt { .. } | storage::ReadError::Faulty { .. } => ErrorCode::CorruptMessage,
         storage::ReadError::Cold | storage::ReadError::Io(_) | storage::ReadError::Offline => {
             ErrorCode::KafkaStorageError

@@ -1,5 +1,5 @@
-//! Incremental fetch sessions (KIP-227): what a client asked for last time, and what it was told, so that neither is said
-//! again. The rules are those of Kafka's `FetchManager`, `FetchSession` and `FetchSessionCacheShard`. Reads no log.
+//! Incremental fetch sessions (KIP-227), like Kafka's `FetchManager` and `FetchSessionCacheShard`. A session caches the
+//! last request and response of each partition, so that unchanged partitions can be left out of both.
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,7 +8,7 @@ use env::{Instant, Rng};
 use parking_lot::Mutex;
 use protocol::{ErrorCode, Uuid};
 
-/// All sessions of a broker: at most `max.incremental.fetch.session.cache.slots`.
+/// The fetch session cache of a broker. It holds at most `max.incremental.fetch.session.cache.slots` sessions.
 pub struct FetchSessions {
     slots_max: usize,
     state: Mutex<SessionCache>,
@@ -25,7 +25,7 @@ struct Session {
     is_follower: bool,
     created_at: Instant,
     used_at: Instant,
-    /// Partitions in the order in which they are served. One that had records goes to the end.
+    /// The partitions in the order in which they are read. A partition that returned records moves to the end.
     order: BTreeMap<u64, PartitionKey>,
     next_place: u64,
     partitions: BTreeMap<PartitionKey, CachedPartition>,
@@ -35,12 +35,12 @@ struct CachedPartition {
     place: u64,
     request: PartitionRequest,
     topic: Option<Arc<str>>,
-    /// The high watermark that the client was told last; -1 if none, or after an error.
+    /// The high watermark in the last response, or -1 if there was none or it was an error.
     high_watermark: i64,
     log_start_offset: i64,
 }
 
-/// A partition as the client names it. From version 13 on that is by id.
+/// A partition as a Fetch request names it: by topic name, or from version 13 by topic id.
 #[derive(Clone, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub struct PartitionKey {
     pub topic: TopicKey,
@@ -57,11 +57,11 @@ pub enum TopicKey {
 pub struct RequestedPartition {
     pub key: PartitionKey,
     pub request: PartitionRequest,
-    /// The name of the topic with this id, if the session has ever known it: the topic may be gone by now.
+    /// The topic name that the session has cached for this topic id. The topic may have been deleted since.
     pub topic: Option<Arc<str>>,
 }
 
-/// What the client wants of a partition.
+/// The fetch parameters of one partition.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct PartitionRequest {
     pub fetch_offset: i64,
@@ -71,18 +71,18 @@ pub struct PartitionRequest {
     pub log_start_offset: i64,
 }
 
-/// What the answer says of a partition, as far as a session must know.
+/// The fields of a partition's response that decide whether an incremental response must include it.
 #[derive(Clone, Copy, Debug)]
 pub struct PartitionResult {
     pub has_records: bool,
     pub high_watermark: i64,
     pub log_start_offset: i64,
     pub error: bool,
-    /// The answer has a preferred read replica or a diverging epoch, which must be told in any case.
+    /// Whether the response has a preferred read replica or a diverging epoch, and so must include the partition.
     pub must_respond: bool,
 }
 
-/// The session fields of a request.
+/// The fields of a Fetch request that concern its session.
 pub struct SessionRequest {
     pub session_id: i32,
     pub session_epoch: i32,
@@ -92,7 +92,7 @@ pub struct SessionRequest {
     pub forgotten: Vec<PartitionKey>,
 }
 
-/// What is fetched, and how it will be answered.
+/// The partitions to fetch, and whether the fetch is sessionless, full or incremental.
 pub struct FetchContext {
     kind: FetchKind,
     pub partitions: Vec<RequestedPartition>,
@@ -104,28 +104,28 @@ enum FetchKind {
     Incremental { session_id: i32, epoch: i32 },
 }
 
-/// What goes into the response besides the partitions.
+/// The top-level error code and session id of a Fetch response.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct SessionResult {
     pub error: ErrorCode,
     pub session_id: i32,
 }
 
-/// A partition of the context with its answer, in their order.
+/// A fetched partition with its request and its result.
 pub struct FetchedPartition<'a> {
     pub key: &'a PartitionKey,
     pub request: &'a PartitionRequest,
     /// The name of the topic, if the topic exists.
     pub topic: Option<&'a Arc<str>>,
     pub answer: PartitionResult,
-    /// Whether the response names the partition. [`FetchSessions::finish`] sets this.
+    /// Whether the response includes the partition. [`FetchSessions::finish`] sets this.
     pub in_response: &'a mut bool,
 }
 
 const NO_SESSION: i32 = 0;
 const EPOCH_INITIAL: i32 = 0;
 const EPOCH_FINAL: i32 = -1;
-/// A session younger than this makes room for nobody (`min.incremental.fetch.session.eviction.ms`).
+/// An active session younger than this is not evicted (`min.incremental.fetch.session.eviction.ms`).
 const EVICTION_AGE: Duration = Duration::from_secs(120);
 
 impl FetchSessions {
@@ -141,7 +141,7 @@ impl FetchSessions {
         self.len() == 0
     }
 
-    /// Finds out what a request is for. An error answers the whole request.
+    /// Resolves a request against its session and returns the partitions to fetch. An error fails the whole request.
     pub fn begin(&self, request: SessionRequest, now: Instant) -> Result<FetchContext, ErrorCode> {
         let mut state = self.state.lock();
         match request.session_epoch {
@@ -158,7 +158,7 @@ impl FetchSessions {
         }
     }
 
-    /// Decides which partitions the response names, and remembers what the client is told.
+    /// Decides which partitions the response includes, and caches their results in the session.
     pub fn finish<'a>(
         &self,
         context: &FetchContext,
@@ -198,7 +198,7 @@ impl FetchSessions {
         }
     }
 
-    /// Answers nothing of what was read, as the client is over its quota: the session is told nothing, and none begins.
+    /// Finishes a throttled fetch, whose response has no partitions. No session is created or updated.
     pub fn finish_throttled(&self, context: &FetchContext) -> SessionResult {
         match context.kind {
             FetchKind::Sessionless | FetchKind::Full { .. } => {
@@ -235,19 +235,19 @@ impl SessionCache {
         Ok(FetchContext { kind: FetchKind::Incremental { session_id, epoch }, partitions })
     }
 
-    /// The session's fields in the answer. With an error the answer names no partition.
+    /// Checks that the session is still at this epoch. With an error, the response includes no partitions.
     #[inline]
     fn of_incremental(&self, session_id: i32, epoch: i32) -> SessionResult {
         match self.sessions.get(&session_id) {
             Some(session) if session.epoch == epoch => SessionResult { error: ErrorCode::None, session_id },
-            // Another request of the same session came in between.
+            // Another request of the same session has arrived while this one was waiting.
             Some(_) => SessionResult { error: ErrorCode::InvalidFetchSessionEpoch, session_id },
             None => SessionResult { error: ErrorCode::FetchSessionIdNotFound, session_id: NO_SESSION },
         }
     }
 
-    /// Whether a session of `size` partitions fits, if need be in the place of another: one that is stale, or one that is
-    /// worth less and not too young.
+    /// Whether a new session of `size` partitions fits into the cache. If necessary, this evicts a stale session, or an
+    /// old enough session of lower priority.
     fn make_space(&mut self, slots_max: usize, is_follower: bool, size: usize, now: Instant) -> bool {
         if self.sessions.len() < slots_max {
             return true;
@@ -257,7 +257,7 @@ impl SessionCache {
             self.sessions.iter().filter(|(_, session)| old(session.used_at)).min_by_key(|(_, session)| session.used_at);
         let victim = stale.map(|(id, _)| *id).or_else(|| {
             let worth = |session: &Session| (session.is_follower, session.partitions.len());
-            // Kafka looks at a session's age whenever it is used, and never in between.
+            // Kafka re-evaluates a session's age only when the session is used.
             let was_old = |session: &Session| session.used_at.since(session.created_at) > EVICTION_AGE;
             let evictable = |session: &Session| was_old(session) || (is_follower && !session.is_follower);
             let candidates = self.sessions.iter().filter(|(_, session)| evictable(session));
@@ -320,8 +320,8 @@ impl Session {
         self.partitions.insert(key.clone(), cached);
     }
 
-    /// Whether the answer says anything new. A partition that had records goes to the end, so that all are served in
-    /// turn.
+    /// Caches a partition's result, and returns whether the response must include it. A partition that returned records
+    /// moves to the end of the order, so that no partition starves.
     #[inline]
     fn update_result(&mut self, answered: &FetchedPartition<'_>) -> bool {
         let FetchedPartition { key, answer, .. } = answered;
@@ -349,7 +349,7 @@ impl CachedPartition {
             self.topic = answered.topic.cloned();
         }
         let answer = &answered.answer;
-        // After an error the next answer is new, whatever it says.
+        // After an error, the next response must include the partition whatever its high watermark is.
         self.high_watermark = if answer.error { -1 } else { answer.high_watermark };
         self.log_start_offset = answer.log_start_offset;
     }

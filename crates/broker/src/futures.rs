@@ -1,12 +1,12 @@
-//! Several things that wait, side by side within one task; and a task that lets others run.
+//! Helpers for async tasks: running several futures concurrently in one task, and yielding to other tasks.
 use std::future::poll_fn;
 use std::pin::Pin;
 use std::task::Poll;
 
-/// Futures for [`join_all`]: at most some thousand, as each is polled whenever one may go on.
+/// A future for [`join_all`]. Pass a few thousand at most, because all are polled whenever one wakes.
 pub type BoxedFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
-/// Lets others run before it goes on.
+/// Yields once, so that other tasks can run.
 pub async fn yield_now() {
     let mut has_waited = false;
     poll_fn(|context| {
@@ -19,7 +19,8 @@ pub async fn yield_now() {
     .await;
 }
 
-/// Runs futures side by side. Returns their outputs in order.
+/// Runs futures concurrently and returns their outputs in order. Unlike `futures_util`'s version, it always polls them
+/// in index order, however many there are.
 pub async fn join_all<T: Unpin>(mut futures: Vec<BoxedFuture<'_, T>>) -> Vec<T> {
     let mut done: Vec<Option<T>> = futures.iter().map(|_| None).collect();
     poll_fn(|context| {

@@ -1,5 +1,5 @@
-//! The groups of this node: one coordinator for each partition of `__consumer_offsets` that it leads. Their rules are
-//! in `coordinator::group`.
+//! Runs a group coordinator for each partition of `__consumer_offsets` that this broker leads. The group logic itself
+//! is in `coordinator::group`.
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -29,18 +29,18 @@ pub const OFFSETS_TOPIC: &str = "__consumer_offsets";
 
 type StateMachine = GroupShard<oneshot::Sender<GroupAnswer>>;
 
-/// The group coordinators of this node. All clones share them.
+/// The group coordinators of this broker. Clones share the same coordinators.
 #[derive(Clone)]
 pub struct GroupCoordinators {
     host: CoordinatorHost<StateMachine>,
-    /// The metadata that new coordinators begin with.
+    /// The latest metadata image, with which a newly loaded coordinator starts.
     image: Arc<Mutex<Arc<Image>>>,
     serves_consumer_protocol: bool,
     serves_streams_protocol: bool,
 }
 
 impl GroupCoordinators {
-    /// `persister` tells the share coordinators where groups begin.
+    /// `persister` initializes the state of share partitions at the share coordinators.
     pub fn new(env: Env, replicas: Arc<Replicas>, config: GroupConfig, persister: SharePersister) -> Self {
         let GroupConfig { serves_consumer_protocol, serves_streams_protocol, .. } = config;
         let (config, rng, image) = (Arc::new(config), env.rng.clone(), Arc::<Mutex<Arc<Image>>>::default());
@@ -77,8 +77,7 @@ impl GroupCoordinators {
         self.serves_streams_protocol
     }
 
-    /// Takes in a change of the cluster: which partitions of the offsets topic this node leads, and which topics are
-    /// gone.
+    /// Applies a metadata update: deleted topics, leadership of `__consumer_offsets`, and changes that affect groups.
     pub fn apply(&self, update: &Update) {
         for topic in update.delta.topics_deleted.iter().filter(|topic| &*topic.name != OFFSETS_TOPIC) {
             let deleted = [DeletedTopic { name: topic.name.to_string(), id: Uuid(topic.id.0) }];
@@ -95,7 +94,7 @@ impl GroupCoordinators {
         }
     }
 
-    /// Asks the coordinator of a group; the answer may take as long as a rebalance.
+    /// Sends a request to the coordinator of a group. The response may take as long as a rebalance.
     pub async fn request(&self, group_id: &str, caller: &Caller, request: GroupRequest) -> GroupAnswer {
         match self.host.shard_of(group_id) {
             Some(shard) => self.submit(&shard, caller, request).await,
@@ -103,7 +102,7 @@ impl GroupCoordinators {
         }
     }
 
-    /// Asks every coordinator of this node the same.
+    /// Sends the same request to every group coordinator on this broker.
     pub async fn request_all(&self, caller: &Caller, request: GroupRequest) -> Vec<GroupAnswer> {
         let shards = self.host.shards();
         let mut answers = Vec::with_capacity(shards.len());
@@ -120,7 +119,7 @@ impl GroupCoordinators {
         asked.await.unwrap_or(refused)
     }
 
-    /// Tells a partition of the offsets topic how a transaction has ended: its offsets count now, or never will.
+    /// Writes a transaction marker to a partition of `__consumer_offsets`, which commits or aborts pending offsets.
     pub async fn end_transaction(&self, index: i32, marker: &Marker) -> ErrorCode {
         let request = GroupRequest::EndTransaction {
             producer_id: marker.producer.id,
@@ -134,41 +133,41 @@ impl GroupCoordinators {
             None => ErrorCode::NotCoordinator,
         };
         match error {
-            // The caller knows partitions and their leaders, but no coordinators.
+            // The sender of WriteTxnMarkers expects the errors of a partition leader, not those of a coordinator.
             ErrorCode::CoordinatorLoadInProgress | ErrorCode::NotCoordinator => ErrorCode::NotLeaderOrFollower,
             error => error,
         }
     }
 
-    /// Tells a group that the share coordinators know where it begins anew.
+    /// Notifies a share group that the share coordinators have initialized the state of its partitions.
     pub fn share_initialized(&self, initialization: &Initialization) {
         if let Some(shard) = self.host.shard_of(&initialization.group_id) {
             self.host.with(&shard, |machine, log, now| ((), note_initialized(machine, log, initialization, true, now)));
         }
     }
 
-    /// The partitions of the offsets topic that are coordinated here.
+    /// Returns the partitions of `__consumer_offsets` that this broker coordinates.
     pub fn shards(&self) -> Vec<i32> {
         self.host.shards().iter().map(|shard| shard.index()).collect()
     }
 
-    /// The groups in one of these partitions. Its requests wait meanwhile.
+    /// Summarizes the groups in one partition of `__consumer_offsets`. That shard's requests are blocked meanwhile.
     pub fn summaries(&self, shard: i32) -> Vec<GroupSummary> {
         self.host.shard(shard).and_then(|shard| shard.read(GroupShard::summaries)).unwrap_or_default()
     }
 
-    /// The partition of the offsets topic that keeps a group; `None` before the topic exists.
+    /// Returns the partition of `__consumer_offsets` that stores a group, or `None` before the topic exists.
     pub fn partition_of(&self, group_id: &str) -> Option<i32> {
         self.host.partition_of(group_id)
     }
 
-    /// Answers all who wait. From now on, nobody is served.
+    /// Unloads all coordinators and fails their pending requests.
     pub fn close(&self) {
         self.host.close();
     }
 }
 
-/// Matches a group's patterns, one topic at a time, so that other tasks get their turn.
+/// Resolves a group's regular expression subscriptions. It yields after each topic so that other tasks can run.
 async fn match_patterns(env: Env, shard: Arc<Shard<StateMachine>>, group: Unmatched) {
     let mut matched = Matched::new();
     for pattern in group.patterns {
@@ -210,8 +209,7 @@ fn note_initialized(
     machine.partitions_initialized(log, &initialization.group_id, &initialization.by_topic(), is_done, now)
 }
 
-/// Whether a change concerns groups. Leaders and in-sync replicas do not. New and deleted partitions change the number
-/// of partitions.
+/// Whether a metadata update can affect group assignments or group configs. Leader and ISR changes cannot.
 fn concerns_groups(before: &Image, update: &Update) -> bool {
     let delta = &update.delta;
     let has_group_configs =

@@ -1,22 +1,21 @@
-//! The log levels of this broker's crates, and how they are changed while it runs (KIP-412). Each crate is a logger,
-//! called a room; the root stands for all rooms that have no level of their own. Writes no log: a listener takes the
-//! directives.
+//! The log levels of this node, which can be changed at runtime (KIP-412). Each logger is named after a crate, and uses
+//! the root logger's level unless it has its own. A listener receives the resulting filter directives.
 use std::collections::BTreeMap;
 use std::str::FromStr;
 
 use parking_lot::Mutex;
 
 pub const ROOT: &str = "root";
-/// The crates that write logs.
+/// The names of the loggers other than the root logger.
 pub const CRATES: [&str; 9] =
     ["admin", "controller", "coordinator", "node", "ottla", "quorum", "replication", "server", "storage"];
 
-/// Kafka's `LogLevelConfig`.
+/// The log levels of Kafka's `LogLevelConfig`.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Level {
     Debug,
     Error,
-    /// Another name for an error: nothing here is worse.
+    /// FATAL is treated as ERROR, because `tracing` has no higher level.
     Fatal,
     Info,
     Trace,
@@ -48,7 +47,7 @@ impl Level {
     }
 }
 
-/// Levels are written in capitals, as in Kafka.
+/// Parses a log level, which must be in upper case as in Kafka.
 impl FromStr for Level {
     type Err = ();
 
@@ -61,12 +60,12 @@ pub struct Loggers(Mutex<LoggerLevels>);
 
 struct LoggerLevels {
     root: Level,
-    /// Levels of the rooms that have one of their own.
+    /// The levels of the loggers that do not inherit the root level.
     crates: BTreeMap<&'static str, Level>,
     listener: Option<Box<Listener>>,
 }
 
-/// Takes the directives, such as `info,storage=debug`.
+/// Receives the `tracing` filter directives, such as `info,storage=debug`.
 type Listener = dyn Fn(&str) + Send;
 
 impl Default for Loggers {
@@ -76,8 +75,8 @@ impl Default for Loggers {
 }
 
 impl Loggers {
-    /// From now on `listener` hears of every change. The levels begin with these directives; a directive that is no
-    /// level of a room is forgotten with the first change.
+    /// Sets the initial levels from `directives`, and calls `listener` after every later change. A directive that does
+    /// not set the level of a known logger is dropped with the first change.
     pub fn connect(&self, directives: &str, listener: impl Fn(&str) + Send + 'static) {
         let mut state = self.0.lock();
         for directive in directives.split(',') {
@@ -89,14 +88,14 @@ impl Loggers {
         state.listener = Some(Box::new(listener));
     }
 
-    /// The level of each logger, the root first.
+    /// Returns the effective level of each logger, starting with the root logger.
     pub fn levels(&self) -> Vec<(&'static str, Level)> {
         let state = self.0.lock();
         let of_crates = CRATES.iter().map(|logger| (*logger, state.crates.get(logger).copied().unwrap_or(state.root)));
         [(ROOT, state.root)].into_iter().chain(of_crates).collect()
     }
 
-    /// Changes all these levels at once. Without a level, a logger has the root's.
+    /// Applies these level changes atomically. A level of `None` makes a logger inherit the root level.
     pub fn alter(&self, changes: &[(&str, Option<Level>)]) {
         let mut state = self.0.lock();
         changes.iter().for_each(|(name, level)| state.set(name, *level));

@@ -1,4 +1,4 @@
-//! A rate limit for a log line that a lasting failure would repeat without end.
+//! A rate limit for a log message that a persistent failure would otherwise repeat endlessly.
 use std::time::Duration;
 
 use env::Instant;
@@ -6,7 +6,7 @@ use parking_lot::Mutex;
 
 const INTERVAL: Duration = Duration::from_secs(60);
 
-/// Allows one line a minute.
+/// Allows one log message per minute.
 #[derive(Debug, Default)]
 pub struct LogLimit {
     /// When the last line was logged, and how many have been suppressed since.

@@ -7,17 +7,17 @@ use security::Principal;
 
 use crate::client_telemetry::TelemetrySlot;
 
-/// The other end of a connection, and the listener that it came through.
+/// The client at the other end of a connection, and the listener that it connected to.
 pub struct Peer {
     pub principal: Arc<Principal>,
-    /// Whether the client has logged in with a delegation token.
+    /// Whether the client has authenticated with a delegation token.
     pub is_by_token: bool,
     pub address: SocketAddr,
     pub listener: Arc<str>,
-    /// The name and version of the client's software, once ApiVersions has told them.
+    /// The name and version of the client's software, from its ApiVersions request.
     pub software: OnceLock<Box<(String, String)>>,
     pub telemetry_slot: TelemetrySlot,
-    /// Whether this peer fetches as a follower.
+    /// Whether this peer's last Fetch was a follower fetch.
     pub is_follower: AtomicBool,
 }
 
@@ -34,7 +34,7 @@ impl Peer {
         }
     }
 
-    /// Who asks, for a request that is passed on.
+    /// Returns this client's identity for a request that is forwarded to the controller.
     pub fn requester(&self) -> Requester {
         Requester {
             principal: self.principal.clone(),
@@ -45,29 +45,29 @@ impl Peer {
         }
     }
 
-    /// The client's software, or Kafka's words if it is unknown.
+    /// Returns the name and version of the client's software, or "unknown" as in Kafka.
     pub fn software(&self) -> (&str, &str) {
         self.software.get().map_or(("unknown", "unknown"), |software| (&software.0, &software.1))
     }
 }
 
-/// Who sends a request.
+/// The sender of a request to the controller.
 #[derive(Clone, Debug)]
 pub struct Requester {
-    /// The client's own name, also if a broker has passed its request on.
+    /// The client's own principal, even if a broker has forwarded the request.
     pub principal: Arc<Principal>,
-    /// Whether the client has logged in with a delegation token.
+    /// Whether the client has authenticated with a delegation token.
     pub is_by_token: bool,
-    /// The client's own address, also if a broker has passed its request on.
+    /// The client's own IP address, even if a broker has forwarded the request.
     pub address: IpAddr,
-    /// The name of our listener that the request came through; empty within this process.
+    /// The name of the listener on which the request arrived. It is empty for this node's own requests.
     pub listener: Arc<str>,
-    /// Whether a broker has looked at the request already.
+    /// Whether a broker has validated and forwarded the request.
     pub was_forwarded: bool,
 }
 
 impl Requester {
-    /// This process, with a request of its own.
+    /// Returns the sender of this node's own requests.
     pub fn local() -> Self {
         Self {
             principal: Arc::new(Principal::anonymous()),
@@ -82,7 +82,7 @@ impl Requester {
         self.listener.is_empty()
     }
 
-    /// A client gets no token if it came with a token, or has not said who it is (`KafkaApis.allowTokenRequests`).
+    /// Whether the client may use the token APIs: not if anonymous or using a token (`KafkaApis.allowTokenRequests`).
     pub fn may_have_tokens(&self) -> bool {
         !self.is_by_token && !self.principal.is_anonymous()
     }

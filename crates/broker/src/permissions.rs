@@ -1,12 +1,11 @@
-//! Which right each API asks for, and how its lack is answered: the one table of it, for brokers and for controllers.
-//! Handlers name the resource and decide when to check; the right comes from here (Kafka's `KafkaApis` and
-//! `ControllerApis`). Only a super user may do what has no line here.
+//! The ACL permissions that each API requires, and how a denial is reported, as in Kafka's `KafkaApis` and
+//! `ControllerApis`. A handler names the resource and decides when to check; the operation comes from these tables.
 use std::ops::RangeInclusive;
 
 use metadata::{CLUSTER_NAME, Operation, ResourceType};
 use protocol::{ApiKey, ErrorCode};
 
-/// The right to an operation on a resource that an API asks for.
+/// An operation on a resource type that an API must be authorized for.
 #[derive(Clone, Debug)]
 pub struct RequiredPermission {
     pub api: ApiKey,
@@ -17,20 +16,20 @@ pub struct RequiredPermission {
     pub error: ErrorCode,
 }
 
-/// What the lack of a right does to the answer.
+/// How the response changes if a permission is denied.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum OnDenial {
-    /// The error is one of the whole answer, or stands at everything in the answer.
+    /// The whole request fails, with a top-level error or with the error on every resource.
     FailsRequest,
-    /// The error stands at what the right was lacking for.
+    /// Only the denied resource gets the error.
     FailsResource,
-    /// What the right was lacking for is not in the answer.
+    /// The denied resource or field is left out of the response.
     Omits,
-    /// Nothing happens: a client that has this right needs none of those that follow.
+    /// The denial is no error. The API's following permissions are checked instead.
     FallsBack,
 }
 
-/// The resource that a client wants to use.
+/// The resource on which an operation is authorized.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum On<'n> {
     Cluster,
@@ -38,7 +37,7 @@ pub enum On<'n> {
     Group(&'n str),
     Topic(&'n str),
     TransactionalId(&'n str),
-    /// A user with its kind: `User:alice`.
+    /// A user principal including its type, such as `User:alice`.
     User(&'n str),
 }
 
@@ -55,7 +54,7 @@ impl<'n> On<'n> {
     }
 }
 
-/// Kafka's `AclEntry.authorizationError`.
+/// Returns the authorization error code for a resource type, like Kafka's `AclEntry.authorizationError`.
 const fn error_of(resource: ResourceType) -> ErrorCode {
     match resource {
         ResourceType::Cluster => ErrorCode::ClusterAuthorizationFailed,
@@ -66,7 +65,7 @@ const fn error_of(resource: ResourceType) -> ErrorCode {
     }
 }
 
-/// A line: API, versions if not all, resource, operation, what its lack does, and the error if it is not that of the resource.
+/// Builds a table. Each row has: API, optional versions, resource type, operation, `OnDenial`, optional error code.
 macro_rules! required_permissions {
     ($($api:ident $([$versions:expr])? $resource:ident $operation:ident $on_denial:ident $($error:ident)?,)*) => {
         &[$(RequiredPermission {
@@ -84,20 +83,20 @@ macro_rules! required_permissions {
     (@error $resource:ident $error:ident) => { ErrorCode::$error };
 }
 
-/// The rights that a broker asks for, in the order in which it looks. The first lines are asked for most.
+/// The permissions that a broker checks, in the order of the checks. The most frequent APIs come first.
 #[rustfmt::skip]
 pub static OF_BROKERS: &[RequiredPermission] = required_permissions![
     Produce TransactionalId Write FailsRequest,
     Produce Topic Write FailsResource,
-    // For a follower.
+    // A follower's Fetch needs this permission.
     Fetch Cluster ClusterAction FailsRequest TopicAuthorizationFailed,
     Fetch Topic Read FailsResource,
     ListOffsets Topic Describe FailsResource,
     Metadata Topic Describe FailsResource,
-    // For a topic that is made because a client asks for it.
+    // These two apply when a Metadata request creates a topic automatically.
     Metadata Cluster Create FallsBack,
     Metadata Topic Create FailsResource,
-    // Without this right the client is told that it may do nothing with the cluster.
+    // Without this permission, the response lists no authorized operations on the cluster.
     Metadata Cluster Describe Omits,
     OffsetCommit Group Read FailsRequest,
     OffsetCommit Topic Read FailsResource,
@@ -105,7 +104,7 @@ pub static OF_BROKERS: &[RequiredPermission] = required_permissions![
     OffsetFetch Topic Describe FailsResource,
     FindCoordinator Group Describe FailsResource,
     FindCoordinator TransactionalId Describe FailsResource,
-    // For the coordinator of what a share group has done.
+    // This permission is needed to find a share coordinator.
     FindCoordinator Cluster ClusterAction FailsRequest,
     JoinGroup Group Read FailsRequest,
     Heartbeat Group Read FailsRequest,
@@ -116,7 +115,7 @@ pub static OF_BROKERS: &[RequiredPermission] = required_permissions![
     ListGroups Group Describe Omits,
     DeleteRecords Topic Delete FailsResource,
     InitProducerId TransactionalId Write FailsRequest,
-    // A producer without transactions needs this, or the right to write to any topic.
+    // A non-transactional producer needs either this permission or Write on at least one topic.
     InitProducerId Cluster IdempotentWrite FailsRequest,
     OffsetForLeaderEpoch Cluster ClusterAction FallsBack,
     OffsetForLeaderEpoch Topic Describe FailsResource,
@@ -135,13 +134,13 @@ pub static OF_BROKERS: &[RequiredPermission] = required_permissions![
     DescribeConfigs Topic DescribeConfigs FailsResource,
     DescribeConfigs Group DescribeConfigs FailsResource,
     DescribeConfigs Cluster DescribeConfigs FailsResource,
-    // For a broker's loggers. The controller checks all other changes.
+    // The broker checks this for its own loggers. The controller authorizes all other config changes.
     IncrementalAlterConfigs Cluster AlterConfigs FailsResource,
     AlterReplicaLogDirs Cluster Alter FailsRequest,
     DescribeLogDirs Cluster Describe FailsRequest,
-    // For a token for somebody else.
+    // This permission is needed to create a token for another owner.
     CreateDelegationToken User CreateTokens FailsRequest,
-    // For tokens of others that the client may not renew: one of these two rights is enough.
+    // Either of these two permissions shows a token that the client neither owns nor may renew.
     DescribeDelegationToken DelegationToken Describe Omits,
     DescribeDelegationToken User DescribeTokens Omits,
     DeleteGroups Group Delete FailsResource,
@@ -157,11 +156,11 @@ pub static OF_BROKERS: &[RequiredPermission] = required_permissions![
     ConsumerGroupHeartbeat Group Read FailsRequest,
     ConsumerGroupHeartbeat Topic Describe FailsRequest,
     ConsumerGroupDescribe Group Describe FailsResource,
-    // For each topic of the group's members. Without the right, nothing is said of the group.
+    // This is checked for each topic assigned to a member. If one is denied, the whole group is not described.
     ConsumerGroupDescribe Topic Describe FailsResource,
     StreamsGroupHeartbeat Group Read FailsRequest,
     StreamsGroupHeartbeat Topic Describe FailsRequest,
-    // For internal topics that are missing. A client that may not make them is told so in words.
+    // These two apply to missing internal topics. A denial is reported in the status text of the response.
     StreamsGroupHeartbeat Cluster Create FallsBack,
     StreamsGroupHeartbeat Topic Create Omits,
     StreamsGroupDescribe Group Describe FailsResource,
@@ -190,13 +189,13 @@ pub static OF_BROKERS: &[RequiredPermission] = required_permissions![
     DeleteShareGroupOffsets Topic Read FailsResource,
 ];
 
-/// The rights that a controller asks for. Requests of clients come through a broker, which has not checked them.
+/// The permissions that a controller checks. A broker does not authorize the client requests that it forwards.
 #[rustfmt::skip]
 pub static OF_CONTROLLERS: &[RequiredPermission] = required_permissions![
     Fetch Cluster ClusterAction FailsRequest,
     CreateTopics Cluster Create FallsBack,
     CreateTopics Topic Create FailsResource,
-    // Without this right a topic is made, and its configuration is not told.
+    // Without this permission the topic is created, but its configs are left out of the response.
     CreateTopics Topic DescribeConfigs Omits,
     DeleteTopics Cluster Delete FallsBack,
     DeleteTopics Topic Describe FailsResource,
@@ -208,7 +207,7 @@ pub static OF_CONTROLLERS: &[RequiredPermission] = required_permissions![
     AlterConfigs Group AlterConfigs FailsResource,
     AlterConfigs Cluster AlterConfigs FailsResource,
     CreatePartitions Topic Alter FailsResource,
-    // For a token for somebody else. If a client asks a controller itself, no broker has checked this.
+    // This is needed to create a token for another owner. A client may connect directly, bypassing the broker's check.
     CreateDelegationToken User CreateTokens FailsRequest,
     ElectLeaders Cluster Alter FailsRequest,
     IncrementalAlterConfigs Topic AlterConfigs FailsResource,
@@ -224,11 +223,11 @@ pub static OF_CONTROLLERS: &[RequiredPermission] = required_permissions![
     DescribeQuorum Cluster Describe FailsRequest,
     AlterPartition Cluster ClusterAction FailsRequest,
     UpdateFeatures Cluster Alter FailsRequest,
-    // For the broker that passes a request on. The request itself needs the rights of the client.
+    // The forwarding broker needs this permission. The embedded request is authorized for the client's principal.
     Envelope Cluster ClusterAction FailsRequest,
     FetchSnapshot Cluster ClusterAction FailsRequest,
     DescribeCluster Cluster Alter FailsRequest,
-    // Without this right the client is told that it may do nothing with the cluster.
+    // Without this permission, the response lists no authorized operations on the cluster.
     DescribeCluster Cluster Describe Omits,
     BrokerRegistration Cluster ClusterAction FailsRequest,
     BrokerHeartbeat Cluster ClusterAction FailsRequest,
@@ -242,7 +241,7 @@ pub static OF_CONTROLLERS: &[RequiredPermission] = required_permissions![
     UnregisterController Cluster Alter FailsRequest,
 ];
 
-/// The rights that a controller asks for in requests that no broker forwards.
+/// The permissions that a controller checks for requests that it answers itself and that brokers never forward.
 #[rustfmt::skip]
 pub static UNFORWARDED: &[RequiredPermission] = required_permissions![
     DescribeConfigs Topic DescribeConfigs FailsResource,
@@ -250,12 +249,12 @@ pub static UNFORWARDED: &[RequiredPermission] = required_permissions![
     DescribeConfigs Cluster DescribeConfigs FailsResource,
     DescribeDelegationToken DelegationToken Describe Omits,
     DescribeDelegationToken User DescribeTokens Omits,
-    // For the controller's own loggers.
+    // This permission is needed to change the controller's own log levels.
     IncrementalAlterConfigs Cluster ClusterAction FailsResource,
     DescribeUserScramCredentials Cluster Describe FailsRequest,
 ];
 
-/// The first right on such a resource that a request needs; `operation` if it may need several.
+/// Finds the first permission that a request needs on a resource type. `operation` selects one of several.
 pub fn find(
     permissions: &'static [RequiredPermission],
     (api, version): (ApiKey, i16),
@@ -270,7 +269,7 @@ pub fn find(
     })
 }
 
-/// Kafka's words for the lack of a right, where an answer has room for them (`Errors.message`).
+/// Returns Kafka's error message for an authorization error code (`Errors.message`).
 pub fn message(error: ErrorCode) -> &'static str {
     match error {
         ErrorCode::ClusterAuthorizationFailed => "Cluster authorization failed.",

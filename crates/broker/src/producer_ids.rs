@@ -1,5 +1,5 @@
-//! Ids for idempotent producers, handed out one by one from blocks of the controller's, so that no two nodes ever give the
-//! same (KIP-730). A block is gone with the process that held it.
+//! Hands out producer ids from blocks that the controller allocates, so that they are unique in the cluster (KIP-730).
+//! The unused rest of a block is lost when the broker restarts.
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -12,8 +12,7 @@ use crate::channels::controller_channel::{ControllerChannel, Purpose};
 
 pub struct ProducerIds {
     controller: Arc<ControllerChannel>,
-    /// The rest of the block. Locked while the next one is asked for: requests that come meanwhile wait for the same
-    /// block.
+    /// The unused ids of the current block. The lock is held while the next block is requested.
     block: Mutex<Range<i64>>,
 }
 
@@ -22,12 +21,12 @@ impl ProducerIds {
         Self { controller, block: Mutex::new(0..0) }
     }
 
-    /// The next id, for a broker in this epoch of its registration.
+    /// Returns the next producer id, and requests a new block from the controller if necessary.
     pub async fn next(&self, broker_id: i32, broker_epoch: i64) -> Result<ProducerId, ErrorCode> {
         let mut block = self.block.lock().await;
         if block.is_empty() {
             let request = AllocateProducerIdsRequest { broker_id, broker_epoch, ..Default::default() };
-            // A client that cannot be answered now comes again, as with Kafka.
+            // COORDINATOR_LOAD_IN_PROGRESS makes the client retry, as in Kafka.
             let response = self.controller.call(Purpose::ProducerIds, &request).await;
             let response = response.map_err(|_| ErrorCode::CoordinatorLoadInProgress)?;
             match ErrorCode::from_code(response.error_code) {

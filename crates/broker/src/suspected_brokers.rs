@@ -1,7 +1,6 @@
-//! Brokers whose process seems to have ended, while the metadata still has them lead. A client that has just lost its
-//! leader asks at once who leads now. If it is told of the same leader, librdkafka looks again only a second later, and
-//! Java waits as well. So the answer waits for the election, which takes some milliseconds. Decides nothing about
-//! brokers.
+//! Brokers that seem to have died while the metadata still lists them as leaders. A client that loses its leader
+//! refreshes its metadata at once, and backs off (librdkafka for a second) if it gets the same leader. So Metadata and
+//! FindCoordinator responses wait a few milliseconds for the leader election instead.
 use std::collections::BTreeMap;
 use std::pin::pin;
 use std::sync::Arc;
@@ -13,24 +12,23 @@ use parking_lot::Mutex;
 use record::BrokerId;
 use tokio::sync::Notify;
 
-/// How long an answer waits: long enough where the controller has died too, and a new one is elected first. Other requests of the
-/// connection wait behind the answer.
+/// The maximum delay of a response. It allows for a controller election first, in case the controller died too.
 const ELECTED_WITHIN: Duration = Duration::from_millis(300);
 
 #[derive(Debug, Default)]
 pub struct SuspectedBrokers {
-    /// Doubted brokers, each with the epoch of the registration that is meant.
+    /// The suspected brokers, each with the broker epoch under which it is suspected.
     brokers: Mutex<BTreeMap<BrokerId, i64>>,
     changed: Notify,
 }
 
 impl SuspectedBrokers {
-    /// The connection to this broker's process has ended.
+    /// Marks a broker as suspected, because the liveness connection to it has closed.
     pub fn begin(&self, broker: BrokerId, epoch: i64) {
         self.brokers.lock().insert(broker, epoch);
     }
 
-    /// The broker answers after all, or the metadata says that it serves no longer.
+    /// Clears the suspicion, because the broker has responded after all or has been fenced.
     pub fn end(&self, broker: BrokerId) {
         if self.brokers.lock().remove(&broker).is_some() {
             self.changed.notify_waiters();
@@ -42,8 +40,8 @@ impl SuspectedBrokers {
         epoch.is_some() && image.brokers.find(broker).is_some_and(|known| !known.fenced && Some(known.epoch) == epoch)
     }
 
-    /// The newest metadata, as soon as no doubted broker leads what is asked about, or when the wait has been long enough.
-    /// `concerns` is given a function that tells whether a broker is doubted.
+    /// Returns the latest image once no suspected broker leads the requested partitions, or after the maximum delay.
+    /// `concerns` decides that, given a function that tells whether a broker is suspected.
     pub async fn settled(
         &self,
         clock: &dyn Clock,
@@ -98,7 +96,7 @@ mod tests {
                 suspected_brokers
                     .settled(&*env.clock, look, |_, is_suspected| is_asked_for && is_suspected(dead))
                     .await;
-                (env.clock.now() - began).as_millis() // The simulated clock moves a little with each look.
+                (env.clock.now() - began).as_millis() // The simulated clock advances slightly on every read.
             };
             assert_eq!(waited(true).await, 0, "no broker is suspected");
             suspected_brokers.begin(dead, 6);

@@ -6,13 +6,12 @@ use record::control::EndTxnMarker;
 use storage::producer_state::TransactionVersion;
 use storage::validate::Origin;
 
-/// How a transaction ended, as its partitions are told.
 #[derive(Clone, Copy, Debug)]
 pub struct Marker {
     pub producer: Producer,
     pub commits: bool,
     pub coordinator_epoch: i32,
-    /// The level of `transaction.version`.
+    /// The level of `transaction.version` under which the transaction ran.
     pub version: i16,
 }
 

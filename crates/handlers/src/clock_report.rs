@@ -1,5 +1,5 @@
-//! A node reports its wall clock to another node in a private tagged field of ApiVersions, which brokers and controllers
-//! both serve. Kafka's nodes skip the field, and clients never get it, since only a request that has it is answered with it.
+//! Nodes compare their wall clocks through a private tagged field of ApiVersions, which brokers and controllers both
+//! serve. Kafka nodes ignore the field. Clients never see it, because only a request with the field gets it back.
 use bytes::{Buf, BufMut};
 use env::{Clock, ClusterTime};
 use protocol::TaggedField;
@@ -8,7 +8,7 @@ use protocol::api_versions_response::ApiVersionsResponse;
 use record::BrokerId;
 
 const TAG: u32 = 0x0774_6c69;
-/// Stands for a cluster time that is not confirmed.
+/// The wire value for a node that has no confirmed cluster time (the wall-clock time that the nodes agree on).
 const NONE: i64 = i64::MIN;
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -16,7 +16,7 @@ pub struct ClockReport {
     /// The node that has responded, which need not be the one that was expected at its address.
     pub node_id: BrokerId,
     pub machine_ms: i64,
-    /// The time that was last confirmed on that node, carried forward to now.
+    /// The last time on which that node agreed with the cluster, advanced by the time that has passed since.
     pub confirmed_ms: Option<i64>,
 }
 
@@ -33,7 +33,7 @@ impl ClockReport {
         }
     }
 
-    /// The report in a response, or `None` if the node sends none. Later versions may append to the field.
+    /// Parses the report in a response, or returns `None` if there is none. Later versions may append to the field.
     pub fn of(response: &ApiVersionsResponse) -> Option<ClockReport> {
         let mut value = &response.unknown_tagged_fields.iter().find(|field| field.tag == TAG)?.value[..];
         Some(ClockReport {
@@ -44,7 +44,7 @@ impl ClockReport {
     }
 }
 
-/// The private tagged fields of the response to this request.
+/// Returns the tagged field with this node's clock report, if the request asks for it.
 pub(crate) fn fields_for(
     request: &ApiVersionsRequestView<'_>,
     node_id: BrokerId,

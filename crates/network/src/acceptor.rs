@@ -1,4 +1,4 @@
-//! Accepts connections and gives each a task, as soon as it may have one (`admission`). Knows no request.
+//! Accepts the connections of one listener within the connection limits, authenticates them, and serves each in a task.
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -18,16 +18,16 @@ use crate::connection_quotas::{
 };
 use crate::frame::{Frame, FrameError};
 
-/// One listener, and who may come through it.
+/// The acceptor of one listener: its connection limits, metrics and security settings.
 pub struct Acceptor {
     pub name: Arc<str>,
-    /// The connections of all listeners.
+    /// The open connections of all listeners of this node.
     pub counts: Arc<ConnectionCounts>,
     pub of_listener: Arc<ListenerCounts>,
     pub security: Arc<ListenerSecurity>,
-    /// Who is told of logins.
+    /// The audit log, in which authentications are recorded.
     pub audit: Option<Arc<dyn Audit>>,
-    /// Returns the present limits.
+    /// Returns the current connection limits, which are dynamic configs.
     pub limits: Box<dyn Fn() -> Arc<ConnectionLimits> + Send + Sync>,
 }
 
@@ -37,13 +37,13 @@ enum Admission {
     Refused,
 }
 
-/// The pause after a failed accept. The process may be out of descriptors, which passes.
+/// The backoff after a failed accept. The process may be out of file descriptors for a while.
 const ACCEPT_RETRY: Duration = Duration::from_millis(100);
-/// The pause before another look at the limits, while there is no place.
+/// How often the limits are checked again while a connection waits for a free slot.
 const SLOT_RETRY: Duration = Duration::from_secs(1);
 
 impl Acceptor {
-    /// Waits for a place. Connections behind this one wait, too, as with Kafka's acceptor (`ConnectionQuotas.inc`).
+    /// Waits for a connection slot. No other connection is accepted meanwhile, as in Kafka's `ConnectionQuotas.inc`.
     async fn admit(&self, ip: IpAddr, clock: &dyn Clock) -> Admission {
         let arrived = clock.now();
         let delay = self.counts.arrive(&self.name, &(self.limits)(), arrived);
@@ -52,7 +52,7 @@ impl Acceptor {
             clock.sleep_until(arrived + delay).await;
         }
         loop {
-            let freed = self.counts.freed.notified(); // Before the question, so that nothing is missed between.
+            let freed = self.counts.freed.notified(); // Register before the check, so that no notification is missed.
             match self.counts.acquire_slot(ip, &self.name, &self.of_listener, &(self.limits)(), clock.now()) {
                 SlotOutcome::Given(slot) => return Admission::Given(slot),
                 SlotOutcome::TooFast(throttle) => return Admission::Throttled(throttle),
@@ -68,7 +68,7 @@ impl Acceptor {
     }
 }
 
-/// Accepts until the server closes. `service` gives each connection its own service.
+/// Accepts connections until the server shuts down. `service` creates the request handler for each connection.
 pub async fn accept<S: Service>(
     mut listener: Box<dyn Listener>,
     env: Env,
@@ -136,7 +136,7 @@ pub async fn accept<S: Service>(
     }
 }
 
-/// Lets a client in and serves it.
+/// Authenticates a client if the listener requires that, and then serves its requests.
 async fn authenticate_and_serve<S: Service>(
     security: &ListenerSecurity,
     connection: Connection,
@@ -148,7 +148,7 @@ async fn authenticate_and_serve<S: Service>(
     if security.is_plaintext() {
         return connection::serve(connection, service, limits).await;
     }
-    // The login is boxed, as it is over long before the connection is.
+    // The authentication future is boxed, so that its memory is freed while the connection lives on.
     match Box::pin(security.authenticate(connection, service, &limits)).await {
         Ok(Authenticated { connection, proven, session }) => {
             counts.authenticated.add(1);
@@ -170,7 +170,7 @@ async fn authenticate_and_serve<S: Service>(
     }
 }
 
-/// Notes when the connection was last active, and checks that its session lasts.
+/// Wraps a service to record the connection's last activity and to enforce SASL re-authentication.
 struct TrackedService<S> {
     service: S,
     handle: Arc<ConnectionHandle>,
@@ -214,7 +214,7 @@ async fn close_after(connection: Connection, throttle: Duration, clock: Arc<dyn 
     drop(connection);
 }
 
-/// Addresses whose mistakes were logged a while ago. Each kind of mistake counts by itself, so that none hides another.
+/// Rate-limits the logging of client errors per IP address and kind of error, so that no kind hides another.
 #[derive(Default)]
 struct ClientErrorLog(Mutex<BTreeMap<(IpAddr, ClientError), Suppression>>);
 
@@ -226,17 +226,17 @@ enum ClientError {
 }
 
 struct Suppression {
-    /// Until then further mistakes are only counted.
+    /// Until this time, further errors are counted but not logged.
     until: Instant,
     suppressed: u64,
 }
 
-/// How long an address's further mistakes are not logged. Clients repeat their mistakes.
+/// The minimum interval between log lines for the same error of one IP address. Clients tend to repeat errors.
 const LOG_INTERVAL: Duration = Duration::from_secs(60);
 const LOG_ENTRIES_MAX: usize = 1_000;
 
 impl ClientErrorLog {
-    /// Whether a mistake of this address may be logged now, and how many were not logged since the last one.
+    /// If this error may be logged now, returns how many were suppressed since the last log line.
     fn may_log(&self, address: IpAddr, mistake: ClientError, now: Instant) -> Option<u64> {
         let mut all = self.0.lock();
         if all.len() >= LOG_ENTRIES_MAX {
@@ -261,7 +261,7 @@ impl ClientErrorLog {
     }
 }
 
-/// The protocol that a client speaks, if the first four bytes are no length of a request.
+/// Recognizes another protocol, such as HTTP or TLS, from the four bytes that were read as a request length.
 fn foreign_protocol(length: i32) -> Option<&'static str> {
     match &length.to_be_bytes() {
         b"GET " | b"POST" | b"PUT " | b"HEAD" | b"DELE" | b"OPTI" | b"PATC" | b"CONN" | b"PRI " => Some("HTTP"),
@@ -272,7 +272,7 @@ fn foreign_protocol(length: i32) -> Option<&'static str> {
     }
 }
 
-/// Logs why a connection ended. A client's mistake is worth a line; that it left is not.
+/// Logs why a connection ended. Client errors are logged at INFO or WARN, and normal disconnects at DEBUG.
 fn log(peer: std::net::SocketAddr, ended: Ended, request_bytes_max: usize, error_log: &ClientErrorLog, now: Instant) {
     let mistake = match ended {
         Ended::Refused(_) => Some(ClientError::Refused),

@@ -1,5 +1,5 @@
-//! What an auditor asks for: who has logged in, who was refused what, and who has changed what. Knows no file: `node`
-//! writes the events down.
+//! The events of the audit log: authentications, denied requests, and changes to the cluster. The `node` crate writes
+//! them to a file.
 use std::net::IpAddr;
 use std::sync::Arc;
 
@@ -9,24 +9,24 @@ use security::Principal;
 
 use crate::authentication::failure::AuthenticationFailure;
 
-/// Takes note of events. Requests call this on their way, so it must not wait.
+/// Receives audit events. It is called on the request path, so it must not block.
 pub trait Audit: Send + Sync {
     fn record(&self, who: &Principal, address: IpAddr, event: &Event<'_>);
 }
 
 #[derive(Clone, Copy, Debug)]
 pub enum Event<'e> {
-    /// Somebody has proven who it is, or has failed to. `mechanism` is SASL's, or `TLS`. `user` is the name
-    /// that a client has tried without success.
+    /// An authentication has succeeded or failed. `mechanism` is the SASL mechanism, or `TLS`. `user` is the user name
+    /// of a failed attempt.
     Authentication { listener: &'e str, mechanism: &'e str, failure: Option<&'e str>, user: Option<&'e str> },
-    /// A client lacked a right on a resource that it has named.
+    /// The authorizer has denied an operation on a resource that the client named in its request.
     Refused { api: ApiKey, operation: Operation, resource: ResourceType, name: &'e str },
-    /// A client has asked for a change of the cluster. `errors` are those in the response. Without a response, as
-    /// when the client has left, the change may have been made all the same.
+    /// A client has requested a change to the cluster. `errors` are the error codes of the response. If there was no
+    /// response, for example because the client disconnected, the change may still have been made.
     Changed { api: ApiKey, subjects: &'e [String], errors: Option<&'e [ErrorCode]> },
 }
 
-/// Notes the authentications of one connection.
+/// Records the authentications of one connection in the audit log.
 #[derive(Clone)]
 pub(crate) struct AuthenticationAudit {
     pub audit: Arc<dyn Audit>,
@@ -49,10 +49,10 @@ impl AuthenticationAudit {
     }
 }
 
-/// A subject, or any other text of a client, is truncated to this size.
+/// A text that a client has supplied is truncated to this size before it is logged.
 pub const TEXT_BYTES_MAX: usize = 1024;
 
-/// Bounds a client's text for a log.
+/// Truncates a text that a client has supplied, so that it can be logged.
 pub fn truncated(text: &str) -> String {
     match text.char_indices().find(|(at, _)| *at >= TEXT_BYTES_MAX) {
         Some((at, _)) => format!("{}...", &text[..at]),

@@ -1,6 +1,5 @@
-//! One connection: frames in, replies out, in the order of the requests. Kafka mutes a connection while it serves a
-//! request (`SocketServer`); here a Produce may run ahead of Produces that still wait for the disk, and nothing else may.
-//! Knows no API: what a frame means is the [`Service`]'s.
+//! Serves one connection: reads request frames and sends the responses in request order. Kafka mutes a channel while it
+//! handles a request (`SocketServer`). Here, a Produce may start while earlier Produce requests wait for the disk.
 use std::collections::VecDeque;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -16,45 +15,43 @@ use crate::frame::{Frame, FrameError, FrameReader};
 use crate::reply::{Outgoing, Reply};
 use crate::request_memory::RequestMemory;
 
-/// What the frames of a connection mean.
+/// Handles the requests of one connection.
 pub trait Service: Send + Sync + 'static {
-    /// Whether this request may begin while earlier ones like it still wait.
+    /// Whether this request may start while earlier pipelined requests are still waiting for their responses.
     fn may_pipeline(&self, frame: &[u8]) -> bool;
-    /// Begins a request. No other request of this connection begins before this one is answered or says that it is in
-    /// place.
+    /// Starts to handle a request. The connection's next request starts once this one completes or signals `applied`.
     fn begin(&self, frame: Frame, applied: AppliedSignal) -> BoxFuture<RequestResult>;
-    /// Takes the identity that a login has proven. Called once, before the first request but ApiVersions.
+    /// Sets the authenticated principal. It is called once, before any request other than ApiVersions.
     fn set_principal(&mut self, _proven: &Proven) {}
-    /// What kind of request this is, for [`Service::served`].
+    /// Returns the index under which [`Service::served`] records the metrics of this request.
     fn kind(&self, _frame: &[u8]) -> usize {
         0
     }
-    /// A request has come and may not begin yet, or may begin now.
+    /// Called with true when a received request is queued behind earlier ones, and with false when it is dequeued.
     fn is_held(&self, _is_held: bool) {}
-    /// The answer has left.
+    /// Called when the response to a request has been sent.
     fn served(&self, _kind: usize, _times: &RequestTimestamps) {}
 }
 
-/// When a request reached each point of its way. The spans between them are Kafka's request times; an answer that waits
-/// for earlier answers of its connection counts as waiting itself.
+/// The times at which a request reached each stage. The intervals between them are Kafka's request time metrics.
+/// Waiting for earlier responses of the same connection counts as remote time.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct RequestTimestamps {
     pub received: Instant,
     pub begun: Instant,
-    /// The request was done, or waited for the first time: for a disk, for other members, for records to come.
+    /// When the handler completed or first had to wait, for example for the disk, group members or new records.
     pub waits: Instant,
     pub answered: Instant,
     pub sent: Instant,
 }
 
-/// Lets a request say that its effects are in place, in order, and that only its answer waits until they are safe.
-/// All requests of a connection share it, as never more than one of them has begun and has not said so.
+/// Lets a request signal that its writes are applied and that only its response still waits for durability. All
+/// requests of a connection share one signal, because at most one of them has started without signalling.
 #[derive(Clone, Debug, Default)]
 pub struct AppliedSignal(Arc<AtomicBool>);
 
 impl AppliedSignal {
-    /// Says that the request is in place, and waits for its turn to be answered. Mostly there is nothing more to wait
-    /// for then.
+    /// Signals that the request is applied, and yields until it is the oldest pending request of its connection.
     pub async fn signal(&self) {
         let mut was_signalled = false;
         std::future::poll_fn(|_| {
@@ -62,7 +59,7 @@ impl AppliedSignal {
                 return Poll::Ready(());
             }
             self.0.store(true, Ordering::Relaxed);
-            Poll::Pending // Needs no waker: the connection polls the request in its turn.
+            Poll::Pending // No waker is needed: the connection polls the request when it is the oldest.
         })
         .await;
     }
@@ -72,30 +69,29 @@ impl AppliedSignal {
     }
 }
 
-/// The outcome of a request.
 pub type RequestResult = Result<Handled, Close>;
 
-/// The connection ends, for this reason, as Kafka's does for what it cannot read or answer. Earlier answers leave first.
+/// The reason to close a connection, as Kafka does after an invalid request. Earlier responses are sent first.
 #[derive(Debug)]
 pub struct Close(pub String);
 
 pub enum Handled {
     Reply(Reply),
-    /// A Produce with acks=0.
+    /// The request has no response, like a Produce with acks=0.
     NoResponse,
-    /// After the answer the connection ends, for this reason.
+    /// The response is sent, and then the connection is closed for this reason.
     ReplyAndClose {
         answer: Reply,
         reason: String,
     },
-    /// The client is over a quota: after the answer, if there is one, nothing is read from it for a while.
+    /// The client has exceeded a quota. After the response, if any, the connection is muted for the throttle time.
     Throttled {
         reply: Option<Reply>,
         throttle: Duration,
     },
 }
 
-/// How a connection is served.
+/// The settings and shared resources with which connections are served.
 #[derive(Clone)]
 pub struct ConnectionSettings {
     /// `socket.request.max.bytes`
@@ -104,14 +100,14 @@ pub struct ConnectionSettings {
     pub idle_max: Duration,
     pub memory: Arc<RequestMemory>,
     pub clock: Arc<dyn Clock>,
-    /// Closed when the server shuts down: no further request is read.
+    /// This semaphore is closed when the server shuts down. No further request is read after that.
     pub closing: Arc<Semaphore>,
 }
 
-/// How many requests of one connection may wait at a time.
+/// The maximum number of pipelined requests that one connection may have in flight.
 pub const PENDING_MAX: usize = 16;
 
-/// Serves a connection until either side ends it; returns why.
+/// Serves a connection until either side closes it, and returns the reason.
 pub async fn serve(connection: net::Connection, service: &dyn Service, limits: ConnectionSettings) -> Ended {
     let net::Connection { receiver, mut sender, .. } = connection;
     let reader = FrameReader::new(receiver, limits.memory.clone(), limits.clock.clone(), limits.frame_bytes_max);
@@ -144,7 +140,7 @@ pub async fn serve(connection: net::Connection, service: &dyn Service, limits: C
             return ended;
         }
         let answered_at = idle.active(&limits);
-        requests.reader.has_received(); // What is received counts anew from here on.
+        requests.reader.has_received(); // This resets the flag, so only bytes received from now on count as activity.
         let sent = tokio::select! {
             biased;
             sent = answers.outgoing.send(&mut *sender) => sent,
@@ -173,14 +169,13 @@ pub enum Ended {
     Send(std::io::Error),
 }
 
-/// Answers that leave together: the replies up to the first request that ends the connection, and the reason of that
-/// end.
+/// The responses that are sent together, up to the first request that closes the connection, and the reason to close.
 #[derive(Default)]
 struct ReadyResponses {
     outgoing: Outgoing,
     throttle: Duration,
     end: Option<String>,
-    /// The kind and the times of each answered request.
+    /// The metrics index and the timestamps of each completed request.
     served: Vec<(usize, RequestTimestamps)>,
 }
 
@@ -202,20 +197,18 @@ impl ReadyResponses {
     }
 }
 
-/// The requests of one connection that have come and have not been answered, oldest first:
-/// `pending`, then `begun`, then `held`.
+/// The unanswered requests of one connection. From oldest to newest, they are in `pending`, `begun` and `held`.
 struct RequestPipeline<'s> {
     service: &'s dyn Service,
     reader: FrameReader,
     closing: Arc<Semaphore>,
-    /// A request that was read, and may not begin yet.
+    /// A request that has been read but may not start yet.
     held: Option<WaitingRequest<'s>>,
     begun: Option<InFlightRequest>,
     applied: AppliedSignal,
     pending: VecDeque<InFlightRequest>,
     clock: Arc<dyn Clock>,
-    /// The client is over a quota: until then nothing is begun and nothing is read, as in Kafka, which mutes the
-    /// channel.
+    /// Set while the client is throttled. No request is read or started meanwhile, as when Kafka mutes the channel.
     throttle: Option<Throttle>,
 }
 
@@ -227,11 +220,11 @@ struct Throttle {
 struct WaitingRequest<'s> {
     frame: Frame,
     received: Instant,
-    /// Set if the request could not begin when it came.
+    /// Set if the request could not start as soon as it was received.
     queued: Option<QueuedGuard<'s>>,
 }
 
-/// The service knows of a request that may not begin yet, until this is dropped.
+/// Counts a request as queued in the service's metrics until this guard is dropped.
 struct QueuedGuard<'s>(&'s dyn Service);
 
 impl<'s> QueuedGuard<'s> {
@@ -247,7 +240,7 @@ impl Drop for QueuedGuard<'_> {
     }
 }
 
-/// A request that has begun. Only requests that may run ahead ever wait for their answers together.
+/// A request that has started. Several are in flight together only if all of them may be pipelined.
 struct InFlightRequest {
     ahead: bool,
     kind: usize,
@@ -258,7 +251,7 @@ struct InFlightRequest {
 
 enum Progress {
     Runs(BoxFuture<RequestResult>),
-    /// The answer, until a poll takes it.
+    /// The result of the request, until a poll takes it.
     Completed(Option<RequestResult>),
 }
 
@@ -272,7 +265,7 @@ impl Progress {
 }
 
 impl RequestPipeline<'_> {
-    /// Adds the next answers in order: at least one. May be dropped and called again.
+    /// Waits for at least one response, and adds all that are ready in request order. This is cancel safe.
     async fn next(&mut self, answers: &mut ReadyResponses) -> Result<(), Ended> {
         loop {
             self.begin_held();
@@ -280,8 +273,7 @@ impl RequestPipeline<'_> {
             let may_read = may_read && self.pending.iter().all(|pending| pending.ahead);
             let may_read = may_read && self.throttle.is_none();
             let is_idle = self.begun.is_none() && self.pending.is_empty() && (may_read || self.throttle.is_some());
-            // A request that comes after the server has begun to close is not begun. Requests that have begun are
-            // answered.
+            // Once the server is shutting down, no new request is read. Requests that have started are still answered.
             let may_read = may_read && !self.closing.is_closed();
             tokio::select! {
                 biased;
@@ -292,15 +284,14 @@ impl RequestPipeline<'_> {
                     Ok(frame) => {
                         self.held = Some(WaitingRequest { frame, received: self.clock.now(), queued: None });
                     }
-                    // Requests that came before the peer closed its half are still answered, as in Kafka's processor.
+                    // Requests that arrived before the peer half-closed the connection are answered, as in Kafka.
                     Err(_) if !self.pending.is_empty() => {
                         ready(&mut self.pending, answers).await;
                         return Ok(());
                     }
                     Err(error) => return Err(Ended::Receive(error)),
                 },
-                // This comes after the reading: requests that came together begin together, and the oldest is looked at
-                // once for all.
+                // Reading has priority, so requests that arrived together start together and share one poll.
                 () = ready(&mut self.pending, answers), if !self.pending.is_empty() => return Ok(()),
                 () = over(&mut self.throttle), if self.throttle.is_some() => self.throttle = None,
                 _ = self.closing.acquire(), if is_idle => return Err(Ended::Closing),
@@ -308,14 +299,13 @@ impl RequestPipeline<'_> {
         }
     }
 
-    /// Whether a request is being read, waited for or carried out. A request that comes in pieces counts as long as
-    /// there are new ones.
+    /// Whether a request is queued, in flight, or partly received with new bytes since the last check.
     fn are_under_way(&mut self) -> bool {
         let has_begun = self.held.is_some() || self.begun.is_some() || !self.pending.is_empty();
         self.reader.has_received() || has_begun
     }
 
-    /// Throttles the client. Of several times, the one that ends last counts.
+    /// Mutes the connection for the throttle time, unless it is already muted for longer.
     fn throttle(&mut self, throttle: Duration) {
         if throttle.is_zero() {
             return;
@@ -348,7 +338,7 @@ impl RequestPipeline<'_> {
     }
 }
 
-/// Waits for the oldest pending request, and takes those right behind it that are ready too.
+/// Waits for the oldest pending request, and also takes the completed requests directly behind it.
 async fn ready(pending: &mut VecDeque<InFlightRequest>, answers: &mut ReadyResponses) {
     let mut has_any = false;
     std::future::poll_fn(|context| {
@@ -370,7 +360,7 @@ async fn over(throttle: &mut Option<Throttle>) {
     throttle.as_mut().expect("polled only while it is set").over.as_mut().await;
 }
 
-/// Takes the request when it need not be run any further before the next one.
+/// Polls the started request until it completes or signals that it is applied, so that the next one may start.
 async fn completed_or_applied(
     begun: &mut Option<InFlightRequest>,
     applied: &AppliedSignal,
@@ -394,7 +384,7 @@ async fn completed_or_applied(
     begun.take().expect("polled only while it is set")
 }
 
-/// One timer for the whole life of a connection: it looks, when it fires, whether anything has happened since.
+/// Enforces `connections.max.idle.ms` with one timer, which checks for recent activity each time it fires.
 struct IdleTimer {
     deadline: Instant,
     sleep: BoxFuture<()>,
@@ -406,7 +396,7 @@ impl IdleTimer {
         Self { deadline, sleep: limits.clock.sleep_until(deadline) }
     }
 
-    /// Notes that something has happened. Returns the present time.
+    /// Records activity on the connection, and returns the current time.
     fn active(&mut self, limits: &ConnectionSettings) -> Instant {
         let now = limits.clock.now();
         self.deadline = now + limits.idle_max;
@@ -421,7 +411,7 @@ impl IdleTimer {
         while Pin::new(&mut self.sleep).poll(context).is_ready() {
             let now = limits.clock.now();
             let has_passed = now >= self.deadline;
-            // The timer goes on: a busy connection lives on, and is asked about again.
+            // The timer is rearmed in any case, because a connection with a request in flight stays open.
             self.sleep = limits.clock.sleep_until(if has_passed { now + limits.idle_max } else { self.deadline });
             if has_passed {
                 return Poll::Ready(());

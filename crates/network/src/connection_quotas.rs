@@ -1,5 +1,5 @@
-//! Who may connect: how many connections there may be, in all, by listener and by address, and how fast new ones may come.
-//! Rules of Kafka's `ConnectionQuotas`. Knows no socket and waits for nothing.
+//! Limits the number of connections (in total, per listener and per IP address) and the rate of new connections, like
+//! Kafka's `ConnectionQuotas`.
 mod connection_handle;
 
 use std::collections::BTreeMap;
@@ -17,30 +17,29 @@ use tokio::sync::Notify;
 pub(crate) use self::connection_handle::{CloseSignal, ConnectionHandle};
 use crate::quotas::{Rate, Throttled, Windows, usage_map};
 
-/// The limits of connections, looked up at each new one: they can be altered while the broker runs.
+/// The connection limits. They are looked up for each new connection, because they are dynamic configs.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ConnectionLimits {
     pub of_broker: ConnectionQuota,
-    /// The limits of listeners, by name. Others have only the broker's limits.
+    /// The limits of individual listeners, by listener name. The other listeners have only the broker-wide limits.
     pub of_listeners: BTreeMap<Arc<str>, ConnectionQuota>,
-    /// The listener of brokers, if there are others too: the broker's limits do not apply to it.
+    /// The inter-broker listener, if there are other listeners too. The broker-wide limits do not apply to it.
     pub protected: Option<Arc<str>>,
-    /// `max.connections.per.ip`: a further connection is closed at once.
+    /// `max.connections.per.ip`: a connection above this limit is closed at once.
     pub per_ip_max: usize,
     /// `max.connections.per.ip.overrides`
     pub per_ip_overrides: BTreeMap<IpAddr, usize>,
-    /// The quota `connection_creation_rate` of addresses: a connection that comes too fast is closed after a while.
+    /// The IP quota `connection_creation_rate`: a connection above this rate is closed after its throttle time.
     pub created_per_second_and_ip_max: Option<f64>,
     pub created_per_second_overrides: BTreeMap<IpAddr, f64>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct ConnectionQuota {
-    /// `max.connections`: a further connection waits until another one ends. If there are too many, since the limit was
-    /// lowered or a protected listener's connection came, the longest silent are closed. A listener's own limit closes
-    /// none.
+    /// `max.connections`: a further connection waits for a free slot. If the broker-wide limit is exceeded (it was
+    /// lowered, or the inter-broker listener accepted a connection), the longest idle connections are closed.
     pub connections_max: usize,
-    /// `max.connection.creation.rate`: a connection that comes too fast waits, and those behind it wait, too.
+    /// `max.connection.creation.rate`: a connection above this rate is delayed, and so are those queued behind it.
     pub created_per_second_max: f64,
 }
 
@@ -78,22 +77,22 @@ impl ConnectionLimits {
     }
 }
 
-/// What has come through one listener.
+/// The connection metrics of one listener.
 #[derive(Default)]
 pub struct ListenerCounts {
     pub open: Level,
     pub opened: Counter,
-    /// Connections that were closed at once: their address had too many.
+    /// Connections that were closed at once because of `max.connections.per.ip`.
     pub refused: Counter,
-    /// Connections that were closed while they were served: there were more than `max.connections`.
+    /// Established connections that were closed because `max.connections` was exceeded.
     pub excess: Counter,
-    /// Connections that were closed after a while: their address opened too many at a time.
+    /// Connections that were closed because their IP address exceeded its connection creation rate.
     pub throttled: Throttled,
-    /// Connections that waited: too many came at a time.
+    /// Connections that were delayed by `max.connection.creation.rate`.
     pub delayed: Throttled,
-    /// Clients that have logged in, on a listener that asks for it.
+    /// Successful TLS or SASL authentications.
     pub authenticated: Counter,
-    /// Clients that came and did not log in.
+    /// Connections that ended before their authentication succeeded.
     pub failed_authentications: Counter,
     is_closed: AtomicBool,
 }
@@ -105,28 +104,28 @@ impl ListenerCounts {
     }
 }
 
-/// The open connections, and those that came in the last moments.
+/// Tracks the open connections of all listeners, and the rates of new connections.
 pub struct ConnectionCounts {
     windows: Windows,
     known: Mutex<OpenConnections>,
-    /// Notifies when a connection has ended.
+    /// Notified when a connection ends and frees its slot.
     pub(crate) freed: Notify,
 }
 
 #[derive(Default)]
 struct OpenConnections {
-    /// The open connections, in the order in which they came.
+    /// The open connections, in the order in which they were accepted.
     handles: BTreeMap<u64, Arc<ConnectionHandle>>,
     next_handle: u64,
     by_ip: BTreeMap<IpAddr, usize>,
     by_listener: BTreeMap<Arc<str>, usize>,
-    /// The rate of new connections, without the protected listener's.
+    /// The broker-wide rate of new connections. The inter-broker listener is not counted.
     created: Rate,
     created_by_listener: BTreeMap<Arc<str>, Rate>,
     created_by_ip: FxHashMap<IpAddr, Rate>,
 }
 
-/// A place among the open connections. Dropping it gives it back.
+/// One connection's slot within the connection limits. Dropping it frees the slot.
 pub(crate) struct ConnectionSlot {
     counts: Arc<ConnectionCounts>,
     listener: Arc<str>,
@@ -138,18 +137,18 @@ pub(crate) struct ConnectionSlot {
 
 pub(crate) enum SlotOutcome {
     Given(ConnectionSlot),
-    /// There will be a place once another connection ends.
+    /// `max.connections` is reached, so the connection must wait until another one ends.
     Full,
-    /// The connection must close after this time.
+    /// The IP address exceeds its connection creation rate. The connection must be closed after this throttle time.
     TooFast(Duration),
     TooManyOfAddress,
 }
 
-/// Stands for the addresses beyond those that are counted one by one.
+/// The shared key of all IP addresses beyond the number that is tracked individually.
 const OTHERS: IpAddr = IpAddr::V6(Ipv6Addr::UNSPECIFIED);
 
 impl ConnectionCounts {
-    /// `windows` are those of quotas.
+    /// `windows` are the sample windows for the connection creation rates.
     pub fn new(windows: Windows) -> Arc<Self> {
         Arc::new(Self { windows, known: Mutex::default(), freed: Notify::new() })
     }
@@ -158,7 +157,7 @@ impl ConnectionCounts {
         self.known.lock().total()
     }
 
-    /// Counts a connection that has come. Returns how long it and those behind it wait: a window at most.
+    /// Records a new connection in the creation rates. Returns how long to delay it, at most one quota window.
     pub(crate) fn arrive(&self, listener: &Arc<str>, limits: &ConnectionLimits, now: Instant) -> Duration {
         let mut known = self.known.lock();
         let count = |rate: &mut Rate, limit: f64| {
@@ -174,7 +173,7 @@ impl ConnectionCounts {
         of_broker.max(of_listener).min(self.windows.length)
     }
 
-    /// Asks for a place for a connection that has come.
+    /// Tries to acquire a slot for a newly accepted connection.
     pub(crate) fn acquire_slot(
         self: &Arc<Self>,
         ip: IpAddr,
@@ -188,7 +187,7 @@ impl ConnectionCounts {
             return SlotOutcome::Full;
         }
         if let Some(throttle) = self.too_fast(&mut known, ip, limits, now) {
-            // A refused connection does not count.
+            // A refused connection does not count towards the creation rates.
             if !limits.is_protected(listener) {
                 known.created.record(-1.0, now, self.windows);
             }
@@ -215,12 +214,12 @@ impl ConnectionCounts {
         SlotOutcome::Given(ConnectionSlot { counts, listener, of_listener, ip, number, handle })
     }
 
-    /// Closes the connections that new limits have made too many.
+    /// Closes the connections that exceed `max.connections` after the limit was lowered.
     pub fn close_excess(&self, limits: &ConnectionLimits) {
         self.known.lock().close_excess(limits);
     }
 
-    /// Closes all connections of a listener that accepts no more.
+    /// Closes all connections of a listener that has been removed.
     pub fn close_listener(&self, listener: &str, of_listener: &ListenerCounts) {
         of_listener.is_closed.store(true, Ordering::Release);
         let mut known = self.known.lock();
@@ -228,8 +227,7 @@ impl ConnectionCounts {
         known.handles.values().filter(|handle| *handle.listener == *listener).for_each(|handle| handle.close());
     }
 
-    /// Counts a connection for its address. If it comes too fast, it is not counted: returns how long it is held back
-    /// before it is closed.
+    /// Records a connection for its IP address, or returns its throttle time if it would exceed the IP quota.
     fn too_fast(
         &self,
         known: &mut OpenConnections,
@@ -261,8 +259,7 @@ impl OpenConnections {
             && (limits.is_protected(listener) || self.total() < limits.of_broker.connections_max)
     }
 
-    /// As `SocketServer.closeExcessConnections`, but closes the longest silent of all, not those of each network
-    /// thread.
+    /// Like `SocketServer.closeExcessConnections`, but picks the longest idle connections broker-wide, not per thread.
     fn close_excess(&mut self, limits: &ConnectionLimits) {
         let staying = self.handles.values().filter(|handle| !handle.must_close());
         let excess = staying.clone().count().saturating_sub(limits.of_broker.connections_max);
@@ -271,7 +268,7 @@ impl OpenConnections {
         }
         let mut unprotected: Vec<&Arc<ConnectionHandle>> =
             staying.filter(|handle| !limits.is_protected(&handle.listener)).collect();
-        unprotected.sort_by_key(|handle| handle.active_at()); // Stable: of those that came at once, the earliest.
+        unprotected.sort_by_key(|handle| handle.active_at()); // The sort is stable: the oldest connection wins a tie.
         unprotected.into_iter().take(excess).for_each(|handle| handle.close());
     }
 }

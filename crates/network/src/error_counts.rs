@@ -1,6 +1,5 @@
-//! How often answers had which error code, by API: the `ErrorsPerSec` of Kafka's `RequestMetrics`. A code counts once
-//! for each place of an answer that has it. The memory of an API comes with its first answer. Knows an API by its place
-//! only.
+//! Counts the error codes in responses per API, like `ErrorsPerSec` of Kafka's `RequestMetrics`. A code counts once for
+//! each occurrence in a response. An API's counters are allocated with its first response.
 use std::sync::OnceLock;
 
 use protocol::{ErrorCode, Message};
@@ -25,7 +24,7 @@ impl ErrorCounts {
         response.each_error_code(version, &mut |code| add(of_api, code));
     }
 
-    /// Counts the codes of an answer that is encoded already.
+    /// Counts the error codes of a response that is already encoded.
     pub fn count_codes(&self, api: usize, codes: Vec<i16>) {
         let Some(of_api) = self.of_api(api) else { return };
         codes.into_iter().for_each(|code| add(of_api, code));
@@ -37,7 +36,7 @@ impl ErrorCounts {
         Some(of_api.get_or_init(|| Box::new([const { Counter::new() }; ErrorCode::ALL.len()])))
     }
 
-    /// The errors that have occurred, in the order of their codes.
+    /// Returns the errors that have occurred for an API, with their counts, in the order of their codes.
     pub fn read(&self, api: usize) -> Vec<(ErrorCode, u64)> {
         let Some(of_api) = self.by_api.get(api).and_then(OnceLock::get) else { return Vec::new() };
         let counts = ErrorCode::ALL.iter().zip(of_api.iter());
@@ -45,7 +44,7 @@ impl ErrorCounts {
     }
 }
 
-/// A code that Kafka does not have, from another node, is not counted.
+/// Counts one error code. An unknown code, which another node may have sent, is ignored.
 #[inline]
 fn add(of_api: &Counts, code: i16) {
     let counter = usize::try_from(code - CODE_MIN).ok().and_then(|place| of_api.get(place));
@@ -74,7 +73,7 @@ mod tests {
         counts.count(1, 12, &response);
         let expected = [(ErrorCode::UnknownServerError, 2), (ErrorCode::None, 2), (ErrorCode::LeaderNotAvailable, 2)];
         assert_eq!(counts.read(1), expected);
-        counts.count(2, 12, &response); // No such API: nothing happens.
+        counts.count(2, 12, &response); // An API index that is out of range is ignored.
         assert!(counts.read(0).is_empty() && counts.read(2).is_empty());
     }
 }

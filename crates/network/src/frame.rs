@@ -1,5 +1,5 @@
-//! Reads size-delimited frames from one socket. A lying length allocates nothing: the buffer grows with what has come,
-//! and at once only to the size of the connection's last frame. Knows no request.
+//! Reads size-delimited request frames from a socket. The length prefix is not trusted: the buffer grows with the bytes
+//! received, and is preallocated only up to the size of the connection's previous frame.
 use std::io;
 use std::sync::Arc;
 
@@ -10,11 +10,11 @@ use tokio::io::AsyncReadExt;
 
 use crate::request_memory::{Charge, FREE_BYTES, RequestMemory};
 
-/// The receiving half of a connection. `next` may be dropped and called again: nothing that came is lost.
+/// The receiving half of a connection. `next` is cancel safe: no received bytes are lost if it is dropped.
 pub struct FrameReader {
     receiver: Box<dyn Receive>,
     buffer: BytesMut,
-    /// A length is believed up to this, the size of the last frame.
+    /// The size of the previous frame. The buffer is preallocated up to this size on the word of a length prefix.
     believed_bytes: usize,
     charge: Option<Charge>,
     memory: Arc<RequestMemory>,
@@ -23,28 +23,28 @@ pub struct FrameReader {
     has_received: bool,
 }
 
-/// One request as it came, without its length prefix, and its share of the memory budget.
+/// The bytes of one request without its length prefix, and its charge against the request memory budget.
 #[derive(Default)]
 pub struct Frame {
     pub bytes: Bytes,
     _charge: Option<Charge>,
 }
 
-/// Why no further frame comes.
+/// The reason why no further frame can be read from a connection.
 #[derive(Debug)]
 pub enum FrameError {
     /// The peer has closed the connection between two frames.
     Closed,
-    /// The peer has closed the connection inside a frame.
+    /// The peer has closed the connection in the middle of a frame.
     Truncated,
-    /// Kafka's `InvalidReceiveException`: a negative length, or one above `socket.request.max.bytes`.
+    /// The length is negative or above `socket.request.max.bytes` (Kafka's `InvalidReceiveException`).
     Length(i32),
-    /// Too slow, while others waited for memory.
+    /// The peer was sending too slowly while other connections waited for request memory.
     Evicted,
     Io(io::Error),
 }
 
-/// How much is read ahead of the first frame: small, since an idle connection keeps it.
+/// The initial size of the read buffer. It is small because an idle connection keeps it.
 const BUFFER_BYTES_MIN: usize = 2 * 1024;
 const BELIEVED_BYTES_MAX: usize = 1024 * 1024;
 const PREFIX_BYTES: usize = 4;
@@ -60,12 +60,12 @@ impl FrameReader {
         Self { receiver, buffer, believed_bytes, charge: None, memory, clock, frame_bytes_max, has_received: false }
     }
 
-    /// Gives the receiver to another reader, if nothing was read ahead.
+    /// Returns the underlying receiver, or `None` if buffered bytes would be lost.
     pub fn into_receiver(self) -> Option<Box<dyn Receive>> {
         self.buffer.is_empty().then_some(self.receiver)
     }
 
-    /// Whether anything has come since it was last asked.
+    /// Whether any bytes have been received since the previous call.
     pub fn has_received(&mut self) -> bool {
         std::mem::take(&mut self.has_received)
     }
@@ -82,7 +82,7 @@ impl FrameReader {
         }
     }
 
-    /// The length of the frame that begins the buffer, its prefix included; none before its prefix is whole.
+    /// Returns the size of the first buffered frame including its prefix, or `None` until the prefix is complete.
     fn frame_bytes(&self) -> Result<Option<usize>, FrameError> {
         let Some(prefix) = self.buffer.first_chunk::<PREFIX_BYTES>() else { return Ok(None) };
         let length = i32::from_be_bytes(*prefix);
@@ -94,7 +94,7 @@ impl FrameReader {
 
     fn take(&mut self, bytes: usize) -> Frame {
         self.believed_bytes = bytes.clamp(BUFFER_BYTES_MIN, BELIEVED_BYTES_MAX);
-        // The rest of a large buffer would keep all of it, for as long as the connection is idle.
+        // A large buffer is handed over whole. Splitting it would keep all its memory for an idle connection.
         let is_whole = bytes > FREE_BYTES && bytes == self.buffer.len();
         let frame = if is_whole { std::mem::take(&mut self.buffer) } else { self.buffer.split_to(bytes) };
         let mut frame = frame.freeze();
@@ -105,7 +105,7 @@ impl FrameReader {
         Frame { bytes: frame.split_off(PREFIX_BYTES), _charge: charge }
     }
 
-    /// Room for more of a frame of `wanted` bytes: at most as much again as has come, or came last time.
+    /// Grows the buffer towards `wanted` bytes, by at most the bytes received so far or the previous frame's size.
     async fn make_room(&mut self, wanted: usize) -> Result<(), FrameError> {
         let have = self.buffer.len();
         if self.buffer.capacity() > have {
@@ -118,7 +118,7 @@ impl FrameReader {
             let (memory, clock) = (&self.memory, &*self.clock);
             let charge = self.charge.get_or_insert_with(|| memory.begin(clock.now()));
             charge.add(more, clock).await.map_err(|_| FrameError::Evicted)?;
-            // Not `reserve`, which takes up to twice as much as is charged.
+            // `reserve` is not used here, because it may allocate up to twice the charged amount.
             let mut larger = BytesMut::with_capacity(have + more);
             larger.extend_from_slice(&self.buffer);
             self.buffer = larger;

@@ -1,5 +1,5 @@
-//! Replies on their way to a socket: encoded frames, with record batches in between that stay where they are, in the
-//! memory of a tail or in a segment file. Copies nothing.
+//! Sends encoded responses to a socket. Record batches are not copied into the response: they are sent directly from
+//! the log's memory or from a segment file.
 use std::collections::VecDeque;
 use std::io::{self, IoSlice};
 use std::sync::Arc;
@@ -12,17 +12,17 @@ use tokio::io::AsyncWriteExt;
 
 use crate::response_memory::Reservation;
 
-/// One response, whole: its length prefix included.
+/// One complete encoded response, including its length prefix.
 pub struct Reply {
-    /// A frame, or two halves of one with records in between.
+    /// The response as a single buffer, or as encoded fields with record batches between them.
     chunks: SmallVec<[Chunk; 3]>,
-    /// The share of the memory for records, held until everything has left.
+    /// The response memory that is reserved for the records until they have been sent.
     reservation: Option<Reservation>,
 }
 
-/// Bytes in memory, or a range of a file.
+/// A part of a response: bytes in memory, or a range of a segment file.
 pub enum Chunk {
-    /// An encoded response that nobody else holds.
+    /// A complete encoded response in a buffer of its own.
     Frame(Vec<u8>),
     Memory(Bytes),
     File {
@@ -57,19 +57,19 @@ impl Chunk {
     }
 }
 
-/// The records of one partition. Mostly one piece.
+/// The records of one partition in a response. Usually they are a single chunk.
 pub type Chunks = SmallVec<[Chunk; 1]>;
 
-/// The replies that leave together. Lives as long as the connection, and keeps its memory.
+/// The responses that are waiting to be written to a socket. Each connection reuses one such queue.
 #[derive(Default)]
 pub struct Outgoing {
     chunks: VecDeque<Chunk>,
-    /// How much of the first piece has left.
+    /// How many bytes of the first chunk have been sent.
     sent_bytes: u64,
     reservations: Vec<Reservation>,
 }
 
-/// How many pieces one system call takes.
+/// The maximum number of chunks in one `writev` call.
 const IO_SLICES_MAX: usize = 64;
 
 impl Reply {
@@ -86,7 +86,7 @@ impl Reply {
         }
     }
 
-    /// Whether the first field behind a header without tags is an error code other than NONE: so it is in ApiVersions.
+    /// Whether this ApiVersions response has an error code, which is the first field after the header.
     pub(crate) fn begins_with_error(&self) -> bool {
         const ERROR_AT: usize = 8;
         match self.chunks.first() {
@@ -95,8 +95,7 @@ impl Reply {
         }
     }
 
-    /// A frame whose records are elsewhere: `records` fills its holes, in order, hole by hole. `reservation` is for records
-    /// in memory.
+    /// Builds a response from a frame with placeholders for records. `records` has the chunks of each, in order.
     pub fn with_records(
         frame: protocol::Segments,
         mut records: impl Iterator<Item = Chunks>,
@@ -125,7 +124,7 @@ impl Outgoing {
         self.reservations.extend(reply.reservation);
     }
 
-    /// Sends everything, in as few system calls as it takes.
+    /// Sends all queued responses, with as few system calls as possible.
     pub async fn send(&mut self, sender: &mut dyn Send) -> io::Result<()> {
         while let Some(chunk) = self.chunks.front() {
             let sent_bytes = match chunk {
@@ -134,7 +133,7 @@ impl Outgoing {
                     let left = usize::try_from(*len - self.sent_bytes).unwrap_or(usize::MAX);
                     let sent = sender.send_file(&**file, *at + self.sent_bytes, left).await?;
                     if sent == 0 && left > 0 {
-                        // The length is in the header already, so the stream cannot be mended.
+                        // The response length has already been sent, so the connection cannot recover from this.
                         return Err(io::Error::new(
                             io::ErrorKind::UnexpectedEof,
                             "a segment file is shorter than its index says",
@@ -150,7 +149,7 @@ impl Outgoing {
         sender.flush().await
     }
 
-    /// Sends some of the memory that the pieces begin with.
+    /// Writes the in-memory chunks at the front of the queue with one `writev`, and returns the bytes written.
     async fn send_memory(&self, sender: &mut dyn Send) -> io::Result<u64> {
         let mut slices = SmallVec::<[IoSlice<'_>; IO_SLICES_MAX]>::new();
         let mut skipped = self.sent_bytes as usize;
@@ -171,7 +170,7 @@ impl Outgoing {
         }
     }
 
-    /// Drops what has left, and pieces that are empty.
+    /// Removes the chunks that have been sent completely, including empty ones.
     fn advance(&mut self, bytes: u64) {
         self.sent_bytes += bytes;
         while let Some(chunk) = self.chunks.front()

@@ -1,7 +1,6 @@
-//! One budget for the bytes of requests that are being received or served, over all connections. A frame that finds it
-//! spent waits; one frame at a time may go beyond it, so that half-received frames never wait for one another. A
-//! connection that is much slower than one that has to wait is closed: a thousand senders that dribble into huge frames
-//! cannot keep an honest one waiting. Knows nothing of sockets.
+//! A node-wide memory budget for requests that are being received or handled. A frame waits if the budget is exhausted,
+//! but one frame at a time may exceed it, so that half-received frames cannot deadlock. A connection that sends much
+//! more slowly than a waiting one is closed, so that slow senders cannot starve the others.
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
@@ -11,18 +10,18 @@ use env::{Clock, Instant};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-/// The budget. Small frames, up to [`FREE_BYTES`], are not charged: the number of connections bounds them.
+/// The request memory budget. Frames up to [`FREE_BYTES`] are not charged, since the connection limit bounds them.
 pub struct RequestMemory {
     bytes_max: usize,
     state: Mutex<Allocations>,
     freed: Notify,
 }
 
-/// What every connection may hold without being charged.
+/// The number of bytes that each connection may buffer without being charged.
 pub const FREE_BYTES: usize = 16 * 1024;
-/// How long a frame waits for others to be served before it asks which one is too slow.
+/// How long a frame waits for memory before it tries to evict a slower frame.
 const EVICTION_DELAY: Duration = Duration::from_secs(1);
-/// Only a frame that is this many times slower than the one that waits is evicted.
+/// A frame is evicted only if it is this many times slower than the waiting frame.
 const SLOWER: u64 = 4;
 
 #[derive(Default)]
@@ -30,21 +29,21 @@ struct Allocations {
     bytes: usize,
     next_id: u64,
     receiving: BTreeMap<u64, Arc<IncomingFrame>>,
-    /// The frame that may go beyond the budget, until it has been served or fits.
+    /// The id of the one frame that may exceed the budget, until it is handled or the total fits again.
     beyond: Option<u64>,
 }
 
 struct IncomingFrame {
     since: Instant,
     bytes: AtomicUsize,
-    /// How long the frame has waited for memory, which is not the sender's fault.
+    /// How long the frame has waited for memory. This time does not count against the sender's rate.
     waited_ms: AtomicU64,
     is_waiting: AtomicBool,
     evicted: AtomicBool,
     wake: Notify,
 }
 
-/// One frame's share of the budget. Dropping it gives the share back.
+/// The memory that is charged for one frame. Dropping it returns the memory to the budget.
 pub struct Charge {
     memory: Arc<RequestMemory>,
     receiving: Arc<IncomingFrame>,
@@ -52,7 +51,7 @@ pub struct Charge {
     complete: bool,
 }
 
-/// Others wait for memory, and this frame makes the least progress: its connection must be closed.
+/// The frame was the slowest while others waited for memory, so its connection must be closed.
 #[derive(Debug, PartialEq)]
 pub struct Evicted;
 
@@ -83,7 +82,7 @@ impl RequestMemory {
 }
 
 impl IncomingFrame {
-    /// The rate at which the frame has come since it began, with `more` bytes added.
+    /// Returns the average rate at which the frame has been received, with `more` bytes added.
     fn bytes_per_second(&self, more: usize, now: Instant) -> u64 {
         let age_ms = now.since(self.since).as_millis() as u64;
         let at_work_ms = age_ms.saturating_sub(self.waited_ms.load(Ordering::Relaxed)).max(1);
@@ -96,7 +95,7 @@ impl IncomingFrame {
 }
 
 impl Allocations {
-    /// Whether this frame may have this many bytes more. If so they are counted.
+    /// Charges `bytes` to the budget if this frame may have them, and returns whether it may.
     fn admits(&mut self, id: u64, bytes: usize, bytes_max: usize) -> bool {
         let is_admitted = self.bytes + bytes <= bytes_max || *self.beyond.get_or_insert(id) == id;
         if is_admitted {
@@ -105,8 +104,8 @@ impl Allocations {
         is_admitted
     }
 
-    /// Marks the frame that brings the fewest bytes for its age, if that is far less than `bytes_per_second`. A frame
-    /// that was received already is being served, and ends; a frame that waits itself is spared, too.
+    /// Evicts the frame with the lowest receive rate, if that is far below `bytes_per_second`. Complete frames and
+    /// frames that are themselves waiting for memory are never evicted.
     fn evict_slowest(&self, bytes_per_second: u64, now: Instant) {
         let candidates = self
             .receiving
@@ -123,7 +122,7 @@ impl Allocations {
 }
 
 impl Charge {
-    /// Adds `bytes` to this frame's share, waiting for others to give theirs back. May be dropped and called again.
+    /// Charges `bytes` more for this frame, and waits if the budget is exhausted. This is cancel safe.
     pub async fn add(&mut self, bytes: usize, clock: &dyn Clock) -> Result<(), Evicted> {
         let Self { memory, receiving, id, .. } = &*self;
         let may_have = || {
@@ -139,7 +138,7 @@ impl Charge {
         let waiting = WaitGuard::new(receiving, clock);
         let own_bytes_per_second = receiving.bytes_per_second(bytes, waiting.began);
         while !receiving.is_evicted() {
-            let freed = memory.freed.notified(); // Before the question, so that nothing is missed between.
+            let freed = memory.freed.notified(); // Register before the check, so that no notification is missed.
             if may_have() {
                 return Ok(());
             }
@@ -157,13 +156,13 @@ impl Charge {
         Err(Evicted)
     }
 
-    /// The frame is whole: it will be served, and is no longer a candidate for eviction.
+    /// Marks the frame as completely received, after which it can no longer be evicted.
     pub fn received(&mut self) {
         self.complete = true;
         self.memory.state.lock().receiving.remove(&self.id);
     }
 
-    /// Ready when this frame has been chosen to make room.
+    /// Waits until this frame is evicted to free memory for others.
     pub async fn evicted(&self) {
         while !self.receiving.is_evicted() {
             self.receiving.wake.notified().await;
@@ -171,7 +170,7 @@ impl Charge {
     }
 }
 
-/// A frame waits for memory as long as this lives.
+/// Marks a frame as waiting for memory until this guard is dropped.
 struct WaitGuard<'w> {
     receiving: &'w IncomingFrame,
     clock: &'w dyn Clock,

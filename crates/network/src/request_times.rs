@@ -1,5 +1,5 @@
-//! How long requests take, by API and by the parts of their way: Kafka's `RequestMetrics`, as histograms. The memory of
-//! an API comes with its first request. Knows an API by its place in the table of served APIs only.
+//! Histograms of request latency per API and phase, like Kafka's `RequestMetrics`. An API's histograms are allocated
+//! with its first request.
 use std::sync::OnceLock;
 use std::time::Duration;
 
@@ -8,45 +8,43 @@ use tally::{Distribution, Histogram, Level};
 use crate::connection::RequestTimestamps;
 
 pub struct RequestTimes {
-    /// Requests that have come and may not begin yet.
+    /// The number of requests that have been received but may not start yet.
     pub queued: Level,
     by_api: Box<[OnceLock<Box<ApiTimes>>]>,
 }
 
-/// A part is recorded only if it took any time. Reading adds the others as zero, so that there are as many of each as
-/// in `total`.
+/// The latency histograms of one API. A phase that took no time is not recorded; `read` adds it as a zero.
 #[derive(Default)]
 struct ApiTimes {
     total: Histogram,
     parts: [Histogram; PARTS.len()],
 }
 
-/// The parts of a request's time, in the order in which they come.
+/// The phases of a request, in the order in which they occur.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum RequestPhase {
-    /// The request is whole, and has not begun: earlier requests of its connection come first, or its client is over a
-    /// quota.
+    /// The request waits behind earlier requests of its connection, or because its client is throttled.
     RequestQueue,
-    /// From the beginning of the request until it is done, or waits for the first time.
+    /// The time from the start of the handler until it completes or first has to wait.
     Local,
-    /// From the first wait until the answer is there.
+    /// The time from the handler's first wait until the response is ready.
     Remote,
-    /// The answer's way into the socket.
+    /// The time to write the response to the socket.
     ResponseSend,
 }
 
 pub const PARTS: [RequestPhase; 4] =
     [RequestPhase::RequestQueue, RequestPhase::Local, RequestPhase::Remote, RequestPhase::ResponseSend];
 
-/// The times of one API at one moment.
+/// A snapshot of the latency histograms of one API.
 #[derive(Clone, Debug)]
 pub struct ApiDistributions {
     pub total: Distribution,
-    /// The distribution of each of [`PARTS`], in their order.
+    /// The latency distribution of each phase, in the order of [`PARTS`].
     pub parts: [Distribution; PARTS.len()],
 }
 
-/// A histogram takes shorter times for zero.
+/// Shorter durations are not recorded, because the histogram would count them as zero anyway.
 const RECORDED_MIN: Duration = Duration::from_nanos(250);
 
 impl RequestTimes {
@@ -67,10 +65,10 @@ impl RequestTimes {
         }
     }
 
-    /// `None` for an API that nobody has asked for yet.
+    /// Returns a snapshot of an API's histograms, or `None` if it has had no request yet.
     pub fn read(&self, api: usize) -> Option<ApiDistributions> {
         let of_api = self.by_api.get(api)?.get()?;
-        // The total is read last: no part may have more entries.
+        // The total is read last, so that no phase has more samples than the total.
         let mut parts = of_api.parts.each_ref().map(Histogram::read);
         let total = of_api.total.read();
         for part in &mut parts {
@@ -125,6 +123,6 @@ mod tests {
         assert_eq!(sums, [1, 3, 3, 2]);
         assert_eq!(read.total.sum().as_millis(), 9);
         assert!(times.read(0).is_none() && times.read(7).is_none());
-        times.record(7, &RequestTimestamps::default()); // No such API: nothing happens.
+        times.record(7, &RequestTimestamps::default()); // An API index that is out of range is ignored.
     }
 }

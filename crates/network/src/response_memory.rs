@@ -1,6 +1,5 @@
-//! One budget for records that are on their way to clients in memory: a slow client keeps them long after their log has
-//! given them up. An answer that finds it spent sends from files, which takes no memory, or waits. Knows no log and no
-//! socket.
+//! A broker-wide memory budget for the records in responses, which a slow client can hold long after the log has
+//! released them. When the budget is exhausted, a response sends from segment files instead, or waits.
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
@@ -11,18 +10,19 @@ use tokio::sync::Notify;
 pub struct ResponseMemory {
     bytes_max: usize,
     bytes: AtomicUsize,
-    /// An answer has not found enough memory.
+    /// Whether a response is waiting for memory to be freed.
     is_short: AtomicBool,
     freed: Notify,
 }
 
-/// One answer's part of the budget. Dropping it gives the memory back.
+/// The memory that one response has reserved. Dropping it returns the memory to the budget.
 pub struct Reservation {
     memory: Arc<ResponseMemory>,
     bytes: usize,
 }
 
-/// The pause before another look. New records come to their file within a second, and then need no memory.
+/// How long to wait for memory before reading again. New records reach their segment file within a second, and can then
+/// be sent without memory.
 const RETRY_BACKOFF: Duration = Duration::from_millis(100);
 
 impl ResponseMemory {
@@ -30,7 +30,7 @@ impl ResponseMemory {
         Arc::new(Self { bytes_max, bytes: AtomicUsize::new(0), is_short: AtomicBool::new(false), freed: Notify::new() })
     }
 
-    /// The share of a new answer, which is still empty.
+    /// Returns an empty reservation for a new response.
     #[inline]
     pub fn reserve(self: &Arc<Self>) -> Reservation {
         Reservation { memory: self.clone(), bytes: 0 }
@@ -40,7 +40,7 @@ impl ResponseMemory {
         self.bytes.load(Ordering::Relaxed)
     }
 
-    /// Ends when it is worth looking again.
+    /// Waits until memory has been freed or the retry backoff has passed.
     pub async fn wait(&self, clock: &dyn Clock) {
         let freed = self.freed.notified();
         self.is_short.store(true, Ordering::Relaxed);
@@ -53,8 +53,7 @@ impl ResponseMemory {
 }
 
 impl Reservation {
-    /// Takes memory. False if there is not enough: then nothing is taken. An answer that is alone has as much as it
-    /// wants.
+    /// Reserves more memory, or returns false if there is not enough. The only response in flight has no limit.
     #[inline]
     pub fn take(&mut self, bytes: usize) -> bool {
         let others = self.memory.bytes.fetch_add(bytes, Ordering::Relaxed) - self.bytes;
@@ -67,7 +66,7 @@ impl Reservation {
         is_taken
     }
 
-    /// Takes memory for records that have to leave, whatever others have.
+    /// Reserves memory even beyond the budget, for records that must be sent in any case.
     pub fn add(&mut self, bytes: usize) {
         self.memory.bytes.fetch_add(bytes, Ordering::Relaxed);
         self.bytes += bytes;

@@ -1,3 +1,4 @@
+//! Tests ACL decisions, by example and against a reference implementation.
 use std::cell::Cell;
 
 use protocol::feature_level_record::FeatureLevelRecord;
@@ -5,7 +6,7 @@ use protocol::{MetadataRecord, Uuid};
 
 use super::*;
 
-/// A cluster with these entries.
+/// Builds a metadata image with these ACLs.
 fn image(entries: &[AccessControlEntryRecord]) -> Image {
     let mut image = Image::default();
     let version = FeatureLevelRecord { name: "metadata.version".to_owned(), feature_level: 33, ..Default::default() };
@@ -16,7 +17,8 @@ fn image(entries: &[AccessControlEntryRecord]) -> Image {
     image
 }
 
-/// `User:a allow read topic orders* from host`, as far as it is written; the star makes a prefix, alone it means all.
+/// Parses an ACL such as `User:a allow read topic orders* 10.0.0.1`. The host is optional. A trailing star makes a
+/// prefixed pattern, and a lone star is the wildcard.
 fn entry(id: u8, text: &str) -> AccessControlEntryRecord {
     let words: Vec<&str> = text.split(' ').collect();
     let [principal, permission, operation, resource, name, ref host @ ..] = words[..] else { panic!("{text}") };
@@ -98,7 +100,7 @@ fn some_topic_is_left_to_write_to_unless_all_are_prohibited() {
     assert!(!writes(&["User:a allow write topic q 10.9.9.9"]) && writes(&["User:a allow write topic q 10.1.0.0/16"]));
 }
 
-/// What Kafka's documentation says, entry by entry and without an index.
+/// A reference implementation of the rules in Kafka's documentation, which scans all ACLs without an index.
 fn naive(
     entries: &[AccessControlEntryRecord],
     user: &str,
@@ -123,7 +125,7 @@ fn naive(
         mine.iter().any(|entry| entry.permission_type == permission && operations.contains(&entry.operation))
     };
     let (all, code) = (Operation::All.code(), operation.code());
-    // Read, Write, Delete and Alter let somebody describe, AlterConfigs lets somebody describe configs.
+    // Read, Write, Delete and Alter imply Describe, and AlterConfigs implies DescribeConfigs.
     let enough: &[i8] = match operation {
         Operation::Describe => &[all, code, 3, 4, 6, 7],
         Operation::DescribeConfigs => &[all, code, 11],
@@ -136,7 +138,7 @@ fn naive(
 fn random_acls_match_the_reference_implementation() {
     let state = Cell::new(4u64);
     let pick = |count: usize| {
-        // Knuth's MMIX, of which the upper half is random enough.
+        // This is Knuth's MMIX linear congruential generator, whose upper bits are random enough.
         state.set(state.get().wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407));
         (state.get() >> 33) as usize % count
     };

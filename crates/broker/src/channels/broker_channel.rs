@@ -1,4 +1,4 @@
-//! Connections to the other brokers of the cluster, for what brokers ask of each other beside replication.
+//! Sends inter-broker requests other than replica fetches, over one connection per broker and purpose.
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -21,25 +21,25 @@ pub struct BrokerChannel {
     connections: parking_lot::Mutex<BTreeMap<(BrokerId, Purpose), Slot>>,
 }
 
-/// Locked while the connection is being made: requests that come meanwhile wait for the same one.
+/// A cached connection. It is locked while connecting, so concurrent requests wait for the same connection.
 type Slot = Arc<Mutex<Option<(Address, Connection)>>>;
 
-/// What a connection is for: one kind of request does not wait behind the other.
+/// The purpose of a connection. Each has its own, so that one kind of request cannot block another.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub enum Purpose {
-    /// Records that a share group has given up.
+    /// Produce requests to the dead letter queue topic of a share group.
     DeadLetters,
-    /// From whoever describes a share group to the leaders of its partitions.
+    /// ListOffsets requests to partition leaders, to compute the lag of a share group.
     LatestOffsets,
-    /// The end of a transaction, to the leaders of its partitions.
+    /// WriteTxnMarkers requests from a transaction coordinator to partition leaders.
     Markers,
-    /// From the leader of a partition that a share group consumes, or the group's coordinator, to a share coordinator.
+    /// Share state requests from a partition leader or a group coordinator to a share coordinator.
     ShareCoordinators,
-    /// From the leader of a partition to the coordinator of a transaction.
+    /// AddPartitionsToTxn requests from a partition leader to a transaction coordinator.
     Verification,
 }
 
-/// How often a request that waits for its connection checks whether the broker is still there.
+/// How often a request that is waiting to connect checks whether the target broker was fenced or restarted.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 impl BrokerChannel {
@@ -62,7 +62,7 @@ impl BrokerChannel {
         }
     }
 
-    /// Asks at the highest of `versions` that the broker knows.
+    /// Sends a request at the highest of `versions` that the target broker supports.
     pub async fn call<R: Request>(
         &self,
         broker: BrokerId,
@@ -89,8 +89,8 @@ impl BrokerChannel {
         outcome
     }
 
-    /// Ends when the broker is fenced or registers again. Others lead its partitions by then, and the caller must not
-    /// wait for the setup timeout before it turns to them.
+    /// Waits until the broker is fenced or registers again. Its partitions then have new leaders, so the caller should
+    /// turn to them without waiting for the connection setup timeout.
     async fn until_gone(&self, before: &metadata::Broker) {
         let is_same = |now: &Arc<metadata::Broker>| now.epoch == before.epoch && (before.fenced || !now.fenced);
         while self.controller.image().brokers.find(before.id).is_some_and(is_same) {
@@ -107,7 +107,7 @@ impl BrokerChannel {
     ) -> Result<Connection, CallError> {
         let slot = self.connections.lock().entry((broker, purpose)).or_default().clone();
         let mut slot = slot.lock().await;
-        // If the broker has moved, another one may be at its old address.
+        // The address is compared, because a broker may have moved and another one may listen at its old address.
         if let Some((_, connection)) = slot.as_ref().filter(|(at, connection)| at == address && !connection.is_closed())
         {
             return Ok(connection.clone());

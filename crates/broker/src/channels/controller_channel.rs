@@ -1,5 +1,5 @@
-//! The way to the active controller, wherever it is: a function call if that is this process, else a connection to the
-//! node that leads the quorum. Kafka's `NodeToControllerChannelManager` and `ForwardingManager`.
+//! Sends requests to the active controller, by a function call if it is in this process and otherwise over a
+//! connection. It is like Kafka's `NodeToControllerChannelManager` and `ForwardingManager`.
 use std::net::IpAddr;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -18,7 +18,7 @@ use tokio::sync::Mutex;
 use super::local_controller::{ControllerResponse, LocalController};
 use crate::peer::Requester;
 
-/// Who leads the quorum, and where it listens for others.
+/// Returns the id of the active controller, and its address if that is known.
 pub type FindActive = dyn Fn() -> Option<(BrokerId, Option<Address>)> + Send + Sync;
 
 pub struct ControllerChannel {
@@ -30,13 +30,13 @@ pub struct ControllerChannel {
     find_active: Box<FindActive>,
     /// `controller.socket.timeout.ms`
     timeout: Duration,
-    /// One connection for each purpose: a heartbeat must not wait behind a change that takes long.
+    /// One connection for each purpose, so that a heartbeat never waits behind a slow metadata change.
     connections: [Mutex<Option<(BrokerId, Address, Connection)>>; PURPOSES],
-    /// What the controller at the other end of the newest connection serves.
+    /// The API versions that the most recently connected controller supports.
     versions: parking_lot::Mutex<Option<Arc<Versions>>>,
 }
 
-/// What a connection is for.
+/// The purpose of a connection to the controller.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Purpose {
     AlterPartition,
@@ -44,16 +44,16 @@ pub enum Purpose {
     Forwarding,
     Heartbeat,
     ProducerIds,
-    /// A controller registers itself.
+    /// ControllerRegistration requests, by which a controller node registers itself.
     Registration,
 }
 
 const PURPOSES: usize = 6;
-/// The pause before another try, while no leader is known or the node that was asked does not lead.
+/// The backoff before a retry, while no active controller is known or the response is NOT_CONTROLLER.
 const RETRY_BACKOFF: Duration = Duration::from_millis(50);
-/// How often to look, while an answer is awaited, whether its controller still leads.
+/// How often a pending request checks whether its target is still the active controller.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
-/// How long a request is sent again, to whoever leads then, if the answer is NOT_CONTROLLER or there is none.
+/// How long a request is retried while it gets NOT_CONTROLLER or no response.
 const RETRY_MAX: Duration = Duration::from_secs(60);
 
 impl ControllerChannel {
@@ -77,13 +77,12 @@ impl ControllerChannel {
         }
     }
 
-    /// Sends a request of this node's own. An error of the whole answer is in the answer; a `CallError` says that there
-    /// is no answer.
+    /// Sends one of this node's own requests. A `CallError` means that no response was received.
     pub async fn call<R: Request>(&self, purpose: Purpose, request: &R) -> Result<R::Response, CallError> {
         self.call_within(purpose, request, self.timeout).await
     }
 
-    /// As [`Self::call`], with a timeout that may be shorter. After a timeout the next request takes a new connection.
+    /// Like [`Self::call`], with a shorter timeout. After a timeout, the next request uses a new connection.
     pub async fn call_within<R: Request>(
         &self,
         purpose: Purpose,
@@ -98,7 +97,7 @@ impl ControllerChannel {
         (self.find_active)().is_some()
     }
 
-    /// The versions that the active controller serves. `None` if that is this node, or if none has been reached yet.
+    /// Returns the active controller's API versions, or `None` if it is this node or has not been reached yet.
     pub fn controller_versions(&self) -> Option<Arc<Versions>> {
         let versions = self.versions.lock().clone();
         versions.filter(|_| (self.find_active)().is_none_or(|(id, _)| id != self.node_id))
@@ -123,7 +122,7 @@ impl ControllerChannel {
                     let connection = self.connect(purpose, id, address, timeout, &attempt).await?;
                     let outcome = connection.call_within(request, versions, timeout).await;
                     match &outcome {
-                        // The broker's lifecycle sends such a heartbeat again with fewer fields.
+                        // This is no connection failure: the broker lifecycle resends the heartbeat with fewer fields.
                         Err(CallError::Encode { .. }) if purpose == Purpose::Heartbeat => {}
                         outcome => attempt.ended(outcome),
                     }
@@ -139,14 +138,14 @@ impl ControllerChannel {
         }
     }
 
-    /// Ends when another node leads. A leader that stands still answers nobody, and the next one waits for heartbeats.
+    /// Waits until another controller is active, so that a stalled controller cannot delay heartbeats to its successor.
     async fn until_another_leads(&self, asked: BrokerId) {
         while (self.find_active)().is_none_or(|(id, _)| id == asked) {
             self.env.clock.sleep_until(self.env.clock.now() + CHECK_INTERVAL).await;
         }
     }
 
-    /// Asks this node's controller as if it were elsewhere, but without sockets.
+    /// Sends an encoded request to the controller in this process, without a socket.
     async fn call_local<R: Request>(
         &self,
         local: &Arc<dyn LocalController>,
@@ -163,7 +162,7 @@ impl ControllerChannel {
         Ok(<R::Response as protocol::Message>::View::decode(version, body).map_err(decode)?.to_message())
     }
 
-    /// Passes a client's request on as it came, without its length. The answer is a whole frame. Tries again while nobody leads.
+    /// Forwards a client's request frame (without length prefix) unchanged, and retries until a controller is active.
     pub async fn forward(&self, frame: &Bytes, client: &Requester) -> Result<ControllerResponse, ErrorCode> {
         let give_up_at = self.env.clock.now() + RETRY_MAX;
         loop {
@@ -190,7 +189,7 @@ impl ControllerChannel {
         }
     }
 
-    /// As [`Self::forward`], for a request that has no frame yet. Requests of this node's own go in its own name.
+    /// Like [`Self::forward`], for a request that is not encoded yet. This node's own requests use no Envelope.
     pub async fn submit<R: Request>(
         &self,
         request: &R,
@@ -212,7 +211,7 @@ impl ControllerChannel {
         Ok((response, throttle))
     }
 
-    /// Sends this node's own request. Tries again while nobody leads.
+    /// Sends one of this node's own requests, and retries until a controller is active.
     async fn send_own<R: Request>(&self, request: &R, version: i16) -> Result<R::Response, ErrorCode> {
         let give_up_at = self.env.clock.now() + RETRY_MAX;
         while self.env.clock.now() < give_up_at {
@@ -229,7 +228,7 @@ impl ControllerChannel {
         Err(ErrorCode::RequestTimedOut)
     }
 
-    /// Passes a request on. `None` if another controller is to be asked.
+    /// Forwards a request in an Envelope. Returns `None` if it must be retried, possibly on another controller.
     async fn forward_to(
         &self,
         id: BrokerId,
@@ -298,7 +297,7 @@ impl ControllerChannel {
     }
 }
 
-/// The error codes in the answer to a request, both without their lengths.
+/// Returns all error codes in the response to a request. Both frames are passed without their length prefix.
 fn errors_of(request: &[u8], response: &[u8]) -> Vec<i16> {
     let Ok(RequestFrame { api_key, api_version: version, .. }) = RequestFrame::parse(request) else {
         return Vec::new();

@@ -17,18 +17,18 @@ pub trait LocalController: Send + Sync + 'static {
 
 pub type ControllerResult = Result<ControllerResponse, Close>;
 
-/// An answer that is ready to be sent.
+/// An encoded response of the controller.
 pub struct ControllerResponse {
-    /// The whole frame, with its length.
+    /// The whole response frame, including its length prefix.
     pub frame: Vec<u8>,
-    /// The client's throttle time.
+    /// How long the client is throttled by the controller mutation quota.
     pub throttle: Duration,
-    /// Every error code in the answer, as Kafka's metrics count them.
+    /// All error codes in the response, for the error metrics and the audit log.
     pub errors: Vec<i16>,
 }
 
 impl ControllerResponse {
-    /// Whether the node is not the active controller, so that another one must be asked.
+    /// Whether the response contains NOT_CONTROLLER, so that the request must be sent to another controller.
     pub fn is_not_controller(&self) -> bool {
         self.errors.contains(&ErrorCode::NotController.code())
     }

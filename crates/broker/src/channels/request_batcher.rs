@@ -1,5 +1,5 @@
-//! Questions of this broker to others, in one request at a time to each: questions that come meanwhile go together in
-//! the next one. So many askers cost few requests, and no question that was given up lies in a buffer and arrives late.
+//! Batches this broker's requests to other brokers. One batch is in flight per broker, and requests that arrive
+//! meanwhile form the next one. This saves round trips, and no abandoned request lingers in a socket buffer.
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use record::BrokerId;
 use tokio::sync::oneshot;
 
-/// Sends questions to a broker, and gives as many answers, in their order.
+/// Sends a batch of requests to a broker, and returns one response for each, in the same order.
 type Send<Q, A> = dyn Fn(BrokerId, Vec<Q>) -> BoxFuture<Vec<A>> + std::marker::Send + Sync;
 
 pub struct RequestBatcher<Q, A> {
@@ -19,12 +19,12 @@ pub struct RequestBatcher<Q, A> {
 }
 
 struct Queue<Q, A> {
-    /// Questions, each with the sender for its answer.
+    /// The requests for the next batch, each with the channel for its response.
     waiting: Vec<(Q, oneshot::Sender<A>)>,
     is_sending: bool,
 }
 
-/// The most questions in one request.
+/// The maximum number of requests in one batch.
 const REQUESTS_MAX: usize = 1000;
 
 impl<Q: std::marker::Send + 'static, A: std::marker::Send + 'static> RequestBatcher<Q, A> {
@@ -32,7 +32,7 @@ impl<Q: std::marker::Send + 'static, A: std::marker::Send + 'static> RequestBatc
         Arc::new(Self { env, name, send, queues: Mutex::default() })
     }
 
-    /// `None` only if the node stops meanwhile.
+    /// Queues a request and waits for its response. Returns `None` only if the node shuts down meanwhile.
     pub async fn submit(self: &Arc<Self>, broker: BrokerId, question: Q) -> Option<A> {
         let (answer, answered) = oneshot::channel();
         let begins = {

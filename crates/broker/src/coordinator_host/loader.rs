@@ -1,4 +1,4 @@
-//! Loads a coordinator: reads its partition of the internal topic from the start.
+//! Loads a coordinator's state by replaying its partition of the internal topic from the log start offset.
 use bytes::{Bytes, BytesMut};
 use record::{Batches, Decompressor, Offset, Records};
 use replication::partition::{Fetch, Visibility};
@@ -8,11 +8,11 @@ use super::shard::Shard;
 use super::state_machine::Coordinator;
 
 const READ_BYTES: usize = 1 << 20;
-/// The largest decompressed batch. A coordinator's own batches never come near it.
+/// The maximum decompressed size of a batch. The batches that a coordinator writes are far smaller.
 const BATCH_BYTES_MAX: usize = 256 << 20;
 
-/// Reads the whole log and returns its end. This includes records that are not committed yet: they will be, as a leader
-/// keeps what it has.
+/// Replays the whole log and returns its end offset. Records above the high watermark are included, because a leader
+/// never truncates them and so they will be committed.
 pub(super) async fn replay<C: Coordinator>(shard: &Shard<C>) -> Result<Offset, String> {
     let partition = shard.partition();
     let ends = partition.ends(None).map_err(|error| format!("{error:?}"))?;

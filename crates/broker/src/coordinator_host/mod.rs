@@ -1,6 +1,5 @@
-//! What all coordinators of this node have in common. Each partition of their internal topic that this node leads has a
-//! machine, which is loaded from the partition, and resigns with the leadership. Requests, commits and time go to the
-//! machines from here, and their answers to the clients.
+//! Runs the group, transaction and share coordinators. Each led partition of the internal topic has one state machine,
+//! which is loaded from the log and unloaded when leadership is lost. The host feeds it requests, commits and timers.
 mod loader;
 mod partition_writer;
 mod shard;
@@ -25,7 +24,7 @@ pub use self::shard::Shard;
 use self::state_machine::ResponseSender;
 pub use self::state_machine::{Coordinator, Responses};
 
-/// The coordinators of one kind. All clones share them.
+/// Hosts all coordinator shards of one kind on this broker. Clones share the same shards.
 pub struct CoordinatorHost<C: Coordinator> {
     inner: Arc<HostInner<C>>,
 }
@@ -42,17 +41,17 @@ struct HostInner<C: Coordinator> {
     env: Env,
     replicas: Arc<Replicas>,
     make: Box<dyn Fn() -> C + Send + Sync>,
-    /// Called after every use of a machine.
+    /// Called after every use of a state machine, to start the background work that it has requested.
     after_use: Box<AfterUse<C>>,
     state: Mutex<HostedShards<C>>,
     wake: Notify,
-    /// When `run_timers` looks again by itself, in nanoseconds. Whoever has an earlier deadline wakes it.
+    /// When `run_timers` next wakes by itself, in nanoseconds. A shard with an earlier deadline must notify it.
     next_wakeup: AtomicU64,
     closed: AtomicBool,
 }
 
 struct HostedShards<C: Coordinator> {
-    /// How many partitions the topic has; 0 before it exists.
+    /// The number of partitions of the internal topic, or 0 before the topic exists.
     partitions: i32,
     shards: BTreeMap<i32, Arc<Shard<C>>>,
 }
@@ -78,11 +77,11 @@ impl<C: Coordinator> CoordinatorHost<C> {
         Self { inner }
     }
 
-    /// Takes in a change of the cluster: which partitions of the topic this node leads.
+    /// Applies a metadata update: loads or unloads shards as this broker gains or loses the leadership of partitions.
     pub fn apply(&self, update: &Update) {
         if update.delta.topics_deleted.iter().any(|topic| &*topic.name == C::TOPIC) {
             self.inner.forget_all();
-            self.inner.state.lock().partitions = 0; // The next FindCoordinator creates it again.
+            self.inner.state.lock().partitions = 0; // The next FindCoordinator request creates the topic again.
         }
         let Some(topic) = update.image.topics.by_name(C::TOPIC) else { return };
         self.inner.state.lock().partitions = topic.partitions.len() as i32;
@@ -91,13 +90,13 @@ impl<C: Coordinator> CoordinatorHost<C> {
         }
     }
 
-    /// The partition of the topic that keeps what has this name; `None` before the topic exists.
+    /// Returns the partition of the internal topic to which this key maps, or `None` before the topic exists.
     pub fn partition_of(&self, name: &str) -> Option<i32> {
         let partitions = self.inner.state.lock().partitions;
         (partitions > 0).then(|| partition_for(name, partitions))
     }
 
-    /// The coordinator of what has this name, if it is here.
+    /// Returns the shard that coordinates this key, if it is on this broker.
     pub fn shard_of(&self, name: &str) -> Option<Arc<Shard<C>>> {
         self.shard(self.partition_of(name)?)
     }
@@ -110,7 +109,7 @@ impl<C: Coordinator> CoordinatorHost<C> {
         self.inner.state.lock().shards.values().cloned().collect()
     }
 
-    /// Lets a machine do something, and sends its answers.
+    /// Runs `work` on a shard's state machine, and sends the responses that it returns.
     pub fn with<T>(
         &self,
         shard: &Arc<Shard<C>>,
@@ -121,7 +120,7 @@ impl<C: Coordinator> CoordinatorHost<C> {
         done
     }
 
-    /// Asks a machine. `None` if it resigns before it has answered.
+    /// Passes a request to a shard and waits for the response. Returns `None` if the shard resigns before that.
     pub async fn submit(
         &self,
         shard: &Arc<Shard<C>>,
@@ -132,7 +131,7 @@ impl<C: Coordinator> CoordinatorHost<C> {
         answer.await.ok()
     }
 
-    /// Answers all who wait. From now on, nobody is served.
+    /// Unloads all shards and fails their pending requests. No request is served afterwards.
     pub fn close(&self) {
         self.inner.closed.store(true, Ordering::Release);
         self.inner.forget_all();
@@ -162,7 +161,7 @@ impl<C: Coordinator> HostInner<C> {
         }
     }
 
-    /// Starts a coordinator, which loads its partition before it serves.
+    /// Creates the shard for a partition, and starts to load it in the background.
     fn start(self: &Arc<Self>, partition: Arc<Partition>) -> Arc<Shard<C>> {
         let shard = Shard::new(partition, (self.make)());
         let (inner, weak) = (Arc::downgrade(self), Arc::downgrade(&shard));
@@ -176,7 +175,7 @@ impl<C: Coordinator> HostInner<C> {
         shard
     }
 
-    /// Called after every use of a shard: its deadline may have moved, or a failed append may have ended it.
+    /// Called after every use of a shard, because its deadline may have moved or a failed append may require a reload.
     fn after(self: &Arc<Self>, shard: &Arc<Shard<C>>) {
         (self.after_use)(shard);
         if shard.is_lost() {
@@ -193,11 +192,11 @@ impl<C: Coordinator> HostInner<C> {
     }
 }
 
-/// The only task of all coordinators of a kind. It tells them what has been committed and what time it is.
+/// The background task of a host. It passes high watermark updates to the shards and runs their expired timers.
 async fn run_timers<C: Coordinator>(inner: Arc<HostInner<C>>) {
     while !inner.closed.load(Ordering::Acquire) {
         let clock = &*inner.env.clock;
-        inner.next_wakeup.store(0, Ordering::Release); // Nobody needs to wake this task now.
+        inner.next_wakeup.store(0, Ordering::Release); // While this task is running, no shard needs to wake it.
         let shards: Vec<Arc<Shard<C>>> = inner.state.lock().shards.values().cloned().collect();
         for shard in &shards {
             if shard.catch_up(clock) {
@@ -209,7 +208,7 @@ async fn run_timers<C: Coordinator>(inner: Arc<HostInner<C>>) {
         }
         let next = shards.iter().filter_map(|shard| shard.next_deadline()).min().unwrap_or(Instant::NEVER);
         inner.next_wakeup.store(next.0, Ordering::Release);
-        // A deadline that came in between has seen the 0 and woken nobody.
+        // A deadline that was set during this iteration saw `next_wakeup` at 0, so it did not notify this task.
         let missed =
             shards.iter().filter_map(|shard| shard.next_deadline()).min().is_some_and(|deadline| deadline < next);
         if missed {
@@ -224,7 +223,7 @@ async fn run_timers<C: Coordinator>(inner: Arc<HostInner<C>>) {
     }
 }
 
-/// The pause after a failed attempt.
+/// The backoff after a coordinator has failed to load.
 const RETRY_BACKOFF: Duration = Duration::from_secs(10);
 
 async fn load<C: Coordinator>(inner: Arc<HostInner<C>>, shard: Arc<Shard<C>>) {
@@ -234,13 +233,13 @@ async fn load<C: Coordinator>(inner: Arc<HostInner<C>>, shard: Arc<Shard<C>>) {
             inner.after(&shard);
             inner.wake.notify_one();
         }
-        // No coordinator is better than a forgetful one. Clients get COORDINATOR_LOAD_IN_PROGRESS until an attempt succeeds.
+        // A coordinator must not serve from incomplete state. Clients get COORDINATOR_LOAD_IN_PROGRESS meanwhile.
         Err(reason) => {
             let partition = shard.partition().name();
             tracing::error!(%partition, reason, "the {} of this partition cannot be loaded; the next attempt is in 10 s", C::SERVES);
             let clock = &*inner.env.clock;
             clock.sleep_until(clock.now() + RETRY_BACKOFF).await;
-            // What was loaded so far goes with the machine.
+            // Resigning discards the partly loaded state.
             shard.resign();
             inner.lead_or_resign(shard.index());
         }

@@ -1,4 +1,4 @@
-//! Writes a machine's records into its partition, as batches.
+//! Appends the records of a coordinator's state machine to its partition of the internal topic.
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -9,9 +9,9 @@ use replication::partition::{Acks, AppendError as PartitionError};
 use storage::producer_state::ProducerError;
 use storage::validate::{Origin, ValidateError};
 
-/// Records that a partition can hold.
+/// A record that a coordinator writes to its internal topic.
 pub trait CoordinatorRecord: Sized {
-    /// The batch with the records of one step, and its origin.
+    /// Encodes the records of one operation as a batch, and returns it with its append origin.
     fn batch(records: &[Self], now: Timestamp) -> (Vec<u8>, Origin);
 }
 
@@ -27,7 +27,7 @@ impl PartitionLog {
     }
 
     fn append_batch<R: CoordinatorRecord>(&self, records: &[R]) -> Result<Offset, AppendError> {
-        // In a later epoch, the leader has another machine, which may have written already.
+        // In a later leader epoch, a new coordinator instance owns the partition and may already have written to it.
         if self.partition.leader_epoch() != self.epoch {
             return Err(AppendError::NotLeader);
         }
@@ -42,7 +42,7 @@ impl PartitionLog {
                 Err(AppendError::NotEnoughReplicas)
             }
             Err(PartitionError::NotLeader) => Err(AppendError::NotLeader),
-            // The partition's durability is being switched. The client asks again, and it is over by then.
+            // Appends pause briefly while the partition's durability mode changes. The client's retry will succeed.
             Err(PartitionError::Log(storage::AppendError::Paused)) => Err(AppendError::NotEnoughReplicas),
             Err(PartitionError::Log(storage::AppendError::Producer(error))) => {
                 tracing::debug!(partition = %self.partition.name(), %error, "a transaction's records are refused");
@@ -65,7 +65,7 @@ impl<R: CoordinatorRecord> MachineLog<R> for PartitionLog {
             Err(AppendError::TooLarge) if !atomic && records.len() > 1 => {
                 let (first, second) = records.split_at(records.len() / 2);
                 self.append(first, atomic)?;
-                // The first half is in the log: a machine that believes that nothing was written must be loaded again.
+                // The first half is already in the log, so the state machine is out of step and must be reloaded.
                 self.append(second, atomic).map_err(|_| AppendError::Storage)
             }
             appended => appended,

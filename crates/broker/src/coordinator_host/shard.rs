@@ -1,4 +1,4 @@
-//! One coordinator: its machine behind a lock, and the partition for its records.
+//! One coordinator shard: a state machine behind a lock, and the partition that stores its records.
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -13,11 +13,11 @@ use super::state_machine::{Coordinator, Responses};
 
 pub struct Shard<C: Coordinator> {
     partition: Arc<Partition>,
-    /// The only leader epoch in which it coordinates.
+    /// The leader epoch in which the shard was loaded. It serves in no other epoch.
     epoch: LeaderEpoch,
-    /// `None` once the coordinator has resigned.
+    /// The state machine, or `None` once the coordinator has resigned.
     machine: Mutex<Option<C>>,
-    /// Whether the high watermark has moved since the machine was last told.
+    /// Whether the high watermark has advanced since it was last passed to the state machine.
     committed: AtomicBool,
 }
 
@@ -43,7 +43,7 @@ impl<C: Coordinator> Shard<C> {
         self.epoch
     }
 
-    /// Whether this shard coordinates for this replica in its present epoch.
+    /// Whether this shard is still the valid coordinator for the replica in its current leader epoch.
     pub(super) fn leads(&self, partition: &Arc<Partition>) -> bool {
         Arc::ptr_eq(&self.partition, partition) && self.epoch == partition.leader_epoch() && !self.is_lost()
     }
@@ -52,8 +52,7 @@ impl<C: Coordinator> Shard<C> {
         self.committed.store(true, Ordering::Release);
     }
 
-    /// Tells the machine what has been committed since the last look, and what is due. Returns false if there was
-    /// nothing.
+    /// Passes a new high watermark to the state machine and runs its expired timers. Returns false if neither was due.
     pub(super) fn catch_up(&self, clock: &dyn Clock) -> bool {
         let has_committed = self.committed.swap(false, Ordering::AcqRel);
         if has_committed {
@@ -67,7 +66,7 @@ impl<C: Coordinator> Shard<C> {
         has_committed || is_due
     }
 
-    /// Does nothing if the coordinator has resigned.
+    /// Replays one record of the log. It does nothing if the coordinator has resigned.
     pub(super) fn replay(&self, batch: &BatchView<'_>, record: &Record<'_>) -> Result<(), String> {
         self.machine.lock().as_mut().map_or(Ok(()), |machine| machine.replay(batch, record))
     }
@@ -75,7 +74,7 @@ impl<C: Coordinator> Shard<C> {
     pub(super) fn loaded(&self, clock: &dyn Clock, log_end: Offset) {
         let high_watermark = self.high_watermark();
         self.with(clock, |machine, log, now| ((), machine.loaded(log, log_end, high_watermark, now)));
-        // What was committed in between was told to a machine that was still loading, so it is told again.
+        // A high watermark update during loading has had no effect, so it is delivered again.
         self.mark_committed();
     }
 
@@ -87,7 +86,7 @@ impl<C: Coordinator> Shard<C> {
         self.read(Coordinator::is_lost).unwrap_or(true)
     }
 
-    /// Reads from the machine, whose requests wait meanwhile.
+    /// Reads from the state machine under its lock, which blocks the shard's requests meanwhile.
     pub fn read<T>(&self, read: impl FnOnce(&C) -> T) -> Option<T> {
         self.machine.lock().as_ref().map(read)
     }
@@ -103,7 +102,8 @@ impl<C: Coordinator> Shard<C> {
         self.partition.ends(None).map_or(Offset::ZERO, |ends| ends.high_watermark)
     }
 
-    /// `None` if the coordinator has resigned. A ticket in `work` is then dropped, which tells the client.
+    /// Runs `work` on the state machine, or returns `None` if the coordinator has resigned. In that case a response
+    /// sender in `work` is dropped, which fails its request.
     pub fn with<T>(
         &self,
         clock: &dyn Clock,
@@ -119,7 +119,7 @@ impl<C: Coordinator> Shard<C> {
     }
 }
 
-/// Sends the answers. Clients that have gone away get none.
+/// Sends the responses to their handlers. A response is dropped if its client has disconnected.
 fn send<C: Coordinator>(answers: Responses<C>) {
     for (ticket, answer) in answers {
         let _ = ticket.send(answer);

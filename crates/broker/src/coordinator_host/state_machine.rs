@@ -6,21 +6,21 @@ use tokio::sync::oneshot;
 
 use super::partition_writer::{CoordinatorRecord, PartitionLog};
 
-/// The way of an answer to whoever has asked.
+/// The channel through which a coordinator's response reaches the request handler.
 pub type ResponseSender<C> = oneshot::Sender<<C as Coordinator>::Response>;
 
 pub type Responses<C> = Vec<(ResponseSender<C>, <C as Coordinator>::Response)>;
 
-/// The machine that coordinates one partition.
+/// The state machine that coordinates one partition of an internal topic.
 pub trait Coordinator: Sized + Send + 'static {
     type Record: CoordinatorRecord;
     type Response: Send + 'static;
 
     const TOPIC: &'static str;
-    /// What this coordinator serves, in words for the log.
+    /// What this coordinator manages, such as "groups". It appears in log messages.
     const SERVES: &'static str;
 
-    /// Takes a record of the log while the machine loads, in the log's order. It may be a control record.
+    /// Applies one record while the coordinator loads, in offset order. It may be a control record.
     fn replay(&mut self, batch: &BatchView<'_>, record: &Record<'_>) -> Result<(), String>;
     fn loaded(&mut self, log: &mut PartitionLog, log_end: Offset, high_watermark: Offset, now: Now) -> Responses<Self>;
     fn committed(&mut self, high_watermark: Offset) -> Responses<Self>;

@@ -1,4 +1,4 @@
-//! The life of a session, by the numbers that Kafka's own `FetchSessionTest` cares about.
+//! Tests the lifecycle of fetch sessions, with the cases that Kafka's `FetchSessionTest` also covers.
 use super::*;
 
 struct Counter(std::sync::atomic::AtomicU64);
@@ -46,7 +46,7 @@ const RECORDS: PartitionResult = PartitionResult { has_records: true, ..QUIET };
 const ERROR: PartitionResult = PartitionResult { error: true, high_watermark: -1, log_start_offset: -1, ..QUIET };
 const NOW: Instant = Instant(0);
 
-/// The session's answer, and what it tells.
+/// Finishes a fetch. Returns the session's result, and for each partition whether the response includes it.
 fn finish(
     sessions: &FetchSessions,
     context: &FetchContext,
@@ -141,7 +141,7 @@ fn a_wrong_epoch_an_unknown_id_and_a_change_of_naming_are_refused() {
         refused(SessionRequest { uses_topic_ids: true, ..request(id, 1, &[]) }),
         ErrorCode::FetchSessionTopicIdError
     );
-    // The epoch is looked at first.
+    // The session epoch is validated before the use of topic ids.
     assert_eq!(
         refused(SessionRequest { uses_topic_ids: true, ..request(id, 2, &[]) }),
         ErrorCode::InvalidFetchSessionEpoch

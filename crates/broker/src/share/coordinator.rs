@@ -1,5 +1,5 @@
-//! The share coordinators of this node: one for each partition of `__share_group_state` that it leads (KIP-932). Their
-//! rules are in `coordinator::share_state`.
+//! Runs a share coordinator for each partition of `__share_group_state` that this broker leads (KIP-932). The
+//! coordinator logic itself is in `coordinator::share_state`.
 use std::sync::Arc;
 
 use coordinator::share_state::{
@@ -18,7 +18,7 @@ use crate::coordinator_host::{Coordinator, CoordinatorHost, CoordinatorRecord, P
 
 type StateMachine = ShareStateShard<oneshot::Sender<ShareStateAnswer>>;
 
-/// The share coordinators of this node. All clones share them.
+/// The share coordinators of this broker. Clones share the same coordinators.
 #[derive(Clone)]
 pub struct ShareCoordinators {
     host: CoordinatorHost<StateMachine>,
@@ -39,7 +39,7 @@ impl ShareCoordinators {
         Self { host: CoordinatorHost::new(env, replicas, make, after_use) }
     }
 
-    /// Takes in a change of the cluster: which partitions of the topic this node leads, and which topics are gone.
+    /// Applies a metadata update: deleted topics, and leadership changes of `__share_group_state`.
     pub fn apply(&self, update: &Update) {
         let deleted: Vec<Uuid> = update.delta.topics_deleted.iter().map(|topic| Uuid(topic.id.0)).collect();
         if !deleted.is_empty() {
@@ -50,12 +50,12 @@ impl ShareCoordinators {
         self.host.apply(update);
     }
 
-    /// The partition of the topic that keeps what has this name; `None` before the topic exists.
+    /// Returns the partition of `__share_group_state` to which this key maps, or `None` before the topic exists.
     pub fn partition_of(&self, name: &str) -> Option<i32> {
         self.host.partition_of(name)
     }
 
-    /// Asks the coordinator of a state. It must be on this node.
+    /// Sends a request to the share coordinator of its key. It fails with NOT_COORDINATOR if that is on another broker.
     pub async fn request(&self, request: &ShareStateRequest) -> ShareStateAnswer {
         let refused = request.refused(ShareStateError::Unserved(ErrorCode::NotCoordinator));
         let Some(shard) = self.host.shard_of(&request.share.to_string()) else { return refused };
@@ -63,13 +63,13 @@ impl ShareCoordinators {
         answer.await.unwrap_or(refused)
     }
 
-    /// Answers all who wait. From now on, nobody is served.
+    /// Unloads all coordinators and fails their pending requests.
     pub fn close(&self) {
         self.host.close();
     }
 }
 
-/// Deletes old records. What cannot be deleted now is deleted the next time.
+/// Deletes the records that later snapshots have made redundant. After a failure, the next pruning catches up.
 async fn prune(partition: Arc<Partition>, needed_from: Offset) {
     if let Err(error) = partition.delete_records(needed_from).await {
         tracing::debug!(partition = %partition.name(), %needed_from, ?error, "old share states could not be deleted");

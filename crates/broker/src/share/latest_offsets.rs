@@ -1,4 +1,4 @@
-//! Asks the leaders of partitions where these end for consumers. Kafka's `NetworkPartitionMetadataClient`.
+//! Fetches the high watermarks of partitions from their leaders, like Kafka's `NetworkPartitionMetadataClient`.
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use crate::channels::broker_channel::{BrokerChannel, Purpose};
 use crate::error_codes;
 use crate::futures::{BoxedFuture, join_all};
 
-/// The ends of partitions, by topic and index.
+/// The high watermark or error of each partition, by topic name and partition index.
 pub type LatestEnds = BTreeMap<(String, i32), Result<Offset, ErrorCode>>;
 
 pub struct LatestOffsets {
@@ -26,7 +26,7 @@ const LATEST: i64 = -1;
 const CONSUMER: i32 = -1;
 
 impl LatestOffsets {
-    /// Finds the ends. Each partition is in the result.
+    /// Fetches the high watermarks. The result has an entry for every requested partition.
     pub async fn find(&self, partitions: impl IntoIterator<Item = (String, i32)>) -> LatestEnds {
         let image = self.controller.image();
         let mut ends = LatestEnds::new();

@@ -1,6 +1,5 @@
-//! Share sessions (KIP-932): what each member of a share group fetches from this broker, and a count of its requests,
-//! so that none is served twice. ShareFetch and ShareAcknowledge share the count. The rules are those of Kafka's
-//! `SharePartitionManager.newContext` and `ShareSessionCache`. Sessions do not know who has which records.
+//! Share sessions (KIP-932), like Kafka's `ShareSessionCache`. A session holds the partitions that one member fetches
+//! from this broker, and the session epoch that orders its ShareFetch and ShareAcknowledge requests.
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 
@@ -9,12 +8,11 @@ use parking_lot::Mutex;
 use protocol::ErrorCode;
 use record::TopicId;
 
-/// All share sessions of a broker, at most `group.share.max.share.sessions`. `C` is a connection; its sessions end with
-/// it.
+/// All share sessions of a broker, up to `group.share.max.share.sessions`. `C` is the connection that owns a session.
 pub struct ShareSessions<C> {
     sessions_max: usize,
     sessions: Mutex<BTreeMap<SessionKey, Session<C>>>,
-    /// By the address of a connection: the group of the session that began on it last, which may have ended since.
+    /// The group of the last session opened on each connection, keyed by the connection's pointer address.
     groups: Mutex<BTreeMap<usize, Arc<str>>>,
 }
 
@@ -25,10 +23,10 @@ pub struct SessionKey {
 }
 
 struct Session<C> {
-    /// The epoch of the next request.
+    /// The session epoch that the next request must have.
     epoch: i32,
     connection: Weak<C>,
-    /// The partitions in the order in which they are served. One that had records goes to the end.
+    /// The partitions in the order in which they are read. A partition that returned records moves to the end.
     order: BTreeMap<u64, SharePartitionId>,
     next_place: u64,
     partitions: BTreeMap<SharePartitionId, CachedPartition>,
@@ -43,11 +41,11 @@ pub struct SharePartitionId {
 struct CachedPartition {
     place: u64,
     topic: Option<Arc<str>>,
-    /// Whether the next answer names the partition in any case, as it is new or the last answer was an error.
+    /// Whether the next response must include the partition, because it is new or its last result was an error.
     must_respond: bool,
 }
 
-/// A partition of a ShareFetch, with the name that its topic had when the session first asked for it.
+/// A partition of a ShareFetch, with the name that its topic had when it was added to the session.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct RequestedSharePartition {
     pub id: SharePartitionId,
@@ -63,16 +61,16 @@ pub struct SessionRequest {
     pub acknowledges: bool,
 }
 
-/// The answer for a partition, as its session sees it.
+/// The parts of a partition's fetch result that decide whether the response must include it.
 pub struct PartitionOutcome {
     pub id: SharePartitionId,
     pub has_records: bool,
     pub is_error: bool,
 }
 
-/// The epoch that begins a session.
+/// The session epoch with which a request opens a share session.
 pub const EPOCH_INITIAL: i32 = 0;
-/// The epoch that ends a session.
+/// The session epoch with which a request closes a share session.
 pub const EPOCH_FINAL: i32 = -1;
 
 impl<C> ShareSessions<C> {
@@ -80,14 +78,14 @@ impl<C> ShareSessions<C> {
         Self { sessions_max, sessions: Mutex::default(), groups: Mutex::default() }
     }
 
-    /// How many sessions there are, and how many partitions they have.
+    /// Returns the number of share sessions, and the total number of partitions in them.
     pub fn counts(&self) -> (usize, usize) {
         let sessions = self.sessions.lock();
         (sessions.len(), sessions.values().map(|session| session.partitions.len()).sum())
     }
 
-    /// Begins a ShareFetch, and returns its partitions. The caller must delay `SHARE_SESSION_LIMIT_REACHED`, or the
-    /// client asks again at once.
+    /// Validates a ShareFetch against its session, and returns the partitions to fetch. The caller must delay a
+    /// SHARE_SESSION_LIMIT_REACHED response, or the client retries at once.
     pub fn begin(
         &self,
         request: &SessionRequest,
@@ -101,7 +99,7 @@ impl<C> ShareSessions<C> {
             },
             EPOCH_INITIAL if request.acknowledges => Err(ErrorCode::InvalidRequest),
             EPOCH_INITIAL => {
-                // The records that the member has acquired stay acquired.
+                // The member's old session is replaced, but the records that it has acquired stay acquired.
                 sessions.remove(&request.key);
                 if sessions.len() >= self.sessions_max {
                     return Err(ErrorCode::ShareSessionLimitReached);
@@ -122,7 +120,7 @@ impl<C> ShareSessions<C> {
         }
     }
 
-    /// Counts a ShareAcknowledge.
+    /// Validates the session epoch of a ShareAcknowledge request, and advances it.
     pub fn acknowledge(&self, key: &SessionKey, epoch: i32) -> Result<(), ErrorCode> {
         let mut sessions = self.sessions.lock();
         match epoch {
@@ -144,15 +142,14 @@ impl<C> ShareSessions<C> {
         if session.epoch == epoch { Ok(session) } else { Err(ErrorCode::InvalidShareSessionEpoch) }
     }
 
-    /// Which of the answers to the request of this epoch are sent: only those that say something new. The first request
-    /// of a session is answered in full.
+    /// Returns for each partition whether the response includes it. A session's first response includes them all.
     pub fn finish(&self, key: &SessionKey, epoch: i32, answers: &[PartitionOutcome]) -> Result<Vec<bool>, ErrorCode> {
         let mut sessions = self.sessions.lock();
         let session = match epoch {
             EPOCH_INITIAL | EPOCH_FINAL => None,
             _ => sessions.get_mut(key),
         };
-        // A session that has ended meanwhile remembers nothing.
+        // If the session was closed meanwhile, all partitions are included.
         let Some(session) = session else { return Ok(vec![true; answers.len()]) };
         if session.epoch != next_epoch(epoch) {
             return Err(ErrorCode::InvalidShareSessionEpoch);
@@ -160,13 +157,12 @@ impl<C> ShareSessions<C> {
         Ok(answers.iter().map(|answer| session.update_result(answer)).collect())
     }
 
-    /// Ends a session. Returns its partitions; `None` if there is no session.
+    /// Closes a session and returns its partitions, or `None` if there is no such session.
     pub fn end(&self, key: &SessionKey) -> Option<Vec<SharePartitionId>> {
         self.sessions.lock().remove(key).map(Session::into_partitions)
     }
 
-    /// Ends the sessions that began on this connection. A session that its member has begun anew on another one goes
-    /// on.
+    /// Closes the sessions of this connection. A session that its member has reopened on another connection stays.
     pub fn end_all_of(&self, connection: &Arc<C>) -> Vec<(SessionKey, Vec<SharePartitionId>)> {
         let mut sessions = self.sessions.lock();
         let is_of_it = |session: &Session<C>| std::ptr::eq(session.connection.as_ptr(), Arc::as_ptr(connection));
@@ -176,7 +172,7 @@ impl<C> ShareSessions<C> {
         of_it.into_iter().filter_map(end).collect()
     }
 
-    /// Once, when the connection ends: the group of the session that began on it last.
+    /// Removes and returns the group of the connection's last session. It is called once, when the connection closes.
     pub fn take_group_of(&self, connection: &Arc<C>) -> Option<Arc<str>> {
         self.groups.lock().remove(&Arc::as_ptr(connection).addr())
     }

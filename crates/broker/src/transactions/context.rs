@@ -16,10 +16,10 @@ use crate::producer_ids::ProducerIds;
 
 pub(super) type StateMachine = TransactionShard<oneshot::Sender<TransactionAnswer>>;
 
-/// The outcome for each partition.
+/// An error code for each partition, by topic name and partition index. `ErrorCode::None` means success.
 pub type PartitionErrors = BTreeMap<(String, i32), ErrorCode>;
 
-/// What the coordinators use of this node.
+/// The broker services that the transaction coordinators use.
 pub struct TransactionContext {
     pub env: Env,
     pub node_id: BrokerId,

@@ -1,5 +1,5 @@
-//! The transactions of this node: one coordinator for each partition of `__transaction_state` that it leads, and the
-//! way to the coordinators on other nodes. Their rules are in `coordinator::transaction`.
+//! Runs a transaction coordinator for each partition of `__transaction_state` that this broker leads, and routes
+//! verification requests to the right broker. The coordinator logic itself is in `coordinator::transaction`.
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -21,7 +21,7 @@ use crate::channels::request_batcher::RequestBatcher;
 use crate::coordinator_host::{Coordinator, CoordinatorHost, CoordinatorRecord, PartitionLog, Responses, Shard};
 use crate::features::TRANSACTION_VERSION;
 
-/// The transaction coordinators of this node. All clones share them.
+/// The transaction coordinators of this broker. Clones share the same coordinators.
 #[derive(Clone)]
 pub struct TransactionCoordinators {
     host: CoordinatorHost<StateMachine>,
@@ -68,7 +68,7 @@ impl TransactionCoordinators {
         }
     }
 
-    /// Takes in a change of the cluster.
+    /// Applies a metadata update: the level of `transaction.version`, and leadership of `__transaction_state`.
     pub fn apply(&self, update: &Update) {
         let version = update.image.features.level(TRANSACTION_VERSION).unwrap_or(0);
         for shard in self.host.shards() {
@@ -77,17 +77,17 @@ impl TransactionCoordinators {
         self.host.apply(update);
     }
 
-    /// The longest that a transaction may take.
+    /// Returns `transaction.max.timeout.ms`.
     pub fn timeout_max(&self) -> Duration {
         Duration::from_millis(self.config.timeout_ms_max.max(0) as u64)
     }
 
-    /// The partition that keeps a transactional id; `None` before the topic exists.
+    /// Returns the partition of `__transaction_state` for a transactional id, or `None` before the topic exists.
     pub fn partition_of(&self, transactional_id: &str) -> Option<i32> {
         self.host.partition_of(transactional_id)
     }
 
-    /// Asks the coordinator of a transactional id. It must be on this node.
+    /// Sends a request to the coordinator of its transactional id, which must be on this broker.
     pub async fn request(&self, request: TransactionRequest) -> TransactionAnswer {
         let Some(shard) = self.host.shard_of(request.transactional_id()) else {
             let error = if request.transactional_id().is_empty() {
@@ -113,7 +113,7 @@ impl TransactionCoordinators {
         }
     }
 
-    /// Whether partitions that this broker leads belong to a transaction. If `adds`, those that do not are added to it.
+    /// Verifies with the coordinator that the partitions are in the producer's transaction, or adds them if `adds`.
     pub async fn verify(
         &self,
         transactional_id: &str,
@@ -139,7 +139,7 @@ impl TransactionCoordinators {
         }
     }
 
-    /// Like [`Self::verify`], for ids that are coordinated on this node.
+    /// Like [`Self::verify`], for a transactional id whose coordinator is on this broker.
     pub async fn verify_local(
         &self,
         transactional_id: &str,
@@ -152,7 +152,7 @@ impl TransactionCoordinators {
         let is_known = |(topic, index): &(String, i32)| {
             image.topics.by_name(topic).is_some_and(|topic| topic.partitions.find(*index).is_some())
         };
-        // Added partitions are told how the transaction ends, so they must exist.
+        // Only existing partitions may be added, because each must receive a marker when the transaction ends.
         if adds && !each(&partitions).all(|partition| is_known(&partition)) {
             return same_for_all(&partitions, ErrorCode::UnknownTopicOrPartition);
         }
@@ -181,7 +181,7 @@ impl TransactionCoordinators {
         each(&partitions).map(verdict).collect()
     }
 
-    /// The transaction of an id that is coordinated here, if it is known.
+    /// Returns the transaction metadata of a transactional id whose coordinator is on this broker.
     pub fn describe(&self, transactional_id: &str) -> Result<Transaction, ErrorCode> {
         let shard = self.host.shard_of(transactional_id).ok_or(ErrorCode::NotCoordinator)?;
         let found = shard.read(|machine| match machine.is_loading() {
@@ -191,14 +191,14 @@ impl TransactionCoordinators {
         found.unwrap_or(Err(ErrorCode::NotCoordinator))
     }
 
-    /// Looks at every transactional id that is coordinated here. Their requests wait meanwhile.
+    /// Calls `look` for every transaction coordinated by this broker. Each shard's requests are blocked meanwhile.
     pub fn each(&self, mut look: impl FnMut(&Transaction)) {
         for shard in self.host.shards() {
             shard.read(|machine| machine.all().for_each(|(_, transaction)| look(transaction)));
         }
     }
 
-    /// All transactions that are coordinated here and for which `is_wanted` holds.
+    /// Returns the transactions coordinated by this broker that match `is_wanted`.
     pub fn list(&self, is_wanted: impl Fn(&Transaction) -> bool) -> Result<Vec<(Arc<str>, Transaction)>, ErrorCode> {
         let mut found = Vec::new();
         for shard in self.host.shards() {
@@ -214,18 +214,18 @@ impl TransactionCoordinators {
         Ok(found)
     }
 
-    /// Writes the ends of transactions, for coordinators on this node and on others.
+    /// Returns the writer of transaction markers, which also handles WriteTxnMarkers from other brokers.
     pub fn marker_writer(&self) -> Arc<MarkerWriter> {
         self.writer.clone()
     }
 
-    /// Answers all who wait. From now on, nobody is served.
+    /// Unloads all coordinators and fails their pending requests.
     pub fn close(&self) {
         self.host.close();
     }
 }
 
-/// Gives the machine a producer id for a transaction that it aborts by itself.
+/// Supplies a new producer id, which the coordinator needs to abort a transaction on its own initiative.
 async fn give_producer_id(context: Arc<TransactionContext>, shard: Arc<Shard<StateMachine>>) {
     if let Ok(id) = context.next_producer_id().await {
         shard.with(&*context.env.clock, |machine, _, _| (machine.give_producer_id(id), Vec::new()));

@@ -1,5 +1,5 @@
-//! Tells the partitions of a transaction how it ended. That is already decided: this goes on until each of them has its
-//! marker, or until the coordinator resigns and its successor begins anew.
+//! Writes the commit or abort markers of a transaction to its partitions. It retries until every partition has its
+//! marker, or until the coordinator resigns and its successor starts over.
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,10 +29,9 @@ pub struct MarkerWriter {
 
 const BACKOFF_MIN: Duration = Duration::from_millis(20);
 const BACKOFF_MAX: Duration = Duration::from_millis(500);
-/// This node's metadata may be a little behind that of the node that added a partition: only a topic that is unknown
-/// for longer than this is gone.
+/// A topic counts as deleted only after being unknown for this long, because this broker's metadata may lag behind.
 const GONE_AFTER: Duration = Duration::from_secs(1);
-/// How long a marker may wait for its replicas before it is sent again. Its sender waits longer.
+/// How long a marker waits for replication before it fails and is resent. The sender's request timeout is longer.
 const COMMIT_MAX: Duration = Duration::from_secs(10);
 
 impl MarkerWriter {
@@ -69,13 +68,13 @@ impl MarkerWriter {
                 pause = (pause * 2).min(BACKOFF_MAX);
             }
         }
-        // The log may lack replicas for a while.
+        // Writing the completed state is retried, because the transaction log may be below its minimum ISR for a while.
         while let Some(false) = shard.with(&*clock, |machine, log, now| machine.complete(log, &markers, now)) {
             clock.sleep_until(clock.now() + BACKOFF_MAX).await;
         }
     }
 
-    /// Tells each partition's leader once. Returns the partitions that do not have the marker yet.
+    /// Sends the marker once to the leader of each partition. Returns the partitions that must be retried.
     async fn send_to_leaders(
         &self,
         marker: &Marker,
@@ -90,7 +89,7 @@ impl MarkerWriter {
             let known = image.topics.by_name(&topic).and_then(|topic| topic.partitions.find(index));
             let to = match known.map(|partition| partition.leader) {
                 None if may_be_gone => continue,
-                // The next leader will be told.
+                // A partition without a known leader is retried later.
                 None | Some(None) => &mut left,
                 Some(Some(leader)) => by_leader.entry(leader).or_default(),
             };
@@ -118,7 +117,7 @@ impl MarkerWriter {
         Ok(left)
     }
 
-    /// Writes the marker to partitions that are led here, and waits until all in-sync replicas have it.
+    /// Appends the marker to partitions that this broker leads, and waits until the whole ISR has it.
     pub async fn write(&self, marker: &Marker, partitions: &Partitions) -> PartitionErrors {
         let context = &self.context;
         let mut verdicts = PartitionErrors::new();
@@ -164,7 +163,7 @@ fn unanswered(partitions: &Partitions) -> PartitionErrors {
     same_for_all(partitions, ErrorCode::NetworkException)
 }
 
-/// Sends all markers in one request.
+/// Sends a batch of markers to one leader in a single WriteTxnMarkers request.
 async fn send(
     context: Arc<TransactionContext>,
     leader: BrokerId,
@@ -185,7 +184,7 @@ async fn send(
         ..Default::default()
     });
     let request = WriteTxnMarkersRequest { markers: written.collect(), ..Default::default() };
-    // Without an answer, no partition has its marker.
+    // A partition that is missing from the response counts as failed.
     let mut verdicts: Vec<PartitionErrors> = markers.iter().map(|(_, partitions)| unanswered(partitions)).collect();
     let versions = protocol::ApiKey::WriteTxnMarkers.stable_versions();
     let response = match context.broker_channel.call(leader, Purpose::Markers, &request, versions).await {

@@ -1,4 +1,4 @@
-//! Asks coordinators on other brokers whether partitions belong to a transaction.
+//! Sends AddPartitionsToTxn to transaction coordinators on other brokers, to verify or add partitions (KIP-890).
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ use super::context::{PartitionErrors, TransactionContext, same_for_all};
 use crate::channels::broker_channel::Purpose;
 use crate::channels::request_batcher::RequestBatcher;
 
-/// The first version of AddPartitionsToTxn that is for brokers.
+/// The first version of AddPartitionsToTxn that is sent by brokers instead of clients.
 const OF_BROKERS_SINCE: i16 = 4;
 
 pub(super) struct VerificationRequest {
@@ -54,7 +54,7 @@ pub(super) fn remote(context: &Arc<TransactionContext>) -> Arc<RequestBatcher<Ve
     RequestBatcher::new(context.env.clone(), "transaction verification", Box::new(send))
 }
 
-/// A request names each transactional id once. A second question about the same id goes into the next request.
+/// Sends a batch of verifications. A request may name a transactional id only once, so duplicates go into the next.
 async fn send_all(
     context: Arc<TransactionContext>,
     coordinator: BrokerId,
@@ -84,7 +84,7 @@ async fn send_all(
                 (Some(ErrorCode::NetworkException), Vec::new())
             }
         };
-        // Partitions that the answer does not mention get this error.
+        // Partitions that are missing from the response get the top-level error.
         let of_all = of_all.filter(|error| *error != ErrorCode::None).unwrap_or(ErrorCode::UnknownServerError);
         named.values().for_each(|&index| verdicts[index] = questions[index].refused(of_all));
         for result in answered {

@@ -1,5 +1,5 @@
-//! What a request changes that a broker carries out itself, without the controller. The ordinary work of producers and
-//! of the members of groups is no change in this sense.
+//! Describes, for the audit log, the administrative changes that a broker makes without the controller. The normal
+//! traffic of producers and group members is not audited.
 use broker::Broker;
 use metadata::Resource;
 use protocol::alter_replica_log_dirs_request::AlterReplicaLogDirsRequestView;
@@ -17,7 +17,7 @@ use record::TopicId;
 
 use super::subjects::Subjects;
 
-/// Returns `None` if the request is no such change.
+/// Returns what the request changes, or `None` if it is not an audited request.
 pub(crate) fn changes_at_broker(broker: &Broker, frame: &RequestFrame<'_>) -> Option<Subjects> {
     let (version, body) = (frame.api_version, frame.body);
     let subjects = match frame.api_key {
@@ -66,7 +66,7 @@ pub(crate) fn changes_at_broker(broker: &Broker, frame: &RequestFrame<'_>) -> Op
                 .flat_map(|topic| topic.partitions.iter().map(move |one| (topic.name, one.partition_index)));
             partitions.map(|(topic, index)| format!("group {} partition {topic}-{index}", request.group_id)).collect()
         }),
-        // Transaction coordinators, Kafka's too, send this for each transaction, and have such a client id.
+        // Transaction coordinators, Kafka's too, use such a client id. Their routine markers are not audited.
         ApiKey::WriteTxnMarkers if !frame.client_id.is_some_and(|id| id.starts_with("broker-")) => {
             ended_transactions(View::decode(version, body).ok()?)
         }
@@ -79,7 +79,7 @@ fn new_offset(group: &str, topic: &str, index: i32, offset: i64) -> String {
     format!("group {group} partition {topic}-{index} to offset {offset}")
 }
 
-/// An admin client commits offsets without being a member of the group.
+/// Returns the offsets that an admin client commits. Such a commit has no generation id or member epoch.
 fn altered_offsets(broker: &Broker, request: OffsetCommitRequestView<'_>) -> Option<Subjects> {
     if request.generation_id_or_member_epoch >= 0 {
         return None;
@@ -96,13 +96,13 @@ fn altered_offsets(broker: &Broker, request: OffsetCommitRequestView<'_>) -> Opt
     Some(offsets.collect())
 }
 
-/// The controller hears of all other configs.
+/// Returns the loggers whose level is changed. All other config changes are audited on the controller.
 fn log_levels(request: IncrementalAlterConfigsRequestView<'_>) -> Subjects {
     let loggers = request.resources.iter().filter(|one| one.resource_type == Resource::BROKER_LOGGER_TYPE);
     loggers.flat_map(|one| one.configs).map(|config| format!("logger {}", config.name)).collect()
 }
 
-/// An admin client names a static member without its member id, or gives this reason by default.
+/// Returns the members that an admin client removes. It sends no member id, or else its default leave reason.
 fn removed_members(request: LeaveGroupRequestView<'_>) -> Subjects {
     let is_removed = |member: &MemberIdentityView<'_>| {
         member.member_id.is_empty() || member.reason == Some("member was removed by an admin")

@@ -1,4 +1,4 @@
-//! What a request to a controller changes, in words for the audit log. Secrets stay out of it.
+//! Describes, for the audit log, what a request to the controller changes. Secrets are never included.
 use metadata::{Operation, PatternType, Permission, Resource, ResourceType};
 use protocol::ApiKey;
 use protocol::add_raft_voter_request::AddRaftVoterRequestView;
@@ -21,7 +21,7 @@ use protocol::update_features_request::UpdateFeaturesRequestView;
 
 use super::subjects::Subjects;
 
-/// The subjects of a request; `None` if it changes nothing that people ask for. A body that cannot be read has none.
+/// Returns what the request changes, or `None` if it is not an audited request. A malformed body has no subjects.
 pub(crate) fn changes_at_controller(api: ApiKey, version: i16, body: &[u8]) -> Option<Subjects> {
     Some(match api {
         ApiKey::AlterClientQuotas => Subjects::read::<AlterClientQuotasRequestView<'_>>(version, body, |request| {
@@ -98,7 +98,7 @@ pub(crate) fn changes_at_controller(api: ApiKey, version: i16, body: &[u8]) -> O
             });
             partitions.collect()
         }),
-        // These name a token by its HMAC, which is its password.
+        // These requests identify a token by its HMAC, which is its password and must not be logged.
         ApiKey::ExpireDelegationToken | ApiKey::RenewDelegationToken => Subjects::default(),
         ApiKey::RemoveRaftVoter => Subjects::read::<RemoveRaftVoterRequestView<'_>>(version, body, |request| {
             Subjects::one(format!("controller {}", request.voter_id))

@@ -8,10 +8,10 @@ use security::Principal;
 
 use super::subjects::Subjects;
 
-/// A change that is under way. It is noted when it is dropped, so a client cannot avoid the audit log by closing its
-/// connection before the response.
+/// A change whose request is still being handled. It is audited when it is dropped, so a client cannot avoid the audit
+/// log by closing its connection before the response.
 pub(crate) struct PendingChange {
-    /// `None` once the change is withdrawn.
+    /// The audit log, or `None` if the change has been withdrawn.
     audit: Option<Arc<dyn Audit>>,
     who: Arc<Principal>,
     address: IpAddr,
@@ -25,13 +25,13 @@ impl PendingChange {
         Self { audit: Some(audit.clone()), who: who.clone(), address, api, subjects, errors: OnceLock::new() }
     }
 
-    /// `codes` are all error codes of the response.
+    /// Stores the outcome of the change. `codes` are all the error codes in the response.
     pub fn answered(&self, codes: &[i16]) {
         let errors = ErrorCode::ALL.iter().filter(|error| error.is_error() && codes.contains(&error.code()));
         self.errors.get_or_init(|| errors.copied().collect());
     }
 
-    /// Notes nothing, because another node gets the request.
+    /// Discards the change without auditing it, because the request will be retried on another node.
     pub fn withdraw(mut self) {
         self.audit = None;
     }

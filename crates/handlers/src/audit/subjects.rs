@@ -1,18 +1,18 @@
-//! What one request changes, in words for the audit log, within a bound that no request can exceed.
+//! The subjects of an audited request, that is, descriptions of the resources that it changes. Their size is bounded.
 use std::collections::BTreeSet;
 
 use network::audit::truncated;
 use protocol::View;
 
-/// The subjects of one request are listed until they have this size.
+/// The maximum total size of the subjects that are listed for one request.
 const BYTES_MAX: usize = 64 * 1024;
 
-/// Sorted and without repetitions. If some are left out, the last one says so.
+/// The subjects of one request, sorted and without duplicates. A final "and more" marks a truncated list.
 #[derive(Debug, Default)]
 pub struct Subjects(pub Vec<String>);
 
 impl Subjects {
-    /// A body that cannot be decoded has no subjects.
+    /// Decodes a request body and lists its subjects. A body that cannot be decoded has none.
     pub(super) fn read<'b, V: View<'b>>(version: i16, body: &'b [u8], name: impl FnOnce(V) -> Self) -> Self {
         V::decode(version, body).map(name).unwrap_or_default()
     }

@@ -1,4 +1,4 @@
-//! ApiVersions: the APIs that this broker serves. It is answered at every version, even an unknown one (KIP-511).
+//! Handles ApiVersions on a broker listener. Even an unsupported request version gets a response (KIP-511).
 use std::ops::RangeInclusive;
 
 use broker::{Broker, features};
@@ -12,14 +12,14 @@ use super::call::{Call, ServedApi};
 use crate::clock_report;
 use crate::controller_apis::envelope::FORWARDABLE;
 
-/// Kafka advertises Produce from 0, though it refuses 0 to 2: older librdkafka takes a higher minimum for a broker that
-/// cannot read compressed batches (KAFKA-18659).
+/// Like Kafka, advertise Produce from version 0 although 0 to 2 are rejected. Otherwise older librdkafka versions
+/// conclude that the broker does not support compression (KAFKA-18659).
 const PRODUCE_ADVERTISED_MIN: i16 = 0;
 
 pub async fn handle(call: Call, apis: &[ServedApi]) -> RequestResult {
     let request: ApiVersionsRequestView<'_> = call.request()?;
     if let Some((name, version)) = software(call.version, &request) {
-        // If a client sends several names on one connection, the first one counts.
+        // If a client sends several software names on one connection, the first one is kept.
         let _ = call.peer.software.set(Box::new((name.to_owned(), version.to_owned())));
     }
     call.reply(&respond(&call, apis, &request))
@@ -39,13 +39,13 @@ fn respond(call: &Call, apis: &[ServedApi], request: &ApiVersionsRequestView<'_>
     }
 }
 
-/// The name and version of the client's software, if it sends valid ones.
+/// Returns the name and version of the client's software, if the request has valid ones.
 fn software<'r>(version: i16, request: &ApiVersionsRequestView<'r>) -> Option<(&'r str, &'r str)> {
     let names = [request.client_software_name, request.client_software_version];
     (version >= 3 && names.into_iter().all(is_software_name)).then_some(names.into())
 }
 
-/// The answer to a version that is not served. It has the form of version 0 and names only ApiVersions (KIP-511).
+/// Responds to an unsupported ApiVersions version, in the format of version 0 and listing only ApiVersions (KIP-511).
 pub fn unsupported_version(call: &Call, served: &ServedApi) -> RequestResult {
     let response = ApiVersionsResponse {
         error_code: ErrorCode::UnsupportedVersion.code(),
@@ -64,7 +64,7 @@ fn all(broker: &Broker, apis: &[ServedApi], version: i16) -> ApiVersionsResponse
     ApiVersionsResponse {
         api_keys: api_keys.collect(),
         supported_features: features::supported(version),
-        // As in Kafka, the epoch of the finalized features is the last offset of the metadata.
+        // As in Kafka, the finalized features epoch is the last applied offset of the metadata log.
         finalized_features_epoch: image.position.offset.0 - 1,
         finalized_features: features::finalized(&image, broker.quorum.kraft_version()),
         ..Default::default()
@@ -77,15 +77,15 @@ fn advertised(served: &ServedApi) -> ApiVersion {
     ApiVersion { api_key: served.key.code(), min_version, max_version: *versions.end(), ..Default::default() }
 }
 
-/// A request is forwarded in the version in which it came, so only versions that the controller serves too are advertised
-/// (`ApiVersionsResponse.intersectForwardableApis`). `None` if there are none.
+/// Intersects a forwardable API's versions with the controller's, because requests are forwarded unchanged
+/// (`ApiVersionsResponse.intersectForwardableApis`). Returns `None` if they have no version in common.
 fn shared_with(of_controller: &Versions, served: &ServedApi) -> Option<ApiVersion> {
     let (ours, theirs) = (advertised(served), of_controller.of(served.key)?);
     let (min_version, max_version) = (ours.min_version.max(*theirs.start()), ours.max_version.min(*theirs.end()));
     (min_version <= max_version).then_some(ApiVersion { min_version, max_version, ..ours })
 }
 
-/// Refuses a client that wanted another node: it must bootstrap again (KIP-1242).
+/// Returns an error if the client meant to reach another cluster or node, so that it bootstraps again (KIP-1242).
 fn misrouted(broker: &Broker, request: &ApiVersionsRequestView<'_>) -> Option<ErrorCode> {
     match (request.cluster_id, request.node_id) {
         (None, -1) => None,
@@ -97,7 +97,7 @@ fn misrouted(broker: &Broker, request: &ApiVersionsRequestView<'_>) -> Option<Er
     }
 }
 
-/// `ApiVersionsRequest.SOFTWARE_NAME_VERSION_PATTERN`: letters and digits, with dots and dashes between.
+/// Checks `ApiVersionsRequest.SOFTWARE_NAME_VERSION_PATTERN`: letters and digits, with dots and dashes in between.
 fn is_software_name(name: &str) -> bool {
     let bytes = name.as_bytes();
     let ends = [bytes.first(), bytes.last()];

@@ -1,5 +1,5 @@
-//! What the client of a call may do. Without an authorizer it may do everything, and nothing is looked up: Produce and
-//! Fetch check every partition.
+//! Authorization checks for requests on a broker listener. Without an authorizer they cost no lookup, which matters
+//! because Produce and Fetch check every partition.
 use broker::authorizer::{AclSubject, AuthorizationContext, cluster_operations, operations};
 use broker::permissions::{OF_BROKERS, On};
 use coordinator::group::Sight;
@@ -9,18 +9,18 @@ use protocol::ErrorCode;
 use super::call::Call;
 
 impl Call {
-    /// Checks that the client has the right that this API needs on the resource; the error belongs into the answer.
-    /// Callers check before they look whether the resource exists.
+    /// Checks the permission that this API needs on the resource, and returns the error code for the response. Handlers
+    /// call it before they check whether the resource exists.
     pub fn check(&self, on: On<'_>) -> Result<(), ErrorCode> {
         self.authorization().map_or(Ok(()), |authorization| authorization.check(None, on))
     }
 
-    /// Like `check`, for one of several rights that the API needs.
+    /// Like `check`, for an API that needs several operations on the same resource type.
     pub fn check_to(&self, operation: Operation, on: On<'_>) -> Result<(), ErrorCode> {
         self.authorization().map_or(Ok(()), |authorization| authorization.check(Some(operation), on))
     }
 
-    /// Like `check`, for resources that the client has not named: the answer leaves out what it may not see.
+    /// Like `check`, for a resource that the client did not name. If it is denied, the response just omits it.
     pub fn may(&self, on: On<'_>) -> bool {
         self.authorization().is_none_or(|authorization| authorization.finds(None, on))
     }
@@ -29,12 +29,12 @@ impl Call {
         self.authorization().is_none_or(|authorization| authorization.finds(Some(operation), on))
     }
 
-    /// Whether there can be a topic that the client may write to.
+    /// Whether the client may write to at least one topic.
     pub fn may_write_somewhere(&self) -> bool {
         self.authorization().is_none_or(|authorization| authorization.writes_somewhere())
     }
 
-    /// The operations that the client may use on a resource, as bits of Kafka's `AclOperation` codes.
+    /// Returns the client's authorized operations on a resource, as a bit field of Kafka's `AclOperation` codes.
     pub fn operations(&self, on: On<'_>) -> i32 {
         operations(self.authorization().as_ref(), on)
     }
@@ -43,7 +43,7 @@ impl Call {
         cluster_operations(self.authorization().as_ref(), is_asked)
     }
 
-    /// Which topics the client may describe, for use after the request.
+    /// Returns a filter for the topics that the client may describe. It can be used after the request has ended.
     pub fn topic_visibility(&self) -> Sight {
         let Some(authorizer) = self.broker.authorizer.clone() else { return Sight::default() };
         let (controller, peer) = (self.broker.controller.clone(), self.peer.clone());

@@ -9,8 +9,7 @@ use broker::auto_topic_creation::{Creator, INTERNAL_TOPIC_WAIT};
 use broker::peer::Requester;
 use protocol::create_topics_request::CreatableTopic;
 
-/// Asks the controller for topics in the background, in the name of a client or of this node. `names` come from
-/// [`AutoCreation::begin`].
+/// Creates topics in the background, on behalf of a client or this node. `names` come from `AutoCreation::begin`.
 pub fn spawn(broker: &Arc<Broker>, names: Vec<String>, client_id: Option<String>, requester: Requester) {
     let around = broker.clone();
     let create = async move {
@@ -20,8 +19,8 @@ pub fn spawn(broker: &Arc<Broker>, names: Vec<String>, client_id: Option<String>
     broker.env.spawn.task("auto-creation", Box::pin(create));
 }
 
-/// Creates a coordinator's topic in this node's own name, so the client needs no permission. Waits only briefly, and not at
-/// all without a controller: the other requests of the connection wait behind this one.
+/// Creates a coordinator's internal topic on behalf of this node, so the client needs no permission. It waits only
+/// briefly, and not at all without a controller, because later requests of the connection are blocked meanwhile.
 pub async fn create_internal(broker: &Arc<Broker>, name: &str) {
     let (creation, clock) = (&broker.auto_creation, &broker.env.clock);
     let begun = creation.begin([name].into_iter(), clock.now());
@@ -36,8 +35,8 @@ pub async fn create_internal(broker: &Arc<Broker>, name: &str) {
     }
 }
 
-/// Creates the internal topics of a Kafka Streams application. Nobody waits for them: members hear of the outcome with
-/// their next request, and after a refusal there is no new attempt for `told_for`.
+/// Creates the internal topics of a Kafka Streams application in the background. Members learn the outcome with their
+/// next heartbeat. After a failure there is no new attempt for `told_for`.
 pub fn create_for_streams(
     broker: &Arc<Broker>,
     topics: &[CreatableTopic],

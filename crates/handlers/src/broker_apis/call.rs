@@ -19,12 +19,12 @@ use crate::audit::pending_change::PendingChange;
 pub struct ServedApi {
     pub key: ApiKey,
     pub versions: RangeInclusive<i16>,
-    /// Whether ApiVersions names the API.
+    /// Whether the ApiVersions response lists this API.
     pub is_advertised: bool,
     pub(super) begin: fn(Call) -> BoxFuture<RequestResult>,
 }
 
-/// One request of a client, with its header parsed.
+/// One client request with its parsed header.
 pub struct Call {
     pub broker: Arc<Broker>,
     pub peer: Arc<Peer>,
@@ -34,21 +34,21 @@ pub struct Call {
     /// The index of the API in `SERVED`.
     pub(super) api_index: u8,
     pub(super) frame: Frame,
-    /// Where in the frame the body begins.
+    /// The offset in the frame at which the request body starts.
     pub(super) body_at: usize,
-    /// What quotas need; `None` without quotas.
+    /// The data for quota accounting, or `None` if the cluster has no quotas.
     pub(super) quota_usage: Option<QuotaUsage>,
     pub(super) applied: AppliedSignal,
-    /// Set if the request belongs into the audit log.
+    /// The pending audit event, if this request is audited.
     pub(super) change: Option<Box<PendingChange>>,
 }
 
-/// What quotas need to know of a request, also after its frame is dropped.
+/// What quota accounting needs to know about a request, even after its frame has been dropped.
 pub(super) struct QuotaUsage {
     user: Arc<Principal>,
     client_id: String,
     request_bytes: usize,
-    /// The time that the request takes, if a quota limits it.
+    /// Measures the request's thread time, if a `request_percentage` quota applies.
     pub(super) meter: Option<Arc<Meter>>,
 }
 
@@ -77,13 +77,13 @@ impl QuotaUsage {
 }
 
 impl Call {
-    /// Parses the body. If it cannot be read, the connection ends.
+    /// Decodes the request body. The error closes the connection.
     pub fn request<'a, V: View<'a>>(&'a self) -> Result<V, Close> {
         V::decode(self.version, &self.frame.bytes[self.body_at..])
             .map_err(|error| Close(format!("{:?} version {} cannot be read: {error}", self.api_key, self.version)))
     }
 
-    /// The whole request, without its length.
+    /// Returns the whole request frame, without its length prefix.
     pub(super) fn frame(&self) -> &bytes::Bytes {
         &self.frame.bytes
     }
@@ -92,14 +92,14 @@ impl Call {
         RequestFrame::parse(&self.frame.bytes).ok().and_then(|frame| frame.client_id).unwrap_or("")
     }
 
-    /// Lets the next request like this one begin, as only the answer still waits. Gives back the request's memory.
+    /// Frees the request's memory and lets the connection's next Produce start, while this one waits for its acks.
     pub async fn signal_applied(&mut self) {
         self.frame = Frame::default();
         self.body_at = 0;
         self.applied.signal().await;
     }
 
-    /// A field of the request that shares the frame's memory: nothing is copied.
+    /// Returns a field of the request as `Bytes` that share the frame's memory, without copying.
     pub fn slice_of_frame(&self, field: &[u8]) -> bytes::Bytes {
         self.frame.bytes.slice_ref(field)
     }
@@ -108,7 +108,7 @@ impl Call {
         self.reply_after(response, self.request_throttle())
     }
 
-    /// Tells the client its throttle time, and does not read from it for so long.
+    /// Responds with this throttle time, and mutes the connection for that long.
     pub fn reply_after<M: Message>(&self, response: &M, throttle: Duration) -> RequestResult {
         if throttle.is_zero() {
             return self.reply_at(response, self.version);
@@ -121,7 +121,7 @@ impl Call {
         }
     }
 
-    /// Counts the request's time, and returns the throttle time.
+    /// Charges the request's thread time to the request quota, and returns the throttle time.
     pub(super) fn request_throttle(&self) -> Duration {
         let Some(quota_usage) = &self.quota_usage else { return Duration::ZERO };
         let Some(meter) = &quota_usage.meter else { return Duration::ZERO };
@@ -130,7 +130,7 @@ impl Call {
         broker.quotas.record_request(&broker.image().quotas, quota_usage.client(), meter.spent(), now)
     }
 
-    /// Counts the bytes of a Produce, and returns the throttle time.
+    /// Charges the size of a Produce to the producer byte rate quota, and returns the throttle time.
     pub(super) fn produce_throttle(&self) -> Duration {
         let Some(quota_usage) = &self.quota_usage else { return Duration::ZERO };
         let broker = &self.broker;
@@ -138,8 +138,8 @@ impl Call {
         broker.quotas.record(&broker.image().quotas, Flow::Produce, quota_usage.client(), bytes, now)
     }
 
-    /// Counts the bytes of a Fetch, and returns the throttle time. A throttled Fetch gets no records, so its bytes do
-    /// not count.
+    /// Charges a Fetch to the consumer's quotas, and returns the throttle time. A throttled Fetch's bytes are not
+    /// charged.
     pub(super) fn fetch_throttle(&self, bytes: impl FnOnce() -> u64) -> Duration {
         let Some(quota_usage) = &self.quota_usage else { return Duration::ZERO };
         let (broker, bytes) = (&self.broker, bytes() as f64);
@@ -152,7 +152,7 @@ impl Call {
         throttle
     }
 
-    /// How many bytes a Fetch of this client may ask for at once.
+    /// Returns the largest Fetch response that the client's quota allows at once.
     pub(super) fn fetch_bytes_max(&self) -> usize {
         let burst = self.quota_usage.as_ref().and_then(|quota_usage| {
             let broker = &self.broker;
@@ -161,7 +161,7 @@ impl Call {
         burst.unwrap_or(usize::MAX)
     }
 
-    /// Replies with records that are not in the response itself: `records` has the pieces of each.
+    /// Responds with records that are sent without copying. `records` has the chunks of each partition, in order.
     pub fn reply_with_records<M: Message>(
         &self,
         response: &M,
@@ -190,7 +190,7 @@ impl Call {
         }
     }
 
-    /// A value does not fit into its field. That is a bug, as all that is stored is bounded so that it fits.
+    /// Reports a response that cannot be encoded. That is a bug, because all stored values are bounded to fit.
     fn unwritten(&self, error: EncodeError) -> Close {
         tracing::error!(api = ?self.api_key, version = self.version, %error, "a response cannot be written");
         Close(format!("the response to {:?} version {} cannot be written: {error}", self.api_key, self.version))

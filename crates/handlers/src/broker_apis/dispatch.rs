@@ -1,6 +1,5 @@
-//! The table of the served APIs; their handlers are in the files beside this one. Finds the API of a frame and begins
-//! it. A frame that cannot be read or is not served ends the connection, as in Kafka (`RequestContext`,
-//! `SocketServer`).
+//! The table of APIs that a broker serves, and the dispatch of request frames to their handlers. As in Kafka, a request
+//! that cannot be parsed or is not supported closes the connection.
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, LazyLock};
 
@@ -30,7 +29,7 @@ use super::{api_versions, find_coordinator, forwarding};
 use crate::audit::broker_changes::changes_at_broker;
 use crate::audit::pending_change::PendingChange;
 
-/// A line of the table: an API, its versions, and its handler.
+/// Builds the table of served APIs. Each row has an API key, its version range and its handler.
 macro_rules! served {
     ($($key:ident $least:literal..=$most:literal => $handler:expr,)*) => {
         &[$(ServedApi {
@@ -124,7 +123,7 @@ pub static SERVED: &[ServedApi] = served![
     StreamsGroupTopologyDescriptionUpdate 0..=0 => streams_groups::update_description,
 ];
 
-/// The index of each API in [`SERVED`], by its key. APIs that are not served have the one behind the last.
+/// Maps an API key to its index in [`SERVED`]. Unsupported keys map to `SERVED.len()`.
 static API_INDEXES: LazyLock<[u8; 256]> = LazyLock::new(|| {
     let mut places = [SERVED.len() as u8; 256];
     for (place, served) in SERVED.iter().enumerate() {
@@ -133,8 +132,7 @@ static API_INDEXES: LazyLock<[u8; 256]> = LazyLock::new(|| {
     places
 });
 
-/// The fetches of followers have request times of their own, at this index. The index before it is for APIs that are
-/// not served.
+/// The metrics index of follower fetches, which are timed separately. The index before it is for unsupported APIs.
 pub const FETCH_FOLLOWER: usize = SERVED.len() + 1;
 
 fn index_of(key: i16) -> usize {
@@ -142,7 +140,7 @@ fn index_of(key: i16) -> usize {
     place.map_or(SERVED.len(), |place| (*place).into())
 }
 
-/// Handles the frames of one connection.
+/// The request handler of one connection on a broker listener.
 pub struct BrokerConnection {
     pub broker: Arc<Broker>,
     pub peer: Arc<Peer>,

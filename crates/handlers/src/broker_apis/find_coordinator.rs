@@ -1,5 +1,4 @@
-//! FindCoordinator: which node keeps a group, a transactional id, or a share group's state of a partition. The first
-//! request creates the internal topic.
+//! Handles FindCoordinator for groups, transactional ids and share partitions. It creates a missing internal topic.
 use broker::group_coordinator::OFFSETS_TOPIC;
 use broker::permissions::{self, On};
 use coordinator::share_state::ShareKey;
@@ -13,16 +12,16 @@ use record::BrokerId;
 use super::auto_topic_creation;
 use super::call::Call;
 
-/// Kafka's text for INVALID_REQUEST.
+/// Kafka's default error message for INVALID_REQUEST.
 pub const MALFORMED: &str = "This most likely occurs because of a request being malformed by the client library or the \
                          message was sent to an incompatible broker. See the broker logs for more details.";
 // The codes of Kafka's `CoordinatorType`.
 const GROUP: i8 = 0;
 const TRANSACTION: i8 = 1;
 const SHARE: i8 = 2;
-/// From this version on, a request asks for several keys at once.
+/// The first version in which a request can look up several keys.
 const BATCHES_SINCE: i16 = 4;
-/// From this version on, there are share groups (KIP-932).
+/// The first version that supports share coordinator keys (KIP-932).
 const SHARES_SINCE: i16 = 6;
 
 pub async fn handle(call: Call) -> RequestResult {
@@ -67,7 +66,7 @@ async fn find(call: &Call, key_type: i8, key: &str) -> Coordinator {
         TRANSACTION => (TRANSACTION_STATE_TOPIC, key.to_owned()),
         SHARE if call.version >= BATCHES_SINCE => match share() {
             Some(share) => (SHARE_GROUP_STATE_TOPIC, share.to_string()),
-            // Kafka sends no text for a malformed key.
+            // Kafka sends an empty error message for a malformed key.
             None => return refused(ErrorCode::InvalidRequest, ""),
         },
         _ => return refused(ErrorCode::InvalidRequest, MALFORMED),
@@ -90,7 +89,7 @@ async fn find(call: &Call, key_type: i8, key: &str) -> Coordinator {
             node_id: node.0,
             host: address.host,
             port: address.port,
-            // As in Kafka, old versions get "NONE", and later ones an empty text.
+            // As in Kafka, the message on success is "NONE" in old versions and empty in later ones.
             error_message: Some(if call.version < BATCHES_SINCE { "NONE" } else { "" }.to_owned()),
             ..Default::default()
         },

@@ -1,5 +1,4 @@
-//! What a broker passes on to the active controller: changes of metadata, and questions that only the controller can
-//! answer. All of it passes as it is, but for the throttle time (KIP-590).
+//! Forwards requests to the active controller (KIP-590). Only the throttle time of the response is changed.
 use std::time::Duration;
 
 use broker::channels::local_controller::ControllerResponse;
@@ -9,7 +8,7 @@ use protocol::{ErrorCode, Request};
 
 use super::call::Call;
 
-/// An answer has its throttle time right behind the header. Only DescribeQuorum has none.
+/// The size of the length prefix and correlation id. The throttle time comes next, except in DescribeQuorum.
 const HEADER_BYTES: usize = 8;
 const THROTTLE_BYTES: usize = 4;
 
@@ -22,7 +21,8 @@ pub async fn handle(call: Call) -> RequestResult {
     }
 }
 
-/// Answers the client with the longer of the controller's and this broker's throttle time.
+/// Returns the controller's response to the client, with the larger of the controller's and this broker's throttle
+/// time.
 fn answer(call: &Call, answered: ControllerResponse) -> RequestResult {
     let ControllerResponse { mut frame, throttle, errors } = answered;
     call.broker.error_counts.count_codes(call.api_index.into(), errors);
@@ -39,13 +39,12 @@ fn answer(call: &Call, answered: ControllerResponse) -> RequestResult {
 }
 
 fn throttle_at(call: &Call) -> Option<usize> {
-    // A flexible header ends with its tagged fields, of which there are none.
+    // A flexible response header has one more byte, for its empty list of tagged fields.
     let tags = usize::from(call.api_key.response_header_version(call.version) > 0);
     (call.api_key != protocol::ApiKey::DescribeQuorum).then_some(HEADER_BYTES + tags)
 }
 
-/// Sends the controller a request that this broker has changed or made for this client. Returns the response and the
-/// throttle time.
+/// Forwards a request that this broker has rewritten for the client. Returns the response and the throttle time.
 pub async fn submit<R: Request>(call: &Call, request: &R) -> Result<(R::Response, Duration), ErrorCode> {
     let client_id = Some(call.client_id()).filter(|id| !id.is_empty());
     call.broker.controller_channel.submit(request, call.version, client_id, &call.peer.requester()).await

@@ -1,4 +1,4 @@
-//! DescribeAcls, CreateAcls and DeleteAcls, as a controller answers them.
+//! Handles DescribeAcls, CreateAcls and DeleteAcls on a controller.
 use broker::channels::local_controller::ControllerResult;
 use broker::permissions::{self, On};
 use protocol::ErrorCode;
@@ -27,7 +27,7 @@ pub async fn delete(call: ControllerCall) -> ControllerResult {
     call.reply(&acl_controller(&call).delete_acls(request).await)
 }
 
-/// Without an authorizer, no ACLs are changed.
+/// Returns the controller, or a handle that fails with SECURITY_DISABLED if there is no authorizer.
 fn acl_controller(call: &ControllerCall) -> controller::Handle {
     match call.node.authorizer {
         Some(_) => call.controller(),

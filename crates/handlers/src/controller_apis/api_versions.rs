@@ -1,4 +1,4 @@
-//! ApiVersions: the APIs that a controller serves. It is answered at every version, even an unknown one (KIP-511).
+//! Handles ApiVersions on a controller listener. Even an unsupported request version gets a response (KIP-511).
 use broker::channels::local_controller::ControllerResult;
 use broker::features;
 use protocol::ErrorCode;
@@ -21,7 +21,7 @@ pub async fn handle(call: ControllerCall, apis: &[ServedApi]) -> ControllerResul
     })
 }
 
-/// The answer to a version that is not served. It has the form of version 0 and names only ApiVersions.
+/// Responds to an unsupported ApiVersions version, in the format of version 0 and listing only ApiVersions.
 pub fn unsupported_version(call: &ControllerCall, served: &ServedApi) -> ControllerResult {
     let response = ApiVersionsResponse {
         error_code: ErrorCode::UnsupportedVersion.code(),

@@ -1,5 +1,5 @@
-//! What the client of a request to a controller may do. This process may do everything; if a broker has passed the
-//! request on, the client's rights count.
+//! Authorization checks for requests on a controller listener. This node's own requests are always allowed, and a
+//! forwarded request is authorized for the original client.
 use broker::authorizer::{AclSubject, AuthorizationContext, cluster_operations};
 use broker::permissions::{OF_CONTROLLERS, On, UNFORWARDED};
 use controller::Handle;
@@ -9,17 +9,17 @@ use protocol::ErrorCode;
 use super::call::ControllerCall;
 
 impl ControllerCall {
-    /// Checks that the client has the right that this API needs on the resource; the error belongs into the answer.
+    /// Checks the permission that this API needs on the resource, and returns the error code for the response.
     pub fn check(&self, on: On<'_>) -> Result<(), ErrorCode> {
         self.authorization().map_or(Ok(()), |authorization| authorization.check(None, on))
     }
 
-    /// Like `check`, for one of several rights that the API needs.
+    /// Like `check`, for an API that needs several operations on the same resource type.
     pub fn check_to(&self, operation: Operation, on: On<'_>) -> Result<(), ErrorCode> {
         self.authorization().map_or(Ok(()), |authorization| authorization.check(Some(operation), on))
     }
 
-    /// Like `check`, for resources that the client has not named: the answer leaves out what it may not see.
+    /// Like `check`, for a resource that the client did not name. If it is denied, the response just omits it.
     pub fn may(&self, on: On<'_>) -> bool {
         self.authorization().is_none_or(|authorization| authorization.finds(None, on))
     }
@@ -28,27 +28,26 @@ impl ControllerCall {
         self.authorization().is_none_or(|authorization| authorization.finds(Some(operation), on))
     }
 
-    /// Like `check`, for what no broker forwards.
+    /// Like `check`, for a request that brokers never forward and that has its own permission table.
     pub fn check_unforwarded(&self, on: On<'_>) -> Result<(), ErrorCode> {
         self.authorization().map_or(Ok(()), |authorization| {
             AuthorizationContext { permissions: UNFORWARDED, ..authorization }.check(None, on)
         })
     }
 
-    /// Like `may`, for what no broker forwards.
+    /// Like `may`, for a request that brokers never forward and that has its own permission table.
     pub fn may_unforwarded(&self, on: On<'_>) -> bool {
         self.authorization().is_none_or(|authorization| {
             AuthorizationContext { permissions: UNFORWARDED, ..authorization }.finds(None, on)
         })
     }
 
-    /// The operations that the client may use on the cluster, as bits of Kafka's `AclOperation` codes.
+    /// Returns the client's authorized operations on the cluster, as a bit field of Kafka's `AclOperation` codes.
     pub fn cluster_operations(&self, is_asked: bool) -> i32 {
         cluster_operations(self.authorization().as_ref(), is_asked)
     }
 
-    /// The controller, for a request that needs a right on the cluster. Without the right, it answers nothing but that
-    /// error.
+    /// Authorizes the request on the cluster and returns the controller. If denied, the handle returns only that error.
     pub fn controller(&self) -> Handle {
         match self.check(On::Cluster) {
             Ok(()) => self.node.controller.clone(),
@@ -56,7 +55,7 @@ impl ControllerCall {
         }
     }
 
-    /// `None` means that nothing is looked up.
+    /// Returns `None` if the request needs no authorization: there is no authorizer, or it comes from this node.
     fn authorization(&self) -> Option<AuthorizationContext<'_>> {
         let authorizer = self.node.authorizer.as_deref().filter(|_| !self.requester.is_local())?;
         Some(AuthorizationContext {

@@ -1,4 +1,4 @@
-//! The life of brokers: their registration and heartbeats, the directories of their replicas, and their producer ids.
+//! Handles brokers' requests to the controller: registration, heartbeats, directory assignments and producer id blocks.
 use broker::channels::local_controller::ControllerResult;
 use controller::OldProcess;
 use protocol::allocate_producer_ids_request::AllocateProducerIdsRequest;
@@ -11,8 +11,8 @@ use super::call::ControllerCall;
 
 pub async fn register(call: ControllerCall) -> ControllerResult {
     let request: BrokerRegistrationRequest = call.message()?;
-    // This is the node's own broker. Its directories are locked, so no earlier process has them, and nobody has to wait
-    // for the end of its session.
+    // This node's own broker holds the log directory locks, so its previous process is certainly gone, and the
+    // registration need not wait for the old session to expire.
     let is_local = call.requester.is_local() && request.broker_id == call.node.node_id.0;
     let old = if is_local { OldProcess::SurelyGone } else { OldProcess::MayLive };
     call.reply(&call.controller().register_broker(request, old).await)

@@ -18,16 +18,16 @@ use protocol::{ApiKey, EncodeError, Message, RequestFrame, View};
 use quorum::kraft::Quorum;
 use record::BrokerId;
 
-/// A node that can be the active controller.
+/// The parts of a controller node that its request handlers use. It need not be the active controller.
 pub struct ControllerNode {
     pub env: Env,
     pub node_id: BrokerId,
     pub controller: Handle,
     pub quorum: Quorum,
-    /// `None` means that everybody may do everything.
+    /// The ACL authorizer. If there is none, all requests are allowed.
     pub authorizer: Option<Arc<Authorizer>>,
     pub audit: Option<Arc<dyn Audit>>,
-    /// The quotas for changes of topics, which count where the change is decided.
+    /// Enforces the controller mutation quota on topic creation, topic deletion and new partitions.
     pub quotas: Arc<Quotas>,
     pub loggers: Arc<Loggers>,
 }
@@ -44,7 +44,7 @@ pub struct ServedApi {
     pub begin: fn(ControllerCall) -> BoxFuture<ControllerResult>,
 }
 
-/// One request, with its header parsed.
+/// One request to the controller with its parsed header.
 pub struct ControllerCall {
     pub node: Arc<ControllerNode>,
     pub requester: Requester,
@@ -52,18 +52,18 @@ pub struct ControllerCall {
     pub version: i16,
     pub(super) correlation_id: i32,
     pub(super) frame: Bytes,
-    /// Where in the frame the body begins.
+    /// The offset in the frame at which the request body starts.
     pub(super) body_at: usize,
 }
 
 impl ControllerCall {
-    /// Parses the body. If it cannot be read, the connection ends.
+    /// Decodes the request body. The error closes the connection.
     pub fn request<'a, V: View<'a>>(&'a self) -> Result<V, Close> {
         V::decode(self.version, &self.frame[self.body_at..])
             .map_err(|error| Close(format!("{:?} version {} cannot be read: {error}", self.api_key, self.version)))
     }
 
-    /// Like `request`, as an owned message.
+    /// Like `request`, but returns an owned message instead of a borrowed view.
     pub fn message<M: Message>(&self) -> Result<M, Close> {
         Ok(self.request::<M::View<'_>>()?.to_message())
     }
@@ -76,7 +76,7 @@ impl ControllerCall {
         self.reply_at(response, self.version)
     }
 
-    /// Tells the client its throttle time.
+    /// Responds with this throttle time.
     pub fn reply_after<M: Message>(&self, response: &M, throttle: Duration) -> ControllerResult {
         if throttle.is_zero() {
             return self.reply(response);

@@ -1,4 +1,4 @@
-//! The cluster as a whole: the finalized levels of its features, and its controllers.
+//! Handles UpdateFeatures, DescribeCluster, and the registration and removal of controllers.
 use broker::channels::local_controller::ControllerResult;
 use broker::permissions::{self, On};
 use metadata::Image;
@@ -11,7 +11,7 @@ use protocol::update_features_request::UpdateFeaturesRequest;
 
 use super::call::ControllerCall;
 
-/// `DescribeClusterRequest.EndpointType`: a controller describes controllers, and brokers describe brokers.
+/// The code of the controller endpoint type in DescribeCluster, the only one that a controller serves.
 const CONTROLLERS: i8 = 2;
 
 pub async fn update_features(call: ControllerCall) -> ControllerResult {
@@ -48,7 +48,7 @@ pub async fn describe(call: ControllerCall) -> ControllerResult {
         });
     }
     let brokers = controllers(&call.node.image(), &call.requester.listener);
-    // As in Kafka, an active controller that is not listed is not named.
+    // As in Kafka, the controller id is -1 if the active controller is not among the listed nodes.
     let active = call.node.quorum.role().leader_id.filter(|id| brokers.iter().any(|listed| listed.broker_id == id.0));
     call.reply(&DescribeClusterResponse {
         endpoint_type: CONTROLLERS,

@@ -1,4 +1,4 @@
-//! AlterConfigs and IncrementalAlterConfigs, as a controller answers them.
+//! Handles AlterConfigs and IncrementalAlterConfigs on a controller.
 use std::collections::BTreeMap;
 
 use broker::channels::local_controller::ControllerResult;
@@ -34,7 +34,7 @@ pub async fn incremental_alter(call: ControllerCall) -> ControllerResult {
     let node = &call.node;
     let of_loggers =
         broker_loggers::alter_all(&node.loggers, node.node_id, &mut request, |on| call.check_unforwarded(on));
-    // A controller that is not the active one has loggers too.
+    // A request that only changes log levels is answered locally, so it also works on a standby controller.
     if request.resources.is_empty() && !of_loggers.is_empty() {
         return call.reply(&IncrementalAlterConfigsResponse { responses: of_loggers, ..Default::default() });
     }
@@ -56,8 +56,7 @@ fn sender(call: &ControllerCall) -> Sender {
     if call.requester.was_forwarded { Sender::Broker } else { Sender::Client }
 }
 
-/// Takes out the resources that the client may not configure. The controller refuses those that are named twice, or
-/// whose type has no configs.
+/// Removes and returns the unauthorized resources. Duplicates and unknown types are left for the controller to reject.
 fn refuse<T>(
     call: &ControllerCall,
     resources: &mut Vec<T>,

@@ -1,4 +1,4 @@
-//! A connection of a listener for controllers.
+//! Connects a controller listener's connection to the controller's request handlers.
 use std::sync::Arc;
 
 use broker::channels::local_controller::{ControllerResponse, LocalController};
@@ -11,7 +11,7 @@ use security::sasl::Proven;
 
 use super::call::ControllerNode;
 
-/// Handles the frames of one connection, one after the other as in Kafka.
+/// Handles the requests of one connection on a controller listener, one at a time as in Kafka.
 pub struct ControllerConnection {
     pub node: Arc<ControllerNode>,
     pub requester: Requester,
@@ -30,7 +30,7 @@ impl Service for ControllerConnection {
     fn begin(&self, frame: Frame, _in_place: AppliedSignal) -> BoxFuture<RequestResult> {
         let answered = self.node.clone().begin(frame.bytes.clone(), self.requester.clone());
         Box::pin(async move {
-            let _frame = frame; // Its share of the memory is held until the answer is there.
+            let _frame = frame; // The frame stays charged to the request memory budget until the response is ready.
             let ControllerResponse { frame, throttle, .. } = answered.await?;
             let reply = Reply::from_bytes(frame);
             Ok(match throttle.is_zero() {

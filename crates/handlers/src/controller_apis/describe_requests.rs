@@ -1,5 +1,5 @@
-//! DescribeConfigs, DescribeUserScramCredentials and DescribeDelegationToken, for tools that connect to a controller
-//! (`--bootstrap-controller`). Any controller responds from its own image, as a broker does.
+//! Handles DescribeConfigs, DescribeUserScramCredentials and DescribeDelegationToken for tools that use
+//! `--bootstrap-controller`. Any controller responds from its own metadata image, as a broker does.
 use broker::channels::local_controller::ControllerResult;
 use broker::permissions::On;
 

@@ -1,6 +1,5 @@
-//! What brokers, other controllers and tools ask a controller: a table with one line for each API, as in Kafka's
-//! `ControllerApis`. Changes of metadata come here whichever node a client has asked, as brokers pass such requests on
-//! unchanged. `controller` decides about them, and `quorum` elects the active controller.
+//! The table of APIs that a controller serves, and the dispatch of request frames to their handlers. Requests come from
+//! brokers, other controllers and tools, or are forwarded by a broker for a client.
 use std::sync::Arc;
 
 use broker::channels::local_controller::{ControllerResult, LocalController};
@@ -18,7 +17,7 @@ use super::{
 use crate::audit::controller_changes::changes_at_controller;
 use crate::audit::pending_change::PendingChange;
 
-/// A line of the table: an API, its versions, and its handler.
+/// Builds the table of served APIs. Each row has an API key, its version range and its handler.
 macro_rules! served {
     ($($key:ident $least:literal..=$most:literal => $handler:expr,)*) => {
         &[$(ServedApi {
@@ -102,11 +101,11 @@ impl LocalController for ControllerNode {
     }
 }
 
-/// Writes a change that somebody has asked for into the audit log, with its outcome.
+/// Waits for the response to an audited request, and records the change with its outcome in the audit log.
 async fn audited(answered: BoxFuture<ControllerResult>, change: PendingChange) -> ControllerResult {
     let answered = answered.await?;
     change.answered(&answered.errors);
-    // The broker will ask the next controller, which has an audit log as well.
+    // The broker will retry on the active controller, which audits the change itself.
     if answered.is_not_controller() {
         change.withdraw();
     }

@@ -1,4 +1,4 @@
-//! Envelope: a broker passes on a client's request as it came, and says who the client is (KIP-590).
+//! Handles Envelope, in which a broker forwards a client's request together with the client's principal (KIP-590).
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ use security::Principal;
 
 use super::call::ControllerCall;
 
-/// The APIs that brokers pass on (`ApiKeys.forwardable`).
+/// The APIs that brokers forward to the controller (`ApiKeys.forwardable`).
 pub const FORWARDABLE: &[ApiKey] = &[
     ApiKey::AddRaftVoter,
     ApiKey::AlterClientQuotas,
@@ -41,7 +41,7 @@ pub const FORWARDABLE: &[ApiKey] = &[
 pub async fn handle(call: ControllerCall) -> ControllerResult {
     let request: EnvelopeRequestView<'_> = call.request()?;
     let refused = |error: ErrorCode| EnvelopeResponse { error_code: error.code(), ..Default::default() };
-    // This right is the broker's. The client needs those for its own request.
+    // This authorizes the forwarding broker. The embedded request is authorized for the client later.
     if let Err(error) = call.check(On::Cluster) {
         return call.reply(&refused(error));
     }
@@ -58,11 +58,11 @@ pub async fn handle(call: ControllerCall) -> ControllerResult {
             let frame = call.frame.slice_ref(request.request_data);
             match call.node.clone().begin(frame, requester).await {
                 Ok(answered) if answered.is_not_controller() => refused(ErrorCode::NotController),
-                // The frame goes without its length: the envelope has one.
+                // The embedded response has no length prefix of its own.
                 Ok(ControllerResponse { frame, .. }) => {
                     EnvelopeResponse { response_data: Some(frame[4..].to_vec().into()), ..Default::default() }
                 }
-                // The controller does not serve this version of the request.
+                // The controller does not support this version of the embedded request.
                 Err(_) => refused(ErrorCode::UnsupportedVersion),
             }
         }
@@ -70,8 +70,7 @@ pub async fn handle(call: ControllerCall) -> ControllerResult {
     call.reply(&response)
 }
 
-/// The client's name, and whether it has logged in with a delegation token
-/// (`DefaultKafkaPrincipalBuilder.deserialize`).
+/// Decodes the client's principal, and whether it used a delegation token (`DefaultKafkaPrincipalBuilder.deserialize`).
 fn principal(bytes: Option<&[u8]>) -> Option<(Principal, bool)> {
     let (_, data): (_, DefaultPrincipalDataView<'_>) = decode_with_version(bytes?).ok()?;
     Some((Principal { kind: data.r#type.to_owned(), name: data.name.to_owned() }, data.token_authenticated))

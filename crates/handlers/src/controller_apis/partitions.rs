@@ -1,4 +1,4 @@
-//! Which replicas a partition has, which of them leads, and which are in sync.
+//! Handles ElectLeaders, AlterPartition and the partition reassignment APIs on a controller.
 use broker::channels::local_controller::ControllerResult;
 use protocol::alter_partition_reassignments_request::AlterPartitionReassignmentsRequest;
 use protocol::alter_partition_request::{AlterPartitionRequest, BrokerState};
@@ -7,9 +7,9 @@ use protocol::list_partition_reassignments_request::ListPartitionReassignmentsRe
 
 use super::call::ControllerCall;
 
-/// Before this version, an error of the whole election stands only at its partitions.
+/// The first ElectLeaders version that has a top-level error code.
 const ELECTION_ERROR_SINCE: i16 = 1;
-/// Before this version, a leader names the in-sync replicas without their epochs.
+/// The first AlterPartition version in which the new ISR includes broker epochs.
 const EPOCHS_SINCE: i16 = 3;
 
 pub async fn elect_leaders(call: ControllerCall) -> ControllerResult {

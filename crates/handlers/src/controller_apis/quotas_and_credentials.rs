@@ -1,4 +1,4 @@
-//! The quotas, passwords and delegation tokens of clients.
+//! Handles changes to client quotas, SCRAM credentials and delegation tokens on a controller.
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
@@ -17,14 +17,13 @@ use protocol::renew_delegation_token_response::RenewDelegationTokenResponse;
 
 use super::call::ControllerCall;
 
-/// A quota may name a host in the place of an address. At most so many hosts of a request are looked up; the others
-/// count as unknown.
+/// An IP quota may name a host. At most this many hosts are resolved per request, and the rest count as unknown.
 const HOSTS_MAX: usize = 100;
 
 pub async fn alter_quotas(call: ControllerCall) -> ControllerResult {
     let request: AlterClientQuotasRequest = call.message()?;
     let controller = call.controller();
-    // A client that may not change quotas cannot make this node look up names.
+    // An unauthorized client must not be able to trigger DNS lookups.
     let unresolved = match call.may(On::Cluster) {
         true => unresolved(&call, &request).await,
         false => BTreeSet::new(),

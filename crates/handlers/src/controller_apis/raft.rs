@@ -1,5 +1,4 @@
-//! The quorum's own requests: votes, its log, its snapshots and its voters. `quorum` answers them if the client has the
-//! right.
+//! Authorizes the KRaft requests (votes, log and snapshot fetches, voter changes) and passes them to the quorum.
 use broker::channels::local_controller::ControllerResult;
 use broker::permissions::{self, On};
 use protocol::add_raft_voter_response::AddRaftVoterResponse;
@@ -15,12 +14,12 @@ use quorum::kraft::Through;
 
 use super::call::ControllerCall;
 
-/// The listener and the version of a request. The leader's address in the answer depends on them.
+/// Returns the request's listener and version, which determine the leader endpoint in the response.
 fn through(call: &ControllerCall) -> Through<'_> {
     Through { listener: &call.requester.listener, version: call.version }
 }
 
-/// Ends the handler if the client lacks the right; the error is one for the whole answer.
+/// Returns from the handler with a top-level authorization error if the client lacks the cluster permission.
 macro_rules! check {
     ($call:ident, $response:ident $(, $message:ident)?) => {
         if let Err(error) = $call.check(On::Cluster) {

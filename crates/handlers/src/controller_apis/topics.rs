@@ -1,5 +1,5 @@
-//! CreateTopics, DeleteTopics and CreatePartitions. The controller decides, and answers when the metadata log has the
-//! change. This file handles only older forms of requests, the client's rights, and the quota of changes.
+//! Handles CreateTopics, DeleteTopics and CreatePartitions on a controller: old request versions, authorization and the
+//! controller mutation quota. The `controller` crate makes the changes.
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,11 +23,11 @@ use super::call::ControllerCall;
 
 /// Clients before this version do not know TOPIC_DELETION_DISABLED.
 const DELETE_DISABLED_SINCE: i16 = 3;
-// From these versions on, a client over its quota is told to come again later; before, it is only throttled.
+// The first versions that reject a client over its mutation quota. Older versions are only throttled.
 const CREATE_REFUSED_FROM: i16 = 6;
 const DELETE_REFUSED_FROM: i16 = 5;
 const CREATE_PARTITIONS_REFUSED_FROM: i16 = 3;
-/// KRaft's own log. Nobody may create this topic, whatever their rights.
+/// The name of the KRaft metadata log. Creating this topic is rejected regardless of ACLs.
 const CLUSTER_METADATA_TOPIC: &str = "__cluster_metadata";
 
 pub async fn create(call: ControllerCall) -> ControllerResult {
@@ -40,14 +40,14 @@ pub async fn create(call: ControllerCall) -> ControllerResult {
     quoted.reply(&call, &response)
 }
 
-/// How often each one is named. What is named twice is refused for that, whatever the client's rights.
+/// Counts how often each resource is named. Duplicates are rejected as such, without an authorization check.
 fn times<T: Ord>(named: impl Iterator<Item = T>) -> BTreeMap<T, usize> {
     let mut times = BTreeMap::new();
     named.for_each(|one| *times.entry(one).or_default() += 1);
     times
 }
 
-/// Takes out the topics that the client may not create.
+/// Removes the topics that the client may not create from the request, and returns their error entries.
 fn refuse_creations(call: &ControllerCall, request: &mut CreateTopicsRequest) -> Vec<CreatableTopicResult> {
     let mut refused = Vec::new();
     if call.may(On::Cluster) {
@@ -71,7 +71,7 @@ fn refuse_creations(call: &ControllerCall, request: &mut CreateTopicsRequest) ->
     refused
 }
 
-/// Hides the configs of new topics from clients that have no right to see them.
+/// Removes the configs of created topics from the response if the client lacks DescribeConfigs on them.
 fn hide_configs(call: &ControllerCall, response: &mut CreateTopicsResponse) {
     let may_see = |name: &str| call.may_to(Operation::DescribeConfigs, On::Topic(name));
     for topic in response.topics.iter_mut().filter(|topic| topic.error_code == 0 && !may_see(&topic.name)) {
@@ -107,7 +107,7 @@ pub async fn delete(call: ControllerCall) -> ControllerResult {
     quoted.reply(&call, &response)
 }
 
-/// Takes out the topics that the client may not delete. It is told whether a topic exists only if it may see it.
+/// Removes the topics that the client may not delete. The error reveals a topic's existence only with Describe.
 fn refuse_deletions(call: &ControllerCall, request: &mut DeleteTopicsRequest) -> Vec<DeletableTopicResult> {
     let mut refused = Vec::new();
     if !call.node.controller.deletes_topics() || call.may(On::Cluster) {
@@ -167,10 +167,10 @@ pub async fn create_partitions(call: ControllerCall) -> ControllerResult {
     quoted.reply(&call, &response)
 }
 
-/// The controller, within the client's quota of changes.
+/// A controller handle that enforces the client's controller mutation quota.
 struct QuotaLimitedController {
     controller: Handle,
-    /// The throttle time that comes from the quota.
+    /// The longest throttle time that the quota has imposed during this request.
     throttle: Arc<Mutex<Duration>>,
 }
 

@@ -1,12 +1,11 @@
 //! A failed authentication, as it is reported in the log and the audit log.
 use std::fmt;
 
-/// A failed authentication, for the log and the audit log.
 #[derive(Debug)]
 pub(crate) struct AuthenticationFailure {
-    /// The SASL mechanism, `SASL` if the client has not chosen one that is enabled, or `TLS`.
+    /// The SASL mechanism, or `SASL` if the client has not chosen an enabled one, or `TLS`.
     pub mechanism: &'static str,
-    /// The user that the client has tried. It is the client's text.
+    /// The user name that the client has tried. It is untrusted input.
     pub user: Option<String>,
     pub reason: String,
 }
@@ -14,7 +13,7 @@ pub(crate) struct AuthenticationFailure {
 impl fmt::Display for AuthenticationFailure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.user {
-            // The name is quoted and escaped, so that it cannot pass for more of the log.
+            // The user name is quoted and escaped to prevent log injection.
             Some(user) => write!(f, "{} (user {user:?}, mechanism {})", self.reason, self.mechanism),
             None => f.write_str(&self.reason),
         }

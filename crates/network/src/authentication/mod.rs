@@ -1,6 +1,5 @@
-//! What a listener wants before it hears the first request: an encrypted connection, a login, or both. A client that
-//! does not get through holds its connection for a short time only, and is told what Kafka tells (`SslTransportLayer`,
-//! `SaslServerAuthenticator`).
+//! Authenticates a new connection with TLS, SASL or both, within a timeout. Clients get the same errors as from Kafka's
+//! `SslTransportLayer` and `SaslServerAuthenticator`.
 pub(crate) mod failure;
 mod sasl_authenticator;
 mod sasl_server;
@@ -23,40 +22,40 @@ use crate::connection::{AppliedSignal, Close, ConnectionSettings, Handled, Servi
 use crate::frame::{FrameError, FrameReader};
 use crate::reply::Outgoing;
 
-/// The way in through one listener.
+/// The TLS and SASL settings of one listener.
 pub struct ListenerSecurity {
     pub tls: Option<Arc<dyn TlsServer>>,
-    /// The name of a certificate's subject, by `ssl.principal.mapping.rules`. `None` if no rule names the subject.
+    /// Maps a certificate's subject to a user name by `ssl.principal.mapping.rules`, or to `None` if no rule matches.
     pub name_of: Box<NameOf>,
     pub sasl: Option<Arc<SaslServer>>,
 }
 
 pub type NameOf = dyn Fn(&str) -> Option<String> + Send + Sync;
 
-/// The most time for a TLS handshake or a login. Kafka waits for as long as a connection may be idle.
+/// The timeout of a TLS handshake or a SASL authentication. Kafka waits for up to `connections.max.idle.ms`.
 const HANDSHAKE_MAX: Duration = Duration::from_secs(30);
 
-/// Why somebody was not let in.
+/// The reason why a connection was not authenticated.
 #[derive(Debug)]
 pub(crate) enum AuthenticationError {
-    /// The peer left, or the network failed.
+    /// The peer has disconnected, or the network has failed.
     Disconnected(FrameError),
     Refused(AuthenticationFailure),
 }
 
-/// The mechanism of a client that proves who it is by its certificate.
+/// The mechanism name in the audit log for a client that authenticates with a TLS certificate.
 pub(crate) const TLS: &str = "TLS";
 
-/// A connection whose peer has a name.
+/// An authenticated connection with its principal.
 pub(crate) struct Authenticated {
     pub connection: Connection,
     pub proven: Proven,
-    /// The session of a client that has logged in by SASL.
+    /// The SASL session, if the client has authenticated with SASL.
     pub session: Option<SaslSession>,
 }
 
 impl ListenerSecurity {
-    /// An entrance for everybody. All who come in are anonymous.
+    /// Returns the settings of a PLAINTEXT listener, on which all clients are anonymous.
     pub fn plaintext() -> Self {
         Self { tls: None, name_of: Box::new(|subject| Some(subject.to_owned())), sasl: None }
     }
@@ -65,7 +64,7 @@ impl ListenerSecurity {
         self.tls.is_none() && self.sasl.is_none()
     }
 
-    /// `service` answers the ApiVersions that may come before a login.
+    /// Performs the TLS handshake and SASL authentication. `service` handles an ApiVersions request before SASL.
     pub(crate) async fn authenticate(
         &self,
         connection: Connection,
@@ -107,7 +106,7 @@ impl ListenerSecurity {
     }
 }
 
-/// `done` says what the peer has done when `work` is over.
+/// Runs `work` with the handshake timeout. `done` completes the error message "the client had not ...".
 async fn within<T>(clock: &dyn Clock, done: &str, work: impl Future<Output = T>) -> Result<T, String> {
     let deadline = clock.now() + HANDSHAKE_MAX;
     tokio::select! {
@@ -132,7 +131,7 @@ async fn authenticate_sasl(
     let refused = |authenticator: &SaslAuthenticator, reason: &str| {
         AuthenticationError::Refused(authenticator.failure(reason.to_owned()))
     };
-    // A client that leaves after it has named a user or shown a token has made an attempt, too.
+    // A disconnect after sending a user name or a token counts as a failed authentication.
     let left = |authenticator: &SaslAuthenticator, error| match authenticator.has_attempt() {
         true => refused(authenticator, "the connection ended during the authentication"),
         false => AuthenticationError::Disconnected(error),
@@ -148,7 +147,7 @@ async fn authenticate_sasl(
                     Ok(_) => return Err(refused(authenticator, "the client's request has no response")),
                     Err(Close(reason)) => return Err(refused(authenticator, &reason)),
                 };
-                // After an error, such as a version that is not served, the client may ask once more.
+                // After an error such as UNSUPPORTED_VERSION, the client may send ApiVersions again.
                 authenticator.api_versions_sent(reply.begins_with_error());
                 outgoing.push(reply);
                 None

@@ -1,5 +1,6 @@
-//! The requests of a login, in their order: ApiVersions if the client wants it, SaslHandshake, then messages of the mechanism, as
-//! SaslAuthenticate or, by an old handshake, without any header (`SaslServerAuthenticator`). Reads no socket.
+//! The state machine of SASL authentication, like Kafka's `SaslServerAuthenticator`: an optional ApiVersions, then
+//! SaslHandshake, then the mechanism's messages in SaslAuthenticate requests or, after handshake version 0, as raw
+//! tokens.
 use env::Instant;
 use protocol::api_versions_response::ApiVersionsResponse;
 use protocol::metadata_request::MetadataRequestView;
@@ -20,29 +21,29 @@ use crate::reply::Reply;
 pub(crate) struct SaslAuthenticator {
     state: SaslState,
     mechanism: Option<Mechanism>,
-    /// Whose connection it is already: another login makes it nobody else's.
+    /// The connection's principal during re-authentication, which must not change it.
     principal: Option<Principal>,
     attempt: Attempt,
 }
 
 enum SaslState {
     AwaitsHandshake {
-        /// ApiVersions was answered, and may not come again.
+        /// Whether ApiVersions has been answered successfully, after which it may not be sent again.
         has_api_versions: bool,
     },
-    /// The client and the mechanism exchange messages, which have no header if `is_bare`.
+    /// The mechanism's messages are being exchanged. If `is_bare`, they are raw tokens without a request header.
     AwaitsMessage {
         exchange: Exchange,
         is_bare: bool,
     },
-    /// The client has asked for another mechanism than it has logged in with.
+    /// The client is re-authenticating with a different mechanism than before, which is not allowed.
     MechanismChanged,
     Finished,
 }
 
-/// What is to be done about a frame.
+/// What the connection must do after the authenticator has processed a frame.
 pub(crate) enum NextAction {
-    /// The client asks which versions there are. The service of the listener answers.
+    /// The frame is an ApiVersions request, which the listener's service must handle.
     Versions,
     Respond(Reply),
     Proven {
@@ -50,7 +51,7 @@ pub(crate) enum NextAction {
         proven: Proven,
         ends: Instant,
     },
-    /// The connection ends, after the answer if there is one. The reason is for the log.
+    /// Close the connection, after sending the response if there is one. The reason is for the log.
     Refused {
         answer: Option<Reply>,
         reason: String,
@@ -73,24 +74,23 @@ impl SaslAuthenticator {
         }
     }
 
-    /// The dialogue of a client that has logged in by this mechanism, and does so again.
+    /// Starts the re-authentication of a client that has authenticated with this mechanism and principal.
     pub fn again(mechanism: Mechanism, principal: Principal) -> Self {
         let state = SaslState::AwaitsHandshake { has_api_versions: true };
         Self { state, mechanism: Some(mechanism), principal: Some(principal), attempt: Attempt::default() }
     }
 
-    /// The mechanism of a login that is complete.
+    /// Returns the mechanism of a completed authentication.
     pub fn mechanism(&self) -> Mechanism {
         self.mechanism.expect("a completed authentication has a mechanism")
     }
 
-    /// Whether the client has named a user or shown a token.
+    /// Whether the client has sent a user name or a token.
     pub fn has_attempt(&self) -> bool {
         self.attempt != Attempt::default()
     }
 
-    /// Describes an authentication that has ended for this reason. A refused token is the real reason, whatever the
-    /// client did afterwards.
+    /// Describes the failure of this authentication. A rejected token takes precedence over `reason`.
     pub fn failure(&self, reason: String) -> AuthenticationFailure {
         let Attempt { user, token_error } = &self.attempt;
         AuthenticationFailure {
@@ -104,7 +104,7 @@ impl SaslAuthenticator {
         self.state = SaslState::AwaitsHandshake { has_api_versions: !has_failed };
     }
 
-    /// `frame` is without its length.
+    /// Processes the client's next frame, which is passed without its length prefix.
     pub fn take(&mut self, frame: &[u8], sasl: &SaslServer) -> NextAction {
         match std::mem::replace(&mut self.state, SaslState::Finished) {
             SaslState::AwaitsHandshake { has_api_versions } => self.begin(frame, has_api_versions, sasl),
@@ -165,7 +165,7 @@ impl SaslAuthenticator {
             .map_or_else(|| NextAction::closed("the response cannot be encoded"), NextAction::Respond)
     }
 
-    /// Takes a message of the mechanism. Without a request, the answer has no header either.
+    /// Processes one message of the mechanism. If `request` is `None`, the response is a raw token without a header.
     fn exchange_message(
         &mut self,
         mut exchange: Exchange,
@@ -197,7 +197,7 @@ impl SaslAuthenticator {
                 let (lifetime_ms, ends) = sasl.lifetime(exchange.mechanism(), &proven);
                 let response = SaslAuthenticateResponse {
                     auth_bytes: bytes.into(),
-                    // Version 0 has no such field.
+                    // SaslAuthenticate version 0 has no session lifetime field.
                     session_lifetime_ms: if request.is_some_and(|request| request.api_version > 0) {
                         lifetime_ms
                     } else {
@@ -219,8 +219,8 @@ impl SaslAuthenticator {
     }
 }
 
-/// The error of a request that must not come now, in the form of its own answer. Only requests that clients send first
-/// have such an answer.
+/// Builds an ILLEGAL_SASL_STATE response to an unexpected request. Only ApiVersions and Metadata get one, because those
+/// are what clients send first.
 fn illegal_state(request: &RequestFrame<'_>) -> Option<Reply> {
     let error_code = ErrorCode::IllegalSaslState.code();
     if !request.api_key.stable_versions().contains(&request.api_version) {

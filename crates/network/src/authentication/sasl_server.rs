@@ -1,5 +1,5 @@
-//! Checks logins by SASL on one listener, by the passwords of its configuration, and the credentials and tokens of the
-//! metadata.
+//! Verifies SASL credentials for one listener: PLAIN passwords and OAUTHBEARER keys from its configuration, and SCRAM
+//! credentials and delegation tokens from the cluster metadata.
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,22 +19,22 @@ use super::scram_decoy::decoy;
 pub struct SaslServer {
     pub env: Env,
     pub settings: SaslSettings,
-    /// The newest image of the metadata.
+    /// Returns the latest metadata image.
     pub image: Box<dyn Fn() -> Arc<Image> + Send + Sync>,
-    /// Stands in for the cluster's decoy secret while there is none.
+    /// The key for fake SCRAM challenges, used until the cluster metadata has a shared secret for them.
     decoy_key: [u8; 32],
 }
 
-/// The settings of SASL. Comments give Kafka's names where they differ.
+/// The SASL configuration of one listener.
 pub struct SaslSettings {
     pub mechanisms: Vec<Mechanism>,
-    /// The users whom PLAIN lets in, with their passwords.
+    /// The users of the PLAIN mechanism, with their passwords.
     pub plain_users: BTreeMap<String, Secret>,
-    /// The rules for tokens of OAUTHBEARER.
+    /// The validation rules for OAUTHBEARER tokens.
     pub tokens: Option<Arc<TokenRules>>,
     /// `delegation.token.secret.key`
     pub token_key: Option<Secret>,
-    /// `connections.max.reauth.ms` of each mechanism whose sessions end by themselves.
+    /// `connections.max.reauth.ms` for each mechanism that has a session limit.
     pub session_max: BTreeMap<Mechanism, Duration>,
     /// `sasl.server.max.receive.size`
     pub message_bytes_max: usize,
@@ -49,13 +49,12 @@ impl SaslServer {
         Self { env, settings, image, decoy_key }
     }
 
-    /// Judges a whole message by one image.
+    /// Returns a credential verifier that uses one consistent metadata image.
     pub(super) fn judge(&self) -> impl Judge + '_ {
         CredentialChecks { server: self, image: (self.image)() }
     }
 
-    /// The lifetime that the client is told, and when the session ends
-    /// (`SaslServerAuthenticator.calcCompletionTimesAndReturnSessionLifetimeMs`).
+    /// Returns the session lifetime for the SaslAuthenticate response, and the time at which the session expires.
     pub(super) fn lifetime(&self, mechanism: Mechanism, proven: &Proven) -> (i64, Instant) {
         let clock: &dyn Clock = &*self.env.clock;
         let credential_ms = proven.expires_ms.map(|expires_ms| (expires_ms - clock.wall_ms()).max(0));
@@ -88,7 +87,7 @@ impl Judge for CredentialChecks<'_> {
         })
     }
 
-    /// The password of a token is the text of its HMAC, which whoever knows the key can compute (`DelegationTokenManager`).
+    /// A delegation token's password is its HMAC in base64, as in Kafka's `DelegationTokenManager`.
     fn delegation_token(&self, hash: ScramHash, id: &str) -> Option<TokenCredential> {
         let key = self.server.settings.token_key.as_ref()?;
         let token = self.image.delegation_tokens.find(id)?;

@@ -1,4 +1,5 @@
-//! A connection that has logged in by SASL, and may have to do so again (KIP-368). Looks at every request before it is begun.
+//! The SASL session of an authenticated connection. It checks each request for session expiry, and handles
+//! re-authentication (KIP-368).
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -22,14 +23,14 @@ pub(crate) struct SaslSession {
 }
 
 struct SessionState {
-    /// When the session ends. `Instant::NEVER` if it does not.
+    /// When the session expires, or `Instant::NEVER`.
     ends: Instant,
-    /// When the last login began.
+    /// When the most recent authentication began.
     began: Instant,
     authenticator: Option<SaslAuthenticator>,
 }
 
-/// A client that logs in again sooner gets an error, as in Kafka.
+/// A client that re-authenticates sooner than this gets an error, as in Kafka.
 const REAUTHENTICATION_INTERVAL_MIN: Duration = Duration::from_secs(1);
 
 impl SaslSession {
@@ -44,7 +45,7 @@ impl SaslSession {
         }
     }
 
-    /// Lets the session note its reauthentications.
+    /// Makes the session record its re-authentications in the audit log.
     pub fn with_audit(self, audit: Option<AuthenticationAudit>) -> Self {
         Self { audit, ..self }
     }
@@ -53,7 +54,7 @@ impl SaslSession {
         self.mechanism.name()
     }
 
-    /// The answer, if the request belongs to another login or comes too late. `None` for all other requests.
+    /// Handles a request that is part of a re-authentication or arrives after expiry. Returns `None` for all others.
     pub fn answer(&self, frame: &[u8]) -> Option<BoxFuture<RequestResult>> {
         let now = self.sasl.env.clock.now();
         let mut state = self.state.lock();

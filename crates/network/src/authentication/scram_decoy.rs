@@ -1,14 +1,14 @@
-//! Makes up the SCRAM challenge for a user who does not exist. It depends only on the metadata, so all nodes give the
-//! same one, also after a restart, and it looks like the challenges of the users who do exist.
+//! Fakes the SCRAM challenge for an unknown user, to prevent user enumeration. The fake depends only on the metadata,
+//! so it is the same on all nodes and after a restart, and it resembles the challenges of real users.
 use metadata::{ScramCredentials, ScramMechanism, ScramShape};
 use security::sasl::scram::ITERATIONS_MIN;
 use security::sasl::{Decoy, ScramHash};
 
-/// Only so many shapes of credentials are imitated, which bounds the work for a client that has not authenticated.
+/// The maximum number of shapes (iteration count and salt length) to imitate. It bounds unauthenticated work.
 const SHAPES_MAX: usize = 64;
 const SALT_BYTES_MAX: usize = 1024;
 
-/// `own_secret` stands in while the cluster has no secret.
+/// Derives the fake salt and iteration count for a user. `own_secret` is used until the cluster has a decoy secret.
 pub fn decoy(
     credentials: &ScramCredentials,
     own_secret: &[u8],
@@ -17,11 +17,11 @@ pub fn decoy(
     is_by_token: bool,
 ) -> Decoy {
     let secret = credentials.decoy_secret().map_or(own_secret, str::as_bytes);
-    // A real name has another salt for each mechanism, and another one as the id of a token. So must a decoy.
+    // Real salts differ per mechanism and between users and token ids, so fake salts must differ in the same way.
     let name = [&[mechanism.code() as u8, u8::from(is_by_token)], user.as_bytes()].concat();
     let seed = ScramHash::Sha256.hmac(secret, &name);
 
-    // Delegation tokens all have the default shape.
+    // All delegation tokens have the default iteration count and salt length.
     let shapes = credentials.shapes().filter(|(shape, _)| shape.mechanism == mechanism && !is_by_token);
     let drawn = u64::from_be_bytes(*seed.first_chunk().expect("this hash has 32 bytes"));
     let shape = choose(&shapes.take(SHAPES_MAX).collect::<Vec<_>>(), drawn);
@@ -34,7 +34,7 @@ pub fn decoy(
     Decoy { salt, iterations }
 }
 
-/// Chooses each shape as often as users have it. One more user changes the choice for few values of `drawn`.
+/// Picks a credential shape, weighted by how many users have it. A new user changes the pick for few values of `drawn`.
 fn choose(shapes: &[(ScramShape, u64)], drawn: u64) -> Option<ScramShape> {
     let total: u64 = shapes.iter().map(|(_, count)| count).sum();
     let mut position = ((u128::from(drawn) * u128::from(total)) >> u64::BITS) as u64;
@@ -47,7 +47,7 @@ fn choose(shapes: &[(ScramShape, u64)], drawn: u64) -> Option<ScramShape> {
     None
 }
 
-/// Writes 130 bits of these 17 bytes as a number in base 36 (`ScramFormatter.secureRandomString`).
+/// Formats 130 bits of these 17 bytes in base 36, like Kafka's `ScramFormatter.secureRandomString`.
 fn salt_of_java(mut number: Vec<u8>) -> Vec<u8> {
     number[0] &= 0b11;
     let mut digits = Vec::new();

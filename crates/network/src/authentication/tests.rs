@@ -1,4 +1,4 @@
-//! Logins as a client sends them, frame by frame, and sessions that end.
+//! Tests SASL authentication frame by frame, as well as session expiry and re-authentication.
 use std::collections::BTreeMap;
 
 use env::tls::Secret;
@@ -42,7 +42,7 @@ fn fixture(session_max: Option<Duration>) -> Fixture {
     Fixture { clock, sasl, _runtime: runtime }
 }
 
-/// A request without its length.
+/// Encodes a request without its length prefix.
 fn frame<R: Request>(request: &R, version: i16) -> Vec<u8> {
     protocol::encode_request(request, version, 7, Some("client")).unwrap().split_off(4)
 }
@@ -131,7 +131,7 @@ fn other_requests_before_authentication_close_the_connection() {
     closed(amid.take(&frame(&HeartbeatRequest::default(), 4), &fixture.sasl));
 }
 
-/// So kafkajs learns that its token is refused.
+/// KafkaJS relies on this ILLEGAL_SASL_STATE response to learn that its token was rejected.
 #[test]
 fn metadata_during_authentication_gets_illegal_sasl_state() {
     let fixture = fixture(None);

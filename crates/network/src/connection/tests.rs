@@ -1,6 +1,6 @@
-//! One connection over in-memory streams, with a service whose requests are named by their first byte:
-//! `p` is a Produce that waits until it is released, `q` anything else, `x` closes, `s` is silent, `t` is
-//! over a quota for ten seconds.
+//! Tests one connection over in-memory streams. The first byte of a request selects its behaviour: `p` is a Produce
+//! that waits until it is released, `q` is a normal request, `x` closes, `s` has no response, `t` is throttled for 10
+//! s.
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
@@ -39,7 +39,7 @@ impl net::Send for Sender {
     }
 }
 
-/// A clock that stands still until a test moves it.
+/// A clock that only advances when the test says so.
 #[derive(Default)]
 pub(crate) struct ManualClock {
     state: Mutex<(u64, Vec<Sleeper>)>,
@@ -59,7 +59,7 @@ impl ManualClock {
             std::mem::take(&mut state.1).into_iter().partition(|sleeper| sleeper.at <= now);
         state.1 = later;
         for sleeper in due {
-            let _ = sleeper.wake.send(()); // Whoever slept may have gone.
+            let _ = sleeper.wake.send(()); // The sleeping future may have been dropped.
         }
     }
 }
@@ -89,7 +89,7 @@ struct Recorder {
     begun: Mutex<Vec<String>>,
     waiting: Mutex<VecDeque<oneshot::Sender<()>>>,
     queued: Mutex<i32>,
-    /// First letter, and times in seconds: queued, local, remote.
+    /// The first letter of each served request, and its queue, local and remote times in seconds.
     served: Mutex<Vec<(char, [u64; 3])>>,
 }
 
@@ -237,7 +237,7 @@ fn the_times_of_a_request_tell_where_it_waited() {
         settle().await;
         assert_eq!(*fixture.recorder.queued.lock(), 0);
         assert_eq!(*fixture.recorder.served.lock(), [('p', [0, 0, 3]), ('q', [3, 0, 0])]);
-        // A client that goes while its request is queued leaves none behind.
+        // A client that disconnects while its request is queued must not stay in the queue size metric.
         fixture.send(&["p3", "q4"]).await;
         assert_eq!(*fixture.recorder.queued.lock(), 1);
         let Fixture { recorder, reader, writer, ended, .. } = fixture;
@@ -336,7 +336,7 @@ fn a_connection_that_is_busy_with_one_request_is_not_idle() {
             fixture.writer.write_all(letter.as_bytes()).await.expect("the stream has capacity");
         }
         fixture.answered("qqq").await;
-        // A Produce whose disk takes its time.
+        // This Produce waits for a slow disk for longer than the idle timeout.
         fixture.send(&["p"]).await;
         for _ in 0..3 {
             fixture.clock.advance(Duration::from_secs(601));
@@ -364,7 +364,7 @@ fn a_client_that_never_reads_holds_its_own_connection_only_and_not_for_ever() {
                 break;
             }
         }
-        // 64 KiB of answers fill the stream; the connection then reads nothing more.
+        // 64 KiB of responses fill the stream, and the connection then stops reading requests.
         let begun = fixture.recorder.begun.lock().len();
         assert!(begun <= 74, "{begun} responses of 900 bytes for a peer that buffers 72");
         fixture.clock.advance(Duration::from_secs(601));

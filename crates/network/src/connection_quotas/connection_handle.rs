@@ -1,5 +1,5 @@
-//! A connection that is served: when it was last active, and how it is told to leave. Costs a request one store, and a
-//! wake of its task one load.
+//! A handle to an open connection: its last activity, and a signal to close it. It costs one atomic store per request,
+//! and one atomic load each time the connection's task wakes.
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::task::{Context, Poll, Waker};
@@ -29,7 +29,7 @@ impl ConnectionHandle {
 
     pub fn close(&self) {
         let mut waker = self.waker.lock();
-        // The flag is set under the lock, as `CloseSignal` reads it there before it waits.
+        // The flag is set under the lock, because `CloseSignal` rechecks it under the lock.
         self.must_close.store(true, Ordering::Relaxed);
         let waiting = waker.take();
         drop(waker);
@@ -41,10 +41,10 @@ impl ConnectionHandle {
     }
 }
 
-/// Ready when a seat is told to leave.
+/// A future that completes when the connection is asked to close.
 pub(crate) struct CloseSignal<'s> {
     handle: &'s ConnectionHandle,
-    /// A copy of the waker in `seat.waker`.
+    /// A copy of the waker in `handle.waker`, so that most polls need no lock.
     waker: Option<Waker>,
 }
 
@@ -62,7 +62,7 @@ impl Future for CloseSignal<'_> {
             return Poll::Ready(());
         }
         if self.waker.as_ref().is_some_and(|known| known.will_wake(context.waker())) {
-            return Poll::Pending; // As nearly always: a task keeps its waker.
+            return Poll::Pending; // This is the common case, since a task keeps its waker.
         }
         let handle = self.handle;
         let mut waker = handle.waker.lock();

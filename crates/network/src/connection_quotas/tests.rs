@@ -1,3 +1,4 @@
+//! Tests the connection limits and connection creation rates.
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Wake, Waker};
 
@@ -69,7 +70,7 @@ fn the_inter_broker_listener_is_exempt_from_broker_wide_limits() {
     let places: Vec<ConnectionSlot> = (0..3).map(|_| fixture.slot("INNER", ip(1))).collect();
     assert!(fixture.is_full("INNER") && fixture.is_full("OUTER"));
     drop(places);
-    // Connections of the protected listener do not count towards the others' rate either.
+    // Connections of the inter-broker listener do not count towards the broker-wide creation rate either.
     assert!((0..20).all(|_| fixture.arrive("INNER", 0).is_zero()));
     let delays: Vec<bool> = (0..11).map(|_| fixture.arrive("OUTER", 0).is_zero()).collect();
     assert_eq!(delays, [vec![true; 10], vec![false]].concat());
@@ -80,7 +81,7 @@ fn connections_above_the_rate_are_delayed_by_at_most_a_window() {
     let mut fixture = Fixture::new();
     fixture.limits.of_broker.created_per_second_max = 5.0;
     assert!((0..50).all(|_| fixture.arrive("OUTER", 0).is_zero()));
-    // 51 in 10 s are 0.1 a second too many: 0.2 s until it is 5 again.
+    // 51 connections in 10 s exceed the limit by 0.1 per second, so it takes 0.2 s to get back to 5 per second.
     assert_eq!(fixture.arrive("OUTER", 0), Duration::from_millis(200));
     assert!((0..50).all(|_| fixture.arrive("OUTER", 0) > Duration::ZERO));
     assert_eq!(fixture.arrive("OUTER", 0), WINDOWS.length);
@@ -109,7 +110,7 @@ fn an_address_above_its_rate_is_throttled_and_not_counted() {
         assert!(fixture.arrive("OUTER", 0).is_zero() && !is_held_back(ip(2), 0));
     }
     for _ in 0..10 {
-        // A connection that was held back is taken out of the broker's rate: it does not delay the next one for longer.
+        // A throttled connection is removed from the broker-wide rate, so it does not delay the next one further.
         assert_eq!(fixture.arrive("OUTER", 0), WINDOWS.length);
         assert!(is_held_back(ip(2), 0));
     }
@@ -150,7 +151,7 @@ fn above_max_connections_the_longest_idle_are_closed() {
     assert_eq!(leaving(), [false, true, false, true]);
     fixture.counts.close_excess(&fixture.limits);
     assert_eq!(leaving(), [false, true, false, true], "closing connections are not counted again");
-    // A connection of the protected listener gets its place, and another one has to leave.
+    // A connection of the inter-broker listener gets a slot, and a client connection is closed to make up for it.
     let another = fixture.slot("INNER", ip(2));
     assert_eq!(leaving(), [false, true, true, true]);
     fixture.limits.of_broker.connections_max = 0;

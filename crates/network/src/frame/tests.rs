@@ -1,4 +1,4 @@
-//! Frames over an in-memory stream, and what a lying length may cost.
+//! Tests reading frames from an in-memory stream, and how much memory a false length prefix can claim.
 use env::{BoxFuture, Instant};
 use tokio::io::{AsyncWriteExt, DuplexStream};
 

@@ -1,6 +1,5 @@
-//! Enforces client quotas (`ClientQuotaManager`, `ClientRequestQuotaManager`, `ControllerMutationQuotaManager`): says
-//! how long a client is throttled that has used more than it may. The limits are in the image of the cluster. The
-//! answer tells the client of its throttle time, and its connection reads nothing meanwhile.
+//! Computes the throttle time of clients that exceed a quota, like Kafka's `ClientQuotaManager`,
+//! `ClientRequestQuotaManager` and `ControllerMutationQuotaManager`. The limits come from the metadata image.
 mod rate;
 mod request_time_meter;
 pub(crate) mod usage_map;
@@ -18,7 +17,7 @@ use self::rate::TokenBucket;
 pub use self::rate::Windows;
 pub use self::request_time_meter::{Meter, Metered};
 
-/// Bytes that a quota counts.
+/// The direction of the bytes that a byte rate quota counts.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Flow {
     Fetch,
@@ -42,24 +41,24 @@ impl Flow {
 }
 
 const MUTATION_KEY: &str = "controller_mutation_rate";
-/// The time of requests, in percent of one thread.
+/// The quota on request handling time, in percent of one thread.
 const REQUEST_KEY: &str = "request_percentage";
 
-/// The client whose usage is counted.
+/// The user and client id by which a client's quota is looked up.
 #[derive(Clone, Copy, Debug)]
 pub struct Client<'c> {
     pub user: &'c str,
     pub client_id: &'c str,
 }
 
-/// The quota that counts for a client, and who shares it.
+/// The quota limit that applies to a client, and the key under which its usage is tracked.
 #[derive(Clone, Debug, PartialEq)]
 struct Quota {
     limit: Limit,
     shared_by: QuotaKey,
 }
 
-/// All clients that have this in common use one quota together.
+/// Identifies the clients that share one quota: those with this user, this client id, or both.
 #[derive(Clone, Debug, Default, Eq, Hash, PartialEq)]
 struct QuotaKey {
     user: Option<String>,
@@ -77,7 +76,7 @@ pub struct Quotas {
     throttled: [Throttled; KINDS.len()],
 }
 
-/// What a quota limits.
+/// The types of client quota, like Kafka's `QuotaType`.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum QuotaKind {
     ControllerMutation,
@@ -89,7 +88,7 @@ pub enum QuotaKind {
 pub const KINDS: [QuotaKind; 4] =
     [QuotaKind::ControllerMutation, QuotaKind::Fetch, QuotaKind::Produce, QuotaKind::Request];
 
-/// How often clients were throttled, and for how long in all.
+/// How often clients were throttled, and the total throttle time.
 #[derive(Default)]
 pub struct Throttled {
     pub times: Counter,
@@ -105,7 +104,7 @@ impl Throttled {
     }
 }
 
-/// The usage of each quota.
+/// The recent usage for each quota key.
 type UsageMap<T> = Mutex<FxHashMap<QuotaKey, T>>;
 
 impl Quotas {
@@ -115,12 +114,12 @@ impl Quotas {
         Self { windows, mutation_windows, fetched, produced, requests, mutations, throttled }
     }
 
-    /// What was throttled since the broker started.
+    /// Returns the throttling metrics of one quota type since the broker started.
     pub fn throttled(&self, kind: QuotaKind) -> &Throttled {
         &self.throttled[kind as usize]
     }
 
-    /// Counts bytes that were fetched or produced. Returns the throttle time of the client.
+    /// Records fetched or produced bytes, and returns the client's throttle time.
     pub fn record(
         &self,
         quotas: &metadata::Quotas,
@@ -135,25 +134,25 @@ impl Quotas {
         }
     }
 
-    /// Takes back bytes that were counted, and are not sent after all.
+    /// Subtracts bytes that were recorded but are not sent, because the fetch is throttled.
     pub fn unrecord(&self, quotas: &metadata::Quotas, flow: Flow, client: Client<'_>, bytes: f64, now: Instant) {
         if let Some(quota) = find(quotas, flow.key(), client) {
             self.record_rate(self.of_flow(flow), quota, -bytes, now);
         }
     }
 
-    /// The most bytes that a client may take at once.
+    /// Returns the most bytes that a client can transfer at once without being throttled.
     pub fn burst_bytes(&self, quotas: &metadata::Quotas, flow: Flow, client: Client<'_>) -> Option<usize> {
         let quota = find(quotas, flow.key(), client)?;
         Some((quota.limit.value() * self.windows.burst().as_secs_f64()) as usize)
     }
 
-    /// Whether the time that requests of this client take is to be measured.
+    /// Whether a `request_percentage` quota applies to this client, so that its requests must be timed.
     pub fn limits_requests(&self, quotas: &metadata::Quotas, client: Client<'_>) -> bool {
         find(quotas, REQUEST_KEY, client).is_some()
     }
 
-    /// Counts the time that a request has kept a thread, and returns the throttle time.
+    /// Records the thread time of a request, and returns the client's throttle time.
     pub fn record_request(
         &self,
         quotas: &metadata::Quotas,
@@ -163,13 +162,13 @@ impl Quotas {
     ) -> Duration {
         let Some(quota) = find(quotas, REQUEST_KEY, client) else { return Duration::ZERO };
         let percent = spent.as_secs_f64() * 100.0;
-        // The throttle time is a window at most: such a client is slowed down and not cut off.
+        // The throttle time is capped at one quota window, so the client is slowed down but not locked out.
         let throttle = self.record_rate(&self.requests, quota, percent, now).min(self.windows.length);
         self.count_throttle(QuotaKind::Request, throttle)
     }
 
-    /// Takes changes of partitions out of the client's bucket; with `is_strict` not if the bucket is overdrawn already.
-    /// Returns whether it has, and the throttle time of the client.
+    /// Takes partition mutations from the client's token bucket, unless `is_strict` and the bucket is already
+    /// overdrawn. Returns whether the mutations are allowed, and the throttle time.
     pub fn record_mutations(
         &self,
         quotas: &metadata::Quotas,
@@ -193,7 +192,7 @@ impl Quotas {
         }
         bucket.take(mutations, limit.value(), now);
         match is_strict {
-            // The request that overdraws the bucket was let through.
+            // In strict mode, the request that first overdraws the bucket is not throttled.
             true => (true, Duration::ZERO),
             false => {
                 let throttle = bucket.throttle(limit.value(), now, windows);
@@ -223,8 +222,8 @@ impl Quotas {
     }
 }
 
-/// A client's quota. The first that is set counts (`DefaultQuotaCallback`): of the user and the client, of the user, of
-/// the client, each by name before by default.
+/// Finds a client's quota with the precedence of Kafka's `DefaultQuotaCallback`: user and client id, then user, then
+/// client id, with named entities before defaults.
 fn find(quotas: &metadata::Quotas, key: &str, client: Client<'_>) -> Option<Quota> {
     if quotas.is_empty() {
         return None;

@@ -1,11 +1,10 @@
-//! What was used in the last moments, as Kafka's metrics count it (`SampledStat`, `Rate`, `TokenBucket`): the same numbers
-//! lead to the same times of throttling.
+//! Measures rates exactly like Kafka's `SampledStat`, `Rate` and `TokenBucket`, so that throttle times match Kafka's.
 use std::collections::VecDeque;
 use std::time::Duration;
 
 use env::Instant;
 
-/// `quota.window.num` windows of `quota.window.size.seconds` each.
+/// The sample windows of a rate: `quota.window.num` windows of `quota.window.size.seconds` each.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Windows {
     pub count: u32,
@@ -17,13 +16,13 @@ impl Windows {
         self.length * self.count
     }
 
-    /// What may come at once after little was used: as much as in all windows but the last.
+    /// The time span whose quota an idle client may use in one burst: all windows but one.
     pub fn burst(self) -> Duration {
         self.length * (self.count - 1)
     }
 }
 
-/// Usage per second. A sample begins with the first use after the one before is full.
+/// A sampled rate per second. A new sample starts with the first use after the previous sample's window has ended.
 #[derive(Debug, Default)]
 pub struct Rate {
     samples: VecDeque<Sample>,
@@ -44,7 +43,7 @@ impl Rate {
                 sample.used_at = now;
             }
             None => {
-                // One more than there are windows, since the first may lie in part before them.
+                // One extra sample is kept, because the oldest may only partly overlap the windows.
                 if self.samples.len() > windows.count as usize {
                     self.samples.pop_front();
                 }
@@ -53,7 +52,7 @@ impl Rate {
         }
     }
 
-    /// How long it takes until the rate is down to the limit. Zero if it is so now.
+    /// Returns how long it takes until the rate drops to the limit, or zero if it is within the limit.
     pub fn throttle(&mut self, limit: f64, now: Instant, windows: Windows) -> Duration {
         self.forget_old(now, windows);
         let used: f64 = self.samples.iter().map(|sample| sample.used).sum();
@@ -65,7 +64,7 @@ impl Rate {
         }
     }
 
-    /// The time that the samples stand for: whole windows before the first one count as unused.
+    /// Returns the time span that the samples cover. Whole windows before the oldest sample count as idle time.
     fn span(&self, now: Instant, windows: Windows) -> Duration {
         let elapsed = self.samples.front().map_or(Duration::ZERO, |oldest| now.since(oldest.begun_at));
         let full = (elapsed.as_millis() / windows.length.as_millis().max(1)) as u32;
@@ -76,16 +75,16 @@ impl Rate {
         self.samples.retain(|sample| now.since(sample.used_at) < windows.span());
     }
 
-    /// Whether the rate is as if nothing had ever been recorded.
+    /// Whether all samples have expired, so that the rate can be discarded.
     pub fn is_forgotten(&self, now: Instant, windows: Windows) -> bool {
         self.samples.iter().all(|sample| now.since(sample.used_at) >= windows.span())
     }
 }
 
-/// A bucket that fills at the limit, up to what the windows hold. It may be overdrawn.
+/// A token bucket that refills at the quota's rate, up to the quota of all windows. It may be overdrawn.
 #[derive(Debug, Default)]
 pub struct TokenBucket {
-    /// What is missing from a full bucket, when it was last looked at.
+    /// The number of tokens that were missing from a full bucket at the last refill.
     missing: f64,
     looked_at: Option<Instant>,
 }
@@ -122,7 +121,7 @@ fn full(limit: f64, windows: Windows) -> f64 {
     limit * windows.span().as_secs_f64()
 }
 
-/// A throttle time, to the millisecond, as clients are told.
+/// Converts seconds to a throttle time, rounded to milliseconds as in a response.
 fn duration(seconds: f64) -> Duration {
     Duration::from_millis((seconds * 1000.0).round().min(f64::from(i32::MAX)) as u64)
 }
@@ -143,9 +142,10 @@ mod tests {
         rate.record(30_000.0, at(0), WINDOWS);
         assert_eq!(rate.throttle(5000.0, at(0), WINDOWS), Duration::ZERO);
         rate.record(30_000.0, at(100), WINDOWS);
-        // 60,000 in 10.1 s is 5,940.6 a second: 940.6 / 5,000 of 10.1 s.
+        // 60,000 in 10.1 s is 5,940.6 per second, so the throttle time is 940.6 / 5,000 of 10.1 s.
         assert_eq!(rate.throttle(5000.0, at(100), WINDOWS), Duration::from_millis(1900));
-        // The windows stay as long, so whoever uses even a little right after the silence is throttled again, as in Kafka.
+        // The samples are still in the window when the throttle time ends, so the client is throttled again, as in
+        // Kafka.
         assert_eq!(rate.throttle(5000.0, at(2000), WINDOWS), Duration::from_secs(2));
         assert_eq!(rate.throttle(5000.0, at(11_100), WINDOWS), Duration::ZERO);
     }
@@ -168,7 +168,7 @@ mod tests {
             for step in 0..400 {
                 let now = at(step * 100);
                 rate.record(per_step, now, WINDOWS);
-                // The first step's use lies at the very start of its window.
+                // The limit has 1 % of slack, because the first step is recorded at the very start of its window.
                 throttled |= !rate.throttle(5000.0 + 50.0, now, WINDOWS).is_zero();
             }
             assert_eq!(throttled, is_throttled, "{per_step}");

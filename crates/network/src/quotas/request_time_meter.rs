@@ -1,4 +1,4 @@
-//! How long a request keeps a thread: the time in which its future is polled, not the one in which it waits.
+//! Measures a request's thread time for the `request_percentage` quota: the time in which its future is being polled.
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -23,14 +23,14 @@ impl Meter {
         Arc::new(Self { clock, state: Mutex::default() })
     }
 
-    /// The time spent until now, this poll included.
+    /// Returns the thread time so far, including the current poll.
     pub fn spent(&self) -> Duration {
         let state = self.state.lock();
         state.spent + state.polled_at.map_or(Duration::ZERO, |polled_at| self.clock.now().since(polled_at))
     }
 }
 
-/// A future whose polls a meter measures.
+/// A future whose time in `poll` is added to a [`Meter`].
 pub struct Metered<F> {
     pub future: F,
     pub meter: Arc<Meter>,

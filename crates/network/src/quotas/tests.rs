@@ -1,3 +1,4 @@
+//! Tests the precedence of client quotas, and the throttle times that they cause.
 use protocol::MetadataRecord;
 use protocol::client_quota_record::{ClientQuotaRecord, EntityData};
 
@@ -42,7 +43,7 @@ fn the_closest_quota_counts_and_says_who_shares_it() {
     let mut image = metadata::Image::default();
     let ada = || Some("ada".to_owned());
     let app = || Some("app".to_owned());
-    // From the farthest to the closest: each takes the place of the one before.
+    // The quotas are set from the least to the most specific, so each overrides the previous one.
     let steps = [
         (QuotaEntityPart::Absent, QuotaEntityPart::Default, QuotaKey { user: None, client_id: app() }),
         (QuotaEntityPart::Absent, named("app"), QuotaKey { user: None, client_id: app() }),

@@ -1,13 +1,12 @@
-//! Counts usage by who uses something, within a bound on how many are counted.
+//! A map of quota usage per user, client id or IP address, with a bound on its number of entries.
 use std::hash::Hash;
 
 use rustc_hash::FxHashMap;
 
-/// This many users are counted one by one. When there are more at a time, the others together may use as much as one
-/// user.
+/// The maximum number of keys that are tracked individually. All further keys share a single quota.
 pub const COUNTED_MAX: usize = 65_536;
 
-/// The entry of `key`, or that of `others` while there are too many.
+/// Returns the entry of `key`, or the shared entry `others` if the map is full even after removing idle entries.
 pub fn entry<K: Eq + Hash, T>(
     counted: &mut FxHashMap<K, T>,
     mut key: K,

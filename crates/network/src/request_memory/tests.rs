@@ -1,4 +1,4 @@
-//! Who gets memory, who waits for it, and who has to go.
+//! Tests which frames get request memory, which wait for it, and which are evicted.
 use std::pin::pin;
 use std::task::{Context, Poll, Waker};
 
@@ -10,7 +10,7 @@ fn poll<T>(future: std::pin::Pin<&mut impl Future<Output = T>>) -> Poll<T> {
     future.poll(&mut Context::from_waker(Waker::noop()))
 }
 
-/// A clock that is moved by hand, and wakes nobody: these tests poll.
+/// A manually advanced clock. It wakes no task, because these tests poll their futures directly.
 #[derive(Clone, Default)]
 struct ManualClock(Arc<AtomicU64>);
 
@@ -53,7 +53,7 @@ fn one_frame_goes_beyond_the_budget_and_the_next_waits_for_it() {
         assert_eq!(poll(pin!(frame.add(50, &clock))), Poll::Ready(Ok(())));
     }
     let [first, second, third] = &mut frames;
-    // Each has half of its frame: without this they would wait for one another.
+    // Both frames are half received. They would deadlock if the first could not exceed the budget.
     assert_eq!(poll(pin!(first.add(50, &clock))), Poll::Ready(Ok(())));
     assert_eq!(poll(pin!(first.add(50, &clock))), Poll::Ready(Ok(())));
     assert_eq!(poll(pin!(second.add(50, &clock))), Poll::Pending);

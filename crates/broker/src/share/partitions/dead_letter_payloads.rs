@@ -1,4 +1,4 @@
-//! The keys and values of records that are given up, for groups whose dead letters have a copy of them.
+//! Reads the keys and values of undeliverable records, for share groups that copy them into their dead letter queue.
 use std::collections::BTreeMap;
 use std::ops::Range;
 
@@ -18,13 +18,13 @@ struct Original {
     value: Option<Vec<u8>>,
 }
 
-/// At most so much of the log is read for a batch of dead letters.
+/// The maximum number of bytes that are read from the log for one batch of dead letter records.
 const READ_BYTES_MAX: usize = 1 << 20;
-/// The largest size of a batch when decompressed. Letters for a larger one have no copy.
+/// The maximum decompressed size of a batch. The records of a larger batch are not copied.
 const DECOMPRESSED_BYTES_MAX: usize = 8 << 20;
 
 impl OriginalRecords {
-    /// Reads the records as far as possible: letters can do without a copy.
+    /// Reads the records on a best-effort basis, since a dead letter record is still useful without the payload.
     pub async fn read(partition: &Partition, offsets: &Range<Offset>) -> OriginalRecords {
         let mut originals = OriginalRecords::default();
         let fetch = Fetch {

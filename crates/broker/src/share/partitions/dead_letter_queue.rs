@@ -1,6 +1,5 @@
-//! The dead letters of share groups (KIP-1191): one for each record that a group gives up, in the topic that the group
-//! names. The rules are those of Kafka's `ShareGroupDLQStateManager`. A letter that cannot be written is lost, and its
-//! record is given up all the same.
+//! Writes the records that a share group gives up on to its dead letter queue topic (KIP-1191), like Kafka's
+//! `ShareGroupDLQStateManager`. If that write fails, the record is archived all the same.
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
@@ -30,7 +29,7 @@ pub struct DeadLetterQueue {
     pub settings: DeadLetterSettings,
 }
 
-/// The broker's configuration; a dynamic config of this broker, or of all, overrides it.
+/// The static broker configs for dead letter queues. Dynamic broker configs override them.
 #[derive(Clone, Debug)]
 pub struct DeadLetterSettings {
     /// `errors.deadletterqueue.auto.create.topics.enable`
@@ -41,11 +40,10 @@ pub struct DeadLetterSettings {
 
 #[derive(Debug)]
 enum DeadLetterError {
-    /// The group's topic does not exist, or is not for dead letters.
+    /// The group's dead letter topic does not exist, or is not enabled as a dead letter queue.
     NoTopic(&'static str),
-    /// A broker refuses them, and would do so again.
+    /// A broker has returned an error that is not retriable.
     Refused(ErrorCode),
-    /// Another try may succeed.
     Retriable,
     TooLarge,
 }
@@ -54,20 +52,20 @@ const TRIES_MAX: u32 = 5;
 const BACKOFF_MIN: Duration = Duration::from_secs(1);
 const BACKOFF_MAX: Duration = Duration::from_secs(30);
 const TIMEOUT_MS: i32 = 30_000;
-/// The most records in a batch. If the topic does not take so large a batch, there are fewer.
+/// The maximum number of records in a batch. It is halved while the topic rejects the batch as too large.
 const RECORDS_MAX: i64 = 500;
-/// The versions of Produce that name topics by their ids.
+/// The Produce versions that identify topics by id.
 const PRODUCE: std::ops::RangeInclusive<i16> = 13..=13;
 const CREATE_TOPICS: i16 = 5;
 
-/// The topic that a group has named for its dead letters.
+/// Returns the name of the dead letter queue topic that is configured for a group.
 pub fn topic_of<'i>(image: &'i Image, group_id: &str) -> Option<&'i str> {
     let named = image.configs.value(&Resource::Group(group_id.into()), "errors.deadletterqueue.topic.name");
     named.map(str::trim).filter(|name| !name.is_empty())
 }
 
 impl DeadLetterQueue {
-    /// Writes dead letters. Ready when they are written or given up.
+    /// Writes the dead letter records, and returns when they are written or the retries are exhausted.
     pub async fn write_dead_letters(&self, led: &LeaderSharePartition, letters: &DeadLetters) {
         let (mut next, mut records_max, mut tries) = (letters.offsets.start, RECORDS_MAX, 0);
         while next < letters.offsets.end {
@@ -115,7 +113,7 @@ impl DeadLetterQueue {
         self.produce(leader, topic, partition, batch).await
     }
 
-    /// The group's topic, if it is for dead letters. A missing topic is created where that is allowed.
+    /// Finds and validates the group's dead letter topic. A missing topic is created if that is allowed.
     async fn find<'i>(&self, image: &'i Image, group_id: &str) -> Result<&'i Arc<Topic>, DeadLetterError> {
         let refused = |why| Err(DeadLetterError::NoTopic(why));
         let Some(name) = topic_of(image, group_id) else { return refused("the group names none") };

@@ -1,5 +1,5 @@
-//! What a share partition's leader reads of its log: bytes in memory, with the batches in them. A member gets the whole
-//! batches in which its records are, and is told which records are its own.
+//! The record batches that were read from the log for a share fetch. A member receives whole batches, together with the
+//! offset ranges in them that it has acquired.
 use std::collections::BTreeSet;
 use std::ops::Range;
 
@@ -16,20 +16,20 @@ use storage::{FileSlice, Slice};
 
 use crate::error_codes;
 
-/// A range of at most this size is read right here if it is in the page cache; a larger one would keep others waiting.
+/// A cached file range up to this size is read on the request's thread. A larger one would block other requests.
 const READ_HERE_BYTES_MAX: usize = 64 * 1024;
 
 #[derive(Default)]
 pub struct ReadRecords {
     chunks: Vec<Bytes>,
-    /// The chunk of each batch, and its range there.
+    /// For each batch, the index of its chunk and its byte range within that chunk.
     places: Vec<(usize, Range<usize>)>,
     pub batches: Vec<LogBatch>,
     pub size_bytes: usize,
 }
 
 impl ReadRecords {
-    /// Brings all that was read into memory: only its batches say which records can be acquired.
+    /// Loads the fetched slices into memory, because the batch headers determine which records can be acquired.
     pub async fn of(partition: &Partition, fetched: Fetched) -> Result<ReadRecords, ErrorCode> {
         let mut read = ReadRecords::default();
         for slice in fetched.slices {
@@ -39,7 +39,7 @@ impl ReadRecords {
             };
             let is_whole = read.add(chunk);
             if !is_whole {
-                break; // Its end is damaged or cut off, and the next slice would leave a gap.
+                break; // The slice ends in a corrupt or partial batch, so using the next slice would leave a gap.
             }
         }
         read.mark_aborted(fetched.aborted.unwrap_or_default());
@@ -59,7 +59,7 @@ impl ReadRecords {
         is_whole
     }
 
-    /// Marks the records of aborted transactions, which a consumer of committed records passes over.
+    /// Marks the batches of aborted transactions, which a `read_committed` share group skips.
     fn mark_aborted(&mut self, mut aborted: Vec<AbortedTransaction>) {
         if aborted.is_empty() {
             return;
@@ -86,7 +86,7 @@ impl ReadRecords {
         &self.chunks
     }
 
-    /// The batches from the first acquired record to the last one.
+    /// Returns the bytes of all batches from the first acquired record to the last one.
     pub fn response_chunks(&self, acquired: &[Acquired]) -> Chunks {
         let (Some(first), Some(last)) = (acquired.first(), acquired.last()) else { return Chunks::new() };
         let mut pieces: Vec<(usize, Range<usize>)> = Vec::new();
@@ -103,7 +103,7 @@ impl ReadRecords {
     }
 }
 
-/// Whether a control batch aborts. Its marker is its only record, and not compressed.
+/// Whether a control batch holds an abort marker. The marker is its only record and is never compressed.
 fn is_abort(batch: &BatchView<'_>) -> bool {
     let marker = record::Records::new(batch, batch.body()).ok().and_then(|mut records| records.next());
     matches!(marker, Some(Ok(record)) if EndTxnMarker::parse(&record).is_ok_and(|marker| !marker.committed))

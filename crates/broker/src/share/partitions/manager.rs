@@ -1,7 +1,5 @@
-//! The share partitions of this node: one for each share group and each partition that it consumes and this node leads.
-//! Loads them from the share coordinator when they are first asked for, writes back what their members acknowledge, and
-//! looks after their locks. The rules are those of Kafka's `SharePartitionManager`. Reads no log, and knows no
-//! sessions.
+//! Manages a share partition for each share group and led partition, like Kafka's `SharePartitionManager`. It loads
+//! their state on the first fetch, persists acknowledgements, and expires acquisition locks.
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -22,24 +20,24 @@ use super::share_partition::{LeaderSharePartition, SharePartitionKey};
 use super::{persistence, state_loader};
 use crate::share::persister::SharePersister;
 
-/// All share partitions of this node. Clones are cheap and share the same ones.
+/// All share partitions of this broker. Clones share the same partitions.
 #[derive(Clone)]
 pub struct SharePartitions(Arc<SharePartitionManager>);
 
 struct SharePartitionManager {
     env: Env,
     node_id: BrokerId,
-    /// Its image has the configs of groups.
+    /// Provides the metadata image, which holds the group configs.
     controller: Handle,
     persister: Arc<SharePersister>,
     dead_letters: DeadLetterQueue,
     settings: ShareGroupSettings,
     acknowledged: AcknowledgementCounts,
-    /// The share partitions that members have fetched from, in groups that the share coordinators know.
+    /// The share partitions that members have fetched from on this broker.
     led: Mutex<BTreeMap<SharePartitionKey, Arc<LeaderSharePartition>>>,
 }
 
-/// The outcome of an acknowledgement, which is there at once or when it is written.
+/// The outcome of an acknowledgement, which is known either at once or after the state has been persisted.
 pub enum Acknowledged {
     Now(Result<(), ErrorCode>),
     Later(oneshot::Receiver<Result<(), ErrorCode>>),
@@ -49,7 +47,7 @@ impl Acknowledged {
     pub async fn outcome(self) -> Result<(), ErrorCode> {
         match self {
             Self::Now(outcome) => outcome,
-            // Only a node that stops sends no outcome.
+            // The sender is dropped without an outcome only when the node shuts down.
             Self::Later(outcome) => outcome.await.unwrap_or(Err(ErrorCode::CoordinatorNotAvailable)),
         }
     }
@@ -91,7 +89,7 @@ impl SharePartitions {
         self.0.settings.rules(image, group_id)
     }
 
-    /// Finds a share partition for a fetch. The first fetch begins to load its state.
+    /// Returns the share partition for a fetch. The first fetch creates it and starts to load its state.
     pub fn find_or_load(
         &self,
         key: SharePartitionKey,
@@ -125,7 +123,7 @@ impl SharePartitions {
         self.write_dead_letters(&led, led.with(|machine| machine.unburied(&rules)).unwrap_or_default());
     }
 
-    /// Lets the next fetch load a share partition again.
+    /// Removes a share partition from the cache, so that the next fetch loads it again.
     fn forget(&self, led: &Arc<LeaderSharePartition>) {
         let mut all = self.0.led.lock();
         if all.get(&led.key).is_some_and(|known| Arc::ptr_eq(known, led)) {
@@ -133,7 +131,7 @@ impl SharePartitions {
         }
     }
 
-    /// Takes in a change of the cluster. Other nodes have already loaded the partitions that this node no longer leads.
+    /// Applies a metadata update: fences and drops the share partitions that this broker no longer leads.
     pub fn apply(&self, update: &Update) {
         let is_led = |key: &SharePartitionKey, led: &LeaderSharePartition| {
             let partition = update.image.topics.partition((key.topic, key.partition));
@@ -151,7 +149,7 @@ impl SharePartitions {
         lost.iter().for_each(|led| led.fence());
     }
 
-    /// Drops all share partitions of a group that has no session here any more.
+    /// Drops all share partitions of a group that no longer has a share session on this broker.
     pub fn group_left(&self, group_id: &str) {
         let mut left = Vec::new();
         self.0.led.lock().retain(|key, led| {
@@ -164,7 +162,7 @@ impl SharePartitions {
         left.iter().for_each(|led| led.fence());
     }
 
-    /// Takes a member's acknowledgements, either all of them or none.
+    /// Applies a member's acknowledgements for one partition atomically.
     pub fn acknowledge(
         &self,
         key: &SharePartitionKey,
@@ -182,14 +180,14 @@ impl SharePartitions {
         match done {
             Ok(Some(write)) => self.write_for(led, write),
             Ok(None) => {
-                self.start_lock_timer(&led); // Locks may have been renewed.
+                self.start_lock_timer(&led); // The acknowledgements may have renewed acquisition locks.
                 Acknowledged::Now(Ok(()))
             }
             Err(error) => Acknowledged::Now(Err(error)),
         }
     }
 
-    /// Frees the records of a member for others, as its session has ended.
+    /// Releases the records that a member has acquired, because its share session has ended.
     pub fn release(&self, key: &SharePartitionKey, member: &MemberId) -> Acknowledged {
         let Some(led) = self.0.led.lock().get(key).cloned() else { return Acknowledged::Now(Ok(())) };
         let rules = self.rules(&self.0.controller.image(), &key.group_id);
@@ -199,7 +197,7 @@ impl SharePartitions {
         }
     }
 
-    /// Whoever has acquired records must call this, so that their locks end.
+    /// Starts the task that expires acquisition locks, if needed. It must be called after records are acquired.
     pub fn start_lock_timer(&self, led: &Arc<LeaderSharePartition>) {
         if led.begin_timing() {
             self.0.env.spawn.task("locks of a share partition", Box::pin(self.clone().expire_locks(led.clone())));
@@ -219,8 +217,7 @@ impl SharePartitions {
         }
     }
 
-    /// Writes dead letters for records that were given up. The records are done once their letters are written, or
-    /// cannot be.
+    /// Writes dead letter records in the background. The originals are archived once that has succeeded or failed.
     fn write_dead_letters(&self, led: &Arc<LeaderSharePartition>, letters: Vec<DeadLetters>) {
         for letters in letters {
             let (this, led) = (self.clone(), led.clone());
@@ -240,7 +237,7 @@ impl SharePartitions {
         Acknowledged::Later(outcome)
     }
 
-    /// Writes a state in a task of its own: the write must go on even if the client has gone.
+    /// Persists a state change in a separate task, because the write must finish even if the client disconnects.
     fn write(
         &self,
         led: Arc<LeaderSharePartition>,

@@ -1,4 +1,4 @@
-//! The counts of this node's share partitions: Kafka's `SharePartitionMetrics` and `ShareGroupMetrics`.
+//! The metrics of share partitions, like Kafka's `SharePartitionMetrics` and `ShareGroupMetrics`.
 use std::sync::Arc;
 
 use coordinator::share_partition::{AcknowledgeType, Acknowledgement};
@@ -7,7 +7,7 @@ use tally::Counter;
 
 use super::share_partition::LeaderSharePartition;
 
-/// The kinds of acknowledgements, with their names in Kafka's metrics.
+/// The acknowledge types, with their names in Kafka's metrics.
 pub(super) const KINDS: [(AcknowledgeType, &str); 4] = [
     (AcknowledgeType::Accept, "Accept"),
     (AcknowledgeType::Release, "Release"),
@@ -15,13 +15,13 @@ pub(super) const KINDS: [(AcknowledgeType, &str); 4] = [
     (AcknowledgeType::Renew, "Renew"),
 ];
 
-/// The counts of one share partition.
+/// A snapshot of the metrics of one share partition.
 pub struct SharePartitionMetrics {
     pub group_id: Arc<str>,
     pub partition: TopicPartition,
     pub in_flight: u64,
     pub batches: u64,
-    /// How many locks of records have run out.
+    /// The number of records whose acquisition lock has timed out.
     pub expired: u64,
 }
 

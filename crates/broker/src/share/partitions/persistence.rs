@@ -1,5 +1,4 @@
-//! How share partitions read and write the state that the share coordinators keep, and what the errors mean to a client
-//! (`SharePartition.fetchPersisterError`).
+//! Persists the state changes of a share partition, and maps the share coordinator's errors to those for clients.
 use coordinator::share_partition::{StateBatch, Write};
 use protocol::ErrorCode;
 use record::Offset;
@@ -27,7 +26,7 @@ fn to_write(batch: &StateBatch) -> persister::StateBatch {
     }
 }
 
-/// The error that a client is told.
+/// Maps a persister error to the error that the client gets, like Kafka's `SharePartition.fetchPersisterError`.
 pub fn client_error(error: ErrorCode) -> ErrorCode {
     match error {
         ErrorCode::CoordinatorLoadInProgress | ErrorCode::CoordinatorNotAvailable | ErrorCode::NotCoordinator => {
@@ -39,7 +38,7 @@ pub fn client_error(error: ErrorCode) -> ErrorCode {
     }
 }
 
-/// Whether this node's view of the share partition is outdated.
+/// Whether this client error means that the broker's cached state of the share partition is stale.
 pub fn is_fenced(told: ErrorCode) -> bool {
     matches!(told, ErrorCode::GroupIdNotFound | ErrorCode::NotLeaderOrFollower | ErrorCode::UnknownTopicOrPartition)
 }

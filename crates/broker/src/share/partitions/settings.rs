@@ -1,5 +1,4 @@
-//! The limits of share groups: the broker's `group.share.*` that concern the records of a group, and what single groups
-//! have set for themselves (`ShareGroupConfig`, `GroupConfigManager`).
+//! The share group configs: the broker's `group.share.*` defaults and bounds, and the overrides of individual groups.
 use std::time::Duration;
 
 use coordinator::share_partition::Rules;
@@ -22,7 +21,7 @@ pub struct ShareGroupSettings {
     pub sessions_max: usize,
 }
 
-/// The broker's value for groups without one of their own, and the bounds for the values of groups.
+/// The broker's default for a group config, and the minimum and maximum that a group may set.
 #[derive(Clone, Copy, Debug)]
 pub struct Bounded {
     pub default: i32,
@@ -47,7 +46,7 @@ impl ShareGroupSettings {
         let group = Resource::Group(group_id.into());
         let value = |name: &str| image.configs.value(&group, name).map(str::trim);
         let number = |name: &str, of_broker: Bounded| match value(name).and_then(|text| text.parse().ok()) {
-            // The bounds may have changed since the group was given its value.
+            // The value is clamped, because the broker's bounds may have changed since it was set.
             Some(own) => of_broker.most.min(own).max(of_broker.least),
             None => of_broker.default,
         };
@@ -65,7 +64,7 @@ impl ShareGroupSettings {
     }
 }
 
-/// How far the members of a group can read.
+/// Returns which records the group may read, according to its `share.isolation.level`.
 pub fn visibility(image: &Image, group_id: &str) -> Visibility {
     match image.configs.value(&Resource::Group(group_id.into()), "share.isolation.level").map(str::trim) {
         Some("read_committed") => Visibility::Committed,
@@ -73,7 +72,7 @@ pub fn visibility(image: &Image, group_id: &str) -> Visibility {
     }
 }
 
-/// Where a group begins that has not consumed anything yet.
+/// Returns the group's `share.auto.offset.reset`, which decides where it starts in a new partition.
 pub fn offset_reset(image: &Image, group_id: &str) -> OffsetReset {
     let own = image.configs.value(&Resource::Group(group_id.into()), "share.auto.offset.reset");
     own.and_then(OffsetReset::parse).unwrap_or(OffsetReset::Latest)

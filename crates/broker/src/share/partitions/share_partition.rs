@@ -1,5 +1,5 @@
-//! One share partition of this node: its machine, who is reading for it, and who waits for a change. Writes nothing
-//! itself: the caller writes what the machine returns, and reports the outcome.
+//! One share partition on its leader: its state machine, its fetch lock, and the fetches that wait for it. The caller
+//! persists the state changes that the state machine returns, and reports the outcome back.
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI32, AtomicU64, Ordering};
 
@@ -24,47 +24,47 @@ pub struct SharePartitionKey {
 pub struct LeaderSharePartition {
     pub key: SharePartitionKey,
     pub partition: Arc<Partition>,
-    /// The leader epoch in which the state was read. A leader that reads it later has taken over.
+    /// The leader epoch in which the state was read. A leader that reads it in a later epoch fences this one.
     pub leader_epoch: LeaderEpoch,
-    /// The last leader epoch that this node has heard of. It leads in this epoch.
+    /// The latest leader epoch in which the metadata has shown this broker as the leader.
     seen_epoch: AtomicI32,
-    /// How many locks of records have run out.
+    /// The number of records whose acquisition lock has timed out.
     pub expired: Counter,
     phase: Mutex<Phase>,
-    /// Whether a fetch is reading. Two that read at once would find the same records free.
+    /// The fetch lock. Without it, two concurrent fetches would find the same records available.
     is_being_read: AtomicBool,
-    /// How often something was released or written, or the state was loaded.
+    /// Incremented whenever records are released, a state write completes, or the state is loaded.
     changes_count: AtomicU64,
-    /// Wakes fetches that found nothing to acquire.
+    /// Wakes the fetches that found no records to acquire.
     changes: Arc<Watch>,
-    /// Wakes fetches that found another one reading.
+    /// Wakes the fetches that are waiting for the fetch lock.
     fetch_locks: Arc<Watch>,
 }
 
 enum Phase {
-    /// The state is on its way from the share coordinator.
+    /// The state is being read from the share coordinator.
     Loading,
     Active {
         machine: Box<SharePartition>,
-        /// Whether a task looks after the locks.
+        /// Whether a timer task is running to expire the acquisition locks.
         is_timed: bool,
     },
     Failed(ErrorCode),
-    /// Another node leads, or the state was taken away. Whoever waits will find nothing.
+    /// This instance is obsolete, because leadership has moved or the state was reset. Waiting fetches get nothing.
     Fenced,
 }
 
-/// What a fetch finds.
+/// The outcome of a fetch's attempt to take the fetch lock of a share partition.
 pub enum ReadAttempt {
     Read(FetchLock),
-    /// Another fetch is reading.
+    /// Another fetch holds the fetch lock.
     Busy,
-    /// The state is not loaded, or as many records are in flight as may be.
+    /// The state is not loaded yet, or the limit of in-flight records is reached.
     Nothing,
     Failed(ErrorCode),
 }
 
-/// The right to read, which ends when this is dropped.
+/// The exclusive permission to read a share partition's log. Dropping it releases the fetch lock.
 pub struct FetchLock {
     led: Arc<LeaderSharePartition>,
     pub from: Offset,
@@ -111,14 +111,13 @@ impl LeaderSharePartition {
         self.changed();
     }
 
-    /// Whether this node, which leads in this epoch, has led all the time. A node that was behind hears of several
-    /// changes at once: another node may have led between two of them, and what was acknowledged there is not known
-    /// here.
+    /// Whether this broker has been the leader without interruption up to `epoch`. If it has skipped an epoch, another
+    /// broker may have led meanwhile and accepted acknowledgements that are unknown here.
     pub fn has_led_until(&self, epoch: LeaderEpoch) -> bool {
         epoch.0 <= self.seen_epoch.swap(epoch.0, Ordering::Relaxed).saturating_add(1)
     }
 
-    /// Lets the machine do something, if the state is loaded.
+    /// Runs `work` on the state machine, or returns `None` if the share partition is not active.
     pub fn with<T>(&self, work: impl FnOnce(&mut SharePartition) -> T) -> Option<T> {
         match &mut *self.phase.lock() {
             Phase::Active { machine, .. } => Some(work(machine)),
@@ -143,13 +142,12 @@ impl LeaderSharePartition {
         }
     }
 
-    /// Wakes `waiting` at the next change. The caller must compare [`LeaderSharePartition::changes`] after this.
+    /// Wakes `waiting` at the next state change. The caller must then recheck [`Self::changes`] to avoid a race.
     pub fn register_for_change(&self, waiting: &Arc<Waiting>) -> Registration {
         self.changes.register(Until::Committed(Offset::default()), waiting)
     }
 
-    /// Wakes `waiting` at the end of the present turn. The caller must check [`LeaderSharePartition::is_being_read`] after
-    /// this.
+    /// Wakes `waiting` when the fetch lock is released. The caller must then recheck [`Self::is_being_read`].
     pub fn register_for_unlock(&self, waiting: &Arc<Waiting>) -> Registration {
         self.fetch_locks.register(Until::Committed(Offset::default()), waiting)
     }
@@ -158,7 +156,7 @@ impl LeaderSharePartition {
         self.changes_count.load(Ordering::Acquire)
     }
 
-    /// Notes that something was released or written, or that the state was loaded.
+    /// Wakes the waiting fetches after records were released, a state write completed, or the state was loaded.
     pub fn changed(&self) {
         self.changes_count.fetch_add(1, Ordering::AcqRel);
         self.changes.abandon();
@@ -168,7 +166,7 @@ impl LeaderSharePartition {
         self.is_being_read.load(Ordering::Acquire)
     }
 
-    /// Acquires records for a member, out of those that its turn has read.
+    /// Acquires records for a member from the batches that were read under the fetch lock.
     pub fn acquire(&self, wanted: &Wanted<'_>, fetched: &Fetched<'_>, rules: &Rules, now: Instant) -> Vec<Acquired> {
         self.with(|machine| machine.acquire(wanted, fetched, rules, now)).unwrap_or_default()
     }
@@ -189,7 +187,7 @@ impl LeaderSharePartition {
         })
     }
 
-    /// Whether the caller has to look after the locks from now on: there are some, and nobody else does.
+    /// Returns true if there are acquisition locks but no timer task yet. The caller must then start that task.
     pub fn begin_timing(&self) -> bool {
         match &mut *self.phase.lock() {
             Phase::Active { machine, is_timed } if machine.next_deadline().is_some() => {
@@ -199,7 +197,7 @@ impl LeaderSharePartition {
         }
     }
 
-    /// When the next lock may end. After `None`, there are no locks, and the caller looks after them no longer.
+    /// Returns when the next acquisition lock expires. After `None` there are no locks, and the timer task must end.
     pub fn next_deadline(&self) -> Option<Instant> {
         let Phase::Active { machine, is_timed } = &mut *self.phase.lock() else { return None };
         let deadline = machine.next_deadline();

@@ -1,5 +1,5 @@
-//! Where a share partition begins on a new leader: where the last leader has left it, or where the group wants to
-//! begin.
+//! Loads a share partition from the share coordinator. Without a stored start offset, `share.auto.offset.reset`
+//! applies.
 use controller::Handle;
 use coordinator::share_partition::{RecordState, SharePartition, StateBatch};
 use env::Env;
@@ -41,7 +41,7 @@ async fn first_offset(env: &Env, led: &LeaderSharePartition, reset: OffsetReset)
     let ends = led.partition.ends(Some(led.leader_epoch)).map_err(|error| error_codes::of_read(&error))?;
     match reset {
         OffsetReset::Earliest => Ok(ends.log_start),
-        // A new leader does not know yet what was committed before it.
+        // A new leader's high watermark may still be behind that of the previous leader.
         _ if !ends.are_settled() => Err(ErrorCode::OffsetNotAvailable),
         OffsetReset::Latest => Ok(ends.high_watermark),
         OffsetReset::Before(duration) => {

@@ -1,5 +1,4 @@
-//! Asks the same of many partitions of one group, but of a limited number at a time: a topic of ten thousand partitions
-//! must not fill a queue.
+//! Runs a persister operation for many partitions of a group, with bounded concurrency so that no queue overflows.
 use std::collections::BTreeMap;
 
 use coordinator::group::{Initialization, SharePartitions};
@@ -11,7 +10,7 @@ use crate::futures::{BoxedFuture, join_all};
 
 const AT_ONCE: usize = 1000;
 
-/// The results by topic and partition.
+/// One result for each partition, by topic id and partition index.
 pub type PerPartition<T> = BTreeMap<(Uuid, i32), T>;
 
 impl SharePersister {
@@ -28,7 +27,7 @@ impl SharePersister {
         each
     }
 
-    /// Returns the partitions that failed.
+    /// Initializes the share state of all these partitions, and returns those that failed.
     pub async fn initialize_all(&self, initialization: &Initialization) -> PerPartition<ErrorCode> {
         let Initialization { group_id, state_epoch, partitions } = initialization;
         let initialize = |partition: (Uuid, i32)| {
@@ -38,7 +37,7 @@ impl SharePersister {
         failed(self.each(partitions.keys().copied().collect(), initialize).await)
     }
 
-    /// Returns the partitions that failed.
+    /// Deletes the share state of all these partitions, and returns those that failed.
     pub async fn delete_all(&self, group_id: &str, partitions: &SharePartitions) -> PerPartition<ErrorCode> {
         let all = partitions.iter().flat_map(|(topic_id, indexes)| indexes.iter().map(|index| (*topic_id, *index)));
         let delete = |(topic_id, index): (Uuid, i32)| self.delete(group_id, TopicId(topic_id.0), index);

@@ -1,6 +1,5 @@
-//! The way to the share coordinators, which keep what share groups have consumed (KIP-932). Partition leaders and group
-//! coordinators use it, whichever broker the share coordinator is on. This is Kafka's `PersisterStateManager`; it knows
-//! no sessions, locks or acknowledgements.
+//! Reads and writes share group state at the share coordinators, on this broker or another (KIP-932), like Kafka's
+//! `PersisterStateManager`. Partition leaders and group coordinators use it.
 mod bulk_operations;
 mod remote_requests;
 
@@ -24,16 +23,16 @@ use crate::channels::request_batcher::RequestBatcher;
 use crate::logging_rate_limit::LogLimit;
 use crate::peer::Requester;
 
-/// Asks the share coordinators of the cluster. Clones are cheap and share the same requests.
+/// The client of the share coordinators. Clones share the same request batches.
 #[derive(Clone)]
 pub struct SharePersister {
     context: Arc<PersisterContext>,
     remote: Arc<RequestBatcher<ShareStateRequest, ShareStateAnswer>>,
-    /// Held by the task that creates the topic. It limits the warnings about that.
+    /// Locked by the task that creates `__share_group_state`. It also rate-limits the warnings if that fails.
     creation: Arc<Mutex<LogLimit>>,
 }
 
-/// What is needed to find the share coordinators.
+/// The broker services that the persister needs to find and reach the share coordinators.
 pub struct PersisterContext {
     pub env: Env,
     pub node_id: BrokerId,
@@ -46,7 +45,7 @@ pub struct PersisterContext {
 
 const BACKOFF_MIN: Duration = Duration::from_millis(20);
 const BACKOFF_MAX: Duration = Duration::from_secs(1);
-/// How long to wait for a coordinator that moves. Kafka makes five attempts.
+/// How long to retry while a share coordinator is moving or loading. Kafka makes five attempts instead.
 const RETRY_MAX: Duration = Duration::from_secs(15);
 
 impl SharePersister {
@@ -60,7 +59,7 @@ impl SharePersister {
         Self { context: Arc::new(context), remote, creation: Arc::default() }
     }
 
-    /// Reads the state of a partition. From then on, its coordinator refuses the writes of leaders of earlier epochs.
+    /// Reads the state of a share partition. The coordinator then rejects writes from earlier leader epochs.
     pub async fn read(
         &self,
         group_id: &str,
@@ -72,8 +71,8 @@ impl SharePersister {
         answer.into_read().map_err(ShareStateError::error_code)
     }
 
-    /// Ready once the state is committed. FENCED_LEADER_EPOCH and FENCED_STATE_EPOCH mean that another node leads the
-    /// partition by now, or that the group has begun anew: what the caller knows is outdated.
+    /// Writes the state and waits until it is committed. FENCED_LEADER_EPOCH and FENCED_STATE_EPOCH mean that the
+    /// caller's state is stale, because leadership has moved or the share partition was initialized again.
     pub async fn write(
         &self,
         group_id: &str,
@@ -85,8 +84,7 @@ impl SharePersister {
         answer.into_done().map_err(ShareStateError::error_code)
     }
 
-    /// Lets the group begin anew in the partition, at this offset. If it is `None`, the first leader that is asked for
-    /// records finds one.
+    /// Resets a share partition to this start offset. With `None`, the leader chooses one at the first fetch.
     pub async fn initialize(
         &self,
         group_id: &str,
@@ -104,7 +102,7 @@ impl SharePersister {
         answer.into_done().map_err(ShareStateError::error_code)
     }
 
-    /// Reads a summary and fences nobody. If there is no state, its offsets are unknown.
+    /// Reads the state summary without fencing any leader. If there is no state, its offsets are unknown.
     pub async fn read_summary(&self, group_id: &str, topic: TopicId, partition: i32) -> Result<Summary, ErrorCode> {
         let answer = self.submit(group_id, topic, partition, Operation::ReadSummary).await;
         answer.into_summary().map_err(ShareStateError::error_code)
@@ -153,7 +151,7 @@ impl SharePersister {
         }
     }
 
-    /// Creates the topic. The first caller does it, and the others wait.
+    /// Creates `__share_group_state`. The first caller sends the request, and concurrent callers wait for it.
     async fn create_topic(&self, name: &str) {
         let context = &self.context;
         let warnings = self.creation.lock().await;
@@ -166,13 +164,13 @@ impl SharePersister {
     }
 }
 
-/// Whether the cluster has the partition.
+/// Whether the topic partition exists in the metadata image.
 pub fn is_known(image: &metadata::Image, share: &ShareKey) -> bool {
     let topic = image.topics.by_id(TopicId(share.topic_id.0));
     topic.is_some_and(|topic| topic.partitions.find(share.partition).is_some())
 }
 
-/// Whether the error passes: the coordinator has moved, or does not know yet what this node knows.
+/// Whether the error is retriable: the coordinator has moved, is loading, or has older metadata than this broker.
 fn is_retriable(error: ShareStateError) -> bool {
     matches!(
         error.error_code(),

@@ -1,5 +1,5 @@
-//! Asks share coordinators on other brokers. Each request of Kafka's has one kind and one group, and names many
-//! partitions, each of them once.
+//! Sends share state requests to the share coordinators on other brokers. Each wire request has one API and one group,
+//! and may name a partition only once.
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -17,7 +17,7 @@ use record::{BrokerId, Offset};
 use crate::channels::broker_channel::{BrokerChannel, Purpose};
 use crate::futures::{BoxedFuture, join_all};
 
-/// The answers by topic and partition.
+/// The coordinator's results, by topic id and partition index.
 type PartitionResults = BTreeMap<(Uuid, i32), ShareStateAnswer>;
 
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
@@ -29,7 +29,7 @@ enum OperationKind {
     Write,
 }
 
-/// A second request for the same partition goes into the next round, so that writes stay in order.
+/// Sends a batch of operations. A second operation on a partition waits for the next round, to keep writes in order.
 pub(super) async fn send_all(
     to: Arc<BrokerChannel>,
     coordinator: BrokerId,
@@ -74,7 +74,7 @@ fn kind(operation: &Operation) -> OperationKind {
     }
 }
 
-/// Sends one of the five requests. They have the same shape in types of their own: partitions by topic, there and back.
+/// Sends one of the five share state requests, which have the same structure but distinct generated types.
 macro_rules! exchange {
     ($to:expr, $coordinator:expr, $group_id:expr, $requests:expr, $request:ident, $topic:ident,
      |$asked:ident| $partition:expr, |$result:ident| $answer:expr) => {{

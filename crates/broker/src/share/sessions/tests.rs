@@ -1,4 +1,4 @@
-//! Share sessions: the count of requests, the answers, and the end of connections.
+//! Tests share sessions: session epochs, incremental responses, and closed connections.
 use super::*;
 
 fn key(member: &str) -> SessionKey {
@@ -61,7 +61,7 @@ fn an_incremental_response_has_only_changed_partitions() {
     sessions.begin(&request(1, &[2], &[]), &connection).unwrap();
     let answers = [answer(0, true, false), answer(1, false, false), answer(2, false, false)];
     assert_eq!(finish(1, &answers), Ok(vec![true, false, true]));
-    // A partition that had records is served last.
+    // A partition that has returned records is read last in the next fetch.
     assert_eq!(partitions(sessions.begin(&request(2, &[], &[]), &connection)), Ok(vec![1, 2, 0]));
     assert_eq!(finish(2, &[answer(1, false, true), answer(2, false, false)]), Ok(vec![true, false]));
     sessions.begin(&request(3, &[], &[]), &connection).unwrap();

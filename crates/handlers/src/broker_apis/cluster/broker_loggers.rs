@@ -1,5 +1,5 @@
-//! BROKER_LOGGER in DescribeConfigs and IncrementalAlterConfigs: the log levels of this broker or controller, which
-//! no other node knows. The rules and texts are those of Kafka's `ConfigHelper` and `ConfigAdminManager`.
+//! Handles BROKER_LOGGER resources in DescribeConfigs and IncrementalAlterConfigs, which are local to this node. The
+//! rules and error messages are those of Kafka's `ConfigHelper` and `ConfigAdminManager`.
 use std::collections::BTreeSet;
 
 use broker::loggers::{Level, Loggers, ROOT, exists};
@@ -14,7 +14,7 @@ use protocol::incremental_alter_configs_request::{
 use protocol::incremental_alter_configs_response::AlterConfigsResourceResponse;
 use record::BrokerId;
 
-/// Kafka's config source `DYNAMIC_BROKER_LOGGER_CONFIG`.
+/// The code of Kafka's config source `DYNAMIC_BROKER_LOGGER_CONFIG`.
 const OF_LOGGER: i8 = 6;
 
 // The codes of Kafka's `AlterConfigOp.OpType`.
@@ -43,7 +43,7 @@ pub fn describe(
         name: logger.to_owned(),
         value: Some(level.name().to_owned()),
         config_source: OF_LOGGER,
-        documentation: Some(String::new()), // Kafka sends this even if it was not asked for.
+        documentation: Some(String::new()), // Kafka sends an empty string even if no documentation was requested.
         ..Default::default()
     });
     Ok(configs.collect())
@@ -53,7 +53,7 @@ fn is_logger(resource: &AlterConfigsResource) -> bool {
     resource.resource_type == Resource::BROKER_LOGGER_TYPE
 }
 
-/// Loggers are this node's own: they are taken out of the request, and the active controller decides on everything else.
+/// Applies the logger changes and removes them from the request, leaving the other resources for the controller.
 pub fn alter_all(
     levels: &Loggers,
     own: BrokerId,

@@ -1,5 +1,4 @@
-//! DescribeClientQuotas (KIP-546): the configured quotas of clients. The rules are those of Kafka's
-//! `ClientQuotasImage`; `quotas` enforces them.
+//! Handles DescribeClientQuotas (KIP-546), with the filter rules of Kafka's `ClientQuotasImage`.
 use broker::permissions::{self, On};
 use metadata::{Limits, QuotaEntity};
 use network::connection::RequestResult;
@@ -33,7 +32,7 @@ pub async fn describe(call: Call) -> RequestResult {
     call.reply(&response)
 }
 
-/// The name that a filter wants for one entity type.
+/// How a filter component matches the name of one entity type.
 #[derive(Clone, Copy, Debug)]
 enum Match<'r> {
     Exactly(&'r str),
@@ -80,7 +79,7 @@ fn filters<'r>(components: impl Iterator<Item = ComponentDataView<'r>>) -> Resul
     Ok(filters)
 }
 
-/// Whether an entity matches all filters and, if `strict`, has no other types.
+/// Whether an entity matches all filter components and, if `strict`, has no other entity types.
 fn matches(entity: &QuotaEntity, filters: &Filters<'_>, strict: bool) -> bool {
     let part = |kind: &str| entity.parts().find(|(part, _)| *part == kind).map(|(_, name)| name);
     let all_match = filters.iter().all(|(kind, filter)| match (part(kind), filter) {

@@ -1,5 +1,5 @@
-//! GetTelemetrySubscriptions and PushTelemetry: which metrics clients are to send. As by a Kafka without a receiver,
-//! both are answered but not advertised, so that no client asks by itself.
+//! Handles GetTelemetrySubscriptions and PushTelemetry (KIP-714). As in Kafka without a receiver plugin, they are
+//! served but not advertised, so clients do not send them on their own.
 use broker::client_telemetry::{Client, ClientAttributes, Push};
 use network::connection::RequestResult;
 use protocol::get_telemetry_subscriptions_request::GetTelemetrySubscriptionsRequestView;
@@ -10,7 +10,7 @@ use protocol::{ErrorCode, Uuid};
 
 use crate::broker_apis::call::Call;
 
-/// zstd, lz4, gzip and snappy, in the order in which clients should prefer them.
+/// The ids of zstd, lz4, gzip and snappy, in the order in which clients should prefer them.
 const ACCEPTED_COMPRESSIONS: [i8; 4] = [4, 3, 1, 2];
 
 pub async fn subscriptions(call: Call) -> RequestResult {
@@ -60,7 +60,7 @@ pub async fn push(call: Call) -> RequestResult {
 fn client(call: &Call, id: Uuid) -> Client<'_> {
     let peer = &call.peer;
     let (name, version) = peer.software();
-    // As in Kafka's `ClientMetricsInstanceMetadata`.
+    // These are the same attributes as in Kafka's `ClientMetricsInstanceMetadata`.
     let attributes = ClientAttributes::from([
         ("client_id", call.client_id().to_owned()),
         ("client_instance_id", id.to_string()),

@@ -1,5 +1,4 @@
-//! ListConfigResources (KIP-1142): the resources that have a configuration. Groups and client metrics need one of their
-//! own.
+//! Handles ListConfigResources (KIP-1142). Groups and client metrics are listed only if they have a config set.
 use std::collections::BTreeSet;
 
 use broker::permissions::On;

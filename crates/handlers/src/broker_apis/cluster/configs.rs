@@ -1,5 +1,5 @@
-//! DescribeConfigs, AlterConfigs and IncrementalAlterConfigs, of topics and of this node. Rules of Kafka's `ConfigHelper`;
-//! what is altered goes to the controller.
+//! Handles DescribeConfigs, AlterConfigs and IncrementalAlterConfigs like Kafka's `ConfigHelper`. Changes are validated
+//! here and then forwarded to the controller.
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,7 +23,7 @@ use crate::broker_apis::call::Call;
 use crate::broker_apis::find_coordinator::MALFORMED;
 use crate::broker_apis::forwarding;
 
-/// The kinds of resources that have configs.
+/// The resource types that DescribeConfigs supports.
 const DESCRIBED: [i8; 5] = [
     Resource::TOPIC_TYPE,
     Resource::BROKER_TYPE,
@@ -32,11 +32,11 @@ const DESCRIBED: [i8; 5] = [
     Resource::GROUP_TYPE,
 ];
 
-/// What a broker or a controller describes configs from.
+/// The sources from which a broker or a controller answers DescribeConfigs.
 pub struct ConfigSources<'a> {
     pub node_id: BrokerId,
     pub image: Arc<Image>,
-    /// The configuration that the node was started with.
+    /// The static configuration with which the node was started.
     pub fixed: &'a BrokerConfigs,
     pub loggers: &'a Loggers,
 }
@@ -58,7 +58,7 @@ impl ConfigSources<'_> {
         request: &DescribeConfigsRequestView<'_>,
         authorize: impl Fn(On<'_>) -> Result<(), ErrorCode>,
     ) -> DescribeConfigsResponse {
-        // One resource of another kind, and Kafka looks at none of them.
+        // As in Kafka, one resource of an unsupported type fails all resources of the request.
         let is_served = request.resources.iter().all(|resource| DESCRIBED.contains(&resource.resource_type));
         let results = request.resources.iter().map(|resource| {
             let on = match resource.resource_type {
@@ -86,7 +86,7 @@ impl ConfigSources<'_> {
         resource: &DescribeConfigsResourceView<'_>,
     ) -> DescribeConfigsResult {
         let asked = ConfigSelection {
-            // None and an empty list both mean all.
+            // A null list and an empty list both request all configs.
             names: resource.configuration_keys.filter(|names| !names.is_empty()).map(|names| names.iter().collect()),
             synonyms: request.include_synonyms,
             documentation: request.include_documentation,
@@ -139,7 +139,7 @@ pub async fn incremental_alter(call: Call) -> RequestResult {
     call.reply_after(&response, throttle.max(call.request_throttle()))
 }
 
-/// In which order resources were asked for: the answers come from several places, and leave in that order.
+/// Restores the request's order of resources in a response that combines local results with the controller's.
 struct RequestOrder(BTreeMap<(i8, String), VecDeque<usize>>);
 
 impl RequestOrder {

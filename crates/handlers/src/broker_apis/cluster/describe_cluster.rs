@@ -1,4 +1,4 @@
-//! DescribeCluster tells admin clients which nodes there are (KIP-700).
+//! Handles DescribeCluster on a broker listener, which lists the brokers for admin clients (KIP-700).
 use client::known_voters;
 use metadata::disks::FailingDisk;
 use network::connection::RequestResult;
@@ -43,7 +43,7 @@ fn cluster(call: &Call, request: &DescribeClusterRequestView<'_>) -> DescribeClu
     });
     let wants_voters = known_voters::find(&request.unknown_tagged_fields.to_fields(&[])).is_some();
     let voters = || known_voters::response(call.broker.quorum.voters().iter().map(|voter| voter.key.id.0));
-    // The disks are named by their paths, which DescribeLogDirs also shows only to those who may describe the cluster.
+    // Failing disks are reported by path, so they need Describe on the cluster, just as DescribeLogDirs does.
     let failing_disks = FailingDisk::to_field(&call.broker.replicas.placement().failing_disks().of_cluster());
     let failing_disks = failing_disks.filter(|_| call.cluster_operations(true) != 0);
     DescribeClusterResponse {

@@ -1,5 +1,4 @@
-//! DescribeTopicPartitions: topics page by page (KIP-966). The rules are those of Kafka's
-//! `DescribeTopicPartitionsRequestHandler`.
+//! Handles the paginated DescribeTopicPartitions (KIP-966), like Kafka's `DescribeTopicPartitionsRequestHandler`.
 use std::collections::BTreeSet;
 
 use broker::authorizer::OPERATIONS_OMITTED;
@@ -23,7 +22,7 @@ pub async fn handle(call: Call) -> RequestResult {
     let asked: BTreeSet<&str> = request.topics.iter().map(|topic| topic.name).collect();
     let is_stray = |(topic, partition): (&str, i32)| partition < 0 || !asked.is_empty() && !asked.contains(topic);
     if cursor.is_some_and(is_stray) {
-        // The answer names topics as often as the request.
+        // The response has one entry for each topic entry in the request, including duplicates.
         let topics = request.topics.iter().map(|topic| refused(topic.name, ErrorCode::InvalidRequest)).collect();
         return call.reply(&DescribeTopicPartitionsResponse { topics, ..Default::default() });
     }
@@ -70,7 +69,7 @@ fn page(
             continue;
         };
         let described = describe(call, image, topic, first, left);
-        // The sum wraps as in Kafka: if the cursor is far behind the last partition, the next one is negative.
+        // The sum overflows as in Kafka: a cursor far beyond the last partition yields a negative next cursor.
         let end = first.wrapping_add(left as i32).min(topic.partitions.len() as i32);
         left -= described.partitions.len();
         response.topics.push(described);

@@ -1,5 +1,4 @@
-//! Metadata: the nodes, and the topics that were asked for with their leaders. The rules are those of
-//! `KafkaApis.handleTopicMetadataRequest`; missing topics are created here where that is allowed.
+//! Handles Metadata like `KafkaApis.handleTopicMetadataRequest`, including the automatic creation of missing topics.
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -45,7 +44,7 @@ pub async fn handle(call: Call) -> RequestResult {
     call.reply(&MetadataResponse {
         brokers: brokers(&call, &image),
         cluster_id: Some(call.broker.cluster_id.clone()),
-        // Every node takes requests for the controller and passes them on.
+        // Any broker can be named as the controller, because each one forwards admin requests.
         controller_id: call.broker.node_id.0,
         topics,
         cluster_authorized_operations: call.cluster_operations(request.include_cluster_authorized_operations),
@@ -53,7 +52,7 @@ pub async fn handle(call: Call) -> RequestResult {
     })
 }
 
-/// What a request asks for, with each topic once.
+/// The topics that a Metadata request asks for, without duplicates.
 enum RequestedTopics<'r> {
     All,
     Ids(BTreeSet<Uuid>),
@@ -67,14 +66,14 @@ impl<'r> RequestedTopics<'r> {
             return Self::All;
         }
         let ids: BTreeSet<Uuid> = topics.iter().map(|topic| topic.topic_id).filter(|id| !id.is_zero()).collect();
-        // A single id makes the whole request one by ids.
+        // If any topic has an id, the whole request is treated as a lookup by id.
         if !ids.is_empty() {
             return Self::Ids(ids);
         }
         Self::Names(topics.iter().filter_map(|topic| topic.name).collect())
     }
 
-    /// Whether a broker for which `is_meant` holds leads a partition of these topics.
+    /// Whether any partition of these topics is led by a broker that matches `is_meant`.
     fn are_led_by(&self, image: &Image, is_meant: &dyn Fn(BrokerId) -> bool) -> bool {
         let is_led = |topic: &Arc<Topic>| topic.partitions.iter().any(|(_, one)| one.leader.is_some_and(is_meant));
         match self {
@@ -85,8 +84,7 @@ impl<'r> RequestedTopics<'r> {
     }
 }
 
-/// Refuses what Kafka refuses: ids before version 12, though versions 10 and 11 have a field for them, and topics
-/// without a name in a request by names.
+/// Rejects what Kafka rejects: topic ids before version 12, and a null name in a request by names.
 fn impossible(call: &Call, request: &MetadataRequestView<'_>) -> Option<MetadataResponse> {
     let topics = request.topics.unwrap_or_default();
     let error = match call.version {
@@ -113,7 +111,7 @@ fn impossible(call: &Call, request: &MetadataRequestView<'_>) -> Option<Metadata
     })
 }
 
-/// Takes out the topics that the client may not see or create. Their answers say only that it lacks the right.
+/// Removes the topics that the client may not describe or create, and returns authorization errors for them.
 fn allowed<'r>(
     call: &Call,
     request: &MetadataRequestView<'r>,
@@ -162,7 +160,7 @@ fn creates_topics(call: &Call, request: &MetadataRequestView<'_>) -> bool {
     request.allow_auto_topic_creation && call.broker.settings.auto_create_topics
 }
 
-/// Creates missing topics. Returns whether some are being created now.
+/// Starts to create the missing topics. Returns whether any of the named topics is being created.
 fn create_missing(call: &Call, request: &MetadataRequestView<'_>, image: &Image, names: &BTreeSet<&str>) -> bool {
     if !creates_topics(call, request) {
         return false;
@@ -177,13 +175,11 @@ fn create_missing(call: &Call, request: &MetadataRequestView<'_>, image: &Image,
     true
 }
 
-/// This is long enough for a change of the metadata. After it, the answer is UNKNOWN_TOPIC_OR_PARTITION, and the client
-/// asks again.
+/// How long a response waits for automatically created topics. After that, it reports them as unknown.
 const CREATION_WAIT: Duration = Duration::from_millis(300);
 
-/// Waits for the new topics and returns the metadata with them. Kafka answers for a while that they are unknown. Here
-/// they would exist by the second request, and clients that wait for two equal answers take that for a change of the
-/// cluster.
+/// Waits briefly for the new topics and returns the latest image. Kafka reports them as unknown for a while. Here they
+/// would appear by the second request, which confuses clients that wait for two equal responses.
 async fn until_created(call: &Call, names: &BTreeSet<&str>) -> Arc<Image> {
     let clock = &call.broker.env.clock;
     tokio::select! {

@@ -5,14 +5,14 @@ use protocol::ApiKey;
 
 use super::SERVED;
 
-/// APIs that ask for no right, or whose answer comes from a controller.
+/// The APIs that need no permission on a broker listener.
 const FREE: [ApiKey; 8] = [
     ApiKey::ApiVersions,
     ApiKey::SaslHandshake,
     ApiKey::SaslAuthenticate,
     ApiKey::GetTelemetrySubscriptions,
     ApiKey::PushTelemetry,
-    // Whoever has a token's password may renew it or let it expire, if the token itself says so.
+    // Renewing or expiring a token needs no ACL: the client must know its HMAC and be its owner or a renewer.
     ApiKey::RenewDelegationToken,
     ApiKey::ExpireDelegationToken,
     ApiKey::Envelope,
@@ -31,7 +31,7 @@ fn an_operation_suits_its_resource() {
     for RequiredPermission { api, resource, operation, .. } in
         OF_BROKERS.iter().chain(OF_CONTROLLERS).chain(UNFORWARDED)
     {
-        // Kafka asks for this one, which only an entry of all operations gives.
+        // Kafka checks Delete on the cluster, although only an ACL with the operation All can grant it.
         let is_odd = (*resource, *operation) == (ResourceType::Cluster, Operation::Delete);
         assert!(is_odd || resource.operations().contains(operation), "{api:?}: {operation:?} on {resource:?}");
     }

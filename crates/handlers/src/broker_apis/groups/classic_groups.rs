@@ -1,4 +1,4 @@
-//! JoinGroup, SyncGroup, Heartbeat and LeaveGroup: a member's requests, passed on to its coordinator.
+//! Handles JoinGroup, SyncGroup, Heartbeat and LeaveGroup of the classic group protocol.
 use coordinator::group::GroupRequest;
 use network::connection::RequestResult;
 use protocol::heartbeat_request::HeartbeatRequestView;
@@ -9,7 +9,7 @@ use protocol::{ErrorCode, View};
 
 use crate::broker_apis::call::Call;
 
-/// From this version on, a SyncGroup names its protocol.
+/// The first SyncGroup version that must include the protocol type and name.
 const NAMES_PROTOCOL_SINCE: i16 = 5;
 
 pub async fn join(call: Call) -> RequestResult {

@@ -1,5 +1,5 @@
-//! ConsumerGroupHeartbeat and ConsumerGroupDescribe (KIP-848), passed on to the coordinator of the group. They are
-//! served if the cluster has finalized `group.version` 1 and `group.coordinator.rebalance.protocols` names `consumer`.
+//! Handles ConsumerGroupHeartbeat and ConsumerGroupDescribe (KIP-848). They require `group.version` 1, and `consumer`
+//! in `group.coordinator.rebalance.protocols`.
 use broker::permissions::On;
 use coordinator::group::{GroupAnswer, GroupRequest};
 use network::connection::RequestResult;

@@ -8,7 +8,7 @@ use protocol::ErrorCode;
 
 use crate::broker_apis::call::Call;
 
-/// The error text for a group whose members have topics that the client may not describe.
+/// The error message for a group whose members are assigned topics that the client may not describe.
 pub const UNAUTHORIZED_TOPICS: &str = "The group has described topic(s) that the client is not authorized to describe.";
 
 impl Call {
@@ -21,7 +21,7 @@ impl Call {
         self.broker.groups.request(group_id, &self.caller(), request).await
     }
 
-    /// Like `send_to_group`, for a client that must have the right to the group.
+    /// Like `send_to_group`, but first checks that the client is authorized for the group.
     pub async fn authorize_and_send(&self, group_id: &str, request: GroupRequest) -> GroupAnswer {
         match self.check(On::Group(group_id)) {
             Ok(()) => self.send_to_group(group_id, request).await,
@@ -29,7 +29,7 @@ impl Call {
         }
     }
 
-    /// Asks the coordinator of each group to describe it. `refused` answers for a group that nobody is asked about.
+    /// Describes each group at its coordinator. `refused` builds the entry for a group that is rejected before that.
     pub async fn describe_each<D>(
         &self,
         group_ids: Vec<String>,
@@ -55,7 +55,7 @@ impl Call {
         groups
     }
 
-    /// Checks the rights of a member that joins a group: it needs one to the group and one to each topic that it names.
+    /// Authorizes a joining member for the group and for each topic that it subscribes to.
     pub fn check_member<'t>(&self, group_id: &str, topics: impl IntoIterator<Item = &'t str>) -> Result<(), ErrorCode> {
         self.check(On::Group(group_id))?;
         self.check_all_topics(topics)

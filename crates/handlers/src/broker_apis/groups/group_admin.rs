@@ -1,4 +1,4 @@
-//! DescribeGroups, ListGroups and DeleteGroups: an operator's requests, passed on to the coordinators of the groups.
+//! Handles DescribeGroups, ListGroups and DeleteGroups by passing them to the group coordinators.
 use std::collections::{BTreeMap, BTreeSet};
 
 use broker::permissions::On;
@@ -40,7 +40,7 @@ pub async fn list(call: Call) -> RequestResult {
     for answer in call.broker.groups.request_all(&call.caller(), GroupRequest::ListGroups(request)).await {
         let listed = answer.into_list_groups();
         if listed.error_code == ErrorCode::NotCoordinator.code() {
-            continue; // It has resigned: another coordinator lists its groups.
+            continue; // This coordinator has resigned, so another broker lists its groups.
         }
         if listed.error_code != 0 {
             return call.reply(&ListGroupsResponse { error_code: listed.error_code, ..Default::default() });
@@ -77,7 +77,7 @@ pub async fn delete(call: Call) -> RequestResult {
     call.reply(&DeleteGroupsResponse { results, ..Default::default() })
 }
 
-/// The groups that the client has the right to, and the others with the error.
+/// Splits groups into those that the client is authorized for, and the others with their error.
 fn allowed<'n>(call: &Call, names: impl IntoIterator<Item = &'n str>) -> (Vec<&'n str>, Vec<(&'n str, ErrorCode)>) {
     let (mut allowed, mut lacks) = (Vec::new(), Vec::new());
     for name in names {
@@ -89,8 +89,8 @@ fn allowed<'n>(call: &Call, names: impl IntoIterator<Item = &'n str>) -> (Vec<&'
     (allowed, lacks)
 }
 
-/// Lets the share coordinators forget the share groups among these, which all have one coordinator. Returns the groups
-/// that have to stay.
+/// Deletes the share state of any share groups among `groups`, which must have the same coordinator. Returns the groups
+/// for which that failed.
 async fn forget_shares(call: &Call, groups: &[String]) -> BTreeMap<String, ErrorCode> {
     let begun = match call.send_to_share_group(&groups[0], ShareGroupRequest::Delete(groups.to_vec())).await {
         ShareGroupAnswer::Delete(begun) => begun,
@@ -108,7 +108,7 @@ async fn forget_shares(call: &Call, groups: &[String]) -> BTreeMap<String, Error
     failed
 }
 
-/// The groups, with those of one coordinator together.
+/// Splits the group ids into one list for each coordinator shard.
 fn by_coordinator<'n>(call: &Call, names: impl IntoIterator<Item = &'n str>) -> Vec<Vec<String>> {
     let mut coordinators: BTreeMap<Option<i32>, Vec<String>> = BTreeMap::new();
     for name in names {

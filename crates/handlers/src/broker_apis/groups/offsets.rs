@@ -1,5 +1,5 @@
-//! OffsetCommit, OffsetFetch and OffsetDelete. As in Kafka's `KafkaApis`, this part does what the coordinator cannot:
-//! it refuses topics that do not exist, and maps ids to names and names to ids.
+//! Handles OffsetCommit, OffsetFetch and OffsetDelete. As in Kafka's `KafkaApis`, the handler rejects unknown topics
+//! and maps between topic ids and names, and the group coordinator does the rest.
 use broker::permissions::On;
 use coordinator::group::GroupRequest;
 use metadata::Image;
@@ -22,7 +22,7 @@ use record::TopicId;
 
 use crate::broker_apis::call::Call;
 
-/// From this version on, topics are named by id.
+/// The first version of OffsetCommit and OffsetFetch that identifies topics by id.
 const IDS_SINCE: i16 = 10;
 
 pub async fn commit(call: Call) -> RequestResult {
@@ -36,7 +36,7 @@ pub async fn commit(call: Call) -> RequestResult {
         resolve(&call, &image, topic, &mut refused);
     }
     request.topics.retain(|topic| !topic.partitions.is_empty());
-    // If nothing is left to commit, no group is created either.
+    // If no partition is left to commit, the coordinator is skipped, so no group is created.
     let committed = match request.topics.is_empty() {
         true => OffsetCommitResponse::default(),
         false => pass_on(&call, request).await,
@@ -49,8 +49,7 @@ async fn pass_on(call: &Call, request: OffsetCommitRequest) -> OffsetCommitRespo
     call.send_to_group(&group_id, GroupRequest::OffsetCommit(request)).await.into_offset_commit()
 }
 
-/// Fills in the topic's name or id, whichever the request lacks. Takes out partitions that do not exist, or for which
-/// the client may not commit offsets.
+/// Fills in the topic's missing name or id, and moves unknown or unauthorized partitions to `refused`.
 fn resolve(call: &Call, image: &Image, topic: &mut OffsetCommitRequestTopic, refused: &mut Refused) {
     let by_id = call.version >= IDS_SINCE;
     let known = match by_id {
@@ -65,7 +64,7 @@ fn resolve(call: &Call, image: &Image, topic: &mut OffsetCommitRequestTopic, ref
         Ok(known) => known,
         Err(error) => {
             let key = (topic.name.clone(), topic.topic_id);
-            refused.topic(&key); // The answer names it even without partitions.
+            refused.topic(&key); // The response lists the topic even if it has no partitions.
             let partitions = std::mem::take(&mut topic.partitions);
             partitions.iter().for_each(|partition| refused.push(&key, partition.partition_index, error));
             return;
@@ -82,7 +81,7 @@ fn resolve(call: &Call, image: &Image, topic: &mut OffsetCommitRequestTopic, ref
     });
 }
 
-/// Partitions that are refused before the coordinator is asked.
+/// The partitions of an OffsetCommit that are rejected before the request reaches the coordinator.
 #[derive(Default)]
 struct Refused {
     topics: Vec<OffsetCommitResponseTopic>,
@@ -95,10 +94,10 @@ impl Refused {
         self.topic(topic).partitions.push(partition);
     }
 
-    /// Adds what was committed behind what was refused, as Kafka's `OffsetCommitResponse.Builder.merge`.
+    /// Appends the coordinator's results to the rejected partitions, like `OffsetCommitResponse.Builder.merge`.
     fn before(mut self, committed: OffsetCommitResponse) -> OffsetCommitResponse {
         if self.topics.is_empty() {
-            return committed; // A topic that was named twice is then answered twice, too.
+            return committed; // A topic that is named twice then appears twice, as in Kafka.
         }
         for topic in committed.topics {
             self.topic(&(topic.name, topic.topic_id)).partitions.extend(topic.partitions);
@@ -190,7 +189,7 @@ async fn fetch_group(
             topic.topic_id = image.topics.by_name(&topic.name).map_or(Uuid::ZERO, |known| Uuid(known.id.0));
         }
         if asks_all {
-            // A topic that is gone has no id to name it by.
+            // A deleted topic has no id by which the response could name it.
             fetched.topics.retain(|topic| !topic.topic_id.is_zero());
         }
     }
@@ -230,7 +229,7 @@ pub async fn delete(call: Call) -> RequestResult {
         let lack = call.check(On::Topic(&topic.name)).err();
         let exists = image.topics.by_name(&topic.name).filter(|_| lack.is_none());
         if exists.is_none() {
-            of_topic(&mut refused, &topic.name); // The answer names it even without partitions.
+            of_topic(&mut refused, &topic.name); // The response lists the topic even if it has no partitions.
         }
         topic.partitions.retain(|partition| {
             let partition_index = partition.partition_index;
@@ -248,8 +247,8 @@ pub async fn delete(call: Call) -> RequestResult {
     }
     let mut response: OffsetDeleteResponse =
         call.send_to_group(&group_id, GroupRequest::OffsetDelete(known)).await.into_offset_delete();
-    // Partitions that were refused here come first, as in Kafka's `OffsetDeleteResponse.Builder.merge`. If none were, a
-    // topic that was named twice is answered twice.
+    // Rejected partitions come first, as in Kafka's `OffsetDeleteResponse.Builder.merge`. If there are none, a topic
+    // that is named twice appears twice.
     if response.error_code == 0 && !refused.is_empty() {
         for topic in response.topics {
             of_topic(&mut refused, &topic.name).extend(topic.partitions);
@@ -259,7 +258,7 @@ pub async fn delete(call: Call) -> RequestResult {
     call.reply(&response)
 }
 
-/// The answers for the partitions of one topic.
+/// Returns the list of partition results for a topic, and adds the topic if it is missing.
 fn of_topic<'t>(
     topics: &'t mut Vec<OffsetDeleteResponseTopic>,
     name: &str,

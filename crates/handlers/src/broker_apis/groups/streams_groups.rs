@@ -1,6 +1,5 @@
-//! StreamsGroupHeartbeat and StreamsGroupDescribe (KIP-1071), passed on to the coordinator of the group. They are
-//! served if the cluster has finalized `streams.version` 1 and `group.coordinator.rebalance.protocols` names `streams`.
-//! An application's missing internal topics are created here.
+//! Handles the streams group APIs (KIP-1071), and creates an application's missing internal topics. They require
+//! `streams.version` 1, and `streams` in `group.coordinator.rebalance.protocols`.
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -19,9 +18,9 @@ use protocol::{ErrorCode, View};
 use crate::broker_apis::auto_topic_creation;
 use crate::broker_apis::call::Call;
 
-/// The most topics that one answer names because they could not be created.
+/// The maximum number of topics whose failed creation one heartbeat response reports.
 const REPORTED_FAILURES_MAX: usize = 3;
-/// Says that nobody has stored a description of the topology: in Kafka, only a plugin does that.
+/// The status for "no topology description is stored". Kafka stores one only with a plugin.
 const DESCRIPTION_NOT_STORED: i8 = 1;
 const UNAUTHORIZED_TOPICS: &str = "The described group uses topics that the client is not authorized to describe.";
 
@@ -57,7 +56,7 @@ fn check(call: &Call, request: &StreamsGroupHeartbeatRequest) -> Result<(), (Err
     call.check_all_topics(names).map_err(|error| (error, None))
 }
 
-/// The error for invalid names in the topology, with Kafka's texts.
+/// Returns Kafka's error message if the topology uses invalid topic names or Kafka's internal topics.
 fn invalid_topics(names: &BTreeSet<&str>) -> Option<String> {
     let (prohibited, names): (Vec<&str>, Vec<&str>) = names.iter().partition(|name| metadata::is_internal(name));
     if !prohibited.is_empty() {
@@ -68,8 +67,7 @@ fn invalid_topics(names: &BTreeSet<&str>) -> Option<String> {
     (!invalid.is_empty()).then(|| format!("Topic names {} are not valid topic names.", invalid.join(",")))
 }
 
-/// Begins to create the missing topics; the answer does not wait for them. If an earlier attempt has failed, the answer
-/// says why.
+/// Starts to create the missing internal topics, and reports earlier creation failures in the heartbeat response.
 fn make_topics(call: &Call, heartbeat: &mut StreamsHeartbeat) {
     let (broker, topics) = (&call.broker, std::mem::take(&mut heartbeat.missing_topics));
     if !call.may(On::Cluster) {
@@ -127,7 +125,7 @@ pub async fn describe(call: Call) -> RequestResult {
     call.reply(&StreamsGroupDescribeResponse { groups, ..Default::default() })
 }
 
-/// Answers like a Kafka without a plugin for descriptions of topologies.
+/// Rejects a topology description, as Kafka does when no plugin is configured to store it.
 pub async fn update_description(call: Call) -> RequestResult {
     let request = call.request::<StreamsGroupTopologyDescriptionUpdateRequestView<'_>>()?;
     if let (true, Err(error)) = (call.serves_streams_groups(), call.check(On::Group(request.group_id))) {

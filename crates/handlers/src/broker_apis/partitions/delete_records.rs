@@ -1,5 +1,4 @@
-//! DeleteRecords moves the start of logs forward. The rules are those of `ReplicaManager.deleteRecords`; the answer
-//! waits until the start is durable.
+//! Handles DeleteRecords like `ReplicaManager.deleteRecords`. It responds once the new log start offset is durable.
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -17,12 +16,12 @@ use replication::partition::DeleteRecordsError;
 
 use crate::broker_apis::call::Call;
 
-/// This offset stands for the high watermark.
+/// The special offset that means "delete up to the high watermark".
 const ALL: i64 = -1;
 
 pub async fn handle(call: Call) -> RequestResult {
     let request: DeleteRecordsRequestView<'_> = call.request()?;
-    // If a partition is named twice, its last offset counts, as in Kafka's map.
+    // If a partition is named twice, its last offset wins, as in Kafka.
     let mut wanted: BTreeMap<&str, BTreeMap<i32, i64>> = BTreeMap::new();
     for topic in request.topics {
         for partition in topic.partitions {
@@ -53,7 +52,7 @@ pub async fn handle(call: Call) -> RequestResult {
     call.reply(&DeleteRecordsResponse { topics, ..Default::default() })
 }
 
-/// Whether the topic is only compacted: then each key must stay until it is overwritten.
+/// Whether the topic's `cleanup.policy` is `compact` without `delete`, which forbids deleting records.
 fn is_only_compacted(call: &Call, topic: &str) -> bool {
     let broker = &call.broker;
     let configs = broker.replicas.broker_configs();

@@ -1,4 +1,4 @@
-//! DescribeProducers: who has recently written to a partition, for the search for hanging transactions (KIP-664).
+//! Handles DescribeProducers, which lists a partition's active producers to find hanging transactions (KIP-664).
 use broker::permissions::{self, On};
 use metadata::check_topic_name;
 use network::connection::RequestResult;
@@ -28,7 +28,7 @@ pub async fn handle(call: Call) -> RequestResult {
     call.reply(&DescribeProducersResponse { topics: topics.collect(), ..Default::default() })
 }
 
-/// The error for every partition of a topic that is not described.
+/// Returns the error for all partitions of a topic that is invalid, unauthorized or unknown.
 fn refused(call: &Call, topic: &str) -> Option<(ErrorCode, String)> {
     if let Err(reason) = check_topic_name(topic) {
         return Some((ErrorCode::InvalidTopicException, reason));
@@ -43,7 +43,7 @@ fn refused(call: &Call, topic: &str) -> Option<(ErrorCode, String)> {
 
 fn describe(call: &Call, topic: &str, index: i32) -> PartitionResponse {
     let mut response = PartitionResponse { partition_index: index, ..Default::default() };
-    // Every replica knows the producers: the tool may ask a certain broker.
+    // Followers have producer state too, so the tool may query any replica.
     match call.broker.partition(topic, index) {
         Err(error) => response.error_code = error.code(),
         Ok(partition) => {

@@ -1,6 +1,5 @@
-//! Fetch: a consumer or a follower reads many partitions at once, up to a limit of bytes, and waits for `min_bytes`.
-//! The rules are those of Kafka's `ReplicaManager.fetchMessages` and `DelayedFetch`; `fetch_session` keeps the
-//! sessions.
+//! Handles Fetch for consumers and followers: reads the partitions up to the byte limits, and waits for `min_bytes`.
+//! The rules are those of Kafka's `ReplicaManager.fetchMessages` and `DelayedFetch`.
 mod partition;
 mod reader;
 
@@ -28,11 +27,10 @@ use self::partition::PartitionFetch;
 use self::reader::{Follower, Reader};
 use crate::broker_apis::call::Call;
 
-/// At most so many bytes of an answer are copied into memory, as slow clients keep them for long. The rest comes with
-/// the next fetch.
+/// The maximum number of bytes that one response copies from files into memory, where a slow client would pin them.
 const COPIED_BYTES_MAX: usize = 4 << 20;
-/// What a slow disk has not read after this time comes with the next fetch: a client whose request takes longer than
-/// its `request.timeout.ms` would ask for the same again.
+/// After this time, a Fetch on a slow disk returns what it has read. Otherwise the client could reach its
+/// `request.timeout.ms` and repeat the same request.
 const READ_MAX: Duration = Duration::from_secs(5);
 
 #[expect(clippy::manual_async_fn, reason = "as in Produce: an `async fn` would keep the call twice")]
@@ -43,21 +41,21 @@ pub fn handle(call: Call) -> impl Future<Output = RequestResult> {
             Err(error) => return call.reply(&FetchResponse { error_code: error.code(), ..Default::default() }),
         };
         let partitions = std::mem::take(&mut context.partitions);
-        // A follower needs one right for all partitions, a consumer one for each topic.
+        // A follower is authorized once for the cluster, and a consumer once for each topic.
         let of_follower = reader.follower.map(|_| call.check(On::Cluster));
         let find = |asked| PartitionFetch::find(&call, asked, of_follower);
         let mut targets: Vec<PartitionFetch> = partitions.into_iter().map(find).collect();
         read_enough(&call, &reader, &mut targets, deadline).await;
         let mut reservation = call.broker.response_memory.reserve();
         while !find_chunks(&call, &mut targets, &mut reservation).await {
-            // This is rare and therefore boxed: the future of a Fetch stays small.
+            // This rare path is boxed to keep the future of a Fetch small.
             Box::pin(read_later(&call, &reader, &mut targets)).await;
         }
         answer(call, &reader, &context, targets, reservation)
     }
 }
 
-/// Takes all that is needed from the request, so that nothing of it stays in memory while the Fetch waits.
+/// Extracts all that is needed from the request, so that the decoded request is not kept while the Fetch waits.
 fn begin(call: &Call) -> Result<Result<(Reader, FetchContext, Instant), ErrorCode>, Close> {
     let request: FetchRequestView<'_> = call.request()?;
     let now = call.broker.env.clock.now();
@@ -106,7 +104,7 @@ fn session_request(call: &Call, request: &FetchRequestView<'_>, reader: &Reader)
     }
 }
 
-/// If a partition is asked for twice, its last entry counts, in the place of the first (Kafka's `LinkedHashMap`).
+/// Removes duplicate partitions. The last entry wins, at the position of the first, as in Kafka's `LinkedHashMap`.
 fn once_each(partitions: &mut Vec<RequestedPartition>) {
     if partitions.len() < 2 {
         return;
@@ -125,7 +123,7 @@ fn once_each(partitions: &mut Vec<RequestedPartition>) {
     *partitions = kept;
 }
 
-/// Reads, and reads again when records have come, until there is enough, or an error, or the deadline is over.
+/// Reads the partitions, and again whenever records arrive, until `min_bytes`, an error or the deadline is reached.
 async fn read_enough(call: &Call, reader: &Reader, targets: &mut [PartitionFetch], deadline: Instant) {
     let clock = &*call.broker.env.clock;
     let arrived = clock.now();
@@ -138,19 +136,19 @@ async fn read_enough(call: &Call, reader: &Reader, targets: &mut [PartitionFetch
         if targets.is_empty() || is_enough(reader, targets) || clock.now() >= deadline {
             return;
         }
-        // All was read without an error, or it would be enough.
+        // Every partition was read without an error, or `is_enough` would have returned true.
         let seen: Vec<(&Arc<Partition>, Offset)> = targets
             .iter_mut()
             .filter_map(|target| {
                 let fetched = target.read.as_mut().ok()?;
-                fetched.slices.clear(); // A Fetch that waits must not hold the memory of logs.
+                fetched.slices.clear(); // A waiting Fetch must not pin the memory of the logs.
                 Some((target.partition.as_ref().ok()?, reader.seen(fetched)))
             })
             .collect();
         let waiting = Waiting::new(1);
         let watch = |(partition, seen): &(&Arc<Partition>, Offset)| partition.register(reader.more(*seen), &waiting);
         let _registrations: Vec<Registration> = seen.iter().map(watch).collect();
-        // Records that came between the read and the registration have woken nobody.
+        // Check the offsets again, because records that arrived before the registration have triggered no wakeup.
         let stands = |(partition, seen): &(&Arc<Partition>, Offset)| {
             partition.ends(None).is_ok_and(|ends| reader.end_of(&ends) == *seen)
         };
@@ -160,14 +158,13 @@ async fn read_enough(call: &Call, reader: &Reader, targets: &mut [PartitionFetch
     }
 }
 
-/// The offsets that a follower asks for say what it has. That counts from the moment at which it asked, and only if its
-/// log matches.
+/// Updates the leader's view of a follower from its fetch offsets, as of the request's arrival, unless it diverges.
 fn note_follower(call: &Call, follower: Follower, targets: &mut [PartitionFetch], at: Instant) {
     let replicas = &call.broker.replicas;
     for target in targets {
         let (Ok(partition), Ok(fetched)) = (&target.partition, &target.read) else { continue };
         if !replicas.is_present(follower.id, follower.broker_epoch) {
-            target.read = Err(ErrorCode::NotLeaderOrFollower); // The process that asked is gone.
+            target.read = Err(ErrorCode::NotLeaderOrFollower); // The follower's broker epoch is stale.
             continue;
         }
         if fetched.diverging.is_none() {
@@ -182,7 +179,7 @@ fn note_follower(call: &Call, follower: Follower, targets: &mut [PartitionFetch]
 async fn read_all(call: &Call, reader: &Reader, targets: &mut [PartitionFetch]) {
     let is_late = read_timeout(call, targets);
     let mut bytes_left = reader.bytes_max;
-    // The first batch of an answer comes whatever its size, or a consumer would be stuck for ever (KIP-74).
+    // The first batch is returned even if it exceeds the limits, so that a consumer cannot get stuck (KIP-74).
     let mut minimum_one = true;
     for target in targets {
         if !minimum_one && is_late() {
@@ -196,8 +193,8 @@ async fn read_all(call: &Call, reader: &Reader, targets: &mut [PartitionFetch]) 
     }
 }
 
-/// Finds the bytes of what was read, which may take reading a file from the disk. Returns false if there are records,
-/// but no memory for any of them.
+/// Turns the fetched slices into response chunks, which may require disk reads. Returns false if there are records but
+/// no response memory for any of them.
 async fn find_chunks(call: &Call, targets: &mut [PartitionFetch], reservation: &mut Reservation) -> bool {
     let is_late = read_timeout(call, targets);
     let (mut has_any, mut lacks_memory, mut copied_bytes) = (false, false, 0);
@@ -217,16 +214,16 @@ async fn find_chunks(call: &Call, targets: &mut [PartitionFetch], reservation: &
     !lacks_memory || has_any || !targets.iter().all(says_nothing)
 }
 
-/// Waits for memory and reads again. New records may be in their file by then, which needs none.
+/// Waits for response memory and reads again. By then the records may be in a segment file, which needs no memory.
 async fn read_later(call: &Call, reader: &Reader, targets: &mut [PartitionFetch]) {
     call.broker.response_memory.wait(&*call.broker.env.clock).await;
     read_all(call, reader, targets).await;
 }
 
-/// Returns a check whether reading has gone on for long enough.
+/// Returns a function that tells whether this Fetch has spent too long reading from disk.
 fn read_timeout<'c>(call: &'c Call, targets: &[PartitionFetch]) -> impl Fn() -> bool + use<'c> {
     let clock = &*call.broker.env.clock;
-    // A single partition is read however long it takes.
+    // A Fetch for a single partition has no read timeout.
     let ends = (targets.len() > 1).then(|| clock.now() + READ_MAX);
     move || ends.is_some_and(|ends| clock.now() >= ends)
 }
@@ -276,15 +273,15 @@ fn answer(
     call.reply_with_records(&response, told.map(|target| target.chunks), reservation)
 }
 
-/// About the size of a partition's fields, which count as well.
+/// The approximate size of a partition's fields in the response, which count towards the quota too.
 const PARTITION_BYTES: u64 = 64;
 
-/// The bytes that count for a quota.
+/// Returns the response size that is charged to the consumer's byte rate quota.
 fn response_bytes(targets: &[PartitionFetch]) -> u64 {
     targets.iter().map(|target| PARTITION_BYTES + target.size_bytes()).sum()
 }
 
-/// Neighbours of one topic share an entry, as in `FetchResponse.of`.
+/// Adds a partition to the response. Consecutive partitions of one topic share a topic entry, as in Kafka.
 fn add(topics: &mut Vec<FetchableTopicResponse>, topic: &TopicKey, data: PartitionData) {
     let (name, id) = match topic {
         TopicKey::Id(id) => ("", *id),

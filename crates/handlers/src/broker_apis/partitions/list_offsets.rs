@@ -1,5 +1,4 @@
-//! ListOffsets: where a partition begins and ends, and its first record after a given time. The rules are those of
-//! Kafka's `ReplicaManager.fetchOffset` and `Partition.fetchOffsetForTimestamp`.
+//! Handles ListOffsets, like Kafka's `ReplicaManager.fetchOffset` and `Partition.fetchOffsetForTimestamp`.
 use std::collections::{BTreeMap, BTreeSet};
 
 use broker::error_codes;
@@ -14,7 +13,7 @@ use storage::TimestampOffset;
 
 use crate::broker_apis::call::Call;
 
-// Kafka's special timestamps. `SINCE` says from which version on each may be asked for.
+// Kafka's special ListOffsets timestamps. `SINCE` has the first request version that supports each.
 const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;
 const MAX_TIMESTAMP: i64 = -3;
@@ -30,7 +29,7 @@ const SINCE: [(i64, i16); 6] = [
     (EARLIEST_PENDING_UPLOAD, 11),
 ];
 const CONSUMER_REPLICA_ID: i32 = -1;
-/// With this id followers respond too.
+/// The replica id of a debugging client, to which followers respond too.
 const DEBUGGING_REPLICA_ID: i32 = -2;
 
 pub async fn handle(call: Call) -> RequestResult {
@@ -68,7 +67,7 @@ pub async fn handle(call: Call) -> RequestResult {
     call.reply(&ListOffsetsResponse { topics, ..Default::default() })
 }
 
-/// How often each partition is asked for. More than once is an error (`ListOffsetsRequest.duplicatePartitions`).
+/// Counts how often each partition is requested. Duplicates are an error (`ListOffsetsRequest.duplicatePartitions`).
 fn count<'r>(request: &ListOffsetsRequestView<'r>) -> BTreeMap<(&'r str, i32), u32> {
     let mut asked = BTreeMap::new();
     for topic in request.topics {
@@ -106,18 +105,18 @@ async fn find(
             let epoch = partition.log().epoch_at(ends.log_start).unwrap_or(LeaderEpoch::NONE);
             Some(at(ends.log_start, epoch))
         }
-        // Without tiered storage, nothing is tiered, and nothing waits to be.
+        // There is no tiered storage, so these offsets do not exist.
         LATEST_TIERED | EARLIEST_PENDING_UPLOAD => return Ok(None),
         MAX_TIMESTAMP => by_time(partition.offset_of_max_timestamp(up_to).await, &partition)?,
         _ => by_time(partition.offset_for_timestamp(Timestamp(timestamp), up_to).await, &partition)?,
     };
     match (found, unsettled) {
-        (None, Some(error)) => Err(error), // The record may be where clients cannot read yet.
+        (None, Some(error)) => Err(error), // The record may be above a new leader's stale high watermark.
         (found, _) => Ok(found),
     }
 }
 
-/// The start or the end of a follower's log. Only leaders search by time.
+/// Returns the log start or log end offset of a follower. Only leaders search by timestamp.
 fn find_on_follower(
     call: &Call,
     topic: &str,

@@ -1,5 +1,4 @@
-//! DescribeLogDirs and AlterReplicaLogDirs: which replicas are in which directory of this broker, and moves between
-//! them. The rules are those of Kafka's `ReplicaManager`.
+//! Handles DescribeLogDirs and AlterReplicaLogDirs, with the rules of Kafka's `ReplicaManager`.
 use std::collections::{BTreeMap, BTreeSet};
 
 use broker::permissions::On;
@@ -19,8 +18,7 @@ use storage::ConfiguredDir;
 
 use crate::broker_apis::call::Call;
 
-/// The file name of a replica that moves to another directory must fit into 255 bytes: `topic-partition.id-future`,
-/// with an id of 32 letters (`UnifiedLog.logFutureDirName`).
+/// A future replica's directory name, `topic-partition.<32-character id>-future`, must fit into 255 bytes.
 const FILE_NAME_BYTES_MAX: usize = 255;
 const FUTURE_BYTES: usize = "-.-future".len() + 32;
 
@@ -29,7 +27,7 @@ pub async fn describe(call: Call) -> RequestResult {
     if let Err(error) = call.check(On::Cluster) {
         return call.reply(&DescribeLogDirsResponse { error_code: error.code(), ..Default::default() });
     }
-    // `None` means all, and an empty list means none.
+    // A null topic list requests all partitions, and an empty list requests none.
     let wanted: Option<BTreeSet<(&str, i32)>> = request.topics.map(|topics| {
         topics.iter().flat_map(|topic| topic.partitions.iter().map(move |index| (topic.topic, index))).collect()
     });
@@ -86,7 +84,7 @@ fn describe_one(
 
 pub async fn alter_replicas(call: Call) -> RequestResult {
     let request: AlterReplicaLogDirsRequestView<'_> = call.request()?;
-    // If a partition is named twice, its last directory counts.
+    // If a partition is named twice, its last directory wins.
     let mut wanted: BTreeMap<&str, BTreeMap<i32, &str>> = BTreeMap::new();
     for directory in request.dirs {
         for topic in directory.topics.iter() {
@@ -123,10 +121,10 @@ fn move_to(call: &Call, topic: &str, index: i32, path: &str) -> Result<(), Error
     }
     let wanted = wanted.online().ok_or(ErrorCode::KafkaStorageError)?;
     let partition = match broker.partition(topic, index) {
-        // For this request alone, Kafka keeps the old code for a replica that is not here.
+        // For this API only, Kafka still returns the older REPLICA_NOT_AVAILABLE.
         Err(ErrorCode::NotLeaderOrFollower) => return Err(ErrorCode::ReplicaNotAvailable),
         Err(ErrorCode::UnknownTopicOrPartition) => {
-            // The replica will be in this directory if it is created later.
+            // Remember the directory, in case the replica is created later.
             broker.replicas.placement().prefer(TopicPartition::new(topic, index), wanted);
             return Err(ErrorCode::UnknownTopicOrPartition);
         }

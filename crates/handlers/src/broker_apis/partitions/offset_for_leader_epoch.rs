@@ -1,4 +1,4 @@
-//! OffsetForLeaderEpoch: where an epoch ended, so that a consumer sees whether the log was truncated (KIP-320).
+//! Handles OffsetForLeaderEpoch, with which consumers detect log truncation (KIP-320).
 use broker::error_codes;
 use broker::permissions::On;
 use network::connection::RequestResult;

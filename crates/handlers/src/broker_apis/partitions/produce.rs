@@ -1,5 +1,5 @@
-//! Produce appends one batch per partition, and answers when they are as safe as `acks` asks. The appends come first
-//! and in order; a later Produce of the connection may run while this one waits.
+//! Handles Produce: appends one batch per partition, and responds when the `acks` condition is met. Appends happen in
+//! request order, but a later Produce of the connection may run while this one waits for its acks.
 mod topic_lookup;
 mod transaction_verification;
 
@@ -26,14 +26,13 @@ use self::topic_lookup::find_topic;
 use self::transaction_verification::Verified;
 use crate::broker_apis::call::Call;
 
-/// Every Produce may take this long. The client's timeout is meant for replicas, not for this broker's own disk, and
-/// Kafka waits for no disk. A disk that takes longer is faulty.
+/// The minimum timeout of a Produce. A client's timeout is meant for replication, not for the leader's own disk sync,
+/// which Kafka does not wait for.
 const OWN_COMMIT_MAX: Duration = Duration::from_secs(10);
 
 /// The client id that may write to internal topics (Kafka's `AdminUtils.ADMIN_CLIENT_ID`).
 const ADMIN_CLIENT_ID: &str = "__admin_client";
 
-/// The appends come first and in order: a later Produce may begin once this one has said that they are done.
 #[expect(clippy::manual_async_fn, reason = "an `async fn` would keep the call twice on its heap")]
 pub fn handle(mut call: Call) -> impl Future<Output = RequestResult> {
     async move {
@@ -57,9 +56,9 @@ struct Produced {
     acks: Result<Acks, ErrorCode>,
     timeout: Duration,
     response: ProduceResponse,
-    /// The appended batches, in the order of `places`.
+    /// The appended batches that wait for their acks, in the same order as `places`.
     waits: SmallVec<[PendingAppend; 1]>,
-    /// Where the response answers each of `waits`: the indexes of its topic and partition.
+    /// For each entry of `waits`, the indexes of its topic and its partition in the response.
     places: SmallVec<[(usize, usize); 1]>,
 }
 
@@ -81,7 +80,7 @@ impl Produced {
 async fn append(call: &Call, request: &ProduceRequestView<'_>, produced: &mut Produced) {
     let topics: SmallVec<[TopicProduceDataView<'_>; 1]> = request.topic_data.iter().collect();
     let verified = match topics.iter().any(transaction_verification::is_of_transaction) {
-        // This is boxed, as most requests have no transaction: the future of an append stays small.
+        // Verification is boxed to keep this future small, since most requests are not transactional.
         true => Box::pin(transaction_verification::verify(call, request, &topics)).await,
         false => Ok(Verified::default()),
     };
@@ -116,11 +115,11 @@ async fn append(call: &Call, request: &ProduceRequestView<'_>, produced: &mut Pr
     }
 }
 
-/// What the appends of one request share.
+/// The state that the appends of one Produce request share.
 struct Appender<'c> {
     call: &'c Call,
     acks: Result<Acks, ErrorCode>,
-    /// An error is one for the whole request.
+    /// The result of transaction verification. An error fails every partition of the request.
     verified: Result<Verified, ErrorCode>,
     decompressor: Decompressor,
 }
@@ -140,8 +139,7 @@ impl Appender<'_> {
         }
         let acks = match self.acks {
             Err(error) if BatchView::parse(records).is_ok() => return Err(Refused::Code(error)),
-            // As in Kafka, wrong acks only count if there is a batch. Anything else is refused below, and never
-            // appended.
+            // As in Kafka, invalid acks are reported only for a valid batch. An invalid batch is rejected below.
             acks => acks.unwrap_or(Acks::Leader),
         };
         if topic.is_internal() && self.call.client_id() != ADMIN_CLIENT_ID {
@@ -163,7 +161,7 @@ impl Appender<'_> {
     }
 }
 
-/// Why a partition of a Produce was not appended to.
+/// The reason why a partition's batch was not appended.
 enum Refused {
     Append(Arc<Partition>, AppendError),
     Code(ErrorCode),
@@ -200,7 +198,7 @@ fn failed(error: ErrorCode) -> PartitionProduceResponse {
     }
 }
 
-/// Tells the faulty records and the log's start where Kafka does (`ReplicaManager.appendRecordsToLocalLog`).
+/// Adds the record errors and the log start offset to a failed partition's response, in the cases where Kafka does.
 fn add_error_details(response: &mut PartitionProduceResponse, partition: &Partition, error: &AppendError) {
     if let AppendError::Invalid(error) = error {
         response.error_message = error.response_message(partition.name());
@@ -214,7 +212,7 @@ fn add_error_details(response: &mut PartitionProduceResponse, partition: &Partit
         response.record_errors = faults.collect();
     }
     if matches!(error, AppendError::Invalid(error) if error.is_of_request()) {
-        return; // Kafka finds these errors before it asks the log.
+        return; // Kafka detects these errors before it accesses the log, so it sends no log start offset.
     }
     let without_start = [
         ErrorCode::CorruptMessage,
@@ -228,7 +226,7 @@ fn add_error_details(response: &mut PartitionProduceResponse, partition: &Partit
     }
 }
 
-/// Tells a client that asked the wrong node where the leader is (KIP-951).
+/// Adds the current leader and its address to a NOT_LEADER_OR_FOLLOWER response (KIP-951).
 fn add_current_leader(
     call: &Call,
     response: &mut PartitionProduceResponse,
@@ -266,7 +264,7 @@ fn silent(call: &Call, response: &ProduceResponse) -> RequestResult {
     }
 }
 
-/// Waits until all batches are as safe as `acks` asks, and writes the errors of the others into the response.
+/// Waits until all batches meet the `acks` condition or time out, and writes any errors into the response.
 async fn acknowledge(call: &Call, produced: &mut Produced) {
     let clock = &*call.broker.env.clock;
     let acks = produced.acks.expect("nothing is appended with invalid acks");

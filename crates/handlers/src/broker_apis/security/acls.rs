@@ -1,5 +1,5 @@
-//! DescribeAcls, CreateAcls and DeleteAcls. The ACLs are in the metadata: every node describes them, and the controller
-//! creates and deletes them. The rules and texts are those of Kafka's `AclApis`.
+//! Handles DescribeAcls from the local metadata, and forwards CreateAcls and DeleteAcls to the controller. The rules
+//! and error messages are those of Kafka's `AclApis`.
 use std::collections::BTreeMap;
 
 use broker::permissions::{self, On};
@@ -14,7 +14,7 @@ use protocol::describe_acls_response::{AclDescription, DescribeAclsResource, Des
 use crate::broker_apis::call::Call;
 use crate::broker_apis::forwarding;
 
-/// Stands in an ACL for an element that the client could not name. Kafka does not read such a request.
+/// The code of an UNKNOWN resource type, pattern, operation or permission. Kafka closes the connection on it.
 const UNKNOWN: i8 = 0;
 
 pub async fn describe(call: Call) -> RequestResult {
@@ -51,7 +51,7 @@ pub fn refused(error: ErrorCode, text: &str) -> DescribeAclsResponse {
     DescribeAclsResponse { error_code: error.code(), error_message: Some(text.to_owned()), ..Default::default() }
 }
 
-/// The ACLs that the request asks for, by resource. Without an image, this node has no authorizer.
+/// Returns the ACLs that match the request, grouped by resource. `image` is `None` if there is no authorizer.
 pub fn described(image: Option<&Image>, request: &DescribeAclsRequestView<'_>) -> DescribeAclsResponse {
     let Some(image) = image else {
         return refused(ErrorCode::SecurityDisabled, "No Authorizer is configured on the broker");

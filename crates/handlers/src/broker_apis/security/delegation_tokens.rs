@@ -1,5 +1,5 @@
-//! The APIs of delegation tokens, for clients that have logged in with a password or a certificate of their own. As in
-//! Kafka's `KafkaApis`, the broker checks who asks; the controller makes and changes the tokens.
+//! Handles the delegation token APIs on a broker. As in Kafka's `KafkaApis`, the broker checks the requester, and the
+//! controller creates, renews and expires the tokens.
 use broker::peer::Requester;
 use broker::permissions::On;
 use env::tls::Secret;
@@ -22,7 +22,7 @@ use security::Principal;
 use crate::broker_apis::call::Call;
 use crate::broker_apis::forwarding;
 
-/// The error for clients that may not have tokens.
+/// The error for a client that is anonymous or has itself authenticated with a delegation token.
 const REFUSED: ErrorCode = ErrorCode::DelegationTokenRequestNotAllowed;
 
 pub async fn create(call: Call) -> RequestResult {
@@ -81,8 +81,7 @@ pub async fn describe(call: Call) -> RequestResult {
     call.reply(&description(&call.request()?, call.version, &image, &call.peer.requester(), key, |on| call.may(on)))
 }
 
-/// Describes the tokens of these owners. Clients see their own tokens and those that they may renew; others need a
-/// right.
+/// Describes the requested tokens. A client sees those that it owns or may renew, and needs an ACL for the others.
 pub fn description(
     request: &DescribeDelegationTokenRequestView<'_>,
     version: i16,

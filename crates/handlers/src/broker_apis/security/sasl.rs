@@ -1,4 +1,4 @@
-//! Logins on connections that have none, answered as Kafka answers clients that have already logged in.
+//! Rejects SASL requests on a connection that is already authenticated or uses no SASL, as Kafka does.
 use network::connection::RequestResult;
 use protocol::ErrorCode;
 use protocol::sasl_authenticate_request::SaslAuthenticateRequestView;

@@ -1,4 +1,4 @@
-//! DescribeUserScramCredentials (KIP-554): which users have a password. The rules are those of Kafka's `ScramImage`.
+//! Handles DescribeUserScramCredentials (KIP-554), with the rules of Kafka's `ScramImage`.
 use std::collections::BTreeMap;
 
 use broker::permissions::{self, On};
@@ -23,7 +23,7 @@ pub fn response(
 ) -> DescribeUserScramCredentialsResponse {
     if let Err(error) = authorized {
         let text = permissions::message(error);
-        // There is one result for each user in the request, but without its name.
+        // As in Kafka, there is one result for each requested user, but with an empty user name.
         let results = request.users.iter().flatten().map(|_| refused("", error, text.to_owned()));
         return DescribeUserScramCredentialsResponse {
             error_code: error.code(),

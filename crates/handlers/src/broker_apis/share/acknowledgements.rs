@@ -1,5 +1,5 @@
-//! What ShareFetch and ShareAcknowledge have in common (KIP-932): who may call, what a member says of its records, and
-//! what happens at the end of a session. The rules are those of `KafkaApis`.
+//! What ShareFetch and ShareAcknowledge share (KIP-932): validating the member, parsing and applying acknowledgements,
+//! and closing share sessions. The rules are those of `KafkaApis`.
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -14,16 +14,16 @@ use record::{Offset, TopicId};
 
 use crate::broker_apis::call::Call;
 
-/// The length of a UUID in its usual form, in UTF-16 code units as in Java.
+/// The maximum length of a member id: that of a UUID string, counted in UTF-16 code units as in Java.
 const MEMBER_ID_MAX: usize = 36;
 
-/// Whether a member of a share group may have this id (`KafkaApis.isMemberIdValid`).
+/// Whether this is a valid id for a share group member (`KafkaApis.isMemberIdValid`).
 pub fn is_member_id(id: &str) -> bool {
     (1..=MEMBER_ID_MAX).contains(&id.encode_utf16().count())
 }
 
 impl Call {
-    /// The session of a request, if share groups are served, the client has the right, and both names are valid.
+    /// Validates and authorizes the group and member id of a request, and returns the key of their share session.
     pub fn share_member(&self, group_id: Option<&str>, member_id: Option<&str>) -> Result<SessionKey, ErrorCode> {
         if !self.serves_share_groups() {
             return Err(ErrorCode::UnsupportedVersion);
@@ -34,7 +34,7 @@ impl Call {
         Ok(SessionKey { group_id: group_id.into(), member: member.into() })
     }
 
-    /// Acknowledgements of one partition are accepted together or not at all.
+    /// Applies the acknowledgements of a request. Those of one partition succeed or fail together.
     pub fn acknowledge(
         &self,
         session: &SessionKey,
@@ -52,7 +52,7 @@ impl Call {
         };
         let said: Vec<_> = said.partitions.into_iter().map(check).collect();
         let is_nothing_said = |said: &Result<Vec<Acknowledgement>, ErrorCode>| said.as_ref().is_ok_and(Vec::is_empty);
-        // Kafka names partitions without acknowledgements only if others have some.
+        // Kafka's response lists partitions without acknowledgements only if another partition has some.
         let are_all_named = said.iter().any(|(_, said)| said.is_ok() && !is_nothing_said(said));
         let named = said.into_iter().filter(|(_, said)| are_all_named || !is_nothing_said(said));
         let acknowledge = |(id, said): (SharePartitionId, Result<Vec<Acknowledgement>, ErrorCode>)| {
@@ -73,15 +73,15 @@ impl Call {
     }
 }
 
-/// The acknowledgements in a request, by partition; `Err` if they make no sense.
+/// The acknowledgements of a request, by partition. A partition with invalid ones has an error instead.
 #[derive(Default)]
 pub struct RequestAcknowledgements {
     partitions: BTreeMap<SharePartitionId, Result<Vec<Acknowledgement>, ErrorCode>>,
-    /// How many partitions of the request have acknowledgements, valid or not.
+    /// The number of partitions in the request that have acknowledgements, valid or not.
     count: usize,
 }
 
-/// A batch of acknowledgements as it stands in a request.
+/// An acknowledgement batch as it appears in a ShareFetch or ShareAcknowledge request.
 pub struct Batch<'a> {
     pub first_offset: i64,
     pub last_offset: i64,
@@ -93,7 +93,7 @@ impl RequestAcknowledgements {
         self.count == 0
     }
 
-    /// `renews` says that the request may renew locks.
+    /// Validates and adds one partition's acknowledgement batches. `renews` is the request's `is_renew_ack` flag.
     pub fn add<'a>(
         &mut self,
         (topic, partition): (Uuid, i32),
@@ -133,8 +133,8 @@ impl Batch<'_> {
     }
 }
 
-/// Ends the sessions that began on a connection, as it has ended. If a group has no session here any more, nothing is kept for it: its
-/// offsets may be altered now. A member that ends its session and begins another one on the same connection finds all as it was.
+/// Closes the share sessions of a closed connection. The share partitions of a group without any session left on this
+/// broker are unloaded, because its offsets may now be altered. Closing only a session does not unload them.
 pub fn connection_ended(broker: &Arc<Broker>, peer: &Arc<Peer>) {
     let mut groups: BTreeSet<Arc<str>> = broker.share_sessions.take_group_of(peer).into_iter().collect();
     let mut released = Vec::new();
@@ -148,7 +148,7 @@ pub fn connection_ended(broker: &Arc<Broker>, peer: &Arc<Peer>) {
     let (env, broker) = (broker.env.clone(), broker.clone());
     let leave = async move {
         for released in released {
-            let _ = released.outcome().await; // Whoever loads the state next must find the release in it.
+            let _ = released.outcome().await; // The release must be persisted before the state is loaded again.
         }
         for group_id in groups.iter().filter(|group_id| !broker.share_sessions.has_group(group_id)) {
             broker.share_partitions.group_left(group_id);
@@ -157,7 +157,7 @@ pub fn connection_ended(broker: &Arc<Broker>, peer: &Arc<Peer>) {
     env.spawn.task("end of a connection with share sessions", Box::pin(leave));
 }
 
-/// Releases what the member has acquired in the partitions of its session. It is written whether anybody waits for that or not.
+/// Releases the records that a session's member has acquired. The state is persisted even if nobody awaits the result.
 pub fn session_ended(broker: &Broker, session: &SessionKey, partitions: Vec<SharePartitionId>) -> Vec<Acknowledged> {
     let release = |SharePartitionId { topic, partition }| {
         broker
@@ -167,7 +167,7 @@ pub fn session_ended(broker: &Broker, session: &SessionKey, partitions: Vec<Shar
     partitions.into_iter().map(release).collect()
 }
 
-/// Tells people why an acknowledgement was refused.
+/// Returns the error message for a rejected acknowledgement.
 pub fn message(error: ErrorCode) -> &'static str {
     match error {
         ErrorCode::CoordinatorNotAvailable => "The share coordinator could not be reached.",

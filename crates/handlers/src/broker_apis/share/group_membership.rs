@@ -1,5 +1,4 @@
-//! ShareGroupHeartbeat and ShareGroupDescribe (KIP-932), passed on to the coordinator of the group. They are served
-//! once the cluster has finalized `share.version` 1.
+//! Handles ShareGroupHeartbeat and ShareGroupDescribe (KIP-932). They require `share.version` 1.
 use broker::permissions::On;
 use coordinator::group::{GroupAnswer, GroupRequest};
 use network::connection::RequestResult;

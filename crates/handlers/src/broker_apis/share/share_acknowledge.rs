@@ -1,4 +1,4 @@
-//! ShareAcknowledge (KIP-932): a member of a share group says what it has done with its records, without a fetch.
+//! Handles ShareAcknowledge (KIP-932), with which a share consumer acknowledges records without fetching more.
 use std::collections::BTreeMap;
 
 use broker::NodeAddress;

@@ -1,5 +1,5 @@
-//! DescribeShareGroupOffsets, AlterShareGroupOffsets and DeleteShareGroupOffsets: how far a share group is with its
-//! partitions. The coordinator of the group says what may be done; the share coordinators keep the offsets.
+//! Handles DescribeShareGroupOffsets, AlterShareGroupOffsets and DeleteShareGroupOffsets. The group coordinator
+//! validates each request, and the share coordinators store the offsets.
 use std::collections::{BTreeMap, BTreeSet};
 
 use broker::permissions::{self, On};
@@ -26,7 +26,7 @@ use record::{Offset, TopicId};
 
 use crate::broker_apis::call::Call;
 
-/// As in Kafka, every error has a text here.
+/// Returns the error message for an error code. As in Kafka, these APIs send a message with every error.
 fn message(error: ErrorCode) -> Option<String> {
     Some(match error {
         ErrorCode::InvalidGroupId => "The group id is invalid.".to_owned(),
@@ -55,7 +55,7 @@ pub async fn describe(call: Call) -> RequestResult {
     call.reply(&DescribeShareGroupOffsetsResponse { groups, ..Default::default() })
 }
 
-/// What the share coordinators know of each partition, if anything.
+/// The share coordinator's state summary for each partition, or `None` if there is none.
 type Summaries = BTreeMap<(Uuid, i32), Option<Summary>>;
 
 async fn describe_group(
@@ -108,7 +108,7 @@ async fn describe_group(
     let ends = call.broker.latest_offsets.find(ends.collect::<Vec<_>>()).await;
     let mut topics = Vec::with_capacity(asked.len() + unknown.len());
     for (topic_id, indexes) in asked {
-        let Some(topic_name) = name(topic_id) else { continue }; // It was deleted meanwhile.
+        let Some(topic_name) = name(topic_id) else { continue }; // The topic was deleted meanwhile.
         let partitions = indexes.into_iter().map(|index| {
             let end = ends.get(&(topic_name.clone(), index)).copied();
             describe_partition(index, summaries[&(topic_id, index)], end)
@@ -135,13 +135,13 @@ async fn summaries(call: &Call, group_id: &str, asked: &SharePartitions) -> Summ
     summaries
 }
 
-/// How many records are left; `None` if nobody has said how many are done.
+/// Returns the share partition's lag, or `None` if its start offset or delivery complete count is unknown.
 fn lag(summary: &Summary, end: i64) -> Option<i64> {
     let start = summary.start_offset?.0;
     (summary.delivery_complete_count != -1).then(|| end - start - i64::from(summary.delivery_complete_count))
 }
 
-/// As in OffsetFetch, unknown offsets are no error.
+/// Describes one partition. As in OffsetFetch, an unknown offset is not an error.
 fn describe_partition(
     partition_index: i32,
     summary: Option<Summary>,
@@ -165,7 +165,7 @@ fn describe_partition(
     }
 }
 
-/// The answer for a topic that does not exist, or that the client may not see.
+/// Builds the response entry for a topic that does not exist or that the client may not describe.
 fn without_offsets(
     topic_name: String,
     partitions: &[i32],
@@ -219,7 +219,7 @@ pub async fn alter(call: Call) -> RequestResult {
     call.reply(&response)
 }
 
-/// Takes out topics that the client may not read, and returns their answers.
+/// Removes the topics that the client may not read from the request, and returns their error entries.
 fn refuse_topics(call: &Call, request: &mut AlterShareGroupOffsetsRequest) -> Vec<AlterShareGroupOffsetsResponseTopic> {
     let image = call.broker.image();
     let mut refused = Vec::new();
@@ -243,7 +243,7 @@ fn refuse_topics(call: &Call, request: &mut AlterShareGroupOffsetsRequest) -> Ve
     refused
 }
 
-/// Tells the share coordinators the new start of the group, and then the group that they know it.
+/// Writes the new start offsets to the share coordinators, and then notifies the group coordinator.
 async fn initialize(
     call: &Call,
     mut response: AlterShareGroupOffsetsResponse,
@@ -309,7 +309,7 @@ pub async fn delete(call: Call) -> RequestResult {
     })
 }
 
-/// Lets the share coordinators forget the offsets, and then the group.
+/// Deletes the share state at the share coordinators, and then removes the topics from the group's metadata.
 async fn forget(
     call: &Call,
     group_id: &str,

@@ -1,6 +1,5 @@
-//! InitializeShareGroupState, ReadShareGroupState, WriteShareGroupState, DeleteShareGroupState and
-//! ReadShareGroupStateSummary (KIP-932): what other brokers ask this one's share coordinators. As in Kafka, the answer
-//! is empty if no group, topic or partition is named.
+//! Handles the five inter-broker share state APIs (KIP-932), such as ReadShareGroupState, by passing them to the local
+//! share coordinators. As in Kafka, a request without a group, topic or partition gets an empty response.
 use std::collections::BTreeMap;
 
 use broker::futures::{BoxedFuture, join_all};
@@ -27,8 +26,7 @@ use record::Offset;
 
 use crate::broker_apis::call::Call;
 
-/// Serves one of the five requests. They have the same shape in types of their own: partitions by topic, there and
-/// back.
+/// Handles one of the five share state requests, which have the same structure but distinct generated types.
 macro_rules! serve {
     ($call:ident, $view:ident, $is_empty:expr, |$partition:ident| $operation:expr,
      $response:ident, $topic:ident, |$index:ident, $state:ident| $result:expr) => {{
@@ -37,7 +35,7 @@ macro_rules! serve {
         if !request.group_id.is_empty() && !$is_empty(request.topics.iter().map(|topic| topic.partitions.len())) {
             for topic in request.topics {
                 for $partition in topic.partitions {
-                    // If a partition is named twice, its last entry counts, as in Kafka's map.
+                    // If a partition is named twice, its last entry wins, as in Kafka.
                     asked.insert((topic.topic_id, $partition.partition), $operation);
                 }
             }
@@ -78,7 +76,7 @@ async fn submit(
     requests.into_iter().map(|request| (request.share.topic_id, request.share.partition)).zip(answers)
 }
 
-/// Whether the request names no topic, or one without partitions.
+/// Whether the request has no topics, or has a topic without partitions.
 fn names_nothing(mut partitions: impl ExactSizeIterator<Item = usize>) -> bool {
     partitions.len() == 0 || partitions.any(|count| count == 0)
 }
@@ -87,7 +85,7 @@ fn names_no_topic(partitions: impl ExactSizeIterator<Item = usize>) -> bool {
     partitions.len() == 0
 }
 
-/// The code and message of a partition's result.
+/// Returns the error code and error message for a partition's result.
 fn said(error: Option<ShareStateError>) -> (i16, Option<String>) {
     error.map_or((0, None), |error| (error.error_code().code(), Some(error.message().to_owned())))
 }

@@ -1,5 +1,5 @@
-//! A transactional producer's requests to its coordinator: InitProducerId, AddPartitionsToTxn, AddOffsetsToTxn and
-//! EndTxn. With AddPartitionsToTxn, brokers also ask whether what they are to write belongs to a transaction.
+//! Handles InitProducerId, AddPartitionsToTxn, AddOffsetsToTxn and EndTxn. Brokers also send AddPartitionsToTxn, to
+//! verify that a partition belongs to a transaction.
 use std::collections::BTreeMap;
 
 use broker::futures::{BoxedFuture, join_all};
@@ -25,12 +25,12 @@ use record::{ProducerEpoch, ProducerId};
 use crate::broker_apis::auto_topic_creation;
 use crate::broker_apis::call::Call;
 
-// From these versions on, a fenced producer is told so (KIP-588); before, it is told that its epoch is wrong.
+// The first versions that return PRODUCER_FENCED instead of INVALID_PRODUCER_EPOCH (KIP-588).
 const INIT_SAYS_FENCED_SINCE: i16 = 4;
 const SAYS_FENCED_SINCE: i16 = 2;
-/// From this version on, EndTxn raises the epoch (KIP-890).
+/// The first version in which EndTxn bumps the producer epoch (KIP-890).
 const END_RAISES_EPOCH_SINCE: i16 = 5;
-/// From this version on, AddPartitionsToTxn is for brokers.
+/// The first version of AddPartitionsToTxn that is sent by brokers instead of clients.
 const OF_BROKERS_SINCE: i16 = 4;
 
 fn producer(id: i64, epoch: i16) -> Producer {
@@ -68,7 +68,7 @@ async fn init(call: &Call, request: &InitProducerIdRequestView<'_>) -> Result<Pr
         None if call.may(On::Cluster) || call.may_write_somewhere() => {}
         None => return Err(ErrorCode::ClusterAuthorizationFailed),
     }
-    // A producer that had an id before sends both, and others send neither (KIP-360).
+    // A producer must send both its previous id and epoch, or neither (KIP-360).
     if (request.producer_id == -1) != (request.producer_epoch == -1) {
         return Err(ErrorCode::InvalidRequest);
     }
@@ -115,7 +115,7 @@ pub async fn add_partitions(call: Call) -> RequestResult {
         })
     });
     let results_by_transaction = join_all(verified.collect()).await;
-    // The producers of other brokers wait for this answer: no quota holds it back.
+    // This inter-broker response is never throttled, because producers on the other broker wait for it.
     call.reply_at(&AddPartitionsToTxnResponse { results_by_transaction, ..Default::default() }, call.version)
 }
 
@@ -128,7 +128,7 @@ fn partitions_of<'a>(topics: impl IntoIterator<Item = AddPartitionsToTxnTopicVie
     partitions
 }
 
-/// Refuses all partitions if anything is wrong with one of them.
+/// If any partition is unauthorized or unknown, returns an error for every partition, since none is added then.
 fn refused(call: &Call, partitions: &Partitions) -> Option<PartitionErrors> {
     let image = call.broker.image();
     let mut is_refused = false;
@@ -198,7 +198,7 @@ async fn add_group(call: &Call, request: &AddOffsetsToTxnRequestView<'_>) -> Err
     }
 }
 
-/// The partition for the offsets of a group, which need not have any yet.
+/// Returns the group's partition of `__consumer_offsets`, and creates that topic if it does not exist.
 async fn offsets_partition(call: &Call, group_id: &str) -> Option<i32> {
     if call.broker.groups.partition_of(group_id).is_none() {
         auto_topic_creation::create_internal(&call.broker, OFFSETS_TOPIC).await;

@@ -1,5 +1,4 @@
-//! ListTransactions and DescribeTransactions (KIP-664). The rules are those of Kafka's `TransactionStateManager` and
-//! `TransactionCoordinator`.
+//! Handles ListTransactions and DescribeTransactions (KIP-664), like Kafka's `TransactionStateManager`.
 use std::collections::BTreeSet;
 
 use broker::permissions::On;
@@ -13,12 +12,12 @@ use protocol::list_transactions_response::{self, ListTransactionsResponse};
 
 use crate::broker_apis::call::Call;
 
-/// The states that Kafka knows beside those of [`State`]. No transaction is ever listed with them.
+/// Kafka's transaction states that do not exist here. They are valid in a state filter but match nothing.
 const NEVER_LISTED: [&str; 2] = ["Dead", "PrepareEpochFence"];
 
 pub async fn list(call: Call) -> RequestResult {
     let request: ListTransactionsRequestView<'_> = call.request()?;
-    // Kafka's patterns are those of RE2, as are ours.
+    // The pattern has RE2 syntax, as in Kafka.
     let pattern = request.transactional_id_pattern.unwrap_or("");
     if !metadata::is_pattern(pattern) {
         let error_code = ErrorCode::InvalidRegularExpression.code();
@@ -41,7 +40,7 @@ pub async fn list(call: Call) -> RequestResult {
         Err(error) => response.error_code = error.code(),
         Ok(mut found) => {
             found.retain(|(id, _)| call.may(On::TransactionalId(id)));
-            // The coordinators must not wait for the pattern.
+            // The pattern is matched outside the coordinators' locks, because it may be slow.
             if !pattern.is_empty() {
                 let pattern = metadata::Pattern::new(pattern);
                 found.retain(|(id, _)| pattern.matches_whole(id));

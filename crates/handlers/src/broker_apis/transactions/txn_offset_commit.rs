@@ -1,5 +1,5 @@
-//! TxnOffsetCommit: offsets that count once their transaction is committed. The transaction's coordinator is first
-//! asked whether it has them; the group's coordinator does the rest.
+//! Handles TxnOffsetCommit. The transaction coordinator first verifies that the group's offsets partition is in the
+//! transaction, and the group coordinator then writes the pending offsets.
 use broker::error_codes;
 use broker::group_coordinator::OFFSETS_TOPIC;
 use broker::permissions::On;
@@ -20,13 +20,13 @@ use storage::producer_state::ProducerBatch;
 
 use crate::broker_apis::call::Call;
 
-/// From this version on, topics are named by id.
+/// The first TxnOffsetCommit version that identifies topics by id.
 const IDS_SINCE: i16 = 6;
-/// From this version on, the broker adds the offsets to the transaction; before, the producer has done that.
+/// The first version in which the broker, not the producer, adds the offsets partition to the transaction.
 const ADDS_SINCE: i16 = 5;
-/// From this version on, clients know the error that says that a transaction can only be aborted.
+/// The first TxnOffsetCommit version whose clients understand TRANSACTION_ABORTABLE.
 const SAYS_ABORTABLE_SINCE: i16 = 4;
-/// Before this version, a coordinator that is loading is not available.
+/// Older versions get COORDINATOR_NOT_AVAILABLE instead of COORDINATOR_LOAD_IN_PROGRESS.
 const SAYS_LOADING_SINCE: i16 = 2;
 
 pub async fn handle(call: Call) -> RequestResult {
@@ -51,7 +51,7 @@ pub async fn handle(call: Call) -> RequestResult {
     call.reply(&TxnOffsetCommitResponse { topics, ..Default::default() })
 }
 
-/// Adds a topic's answers to those that it has. What was refused here comes first.
+/// Merges a topic's partition results into the response, after any that it already has.
 fn add(topics: &mut Vec<TxnOffsetCommitResponseTopic>, topic: TxnOffsetCommitResponseTopic) {
     match topics.iter_mut().find(|known| known.name == topic.name && known.topic_id == topic.topic_id) {
         Some(known) => known.partitions.extend(topic.partitions),
@@ -59,8 +59,7 @@ fn add(topics: &mut Vec<TxnOffsetCommitResponseTopic>, topic: TxnOffsetCommitRes
     }
 }
 
-/// Fills in the topic's name or id, whichever the request lacks. Takes out partitions that do not exist, or for which
-/// the client may not commit offsets.
+/// Fills in the topic's missing name or id, and moves unknown or unauthorized partitions to `refused`.
 fn resolve(
     call: &Call,
     image: &Image,
@@ -112,7 +111,7 @@ async fn commit(call: &Call, request: TxnOffsetCommitRequest) -> TxnOffsetCommit
     }
 }
 
-/// Returns the guard that the log wants to see with a transaction's first offsets.
+/// Verifies the offsets partition with the transaction coordinator, and returns the verification guard for the append.
 async fn verify(call: &Call, request: &TxnOffsetCommitRequest) -> Result<Guard, ErrorCode> {
     let broker = &call.broker;
     if request.group_id.is_empty() {

@@ -1,5 +1,4 @@
-//! WriteTxnMarkers: the coordinator of a transaction tells the partitions that are led here how it ended. Kafka's tool
-//! also ends hanging transactions with it.
+//! Handles WriteTxnMarkers from transaction coordinators, and from the admin tool that aborts hanging transactions.
 use broker::futures::{BoxedFuture, join_all};
 use broker::permissions::On;
 use broker::transaction_marker::Marker;
@@ -25,7 +24,7 @@ pub async fn handle(call: Call) -> RequestResult {
     let written =
         request.markers.into_iter().map(|asked| -> BoxedFuture<'_, _> { Box::pin(write(&call, asked, allowed)) });
     let markers = join_all(written.collect()).await;
-    // No quota holds back the end of a transaction.
+    // Transaction markers are exempt from request quotas.
     call.reply_at(&WriteTxnMarkersResponse { markers, ..Default::default() }, call.version)
 }
 

@@ -1,4 +1,4 @@
-//! One partition of a Fetch: where it is, what was read of it, and what the answer says about it.
+//! One partition of a Fetch request: its local replica, the result of reading it, and its part of the response.
 use std::sync::Arc;
 
 use broker::fetch_session::{
@@ -18,27 +18,27 @@ use storage::{FileSlice, Slice};
 use super::reader::Reader;
 use crate::broker_apis::call::Call;
 
-/// From this size on, a warm range of a file is sent with `sendfile`. Below it, a copy and one `writev` are cheaper.
+/// From this size, a cached file range is sent with `sendfile`. For a smaller one, a copy and `writev` are cheaper.
 const SEND_FILE_BYTES_MIN: usize = 64 * 1024;
-/// An answer with an error has this in the place of its offsets.
+/// The value of the offset fields in a partition response that has an error.
 const UNKNOWN: i64 = -1;
 
-/// A partition of the request, and its result.
+/// One requested partition and the result of fetching it.
 pub struct PartitionFetch {
     pub key: PartitionKey,
     request: PartitionRequest,
-    /// The name of the key's topic. A session keeps the name from when the topic was first asked for.
+    /// The topic's name. A fetch session keeps the name that the topic id had when it was first requested.
     topic: Option<Arc<str>>,
-    /// The partition, or why it is not read.
+    /// The local replica, or the error that prevents reading it.
     pub partition: Result<Arc<Partition>, ErrorCode>,
     pub read: Result<Fetched, ErrorCode>,
-    /// Where the bytes of what was read are, when they go to the socket.
+    /// The fetched records, in the form in which they are written to the socket.
     pub chunks: Chunks,
     pub in_response: bool,
 }
 
 impl PartitionFetch {
-    /// `of_follower` is a follower's check, for all partitions. A consumer is checked for each topic.
+    /// Looks up and authorizes a requested partition. `of_follower` is a follower's cluster-wide authorization result.
     pub fn find(call: &Call, asked: RequestedPartition, of_follower: Option<Result<(), ErrorCode>>) -> Self {
         let RequestedPartition { key, request, topic: was_called } = asked;
         let image = call.broker.image();
@@ -57,7 +57,7 @@ impl PartitionFetch {
             TopicKey::Id(_) => topic.as_deref(),
             TopicKey::Name(name) => Some(&**name),
         };
-        // The client needs the right before it hears whether there is such a topic. Nobody can guess an unknown id.
+        // Authorization comes first, so that errors do not reveal whether a topic exists. Topic ids are unguessable.
         let allowed = of_follower.unwrap_or_else(|| name.map_or(Ok(()), |name| call.check(On::Topic(name))));
         let partition = allowed.and(found).and_then(|topic| call.broker.partition_of(topic, key.partition));
         let read = Err(partition.as_ref().err().copied().unwrap_or(ErrorCode::None));
@@ -68,7 +68,7 @@ impl PartitionFetch {
         Offset(self.request.fetch_offset)
     }
 
-    /// Where the log of the asking follower begins.
+    /// Returns the log start offset that the fetching follower has reported.
     pub fn log_start(&self) -> Offset {
         Offset(self.request.log_start_offset)
     }
@@ -89,7 +89,7 @@ impl PartitionFetch {
             last_fetched_epoch: known(self.request.last_fetched_epoch),
         };
         partition.read(&fetch).await.map_err(|error| {
-            // Known damage (`Faulty`) was logged when it was found.
+            // A range that is already known to be corrupt (`Faulty`) was logged when it was found.
             if let ReadError::Log(error @ (storage::ReadError::Corrupt { .. } | storage::ReadError::Io(_))) = &error {
                 tracing::error!(partition = %partition.name(), %error, "records cannot be read");
             }
@@ -97,7 +97,7 @@ impl PartitionFetch {
         })
     }
 
-    /// Counts an answer that is sent in the traffic of its topic.
+    /// Records this partition's response in the topic's traffic metrics.
     pub fn count(&self, is_follower: bool) {
         let Ok(partition) = &self.partition else { return };
         let traffic = partition.traffic();
@@ -172,7 +172,7 @@ impl PartitionFetch {
             high_watermark: UNKNOWN,
             last_stable_offset: UNKNOWN,
             log_start_offset: UNKNOWN,
-            // As in Kafka, this is null if the error came from the log, and otherwise empty.
+            // As in Kafka, this list is null if the error came from the log, and empty otherwise.
             aborted_transactions: (self.partition.is_err() && error != ErrorCode::InconsistentTopicId).then(Vec::new),
             records: Some(Records::default()),
             ..Default::default()
@@ -193,13 +193,13 @@ impl PartitionFetch {
         self.read.as_ref().is_ok_and(|fetched| fetched.slices.iter().any(|slice| matches!(slice, Slice::File(_))))
     }
 
-    /// How much of its log's memory this partition holds.
+    /// Returns how many of the fetched bytes are in the log's in-memory tail, which this response would pin.
     pub fn tail_bytes(&self) -> usize {
         let in_memory = |slice: &Slice| if let Slice::Memory(bytes) = slice { bytes.len() } else { 0 };
         self.read.as_ref().map_or(0, |fetched| fetched.slices.iter().map(in_memory).sum())
     }
 
-    /// Lets the answer look as if no records had been read.
+    /// Drops the fetched records from this response, so that the client gets them with its next Fetch.
     pub fn leave_for_later(&mut self) {
         if let Ok(fetched) = &mut self.read {
             fetched.slices.clear();
@@ -207,8 +207,7 @@ impl PartitionFetch {
         }
     }
 
-    /// Finds the bytes to send. Returns how many were read from files into memory; `reservation` already counts those of
-    /// tails.
+    /// Turns the fetched slices into response chunks, and returns the number of bytes copied from files into memory.
     pub async fn find_chunks(&mut self, reservation: &mut Reservation) -> usize {
         let Ok(fetched) = &mut self.read else { return 0 };
         let mut copied_bytes = 0;
@@ -239,8 +238,8 @@ fn aborted(transaction: &storage::producer_state::AbortedTransaction) -> Aborted
     AbortedTransaction { producer_id, first_offset, ..Default::default() }
 }
 
-/// The error for an id that no topic has any more. Kafka's session looks for the topic by its old name, and only the
-/// log notices that it is another one.
+/// Returns the error for a topic id that no longer exists. As in Kafka, a session looks the topic up by its cached
+/// name, so a recreated topic yields INCONSISTENT_TOPIC_ID.
 fn of_gone(topics: &Topics, was_called: Option<&str>, partition: i32) -> ErrorCode {
     let Some(name) = was_called else { return ErrorCode::UnknownTopicId };
     match topics.by_name(name) {
@@ -249,8 +248,8 @@ fn of_gone(topics: &Topics, was_called: Option<&str>, partition: i32) -> ErrorCo
     }
 }
 
-/// A large range that is known to be sound and warm is sent as it is, and a small warm one is checked and copied right
-/// here. Everything else is read and checked on a reader thread.
+/// Prepares a segment range for sending. A large, verified range in the page cache goes by `sendfile`, and a small
+/// cached one is verified and copied here. Any other range is read and verified on a reader thread.
 async fn from_file(
     partition: &Result<Arc<Partition>, ErrorCode>,
     slice: FileSlice,
@@ -264,7 +263,7 @@ async fn from_file(
         return Ok(if reservation.take(bytes.len()) { Chunk::Memory(bytes) } else { as_it_is(slice) });
     }
     if slice.is_checked {
-        return Ok(as_it_is(slice)); // Some file systems, such as overlayfs, cannot say what is in the page cache.
+        return Ok(as_it_is(slice)); // Some file systems, such as overlayfs, cannot report what is cached.
     }
     let partition = partition.as_ref().map_err(|&error| error)?;
     let read = partition.read_cold(slice.clone()).await.map_err(|error| {
@@ -273,8 +272,8 @@ async fn from_file(
         }
         error_codes::of_log_read(&error)
     })?;
-    // The range is sound and warm now. Memory would be held for as long as the client is slow, so the file is sent. Of
-    // a damaged range, only the sound part was read.
+    // The range is now verified and cached, so sending the file avoids pinning memory for a slow client. If the range
+    // is corrupt, only its intact beginning was read, and that is sent from memory.
     let is_whole = read.len() == slice.size_bytes;
     Ok(if is_whole && (is_large || !reservation.take(read.len())) { as_it_is(slice) } else { Chunk::Memory(read) })
 }

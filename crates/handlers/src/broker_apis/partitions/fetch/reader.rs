@@ -6,18 +6,18 @@ use replication::watch::Until;
 
 use crate::broker_apis::call::Call;
 
-/// The replica id of Kafka's debugging consumer, which reads up to the log end.
+/// The replica id of Kafka's debugging consumer, which reads up to the log end offset.
 const DEBUGGING_REPLICA_ID: i32 = -2;
 
-/// A broker that follows partitions of this one.
+/// The follower broker that has sent a Fetch.
 #[derive(Clone, Copy, Debug)]
 pub struct Follower {
     pub id: BrokerId,
-    /// The epoch of its registration; -1 before version 15.
+    /// The follower's broker epoch, or -1 before Fetch version 15.
     pub broker_epoch: i64,
 }
 
-/// Who reads, and how much.
+/// The consumer or follower that fetches, with its isolation level and byte limits.
 pub struct Reader {
     pub visibility: Visibility,
     pub follower: Option<Follower>,
@@ -44,8 +44,8 @@ impl Reader {
         Self { visibility, follower, bytes_min: (request.min_bytes.max(0) as usize).min(bytes_max), bytes_max }
     }
 
-    /// How far this reader has seen the partition: a follower waits for appended records, all others for committed
-    /// ones.
+    /// Returns the offset that this reader waits to advance: a follower's is the log end offset, else the high
+    /// watermark.
     pub fn seen(&self, fetched: &Fetched) -> Offset {
         if self.follower.is_some() { fetched.log_end } else { fetched.high_watermark }
     }

@@ -1,5 +1,5 @@
-//! Batches of transactions. Before the first of them is appended, the coordinator is asked once whether all their
-//! partitions belong to the producer's transaction (KIP-890).
+//! Verifies with the transaction coordinator that the partitions of a Produce belong to the producer's transaction,
+//! before its first batch is appended to them (KIP-890).
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -16,22 +16,22 @@ use storage::validate::Origin;
 use super::topic_lookup::find_topic;
 use crate::broker_apis::call::Call;
 
-/// From this version on, the broker adds partitions to the transaction; before, the producer has done that.
+/// The first Produce version in which the broker, not the producer, adds partitions to the transaction.
 const ADDS_SINCE: i16 = 12;
-/// From this version on, clients know the error that says that a transaction can only be aborted.
+/// The first Produce version whose clients understand TRANSACTION_ABORTABLE.
 const SAYS_ABORTABLE_SINCE: i16 = 11;
 
-/// The partitions that a transaction may append to. Without a transaction, there is no limit.
+/// The verification guard or error of each partition. It is empty for a non-transactional Produce.
 #[derive(Default)]
 pub struct Verified {
     partitions: Option<BTreeMap<(String, i32), Result<Guard, ErrorCode>>>,
 }
 
 impl Verified {
-    /// The origin for appends to a partition, or why there may be none.
+    /// Returns the append origin for a partition, or the error with which its verification failed.
     pub fn origin(&self, topic: &str, index: i32, produce_version: i16) -> Result<Origin, ErrorCode> {
         let Some(partitions) = &self.partitions else { return Ok(Origin::Client { produce_version }) };
-        // A partition that was not led here when the coordinator was asked has no guard.
+        // A partition has no guard if this broker did not lead it during the verification.
         let guard = partitions.get(&(topic.to_owned(), index)).copied().unwrap_or(Ok(Guard::NONE))?;
         Ok(Origin::Verified { produce_version: Some(produce_version), guard })
     }
@@ -46,7 +46,7 @@ fn producer_of(records: &[u8]) -> Option<ProducerBatch> {
     BatchView::parse(records).ok().and_then(|batch| ProducerBatch::of(&batch)).filter(|batch| batch.transactional)
 }
 
-/// Asks the coordinator about transactional batches. An error is one for the whole request.
+/// Verifies the partitions of all transactional batches. An error fails every partition of the request.
 pub async fn verify(
     call: &Call,
     request: &ProduceRequestView<'_>,
@@ -67,7 +67,7 @@ pub async fn verify(
                 return Err(ErrorCode::InvalidProducerIdMapping);
             }
             asked = Some(producer);
-            // If this broker does not lead the partition, the append refuses it.
+            // If this broker does not lead the partition, the append will return the error.
             let replica = call.broker.replica(&known.name, partition.index);
             let Some(replica) = replica.ok().filter(|replica| replica.is_leader()) else { continue };
             let guard = match replica.log().begin_verification(&batch, adds) {
@@ -91,8 +91,7 @@ pub async fn verify(
     Ok(Verified { partitions: Some(verified) })
 }
 
-/// The end of a transaction takes two or three writes to the disk. A fixed pause of 20 ms, Kafka's default, would be most of the time of a
-/// short transaction.
+/// The initial backoff after CONCURRENT_TRANSACTIONS. Kafka's fixed 20 ms would dominate a short transaction.
 const FIRST_BACKOFF: Duration = Duration::from_millis(1);
 
 async fn submit(
@@ -109,7 +108,7 @@ async fn submit(
     let mut pause = FIRST_BACKOFF.min(pause_max);
     let verdicts = loop {
         let verdicts = broker.transactions.verify(transactional_id, producer, partitions.clone(), adds).await;
-        // The previous transaction is about to end. Waiting here is quicker than a retry of the client.
+        // The previous transaction is still completing. Retrying here is faster than a retry by the client.
         let is_busy = verdicts.values().any(|error| *error == ErrorCode::ConcurrentTransactions);
         if !(adds && is_busy) || clock.now() >= give_up_at {
             break verdicts;
@@ -120,7 +119,7 @@ async fn submit(
     verdicts.into_iter().map(|(partition, error)| (partition, client_error(error, call.version))).collect()
 }
 
-/// What the client is told, as in Kafka's `AddPartitionsToTxnManager` and `ReplicaManager`.
+/// Maps a verification error to the one for the client, like Kafka's `AddPartitionsToTxnManager` and `ReplicaManager`.
 fn client_error(error: ErrorCode, version: i16) -> ErrorCode {
     match error {
         ErrorCode::ConcurrentTransactions if version >= ADDS_SINCE => error,

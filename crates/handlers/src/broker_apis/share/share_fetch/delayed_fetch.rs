@@ -1,5 +1,4 @@
-//! Reads the records that a member may have of its partitions, and waits while there are too few. The rules are those
-//! of Kafka's `DelayedShareFetch`: only one fetch at a time reads a share partition.
+//! Reads and acquires records for a ShareFetch, and waits while there are too few, like Kafka's `DelayedShareFetch`.
 use std::sync::Arc;
 
 use broker::error_codes;
@@ -17,11 +16,10 @@ use replication::watch::{Registration, Until, Waiting};
 
 use crate::broker_apis::call::Call;
 
-/// At most so many bytes are read for an answer, as they stay in memory until the client has them. The rest comes with
-/// the next fetch.
+/// The maximum number of bytes read for one response, which stay in memory until the client has received them.
 const READ_BYTES_MAX: usize = 4 << 20;
 
-/// How much a member wants.
+/// The record and byte limits of a ShareFetch, and its acquire mode.
 pub struct FetchLimits {
     pub mode: AcquireMode,
     pub batch_records: i32,
@@ -30,7 +28,7 @@ pub struct FetchLimits {
     pub bytes_max: usize,
 }
 
-/// The answer for one partition.
+/// The acquired records or the error of one partition.
 pub struct PartitionResult {
     pub id: SharePartitionId,
     pub error: ErrorCode,
@@ -52,20 +50,20 @@ impl PartitionResult {
     }
 }
 
-/// A share partition that is fetched from, and what the last look at it has shown.
+/// A share partition that is being fetched, and the outcome of the last attempt to read it.
 struct PartitionFetch {
     led: Arc<LeaderSharePartition>,
     seen: LastAttempt,
 }
 
 enum LastAttempt {
-    /// Another fetch was reading the partition.
+    /// Another fetch held the partition's fetch lock.
     Busy,
-    /// After so many changes, there was nothing to acquire.
+    /// No record could be acquired when the partition's change counter had this value.
     Nothing {
         changes: u64,
     },
-    /// The partition was read up to this high watermark, and that was not enough.
+    /// The partition was read up to this high watermark, but the fetch had too few bytes.
     Read {
         changes: u64,
         high_watermark: Offset,
@@ -73,7 +71,7 @@ enum LastAttempt {
     Failed(ErrorCode),
 }
 
-/// A target that was read in its turn.
+/// The result of reading one partition, together with the fetch lock that is still held for it.
 struct Reading {
     target: usize,
     fetch_lock: FetchLock,
@@ -116,14 +114,14 @@ pub async fn fetch(
         drop(readings);
         let waiting = Waiting::new(1);
         let _registrations: Vec<Registration> = targets.iter().flat_map(|target| target.register(&waiting)).collect();
-        // What came between the look and the registration has woken nobody.
+        // Check again, because a change before the registration has triggered no wakeup.
         if targets.iter().all(PartitionFetch::is_as_seen) {
             waiting.until(clock, deadline).await;
         }
     }
 }
 
-/// The share partition, if its leader is here.
+/// Authorizes a requested partition and returns its share partition, if this broker leads it.
 fn find(
     call: &Call,
     session: &SessionKey,
@@ -140,7 +138,7 @@ fn find(
     call.broker.share_partitions.find_or_load(key, &partition)
 }
 
-/// Reads all targets that can be read now, in their order. Each gets an equal part of the bytes.
+/// Reads every partition whose fetch lock is available. The byte limit is divided equally among them.
 async fn read_all(
     targets: &mut [PartitionFetch],
     limits: &FetchLimits,
@@ -200,7 +198,7 @@ impl PartitionFetch {
                 self.led.register_for_change(waiting),
                 self.led.partition.register(Until::Committed(high_watermark.next()), waiting),
             ],
-            LastAttempt::Failed(_) => Vec::new(), // Only the next fetch tries it again.
+            LastAttempt::Failed(_) => Vec::new(), // A failed share partition is loaded again only by the next fetch.
         }
     }
 
@@ -217,7 +215,7 @@ impl PartitionFetch {
     }
 }
 
-/// Gives a member the records that were read for it.
+/// Acquires the fetched records for the requesting member.
 struct RecordAcquirer<'a> {
     call: &'a Call,
     session: &'a SessionKey,

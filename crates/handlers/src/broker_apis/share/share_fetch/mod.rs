@@ -1,4 +1,4 @@
-//! ShareFetch (KIP-932): a member of a share group fetches records, and acknowledges those that it had before.
+//! Handles ShareFetch (KIP-932), with which a share consumer acquires records and acknowledges earlier ones.
 mod delayed_fetch;
 mod response;
 
@@ -21,11 +21,11 @@ use self::response::ResponseBuilder;
 use super::acknowledgements::{self, Batch, RequestAcknowledgements};
 use crate::broker_apis::call::Call;
 
-/// All of the request that is needed, so that nothing of it stays in memory while it waits.
+/// The fields of a ShareFetch that the handler needs, so that the decoded request is not kept while it waits.
 struct Request {
     session: SessionRequest,
     said: RequestAcknowledgements,
-    /// Whether the request only renews locks.
+    /// Whether the request only renews acquisition locks and fetches nothing.
     renews: bool,
     max_wait: Duration,
     limits: Result<FetchLimits, ErrorCode>,
@@ -42,7 +42,8 @@ pub async fn handle(call: Call) -> RequestResult {
         Ok(asked) => asked,
         Err(error) => {
             if error == ErrorCode::ShareSessionLimitReached {
-                call.broker.env.clock.sleep_until(deadline).await; // The client would ask again at once.
+                // Delay the error, or the client would retry at once.
+                call.broker.env.clock.sleep_until(deadline).await;
             }
             return refuse(&call, error);
         }
@@ -99,7 +100,7 @@ fn reply(
     if is_throttled {
         call.reply_after(&response, throttle)
     } else {
-        // The records are acquired already: they are sent even without free memory.
+        // The records are already acquired, so they are sent even if the response memory budget is exhausted.
         let mut reservation = call.broker.response_memory.reserve();
         reservation.add(records.iter().flatten().map(Chunk::memory_bytes).sum());
         call.reply_with_records(&response, records.into_iter(), reservation)
@@ -110,7 +111,7 @@ fn refuse(call: &Call, error: ErrorCode) -> RequestResult {
     call.reply(&ShareFetchResponse { error_code: error.code(), ..Default::default() })
 }
 
-/// Rotates the partitions, so that each is the first one in its turn.
+/// Rotates the partitions by the session epoch, so that each is read first equally often.
 fn rotated(mut asked: Vec<RequestedSharePartition>, epoch: i32) -> Vec<RequestedSharePartition> {
     if epoch > EPOCH_INITIAL && !asked.is_empty() {
         let first = epoch as usize % asked.len();

@@ -1,4 +1,4 @@
-//! The answer to a ShareFetch: for each partition, its records and the outcome of the member's acknowledgements.
+//! Builds a ShareFetch response from each partition's acquired records and acknowledgement result.
 use std::collections::BTreeMap;
 
 use broker::NodeAddress;
@@ -28,7 +28,7 @@ impl<'c> ResponseBuilder<'c> {
         Self { call, fetched, outcomes }
     }
 
-    /// Writes the answers into the response. Returns the records, in the order of their partitions there.
+    /// Writes the partitions into the response, and returns their records in the same order.
     pub fn write(mut self, response: &mut ShareFetchResponse) -> Vec<Chunks> {
         let mut topics: Vec<(Uuid, Vec<(PartitionData, Chunks)>)> = Vec::new();
         let mut put = |id: SharePartitionId, data: PartitionData, records: Chunks| {
