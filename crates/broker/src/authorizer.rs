@@ -233,8 +233,7 @@ impl AuthorizationContext<'_> {
 /// The value of an "authorized operations" field if the client did not request it.
 pub const OPERATIONS_OMITTED: i32 = i32::MIN;
 
-/// Returns the operations that a client may use on a resource, as a bit field of Kafka's `AclOperation` codes. Without
-/// an authorizer, all operations are allowed.
+/// Returns the operations that a client may use on a resource, as a bit field of Kafka's `AclOperation` codes.
 pub fn operations(authorization: Option<&AuthorizationContext<'_>>, on: On<'_>) -> i32 {
     let resource = on.resource();
     let may = |operation: &&Operation| {

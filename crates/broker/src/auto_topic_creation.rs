@@ -1,5 +1,4 @@
-//! Tracks the topics that are being created automatically, and sends CreateTopics for them to the controller, like
-//! Kafka's `AutoTopicCreationManager`.
+//! Creates missing topics automatically through the controller, like Kafka's `AutoTopicCreationManager`.
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -162,23 +161,25 @@ impl Creator<'_> {
     }
 }
 
+pub fn creatable_topic(name: &str, partitions: i32, factor: i16, configs: &[(&str, String)]) -> CreatableTopic {
+    let config = |(name, value): &(&str, String)| CreatableTopicConfig {
+        name: (*name).to_owned(),
+        value: Some(value.clone()),
+        ..Default::default()
+    };
+    CreatableTopic {
+        name: name.to_owned(),
+        num_partitions: partitions,
+        replication_factor: factor,
+        configs: configs.iter().map(config).collect(),
+        ..Default::default()
+    }
+}
+
 /// Returns the partitions, replication factor and configs of a topic
 /// (`DefaultAutoTopicCreationManager.creatableTopic`).
 fn wanted(internal: &InternalTopics, name: &str) -> CreatableTopic {
-    let topic = |partitions: i32, factor: i16, configs: &[(&str, String)]| {
-        let config = |(name, value): &(&str, String)| CreatableTopicConfig {
-            name: (*name).to_owned(),
-            value: Some(value.clone()),
-            ..Default::default()
-        };
-        CreatableTopic {
-            name: name.to_owned(),
-            num_partitions: partitions,
-            replication_factor: factor,
-            configs: configs.iter().map(config).collect(),
-            ..Default::default()
-        }
-    };
+    let topic = |partitions, factor, configs: &[(&str, String)]| creatable_topic(name, partitions, factor, configs);
     match name {
         GROUP_METADATA_TOPIC => topic(
             internal.offsets_partitions,

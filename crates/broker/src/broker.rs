@@ -127,10 +127,8 @@ impl Broker {
     /// Like `partition`, for a topic that has already been looked up in the metadata.
     #[inline]
     pub fn partition_of(&self, topic: &Topic, index: i32) -> Result<Arc<Partition>, ErrorCode> {
-        match topic.partitions.find(index) {
-            None => Err(ErrorCode::UnknownTopicOrPartition),
-            Some(_) => self.replica(&topic.name, index),
-        }
+        topic.partitions.find(index).ok_or(ErrorCode::UnknownTopicOrPartition)?;
+        self.replica(&topic.name, index)
     }
 
     /// Returns the local replica of a partition (`ReplicaManager.getPartitionOrError`).

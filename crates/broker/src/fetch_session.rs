@@ -246,8 +246,7 @@ impl SessionCache {
         }
     }
 
-    /// Whether a new session of `size` partitions fits into the cache. If necessary, this evicts a stale session, or an
-    /// old enough session of lower priority.
+    /// Whether a new session fits into the cache, if necessary by evicting a stale or an old, lower-priority one.
     fn make_space(&mut self, slots_max: usize, is_follower: bool, size: usize, now: Instant) -> bool {
         if self.sessions.len() < slots_max {
             return true;

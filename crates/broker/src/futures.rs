@@ -19,8 +19,7 @@ pub async fn yield_now() {
     .await;
 }
 
-/// Runs futures concurrently and returns their outputs in order. Unlike `futures_util`'s version, it always polls them
-/// in index order, however many there are.
+/// Runs futures concurrently and returns their outputs. Unlike `futures_util`'s version, it always polls in order.
 pub async fn join_all<T: Unpin>(mut futures: Vec<BoxedFuture<'_, T>>) -> Vec<T> {
     let mut done: Vec<Option<T>> = futures.iter().map(|_| None).collect();
     poll_fn(|context| {

@@ -1,5 +1,4 @@
-//! Runs a group coordinator for each partition of `__consumer_offsets` that this broker leads. The group logic itself
-//! is in `coordinator::group`.
+//! Runs a `coordinator::group` state machine for each partition of `__consumer_offsets` that this broker leads.
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -8,7 +7,7 @@ use coordinator::group::{
     Initialization, Matched, Unmatched,
 };
 use coordinator::transaction::Producer;
-use env::{Env, Instant};
+use env::Env;
 use machine::Now;
 use metadata::{Image, Resource, Update};
 use parking_lot::Mutex;
@@ -20,7 +19,9 @@ use storage::Guard;
 use storage::validate::Origin;
 use tokio::sync::oneshot;
 
-use crate::coordinator_host::{Coordinator, CoordinatorHost, CoordinatorRecord, PartitionLog, Responses, Shard};
+use crate::coordinator_host::{
+    Coordinator, CoordinatorHost, CoordinatorRecord, PartitionLog, Responses, Shard, delegate_to_shard,
+};
 use crate::futures::yield_now;
 use crate::share::persister::SharePersister;
 use crate::transaction_marker::Marker;
@@ -61,12 +62,8 @@ impl GroupCoordinators {
                 around.spawn.task("share group initialization", Box::pin(initialize));
             }
         });
-        Self {
-            host: CoordinatorHost::new(env, replicas, make, after_use),
-            image,
-            serves_consumer_protocol,
-            serves_streams_protocol,
-        }
+        let host = CoordinatorHost::new(env, replicas, make, after_use);
+        Self { host, image, serves_consumer_protocol, serves_streams_protocol }
     }
 
     pub fn serves_consumer_protocol(&self) -> bool {
@@ -245,25 +242,7 @@ impl Coordinator for StateMachine {
         GroupShard::loaded(self, log, log_end, high_watermark, now)
     }
 
-    fn committed(&mut self, high_watermark: Offset) -> Responses<Self> {
-        GroupShard::committed(self, high_watermark)
-    }
-
-    fn next_deadline(&self) -> Option<Instant> {
-        GroupShard::next_deadline(self)
-    }
-
-    fn tick(&mut self, log: &mut PartitionLog, now: Now) -> Responses<Self> {
-        GroupShard::tick(self, log, now)
-    }
-
-    fn is_lost(&self) -> bool {
-        GroupShard::is_lost(self)
-    }
-
-    fn resign(self) -> Responses<Self> {
-        GroupShard::resign(self)
-    }
+    delegate_to_shard!();
 }
 
 impl CoordinatorRecord for GroupRecord {

@@ -36,14 +36,8 @@ impl Level {
         }
     }
 
-    fn directive(self) -> &'static str {
-        match self {
-            Level::Debug => "debug",
-            Level::Error | Level::Fatal => "error",
-            Level::Info => "info",
-            Level::Trace => "trace",
-            Level::Warn => "warn",
-        }
+    fn directive(self) -> String {
+        (if self == Level::Fatal { Level::Error } else { self }).name().to_ascii_lowercase()
     }
 }
 

@@ -23,15 +23,8 @@ pub struct Peer {
 
 impl Peer {
     pub fn new(principal: Arc<Principal>, address: SocketAddr, listener: Arc<str>) -> Self {
-        Self {
-            principal,
-            is_by_token: false,
-            address,
-            listener,
-            software: OnceLock::new(),
-            telemetry_slot: TelemetrySlot::default(),
-            is_follower: AtomicBool::new(false),
-        }
+        let (software, telemetry_slot, is_follower) = Default::default();
+        Self { principal, is_by_token: false, address, listener, software, telemetry_slot, is_follower }
     }
 
     /// Returns this client's identity for a request that is forwarded to the controller.

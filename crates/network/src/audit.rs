@@ -1,5 +1,4 @@
-//! The events of the audit log: authentications, denied requests, and changes to the cluster. The `node` crate writes
-//! them to a file.
+//! The events of the audit log: authentications, denied requests, and changes to the cluster.
 use std::net::IpAddr;
 use std::sync::Arc;
 
@@ -16,8 +15,7 @@ pub trait Audit: Send + Sync {
 
 #[derive(Clone, Copy, Debug)]
 pub enum Event<'e> {
-    /// An authentication has succeeded or failed. `mechanism` is the SASL mechanism, or `TLS`. `user` is the user name
-    /// of a failed attempt.
+    /// An authentication has succeeded, or has failed for `user`. `mechanism` is the SASL mechanism, or `TLS`.
     Authentication { listener: &'e str, mechanism: &'e str, failure: Option<&'e str>, user: Option<&'e str> },
     /// The authorizer has denied an operation on a resource that the client named in its request.
     Refused { api: ApiKey, operation: Operation, resource: ResourceType, name: &'e str },

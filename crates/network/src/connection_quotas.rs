@@ -1,5 +1,4 @@
-//! Limits the number of connections (in total, per listener and per IP address) and the rate of new connections, like
-//! Kafka's `ConnectionQuotas`.
+//! Limits the number and the creation rate of connections, like Kafka's `ConnectionQuotas`.
 mod connection_handle;
 
 use std::collections::BTreeMap;

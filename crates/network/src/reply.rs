@@ -1,5 +1,4 @@
-//! Sends encoded responses to a socket. Record batches are not copied into the response: they are sent directly from
-//! the log's memory or from a segment file.
+//! Sends encoded responses to a socket. Record batches go directly from the log's memory or a segment file.
 use std::collections::VecDeque;
 use std::io::{self, IoSlice};
 use std::sync::Arc;

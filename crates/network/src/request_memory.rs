@@ -33,6 +33,7 @@ struct Allocations {
     beyond: Option<u64>,
 }
 
+#[derive(Default)]
 struct IncomingFrame {
     since: Instant,
     bytes: AtomicUsize,
@@ -61,14 +62,7 @@ impl RequestMemory {
     }
 
     pub fn begin(self: &Arc<Self>, now: Instant) -> Charge {
-        let receiving = Arc::new(IncomingFrame {
-            since: now,
-            bytes: AtomicUsize::new(0),
-            waited_ms: AtomicU64::new(0),
-            is_waiting: AtomicBool::new(false),
-            evicted: AtomicBool::new(false),
-            wake: Notify::new(),
-        });
+        let receiving = Arc::new(IncomingFrame { since: now, ..Default::default() });
         let mut state = self.state.lock();
         let id = state.next_id;
         state.next_id += 1;

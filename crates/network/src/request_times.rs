@@ -1,5 +1,4 @@
-//! Histograms of request latency per API and phase, like Kafka's `RequestMetrics`. An API's histograms are allocated
-//! with its first request.
+//! Histograms of request latency per API and phase, like Kafka's `RequestMetrics`. They are allocated on first use.
 use std::sync::OnceLock;
 use std::time::Duration;
 

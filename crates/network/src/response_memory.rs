@@ -21,8 +21,7 @@ pub struct Reservation {
     bytes: usize,
 }
 
-/// How long to wait for memory before reading again. New records reach their segment file within a second, and can then
-/// be sent without memory.
+/// How long to wait for memory before reading again. Records that have reached their segment file by then need none.
 const RETRY_BACKOFF: Duration = Duration::from_millis(100);
 
 impl ResponseMemory {

@@ -51,15 +51,7 @@ impl BrokerChannel {
         inter_broker_listener: String,
         timeout: Duration,
     ) -> Self {
-        Self {
-            env,
-            links,
-            node_id,
-            controller,
-            inter_broker_listener,
-            timeout,
-            connections: parking_lot::Mutex::default(),
-        }
+        Self { env, links, node_id, controller, inter_broker_listener, timeout, connections: Default::default() }
     }
 
     /// Sends a request at the highest of `versions` that the target broker supports.

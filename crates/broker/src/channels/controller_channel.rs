@@ -65,16 +65,8 @@ impl ControllerChannel {
         find_active: Box<FindActive>,
         timeout: Duration,
     ) -> Self {
-        Self {
-            env,
-            links,
-            node_id,
-            local: local.map(|local| local as _),
-            find_active,
-            timeout,
-            connections: Default::default(),
-            versions: Default::default(),
-        }
+        let (local, (connections, versions)) = (local.map(|local| local as _), Default::default());
+        Self { env, links, node_id, local, find_active, timeout, connections, versions }
     }
 
     /// Sends one of this node's own requests. A `CallError` means that no response was received.

@@ -9,12 +9,12 @@ use record::BrokerId;
 use tokio::sync::oneshot;
 
 /// Sends a batch of requests to a broker, and returns one response for each, in the same order.
-type Send<Q, A> = dyn Fn(BrokerId, Vec<Q>) -> BoxFuture<Vec<A>> + std::marker::Send + Sync;
+type SendBatch<Q, A> = dyn Fn(BrokerId, Vec<Q>) -> BoxFuture<Vec<A>> + Send + Sync;
 
 pub struct RequestBatcher<Q, A> {
     env: Env,
     name: &'static str,
-    send: Box<Send<Q, A>>,
+    send: Box<SendBatch<Q, A>>,
     queues: Mutex<BTreeMap<BrokerId, Queue<Q, A>>>,
 }
 
@@ -27,8 +27,8 @@ struct Queue<Q, A> {
 /// The maximum number of requests in one batch.
 const REQUESTS_MAX: usize = 1000;
 
-impl<Q: std::marker::Send + 'static, A: std::marker::Send + 'static> RequestBatcher<Q, A> {
-    pub fn new(env: Env, name: &'static str, send: Box<Send<Q, A>>) -> Arc<Self> {
+impl<Q: Send + 'static, A: Send + 'static> RequestBatcher<Q, A> {
+    pub fn new(env: Env, name: &'static str, send: Box<SendBatch<Q, A>>) -> Arc<Self> {
         Arc::new(Self { env, name, send, queues: Mutex::default() })
     }
 

@@ -22,6 +22,7 @@ use self::loader::replay;
 pub use self::partition_writer::{CoordinatorRecord, PartitionLog};
 pub use self::shard::Shard;
 use self::state_machine::ResponseSender;
+pub(crate) use self::state_machine::delegate_to_shard;
 pub use self::state_machine::{Coordinator, Responses};
 
 /// Hosts all coordinator shards of one kind on this broker. Clones share the same shards.

@@ -29,3 +29,25 @@ pub trait Coordinator: Sized + Send + 'static {
     fn is_lost(&self) -> bool;
     fn resign(self) -> Responses<Self>;
 }
+
+/// Implements the methods of [`Coordinator`] that every shard type has as inherent methods with the same signature.
+macro_rules! delegate_to_shard {
+    () => {
+        fn committed(&mut self, high_watermark: Offset) -> Responses<Self> {
+            Self::committed(self, high_watermark)
+        }
+        fn next_deadline(&self) -> Option<env::Instant> {
+            Self::next_deadline(self)
+        }
+        fn tick(&mut self, log: &mut PartitionLog, now: Now) -> Responses<Self> {
+            Self::tick(self, log, now)
+        }
+        fn is_lost(&self) -> bool {
+            Self::is_lost(self)
+        }
+        fn resign(self) -> Responses<Self> {
+            Self::resign(self)
+        }
+    };
+}
+pub(crate) use delegate_to_shard;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use coordinator::share_state::{
     ShareStateAnswer, ShareStateConfig, ShareStateError, ShareStateRecord, ShareStateRequest, ShareStateShard,
 };
-use env::{Env, Instant};
+use env::Env;
 use machine::Now;
 use metadata::{SHARE_GROUP_STATE_TOPIC, Update};
 use protocol::{ErrorCode, Uuid};
@@ -14,7 +14,9 @@ use replication::{Partition, Replicas};
 use storage::validate::Origin;
 use tokio::sync::oneshot;
 
-use crate::coordinator_host::{Coordinator, CoordinatorHost, CoordinatorRecord, PartitionLog, Responses, Shard};
+use crate::coordinator_host::{
+    Coordinator, CoordinatorHost, CoordinatorRecord, PartitionLog, Responses, Shard, delegate_to_shard,
+};
 
 type StateMachine = ShareStateShard<oneshot::Sender<ShareStateAnswer>>;
 
@@ -94,25 +96,7 @@ impl Coordinator for StateMachine {
         ShareStateShard::loaded(self, log, log_end, high_watermark, now)
     }
 
-    fn committed(&mut self, high_watermark: Offset) -> Responses<Self> {
-        ShareStateShard::committed(self, high_watermark)
-    }
-
-    fn next_deadline(&self) -> Option<Instant> {
-        ShareStateShard::next_deadline(self)
-    }
-
-    fn tick(&mut self, log: &mut PartitionLog, now: Now) -> Responses<Self> {
-        ShareStateShard::tick(self, log, now)
-    }
-
-    fn is_lost(&self) -> bool {
-        ShareStateShard::is_lost(self)
-    }
-
-    fn resign(self) -> Responses<Self> {
-        ShareStateShard::resign(self)
-    }
+    delegate_to_shard!();
 }
 
 impl CoordinatorRecord for ShareStateRecord {

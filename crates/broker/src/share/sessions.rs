@@ -166,10 +166,8 @@ impl<C> ShareSessions<C> {
     pub fn end_all_of(&self, connection: &Arc<C>) -> Vec<(SessionKey, Vec<SharePartitionId>)> {
         let mut sessions = self.sessions.lock();
         let is_of_it = |session: &Session<C>| std::ptr::eq(session.connection.as_ptr(), Arc::as_ptr(connection));
-        let of_it = sessions.iter().filter(|(_, session)| is_of_it(session)).map(|(key, _)| key.clone());
-        let of_it: Vec<SessionKey> = of_it.collect();
-        let end = |key: SessionKey| sessions.remove(&key).map(|session| (key, session.into_partitions()));
-        of_it.into_iter().filter_map(end).collect()
+        let closed = sessions.extract_if(.., |_, session| is_of_it(session));
+        closed.map(|(key, session)| (key, session.into_partitions())).collect()
     }
 
     /// Removes and returns the group of the connection's last session. It is called once, when the connection closes.
@@ -221,11 +219,8 @@ impl<C> Session<C> {
         let in_response = answer.has_records || answer.is_error || cached.must_respond;
         cached.must_respond = answer.is_error;
         if answer.has_records {
-            self.order.remove(&cached.place);
-            let place = self.next_place;
-            cached.place = place;
-            self.next_place += 1;
-            self.order.insert(place, answer.id);
+            self.order.remove(&std::mem::replace(&mut cached.place, self.next_place));
+            self.put_last(answer.id);
         }
         in_response
     }

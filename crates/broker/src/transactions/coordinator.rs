@@ -7,7 +7,6 @@ use coordinator::transaction::{
     Partitions, Producer, Transaction, TransactionAnswer, TransactionConfig, TransactionRecord, TransactionRequest,
     TransactionShard,
 };
-use env::Instant;
 use machine::Now;
 use metadata::{TRANSACTION_STATE_TOPIC, Update};
 use protocol::ErrorCode;
@@ -18,7 +17,9 @@ use super::context::{PartitionErrors, StateMachine, TransactionContext, each, sa
 use super::marker_writer::MarkerWriter;
 use super::verification::{self, VerificationRequest};
 use crate::channels::request_batcher::RequestBatcher;
-use crate::coordinator_host::{Coordinator, CoordinatorHost, CoordinatorRecord, PartitionLog, Responses, Shard};
+use crate::coordinator_host::{
+    Coordinator, CoordinatorHost, CoordinatorRecord, PartitionLog, Responses, Shard, delegate_to_shard,
+};
 use crate::features::TRANSACTION_VERSION;
 
 /// The transaction coordinators of this broker. Clones share the same coordinators.
@@ -37,15 +38,9 @@ impl TransactionCoordinators {
         let config = Arc::new(config);
         let writer = MarkerWriter::new(context.clone());
         let (env, around, of_shards) = (context.env.clone(), context.clone(), writer.clone());
-        let make = {
-            let (controller, config) = (context.controller.clone(), config.clone());
-            Box::new(move || {
-                TransactionShard::new(
-                    config.clone(),
-                    controller.image().features.level(TRANSACTION_VERSION).unwrap_or(0),
-                )
-            })
-        };
+        let (controller, of_machines) = (context.controller.clone(), config.clone());
+        let version = move || controller.image().features.level(TRANSACTION_VERSION).unwrap_or(0);
+        let make = Box::new(move || TransactionShard::new(of_machines.clone(), version()));
         let after_use = Box::new(move |shard: &Arc<Shard<StateMachine>>| {
             let found = shard.with(&*around.env.clock, |machine, _, _| {
                 ((machine.take_markers(), machine.take_lacks_producer_id()), Vec::new())
@@ -90,12 +85,8 @@ impl TransactionCoordinators {
     /// Sends a request to the coordinator of its transactional id, which must be on this broker.
     pub async fn request(&self, request: TransactionRequest) -> TransactionAnswer {
         let Some(shard) = self.host.shard_of(request.transactional_id()) else {
-            let error = if request.transactional_id().is_empty() {
-                ErrorCode::InvalidRequest
-            } else {
-                ErrorCode::NotCoordinator
-            };
-            return request.refused(error);
+            let is_empty = request.transactional_id().is_empty();
+            return request.refused(if is_empty { ErrorCode::InvalidRequest } else { ErrorCode::NotCoordinator });
         };
         loop {
             let asked = request.clone();
@@ -257,25 +248,7 @@ impl Coordinator for StateMachine {
         Vec::new()
     }
 
-    fn committed(&mut self, high_watermark: Offset) -> Responses<Self> {
-        TransactionShard::committed(self, high_watermark)
-    }
-
-    fn next_deadline(&self) -> Option<Instant> {
-        TransactionShard::next_deadline(self)
-    }
-
-    fn tick(&mut self, log: &mut PartitionLog, now: Now) -> Responses<Self> {
-        TransactionShard::tick(self, log, now)
-    }
-
-    fn is_lost(&self) -> bool {
-        TransactionShard::is_lost(self)
-    }
-
-    fn resign(self) -> Responses<Self> {
-        TransactionShard::resign(self)
-    }
+    delegate_to_shard!();
 }
 
 impl CoordinatorRecord for TransactionRecord {

@@ -21,25 +21,23 @@ use super::subjects::Subjects;
 pub(crate) fn changes_at_broker(broker: &Broker, frame: &RequestFrame<'_>) -> Option<Subjects> {
     let (version, body) = (frame.api_version, frame.body);
     let subjects = match frame.api_key {
-        ApiKey::AlterReplicaLogDirs => Subjects::read(version, body, |request: AlterReplicaLogDirsRequestView<'_>| {
+        ApiKey::AlterReplicaLogDirs => Subjects::of(frame, |request: AlterReplicaLogDirsRequestView<'_>| {
             let topics = request.dirs.iter().flat_map(|dir| dir.topics.iter().map(move |topic| (dir.path, topic)));
             let moves = topics.flat_map(|(path, topic)| {
                 topic.partitions.iter().map(move |index| format!("partition {}-{index} to {path}", topic.name))
             });
             moves.collect()
         }),
-        ApiKey::AlterShareGroupOffsets => {
-            Subjects::read(version, body, |request: AlterShareGroupOffsetsRequestView<'_>| {
-                let offsets = request.topics.iter().flat_map(|topic| {
-                    topic.partitions.iter().map(move |one| (topic.topic_name, one.partition_index, one.start_offset))
-                });
-                offsets.map(|(topic, index, offset)| new_offset(request.group_id, topic, index, offset)).collect()
-            })
-        }
-        ApiKey::DeleteGroups => Subjects::read(version, body, |request: DeleteGroupsRequestView<'_>| {
+        ApiKey::AlterShareGroupOffsets => Subjects::of(frame, |request: AlterShareGroupOffsetsRequestView<'_>| {
+            let offsets = request.topics.iter().flat_map(|topic| {
+                topic.partitions.iter().map(move |one| (topic.topic_name, one.partition_index, one.start_offset))
+            });
+            offsets.map(|(topic, index, offset)| new_offset(request.group_id, topic, index, offset)).collect()
+        }),
+        ApiKey::DeleteGroups => Subjects::of(frame, |request: DeleteGroupsRequestView<'_>| {
             request.groups_names.iter().map(|group| format!("group {group}")).collect()
         }),
-        ApiKey::DeleteRecords => Subjects::read(version, body, |request: DeleteRecordsRequestView<'_>| {
+        ApiKey::DeleteRecords => Subjects::of(frame, |request: DeleteRecordsRequestView<'_>| {
             let partitions = request.topics.iter().flat_map(|topic| {
                 topic.partitions.iter().map(move |one| (topic.name, one.partition_index, one.offset))
             });
@@ -47,19 +45,13 @@ pub(crate) fn changes_at_broker(broker: &Broker, frame: &RequestFrame<'_>) -> Op
                 .map(|(topic, index, offset)| format!("partition {topic}-{index} before offset {offset}"))
                 .collect()
         }),
-        ApiKey::DeleteShareGroupOffsets => {
-            Subjects::read(version, body, |request: DeleteShareGroupOffsetsRequestView<'_>| {
-                request
-                    .topics
-                    .iter()
-                    .map(|one| format!("group {} topic {}", request.group_id, one.topic_name))
-                    .collect()
-            })
-        }
+        ApiKey::DeleteShareGroupOffsets => Subjects::of(frame, |request: DeleteShareGroupOffsetsRequestView<'_>| {
+            request.topics.iter().map(|one| format!("group {} topic {}", request.group_id, one.topic_name)).collect()
+        }),
         ApiKey::IncrementalAlterConfigs => log_levels(View::decode(version, body).ok()?),
         ApiKey::LeaveGroup => removed_members(View::decode(version, body).ok()?),
         ApiKey::OffsetCommit => altered_offsets(broker, View::decode(version, body).ok()?)?,
-        ApiKey::OffsetDelete => Subjects::read(version, body, |request: OffsetDeleteRequestView<'_>| {
+        ApiKey::OffsetDelete => Subjects::of(frame, |request: OffsetDeleteRequestView<'_>| {
             let partitions = request
                 .topics
                 .iter()

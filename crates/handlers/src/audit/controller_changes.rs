@@ -1,6 +1,5 @@
 //! Describes, for the audit log, what a request to the controller changes. Secrets are never included.
 use metadata::{Operation, PatternType, Permission, Resource, ResourceType};
-use protocol::ApiKey;
 use protocol::add_raft_voter_request::AddRaftVoterRequestView;
 use protocol::alter_client_quotas_request::AlterClientQuotasRequestView;
 use protocol::alter_configs_request::AlterConfigsRequestView;
@@ -18,26 +17,27 @@ use protocol::remove_raft_voter_request::RemoveRaftVoterRequestView;
 use protocol::unregister_broker_request::UnregisterBrokerRequestView;
 use protocol::unregister_controller_request::UnregisterControllerRequestView;
 use protocol::update_features_request::UpdateFeaturesRequestView;
+use protocol::{ApiKey, RequestFrame};
 
 use super::subjects::Subjects;
 
 /// Returns what the request changes, or `None` if it is not an audited request. A malformed body has no subjects.
-pub(crate) fn changes_at_controller(api: ApiKey, version: i16, body: &[u8]) -> Option<Subjects> {
-    Some(match api {
-        ApiKey::AlterClientQuotas => Subjects::read::<AlterClientQuotasRequestView<'_>>(version, body, |request| {
+pub(crate) fn changes_at_controller(frame: &RequestFrame<'_>) -> Option<Subjects> {
+    Some(match frame.api_key {
+        ApiKey::AlterClientQuotas => Subjects::of(frame, |request: AlterClientQuotasRequestView<'_>| {
             let entities = request.entries.iter().flat_map(|entry| entry.entity);
             entities.map(|part| format!("{} {}", part.entity_type, part.entity_name.unwrap_or("<default>"))).collect()
         }),
-        ApiKey::AlterConfigs => Subjects::read::<AlterConfigsRequestView<'_>>(version, body, |request| {
+        ApiKey::AlterConfigs => Subjects::of(frame, |request: AlterConfigsRequestView<'_>| {
             request.resources.iter().map(|one| resource(one.resource_type, one.resource_name)).collect()
         }),
         ApiKey::AlterUserScramCredentials => {
-            Subjects::read::<AlterUserScramCredentialsRequestView<'_>>(version, body, |request| {
+            Subjects::of(frame, |request: AlterUserScramCredentialsRequestView<'_>| {
                 let gone = request.deletions.iter().map(|one| one.name);
                 gone.chain(request.upsertions.iter().map(|one| one.name)).map(|name| format!("user {name}")).collect()
             })
         }
-        ApiKey::CreateAcls => Subjects::read::<CreateAclsRequestView<'_>>(version, body, |request| {
+        ApiKey::CreateAcls => Subjects::of(frame, |request: CreateAclsRequestView<'_>| {
             let entries = request.creations.iter().map(|acl| {
                 let permission = Permission::of(acl.permission_type).map_or("?", |one| match one {
                     Permission::Allow => "allow",
@@ -51,47 +51,43 @@ pub(crate) fn changes_at_controller(api: ApiKey, version: i16, body: &[u8]) -> O
             });
             entries.collect()
         }),
-        ApiKey::CreatePartitions => Subjects::read::<CreatePartitionsRequestView<'_>>(version, body, |request| {
+        ApiKey::CreatePartitions => Subjects::of(frame, |request: CreatePartitionsRequestView<'_>| {
             request.topics.iter().map(|topic| format!("topic {}", topic.name)).collect()
         }),
-        ApiKey::CreateTopics => Subjects::read::<CreateTopicsRequestView<'_>>(version, body, |request| {
+        ApiKey::CreateTopics => Subjects::of(frame, |request: CreateTopicsRequestView<'_>| {
             request.topics.iter().map(|topic| format!("topic {}", topic.name)).collect()
         }),
-        ApiKey::DeleteAcls => Subjects::read::<DeleteAclsRequestView<'_>>(version, body, |request| {
+        ApiKey::DeleteAcls => Subjects::of(frame, |request: DeleteAclsRequestView<'_>| {
             let filters = request.filters.iter().map(|filter| {
                 let or_any = |text: Option<&str>| text.unwrap_or("any").to_owned();
                 format!("entries of {} on {}", or_any(filter.principal_filter), or_any(filter.resource_name_filter))
             });
             filters.collect()
         }),
-        ApiKey::DeleteTopics => Subjects::read::<DeleteTopicsRequestView<'_>>(version, body, |request| {
+        ApiKey::DeleteTopics => Subjects::of(frame, |request: DeleteTopicsRequestView<'_>| {
             let named = request.topic_names.iter().map(str::to_owned);
             let topics =
                 request.topics.iter().map(|topic| topic.name.map_or(topic.topic_id.to_string(), str::to_owned));
             named.chain(topics).map(|topic| format!("topic {topic}")).collect()
         }),
-        ApiKey::IncrementalAlterConfigs => {
-            Subjects::read::<IncrementalAlterConfigsRequestView<'_>>(version, body, |request| {
-                request.resources.iter().map(|one| resource(one.resource_type, one.resource_name)).collect()
-            })
-        }
-        ApiKey::AddRaftVoter => Subjects::read::<AddRaftVoterRequestView<'_>>(version, body, |request| {
+        ApiKey::IncrementalAlterConfigs => Subjects::of(frame, |request: IncrementalAlterConfigsRequestView<'_>| {
+            request.resources.iter().map(|one| resource(one.resource_type, one.resource_name)).collect()
+        }),
+        ApiKey::AddRaftVoter => Subjects::of(frame, |request: AddRaftVoterRequestView<'_>| {
             Subjects::one(format!("controller {}", request.voter_id))
         }),
         ApiKey::AlterPartitionReassignments => {
-            Subjects::read::<AlterPartitionReassignmentsRequestView<'_>>(version, body, |request| {
+            Subjects::of(frame, |request: AlterPartitionReassignmentsRequestView<'_>| {
                 let partitions = request.topics.iter().flat_map(|topic| {
                     topic.partitions.iter().map(move |one| format!("partition {}-{}", topic.name, one.partition_index))
                 });
                 partitions.collect()
             })
         }
-        ApiKey::CreateDelegationToken => {
-            Subjects::read::<CreateDelegationTokenRequestView<'_>>(version, body, |request| {
-                request.owner_principal_name.iter().map(|owner| format!("user {owner}")).collect()
-            })
-        }
-        ApiKey::ElectLeaders => Subjects::read::<ElectLeadersRequestView<'_>>(version, body, |request| {
+        ApiKey::CreateDelegationToken => Subjects::of(frame, |request: CreateDelegationTokenRequestView<'_>| {
+            request.owner_principal_name.iter().map(|owner| format!("user {owner}")).collect()
+        }),
+        ApiKey::ElectLeaders => Subjects::of(frame, |request: ElectLeadersRequestView<'_>| {
             let Some(topics) = request.topic_partitions else { return Subjects::one("all partitions".to_owned()) };
             let partitions = topics.iter().flat_map(|topic| {
                 topic.partitions.iter().map(move |index| format!("partition {}-{index}", topic.topic))
@@ -100,18 +96,16 @@ pub(crate) fn changes_at_controller(api: ApiKey, version: i16, body: &[u8]) -> O
         }),
         // These requests identify a token by its HMAC, which is its password and must not be logged.
         ApiKey::ExpireDelegationToken | ApiKey::RenewDelegationToken => Subjects::default(),
-        ApiKey::RemoveRaftVoter => Subjects::read::<RemoveRaftVoterRequestView<'_>>(version, body, |request| {
+        ApiKey::RemoveRaftVoter => Subjects::of(frame, |request: RemoveRaftVoterRequestView<'_>| {
             Subjects::one(format!("controller {}", request.voter_id))
         }),
-        ApiKey::UnregisterBroker => Subjects::read::<UnregisterBrokerRequestView<'_>>(version, body, |request| {
+        ApiKey::UnregisterBroker => Subjects::of(frame, |request: UnregisterBrokerRequestView<'_>| {
             Subjects::one(format!("broker {}", request.broker_id))
         }),
-        ApiKey::UnregisterController => {
-            Subjects::read::<UnregisterControllerRequestView<'_>>(version, body, |request| {
-                Subjects::one(format!("controller {}", request.controller_id))
-            })
-        }
-        ApiKey::UpdateFeatures => Subjects::read::<UpdateFeaturesRequestView<'_>>(version, body, |request| {
+        ApiKey::UnregisterController => Subjects::of(frame, |request: UnregisterControllerRequestView<'_>| {
+            Subjects::one(format!("controller {}", request.controller_id))
+        }),
+        ApiKey::UpdateFeatures => Subjects::of(frame, |request: UpdateFeaturesRequestView<'_>| {
             let updates = request.feature_updates.iter();
             updates.map(|one| format!("feature {} to level {}", one.feature, one.max_version_level)).collect()
         }),

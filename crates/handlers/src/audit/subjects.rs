@@ -2,7 +2,7 @@
 use std::collections::BTreeSet;
 
 use network::audit::truncated;
-use protocol::View;
+use protocol::{RequestFrame, View};
 
 /// The maximum total size of the subjects that are listed for one request.
 const BYTES_MAX: usize = 64 * 1024;
@@ -13,8 +13,8 @@ pub struct Subjects(pub Vec<String>);
 
 impl Subjects {
     /// Decodes a request body and lists its subjects. A body that cannot be decoded has none.
-    pub(super) fn read<'b, V: View<'b>>(version: i16, body: &'b [u8], name: impl FnOnce(V) -> Self) -> Self {
-        V::decode(version, body).map(name).unwrap_or_default()
+    pub(super) fn of<'b, V: View<'b>>(frame: &RequestFrame<'b>, name: impl FnOnce(V) -> Self) -> Self {
+        V::decode(frame.api_version, frame.body).map(name).unwrap_or_default()
     }
 
     pub(super) fn one(subject: String) -> Self {

@@ -1,5 +1,4 @@
-//! Starts the automatic creation of topics for a request: client topics, coordinator topics, and the internal topics of
-//! Kafka Streams applications.
+//! Starts the automatic creation of client topics, coordinator topics and Kafka Streams internal topics.
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;

@@ -6,7 +6,8 @@ use std::time::Duration;
 use broker::Broker;
 use broker::peer::Peer;
 use env::BoxFuture;
-use network::connection::{AppliedSignal, Close, Handled, RequestResult};
+pub use network::connection::RequestResult;
+use network::connection::{AppliedSignal, Close, Handled};
 use network::frame::Frame;
 use network::quotas::{Client, Flow, Meter};
 use network::reply::{Chunks, Reply};
@@ -138,8 +139,7 @@ impl Call {
         broker.quotas.record(&broker.image().quotas, Flow::Produce, quota_usage.client(), bytes, now)
     }
 
-    /// Charges a Fetch to the consumer's quotas, and returns the throttle time. A throttled Fetch's bytes are not
-    /// charged.
+    /// Charges a Fetch to the client's quotas and returns the throttle time. Its bytes are refunded if throttled.
     pub(super) fn fetch_throttle(&self, bytes: impl FnOnce() -> u64) -> Duration {
         let Some(quota_usage) = &self.quota_usage else { return Duration::ZERO };
         let (broker, bytes) = (&self.broker, bytes() as f64);

@@ -3,14 +3,13 @@ use broker::group_coordinator::OFFSETS_TOPIC;
 use broker::permissions::{self, On};
 use coordinator::share_state::ShareKey;
 use metadata::{Image, SHARE_GROUP_STATE_TOPIC, TRANSACTION_STATE_TOPIC};
-use network::connection::RequestResult;
 use protocol::ErrorCode;
 use protocol::find_coordinator_request::FindCoordinatorRequestView;
 use protocol::find_coordinator_response::{Coordinator, FindCoordinatorResponse};
 use record::BrokerId;
 
 use super::auto_topic_creation;
-use super::call::Call;
+use super::call::{Call, RequestResult};
 
 /// Kafka's default error message for INVALID_REQUEST.
 pub const MALFORMED: &str = "This most likely occurs because of a request being malformed by the client library or the \

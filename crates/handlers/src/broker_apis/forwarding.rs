@@ -21,8 +21,7 @@ pub async fn handle(call: Call) -> RequestResult {
     }
 }
 
-/// Returns the controller's response to the client, with the larger of the controller's and this broker's throttle
-/// time.
+/// Relays the controller's response, with the larger of the controller's and this broker's throttle time.
 fn answer(call: &Call, answered: ControllerResponse) -> RequestResult {
     let ControllerResponse { mut frame, throttle, errors } = answered;
     call.broker.error_counts.count_codes(call.api_index.into(), errors);

@@ -1,12 +1,9 @@
 //! Handles DescribeAcls, CreateAcls and DeleteAcls on a controller.
-use broker::channels::local_controller::ControllerResult;
 use broker::permissions::{self, On};
 use protocol::ErrorCode;
-use protocol::create_acls_request::CreateAclsRequest;
-use protocol::delete_acls_request::DeleteAclsRequest;
 use protocol::describe_acls_request::DescribeAclsRequestView;
 
-use super::call::ControllerCall;
+use super::call::{ControllerCall, ControllerResult};
 use crate::broker_apis::security::acls::{described, refused};
 
 pub async fn describe(call: ControllerCall) -> ControllerResult {
@@ -18,12 +15,12 @@ pub async fn describe(call: ControllerCall) -> ControllerResult {
 }
 
 pub async fn create(call: ControllerCall) -> ControllerResult {
-    let request: CreateAclsRequest = call.message()?;
+    let request = call.message()?;
     call.reply(&acl_controller(&call).create_acls(request).await)
 }
 
 pub async fn delete(call: ControllerCall) -> ControllerResult {
-    let request: DeleteAclsRequest = call.message()?;
+    let request = call.message()?;
     call.reply(&acl_controller(&call).delete_acls(request).await)
 }
 

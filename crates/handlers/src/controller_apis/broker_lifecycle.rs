@@ -1,13 +1,8 @@
 //! Handles brokers' requests to the controller: registration, heartbeats, directory assignments and producer id blocks.
-use broker::channels::local_controller::ControllerResult;
 use controller::OldProcess;
-use protocol::allocate_producer_ids_request::AllocateProducerIdsRequest;
-use protocol::assign_replicas_to_dirs_request::AssignReplicasToDirsRequest;
-use protocol::broker_heartbeat_request::BrokerHeartbeatRequest;
 use protocol::broker_registration_request::BrokerRegistrationRequest;
-use protocol::unregister_broker_request::UnregisterBrokerRequest;
 
-use super::call::ControllerCall;
+use super::call::{ControllerCall, ControllerResult};
 
 pub async fn register(call: ControllerCall) -> ControllerResult {
     let request: BrokerRegistrationRequest = call.message()?;
@@ -19,21 +14,21 @@ pub async fn register(call: ControllerCall) -> ControllerResult {
 }
 
 pub async fn heartbeat(call: ControllerCall) -> ControllerResult {
-    let request: BrokerHeartbeatRequest = call.message()?;
+    let request = call.message()?;
     call.reply(&call.controller().broker_heartbeat(request).await)
 }
 
 pub async fn unregister(call: ControllerCall) -> ControllerResult {
-    let request: UnregisterBrokerRequest = call.message()?;
+    let request = call.message()?;
     call.reply(&call.controller().unregister_broker(request).await)
 }
 
 pub async fn allocate_producer_ids(call: ControllerCall) -> ControllerResult {
-    let request: AllocateProducerIdsRequest = call.message()?;
+    let request = call.message()?;
     call.reply(&call.controller().allocate_producer_ids(request).await)
 }
 
 pub async fn assign_replicas_to_dirs(call: ControllerCall) -> ControllerResult {
-    let request: AssignReplicasToDirsRequest = call.message()?;
+    let request = call.message()?;
     call.reply(&call.controller().assign_replicas_to_dirs(request).await)
 }

@@ -4,7 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker::authorizer::Authorizer;
-use broker::channels::local_controller::{ControllerResponse, ControllerResult};
+use broker::channels::local_controller::ControllerResponse;
+pub use broker::channels::local_controller::ControllerResult;
 use broker::loggers::Loggers;
 use broker::peer::Requester;
 use bytes::Bytes;

@@ -1,31 +1,27 @@
 //! Handles UpdateFeatures, DescribeCluster, and the registration and removal of controllers.
-use broker::channels::local_controller::ControllerResult;
 use broker::permissions::{self, On};
 use metadata::Image;
 use protocol::ErrorCode;
-use protocol::controller_registration_request::ControllerRegistrationRequest;
 use protocol::describe_cluster_request::DescribeClusterRequestView;
 use protocol::describe_cluster_response::{DescribeClusterBroker, DescribeClusterResponse};
-use protocol::unregister_controller_request::UnregisterControllerRequest;
-use protocol::update_features_request::UpdateFeaturesRequest;
 
-use super::call::ControllerCall;
+use super::call::{ControllerCall, ControllerResult};
 
 /// The code of the controller endpoint type in DescribeCluster, the only one that a controller serves.
 const CONTROLLERS: i8 = 2;
 
 pub async fn update_features(call: ControllerCall) -> ControllerResult {
-    let request: UpdateFeaturesRequest = call.message()?;
+    let request = call.message()?;
     call.reply(&call.controller().update_features(request, call.version).await)
 }
 
 pub async fn register_controller(call: ControllerCall) -> ControllerResult {
-    let request: ControllerRegistrationRequest = call.message()?;
+    let request = call.message()?;
     call.reply(&call.controller().register_controller(request).await)
 }
 
 pub async fn unregister_controller(call: ControllerCall) -> ControllerResult {
-    let request: UnregisterControllerRequest = call.message()?;
+    let request = call.message()?;
     call.reply(&call.controller().unregister_controller(request).await)
 }
 
@@ -33,11 +29,8 @@ pub async fn unregister_controller(call: ControllerCall) -> ControllerResult {
 pub async fn describe(call: ControllerCall) -> ControllerResult {
     let request: DescribeClusterRequestView<'_> = call.request()?;
     if let Err(error) = call.check(On::Cluster) {
-        return call.reply(&DescribeClusterResponse {
-            error_code: error.code(),
-            error_message: Some(permissions::message(error).to_owned()),
-            ..Default::default()
-        });
+        let (error_code, error_message) = (error.code(), Some(permissions::message(error).to_owned()));
+        return call.reply(&DescribeClusterResponse { error_code, error_message, ..Default::default() });
     }
     if request.endpoint_type != CONTROLLERS {
         return call.reply(&DescribeClusterResponse {
@@ -61,11 +54,10 @@ pub async fn describe(call: ControllerCall) -> ControllerResult {
 }
 
 fn controllers(image: &Image, listener: &str) -> Vec<DescribeClusterBroker> {
-    let controller = |(id, controller): (record::BrokerId, &std::sync::Arc<_>)| {
-        let controller: &protocol::register_controller_record::RegisterControllerRecord = controller;
+    let described = image.controllers.iter().filter_map(|(id, controller)| {
         let endpoint = controller.end_points.iter().find(|endpoint| endpoint.name == listener)?;
         let (host, port) = (endpoint.host.clone(), endpoint.port.into());
         Some(DescribeClusterBroker { broker_id: id.0, host, port, ..Default::default() })
-    };
-    image.controllers.iter().filter_map(controller).collect()
+    });
+    described.collect()
 }

@@ -1,7 +1,6 @@
 //! Handles AlterConfigs and IncrementalAlterConfigs on a controller.
 use std::collections::BTreeMap;
 
-use broker::channels::local_controller::ControllerResult;
 use broker::permissions::{self, On};
 use controller::Sender;
 use metadata::Resource;
@@ -11,7 +10,7 @@ use protocol::alter_configs_response::AlterConfigsResourceResponse as LegacyResp
 use protocol::incremental_alter_configs_request::IncrementalAlterConfigsRequest;
 use protocol::incremental_alter_configs_response::{AlterConfigsResourceResponse, IncrementalAlterConfigsResponse};
 
-use super::call::ControllerCall;
+use super::call::{ControllerCall, ControllerResult};
 use crate::broker_apis::cluster::broker_loggers;
 
 pub async fn alter(call: ControllerCall) -> ControllerResult {

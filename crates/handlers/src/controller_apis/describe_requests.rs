@@ -1,9 +1,8 @@
 //! Handles DescribeConfigs, DescribeUserScramCredentials and DescribeDelegationToken for tools that use
 //! `--bootstrap-controller`. Any controller responds from its own metadata image, as a broker does.
-use broker::channels::local_controller::ControllerResult;
 use broker::permissions::On;
 
-use super::call::ControllerCall;
+use super::call::{ControllerCall, ControllerResult};
 use crate::broker_apis::cluster::configs::ConfigSources;
 use crate::broker_apis::security::{delegation_tokens, scram_credentials};
 

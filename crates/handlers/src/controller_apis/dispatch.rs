@@ -86,7 +86,7 @@ impl LocalController for ControllerNode {
         let answered_at = parsed.answered_at(&served.versions);
         let body_at = frame.len() - body.len();
         let change = self.audit.as_ref().filter(|_| !requester.is_local()).and_then(|audit| {
-            let subjects = changes_at_controller(api_key, version, body)?;
+            let subjects = changes_at_controller(&parsed)?;
             Some(PendingChange::new(audit, &requester.principal, requester.address, api_key, subjects))
         });
         let call = ControllerCall { node: self, requester, api_key, version, correlation_id, frame, body_at };

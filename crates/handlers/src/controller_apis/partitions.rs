@@ -1,11 +1,7 @@
 //! Handles ElectLeaders, AlterPartition and the partition reassignment APIs on a controller.
-use broker::channels::local_controller::ControllerResult;
-use protocol::alter_partition_reassignments_request::AlterPartitionReassignmentsRequest;
 use protocol::alter_partition_request::{AlterPartitionRequest, BrokerState};
-use protocol::elect_leaders_request::ElectLeadersRequest;
-use protocol::list_partition_reassignments_request::ListPartitionReassignmentsRequest;
 
-use super::call::ControllerCall;
+use super::call::{ControllerCall, ControllerResult};
 
 /// The first ElectLeaders version that has a top-level error code.
 const ELECTION_ERROR_SINCE: i16 = 1;
@@ -13,7 +9,7 @@ const ELECTION_ERROR_SINCE: i16 = 1;
 const EPOCHS_SINCE: i16 = 3;
 
 pub async fn elect_leaders(call: ControllerCall) -> ControllerResult {
-    let request: ElectLeadersRequest = call.message()?;
+    let request = call.message()?;
     let mut response = call.controller().elect_leaders(request).await;
     if call.version < ELECTION_ERROR_SINCE {
         response.error_code = 0;
@@ -22,12 +18,12 @@ pub async fn elect_leaders(call: ControllerCall) -> ControllerResult {
 }
 
 pub async fn reassign(call: ControllerCall) -> ControllerResult {
-    let request: AlterPartitionReassignmentsRequest = call.message()?;
+    let request = call.message()?;
     call.reply(&call.controller().reassign_partitions(request).await)
 }
 
 pub async fn list_reassignments(call: ControllerCall) -> ControllerResult {
-    let request: ListPartitionReassignmentsRequest = call.message()?;
+    let request = call.message()?;
     call.reply(&call.controller().list_partition_reassignments(request).await)
 }
 

@@ -2,20 +2,16 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
-use broker::channels::local_controller::ControllerResult;
 use broker::permissions::On;
 use metadata::QuotaEntity;
 use protocol::ErrorCode;
 use protocol::alter_client_quotas_request::AlterClientQuotasRequest;
-use protocol::alter_user_scram_credentials_request::AlterUserScramCredentialsRequest;
 use protocol::create_delegation_token_request::CreateDelegationTokenRequest;
 use protocol::create_delegation_token_response::CreateDelegationTokenResponse;
-use protocol::expire_delegation_token_request::ExpireDelegationTokenRequest;
 use protocol::expire_delegation_token_response::ExpireDelegationTokenResponse;
-use protocol::renew_delegation_token_request::RenewDelegationTokenRequest;
 use protocol::renew_delegation_token_response::RenewDelegationTokenResponse;
 
-use super::call::ControllerCall;
+use super::call::{ControllerCall, ControllerResult};
 
 /// An IP quota may name a host. At most this many hosts are resolved per request, and the rest count as unknown.
 const HOSTS_MAX: usize = 100;
@@ -46,7 +42,7 @@ async fn unresolved(call: &ControllerCall, request: &AlterClientQuotasRequest) -
 }
 
 pub async fn alter_scram_credentials(call: ControllerCall) -> ControllerResult {
-    let request: AlterUserScramCredentialsRequest = call.message()?;
+    let request = call.message()?;
     call.reply(&call.controller().alter_user_scram_credentials(request).await)
 }
 
@@ -73,7 +69,7 @@ pub async fn create_delegation_token(call: ControllerCall) -> ControllerResult {
 }
 
 pub async fn renew_delegation_token(call: ControllerCall) -> ControllerResult {
-    let request: RenewDelegationTokenRequest = call.message()?;
+    let request = call.message()?;
     call.reply(&match call.requester.may_have_tokens() {
         false => {
             RenewDelegationTokenResponse { error_code: TOKEN_REFUSED, expiry_timestamp_ms: -1, ..Default::default() }
@@ -83,7 +79,7 @@ pub async fn renew_delegation_token(call: ControllerCall) -> ControllerResult {
 }
 
 pub async fn expire_delegation_token(call: ControllerCall) -> ControllerResult {
-    let request: ExpireDelegationTokenRequest = call.message()?;
+    let request = call.message()?;
     call.reply(&match call.requester.may_have_tokens() {
         false => {
             ExpireDelegationTokenResponse { error_code: TOKEN_REFUSED, expiry_timestamp_ms: -1, ..Default::default() }

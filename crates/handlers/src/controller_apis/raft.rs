@@ -1,5 +1,4 @@
 //! Authorizes the KRaft requests (votes, log and snapshot fetches, voter changes) and passes them to the quorum.
-use broker::channels::local_controller::ControllerResult;
 use broker::permissions::{self, On};
 use protocol::add_raft_voter_response::AddRaftVoterResponse;
 use protocol::begin_quorum_epoch_response::BeginQuorumEpochResponse;
@@ -12,7 +11,7 @@ use protocol::update_raft_voter_response::UpdateRaftVoterResponse;
 use protocol::vote_response::VoteResponse;
 use quorum::kraft::Through;
 
-use super::call::ControllerCall;
+use super::call::{ControllerCall, ControllerResult};
 
 /// Returns the request's listener and version, which determine the leader endpoint in the response.
 fn through(call: &ControllerCall) -> Through<'_> {

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::channels::local_controller::ControllerResult;
 use broker::permissions::{self, On};
 use controller::{Allowance, Handle};
 use metadata::Operation;
@@ -19,7 +18,7 @@ use protocol::delete_topics_response::DeletableTopicResult;
 use protocol::{ErrorCode, Message, Uuid, View};
 use record::TopicId;
 
-use super::call::ControllerCall;
+use super::call::{ControllerCall, ControllerResult};
 
 /// Clients before this version do not know TOPIC_DELETION_DISABLED.
 const DELETE_DISABLED_SINCE: i16 = 3;

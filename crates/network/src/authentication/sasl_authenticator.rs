@@ -1,6 +1,5 @@
 //! The state machine of SASL authentication, like Kafka's `SaslServerAuthenticator`: an optional ApiVersions, then
-//! SaslHandshake, then the mechanism's messages in SaslAuthenticate requests or, after handshake version 0, as raw
-//! tokens.
+//! SaslHandshake, then the mechanism's messages in SaslAuthenticate requests (raw after handshake version 0).
 use env::Instant;
 use protocol::api_versions_response::ApiVersionsResponse;
 use protocol::metadata_request::MetadataRequestView;
@@ -66,12 +65,8 @@ impl NextAction {
 
 impl SaslAuthenticator {
     pub fn first() -> Self {
-        Self {
-            state: SaslState::AwaitsHandshake { has_api_versions: false },
-            mechanism: None,
-            principal: None,
-            attempt: Attempt::default(),
-        }
+        let state = SaslState::AwaitsHandshake { has_api_versions: false };
+        Self { state, mechanism: None, principal: None, attempt: Attempt::default() }
     }
 
     /// Starts the re-authentication of a client that has authenticated with this mechanism and principal.
@@ -195,16 +190,10 @@ impl SaslAuthenticator {
             }
             Step::Proven { answer: bytes, proven } => {
                 let (lifetime_ms, ends) = sasl.lifetime(exchange.mechanism(), &proven);
-                let response = SaslAuthenticateResponse {
-                    auth_bytes: bytes.into(),
-                    // SaslAuthenticate version 0 has no session lifetime field.
-                    session_lifetime_ms: if request.is_some_and(|request| request.api_version > 0) {
-                        lifetime_ms
-                    } else {
-                        0
-                    },
-                    ..Default::default()
-                };
+                // SaslAuthenticate version 0 has no session lifetime field.
+                let has_lifetime = request.is_some_and(|request| request.api_version > 0);
+                let (auth_bytes, session_lifetime_ms) = (bytes.into(), if has_lifetime { lifetime_ms } else { 0 });
+                let response = SaslAuthenticateResponse { auth_bytes, session_lifetime_ms, ..Default::default() };
                 answer(response).map_or_else(unwritten, |answer| NextAction::Proven { answer, proven, ends })
             }
             Step::Failed(text) => {
@@ -219,8 +208,7 @@ impl SaslAuthenticator {
     }
 }
 
-/// Builds an ILLEGAL_SASL_STATE response to an unexpected request. Only ApiVersions and Metadata get one, because those
-/// are what clients send first.
+/// Builds an ILLEGAL_SASL_STATE response. Only ApiVersions and Metadata, which clients send first, get one.
 fn illegal_state(request: &RequestFrame<'_>) -> Option<Reply> {
     let error_code = ErrorCode::IllegalSaslState.code();
     if !request.api_key.stable_versions().contains(&request.api_version) {

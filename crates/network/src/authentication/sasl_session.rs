@@ -1,5 +1,4 @@
-//! The SASL session of an authenticated connection. It checks each request for session expiry, and handles
-//! re-authentication (KIP-368).
+//! The SASL session of an authenticated connection: session expiry and re-authentication (KIP-368).
 use std::sync::Arc;
 use std::time::Duration;
 

@@ -1,6 +1,5 @@
 //! Tests one connection over in-memory streams. The first byte of a request selects its behaviour: `p` is a Produce
-//! that waits until it is released, `q` is a normal request, `x` closes, `s` has no response, `t` is throttled for 10
-//! s.
+//! that waits to be released, `q` is ordinary, `x` closes, `s` has no response, `t` is throttled for 10 s.
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
@@ -206,7 +205,7 @@ async fn settle() {
     }
 }
 
-fn run(test: impl Future<Output = ()>) {
+pub(crate) fn run(test: impl Future<Output = ()>) {
     tokio::runtime::Builder::new_current_thread().build().expect("a runtime").block_on(test);
 }
 

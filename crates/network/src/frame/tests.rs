@@ -1,38 +1,18 @@
 //! Tests reading frames from an in-memory stream, and how much memory a false length prefix can claim.
-use env::{BoxFuture, Instant};
 use tokio::io::{AsyncWriteExt, DuplexStream};
 
 use super::*;
-
-struct StoppedClock;
-
-impl Clock for StoppedClock {
-    fn now(&self) -> Instant {
-        Instant(0)
-    }
-
-    fn wall_ms(&self) -> i64 {
-        0
-    }
-
-    fn sleep_until(&self, _: Instant) -> BoxFuture<()> {
-        Box::pin(std::future::pending())
-    }
-}
+use crate::connection::tests::{ManualClock, run};
 
 fn reader(frame_bytes_max: usize) -> (DuplexStream, FrameReader) {
     let (client, server) = tokio::io::duplex(64 * 1024);
     let memory = RequestMemory::new(1024 * 1024);
-    (client, FrameReader::new(Box::new(server), memory, Arc::new(StoppedClock), frame_bytes_max))
-}
-
-fn block_on<T>(future: impl Future<Output = T>) -> T {
-    tokio::runtime::Builder::new_current_thread().build().expect("a runtime").block_on(future)
+    (client, FrameReader::new(Box::new(server), memory, Arc::new(ManualClock::default()), frame_bytes_max))
 }
 
 #[test]
 fn frames_are_reassembled_however_they_were_split() {
-    block_on(async {
+    run(async {
         let (mut client, mut reader) = reader(100);
         for byte in [0, 0, 0, 3, b'a', b'b', b'c', 0, 0, 0, 0, 0, 0, 0, 1] {
             client.write_all(&[byte]).await.expect("the stream has capacity");
@@ -50,7 +30,7 @@ fn frames_are_reassembled_however_they_were_split() {
 
 #[test]
 fn a_length_that_is_negative_or_too_large_ends_the_connection() {
-    block_on(async {
+    run(async {
         for length in [-1, i32::MIN, 101, i32::MAX] {
             let (mut client, mut reader) = reader(100);
             client.write_all(&length.to_be_bytes()).await.expect("the stream has capacity");
@@ -61,7 +41,7 @@ fn a_length_that_is_negative_or_too_large_ends_the_connection() {
 
 #[test]
 fn a_lying_length_allocates_only_for_what_has_come() {
-    block_on(async {
+    run(async {
         let (mut client, mut reader) = reader(100 * 1024 * 1024);
         client.write_all(&(100 * 1024 * 1024_i32).to_be_bytes()).await.expect("the stream has capacity");
         client.write_all(&[7; 1000]).await.expect("the stream has capacity");
@@ -73,7 +53,7 @@ fn a_lying_length_allocates_only_for_what_has_come() {
 
 #[test]
 fn a_length_is_believed_up_to_what_the_last_frame_brought() {
-    block_on(async {
+    run(async {
         let (mut client, mut reader) = reader(100 * 1024 * 1024);
         let body = vec![7; 40_000];
         client.write_all(&40_000_i32.to_be_bytes()).await.expect("the stream has capacity");
@@ -89,7 +69,7 @@ fn a_length_is_believed_up_to_what_the_last_frame_brought() {
 
 #[test]
 fn a_large_frame_is_charged_until_it_has_been_served() {
-    block_on(async {
+    run(async {
         let (mut client, mut reader) = reader(1024 * 1024);
         let memory = reader.memory.clone();
         let body = vec![7; 200 * 1024];

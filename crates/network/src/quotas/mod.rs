@@ -25,18 +25,8 @@ pub enum Flow {
 }
 
 impl Flow {
-    fn kind(self) -> QuotaKind {
-        match self {
-            Flow::Fetch => QuotaKind::Fetch,
-            Flow::Produce => QuotaKind::Produce,
-        }
-    }
-
     fn key(self) -> &'static str {
-        match self {
-            Flow::Fetch => "consumer_byte_rate",
-            Flow::Produce => "producer_byte_rate",
-        }
+        if self == Flow::Fetch { "consumer_byte_rate" } else { "producer_byte_rate" }
     }
 }
 
@@ -128,10 +118,9 @@ impl Quotas {
         bytes: f64,
         now: Instant,
     ) -> Duration {
-        match find(quotas, flow.key(), client) {
-            Some(quota) => self.count_throttle(flow.kind(), self.record_rate(self.of_flow(flow), quota, bytes, now)),
-            None => Duration::ZERO,
-        }
+        let Some(quota) = find(quotas, flow.key(), client) else { return Duration::ZERO };
+        let kind = if flow == Flow::Fetch { QuotaKind::Fetch } else { QuotaKind::Produce };
+        self.count_throttle(kind, self.record_rate(self.of_flow(flow), quota, bytes, now))
     }
 
     /// Subtracts bytes that were recorded but are not sent, because the fetch is throttled.

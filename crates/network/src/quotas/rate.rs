@@ -144,8 +144,7 @@ mod tests {
         rate.record(30_000.0, at(100), WINDOWS);
         // 60,000 in 10.1 s is 5,940.6 per second, so the throttle time is 940.6 / 5,000 of 10.1 s.
         assert_eq!(rate.throttle(5000.0, at(100), WINDOWS), Duration::from_millis(1900));
-        // The samples are still in the window when the throttle time ends, so the client is throttled again, as in
-        // Kafka.
+        // The samples have not expired after the throttle time, so the client is throttled again, as in Kafka.
         assert_eq!(rate.throttle(5000.0, at(2000), WINDOWS), Duration::from_secs(2));
         assert_eq!(rate.throttle(5000.0, at(11_100), WINDOWS), Duration::ZERO);
     }

@@ -2,37 +2,11 @@
 use std::pin::pin;
 use std::task::{Context, Poll, Waker};
 
-use env::BoxFuture;
-
 use super::*;
+use crate::connection::tests::ManualClock;
 
 fn poll<T>(future: std::pin::Pin<&mut impl Future<Output = T>>) -> Poll<T> {
     future.poll(&mut Context::from_waker(Waker::noop()))
-}
-
-/// A manually advanced clock. It wakes no task, because these tests poll their futures directly.
-#[derive(Clone, Default)]
-struct ManualClock(Arc<AtomicU64>);
-
-impl ManualClock {
-    fn pass(&self, span: Duration) {
-        self.0.fetch_add(span.as_nanos() as u64, Ordering::Relaxed);
-    }
-}
-
-impl Clock for ManualClock {
-    fn now(&self) -> Instant {
-        Instant(self.0.load(Ordering::Relaxed))
-    }
-
-    fn wall_ms(&self) -> i64 {
-        0
-    }
-
-    fn sleep_until(&self, then: Instant) -> BoxFuture<()> {
-        let clock = self.clone();
-        Box::pin(std::future::poll_fn(move |_| if clock.now() >= then { Poll::Ready(()) } else { Poll::Pending }))
-    }
 }
 
 #[test]
@@ -74,13 +48,13 @@ fn the_slowest_frame_is_evicted() {
     for dribbler in &mut dribblers {
         assert_eq!(poll(pin!(dribbler.add(60, &clock))), Poll::Ready(Ok(())), "the second goes beyond the budget");
     }
-    clock.pass(Duration::from_secs(10));
+    clock.advance(Duration::from_secs(10));
     let mut honest = memory.begin(clock.now());
     let mut more = pin!(honest.add(50, &clock));
     assert_eq!(poll(more.as_mut()), Poll::Pending);
     let [first, second] = dribblers;
     assert!(!first.receiving.is_evicted() && !second.receiving.is_evicted(), "others may be served in a moment");
-    clock.pass(EVICTION_DELAY);
+    clock.advance(EVICTION_DELAY);
     assert_eq!(poll(more.as_mut()), Poll::Pending);
     assert_eq!(poll(pin!(first.evicted())), Poll::Ready(()));
     assert!(!second.receiving.is_evicted(), "one at a time");
@@ -96,13 +70,13 @@ fn waiting_and_complete_frames_are_not_evicted() {
     served.received();
     assert_eq!(poll(pin!(waiting.add(30, &clock))), Poll::Ready(Ok(())));
     assert_eq!(poll(pin!(beyond.add(20, &clock))), Poll::Ready(Ok(())));
-    clock.pass(Duration::from_millis(1));
+    clock.advance(Duration::from_millis(1));
     {
         let (mut of_waiting, mut of_next) = (pin!(waiting.add(30, &clock)), pin!(next.add(20, &clock)));
         for _ in 0..3 {
             assert_eq!(poll(of_waiting.as_mut()), Poll::Pending);
             assert_eq!(poll(of_next.as_mut()), Poll::Pending);
-            clock.pass(EVICTION_DELAY / 2);
+            clock.advance(EVICTION_DELAY / 2);
         }
     }
     assert!(!served.receiving.is_evicted() && !waiting.receiving.is_evicted() && !next.receiving.is_evicted());

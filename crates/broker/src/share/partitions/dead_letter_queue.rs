@@ -9,13 +9,14 @@ use controller::Handle;
 use coordinator::share_partition::{Cause, DeadLetters};
 use env::Env;
 use metadata::{Image, Resource, Topic};
-use protocol::create_topics_request::{CreatableTopic, CreatableTopicConfig, CreateTopicsRequest};
+use protocol::create_topics_request::CreateTopicsRequest;
 use protocol::produce_request::{PartitionProduceData, ProduceRequest, TopicProduceData};
 use protocol::{ErrorCode, Records, Uuid};
 use record::{BatchBuilder, BrokerId, Compression, Offset, Timestamp};
 
 use super::dead_letter_payloads::OriginalRecords;
 use super::share_partition::LeaderSharePartition;
+use crate::auto_topic_creation::creatable_topic;
 use crate::channels::broker_channel::{BrokerChannel, Purpose};
 use crate::channels::controller_channel::ControllerChannel;
 use crate::peer::Requester;
@@ -137,21 +138,8 @@ impl DeadLetterQueue {
     }
 
     async fn create(&self, name: &str) -> Result<(), DeadLetterError> {
-        let config = |name: &str, value: &str| CreatableTopicConfig {
-            name: name.to_owned(),
-            value: Some(value.to_owned()),
-            ..Default::default()
-        };
-        let topic = CreatableTopic {
-            name: name.to_owned(),
-            num_partitions: -1,
-            replication_factor: -1,
-            configs: vec![
-                config("errors.deadletterqueue.group.enable", "true"),
-                config("message.timestamp.type", "CreateTime"),
-            ],
-            ..Default::default()
-        };
+        let configs = [("errors.deadletterqueue.group.enable", "true"), ("message.timestamp.type", "CreateTime")];
+        let topic = creatable_topic(name, -1, -1, &configs.map(|(key, value)| (key, value.to_owned())));
         let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: TIMEOUT_MS, ..Default::default() };
         let answer = self.controller_channel.submit(&request, CREATE_TOPICS, None, &Requester::local()).await;
         let (response, _) = answer.map_err(|_| DeadLetterError::Retriable)?;

@@ -1,5 +1,4 @@
-//! The record batches that were read from the log for a share fetch. A member receives whole batches, together with the
-//! offset ranges in them that it has acquired.
+//! The record batches read for a share fetch. A member receives whole batches, and the offsets it has acquired in them.
 use std::collections::BTreeSet;
 use std::ops::Range;
 

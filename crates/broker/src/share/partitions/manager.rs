@@ -138,28 +138,17 @@ impl SharePartitions {
             let partition = partition.filter(|partition| partition.leader == Some(self.0.node_id));
             partition.is_some_and(|partition| led.has_led_until(partition.leader_epoch))
         };
-        let mut lost = Vec::new();
-        self.0.led.lock().retain(|key, led| {
-            let stays = is_led(key, led) && !led.partition.is_offline();
-            if !stays {
-                lost.push(led.clone());
-            }
-            stays
-        });
-        lost.iter().for_each(|led| led.fence());
+        self.fence_unless(|key, led| is_led(key, led) && !led.partition.is_offline());
     }
 
     /// Drops all share partitions of a group that no longer has a share session on this broker.
     pub fn group_left(&self, group_id: &str) {
-        let mut left = Vec::new();
-        self.0.led.lock().retain(|key, led| {
-            let stays = *key.group_id != *group_id;
-            if !stays {
-                left.push(led.clone());
-            }
-            stays
-        });
-        left.iter().for_each(|led| led.fence());
+        self.fence_unless(|key, _| *key.group_id != *group_id);
+    }
+
+    fn fence_unless(&self, stays: impl Fn(&SharePartitionKey, &LeaderSharePartition) -> bool) {
+        let dropped: Vec<_> = self.0.led.lock().extract_if(.., |key, led| !stays(key, led)).collect();
+        dropped.iter().for_each(|(_, led)| led.fence());
     }
 
     /// Applies a member's acknowledgements for one partition atomically.

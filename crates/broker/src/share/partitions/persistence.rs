@@ -1,10 +1,15 @@
 //! Persists the state changes of a share partition, and maps the share coordinator's errors to those for clients.
 use coordinator::share_partition::{StateBatch, Write};
-use protocol::ErrorCode;
+use coordinator::share_state::ShareKey;
+use protocol::{ErrorCode, Uuid};
 use record::Offset;
 
 use super::share_partition::LeaderSharePartition;
 use crate::share::persister::{self, SharePersister, WriteState};
+
+pub fn key_of(led: &LeaderSharePartition) -> ShareKey {
+    persister::share_key(&led.key.group_id, (Uuid(led.key.topic.0), led.key.partition))
+}
 
 pub async fn write(persister: &SharePersister, led: &LeaderSharePartition, write: &Write) -> Result<(), ErrorCode> {
     let state = WriteState {
@@ -14,7 +19,7 @@ pub async fn write(persister: &SharePersister, led: &LeaderSharePartition, write
         delivery_complete_count: write.delivery_complete_count,
         batches: write.batches.iter().map(to_write).collect(),
     };
-    persister.write(&led.key.group_id, led.key.topic, led.key.partition, state).await.map_err(client_error)
+    persister.write(key_of(led), state).await.map_err(client_error)
 }
 
 fn to_write(batch: &StateBatch) -> persister::StateBatch {

@@ -1,5 +1,4 @@
-//! Loads a share partition from the share coordinator. Without a stored start offset, `share.auto.offset.reset`
-//! applies.
+//! Loads a share partition's state from the share coordinator, and applies `share.auto.offset.reset` if needed.
 use controller::Handle;
 use coordinator::share_partition::{RecordState, SharePartition, StateBatch};
 use env::Env;
@@ -18,8 +17,8 @@ pub async fn load(
     persister: &SharePersister,
     led: &LeaderSharePartition,
 ) -> Result<SharePartition, ErrorCode> {
-    let state = persister.read(&led.key.group_id, led.key.topic, led.key.partition, led.leader_epoch.0);
-    let state = state.await.map_err(persistence::client_error)?;
+    let state =
+        persister.read(persistence::key_of(led), led.leader_epoch.0).await.map_err(persistence::client_error)?;
     let start = match state.start_offset {
         Some(start) => start,
         None => {

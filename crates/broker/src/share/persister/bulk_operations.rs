@@ -3,9 +3,8 @@ use std::collections::BTreeMap;
 
 use coordinator::group::{Initialization, SharePartitions};
 use protocol::{ErrorCode, Uuid};
-use record::TopicId;
 
-use super::SharePersister;
+use super::{SharePersister, share_key};
 use crate::futures::{BoxedFuture, join_all};
 
 const AT_ONCE: usize = 1000;
@@ -30,17 +29,14 @@ impl SharePersister {
     /// Initializes the share state of all these partitions, and returns those that failed.
     pub async fn initialize_all(&self, initialization: &Initialization) -> PerPartition<ErrorCode> {
         let Initialization { group_id, state_epoch, partitions } = initialization;
-        let initialize = |partition: (Uuid, i32)| {
-            let (topic_id, index) = partition;
-            self.initialize(group_id, TopicId(topic_id.0), index, *state_epoch, partitions[&partition])
-        };
+        let initialize = |id| self.initialize(share_key(group_id, id), *state_epoch, partitions[&id]);
         failed(self.each(partitions.keys().copied().collect(), initialize).await)
     }
 
     /// Deletes the share state of all these partitions, and returns those that failed.
     pub async fn delete_all(&self, group_id: &str, partitions: &SharePartitions) -> PerPartition<ErrorCode> {
         let all = partitions.iter().flat_map(|(topic_id, indexes)| indexes.iter().map(|index| (*topic_id, *index)));
-        let delete = |(topic_id, index): (Uuid, i32)| self.delete(group_id, TopicId(topic_id.0), index);
+        let delete = |id| self.delete(share_key(group_id, id));
         failed(self.each(all.collect(), delete).await)
     }
 }

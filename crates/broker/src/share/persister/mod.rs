@@ -60,57 +60,42 @@ impl SharePersister {
     }
 
     /// Reads the state of a share partition. The coordinator then rejects writes from earlier leader epochs.
-    pub async fn read(
-        &self,
-        group_id: &str,
-        topic: TopicId,
-        partition: i32,
-        leader_epoch: i32,
-    ) -> Result<ReadState, ErrorCode> {
-        let answer = self.submit(group_id, topic, partition, Operation::Read { leader_epoch }).await;
+    pub async fn read(&self, share: ShareKey, leader_epoch: i32) -> Result<ReadState, ErrorCode> {
+        let answer = self.submit(share, Operation::Read { leader_epoch }).await;
         answer.into_read().map_err(ShareStateError::error_code)
     }
 
     /// Writes the state and waits until it is committed. FENCED_LEADER_EPOCH and FENCED_STATE_EPOCH mean that the
     /// caller's state is stale, because leadership has moved or the share partition was initialized again.
-    pub async fn write(
-        &self,
-        group_id: &str,
-        topic: TopicId,
-        partition: i32,
-        state: WriteState,
-    ) -> Result<(), ErrorCode> {
-        let answer = self.submit(group_id, topic, partition, Operation::Write(state)).await;
+    pub async fn write(&self, share: ShareKey, state: WriteState) -> Result<(), ErrorCode> {
+        let answer = self.submit(share, Operation::Write(state)).await;
         answer.into_done().map_err(ShareStateError::error_code)
     }
 
     /// Resets a share partition to this start offset. With `None`, the leader chooses one at the first fetch.
     pub async fn initialize(
         &self,
-        group_id: &str,
-        topic: TopicId,
-        partition: i32,
+        share: ShareKey,
         state_epoch: i32,
         start_offset: Option<Offset>,
     ) -> Result<(), ErrorCode> {
         let operation = Operation::Initialize { state_epoch, start_offset };
-        self.submit(group_id, topic, partition, operation).await.into_done().map_err(ShareStateError::error_code)
+        self.submit(share, operation).await.into_done().map_err(ShareStateError::error_code)
     }
 
-    pub async fn delete(&self, group_id: &str, topic: TopicId, partition: i32) -> Result<(), ErrorCode> {
-        let answer = self.submit(group_id, topic, partition, Operation::Delete).await;
+    pub async fn delete(&self, share: ShareKey) -> Result<(), ErrorCode> {
+        let answer = self.submit(share, Operation::Delete).await;
         answer.into_done().map_err(ShareStateError::error_code)
     }
 
     /// Reads the state summary without fencing any leader. If there is no state, its offsets are unknown.
-    pub async fn read_summary(&self, group_id: &str, topic: TopicId, partition: i32) -> Result<Summary, ErrorCode> {
-        let answer = self.submit(group_id, topic, partition, Operation::ReadSummary).await;
+    pub async fn read_summary(&self, share: ShareKey) -> Result<Summary, ErrorCode> {
+        let answer = self.submit(share, Operation::ReadSummary).await;
         answer.into_summary().map_err(ShareStateError::error_code)
     }
 
-    async fn submit(&self, group_id: &str, topic: TopicId, partition: i32, operation: Operation) -> ShareStateAnswer {
+    async fn submit(&self, share: ShareKey, operation: Operation) -> ShareStateAnswer {
         let clock = &*self.context.env.clock;
-        let share = ShareKey { group_id: group_id.into(), topic_id: Uuid(topic.0), partition };
         let mut request = ShareStateRequest { share, is_known: false, operation };
         let give_up_at = clock.now() + RETRY_MAX;
         let mut pause = BACKOFF_MIN;
@@ -162,6 +147,10 @@ impl SharePersister {
             creator.create(&names, None, &Requester::local()).await;
         }
     }
+}
+
+pub fn share_key(group_id: &str, (topic_id, partition): (Uuid, i32)) -> ShareKey {
+    ShareKey { group_id: group_id.into(), topic_id, partition }
 }
 
 /// Whether the topic partition exists in the metadata image.

@@ -74,35 +74,6 @@ fn kind(operation: &Operation) -> OperationKind {
     }
 }
 
-/// Sends one of the five share state requests, which have the same structure but distinct generated types.
-macro_rules! exchange {
-    ($to:expr, $coordinator:expr, $group_id:expr, $requests:expr, $request:ident, $topic:ident,
-     |$asked:ident| $partition:expr, |$result:ident| $answer:expr) => {{
-        let mut topics: BTreeMap<Uuid, Vec<_>> = BTreeMap::new();
-        for $asked in $requests {
-            topics.entry($asked.share.topic_id).or_default().push($partition);
-        }
-        let topic = |(topic_id, partitions)| $topic { topic_id, partitions, ..Default::default() };
-        let request = $request {
-            group_id: $group_id.to_owned(),
-            topics: topics.into_iter().map(topic).collect(),
-            ..Default::default()
-        };
-        let versions = <$request as protocol::Request>::KEY.stable_versions();
-        let response = $to.call($coordinator, Purpose::ShareCoordinators, &request, versions).await;
-        let response = response.inspect_err(|error| {
-            tracing::debug!(coordinator = $coordinator.0, %error, "a request to a share coordinator failed");
-        });
-        let mut answered = PartitionResults::new();
-        for topic in response.ok()?.results {
-            for $result in topic.partitions {
-                answered.insert((topic.topic_id, $result.partition), $answer);
-            }
-        }
-        Some(answered)
-    }};
-}
-
 async fn submit(
     to: &BrokerChannel,
     coordinator: BrokerId,
@@ -110,12 +81,36 @@ async fn submit(
     group_id: &str,
     requests: Vec<&ShareStateRequest>,
 ) -> Option<PartitionResults> {
+    // Sends one of the five share state requests, which have the same structure but distinct generated types.
+    macro_rules! exchange {
+        ($request:ident, $topic:ident, |$asked:ident| $partition:expr, |$result:ident| $answer:expr) => {{
+            let mut topics: BTreeMap<Uuid, Vec<_>> = BTreeMap::new();
+            for $asked in requests {
+                topics.entry($asked.share.topic_id).or_default().push($partition);
+            }
+            let topic = |(topic_id, partitions)| $topic { topic_id, partitions, ..Default::default() };
+            let request = $request {
+                group_id: group_id.to_owned(),
+                topics: topics.into_iter().map(topic).collect(),
+                ..Default::default()
+            };
+            let versions = <$request as protocol::Request>::KEY.stable_versions();
+            let response = to.call(coordinator, Purpose::ShareCoordinators, &request, versions).await;
+            let response = response.inspect_err(|error| {
+                tracing::debug!(coordinator = coordinator.0, %error, "a request to a share coordinator failed");
+            });
+            let mut answered = PartitionResults::new();
+            for topic in response.ok()?.results {
+                for $result in topic.partitions {
+                    answered.insert((topic.topic_id, $result.partition), $answer);
+                }
+            }
+            Some(answered)
+        }};
+    }
+
     match kind {
         OperationKind::Delete => exchange!(
-            to,
-            coordinator,
-            group_id,
-            requests,
             DeleteShareGroupStateRequest,
             DeleteStateData,
             |asked| delete_share_group_state_request::PartitionData {
@@ -125,17 +120,10 @@ async fn submit(
             |result| ShareStateAnswer::Done(outcome(result.error_code))
         ),
         OperationKind::Initialize => exchange!(
-            to,
-            coordinator,
-            group_id,
-            requests,
             InitializeShareGroupStateRequest,
             InitializeStateData,
             |asked| {
-                let (state_epoch, start_offset) = match &asked.operation {
-                    Operation::Initialize { state_epoch, start_offset } => (*state_epoch, *start_offset),
-                    other => panic!("{other:?} is of another kind"),
-                };
+                let Operation::Initialize { state_epoch, start_offset } = asked.operation else { mismatch(asked) };
                 initialize_share_group_state_request::PartitionData {
                     partition: asked.share.partition,
                     state_epoch,
@@ -146,17 +134,10 @@ async fn submit(
             |result| ShareStateAnswer::Done(outcome(result.error_code))
         ),
         OperationKind::Read => exchange!(
-            to,
-            coordinator,
-            group_id,
-            requests,
             ReadShareGroupStateRequest,
             ReadStateData,
             |asked| {
-                let leader_epoch = match &asked.operation {
-                    Operation::Read { leader_epoch } => *leader_epoch,
-                    other => panic!("{other:?} is of another kind"),
-                };
+                let Operation::Read { leader_epoch } = asked.operation else { mismatch(asked) };
                 let partition = asked.share.partition;
                 read_share_group_state_request::PartitionData { partition, leader_epoch, ..Default::default() }
             },
@@ -178,10 +159,6 @@ async fn submit(
             }))
         ),
         OperationKind::ReadSummary => exchange!(
-            to,
-            coordinator,
-            group_id,
-            requests,
             ReadShareGroupStateSummaryRequest,
             ReadStateSummaryData,
             |asked| read_share_group_state_summary_request::PartitionData {
@@ -196,17 +173,10 @@ async fn submit(
             }))
         ),
         OperationKind::Write => exchange!(
-            to,
-            coordinator,
-            group_id,
-            requests,
             WriteShareGroupStateRequest,
             WriteStateData,
             |asked| {
-                let write = match &asked.operation {
-                    Operation::Write(write) => write,
-                    other => panic!("{other:?} is of another kind"),
-                };
+                let Operation::Write(write) = &asked.operation else { mismatch(asked) };
                 let batch = |batch: &StateBatch| write_share_group_state_request::StateBatch {
                     first_offset: batch.first_offset.0,
                     last_offset: batch.last_offset.0,
@@ -227,6 +197,10 @@ async fn submit(
             |result| ShareStateAnswer::Done(outcome(result.error_code))
         ),
     }
+}
+
+fn mismatch(request: &ShareStateRequest) -> ! {
+    panic!("{:?} is of another kind", request.operation)
 }
 
 fn outcome(code: i16) -> Result<(), ShareStateError> {

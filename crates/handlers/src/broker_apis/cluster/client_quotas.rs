@@ -1,12 +1,11 @@
 //! Handles DescribeClientQuotas (KIP-546), with the filter rules of Kafka's `ClientQuotasImage`.
 use broker::permissions::{self, On};
 use metadata::{Limits, QuotaEntity};
-use network::connection::RequestResult;
 use protocol::ErrorCode;
 use protocol::describe_client_quotas_request::{ComponentDataView, DescribeClientQuotasRequestView};
 use protocol::describe_client_quotas_response::{DescribeClientQuotasResponse, EntityData, EntryData, ValueData};
 
-use crate::broker_apis::call::Call;
+use crate::broker_apis::call::{Call, RequestResult};
 
 pub async fn describe(call: Call) -> RequestResult {
     let request: DescribeClientQuotasRequestView<'_> = call.request()?;

@@ -3,20 +3,12 @@ use std::collections::BTreeSet;
 
 use broker::permissions::On;
 use metadata::{Image, Resource};
-use network::connection::RequestResult;
 use protocol::ErrorCode;
 use protocol::list_config_resources_request::ListConfigResourcesRequestView;
 use protocol::list_config_resources_response::{ConfigResource, ListConfigResourcesResponse};
 
-use crate::broker_apis::call::Call;
-
-const TYPES: [i8; 5] = [
-    Resource::TOPIC_TYPE,
-    Resource::BROKER_TYPE,
-    Resource::BROKER_LOGGER_TYPE,
-    Resource::CLIENT_METRICS_TYPE,
-    Resource::GROUP_TYPE,
-];
+use super::configs::RESOURCE_TYPES;
+use crate::broker_apis::call::{Call, RequestResult};
 
 pub async fn handle(call: Call) -> RequestResult {
     let request: ListConfigResourcesRequestView<'_> = call.request()?;
@@ -25,11 +17,11 @@ pub async fn handle(call: Call) -> RequestResult {
     }
     let types: BTreeSet<i8> = match call.version {
         0 => [Resource::CLIENT_METRICS_TYPE].into(),
-        _ if request.resource_types.is_empty() => TYPES.into(),
+        _ if request.resource_types.is_empty() => RESOURCE_TYPES.into(),
         _ => request.resource_types.iter().collect(),
     };
     let image = call.broker.image();
-    call.reply(&match types.iter().all(|one| TYPES.contains(one)) {
+    call.reply(&match types.iter().all(|one| RESOURCE_TYPES.contains(one)) {
         true => ListConfigResourcesResponse {
             config_resources: types.into_iter().flat_map(|one| of_type(&image, one)).collect(),
             ..Default::default()

@@ -1,5 +1,4 @@
-//! Handles DescribeConfigs, AlterConfigs and IncrementalAlterConfigs like Kafka's `ConfigHelper`. Changes are validated
-//! here and then forwarded to the controller.
+//! Handles DescribeConfigs, and validates AlterConfigs and IncrementalAlterConfigs before forwarding them.
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,8 +22,8 @@ use crate::broker_apis::call::Call;
 use crate::broker_apis::find_coordinator::MALFORMED;
 use crate::broker_apis::forwarding;
 
-/// The resource types that DescribeConfigs supports.
-const DESCRIBED: [i8; 5] = [
+/// The resource types that have configs.
+pub const RESOURCE_TYPES: [i8; 5] = [
     Resource::TOPIC_TYPE,
     Resource::BROKER_TYPE,
     Resource::BROKER_LOGGER_TYPE,
@@ -59,7 +58,7 @@ impl ConfigSources<'_> {
         authorize: impl Fn(On<'_>) -> Result<(), ErrorCode>,
     ) -> DescribeConfigsResponse {
         // As in Kafka, one resource of an unsupported type fails all resources of the request.
-        let is_served = request.resources.iter().all(|resource| DESCRIBED.contains(&resource.resource_type));
+        let is_served = request.resources.iter().all(|resource| RESOURCE_TYPES.contains(&resource.resource_type));
         let results = request.resources.iter().map(|resource| {
             let on = match resource.resource_type {
                 Resource::TOPIC_TYPE => On::Topic(resource.resource_name),

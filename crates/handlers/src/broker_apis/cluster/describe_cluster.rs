@@ -1,12 +1,11 @@
 //! Handles DescribeCluster on a broker listener, which lists the brokers for admin clients (KIP-700).
 use client::known_voters;
 use metadata::disks::FailingDisk;
-use network::connection::RequestResult;
 use protocol::ErrorCode;
 use protocol::describe_cluster_request::DescribeClusterRequestView;
 use protocol::describe_cluster_response::{DescribeClusterBroker, DescribeClusterResponse};
 
-use crate::broker_apis::call::Call;
+use crate::broker_apis::call::{Call, RequestResult};
 
 const ENDPOINT_BROKERS: i8 = 1;
 const ENDPOINT_CONTROLLERS: i8 = 2;

@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 use broker::authorizer::OPERATIONS_OMITTED;
 use broker::permissions::On;
 use metadata::{Image, Partition, Topic};
-use network::connection::RequestResult;
 use protocol::describe_topic_partitions_request::DescribeTopicPartitionsRequestView;
 use protocol::describe_topic_partitions_response::{
     Cursor, DescribeTopicPartitionsResponse, DescribeTopicPartitionsResponsePartition,
@@ -13,7 +12,7 @@ use protocol::describe_topic_partitions_response::{
 use protocol::{ErrorCode, Uuid};
 use record::BrokerId;
 
-use crate::broker_apis::call::Call;
+use crate::broker_apis::call::{Call, RequestResult};
 
 pub async fn handle(call: Call) -> RequestResult {
     let request: DescribeTopicPartitionsRequestView<'_> = call.request()?;

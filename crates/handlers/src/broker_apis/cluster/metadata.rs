@@ -6,7 +6,6 @@ use std::time::Duration;
 use broker::authorizer::OPERATIONS_OMITTED;
 use broker::permissions::On;
 use metadata::{Image, Operation, Partition, Topic};
-use network::connection::RequestResult;
 use protocol::metadata_request::{MetadataRequestTopicView, MetadataRequestView};
 use protocol::metadata_response::{
     MetadataResponse, MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
@@ -15,7 +14,7 @@ use protocol::{ErrorCode, Uuid};
 use record::{BrokerId, TopicId};
 
 use crate::broker_apis::auto_topic_creation;
-use crate::broker_apis::call::Call;
+use crate::broker_apis::call::{Call, RequestResult};
 
 pub async fn handle(call: Call) -> RequestResult {
     let request: MetadataRequestView<'_> = call.request()?;

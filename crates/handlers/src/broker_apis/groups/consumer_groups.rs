@@ -2,7 +2,6 @@
 //! in `group.coordinator.rebalance.protocols`.
 use broker::permissions::On;
 use coordinator::group::{GroupAnswer, GroupRequest};
-use network::connection::RequestResult;
 use protocol::consumer_group_describe_request::ConsumerGroupDescribeRequestView;
 use protocol::consumer_group_describe_response::{ConsumerGroupDescribeResponse, DescribedGroup};
 use protocol::consumer_group_heartbeat_request::ConsumerGroupHeartbeatRequestView;
@@ -10,7 +9,7 @@ use protocol::consumer_group_heartbeat_response::ConsumerGroupHeartbeatResponse;
 use protocol::{ErrorCode, View};
 
 use super::coordinator_requests::UNAUTHORIZED_TOPICS;
-use crate::broker_apis::call::Call;
+use crate::broker_apis::call::{Call, RequestResult};
 
 pub async fn heartbeat(call: Call) -> RequestResult {
     let request = call.request::<ConsumerGroupHeartbeatRequestView<'_>>()?.to_message();
@@ -35,10 +34,8 @@ pub async fn describe(call: Call) -> RequestResult {
     let asked =
         call.describe_each(request.group_ids, is_served, GroupRequest::ConsumerGroupDescribe, described, refused);
     let mut groups = asked.await;
-    if request.include_authorized_operations {
-        for group in groups.iter_mut().filter(|group| group.error_code == 0) {
-            group.authorized_operations = call.operations(On::Group(&group.group_id));
-        }
+    for group in groups.iter_mut().filter(|group| request.include_authorized_operations && group.error_code == 0) {
+        group.authorized_operations = call.operations(On::Group(&group.group_id));
     }
     for group in &mut groups {
         let assignments = group.members.iter().flat_map(|member| [&member.assignment, &member.target_assignment]);

@@ -3,7 +3,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use broker::permissions::On;
 use coordinator::group::{GroupRequest, ShareGroupAnswer, ShareGroupRequest};
-use network::connection::RequestResult;
 use protocol::delete_groups_request::DeleteGroupsRequestView;
 use protocol::delete_groups_response::{DeletableGroupResult, DeleteGroupsResponse};
 use protocol::describe_groups_request::DescribeGroupsRequestView;
@@ -12,7 +11,7 @@ use protocol::list_groups_request::ListGroupsRequestView;
 use protocol::list_groups_response::ListGroupsResponse;
 use protocol::{ErrorCode, View};
 
-use crate::broker_apis::call::Call;
+use crate::broker_apis::call::{Call, RequestResult};
 
 pub async fn describe(call: Call) -> RequestResult {
     let request: DescribeGroupsRequestView<'_> = call.request()?;
@@ -25,10 +24,8 @@ pub async fn describe(call: Call) -> RequestResult {
         let any = asked[0].clone();
         groups.extend(call.send_to_group(&any, GroupRequest::DescribeGroups(asked)).await.into_describe_groups());
     }
-    if request.include_authorized_operations {
-        for group in groups.iter_mut().filter(|group| group.error_code == 0) {
-            group.authorized_operations = call.operations(On::Group(&group.group_id));
-        }
+    for group in groups.iter_mut().filter(|group| request.include_authorized_operations && group.error_code == 0) {
+        group.authorized_operations = call.operations(On::Group(&group.group_id));
     }
     call.reply(&DescribeGroupsResponse { groups, ..Default::default() })
 }
@@ -55,25 +52,22 @@ pub async fn delete(call: Call) -> RequestResult {
     let request: DeleteGroupsRequestView<'_> = call.request()?;
     let names: BTreeSet<&str> = request.groups_names.iter().collect();
     let mut results = Vec::with_capacity(names.len());
+    let failed_result = |(group_id, error): (String, ErrorCode)| DeletableGroupResult {
+        group_id,
+        error_code: error.code(),
+        ..Default::default()
+    };
     let (allowed, lacks) = allowed(&call, names);
     for mut asked in by_coordinator(&call, allowed) {
         let any = asked[0].clone();
         let failed = forget_shares(&call, &asked).await;
         asked.retain(|group_id| !failed.contains_key(group_id));
-        results.extend(failed.into_iter().map(|(group_id, error)| DeletableGroupResult {
-            group_id,
-            error_code: error.code(),
-            ..Default::default()
-        }));
+        results.extend(failed.into_iter().map(failed_result));
         if !asked.is_empty() {
             results.extend(call.send_to_group(&any, GroupRequest::DeleteGroups(asked)).await.into_delete_groups());
         }
     }
-    results.extend(lacks.into_iter().map(|(group_id, error)| DeletableGroupResult {
-        group_id: group_id.to_owned(),
-        error_code: error.code(),
-        ..Default::default()
-    }));
+    results.extend(lacks.into_iter().map(|(group_id, error)| failed_result((group_id.to_owned(), error))));
     call.reply(&DeleteGroupsResponse { results, ..Default::default() })
 }
 
@@ -89,8 +83,7 @@ fn allowed<'n>(call: &Call, names: impl IntoIterator<Item = &'n str>) -> (Vec<&'
     (allowed, lacks)
 }
 
-/// Deletes the share state of any share groups among `groups`, which must have the same coordinator. Returns the groups
-/// for which that failed.
+/// Deletes the share state of these groups, which have the same coordinator. Returns the groups that failed.
 async fn forget_shares(call: &Call, groups: &[String]) -> BTreeMap<String, ErrorCode> {
     let begun = match call.send_to_share_group(&groups[0], ShareGroupRequest::Delete(groups.to_vec())).await {
         ShareGroupAnswer::Delete(begun) => begun,

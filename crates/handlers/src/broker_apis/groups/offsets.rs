@@ -3,7 +3,6 @@
 use broker::permissions::On;
 use coordinator::group::GroupRequest;
 use metadata::Image;
-use network::connection::RequestResult;
 use protocol::offset_commit_request::{OffsetCommitRequest, OffsetCommitRequestTopic, OffsetCommitRequestView};
 use protocol::offset_commit_response::{
     OffsetCommitResponse, OffsetCommitResponsePartition, OffsetCommitResponseTopic,
@@ -20,7 +19,7 @@ use protocol::offset_fetch_response::{
 use protocol::{ErrorCode, Uuid, View};
 use record::TopicId;
 
-use crate::broker_apis::call::Call;
+use crate::broker_apis::call::{Call, RequestResult};
 
 /// The first version of OffsetCommit and OffsetFetch that identifies topics by id.
 const IDS_SINCE: i16 = 10;

@@ -6,7 +6,6 @@ use std::time::Duration;
 use broker::permissions::{self, On};
 use coordinator::group::{GroupAnswer, GroupRequest, StreamsHeartbeat};
 use metadata::Operation;
-use network::connection::RequestResult;
 use protocol::streams_group_describe_request::StreamsGroupDescribeRequestView;
 use protocol::streams_group_describe_response::{DescribedGroup, StreamsGroupDescribeResponse};
 use protocol::streams_group_heartbeat_request::{StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatRequestView};
@@ -16,7 +15,7 @@ use protocol::streams_group_topology_description_update_response::StreamsGroupTo
 use protocol::{ErrorCode, View};
 
 use crate::broker_apis::auto_topic_creation;
-use crate::broker_apis::call::Call;
+use crate::broker_apis::call::{Call, RequestResult};
 
 /// The maximum number of topics whose failed creation one heartbeat response reports.
 const REPORTED_FAILURES_MAX: usize = 3;

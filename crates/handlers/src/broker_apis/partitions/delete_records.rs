@@ -5,7 +5,6 @@ use std::time::Duration;
 use broker::error_codes;
 use broker::permissions::On;
 use env::Instant;
-use network::connection::RequestResult;
 use protocol::ErrorCode;
 use protocol::delete_records_request::DeleteRecordsRequestView;
 use protocol::delete_records_response::{
@@ -14,7 +13,7 @@ use protocol::delete_records_response::{
 use record::Offset;
 use replication::partition::DeleteRecordsError;
 
-use crate::broker_apis::call::Call;
+use crate::broker_apis::call::{Call, RequestResult};
 
 /// The special offset that means "delete up to the high watermark".
 const ALL: i64 = -1;

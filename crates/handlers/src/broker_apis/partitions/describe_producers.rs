@@ -1,14 +1,13 @@
 //! Handles DescribeProducers, which lists a partition's active producers to find hanging transactions (KIP-664).
 use broker::permissions::{self, On};
 use metadata::check_topic_name;
-use network::connection::RequestResult;
 use protocol::ErrorCode;
 use protocol::describe_producers_request::DescribeProducersRequestView;
 use protocol::describe_producers_response::{
     DescribeProducersResponse, PartitionResponse, ProducerState, TopicResponse,
 };
 
-use crate::broker_apis::call::Call;
+use crate::broker_apis::call::{Call, RequestResult};
 
 pub async fn handle(call: Call) -> RequestResult {
     let request: DescribeProducersRequestView<'_> = call.request()?;

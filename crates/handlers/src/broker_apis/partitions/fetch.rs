@@ -193,8 +193,7 @@ async fn read_all(call: &Call, reader: &Reader, targets: &mut [PartitionFetch]) 
     }
 }
 
-/// Turns the fetched slices into response chunks, which may require disk reads. Returns false if there are records but
-/// no response memory for any of them.
+/// Turns the fetched slices into response chunks. Returns false if there is no response memory for any records.
 async fn find_chunks(call: &Call, targets: &mut [PartitionFetch], reservation: &mut Reservation) -> bool {
     let is_late = read_timeout(call, targets);
     let (mut has_any, mut lacks_memory, mut copied_bytes) = (false, false, 0);

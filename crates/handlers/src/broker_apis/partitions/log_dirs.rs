@@ -2,7 +2,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use broker::permissions::On;
-use network::connection::RequestResult;
 use protocol::ErrorCode;
 use protocol::alter_replica_log_dirs_request::AlterReplicaLogDirsRequestView;
 use protocol::alter_replica_log_dirs_response::{
@@ -16,7 +15,7 @@ use record::TopicPartition;
 use replication::moving::MoveError;
 use storage::ConfiguredDir;
 
-use crate::broker_apis::call::Call;
+use crate::broker_apis::call::{Call, RequestResult};
 
 /// A future replica's directory name, `topic-partition.<32-character id>-future`, must fit into 255 bytes.
 const FILE_NAME_BYTES_MAX: usize = 255;

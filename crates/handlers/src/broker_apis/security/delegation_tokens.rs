@@ -4,7 +4,6 @@ use broker::peer::Requester;
 use broker::permissions::On;
 use env::tls::Secret;
 use metadata::Image;
-use network::connection::RequestResult;
 use protocol::ErrorCode;
 use protocol::create_delegation_token_request::CreateDelegationTokenRequestView;
 use protocol::create_delegation_token_response::CreateDelegationTokenResponse;
@@ -19,7 +18,7 @@ use protocol::renew_delegation_token_request::RenewDelegationTokenRequestView;
 use protocol::renew_delegation_token_response::RenewDelegationTokenResponse;
 use security::Principal;
 
-use crate::broker_apis::call::Call;
+use crate::broker_apis::call::{Call, RequestResult};
 use crate::broker_apis::forwarding;
 
 /// The error for a client that is anonymous or has itself authenticated with a delegation token.

@@ -1,12 +1,11 @@
 //! Rejects SASL requests on a connection that is already authenticated or uses no SASL, as Kafka does.
-use network::connection::RequestResult;
 use protocol::ErrorCode;
 use protocol::sasl_authenticate_request::SaslAuthenticateRequestView;
 use protocol::sasl_authenticate_response::SaslAuthenticateResponse;
 use protocol::sasl_handshake_request::SaslHandshakeRequestView;
 use protocol::sasl_handshake_response::SaslHandshakeResponse;
 
-use crate::broker_apis::call::Call;
+use crate::broker_apis::call::{Call, RequestResult};
 
 pub async fn sasl_handshake(call: Call) -> RequestResult {
     let _: SaslHandshakeRequestView<'_> = call.request()?;

@@ -3,14 +3,13 @@ use std::collections::BTreeMap;
 
 use broker::permissions::{self, On};
 use metadata::Image;
-use network::connection::RequestResult;
 use protocol::ErrorCode;
 use protocol::describe_user_scram_credentials_request::DescribeUserScramCredentialsRequestView;
 use protocol::describe_user_scram_credentials_response::{
     CredentialInfo, DescribeUserScramCredentialsResponse, DescribeUserScramCredentialsResult,
 };
 
-use crate::broker_apis::call::Call;
+use crate::broker_apis::call::{Call, RequestResult};
 
 pub async fn describe(call: Call) -> RequestResult {
     call.reply(&response(&call.request()?, &call.broker.image(), call.check(On::Cluster)))

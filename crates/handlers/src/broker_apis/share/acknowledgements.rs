@@ -58,12 +58,7 @@ impl Call {
         let acknowledge = |(id, said): (SharePartitionId, Result<Vec<Acknowledgement>, ErrorCode>)| {
             let outcome = match said {
                 Ok(said) if !said.is_empty() => {
-                    let key = SharePartitionKey {
-                        group_id: session.group_id.clone(),
-                        topic: id.topic,
-                        partition: id.partition,
-                    };
-                    self.broker.share_partitions.acknowledge(&key, &session.member, &said)
+                    self.broker.share_partitions.acknowledge(&key_of(session, id), &session.member, &said)
                 }
                 said => Acknowledged::Now(said.map(drop)),
             };
@@ -159,12 +154,12 @@ pub fn connection_ended(broker: &Arc<Broker>, peer: &Arc<Peer>) {
 
 /// Releases the records that a session's member has acquired. The state is persisted even if nobody awaits the result.
 pub fn session_ended(broker: &Broker, session: &SessionKey, partitions: Vec<SharePartitionId>) -> Vec<Acknowledged> {
-    let release = |SharePartitionId { topic, partition }| {
-        broker
-            .share_partitions
-            .release(&SharePartitionKey { group_id: session.group_id.clone(), topic, partition }, &session.member)
-    };
+    let release = |id| broker.share_partitions.release(&key_of(session, id), &session.member);
     partitions.into_iter().map(release).collect()
+}
+
+pub fn key_of(session: &SessionKey, id: SharePartitionId) -> SharePartitionKey {
+    SharePartitionKey { group_id: session.group_id.clone(), topic: id.topic, partition: id.partition }
 }
 
 /// Returns the error message for a rejected acknowledgement.

@@ -1,7 +1,6 @@
 //! Handles ShareGroupHeartbeat and ShareGroupDescribe (KIP-932). They require `share.version` 1.
 use broker::permissions::On;
 use coordinator::group::{GroupAnswer, GroupRequest};
-use network::connection::RequestResult;
 use protocol::share_group_describe_request::ShareGroupDescribeRequestView;
 use protocol::share_group_describe_response::{DescribedGroup, ShareGroupDescribeResponse};
 use protocol::share_group_heartbeat_request::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatRequestView};
@@ -9,7 +8,7 @@ use protocol::share_group_heartbeat_response::ShareGroupHeartbeatResponse;
 use protocol::{ErrorCode, View};
 
 use super::acknowledgements::is_member_id;
-use crate::broker_apis::call::Call;
+use crate::broker_apis::call::{Call, RequestResult};
 use crate::broker_apis::groups::coordinator_requests::UNAUTHORIZED_TOPICS;
 
 pub async fn heartbeat(call: Call) -> RequestResult {
@@ -40,10 +39,8 @@ pub async fn describe(call: Call) -> RequestResult {
     let (is_served, described) = (call.serves_share_groups(), GroupAnswer::into_share_group_describe);
     let asked = call.describe_each(request.group_ids, is_served, GroupRequest::ShareGroupDescribe, described, refused);
     let mut groups = asked.await;
-    if request.include_authorized_operations {
-        for group in groups.iter_mut().filter(|group| group.error_code == 0) {
-            group.authorized_operations = call.operations(On::Group(&group.group_id));
-        }
+    for group in groups.iter_mut().filter(|group| request.include_authorized_operations && group.error_code == 0) {
+        group.authorized_operations = call.operations(On::Group(&group.group_id));
     }
     for group in &mut groups {
         let topics = group.members.iter().flat_map(|member| &member.assignment.topic_partitions);

@@ -3,7 +3,6 @@ use std::collections::BTreeMap;
 
 use broker::NodeAddress;
 use broker::share::sessions::{EPOCH_FINAL, SharePartitionId};
-use network::connection::RequestResult;
 use protocol::share_acknowledge_request::ShareAcknowledgeRequestView;
 use protocol::share_acknowledge_response::{
     LeaderIdAndEpoch, NodeEndpoint, PartitionData, ShareAcknowledgeResponse, ShareAcknowledgeTopicResponse,
@@ -12,7 +11,7 @@ use protocol::{ErrorCode, Uuid};
 use record::TopicId;
 
 use super::acknowledgements::{self, Batch, RequestAcknowledgements};
-use crate::broker_apis::call::Call;
+use crate::broker_apis::call::{Call, RequestResult};
 
 pub async fn handle(call: Call) -> RequestResult {
     let request: ShareAcknowledgeRequestView<'_> = call.request()?;

@@ -3,9 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use broker::permissions::{self, On};
-use broker::share::persister::Summary;
+use broker::share::persister::{Summary, share_key};
 use coordinator::group::{Initialization, ShareGroupAnswer, ShareGroupRequest, SharePartitions};
-use network::connection::RequestResult;
 use protocol::alter_share_group_offsets_request::{AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsRequestView};
 use protocol::alter_share_group_offsets_response::{
     AlterShareGroupOffsetsResponse, AlterShareGroupOffsetsResponsePartition, AlterShareGroupOffsetsResponseTopic,
@@ -24,7 +23,7 @@ use protocol::describe_share_group_offsets_response::{
 use protocol::{ErrorCode, Uuid, View};
 use record::{Offset, TopicId};
 
-use crate::broker_apis::call::Call;
+use crate::broker_apis::call::{Call, RequestResult};
 
 /// Returns the error message for an error code. As in Kafka, these APIs send a message with every error.
 fn message(error: ErrorCode) -> Option<String> {
@@ -45,14 +44,15 @@ pub async fn describe(call: Call) -> RequestResult {
         };
         groups.push(match lack {
             None => describe_group(&call, group).await,
-            Some(error) => DescribeShareGroupOffsetsResponseGroup {
-                group_id: group.group_id,
-                error_code: error.code(),
-                ..Default::default()
-            },
+            Some(error) => failed_group(group.group_id, error, None),
         });
     }
     call.reply(&DescribeShareGroupOffsetsResponse { groups, ..Default::default() })
+}
+
+fn failed_group(group_id: String, error: ErrorCode, text: Option<String>) -> DescribeShareGroupOffsetsResponseGroup {
+    let (error_code, error_message) = (error.code(), text);
+    DescribeShareGroupOffsetsResponseGroup { group_id, error_code, error_message, ..Default::default() }
 }
 
 /// The share coordinator's state summary for each partition, or `None` if there is none.
@@ -89,13 +89,7 @@ async fn describe_group(
                     });
                 }
                 ShareGroupAnswer::Refused(error) => {
-                    let (error_code, error_message) = (error.code(), message(error));
-                    return DescribeShareGroupOffsetsResponseGroup {
-                        group_id,
-                        error_code,
-                        error_message,
-                        ..Default::default()
-                    };
+                    return failed_group(group_id, error, message(error));
                 }
                 other => panic!("the coordinator's response is for another request type: {other:?}"),
             }
@@ -130,7 +124,7 @@ async fn summaries(call: &Call, group_id: &str, asked: &SharePartitions) -> Summ
     };
     let (there, gone): (Vec<_>, Vec<_>) = partitions.partition(|(topic_id, index)| exists(*topic_id, *index));
     summaries.extend(gone.into_iter().map(|partition| (partition, None)));
-    let found = persister.each(there, |(topic_id, index)| persister.read_summary(group_id, TopicId(topic_id.0), index));
+    let found = persister.each(there, |id| persister.read_summary(share_key(group_id, id)));
     summaries.extend(found.await.into_iter().map(|(partition, summary)| (partition, summary.ok())));
     summaries
 }

@@ -8,7 +8,6 @@ use broker::share::persister::is_known;
 use coordinator::share_state::{
     Operation, ShareKey, ShareStateAnswer, ShareStateError, ShareStateRequest, StateBatch, WriteState,
 };
-use network::connection::RequestResult;
 use protocol::delete_share_group_state_request::DeleteShareGroupStateRequestView;
 use protocol::delete_share_group_state_response::{self, DeleteShareGroupStateResponse, DeleteStateResult};
 use protocol::initialize_share_group_state_request::InitializeShareGroupStateRequestView;
@@ -24,12 +23,12 @@ use protocol::write_share_group_state_response::{self, WriteShareGroupStateRespo
 use protocol::{Uuid, View};
 use record::Offset;
 
-use crate::broker_apis::call::Call;
+use crate::broker_apis::call::{Call, RequestResult};
 
 /// Handles one of the five share state requests, which have the same structure but distinct generated types.
 macro_rules! serve {
     ($call:ident, $view:ident, $is_empty:expr, |$partition:ident| $operation:expr,
-     $response:ident, $topic:ident, |$index:ident, $state:ident| $result:expr) => {{
+     $response:ident, $topic:ident, $module:ident $(, $into_state:ident, |$state:ident, $result:ident| $fill:expr)?) => {{
         let request = $call.request::<$view<'_>>()?.to_message();
         let mut asked = BTreeMap::new();
         if !request.group_id.is_empty() && !$is_empty(request.topics.iter().map(|topic| topic.partitions.len())) {
@@ -41,8 +40,16 @@ macro_rules! serve {
             }
         }
         let mut results: Vec<$topic> = Vec::new();
-        for ((topic_id, $index), $state) in submit(&$call, &request.group_id, asked).await {
-            let partition = $result;
+        for ((topic_id, partition), answer) in submit(&$call, &request.group_id, asked).await {
+            let error = answer.error();
+            let error_code = error.map_or(0, |error| error.error_code().code());
+            let error_message = error.map(|error| error.message().to_owned());
+            let partition = $module::PartitionResult { partition, error_code, error_message, ..Default::default() };
+            $(let mut $result = partition;
+            if let Ok($state) = answer.$into_state() {
+                $fill;
+            }
+            let partition = $result;)?
             match results.last_mut() {
                 Some(last) if last.topic_id == topic_id => last.partitions.push(partition),
                 _ => results.push($topic { topic_id, partitions: vec![partition], ..Default::default() }),
@@ -85,11 +92,6 @@ fn names_no_topic(partitions: impl ExactSizeIterator<Item = usize>) -> bool {
     partitions.len() == 0
 }
 
-/// Returns the error code and error message for a partition's result.
-fn said(error: Option<ShareStateError>) -> (i16, Option<String>) {
-    error.map_or((0, None), |error| (error.error_code().code(), Some(error.message().to_owned())))
-}
-
 pub async fn initialize(call: Call) -> RequestResult {
     serve!(
         call,
@@ -101,15 +103,7 @@ pub async fn initialize(call: Call) -> RequestResult {
         },
         InitializeShareGroupStateResponse,
         InitializeStateResult,
-        |partition, state| {
-            let (error_code, error_message) = said(state.into_done().err());
-            initialize_share_group_state_response::PartitionResult {
-                partition,
-                error_code,
-                error_message,
-                ..Default::default()
-            }
-        }
+        initialize_share_group_state_response
     )
 }
 
@@ -121,28 +115,19 @@ pub async fn read(call: Call) -> RequestResult {
         |partition| Operation::Read { leader_epoch: partition.leader_epoch },
         ReadShareGroupStateResponse,
         ReadStateResult,
-        |partition, state| {
-            let state = state.into_read();
-            let (error_code, error_message) = said(state.as_ref().err().copied());
-            let mut result = read_share_group_state_response::PartitionResult {
-                partition,
-                error_code,
-                error_message,
+        read_share_group_state_response,
+        into_read,
+        |state, result| {
+            result.state_epoch = state.state_epoch;
+            result.start_offset = state.start_offset.unwrap_or(Offset::NONE).0;
+            let batch = |batch: StateBatch| read_share_group_state_response::StateBatch {
+                first_offset: batch.first_offset.0,
+                last_offset: batch.last_offset.0,
+                delivery_state: batch.delivery_state,
+                delivery_count: batch.delivery_count,
                 ..Default::default()
             };
-            if let Ok(state) = state {
-                result.state_epoch = state.state_epoch;
-                result.start_offset = state.start_offset.unwrap_or(Offset::NONE).0;
-                let batch = |batch: StateBatch| read_share_group_state_response::StateBatch {
-                    first_offset: batch.first_offset.0,
-                    last_offset: batch.last_offset.0,
-                    delivery_state: batch.delivery_state,
-                    delivery_count: batch.delivery_count,
-                    ..Default::default()
-                };
-                result.state_batches = state.batches.into_iter().map(batch).collect();
-            }
-            result
+            result.state_batches = state.batches.into_iter().map(batch).collect();
         }
     )
 }
@@ -169,15 +154,7 @@ pub async fn write(call: Call) -> RequestResult {
         },
         WriteShareGroupStateResponse,
         WriteStateResult,
-        |partition, state| {
-            let (error_code, error_message) = said(state.into_done().err());
-            write_share_group_state_response::PartitionResult {
-                partition,
-                error_code,
-                error_message,
-                ..Default::default()
-            }
-        }
+        write_share_group_state_response
     )
 }
 
@@ -189,15 +166,7 @@ pub async fn delete(call: Call) -> RequestResult {
         |partition| Operation::Delete,
         DeleteShareGroupStateResponse,
         DeleteStateResult,
-        |partition, state| {
-            let (error_code, error_message) = said(state.into_done().err());
-            delete_share_group_state_response::PartitionResult {
-                partition,
-                error_code,
-                error_message,
-                ..Default::default()
-            }
-        }
+        delete_share_group_state_response
     )
 }
 
@@ -209,22 +178,13 @@ pub async fn read_summary(call: Call) -> RequestResult {
         |partition| Operation::ReadSummary,
         ReadShareGroupStateSummaryResponse,
         ReadStateSummaryResult,
-        |partition, state| {
-            let state = state.into_summary();
-            let (error_code, error_message) = said(state.as_ref().err().copied());
-            let mut result = read_share_group_state_summary_response::PartitionResult {
-                partition,
-                error_code,
-                error_message,
-                ..Default::default()
-            };
-            if let Ok(state) = state {
-                result.state_epoch = state.state_epoch;
-                result.leader_epoch = state.leader_epoch;
-                result.start_offset = state.start_offset.unwrap_or(Offset::NONE).0;
-                result.delivery_complete_count = state.delivery_complete_count;
-            }
-            result
+        read_share_group_state_summary_response,
+        into_summary,
+        |state, result| {
+            result.state_epoch = state.state_epoch;
+            result.leader_epoch = state.leader_epoch;
+            result.start_offset = state.start_offset.unwrap_or(Offset::NONE).0;
+            result.delivery_complete_count = state.delivery_complete_count;
         }
     )
 }

@@ -7,7 +7,6 @@ use broker::group_coordinator::OFFSETS_TOPIC;
 use broker::permissions::On;
 use broker::transactions::{PartitionErrors, each, same_for_all};
 use coordinator::transaction::{Partitions, Producer, TransactionRequest};
-use network::connection::RequestResult;
 use protocol::ErrorCode;
 use protocol::add_offsets_to_txn_request::AddOffsetsToTxnRequestView;
 use protocol::add_offsets_to_txn_response::AddOffsetsToTxnResponse;
@@ -23,7 +22,7 @@ use protocol::init_producer_id_response::InitProducerIdResponse;
 use record::{ProducerEpoch, ProducerId};
 
 use crate::broker_apis::auto_topic_creation;
-use crate::broker_apis::call::Call;
+use crate::broker_apis::call::{Call, RequestResult};
 
 // The first versions that return PRODUCER_FENCED instead of INVALID_PRODUCER_EPOCH (KIP-588).
 const INIT_SAYS_FENCED_SINCE: i16 = 4;

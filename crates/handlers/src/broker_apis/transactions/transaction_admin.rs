@@ -3,14 +3,13 @@ use std::collections::BTreeSet;
 
 use broker::permissions::On;
 use coordinator::transaction::{Transaction, TransactionState as State};
-use network::connection::RequestResult;
 use protocol::ErrorCode;
 use protocol::describe_transactions_request::DescribeTransactionsRequestView;
 use protocol::describe_transactions_response::{DescribeTransactionsResponse, TopicData, TransactionState};
 use protocol::list_transactions_request::ListTransactionsRequestView;
 use protocol::list_transactions_response::{self, ListTransactionsResponse};
 
-use crate::broker_apis::call::Call;
+use crate::broker_apis::call::{Call, RequestResult};
 
 /// Kafka's transaction states that do not exist here. They are valid in a state filter but match nothing.
 const NEVER_LISTED: [&str; 2] = ["Dead", "PrepareEpochFence"];

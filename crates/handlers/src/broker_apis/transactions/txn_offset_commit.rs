@@ -6,7 +6,6 @@ use broker::permissions::On;
 use coordinator::group::GroupRequest;
 use coordinator::transaction::{Partitions, Producer};
 use metadata::Image;
-use network::connection::RequestResult;
 use protocol::txn_offset_commit_request::{
     TxnOffsetCommitRequest, TxnOffsetCommitRequestTopic, TxnOffsetCommitRequestView,
 };
@@ -18,7 +17,7 @@ use record::{ProducerEpoch, ProducerId, Sequence, TopicId};
 use storage::Guard;
 use storage::producer_state::ProducerBatch;
 
-use crate::broker_apis::call::Call;
+use crate::broker_apis::call::{Call, RequestResult};
 
 /// The first TxnOffsetCommit version that identifies topics by id.
 const IDS_SINCE: i16 = 6;

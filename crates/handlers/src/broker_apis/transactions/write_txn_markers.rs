@@ -5,7 +5,6 @@ use broker::transaction_marker::Marker;
 use broker::transactions::same_for_all;
 use coordinator::transaction::{Partitions, Producer};
 use metadata::Operation;
-use network::connection::RequestResult;
 use protocol::ErrorCode;
 use protocol::write_txn_markers_request::{WritableTxnMarkerView, WriteTxnMarkersRequestView};
 use protocol::write_txn_markers_response::{
@@ -13,7 +12,7 @@ use protocol::write_txn_markers_response::{
 };
 use record::{ProducerEpoch, ProducerId};
 
-use crate::broker_apis::call::Call;
+use crate::broker_apis::call::{Call, RequestResult};
 
 pub async fn handle(call: Call) -> RequestResult {
     let request: WriteTxnMarkersRequestView<'_> = call.request()?;

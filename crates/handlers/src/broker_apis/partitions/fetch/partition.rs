@@ -111,29 +111,16 @@ impl PartitionFetch {
 
     pub fn for_session(&mut self) -> FetchedPartition<'_> {
         let has_records = self.size_bytes() > 0;
-        let answer = match &self.read {
-            Ok(fetched) => PartitionResult {
-                has_records,
-                high_watermark: fetched.high_watermark.0,
-                log_start_offset: fetched.log_start.0,
-                error: false,
-                must_respond: fetched.diverging.is_some(),
-            },
-            Err(_) => PartitionResult {
-                has_records,
-                high_watermark: UNKNOWN,
-                log_start_offset: UNKNOWN,
-                error: true,
-                must_respond: false,
-            },
+        let fetched = self.read.as_ref().ok();
+        let answer = PartitionResult {
+            has_records,
+            high_watermark: fetched.map_or(UNKNOWN, |fetched| fetched.high_watermark.0),
+            log_start_offset: fetched.map_or(UNKNOWN, |fetched| fetched.log_start.0),
+            error: fetched.is_none(),
+            must_respond: fetched.is_some_and(|fetched| fetched.diverging.is_some()),
         };
-        FetchedPartition {
-            key: &self.key,
-            request: &self.request,
-            topic: self.topic.as_ref(),
-            answer,
-            in_response: &mut self.in_response,
-        }
+        let Self { key, request, topic, in_response, .. } = self;
+        FetchedPartition { key, request, topic: topic.as_ref(), answer, in_response }
     }
 
     pub fn data(&self, call: &Call, endpoints: &mut Vec<NodeEndpoint>) -> PartitionData {

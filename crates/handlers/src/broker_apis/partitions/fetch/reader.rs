@@ -44,8 +44,7 @@ impl Reader {
         Self { visibility, follower, bytes_min: (request.min_bytes.max(0) as usize).min(bytes_max), bytes_max }
     }
 
-    /// Returns the offset that this reader waits to advance: a follower's is the log end offset, else the high
-    /// watermark.
+    /// Returns the end that this reader waits on: the log end offset for a follower, else the high watermark.
     pub fn seen(&self, fetched: &Fetched) -> Offset {
         if self.follower.is_some() { fetched.log_end } else { fetched.high_watermark }
     }

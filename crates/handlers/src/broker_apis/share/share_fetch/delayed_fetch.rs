@@ -3,7 +3,7 @@ use std::sync::Arc;
 
 use broker::error_codes;
 use broker::permissions::On;
-use broker::share::partitions::{self, FetchLock, LeaderSharePartition, ReadAttempt, ReadRecords, SharePartitionKey};
+use broker::share::partitions::{self, FetchLock, LeaderSharePartition, ReadAttempt, ReadRecords};
 use broker::share::sessions::{PartitionOutcome, RequestedSharePartition, SessionKey, SharePartitionId};
 use coordinator::share_partition::{AcquireMode, Acquired, Fetched as Read, Rules, Wanted};
 use env::Instant;
@@ -15,6 +15,7 @@ use replication::partition::{Fetch, Fetched, ReadError, Visibility};
 use replication::watch::{Registration, Until, Waiting};
 
 use crate::broker_apis::call::Call;
+use crate::broker_apis::share::acknowledgements::key_of;
 
 /// The maximum number of bytes read for one response, which stay in memory until the client has received them.
 const READ_BYTES_MAX: usize = 4 << 20;
@@ -134,8 +135,7 @@ fn find(
     let found = image.topics.by_id(id.topic).filter(|found| found.name == *topic);
     let found = found.ok_or(ErrorCode::UnknownTopicOrPartition)?;
     let partition: Arc<Partition> = call.broker.partition_of(found, id.partition)?;
-    let key = SharePartitionKey { group_id: session.group_id.clone(), topic: id.topic, partition: id.partition };
-    call.broker.share_partitions.find_or_load(key, &partition)
+    call.broker.share_partitions.find_or_load(key_of(session, *id), &partition)
 }
 
 /// Reads every partition whose fetch lock is available. The byte limit is divided equally among them.

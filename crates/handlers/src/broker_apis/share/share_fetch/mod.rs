@@ -96,7 +96,7 @@ fn reply(
         acquisition_lock_timeout_ms: lock_duration.as_millis() as i32,
         ..Default::default()
     };
-    let records = ResponseBuilder::new(&call, fetched, outcomes).write(&mut response);
+    let records = ResponseBuilder { call: &call, fetched, outcomes }.write(&mut response);
     if is_throttled {
         call.reply_after(&response, throttle)
     } else {

@@ -14,20 +14,12 @@ use crate::broker_apis::call::Call;
 use crate::broker_apis::share::acknowledgements;
 
 pub struct ResponseBuilder<'c> {
-    call: &'c Call,
-    fetched: Vec<PartitionResult>,
-    outcomes: BTreeMap<SharePartitionId, Result<(), ErrorCode>>,
+    pub call: &'c Call,
+    pub fetched: Vec<PartitionResult>,
+    pub outcomes: BTreeMap<SharePartitionId, Result<(), ErrorCode>>,
 }
 
-impl<'c> ResponseBuilder<'c> {
-    pub fn new(
-        call: &'c Call,
-        fetched: Vec<PartitionResult>,
-        outcomes: BTreeMap<SharePartitionId, Result<(), ErrorCode>>,
-    ) -> Self {
-        Self { call, fetched, outcomes }
-    }
-
+impl ResponseBuilder<'_> {
     /// Writes the partitions into the response, and returns their records in the same order.
     pub fn write(mut self, response: &mut ShareFetchResponse) -> Vec<Chunks> {
         let mut topics: Vec<(Uuid, Vec<(PartitionData, Chunks)>)> = Vec::new();
