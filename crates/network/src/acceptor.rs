@@ -11,7 +11,7 @@ use security::sasl::Proven;
 use tokio::sync::Semaphore;
 
 use crate::audit::{Audit, AuthenticationAudit};
-use crate::authentication::{Authenticated, AuthenticationError, ListenerSecurity, SaslSession, TLS};
+use crate::authentication::{Authenticated, AuthenticationError, Authenticator, SaslSession, TLS};
 use crate::connection::{self, AppliedSignal, ConnectionSettings, Ended, RequestResult, RequestTimestamps, Service};
 use crate::connection_quotas::{
     CloseSignal, ConnectionCounts, ConnectionHandle, ConnectionLimits, ConnectionSlot, ListenerCounts, SlotOutcome,
@@ -24,7 +24,7 @@ pub struct Acceptor {
     /// The open connections of all listeners of this node.
     pub counts: Arc<ConnectionCounts>,
     pub of_listener: Arc<ListenerCounts>,
-    pub security: Arc<ListenerSecurity>,
+    pub security: Arc<Authenticator>,
     /// The audit log, in which authentications are recorded.
     pub audit: Option<Arc<dyn Audit>>,
     /// Returns the current connection limits, which are dynamic configs.
@@ -138,7 +138,7 @@ pub async fn accept<S: Service>(
 
 /// Authenticates a client if the listener requires that, and then serves its requests.
 async fn authenticate_and_serve<S: Service>(
-    security: &ListenerSecurity,
+    security: &Authenticator,
     connection: Connection,
     service: &mut TrackedService<S>,
     limits: ConnectionSettings,

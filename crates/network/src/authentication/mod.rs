@@ -22,8 +22,8 @@ use crate::connection::{AppliedSignal, Close, ConnectionSettings, Handled, Servi
 use crate::frame::{FrameError, FrameReader};
 use crate::reply::Outgoing;
 
-/// The TLS and SASL settings of one listener.
-pub struct ListenerSecurity {
+/// Authenticates the connections of one listener with its TLS and SASL settings.
+pub struct Authenticator {
     pub tls: Option<Arc<dyn TlsServer>>,
     /// Maps a certificate's subject to a user name by `ssl.principal.mapping.rules`, or to `None` if no rule matches.
     pub name_of: Box<NameOf>,
@@ -54,8 +54,8 @@ pub(crate) struct Authenticated {
     pub session: Option<SaslSession>,
 }
 
-impl ListenerSecurity {
-    /// Returns the settings of a PLAINTEXT listener, on which all clients are anonymous.
+impl Authenticator {
+    /// Returns the authenticator of a PLAINTEXT listener, on which all clients are anonymous.
     pub fn plaintext() -> Self {
         Self { tls: None, name_of: Box::new(|subject| Some(subject.to_owned())), sasl: None }
     }
