@@ -15,7 +15,9 @@ const LAYERS: &[&[&str]] = &[
     &["quorum", "oauth"],
     &["metadata"],
     &["replication", "coordinator", "controller"],
-    &["server", "admin"],
+    &["network", "admin"],
+    &["broker"],
+    &["handlers"],
     &["node", "cli"],
     &["ottla", "sim", "bench"],
 ];

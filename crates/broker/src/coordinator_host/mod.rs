@@ -1,0 +1,248 @@
+//! Runs the group, transaction and share coordinators. Each led partition of the internal topic has one state machine,
+//! which is loaded from the log and unloaded when leadership is lost. The host feeds it requests, commits and timers.
+mod loader;
+mod partition_writer;
+mod shard;
+mod state_machine;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
+
+use coordinator::partition_for;
+use env::{Env, Instant};
+use machine::Now;
+use metadata::Update;
+use parking_lot::Mutex;
+use replication::{Partition, Replicas};
+use tokio::sync::{Notify, oneshot};
+
+use self::loader::replay;
+pub use self::partition_writer::{CoordinatorRecord, PartitionLog};
+pub use self::shard::Shard;
+use self::state_machine::ResponseSender;
+pub(crate) use self::state_machine::delegate_to_shard;
+pub use self::state_machine::{Coordinator, Responses};
+
+/// Hosts all coordinator shards of one kind on this broker. Clones share the same shards.
+pub struct CoordinatorHost<C: Coordinator> {
+    inner: Arc<HostInner<C>>,
+}
+
+impl<C: Coordinator> Clone for CoordinatorHost<C> {
+    fn clone(&self) -> Self {
+        Self { inner: self.inner.clone() }
+    }
+}
+
+type AfterUse<C> = dyn Fn(&Arc<Shard<C>>) + Send + Sync;
+
+struct HostInner<C: Coordinator> {
+    env: Env,
+    replicas: Arc<Replicas>,
+    make: Box<dyn Fn() -> C + Send + Sync>,
+    /// Called after every use of a state machine, to start the background work that it has requested.
+    after_use: Box<AfterUse<C>>,
+    state: Mutex<HostedShards<C>>,
+    wake: Notify,
+    /// When `run_timers` next wakes by itself, in nanoseconds. A shard with an earlier deadline must notify it.
+    next_wakeup: AtomicU64,
+    closed: AtomicBool,
+}
+
+struct HostedShards<C: Coordinator> {
+    /// The number of partitions of the internal topic, or 0 before the topic exists.
+    partitions: i32,
+    shards: BTreeMap<i32, Arc<Shard<C>>>,
+}
+
+impl<C: Coordinator> CoordinatorHost<C> {
+    pub fn new(
+        env: Env,
+        replicas: Arc<Replicas>,
+        make: Box<dyn Fn() -> C + Send + Sync>,
+        after_use: Box<AfterUse<C>>,
+    ) -> Self {
+        let inner = Arc::new(HostInner {
+            env,
+            replicas,
+            make,
+            after_use,
+            state: Mutex::new(HostedShards { partitions: 0, shards: BTreeMap::new() }),
+            wake: Notify::new(),
+            next_wakeup: AtomicU64::new(u64::MAX),
+            closed: AtomicBool::new(false),
+        });
+        inner.env.spawn.task(C::SERVES, Box::pin(run_timers(inner.clone())));
+        Self { inner }
+    }
+
+    /// Applies a metadata update: loads or unloads shards as this broker gains or loses the leadership of partitions.
+    pub fn apply(&self, update: &Update) {
+        if update.delta.topics_deleted.iter().any(|topic| &*topic.name == C::TOPIC) {
+            self.inner.forget_all();
+            self.inner.state.lock().partitions = 0; // The next FindCoordinator request creates the topic again.
+        }
+        let Some(topic) = update.image.topics.by_name(C::TOPIC) else { return };
+        self.inner.state.lock().partitions = topic.partitions.len() as i32;
+        for &(_, index) in update.delta.partitions.iter().filter(|(id, _)| *id == topic.id) {
+            self.inner.lead_or_resign(index);
+        }
+    }
+
+    /// Returns the partition of the internal topic to which this key maps, or `None` before the topic exists.
+    pub fn partition_of(&self, name: &str) -> Option<i32> {
+        let partitions = self.inner.state.lock().partitions;
+        (partitions > 0).then(|| partition_for(name, partitions))
+    }
+
+    /// Returns the shard that coordinates this key, if it is on this broker.
+    pub fn shard_of(&self, name: &str) -> Option<Arc<Shard<C>>> {
+        self.shard(self.partition_of(name)?)
+    }
+
+    pub fn shard(&self, index: i32) -> Option<Arc<Shard<C>>> {
+        self.inner.state.lock().shards.get(&index).cloned()
+    }
+
+    pub fn shards(&self) -> Vec<Arc<Shard<C>>> {
+        self.inner.state.lock().shards.values().cloned().collect()
+    }
+
+    /// Runs `work` on a shard's state machine, and sends the responses that it returns.
+    pub fn with<T>(
+        &self,
+        shard: &Arc<Shard<C>>,
+        work: impl FnOnce(&mut C, &mut PartitionLog, Now) -> (T, Responses<C>),
+    ) -> Option<T> {
+        let done = shard.with(&*self.inner.env.clock, work);
+        self.inner.after(shard);
+        done
+    }
+
+    /// Passes a request to a shard and waits for the response. Returns `None` if the shard resigns before that.
+    pub async fn submit(
+        &self,
+        shard: &Arc<Shard<C>>,
+        request: impl FnOnce(&mut C, &mut PartitionLog, ResponseSender<C>, Now) -> Responses<C>,
+    ) -> Option<C::Response> {
+        let (ticket, answer) = oneshot::channel();
+        self.with(shard, |machine, log, now| ((), request(machine, log, ticket, now)));
+        answer.await.ok()
+    }
+
+    /// Unloads all shards and fails their pending requests. No request is served afterwards.
+    pub fn close(&self) {
+        self.inner.closed.store(true, Ordering::Release);
+        self.inner.forget_all();
+        self.inner.wake.notify_one();
+    }
+}
+
+impl<C: Coordinator> HostInner<C> {
+    fn lead_or_resign(self: &Arc<Self>, index: i32) {
+        let partition = self.replicas.partition(C::TOPIC, index).filter(|partition| partition.is_leader());
+        let mut state = self.state.lock();
+        let local = state.shards.get(&index);
+        if let (Some(shard), Some(partition)) = (local, &partition)
+            && shard.leads(partition)
+        {
+            return;
+        }
+        let before = state.shards.remove(&index);
+        if let Some(partition) = partition
+            && !self.closed.load(Ordering::Acquire)
+        {
+            state.shards.insert(index, self.start(partition));
+        }
+        drop(state);
+        if let Some(shard) = before {
+            shard.resign();
+        }
+    }
+
+    /// Creates the shard for a partition, and starts to load it in the background.
+    fn start(self: &Arc<Self>, partition: Arc<Partition>) -> Arc<Shard<C>> {
+        let shard = Shard::new(partition, (self.make)());
+        let (inner, weak) = (Arc::downgrade(self), Arc::downgrade(&shard));
+        shard.partition().on_committed(Arc::new(move |_| {
+            if let (Some(inner), Some(shard)) = (inner.upgrade(), weak.upgrade()) {
+                shard.mark_committed();
+                inner.wake.notify_one();
+            }
+        }));
+        self.env.spawn.task("coordinator load", Box::pin(load(self.clone(), shard.clone())));
+        shard
+    }
+
+    /// Called after every use of a shard, because its deadline may have moved or a failed append may require a reload.
+    fn after(self: &Arc<Self>, shard: &Arc<Shard<C>>) {
+        (self.after_use)(shard);
+        if shard.is_lost() {
+            self.lead_or_resign(shard.index());
+        }
+        if shard.next_deadline().is_some_and(|deadline| deadline.0 < self.next_wakeup.load(Ordering::Acquire)) {
+            self.wake.notify_one();
+        }
+    }
+
+    fn forget_all(&self) {
+        let shards = std::mem::take(&mut self.state.lock().shards);
+        shards.into_values().for_each(|shard| shard.resign());
+    }
+}
+
+/// The background task of a host. It passes high watermark updates to the shards and runs their expired timers.
+async fn run_timers<C: Coordinator>(inner: Arc<HostInner<C>>) {
+    while !inner.closed.load(Ordering::Acquire) {
+        let clock = &*inner.env.clock;
+        inner.next_wakeup.store(0, Ordering::Release); // While this task is running, no shard needs to wake it.
+        let shards: Vec<Arc<Shard<C>>> = inner.state.lock().shards.values().cloned().collect();
+        for shard in &shards {
+            if shard.catch_up(clock) {
+                (inner.after_use)(shard);
+            }
+            if shard.is_lost() {
+                inner.lead_or_resign(shard.index());
+            }
+        }
+        let next = shards.iter().filter_map(|shard| shard.next_deadline()).min().unwrap_or(Instant::NEVER);
+        inner.next_wakeup.store(next.0, Ordering::Release);
+        // A deadline that was set during this iteration saw `next_wakeup` at 0, so it did not notify this task.
+        let missed =
+            shards.iter().filter_map(|shard| shard.next_deadline()).min().is_some_and(|deadline| deadline < next);
+        if missed {
+            continue;
+        }
+        let sleep = clock.sleep_until(next);
+        tokio::select! {
+            biased;
+            () = inner.wake.notified() => {}
+            () = sleep => {}
+        }
+    }
+}
+
+/// The backoff after a coordinator has failed to load.
+const RETRY_BACKOFF: Duration = Duration::from_secs(10);
+
+async fn load<C: Coordinator>(inner: Arc<HostInner<C>>, shard: Arc<Shard<C>>) {
+    match replay(&shard).await {
+        Ok(end) => {
+            shard.loaded(&*inner.env.clock, end);
+            inner.after(&shard);
+            inner.wake.notify_one();
+        }
+        // A coordinator must not serve from incomplete state. Clients get COORDINATOR_LOAD_IN_PROGRESS meanwhile.
+        Err(reason) => {
+            let partition = shard.partition().name();
+            tracing::error!(%partition, reason, "the {} of this partition cannot be loaded; the next attempt is in 10 s", C::SERVES);
+            let clock = &*inner.env.clock;
+            clock.sleep_until(clock.now() + RETRY_BACKOFF).await;
+            // Resigning discards the partly loaded state.
+            shard.resign();
+            inner.lead_or_resign(shard.index());
+        }
+    }
+}

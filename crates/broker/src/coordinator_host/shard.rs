@@ -1,0 +1,127 @@
+//! One coordinator shard: a state machine behind a lock, and the partition that stores its records.
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use env::{Clock, Instant};
+use machine::Now;
+use parking_lot::Mutex;
+use record::{BatchView, LeaderEpoch, Offset, Record};
+use replication::Partition;
+
+use super::partition_writer::PartitionLog;
+use super::state_machine::{Coordinator, Responses};
+
+pub struct Shard<C: Coordinator> {
+    partition: Arc<Partition>,
+    /// The leader epoch in which the shard was loaded. It serves in no other epoch.
+    epoch: LeaderEpoch,
+    /// The state machine, or `None` once the coordinator has resigned.
+    machine: Mutex<Option<C>>,
+    /// Whether the high watermark has advanced since it was last passed to the state machine.
+    committed: AtomicBool,
+}
+
+impl<C: Coordinator> Shard<C> {
+    pub(super) fn new(partition: Arc<Partition>, machine: C) -> Arc<Self> {
+        Arc::new(Self {
+            epoch: partition.leader_epoch(),
+            partition,
+            machine: Mutex::new(Some(machine)),
+            committed: AtomicBool::new(false),
+        })
+    }
+
+    pub fn partition(&self) -> &Arc<Partition> {
+        &self.partition
+    }
+
+    pub fn index(&self) -> i32 {
+        self.partition.name().partition
+    }
+
+    pub fn epoch(&self) -> LeaderEpoch {
+        self.epoch
+    }
+
+    /// Whether this shard is still the valid coordinator for the replica in its current leader epoch.
+    pub(super) fn leads(&self, partition: &Arc<Partition>) -> bool {
+        Arc::ptr_eq(&self.partition, partition) && self.epoch == partition.leader_epoch() && !self.is_lost()
+    }
+
+    pub(super) fn mark_committed(&self) {
+        self.committed.store(true, Ordering::Release);
+    }
+
+    /// Passes a new high watermark to the state machine and runs its expired timers. Returns false if neither was due.
+    pub(super) fn catch_up(&self, clock: &dyn Clock) -> bool {
+        let has_committed = self.committed.swap(false, Ordering::AcqRel);
+        if has_committed {
+            let high_watermark = self.high_watermark();
+            self.with(clock, |machine, _, _| ((), machine.committed(high_watermark)));
+        }
+        let is_due = self.next_deadline().is_some_and(|deadline| deadline <= clock.now());
+        if is_due {
+            self.with(clock, |machine, log, now| ((), machine.tick(log, now)));
+        }
+        has_committed || is_due
+    }
+
+    /// Replays one record of the log. It does nothing if the coordinator has resigned.
+    pub(super) fn replay(&self, batch: &BatchView<'_>, record: &Record<'_>) -> Result<(), String> {
+        self.machine.lock().as_mut().map_or(Ok(()), |machine| machine.replay(batch, record))
+    }
+
+    pub(super) fn loaded(&self, clock: &dyn Clock, log_end: Offset) {
+        let high_watermark = self.high_watermark();
+        self.with(clock, |machine, log, now| ((), machine.loaded(log, log_end, high_watermark, now)));
+        // A high watermark update during loading has had no effect, so it is delivered again.
+        self.mark_committed();
+    }
+
+    pub fn next_deadline(&self) -> Option<Instant> {
+        self.read(Coordinator::next_deadline)?
+    }
+
+    pub fn is_lost(&self) -> bool {
+        self.read(Coordinator::is_lost).unwrap_or(true)
+    }
+
+    /// Reads from the state machine under its lock, which blocks the shard's requests meanwhile.
+    pub fn read<T>(&self, read: impl FnOnce(&C) -> T) -> Option<T> {
+        self.machine.lock().as_ref().map(read)
+    }
+
+    pub(super) fn resign(&self) {
+        let machine = self.machine.lock().take();
+        if let Some(machine) = machine {
+            send::<C>(machine.resign());
+        }
+    }
+
+    fn high_watermark(&self) -> Offset {
+        self.partition.ends(None).map_or(Offset::ZERO, |ends| ends.high_watermark)
+    }
+
+    /// Runs `work` on the state machine, or returns `None` if the coordinator has resigned. In that case a response
+    /// sender in `work` is dropped, which fails its request.
+    pub fn with<T>(
+        &self,
+        clock: &dyn Clock,
+        work: impl FnOnce(&mut C, &mut PartitionLog, Now) -> (T, Responses<C>),
+    ) -> Option<T> {
+        let now = Now::of(clock);
+        let mut log = PartitionLog::new(self.partition.clone(), self.epoch, now.wall_ms);
+        let mut machine = self.machine.lock();
+        let (done, answers) = work(machine.as_mut()?, &mut log, now);
+        drop(machine);
+        send::<C>(answers);
+        Some(done)
+    }
+}
+
+/// Sends the responses to their handlers. A response is dropped if its client has disconnected.
+fn send<C: Coordinator>(answers: Responses<C>) {
+    for (ticket, answer) in answers {
+        let _ = ticket.send(answer);
+    }
+}

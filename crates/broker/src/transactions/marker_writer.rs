@@ -1,0 +1,209 @@
+//! Writes the commit or abort markers of a transaction to its partitions. It retries until every partition has its
+//! marker, or until the coordinator resigns and its successor starts over.
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use coordinator::transaction::{Markers, Partitions};
+use env::Instant;
+use protocol::ErrorCode;
+use protocol::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic, WriteTxnMarkersRequest};
+use record::{BrokerId, Decompressor, Timestamp};
+use replication::acknowledged::{Outcome, PendingAppend, acknowledged};
+use replication::partition::Acks;
+
+use super::context::{PartitionErrors, StateMachine, TransactionContext, each, same_for_all};
+use crate::channels::broker_channel::Purpose;
+use crate::channels::request_batcher::RequestBatcher;
+use crate::coordinator_host::Shard;
+use crate::error_codes;
+use crate::futures::{BoxedFuture, join_all};
+use crate::group_coordinator::OFFSETS_TOPIC;
+use crate::transaction_marker::Marker;
+
+pub struct MarkerWriter {
+    context: Arc<TransactionContext>,
+    remote: Arc<RequestBatcher<(Marker, Partitions), PartitionErrors>>,
+}
+
+const BACKOFF_MIN: Duration = Duration::from_millis(20);
+const BACKOFF_MAX: Duration = Duration::from_millis(500);
+/// A topic counts as deleted only after being unknown for this long, because this broker's metadata may lag behind.
+const GONE_AFTER: Duration = Duration::from_secs(1);
+/// How long a marker waits for replication before it fails and is resent. The sender's request timeout is longer.
+const COMMIT_MAX: Duration = Duration::from_secs(10);
+
+impl MarkerWriter {
+    pub(super) fn new(context: Arc<TransactionContext>) -> Arc<Self> {
+        let asked = context.clone();
+        let send =
+            move |leader: BrokerId, markers: Vec<(Marker, Partitions)>| -> env::BoxFuture<Vec<PartitionErrors>> {
+                Box::pin(send(asked.clone(), leader, markers))
+            };
+        let remote = RequestBatcher::new(context.env.clone(), "transaction markers", Box::new(send));
+        Arc::new(Self { context, remote })
+    }
+
+    pub(super) async fn end(self: Arc<Self>, shard: Arc<Shard<StateMachine>>, markers: Markers) {
+        let clock = self.context.env.clock.clone();
+        let Markers { producer, commits, version, .. } = markers;
+        let marker = Marker { producer, commits, version, coordinator_epoch: shard.epoch().0 };
+        let mut left = markers.partitions.clone();
+        let mut pause = BACKOFF_MIN;
+        let gone_at = clock.now() + GONE_AFTER;
+        while !left.is_empty() && !shard.is_lost() {
+            left = match self.send_to_leaders(&marker, left, gone_at).await {
+                Ok(left) => left,
+                Err(error) => {
+                    return tracing::warn!(
+                        transactional_id = &*markers.transactional_id,
+                        ?error,
+                        "a partition rejected a transaction marker: the next coordinator will retry"
+                    );
+                }
+            };
+            if !left.is_empty() {
+                clock.sleep_until(clock.now() + pause).await;
+                pause = (pause * 2).min(BACKOFF_MAX);
+            }
+        }
+        // Writing the completed state is retried, because the transaction log may be below its minimum ISR for a while.
+        while let Some(false) = shard.with(&*clock, |machine, log, now| machine.complete(log, &markers, now)) {
+            clock.sleep_until(clock.now() + BACKOFF_MAX).await;
+        }
+    }
+
+    /// Sends the marker once to the leader of each partition. Returns the partitions that must be retried.
+    async fn send_to_leaders(
+        &self,
+        marker: &Marker,
+        partitions: Partitions,
+        gone_at: Instant,
+    ) -> Result<Partitions, ErrorCode> {
+        let mut by_leader: BTreeMap<BrokerId, Partitions> = BTreeMap::new();
+        let mut left = Partitions::new();
+        let may_be_gone = self.context.env.clock.now() >= gone_at;
+        let image = self.context.controller.image();
+        for (topic, index) in each(&partitions) {
+            let known = image.topics.by_name(&topic).and_then(|topic| topic.partitions.find(index));
+            let to = match known.map(|partition| partition.leader) {
+                None if may_be_gone => continue,
+                // A partition without a known leader is retried later.
+                None | Some(None) => &mut left,
+                Some(Some(leader)) => by_leader.entry(leader).or_default(),
+            };
+            to.entry(topic).or_default().insert(index);
+        }
+        let told = by_leader.iter().map(|(leader, partitions)| -> BoxedFuture<'_, PartitionErrors> {
+            match *leader == self.context.node_id {
+                true => Box::pin(self.write(marker, partitions)),
+                false => Box::pin(async {
+                    let told = self.remote.submit(*leader, (*marker, partitions.clone())).await;
+                    told.unwrap_or_else(|| unanswered(partitions))
+                }),
+            }
+        });
+        let verdicts = join_all(told.collect()).await.into_iter().flatten();
+        for ((topic, index), error) in verdicts {
+            match error {
+                ErrorCode::None => {}
+                ErrorCode::InvalidProducerEpoch | ErrorCode::TransactionCoordinatorFenced => return Err(error),
+                _ => {
+                    left.entry(topic).or_default().insert(index);
+                }
+            }
+        }
+        Ok(left)
+    }
+
+    /// Appends the marker to partitions that this broker leads, and waits until the whole ISR has it.
+    pub async fn write(&self, marker: &Marker, partitions: &Partitions) -> PartitionErrors {
+        let context = &self.context;
+        let mut verdicts = PartitionErrors::new();
+        let mut appended = Vec::new();
+        for (topic, index) in each(partitions) {
+            if topic == OFFSETS_TOPIC {
+                continue;
+            }
+            match self.append(marker, &topic, index) {
+                Ok(one) => appended.push(((topic, index), one)),
+                Err(error) => drop(verdicts.insert((topic, index), error)),
+            }
+        }
+        for &index in partitions.get(OFFSETS_TOPIC).into_iter().flatten() {
+            let error = context.groups.end_transaction(index, marker).await;
+            verdicts.insert((OFFSETS_TOPIC.to_owned(), index), error);
+        }
+        let (keys, mut appended): (Vec<_>, Vec<_>) = appended.into_iter().unzip();
+        let clock = &*context.env.clock;
+        acknowledged(&mut appended, Acks::All, clock, clock.now() + COMMIT_MAX).await;
+        for (key, appended) in keys.into_iter().zip(appended) {
+            let error = match appended.outcome {
+                Outcome::Acknowledged => ErrorCode::None,
+                Outcome::Failed(error) => error_codes::of_append(&error),
+                Outcome::Waits => ErrorCode::RequestTimedOut,
+            };
+            verdicts.insert(key, error);
+        }
+        verdicts
+    }
+
+    fn append(&self, marker: &Marker, topic: &str, index: i32) -> Result<PendingAppend, ErrorCode> {
+        let partition = self.context.replicas.partition(topic, index).ok_or(ErrorCode::UnknownTopicOrPartition)?;
+        let now = Timestamp(self.context.env.clock.wall_ms());
+        let bytes = Bytes::from(marker.batch(now));
+        let appended = partition.append(&bytes, marker.origin(), Acks::All, now, &mut Decompressor::default());
+        let end = appended.map_err(|error| error_codes::of_append(&error))?.end;
+        Ok(PendingAppend { epoch: partition.epoch_before(end), partition, end, outcome: Outcome::Waits })
+    }
+}
+
+fn unanswered(partitions: &Partitions) -> PartitionErrors {
+    same_for_all(partitions, ErrorCode::NetworkException)
+}
+
+/// Sends a batch of markers to one leader in a single WriteTxnMarkers request.
+async fn send(
+    context: Arc<TransactionContext>,
+    leader: BrokerId,
+    markers: Vec<(Marker, Partitions)>,
+) -> Vec<PartitionErrors> {
+    let topic = |(name, indexes): (&String, &BTreeSet<i32>)| WritableTxnMarkerTopic {
+        name: name.clone(),
+        partition_indexes: indexes.iter().copied().collect(),
+        ..Default::default()
+    };
+    let written = markers.iter().map(|(marker, partitions)| WritableTxnMarker {
+        producer_id: marker.producer.id.0,
+        producer_epoch: marker.producer.epoch.0,
+        transaction_result: marker.commits,
+        topics: partitions.iter().map(topic).collect(),
+        coordinator_epoch: marker.coordinator_epoch,
+        transaction_version: marker.version as i8,
+        ..Default::default()
+    });
+    let request = WriteTxnMarkersRequest { markers: written.collect(), ..Default::default() };
+    // A partition that is missing from the response counts as failed.
+    let mut verdicts: Vec<PartitionErrors> = markers.iter().map(|(_, partitions)| unanswered(partitions)).collect();
+    let versions = protocol::ApiKey::WriteTxnMarkers.stable_versions();
+    let response = match context.broker_channel.call(leader, Purpose::Markers, &request, versions).await {
+        Ok(response) => response,
+        Err(error) => {
+            tracing::debug!(leader = leader.0, %error, "transaction markers could not be sent");
+            return verdicts;
+        }
+    };
+    for answered in response.markers {
+        let is_it = |(marker, _): &(Marker, Partitions)| marker.producer.id.0 == answered.producer_id;
+        let Some(index) = markers.iter().position(is_it) else { continue };
+        for topic in answered.topics {
+            for partition in topic.partitions {
+                let error = ErrorCode::from_code(partition.error_code);
+                let key = (topic.name.clone(), partition.partition_index);
+                verdicts[index].insert(key, error.unwrap_or(ErrorCode::UnknownServerError));
+            }
+        }
+    }
+    verdicts
+}

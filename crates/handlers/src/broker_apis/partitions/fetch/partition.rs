@@ -1,0 +1,270 @@
+//! One partition of a Fetch request: its local replica, the result of reading it, and its part of the response.
+use std::sync::Arc;
+
+use broker::fetch_session::{
+    FetchedPartition, PartitionKey, PartitionRequest, PartitionResult, RequestedPartition, TopicKey,
+};
+use broker::permissions::On;
+use broker::{NodeAddress, error_codes};
+use metadata::Topics;
+use network::reply::{Chunk, Chunks};
+use network::response_memory::Reservation;
+use protocol::fetch_response::{AbortedTransaction, EpochEndOffset, LeaderIdAndEpoch, NodeEndpoint, PartitionData};
+use protocol::{ErrorCode, Records};
+use record::{LeaderEpoch, Offset, TopicId};
+use replication::partition::{Fetch, Fetched, Partition, ReadError};
+use storage::{FileSlice, Slice};
+
+use super::reader::Reader;
+use crate::broker_apis::call::Call;
+
+/// From this size, a cached file range is sent with `sendfile`. For a smaller one, a copy and `writev` are cheaper.
+const SEND_FILE_BYTES_MIN: usize = 64 * 1024;
+/// The value of the offset fields in a partition response that has an error.
+const UNKNOWN: i64 = -1;
+
+/// One requested partition and the result of fetching it.
+pub struct PartitionFetch {
+    pub key: PartitionKey,
+    request: PartitionRequest,
+    /// The topic's name. A fetch session keeps the name that the topic id had when it was first requested.
+    topic: Option<Arc<str>>,
+    /// The local replica, or the error that prevents reading it.
+    pub partition: Result<Arc<Partition>, ErrorCode>,
+    pub read: Result<Fetched, ErrorCode>,
+    /// The fetched records, in the form in which they are written to the socket.
+    pub chunks: Chunks,
+    pub in_response: bool,
+}
+
+impl PartitionFetch {
+    /// Looks up and authorizes a requested partition. `of_follower` is a follower's cluster-wide authorization result.
+    pub fn find(call: &Call, asked: RequestedPartition, of_follower: Option<Result<(), ErrorCode>>) -> Self {
+        let RequestedPartition { key, request, topic: was_called } = asked;
+        let image = call.broker.image();
+        let found = match &key.topic {
+            TopicKey::Id(id) => {
+                let found = image.topics.by_id(TopicId(id.0));
+                found.ok_or_else(|| of_gone(&image.topics, was_called.as_deref(), key.partition))
+            }
+            TopicKey::Name(name) => image.topics.by_name(name).ok_or(ErrorCode::UnknownTopicOrPartition),
+        };
+        let topic = match (&key.topic, &found) {
+            (TopicKey::Id(_), Ok(topic)) => was_called.or_else(|| Some(topic.name.clone())),
+            _ => was_called,
+        };
+        let name = match &key.topic {
+            TopicKey::Id(_) => topic.as_deref(),
+            TopicKey::Name(name) => Some(&**name),
+        };
+        // Authorization comes first, so that errors do not reveal whether a topic exists. Topic ids are unguessable.
+        let allowed = of_follower.unwrap_or_else(|| name.map_or(Ok(()), |name| call.check(On::Topic(name))));
+        let partition = allowed.and(found).and_then(|topic| call.broker.partition_of(topic, key.partition));
+        let read = Err(partition.as_ref().err().copied().unwrap_or(ErrorCode::None));
+        Self { key, request, topic, partition, read, chunks: Chunks::new(), in_response: false }
+    }
+
+    pub fn from(&self) -> Offset {
+        Offset(self.request.fetch_offset)
+    }
+
+    /// Returns the log start offset that the fetching follower has reported.
+    pub fn log_start(&self) -> Offset {
+        Offset(self.request.log_start_offset)
+    }
+
+    pub fn size_bytes(&self) -> u64 {
+        self.chunks.iter().map(Chunk::len).sum()
+    }
+
+    pub async fn fetch(&self, reader: &Reader, bytes_left: usize, minimum_one: bool) -> Result<Fetched, ErrorCode> {
+        let partition = self.partition.as_ref().map_err(|&error| error)?;
+        let known = |epoch: i32| (epoch >= 0).then_some(LeaderEpoch(epoch));
+        let fetch = Fetch {
+            from: Offset(self.request.fetch_offset),
+            bytes_max: (self.request.bytes_max.max(0) as usize).min(bytes_left),
+            minimum_one,
+            visibility: reader.visibility,
+            leader_epoch: known(self.request.current_leader_epoch),
+            last_fetched_epoch: known(self.request.last_fetched_epoch),
+        };
+        partition.read(&fetch).await.map_err(|error| {
+            // A range that is already known to be corrupt (`Faulty`) was logged when it was found.
+            if let ReadError::Log(error @ (storage::ReadError::Corrupt { .. } | storage::ReadError::Io(_))) = &error {
+                tracing::error!(partition = %partition.name(), %error, "records cannot be read");
+            }
+            error_codes::of_read(&error)
+        })
+    }
+
+    /// Records this partition's response in the topic's traffic metrics.
+    pub fn count(&self, is_follower: bool) {
+        let Ok(partition) = &self.partition else { return };
+        let traffic = partition.traffic();
+        traffic.fetch_requests.add(1);
+        match &self.read {
+            Ok(_) if is_follower => traffic.replication_bytes_out.add(self.size_bytes()),
+            Ok(_) => traffic.bytes_out.add(self.size_bytes()),
+            Err(error) => traffic.failed_fetch_requests.add(error_codes::is_failed_fetch(*error).into()),
+        }
+    }
+
+    pub fn for_session(&mut self) -> FetchedPartition<'_> {
+        let has_records = self.size_bytes() > 0;
+        let fetched = self.read.as_ref().ok();
+        let answer = PartitionResult {
+            has_records,
+            high_watermark: fetched.map_or(UNKNOWN, |fetched| fetched.high_watermark.0),
+            log_start_offset: fetched.map_or(UNKNOWN, |fetched| fetched.log_start.0),
+            error: fetched.is_none(),
+            must_respond: fetched.is_some_and(|fetched| fetched.diverging.is_some()),
+        };
+        let Self { key, request, topic, in_response, .. } = self;
+        FetchedPartition { key, request, topic: topic.as_ref(), answer, in_response }
+    }
+
+    pub fn data(&self, call: &Call, endpoints: &mut Vec<NodeEndpoint>) -> PartitionData {
+        match &self.read {
+            Ok(fetched) => self.of_fetched(fetched),
+            Err(error) => self.of_error(call, *error, endpoints),
+        }
+    }
+
+    fn of_fetched(&self, fetched: &Fetched) -> PartitionData {
+        let records = match self.size_bytes() {
+            0 => Records::default(),
+            size_bytes => Records::Elsewhere(size_bytes as usize),
+        };
+        let diverging = fetched.diverging.map(|(epoch, end_offset)| EpochEndOffset {
+            epoch: epoch.0,
+            end_offset: end_offset.0,
+            ..Default::default()
+        });
+        PartitionData {
+            partition_index: self.key.partition,
+            high_watermark: fetched.high_watermark.0,
+            last_stable_offset: fetched.last_stable_offset.0,
+            log_start_offset: fetched.log_start.0,
+            diverging_epoch: diverging.unwrap_or_default(),
+            aborted_transactions: fetched.aborted.as_ref().map(|all| all.iter().map(aborted).collect()),
+            records: Some(records),
+            ..Default::default()
+        }
+    }
+
+    fn of_error(&self, call: &Call, error: ErrorCode, endpoints: &mut Vec<NodeEndpoint>) -> PartitionData {
+        let mut data = PartitionData {
+            partition_index: self.key.partition,
+            error_code: error.code(),
+            high_watermark: UNKNOWN,
+            last_stable_offset: UNKNOWN,
+            log_start_offset: UNKNOWN,
+            // As in Kafka, this list is null if the error came from the log, and empty otherwise.
+            aborted_transactions: (self.partition.is_err() && error != ErrorCode::InconsistentTopicId).then(Vec::new),
+            records: Some(Records::default()),
+            ..Default::default()
+        };
+        let wrong_leader = matches!(error, ErrorCode::NotLeaderOrFollower | ErrorCode::FencedLeaderEpoch);
+        if let (true, 16.., Ok(partition)) = (wrong_leader, call.version, &self.partition) {
+            let (leader_id, leader_epoch) = call.leader_by_replica(partition);
+            data.current_leader = LeaderIdAndEpoch { leader_id, leader_epoch, ..Default::default() };
+            let named = endpoints.iter().map(|endpoint| endpoint.node_id);
+            if let Some(NodeAddress { host, port, rack }) = call.address_of_leader(leader_id, named) {
+                endpoints.push(NodeEndpoint { node_id: leader_id, host, port, rack, ..Default::default() });
+            }
+        }
+        data
+    }
+
+    pub fn is_in_file(&self) -> bool {
+        self.read.as_ref().is_ok_and(|fetched| fetched.slices.iter().any(|slice| matches!(slice, Slice::File(_))))
+    }
+
+    /// Returns how many of the fetched bytes are in the log's in-memory tail, which this response would pin.
+    pub fn tail_bytes(&self) -> usize {
+        let in_memory = |slice: &Slice| if let Slice::Memory(bytes) = slice { bytes.len() } else { 0 };
+        self.read.as_ref().map_or(0, |fetched| fetched.slices.iter().map(in_memory).sum())
+    }
+
+    /// Drops the fetched records from this response, so that the client gets them with its next Fetch.
+    pub fn leave_for_later(&mut self) {
+        if let Ok(fetched) = &mut self.read {
+            fetched.slices.clear();
+            fetched.size_bytes = 0;
+        }
+    }
+
+    /// Turns the fetched slices into response chunks, and returns the number of bytes copied from files into memory.
+    pub async fn find_chunks(&mut self, reservation: &mut Reservation) -> usize {
+        let Ok(fetched) = &mut self.read else { return 0 };
+        let mut copied_bytes = 0;
+        for slice in std::mem::take(&mut fetched.slices) {
+            let chunk = match slice {
+                Slice::Memory(bytes) => Ok(Chunk::Memory(bytes)),
+                Slice::File(slice) => {
+                    let chunk = from_file(&self.partition, slice, reservation).await;
+                    copied_bytes += chunk.as_ref().map_or(0, Chunk::memory_bytes);
+                    chunk
+                }
+            };
+            match chunk {
+                Ok(chunk) => self.chunks.push(chunk),
+                Err(error) => {
+                    self.chunks.clear();
+                    self.read = Err(error);
+                    return 0;
+                }
+            }
+        }
+        copied_bytes
+    }
+}
+
+fn aborted(transaction: &storage::producer_state::AbortedTransaction) -> AbortedTransaction {
+    let (producer_id, first_offset) = (transaction.producer_id.0, transaction.first_offset.0);
+    AbortedTransaction { producer_id, first_offset, ..Default::default() }
+}
+
+/// Returns the error for a topic id that no longer exists. As in Kafka, a session looks the topic up by its cached
+/// name, so a recreated topic yields INCONSISTENT_TOPIC_ID.
+fn of_gone(topics: &Topics, was_called: Option<&str>, partition: i32) -> ErrorCode {
+    let Some(name) = was_called else { return ErrorCode::UnknownTopicId };
+    match topics.by_name(name) {
+        Some(topic) if topic.partitions.find(partition).is_some() => ErrorCode::InconsistentTopicId,
+        _ => ErrorCode::UnknownTopicOrPartition,
+    }
+}
+
+/// Prepares a segment range for sending. A large, verified range in the page cache goes by `sendfile`, and a small
+/// cached one is verified and copied here. Any other range is read and verified on a reader thread.
+async fn from_file(
+    partition: &Result<Arc<Partition>, ErrorCode>,
+    slice: FileSlice,
+    reservation: &mut Reservation,
+) -> Result<Chunk, ErrorCode> {
+    let is_large = slice.size_bytes >= SEND_FILE_BYTES_MIN;
+    if is_large && (slice.is_checked || slice.may_be_sent()) {
+        return Ok(as_it_is(slice));
+    }
+    if !is_large && let Ok(Some(bytes)) = slice.read_cached() {
+        return Ok(if reservation.take(bytes.len()) { Chunk::Memory(bytes) } else { as_it_is(slice) });
+    }
+    if slice.is_checked {
+        return Ok(as_it_is(slice)); // Some file systems, such as overlayfs, cannot report what is cached.
+    }
+    let partition = partition.as_ref().map_err(|&error| error)?;
+    let read = partition.read_cold(slice.clone()).await.map_err(|error| {
+        if !matches!(error, storage::ReadError::Faulty { .. }) {
+            tracing::error!(partition = %partition.name(), %error, "a segment cannot be read");
+        }
+        error_codes::of_log_read(&error)
+    })?;
+    // The range is now verified and cached, so sending the file avoids pinning memory for a slow client. If the range
+    // is corrupt, only its intact beginning was read, and that is sent from memory.
+    let is_whole = read.len() == slice.size_bytes;
+    Ok(if is_whole && (is_large || !reservation.take(read.len())) { as_it_is(slice) } else { Chunk::Memory(read) })
+}
+
+fn as_it_is(slice: FileSlice) -> Chunk {
+    Chunk::File { file: slice.file, at: slice.position, len: slice.size_bytes as u64 }
+}

@@ -1,0 +1,74 @@
+//! Authorizes the KRaft requests (votes, log and snapshot fetches, voter changes) and passes them to the quorum.
+use broker::permissions::{self, On};
+use protocol::add_raft_voter_response::AddRaftVoterResponse;
+use protocol::begin_quorum_epoch_response::BeginQuorumEpochResponse;
+use protocol::describe_quorum_response::DescribeQuorumResponse;
+use protocol::end_quorum_epoch_response::EndQuorumEpochResponse;
+use protocol::fetch_response::FetchResponse;
+use protocol::fetch_snapshot_response::FetchSnapshotResponse;
+use protocol::remove_raft_voter_response::RemoveRaftVoterResponse;
+use protocol::update_raft_voter_response::UpdateRaftVoterResponse;
+use protocol::vote_response::VoteResponse;
+use quorum::kraft::Through;
+
+use super::call::{ControllerCall, ControllerResult};
+
+/// Returns the request's listener and version, which determine the leader endpoint in the response.
+fn through(call: &ControllerCall) -> Through<'_> {
+    Through { listener: &call.requester.listener, version: call.version }
+}
+
+/// Returns from the handler with a top-level authorization error if the client lacks the cluster permission.
+macro_rules! check {
+    ($call:ident, $response:ident $(, $message:ident)?) => {
+        if let Err(error) = $call.check(On::Cluster) {
+            $(let $message = Some(permissions::message(error).to_owned());)?
+            return $call.reply(&$response { error_code: error.code(), $($message,)? ..Default::default() });
+        }
+    };
+}
+
+pub async fn vote(call: ControllerCall) -> ControllerResult {
+    check!(call, VoteResponse);
+    call.reply(&call.node.quorum.vote(&call.message()?, through(&call)).await)
+}
+
+pub async fn begin_quorum_epoch(call: ControllerCall) -> ControllerResult {
+    check!(call, BeginQuorumEpochResponse);
+    call.reply(&call.node.quorum.begin_quorum_epoch(&call.message()?, through(&call)).await)
+}
+
+pub async fn end_quorum_epoch(call: ControllerCall) -> ControllerResult {
+    check!(call, EndQuorumEpochResponse);
+    call.reply(&call.node.quorum.end_quorum_epoch(&call.message()?, through(&call)).await)
+}
+
+pub async fn fetch(call: ControllerCall) -> ControllerResult {
+    check!(call, FetchResponse);
+    call.reply(&call.node.quorum.fetch(&call.message()?, through(&call)).await)
+}
+
+pub async fn fetch_snapshot(call: ControllerCall) -> ControllerResult {
+    check!(call, FetchSnapshotResponse);
+    call.reply(&call.node.quorum.fetch_snapshot(&call.message()?, through(&call)).await)
+}
+
+pub async fn describe_quorum(call: ControllerCall) -> ControllerResult {
+    check!(call, DescribeQuorumResponse);
+    call.reply(&call.node.quorum.describe_quorum(&call.message()?, through(&call)))
+}
+
+pub async fn add_voter(call: ControllerCall) -> ControllerResult {
+    check!(call, AddRaftVoterResponse, error_message);
+    call.reply(&call.node.quorum.add_raft_voter(&call.message()?).await)
+}
+
+pub async fn remove_voter(call: ControllerCall) -> ControllerResult {
+    check!(call, RemoveRaftVoterResponse, error_message);
+    call.reply(&call.node.quorum.remove_raft_voter(&call.message()?).await)
+}
+
+pub async fn update_voter(call: ControllerCall) -> ControllerResult {
+    check!(call, UpdateRaftVoterResponse);
+    call.reply(&call.node.quorum.update_raft_voter(&call.message()?, through(&call)).await)
+}

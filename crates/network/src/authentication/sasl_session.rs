@@ -1,0 +1,101 @@
+//! The SASL session of an authenticated connection: session expiry and re-authentication (KIP-368).
+use std::sync::Arc;
+use std::time::Duration;
+
+use env::{BoxFuture, Instant};
+use parking_lot::Mutex;
+use protocol::ApiKey;
+use security::Principal;
+use security::sasl::Mechanism;
+
+use super::sasl_authenticator::{NextAction, SaslAuthenticator};
+use super::sasl_server::SaslServer;
+use crate::audit::AuthenticationAudit;
+use crate::connection::{Close, Handled, RequestResult};
+
+pub(crate) struct SaslSession {
+    sasl: Arc<SaslServer>,
+    mechanism: Mechanism,
+    principal: Principal,
+    state: Mutex<SessionState>,
+    audit: Option<AuthenticationAudit>,
+}
+
+struct SessionState {
+    /// When the session expires, or `Instant::NEVER`.
+    ends: Instant,
+    /// When the most recent authentication began.
+    began: Instant,
+    authenticator: Option<SaslAuthenticator>,
+}
+
+/// A client that re-authenticates sooner than this gets an error, as in Kafka.
+const REAUTHENTICATION_INTERVAL_MIN: Duration = Duration::from_secs(1);
+
+impl SaslSession {
+    pub fn new(sasl: Arc<SaslServer>, mechanism: Mechanism, principal: Principal, ends: Instant) -> Self {
+        let began = sasl.env.clock.now();
+        Self {
+            sasl,
+            mechanism,
+            principal,
+            state: Mutex::new(SessionState { ends, began, authenticator: None }),
+            audit: None,
+        }
+    }
+
+    /// Makes the session record its re-authentications in the audit log.
+    pub fn with_audit(self, audit: Option<AuthenticationAudit>) -> Self {
+        Self { audit, ..self }
+    }
+
+    pub fn mechanism(&self) -> &'static str {
+        self.mechanism.name()
+    }
+
+    /// Handles a request that is part of a re-authentication or arrives after expiry. Returns `None` for all others.
+    pub fn answer(&self, frame: &[u8]) -> Option<BoxFuture<RequestResult>> {
+        let now = self.sasl.env.clock.now();
+        let mut state = self.state.lock();
+        if state.authenticator.is_none() {
+            let is_handshake = frame.starts_with(&ApiKey::SaslHandshake.code().to_be_bytes());
+            if is_handshake && state.ends != Instant::NEVER && now >= state.began + REAUTHENTICATION_INTERVAL_MIN {
+                state.began = now;
+                state.authenticator = Some(SaslAuthenticator::again(self.mechanism, self.principal.clone()));
+            } else if now >= state.ends {
+                return Some(ready(Err(Close("the SASL session expired without re-authentication".to_owned()))));
+            } else {
+                return None;
+            }
+        }
+        let authenticator = state.authenticator.as_mut().expect("it was set above");
+        let mut next = authenticator.take(frame, &self.sasl);
+        if let NextAction::Refused { reason, .. } = &mut next {
+            let failure = authenticator.failure(std::mem::take(reason));
+            self.audit.iter().for_each(|audit| audit.failed(&self.principal, &failure));
+            *reason = failure.to_string();
+        }
+        Some(match next {
+            NextAction::Respond(answer) => ready(Ok(Handled::Reply(answer))),
+            NextAction::Proven { answer, ends, .. } => {
+                self.audit.iter().for_each(|audit| audit.succeeded(&self.principal, self.mechanism()));
+                state.ends = ends;
+                state.authenticator = None;
+                ready(Ok(Handled::Reply(answer)))
+            }
+            NextAction::Refused { answer: Some(answer), reason } => {
+                let delayed = self.sasl.env.clock.sleep_until(now + self.sasl.settings.failure_delay);
+                Box::pin(async move {
+                    delayed.await;
+                    Ok(Handled::ReplyAndClose { answer, reason })
+                })
+            }
+            NextAction::Refused { answer: None, reason } => ready(Err(Close(reason))),
+            NextAction::Versions => ready(Err(Close("unexpected ApiVersions during SASL authentication".to_owned()))),
+        })
+    }
+}
+
+fn ready(answer: RequestResult) -> BoxFuture<RequestResult> {
+    Box::pin(std::future::ready(answer))
+}
