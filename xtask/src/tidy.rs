@@ -13,8 +13,9 @@ const FLOORS: &[&[&str]] = &[
     &["storage", "machine", "client", "providers"],
     &["quorum", "oauth"],
     &["metadata"],
-    &["replication", "coordinator", "controller"],
+    &["replication", "coordinator", "controller", "format1", "node-config"],
     &["server", "admin"],
+    &["metrics"],
     &["node", "cli"],
     &["ottla", "sim", "bench"],
 ];

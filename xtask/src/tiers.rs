@@ -109,7 +109,7 @@ const LONG: &[Step] = &[
         FindBug("clusters --count 40 --streams-groups --group-bug TargetFreesTasks"),
     ]),
     Step("fuzz", "half a minute for each parser of files", &[
-        LongerRustTests(&[" fuzz::", "metadata image::"], ("OTTLA_FUZZ_SECONDS", "30")),
+        LongerRustTests(&[" fuzz::"], ("OTTLA_FUZZ_SECONDS", "30")),
     ]),
     Step("instructions", "a request costs no more than bench/instructions.toml says", &[Instructions]),
     Step("clients", "the remaining suites, against the release binary", &[Clients("--broker ottla --tier long")]),

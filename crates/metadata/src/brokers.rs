@@ -205,16 +205,16 @@ impl Brokers {
         self.0.is_empty()
     }
 
-    pub(crate) fn insert(&mut self, broker: Broker) {
+    pub fn insert(&mut self, broker: Broker) {
         self.0.insert(broker.id, Arc::new(broker));
     }
 
-    pub(crate) fn remove(&mut self, id: BrokerId) -> bool {
+    pub fn remove(&mut self, id: BrokerId) -> bool {
         self.0.remove(&id).is_some()
     }
 
     /// The broker, if `epoch` is that of its present registration.
-    pub(crate) fn find_mut(&mut self, id: BrokerId, epoch: i64) -> Option<&mut Broker> {
+    pub fn find_mut(&mut self, id: BrokerId, epoch: i64) -> Option<&mut Broker> {
         self.0.get_mut(&id).filter(|broker| broker.epoch == epoch).map(Arc::make_mut)
     }
 }

@@ -16,7 +16,7 @@ impl Features {
     }
 
     /// Level 0 switches a feature off: it is not listed any more.
-    pub(crate) fn set(&mut self, name: String, level: i16) {
+    pub fn set(&mut self, name: String, level: i16) {
         match level {
             0 => drop(self.0.remove(&name)),
             level => drop(self.0.insert(name, level)),

@@ -12,7 +12,6 @@ mod controllers;
 mod delta;
 pub mod disks;
 mod features;
-pub mod format1;
 mod hosts;
 mod image;
 mod loader;

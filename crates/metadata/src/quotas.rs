@@ -97,7 +97,7 @@ impl Quotas {
         self.0.range_from(entity).map(|(entity, limits)| (entity, &**limits))
     }
 
-    pub(crate) fn set(&mut self, entity: QuotaEntity, key: String, limit: Option<Limit>) {
+    pub fn set(&mut self, entity: QuotaEntity, key: String, limit: Option<Limit>) {
         let mut limits = self.0.get(&entity).map(|limits| (**limits).clone()).unwrap_or_default();
         match limit {
             Some(limit) => drop(limits.insert(key, limit)),

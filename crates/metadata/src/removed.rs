@@ -68,7 +68,7 @@ impl RemovedTopics {
         self.by_age.range_from(&age).map(|(age, id)| (*age, *id))
     }
 
-    pub(crate) fn push(&mut self, id: TopicId) {
+    pub fn push(&mut self, id: TopicId) {
         self.by_age.insert(self.next, id);
         self.next += 1;
         if self.by_age.len() > KEPT_MAX {

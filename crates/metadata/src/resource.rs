@@ -122,7 +122,7 @@ impl Configs {
         self.0.range_from(resource).map(|(resource, overrides)| (resource, &**overrides))
     }
 
-    pub(crate) fn set(&mut self, resource: &Resource, name: String, value: Option<String>) {
+    pub fn set(&mut self, resource: &Resource, name: String, value: Option<String>) {
         let mut overrides = self.of(resource).cloned().unwrap_or_default();
         match value {
             Some(value) => drop(overrides.0.insert(name, value)),
@@ -134,7 +134,7 @@ impl Configs {
         }
     }
 
-    pub(crate) fn remove(&mut self, resource: &Resource) -> bool {
+    pub fn remove(&mut self, resource: &Resource) -> bool {
         self.0.remove(resource).is_some()
     }
 }

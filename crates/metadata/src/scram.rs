@@ -92,7 +92,7 @@ impl ScramCredentials {
         self.by_key.range_from(key).map(|(key, credential)| (key, &**credential))
     }
 
-    pub(crate) fn set(&mut self, key: ScramKey, credential: Option<ScramCredential>) {
+    pub fn set(&mut self, key: ScramKey, credential: Option<ScramCredential>) {
         let mechanism = key.1;
         if let Some(old) = self.by_key.remove(&key) {
             let shape = ScramShape::of(mechanism, &old);

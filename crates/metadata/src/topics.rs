@@ -133,7 +133,7 @@ impl Topics {
         self.colliding.get(&*unified(name)?)?.first()
     }
 
-    pub(crate) fn insert(&mut self, id: TopicId, name: Arc<str>) {
+    pub fn insert(&mut self, id: TopicId, name: Arc<str>) {
         // No controller creates a topic that exists. If a record does so all the same, it replaces the topic whole.
         for known in [Some(id), self.ids.get(&*name).copied()].into_iter().flatten() {
             self.remove(known);
@@ -147,7 +147,7 @@ impl Topics {
         self.by_id.insert(id, Arc::new(Topic { id, name, partitions: Partitions::default() }));
     }
 
-    pub(crate) fn remove(&mut self, id: TopicId) -> Option<Arc<Topic>> {
+    pub fn remove(&mut self, id: TopicId) -> Option<Arc<Topic>> {
         let topic = self.by_id.remove(&id)?;
         self.ids.remove(&*topic.name);
         self.partitions -= topic.partitions.len();
@@ -164,7 +164,7 @@ impl Topics {
     }
 
     /// Returns false if there is no such topic.
-    pub(crate) fn set_partition(&mut self, id: TopicId, index: i32, partition: Partition) -> bool {
+    pub fn set_partition(&mut self, id: TopicId, index: i32, partition: Partition) -> bool {
         let Some(topic) = self.by_id.get_mut(&id) else { return false };
         let partition = Arc::new(partition);
         let before = Arc::make_mut(topic).partitions.0.insert(index, partition.clone());

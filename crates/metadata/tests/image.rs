@@ -1,12 +1,8 @@
 //! Images: what a snapshot keeps, what a delta tells, and what a change costs.
 
-#[path = "../../../fuzz/mutate.rs"]
-mod mutate;
-
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use metadata::format1::Format1;
 use metadata::own_configs::config_record;
 use metadata::{
     Broker, Delta, Directories, Endpoint, Image, MetadataVersion, Partition, QuotaEntity, QuotaEntityPart, Replicas,
@@ -251,29 +247,6 @@ fn a_large_topic_s_snapshot_comes_in_batches_of_bounded_size() {
     let mut again = Image::default();
     apply(&mut again, snapshot(&image));
     assert_eq!(contents(&again), contents(&image));
-}
-
-/// Reads mutated entries of format 1. Whatever can be read is applied, and a snapshot gives back the same image.
-#[test]
-fn any_bytes_as_records_of_format_1_make_an_image_that_a_snapshot_keeps() {
-    let (mut taken, mut refused) = (0, 0);
-    mutate::run(
-        "metadata-records",
-        |_| {},
-        |bytes| {
-            let mut log = Format1::default();
-            match log.load(bytes) {
-                Ok(()) => taken += 1,
-                Err(error) => {
-                    assert!(!error.to_string().is_empty());
-                    refused += 1;
-                }
-            }
-            let (image, _) = log.finish();
-            snapshot(&image).for_each(drop);
-        },
-    );
-    assert!(taken > 0 && refused > 0, "{taken} taken, {refused} refused");
 }
 
 #[test]

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use controller::Handle;
 use env::Env;
-use protocol::Uuid;
-use protocol::broker_registration_request::{self, BrokerRegistrationRequest};
+use metrics::{BrokerMetrics, Source};
+use node_config::Config;
 use record::BrokerId;
 use replication::Replicas;
 use server::answer_memory::AnswerMemory;
@@ -16,7 +16,6 @@ use server::api::{FETCH_FOLLOWER, SERVED};
 use server::auto_creation::AutoCreation;
 use server::broker::{Broker, Settings};
 use server::error_counts::ErrorCounts;
-use server::features::FEATURES;
 use server::fetch_session::FetchSessions;
 use server::groups::GroupCoordinators;
 use server::latest_offsets::LatestOffsets;
@@ -31,26 +30,26 @@ use server::to_brokers::ToBrokers;
 use server::transactions::{self, Transactions};
 use storage::LogDirs;
 
-use crate::beginning::Beginning;
-use crate::cleaner::Cleaner;
-use crate::client_listeners::ClientListeners;
-use crate::cluster_metadata::{ClusterMetadata, log_ended};
-use crate::cluster_time::ClusterClock;
-use crate::config::Config;
-use crate::controller_link::ControllerLink;
-use crate::directories::{self, Directories, MetadataDir};
-use crate::disk_monitor::{self, BrokerParts};
-use crate::failure::{Failure, Watch};
-use crate::keys_without_effect::KeysWithoutEffect;
-use crate::lifecycle::{Lifecycle, Times};
-use crate::listeners::{self, advertised};
-use crate::log_reports::LogReports;
-use crate::memory::Memory;
-use crate::metrics::Source;
-use crate::publisher::Publisher;
-use crate::reception::Reception;
+use crate::cluster::broker_lifecycle::{Lifecycle, Times};
+use crate::cluster::cluster_metadata::{ClusterMetadata, log_ended};
+use crate::cluster::controller_requests::ControllerLink;
+use crate::cluster::log_reports::LogReports;
+use crate::cluster::registration;
+use crate::cluster_time::clock::ClusterClock;
+use crate::disks::disk_monitor::{self, BrokerParts};
+use crate::disks::failure_handler::{Failure, Watch};
+use crate::disks::log_dirs::{self, Directories, MetadataDir};
+use crate::health::{BrokerStatus, Monitors};
+use crate::listeners::client_listeners::ClientListeners;
+use crate::listeners::socket_server::Reception;
+use crate::listeners::sockets::{self, advertised};
+use crate::metadata_publisher::Publisher;
+use crate::settings::component_settings;
+use crate::settings::ignored_keys::KeysWithoutEffect;
+use crate::settings::log_cleaner::Cleaner;
+use crate::settings::memory_budget::Memory;
+use crate::shared_server::Beginning;
 use crate::start_error::StartError;
-use crate::{engine, status};
 
 /// A running node. Dropping it stops nothing: [`Node::stop`] does.
 pub struct Node {
@@ -116,25 +115,25 @@ impl Node {
         let memory = Memory::of(config, resources.memory_bytes);
         let config = &memory.fit(config);
         let settings = || {
-            let settings = engine::settings(config, &memory, resources.open_files_max);
-            settings.on_volume(directories::smallest_volume_bytes(&env, config))
+            let settings = component_settings::settings(config, &memory, resources.open_files_max);
+            settings.on_volume(log_dirs::smallest_volume_bytes(&env, config))
         };
         let settings = tuning.storage.take().unwrap_or_else(settings);
         let place = MetadataDir::find(&env, config).await?;
         if place.has_lost_its_log() && config.cluster.is_alone(config.node_id) {
-            directories::check_without_metadata(&env, config, &place, settings.clone()).await?;
+            log_dirs::check_without_metadata(&env, config, &place, settings.clone()).await?;
         }
         let begun = Beginning::of(&env, clock, config, &place, &memory).await?;
         let controller = begun.metadata.controller.clone();
         let started = async {
             let cluster_id = begun.metadata.cluster_id(&env).await?;
-            let directories = directories::open(&env, config, &place, &cluster_id, settings).await?;
+            let directories = log_dirs::open(&env, config, &place, &cluster_id, settings).await?;
             let logs = directories.logs.clone();
             let parts = Parts { cluster_id, directories, begun, memory };
             let started = Self::start_in(parts, env.clone(), config, tuning).await;
             if started.is_err() {
                 // The directories are closed cleanly, so that the next start has nothing to recover.
-                directories::close(&logs).await;
+                log_dirs::close(&logs).await;
             }
             started
         };
@@ -156,16 +155,17 @@ impl Node {
         let mut replicas = Replicas::new(
             to_others.clone(),
             node_id,
-            engine::replication(config, links.clone()),
+            component_settings::replication(config, links.clone()),
             directories.logs.clone(),
-            engine::broker_configs(config),
+            component_settings::broker_configs(config),
         );
         #[cfg(feature = "mutants")]
         {
             replicas.watermark_over_received = tuning.watermark_over_received;
         }
         let replicas = Arc::new(replicas);
-        let share_states = ShareStates::new(env.clone(), replicas.clone(), engine::share_state_config(config));
+        let share_states =
+            ShareStates::new(env.clone(), replicas.clone(), component_settings::share_state_config(config));
         let to_brokers = Arc::new(ToBrokers::new(
             to_others,
             links,
@@ -181,15 +181,15 @@ impl Node {
             states: share_states.clone(),
             to_brokers: to_brokers.clone(),
             to_controller: to_controller.clone(),
-            internal_topics: engine::internal_topics(config),
+            internal_topics: component_settings::internal_topics(config),
         });
         let groups = GroupCoordinators::new(
             env.clone(),
             replicas.clone(),
-            engine::group_config(config),
+            component_settings::group_config(config),
             share_persister.clone(),
         );
-        let share_settings = engine::share_group_settings(config);
+        let share_settings = component_settings::share_group_settings(config);
         let share_sessions = ShareSessions::new(share_settings.sessions_max);
         let share_partitions = SharePartitions::new(
             env.clone(),
@@ -202,7 +202,7 @@ impl Node {
                 controller: controller.clone(),
                 to_brokers: to_brokers.clone(),
                 to_controller: to_controller.clone(),
-                settings: engine::dead_letter_settings(config),
+                settings: component_settings::dead_letter_settings(config),
             },
             share_settings,
         );
@@ -216,13 +216,13 @@ impl Node {
             producer_ids: producer_ids.clone(),
             to_brokers: to_brokers.clone(),
         };
-        let transactions = Transactions::new(around, engine::transaction_config(config));
+        let transactions = Transactions::new(around, component_settings::transaction_config(config));
         let telemetry = Arc::new(Telemetry::new(config.network.telemetry_bytes_max));
         replicas.start(Arc::new(ControllerLink::new(to_controller.clone())));
 
-        let mut listeners = listeners::bind(&env, config, &ClientListeners::advertised(config)).await?;
+        let mut listeners = sockets::bind(&env, config, &ClientListeners::advertised(config)).await?;
         let endpoints = advertised(&config.advertised, &config.listeners, &listeners);
-        let mut registration = registration(&env, config, &cluster_id, endpoints, &directories.logs);
+        let mut registration = registration::broker_request(&env, config, &cluster_id, endpoints, &directories.logs);
         let log_reports = LogReports::new(env.clone(), replicas.clone(), &mut registration);
         let times = Times {
             heartbeat_interval: config.cluster.heartbeat_interval,
@@ -264,7 +264,7 @@ impl Node {
             () = controller.ended() => return Err(log_ended(&quorum)),
             entered = entered => entered?,
         }
-        listeners::open(&mut listeners)?;
+        sockets::open(&mut listeners)?;
 
         let failure = Failure::default();
         let watch = Watch {
@@ -318,7 +318,7 @@ impl Node {
                 auto_create_topics: config.topics.auto_create,
                 add_partitions_retry_backoff: config.settings.ms("add.partitions.to.txn.retry.backoff.ms"),
                 add_partitions_retry_max: config.settings.ms("add.partitions.to.txn.retry.backoff.max.ms"),
-                internal_topics: engine::internal_topics(config),
+                internal_topics: component_settings::internal_topics(config),
                 token_key: config.settings.secret("delegation.token.secret.key"),
                 fetch_bytes_max: config.fetch.response_bytes_max,
                 request_partitions_max: config.describe_topic_partitions_max,
@@ -328,16 +328,16 @@ impl Node {
         reception.connection_limits.refresh(&broker.image());
         let (listeners, addresses) =
             ClientListeners::start(&configs, &reception, &broker, &audience, listeners).await?;
+        let monitors = Arc::new(Monitors { clock: env.clock.clone(), disks, certificates, listeners });
         let source = Source {
             broker: broker.clone(),
-            listeners,
+            node: monitors.clone(),
             frame_memory: reception.limits.memory.clone(),
             closing: reception.limits.closing.clone(),
             started_ms: env.clock.wall_ms(),
-            disks,
-            certificates,
         };
-        pages.show(status::of_broker(&env, config, source, lifecycle.clone()));
+        let metrics = BrokerMetrics::start(source, component_settings::metrics(config));
+        pages.show(Arc::new(BrokerStatus { metrics, monitors, lifecycle: lifecycle.clone() }));
         let http = pages.address();
         let gives_leadership_away = AtomicBool::new(config.cluster.gives_leadership_away);
         Ok(Node {
@@ -396,7 +396,7 @@ impl Node {
         }
         self.controller.close().await;
         self.reception.of_controllers.closing.close();
-        directories::close(self.directories()).await;
+        log_dirs::close(self.directories()).await;
     }
 
     /// Controlled shutdown: waits until others lead this broker's partitions, or until that has taken too long. Only
@@ -414,45 +414,4 @@ impl Node {
             tracing::warn!("the broker stops without handing over its partitions: {reason}");
         }
     }
-}
-
-/// The request with which this process registers.
-fn registration(
-    env: &Env,
-    config: &Config,
-    cluster_id: &str,
-    endpoints: Vec<metadata::Endpoint>,
-    directories: &LogDirs,
-) -> BrokerRegistrationRequest {
-    let listener = |endpoint: metadata::Endpoint| broker_registration_request::Listener {
-        name: endpoint.listener,
-        host: endpoint.host,
-        port: endpoint.port,
-        security_protocol: endpoint.security_protocol,
-        ..Default::default()
-    };
-    let feature = |feature: &server::features::Feature| broker_registration_request::Feature {
-        name: feature.name.to_owned(),
-        min_supported_version: *feature.versions.start(),
-        max_supported_version: *feature.versions.end(),
-        ..Default::default()
-    };
-    let mut log_dirs = directories::online_ids(directories);
-    log_dirs.sort_unstable();
-    BrokerRegistrationRequest {
-        broker_id: config.node_id,
-        cluster_id: cluster_id.to_owned(),
-        incarnation_id: Uuid(random_id(env)),
-        listeners: endpoints.into_iter().map(listener).collect(),
-        features: FEATURES.iter().map(feature).collect(),
-        rack: config.rack.clone(),
-        log_dirs,
-        ..Default::default()
-    }
-}
-
-pub(crate) fn random_id(env: &Env) -> [u8; 16] {
-    let mut bytes = [0; 16];
-    env.rng.fill(&mut bytes);
-    bytes
 }

@@ -5,17 +5,17 @@ use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
 use env::disk::{remove_dir_all, replace_file};
-use env::{Disk, Env, Next, Worker};
+use env::{Disk, Env};
 use metadata::{Delta, Image, Loader, MetadataVersion, Partition, RemovedTopics, ReplayError};
+use node_config::Config;
 use protocol::fence_broker_record::FenceBrokerRecord;
 use quorum::kraft::{self, Beginning, Inspected, RECOVERY_EPOCH_GAP, Said};
 use record::{BrokerId, LeaderEpoch, OffsetAndEpoch, ProducerId, Timestamp};
 use storage::{Held, Identity};
-use tokio::sync::oneshot;
 
-use crate::config::Config;
-use crate::directories::MetadataDir;
-use crate::removed_topics::RemovedTopicsFile;
+use crate::blocking_work::on_worker;
+use crate::cluster::deleted_topics::RemovedTopicsFile;
+use crate::disks::log_dirs::MetadataDir;
 use crate::start_error::StartError;
 
 /// The name of the recovered log while it is written.
@@ -59,7 +59,7 @@ pub async fn recover(env: &Env, config: &Config, from: Option<&Path>, dry_run: b
     }
     let node = StoppedNode::find(env, config).await?;
     let source = from.map_or_else(|| node.log(), Path::to_owned);
-    on_worker(env, move || node.recover(&source, dry_run)).await
+    on_worker(env, "quorum recovery", move || node.recover(&source, dry_run)).await
 }
 
 /// Sets this node's metadata log aside, so that its next start fetches the cluster's. Returns where the log is kept, or
@@ -73,7 +73,7 @@ pub async fn rejoin(env: &Env, config: &Config) -> Result<Option<PathBuf>, Start
         ));
     }
     let node = StoppedNode::find(env, config).await?;
-    on_worker(env, move || {
+    on_worker(env, "quorum recovery", move || {
         let _locks = node.lock()?;
         node.set_log_aside().map_err(|error| failed(&node.directory, &error))
     })
@@ -241,24 +241,6 @@ fn distrust(image: &mut Image) -> Result<(), ReplayError> {
     }
     image.next_producer_id = ProducerId(before.next_producer_id.0.saturating_add(PRODUCER_ID_GAP));
     Ok(())
-}
-
-/// Runs work that blocks on a thread of its own.
-async fn on_worker<T: Send + 'static>(
-    env: &Env,
-    work: impl FnOnce() -> Result<T, StartError> + Send + 'static,
-) -> Result<T, StartError> {
-    struct Once(Option<Box<dyn FnOnce() + Send>>);
-    impl Worker for Once {
-        fn step(&mut self) -> Next {
-            self.0.take().into_iter().for_each(|work| work());
-            Next::Stop
-        }
-    }
-    let (sender, result) = oneshot::channel();
-    // The send fails only if the caller has given up.
-    env.spawn.worker("quorum recovery", Box::new(Once(Some(Box::new(move || drop(sender.send(work())))))));
-    result.await.map_err(|_| StartError("the process ends".to_owned()))?
 }
 
 fn exists(disk: &dyn Disk, directory: &Path) -> io::Result<bool> {

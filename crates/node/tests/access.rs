@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use node::config::{AccessConfig, Config};
+use node_config::{AccessConfig, Config};
 use protocol::create_acls_request::{AclCreation, CreateAclsRequest};
 use protocol::create_topics_request::{CreatableTopic, CreateTopicsRequest};
 use protocol::find_coordinator_request::FindCoordinatorRequest;

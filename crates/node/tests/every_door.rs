@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use configs::{ConfigKey, ConfigType, UpdateMode, broker_key, broker_keys};
-use node::config::{Config, Profile, Sources};
+use node_config::{Config, Profile, Sources};
 use protocol::ErrorCode;
 use protocol::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
@@ -16,7 +16,7 @@ const FILE: &str = "server.properties";
 
 /// The keys for which Kafka refuses a value, by value.
 fn refused() -> BTreeMap<&'static str, Vec<&'static ConfigKey>> {
-    let mut lines = include_str!("kafka/broker-values.tsv").lines().skip(1);
+    let mut lines = include_str!("../../node-config/tests/kafka/broker-values.tsv").lines().skip(1);
     let samples: Vec<&str> = lines.next().unwrap().split('\t').skip(1).collect();
     let mut refused: BTreeMap<&str, Vec<&ConfigKey>> = BTreeMap::new();
     for line in lines {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use env::sim::disk::{Call, Fault};
-use node::config::Config;
+use node_config::Config;
 use protocol::ErrorCode;
 use protocol::find_coordinator_request::FindCoordinatorRequest;
 use protocol::offset_commit_request::{OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic};

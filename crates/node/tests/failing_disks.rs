@@ -4,8 +4,8 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use env::sim::{Machine, Settings, World};
-use node::config::{Config, Profile, Sources};
 use node::{Node, Resources};
+use node_config::{Config, Profile, Sources};
 use protocol::create_topics_request::{CreatableReplicaAssignment, CreatableTopic, CreateTopicsRequest};
 use record::BrokerId;
 

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use env::sim::disk::{Call, Fault};
-use node::config::Config;
 use node::{Node, StartError};
+use node_config::Config;
 use protocol::ErrorCode;
 use protocol::alter_replica_log_dirs_request::{
     AlterReplicaLogDir, AlterReplicaLogDirTopic, AlterReplicaLogDirsRequest,

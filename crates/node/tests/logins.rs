@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use env::Listening;
 use env::sim::Machine;
-use node::config::{Config, Profile, Sources};
 use node::{MereController, Resources};
+use node_config::{Config, Profile, Sources};
 use protocol::alter_user_scram_credentials_request::{AlterUserScramCredentialsRequest, ScramCredentialUpsertion};
 use protocol::create_topics_request::{CreatableTopic, CreateTopicsRequest};
 use protocol::incremental_alter_configs_request::{

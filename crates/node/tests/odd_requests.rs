@@ -4,7 +4,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use node::config::{Config, Profile, Sources};
+use node_config::{Config, Profile, Sources};
 use protocol::api_versions_request::ApiVersionsRequest;
 use protocol::{ApiKey, MessageKind};
 use server::rights::{OF_CONTROLLERS, UNFORWARDED};

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use env::sim::disk::{Call, Fault};
 use node::Node;
-use node::config::Config;
+use node_config::Config;
 use protocol::ErrorCode;
 use protocol::delete_records_request::{DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic};
 use protocol::delete_topics_request::{DeleteTopicState, DeleteTopicsRequest};

@@ -3,8 +3,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use env::Disk as _;
-use node::config::Config;
 use node::quorum_recovery::{recover, rejoin};
+use node_config::Config;
 
 use crate::home::{Home, story, story_of_seed};
 use crate::wire::records::{batch_of, produce_request};

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use env::sim::{Settings, World};
-use node::config::Config;
+use node_config::Config;
 use protocol::Records;
 use protocol::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
 use protocol::produce_request::{PartitionProduceData, ProduceRequest, TopicProduceData};

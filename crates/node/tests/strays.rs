@@ -9,7 +9,7 @@ use env::disk::{create_dir_all, remove_dir_all};
 use env::sim::disk::{Call, Fault};
 use env::{Disk as _, OpenOptions};
 use node::Node;
-use node::config::Config;
+use node_config::Config;
 use protocol::ErrorCode;
 use protocol::delete_topics_request::{DeleteTopicState, DeleteTopicsRequest};
 

@@ -9,7 +9,7 @@ use env::disk::{create_dir_all, read_file, remove_dir_all, replace_file};
 use env::sim::Disk;
 use metadata::{Image, Resource, Topic};
 use node::Node;
-use node::config::Config;
+use node_config::Config;
 
 use crate::home::{Home, story, story_of_seed};
 use crate::wire::records::{batch_of, produce_request};

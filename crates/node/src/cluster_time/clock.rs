@@ -2,12 +2,12 @@
 //! carried forward by the monotonic clock. So a jump of the machine's clock has no effect until other nodes confirm it.
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
+use std::time::Duration;
 
 use env::{BoxFuture, Clock, ClusterTime, Env, Instant};
 use parking_lot::Mutex;
 
-use super::TOLERANCE_MS;
-use super::rule::{self, Response, Verdict};
+use super::majority_rule::{self, Response, TOLERANCE_MS, Verdict};
 
 pub(crate) struct ClusterClock {
     machine: Arc<dyn Clock>,
@@ -30,7 +30,7 @@ impl ClusterClock {
     pub(super) fn update(&self, responses: &[Response]) {
         let mut current = self.verdict.lock();
         let now = self.now();
-        let verdict = rule::decide(offset_of(self.machine_ms(), now), current.0, responses);
+        let verdict = majority_rule::decide(offset_of(self.machine_ms(), now), current.0, responses);
         let offset = match verdict {
             Verdict::Confirmed(offset) | Verdict::Disputed { latest: offset, .. } => offset,
             Verdict::Unchecked | Verdict::Unknown => NO_OFFSET,
@@ -89,4 +89,43 @@ pub(super) fn offset_of(wall_ms: i64, at: Instant) -> i64 {
 
 fn milliseconds(instant: Instant) -> i64 {
     (instant.0 / 1_000_000) as i64
+}
+
+/// The time is unknown at every start. That is only reported if it lasts this long.
+const UNKNOWN_NOTICE_AFTER: Duration = Duration::from_secs(10);
+
+/// How far the machine's clock is ahead of the time that this node uses, or 0 if the two agree.
+pub(crate) fn skew_ms(clock: &dyn Clock) -> i64 {
+    let skew_ms = clock.machine_ms().saturating_sub(clock.wall_ms());
+    if skew_ms.unsigned_abs() > TOLERANCE_MS { skew_ms } else { 0 }
+}
+
+/// What an operator should know about this node's clock, if anything.
+pub(crate) fn notice(clock: &dyn Clock) -> Option<String> {
+    match clock.cluster_time() {
+        ClusterTime::Confirmed { .. } => {
+            let skew_ms = Some(skew_ms(clock)).filter(|skew_ms| *skew_ms != 0)?;
+            let (seconds, side) = (rounded_seconds(skew_ms), if skew_ms > 0 { "ahead of" } else { "behind" });
+            Some(format!(
+                "the clock of this machine is {seconds} s {side} the cluster time, which this node uses instead; set the clock"
+            ))
+        }
+        ClusterTime::Disputed { earliest_ms, latest_ms, .. } => Some(match rounded_seconds(latest_ms.saturating_sub(earliest_ms)) {
+            0 => "no majority of the nodes' clocks agrees, so this node uses their median; set the clocks".to_owned(),
+            seconds => format!(
+                "the clocks of the nodes differ by {seconds} s and no majority agrees, so timestamps use the later clock and \
+                 expiry the earlier one; set the clocks"
+            ),
+        }),
+        ClusterTime::Unknown { since } if clock.now() - since >= UNKNOWN_NOTICE_AFTER => Some(
+            "no other node has confirmed the time, so nothing is compacted or deleted for its age; start another node, or \
+             unregister the brokers that are gone for good (kafka-cluster.sh unregister)"
+                .to_owned(),
+        ),
+        ClusterTime::Unchecked | ClusterTime::Unknown { .. } => None,
+    }
+}
+
+fn rounded_seconds(ms: i64) -> u64 {
+    (ms.unsigned_abs() + 500) / 1000
 }

@@ -3,8 +3,8 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use env::sim::{Machine, Settings, World};
-use node::config::Config;
 use node::{Node, Resources, StartError};
+use node_config::Config;
 
 use crate::wire::Wire;
 

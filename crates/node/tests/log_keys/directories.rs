@@ -1,6 +1,6 @@
 //! The keys of log directories.
 use env::sim::disk::{Call, Fault};
-use node::config::{Config, Profile, Sources};
+use node_config::{Config, Profile, Sources};
 
 use super::*;
 use crate::home::story;

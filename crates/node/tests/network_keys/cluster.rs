@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use env::sim::{Machine, Settings, World};
 use metadata::Image;
-use node::config::{Config, Profile, Sources};
 use node::{Node, Resources, StartError};
+use node_config::{Config, Profile, Sources};
 use protocol::create_topics_request::{CreatableReplicaAssignment, CreatableTopic, CreateTopicsRequest};
 use protocol::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,

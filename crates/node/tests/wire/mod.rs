@@ -5,8 +5,8 @@ use std::net::SocketAddr;
 
 use env::sim::{Machine, Settings, World};
 use env::{Connection, Env};
-use node::config::Config;
 use node::{Node, Resources};
+use node_config::Config;
 use protocol::{ApiKey, Message, Request};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 

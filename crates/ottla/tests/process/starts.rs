@@ -8,7 +8,7 @@ use crate::broker::{
 };
 use crate::wire::{Wire, produce};
 
-const KAFKAS_OWN: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../node/tests/kafka/server.properties");
+const KAFKAS_OWN: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../node-config/tests/kafka/server.properties");
 
 #[test]
 fn ottla_alone_serves_both_loopbacks_and_its_banner_can_be_typed() {

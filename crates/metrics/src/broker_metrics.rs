@@ -1,0 +1,89 @@
+//! Writes the metrics of a broker, section by section.
+use std::sync::Arc;
+use std::time::Duration;
+
+use admin::Writing;
+use admin::text::{Gone, Page};
+use env::Env;
+use parking_lot::Mutex;
+
+use crate::consumer_groups::GroupMetrics;
+use crate::lag_time::LagTimes;
+use crate::recent_readings::Recent;
+use crate::selection::Wanted;
+use crate::source::{Reading, Source};
+use crate::writer::Report;
+use crate::{certificates, cluster, partitions, requests, share_groups, storage_metrics, transactions};
+
+pub struct BrokerMetrics {
+    source: Source,
+    /// The metrics that a scrape gets if it asks for no others.
+    usual: Wanted,
+    recent: Mutex<Recent<Arc<Reading>>>,
+    lag_times: LagTimes,
+}
+
+const READING_INTERVAL: Duration = Duration::from_secs(60);
+
+impl BrokerMetrics {
+    /// Also starts the task that takes a reading each minute.
+    pub fn start(source: Source, usual: Wanted) -> Arc<Self> {
+        let env = source.broker.env.clone();
+        let first = Arc::new(Reading::of(&source));
+        let metrics =
+            Arc::new(Self { source, usual, recent: Mutex::new(Recent::new(first)), lag_times: LagTimes::default() });
+        env.spawn.task("recent metrics", Box::pin(Self::keep_recent(Arc::downgrade(&metrics), env.clone())));
+        metrics
+    }
+
+    pub fn source(&self) -> &Source {
+        &self.source
+    }
+
+    /// Takes a reading each minute, for as long as the metrics are in use.
+    async fn keep_recent(metrics: std::sync::Weak<Self>, env: Env) {
+        loop {
+            env.clock.sleep_until(env.clock.now() + READING_INTERVAL).await;
+            let Some(metrics) = metrics.upgrade() else { return };
+            let reading = Arc::new(Reading::of(&metrics.source));
+            metrics.recent.lock().push(reading);
+        }
+    }
+
+    pub fn writing(self: &Arc<Self>, query: &[(String, String)]) -> Result<Writing, String> {
+        let (metrics, wanted) = (self.clone(), self.usual.asked(query)?);
+        Ok(Box::new(move |page| Box::pin(async move { metrics.write(page, wanted).await })))
+    }
+
+    async fn write(&self, page: Page, wanted: Wanted) -> Result<(), Gone> {
+        let mut report = Report::new(page, wanted);
+        let (source, broker) = (&self.source, &*self.source.broker);
+        let (now, before) = (Reading::of(source), self.recent.lock().oldest().clone());
+        cluster::write(&mut report, source, &now, &before).await?;
+        certificates::write(&mut report, &*source.node).await?;
+        storage_metrics::write(&mut report, source, &now, &before).await?;
+        requests::write(&mut report, source, &now, &before).await?;
+        partitions::write_traffic(&mut report, broker).await?;
+        let rows = partitions::rows(broker).await;
+        partitions::write_sums(&mut report, &rows, broker.replicas.isr_changes()).await?;
+        partitions::write(&mut report, &rows, &broker.cluster_id).await?;
+        let hidden_partitions = if report.wanted.shows_partitions(rows.len()) { 0 } else { rows.len() };
+        drop(rows);
+        let topics = broker.image().topics.len();
+        let hidden_topics = if report.wanted.shows_topics(topics) { 0 } else { topics };
+        let groups = GroupMetrics::read(broker, &report, &self.lag_times).await;
+        groups.write(&mut report, &broker.cluster_id).await?;
+        share_groups::write(&mut report, broker).await?;
+        transactions::write(&mut report, broker).await?;
+        let [hidden_groups, hidden_group_partitions] = groups.hidden(&report);
+        report
+            .family("ottla_metrics_hidden", |samples| {
+                samples.add(&[("level", "topic")], hidden_topics);
+                samples.add(&[("level", "partition")], hidden_partitions);
+                samples.add(&[("level", "group")], hidden_groups);
+                samples.add(&[("level", "group_partition")], hidden_group_partitions);
+            })
+            .await?;
+        report.end().await
+    }
+}

@@ -1,0 +1,16 @@
+//! When the certificates of the listeners expire.
+use admin::text::Gone;
+
+use crate::source::NodeProbe;
+use crate::writer::Report;
+
+pub async fn write(report: &mut Report, node: &dyn NodeProbe) -> Result<(), Gone> {
+    report
+        .rows("ottla_certificate_expiry_timestamp_seconds", &node.certificates(), |samples, (listener, lifetimes)| {
+            for it in lifetimes {
+                let labels = [("listener", listener.as_str()), ("store", it.store), ("subject", it.subject.as_str())];
+                samples.add(&labels, it.expires_ms / 1000);
+            }
+        })
+        .await
+}

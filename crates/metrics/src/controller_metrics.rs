@@ -1,0 +1,46 @@
+//! Writes the metrics of a controller-only node.
+use std::sync::Arc;
+
+use admin::Writing;
+use admin::text::Gone;
+use controller::Handle;
+use env::Clock;
+use quorum::kraft::Quorum;
+
+use crate::cluster::{write_clock, write_decisions, write_process};
+use crate::selection::Wanted;
+use crate::source::NodeProbe;
+use crate::writer::Report;
+use crate::{certificates, storage_metrics};
+
+pub struct ControllerMetrics {
+    pub controller: Handle,
+    pub quorum: Quorum,
+    pub clock: Arc<dyn Clock>,
+    pub cluster_id: String,
+    pub node_id: String,
+    pub started_ms: i64,
+    pub node: Arc<dyn NodeProbe>,
+    /// The metrics that a scrape without query parameters gets.
+    pub usual: Wanted,
+}
+
+impl ControllerMetrics {
+    pub fn writing(self: &Arc<Self>, query: &[(String, String)]) -> Result<Writing, String> {
+        let (metrics, wanted) = (self.clone(), self.usual.asked(query)?);
+        Ok(Box::new(move |page| Box::pin(async move { metrics.write(Report::new(page, wanted)).await })))
+    }
+
+    async fn write(&self, mut report: Report) -> Result<(), Gone> {
+        let version = env!("CARGO_PKG_VERSION");
+        report.family("ottla_build_info", |samples| samples.add(&[("version", version)], 1)).await?;
+        let labels = &[("cluster_id", &*self.cluster_id), ("node_id", &self.node_id)];
+        report.family("ottla_node_info", |samples| samples.add(labels, 1)).await?;
+        write_decisions(&mut report, &self.controller, &self.quorum).await?;
+        storage_metrics::write_disks(&mut report, &*self.node).await?;
+        certificates::write(&mut report, &*self.node).await?;
+        write_clock(&mut report, &*self.clock, &*self.node).await?;
+        write_process(&mut report, self.started_ms).await?;
+        report.end().await
+    }
+}

@@ -1,0 +1,26 @@
+//! The metrics of a node (`/metrics`), under the names that existing dashboards ask for. Values are read when a scrape
+//! asks for them. Only quantiles need readings from some minutes ago.
+mod broker_metrics;
+mod catalog;
+mod certificates;
+mod cluster;
+mod consumer_groups;
+mod controller_metrics;
+mod docs_page;
+mod family;
+mod lag_time;
+mod partitions;
+mod recent_readings;
+mod requests;
+mod selection;
+mod share_groups;
+mod source;
+mod storage_metrics;
+mod transactions;
+mod writer;
+
+pub use broker_metrics::BrokerMetrics;
+pub use controller_metrics::ControllerMetrics;
+pub use docs_page::monitoring_page;
+pub use selection::{Detail, Vocabulary, Wanted};
+pub use source::{DiskSample, NodeProbe, Source};

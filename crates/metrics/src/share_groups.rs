@@ -1,0 +1,43 @@
+//! Share groups: their sessions here, and the records in flight of the partitions that this node leads.
+use admin::text::Gone;
+use server::broker::Broker;
+use server::share_partitions::Standing;
+
+use crate::writer::{Report, Samples};
+
+pub async fn write(report: &mut Report, broker: &Broker) -> Result<(), Gone> {
+    let (sessions, partitions) = broker.share_sessions.counts();
+    report.one("kafka_server_sharesessioncache_sharesessionscount", sessions).await?;
+    report.one("kafka_server_sharesessioncache_sharepartitionscount", partitions).await?;
+    let acknowledged = broker.share_partitions.acknowledged();
+    report
+        .family("kafka_server_sharegroupmetrics_recordacknowledgements_total", |samples| {
+            for (kind, records) in acknowledged {
+                samples.add(&[("ackType", kind)], records);
+            }
+        })
+        .await?;
+    let standings = broker.share_partitions.standings();
+    if !report.wanted.shows_partitions(standings.len()) {
+        return Ok(());
+    }
+    let add = |samples: &mut Samples<'_>, standing: &Standing, value: u64| {
+        let (topic, partition) = (&standing.partition.topic, standing.partition.partition.to_string());
+        samples.add(&[("group", &standing.group_id), ("topic", topic), ("partition", &partition)], value);
+    };
+    report
+        .rows("kafka_server_sharepartitionmetrics_inflightmessagecount", &standings, |samples, standing| {
+            add(samples, standing, standing.in_flight);
+        })
+        .await?;
+    report
+        .rows("kafka_server_sharepartitionmetrics_inflightbatchcount", &standings, |samples, standing| {
+            add(samples, standing, standing.batches);
+        })
+        .await?;
+    report
+        .rows("kafka_server_sharepartitionmetrics_acquisitionlocktimeout_total", &standings, |samples, standing| {
+            add(samples, standing, standing.expired);
+        })
+        .await
+}

@@ -1,0 +1,84 @@
+//! The parts of a node from which metrics are read, and a timed reading of their counters.
+use std::sync::Arc;
+
+use env::Instant;
+use env::spawn::Busy;
+use env::tls::CertificateLifetime;
+use metadata::disks::DiskState;
+use record::Offset;
+use server::admission::ListenerCounts;
+use server::api::FETCH_FOLLOWER;
+use server::broker::Broker;
+use server::memory::FrameMemory;
+use server::request_times::ApiDistributions;
+use storage::LogDir;
+use tally::Distribution;
+use tokio::sync::Semaphore;
+
+/// Provides the values that are kept in the `node` crate, which this crate cannot import.
+pub trait NodeProbe: Send + Sync {
+    /// The connection counters of each open client listener, by listener name.
+    fn listeners(&self) -> Vec<(String, Arc<ListenerCounts>)>;
+    /// The validity periods of each listener's certificates, by listener name.
+    fn certificates(&self) -> Vec<(String, Vec<CertificateLifetime>)>;
+    fn disks(&self) -> Vec<DiskSample>;
+    /// How far the host's clock is ahead of the time that the cluster's nodes agree on.
+    fn clock_skew_ms(&self) -> i64;
+}
+
+pub struct DiskSample {
+    pub path: String,
+    pub state: DiskState,
+    pub is_demoted: bool,
+}
+
+/// What the metrics are read from.
+pub struct Source {
+    pub broker: Arc<Broker>,
+    pub node: Arc<dyn NodeProbe>,
+    pub frame_memory: Arc<FrameMemory>,
+    /// Closed when the node stops.
+    pub closing: Arc<Semaphore>,
+    pub started_ms: i64,
+}
+
+impl Source {
+    /// The log directories that were opened at the start, even if they have failed since.
+    pub fn directories(&self) -> Vec<LogDir> {
+        self.broker.replicas.directories().opened().cloned().collect()
+    }
+}
+
+/// The counters that quantiles and shares are made of, at one moment.
+pub struct Reading {
+    pub at: Instant,
+    pub busy: Option<Busy>,
+    /// The times of each API in the order of `server::api::SERVED`, followed by those of followers' fetches.
+    pub requests: Vec<Option<ApiDistributions>>,
+    /// Syncs of all directories.
+    pub syncs: Distribution,
+    /// How long commits of the metadata log have taken.
+    pub commits: Distribution,
+    /// How many records this node has proposed to the metadata log.
+    pub records: u64,
+    /// Where the metadata log ended.
+    pub log_end: Offset,
+}
+
+impl Reading {
+    pub fn of(source: &Source) -> Reading {
+        let mut syncs = Distribution::NONE;
+        source.directories().iter().for_each(|directory| syncs.add(&directory.commit_times().sync));
+        let env = &source.broker.env;
+        let controller = source.broker.controller.counts();
+        Reading {
+            at: env.clock.now(),
+            busy: env.spawn.busy(),
+            requests: (0..=FETCH_FOLLOWER).map(|api| source.broker.request_times.read(api)).collect(),
+            syncs,
+            commits: controller.commits.read(),
+            records: controller.records.value(),
+            log_end: source.broker.quorum.role().log_end,
+        }
+    }
+}

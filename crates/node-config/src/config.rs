@@ -1,0 +1,332 @@
+//! The settings in types, as the other parts of the broker read them. A key that neither this file nor `engine` reads
+//! has no effect, and its table must say so: a test compares them.
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use oauth::Proxies;
+
+use crate::authorizer::AccessConfig;
+use crate::cluster::ClusterConfig;
+use crate::http_listener::{HttpListener, http};
+use crate::listener_security::{ListenerSecurity, OwnLogin, TO_CONTROLLERS};
+use crate::listener_warnings;
+use crate::listeners::{Endpoint, Listener, Listeners, SecurityProtocol};
+use crate::problem::Problem;
+use crate::profile::Profile;
+use crate::settings::{Settings, log_dirs, node_id, once_each};
+use crate::sources::Sources;
+use crate::validation::{cautions, contradictions};
+
+/// A shorter `ottla.replica.stall.timeout.ms` counts as this one, since disks and followers are checked eight times within it.
+const STALL_TIMEOUT_MIN: Duration = Duration::from_millis(100);
+
+#[derive(Clone, Debug)]
+pub struct Config {
+    pub profile: Profile,
+    pub ephemeral: bool,
+    pub node_id: i32,
+    pub rack: Option<String>,
+    /// The id for a new cluster; `None` lets the node choose one.
+    pub cluster_id: Option<String>,
+    /// At least one directory, and none twice.
+    pub log_dirs: Vec<PathBuf>,
+    /// `metadata.log.dir`; `None`: in the first of `log_dirs`.
+    pub metadata_log_dir: Option<PathBuf>,
+    /// `log.dir.failure.timeout.ms`
+    pub log_dir_failure_timeout: Duration,
+    /// The listeners for clients: at least one, if this node is a broker.
+    pub listeners: Vec<Listener>,
+    pub advertised: Vec<Endpoint>,
+    pub inter_broker_listener: String,
+    /// The listeners for other controllers and for brokers.
+    pub controller_listeners: Vec<Listener>,
+    pub controller_advertised: Vec<Endpoint>,
+    /// The security of each listener by its name, also of those for controllers.
+    pub security: BTreeMap<String, ListenerSecurity>,
+    pub login_to_brokers: OwnLogin,
+    pub login_to_controllers: OwnLogin,
+    /// The HTTP proxies on the way to OAuth providers.
+    pub proxies: Proxies,
+    pub cluster: ClusterConfig,
+    /// `None`: everybody may do everything.
+    pub access: Option<AccessConfig>,
+    pub audit_log: Option<PathBuf>,
+    pub replication: ReplicationConfig,
+    pub http: Option<HttpListener>,
+    pub network: NetworkConfig,
+    pub topics: TopicDefaults,
+    pub log: LogConfig,
+    pub fetch: FetchConfig,
+    pub offsets: OffsetsConfig,
+    pub quotas: QuotaConfig,
+    pub describe_topic_partitions_max: usize,
+    /// `ottla.memory.bytes`; `None`: a quarter of the machine's memory.
+    pub memory_bytes: Option<u64>,
+    pub settings: Settings,
+    /// Java classes that would take part in authentication. They stop a new node.
+    pub unsupported_classes: Vec<Problem>,
+    /// Warnings about the configuration, to be logged once.
+    pub notes: Vec<String>,
+}
+
+#[derive(Clone, Debug, Eq, PartialEq)]
+pub struct NetworkConfig {
+    pub backlog: u32,
+    /// `connections.max.idle.ms`; `None`: never.
+    pub connections_max_idle: Option<Duration>,
+    /// `socket.receive.buffer.bytes`, if somebody has set it. Otherwise the system chooses the size, which Kafka's
+    /// default would prevent.
+    pub receive_buffer_bytes: Option<usize>,
+    pub request_bytes_max: usize,
+    pub send_buffer_bytes: Option<usize>,
+    /// Most bytes of all requests in memory; `None` leaves it to `memory_bytes`.
+    pub requests_bytes_max: Option<u64>,
+    /// Most bytes of the metrics that a client pushes at a time.
+    pub telemetry_bytes_max: usize,
+}
+
+/// Kafka's `replica.*`.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub struct ReplicationConfig {
+    pub backoff_max: Duration,
+    pub fetch_bytes_min: i32,
+    pub fetch_partition_bytes_max: i32,
+    pub fetch_response_bytes_max: i32,
+    pub fetch_wait_max: Duration,
+    pub lag_max: Duration,
+    /// `replica.lag.max.messages`
+    pub lag_messages_max: Option<i64>,
+    pub request_timeout: Duration,
+    /// `ottla.replica.stall.timeout.ms`
+    pub stall_timeout: Option<Duration>,
+}
+
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub struct TopicDefaults {
+    pub auto_create: bool,
+    pub delete_enabled: bool,
+    pub num_partitions: i32,
+    pub replication_factor: i16,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct LogConfig {
+    pub retention_check_interval: Duration,
+    pub producer_expiration_check_interval: Duration,
+    pub cleaner: CleanerConfig,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct CleanerConfig {
+    pub is_enabled: bool,
+    pub backoff: Duration,
+    pub key_bytes_max: usize,
+    pub bytes_per_second_max: f64,
+}
+
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub struct FetchConfig {
+    pub response_bytes_max: usize,
+    pub session_slots: usize,
+}
+
+/// The number of windows in which uses are counted, and the length of each.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub struct QuotaConfig {
+    pub windows: u32,
+    pub window: Duration,
+    pub mutation_windows: u32,
+    pub mutation_window: Duration,
+}
+
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub struct OffsetsConfig {
+    pub commit_timeout: Duration,
+    pub metadata_bytes_max: usize,
+    pub retention: Duration,
+    pub retention_check_interval: Duration,
+    pub topic_partitions: i32,
+    pub topic_replication_factor: i16,
+    pub topic_segment_bytes: u64,
+}
+
+/// Brings the settings into types, or says what does not fit together.
+pub(crate) fn config(sources: &Sources<'_>, settings: Settings) -> Result<Config, Vec<Problem>> {
+    let mut problems = Vec::new();
+    let listeners = Listeners::of(&settings).map_err(|problem| problems.push(problem)).ok();
+    let http = http(&settings).map_err(|problem| problems.push(problem)).ok();
+    let access = AccessConfig::of(&settings).map_err(|problem| problems.push(problem)).ok();
+    problems.extend(contradictions(&settings));
+    let (Some(listeners), Some(http), Some(access), true) = (listeners, http, access, problems.is_empty()) else {
+        return Err(problems);
+    };
+    let cluster = ClusterConfig::of(&settings, node_id(&settings), &listeners)?;
+    let Secured { security, login_to_brokers, login_to_controllers } =
+        Secured::of(&settings, &listeners, cluster.is_alone(node_id(&settings)))?;
+    let Listeners { listeners, advertised, inter_broker, controllers, controllers_advertised, .. } = listeners;
+    let warn = |listener: &Listener| listener_warnings::warnings(listener, &security[&listener.name], access.as_ref());
+    let mut notes: Vec<String> = listeners.iter().chain(&controllers).flat_map(warn).collect();
+    // Without a listener for controllers and brokers no other broker can join.
+    let stays_alone = cluster.is_alone(node_id(&settings)) && controllers.is_empty();
+    notes.extend(cautions(&settings, stays_alone));
+    notes.extend(strange_listeners(&settings, &listeners, &cluster.controller_listeners));
+    if !stays_alone && access.as_ref().is_some_and(|access| access.super_users.is_empty()) {
+        let why = "other nodes need it before any access control entry is known, and will be refused";
+        notes.push(format!("super.users is empty: {why}"));
+    }
+    if access.is_none() && settings.text("super.users").is_some_and(|users| !users.is_empty()) {
+        notes.push("super.users is set, and everybody may do everything: authorizer.class.name is not".to_owned());
+    }
+
+    let set = &settings;
+    let number = |name| set.number(name);
+    let (ms, size) = (|name| set.ms(name), |name| set.size(name));
+    let limited = |name| u64::try_from(set.number(name)).ok();
+    let buffer = |name| usize::try_from(set.number(name)).ok().filter(|_| set.is_written(name));
+    Ok(Config {
+        profile: sources.profile,
+        ephemeral: sources.ephemeral,
+        node_id: node_id(set),
+        rack: set.some_text("broker.rack").map(str::to_owned),
+        cluster_id: set.some_text("ottla.cluster.id").map(str::to_owned),
+        log_dirs: once_each(log_dirs(set)).into_iter().map(PathBuf::from).collect(),
+        metadata_log_dir: set.some_text("metadata.log.dir").map(PathBuf::from),
+        log_dir_failure_timeout: ms("log.dir.failure.timeout.ms"),
+        listeners,
+        advertised,
+        inter_broker_listener: inter_broker,
+        controller_listeners: controllers,
+        controller_advertised: controllers_advertised,
+        security,
+        login_to_brokers,
+        login_to_controllers,
+        proxies: Proxies::of(sources.variables),
+        cluster,
+        access,
+        audit_log: set.some_text("ottla.audit.log").map(PathBuf::from),
+        replication: ReplicationConfig {
+            backoff_max: ms("replica.fetch.backoff.ms"),
+            fetch_bytes_min: number("replica.fetch.min.bytes") as i32,
+            fetch_partition_bytes_max: number("replica.fetch.max.bytes") as i32,
+            fetch_response_bytes_max: number("replica.fetch.response.max.bytes") as i32,
+            fetch_wait_max: ms("replica.fetch.wait.max.ms"),
+            lag_max: ms("replica.lag.time.max.ms"),
+            lag_messages_max: Some(settings.number("replica.lag.max.messages")).filter(|most| *most >= 0),
+            request_timeout: ms("replica.socket.timeout.ms"),
+            stall_timeout: Some(ms("ottla.replica.stall.timeout.ms"))
+                .filter(|timeout| !timeout.is_zero())
+                .map(|timeout| timeout.max(STALL_TIMEOUT_MIN)),
+        },
+        http,
+        network: NetworkConfig {
+            backlog: number("socket.listen.backlog.size") as u32,
+            connections_max_idle: limited("connections.max.idle.ms").map(Duration::from_millis),
+            receive_buffer_bytes: buffer("socket.receive.buffer.bytes"),
+            request_bytes_max: size("socket.request.max.bytes"),
+            send_buffer_bytes: buffer("socket.send.buffer.bytes"),
+            requests_bytes_max: limited("queued.max.request.bytes"),
+            telemetry_bytes_max: size("telemetry.max.bytes"),
+        },
+        topics: TopicDefaults {
+            auto_create: set.boolean("auto.create.topics.enable"),
+            delete_enabled: set.boolean("delete.topic.enable"),
+            num_partitions: number("num.partitions") as i32,
+            replication_factor: number("default.replication.factor") as i16,
+        },
+        log: LogConfig {
+            retention_check_interval: ms("log.retention.check.interval.ms"),
+            producer_expiration_check_interval: ms("producer.id.expiration.check.interval.ms"),
+            cleaner: CleanerConfig {
+                is_enabled: settings.boolean("log.cleaner.enable"),
+                backoff: ms("log.cleaner.backoff.ms"),
+                key_bytes_max: size("log.cleaner.dedupe.buffer.size"),
+                bytes_per_second_max: settings.double("log.cleaner.io.max.bytes.per.second"),
+            },
+        },
+        fetch: FetchConfig {
+            response_bytes_max: size("fetch.max.bytes"),
+            session_slots: size("max.incremental.fetch.session.cache.slots"),
+        },
+        offsets: OffsetsConfig {
+            commit_timeout: ms("offsets.commit.timeout.ms"),
+            metadata_bytes_max: size("offset.metadata.max.bytes"),
+            retention: Duration::from_secs(60) * number("offsets.retention.minutes") as u32,
+            retention_check_interval: ms("offsets.retention.check.interval.ms"),
+            topic_partitions: number("offsets.topic.num.partitions") as i32,
+            topic_replication_factor: number("offsets.topic.replication.factor") as i16,
+            topic_segment_bytes: number("offsets.topic.segment.bytes") as u64,
+        },
+        quotas: QuotaConfig {
+            windows: number("quota.window.num") as u32,
+            window: Duration::from_secs(number("quota.window.size.seconds") as u64),
+            mutation_windows: number("controller.quota.window.num") as u32,
+            mutation_window: Duration::from_secs(number("controller.quota.window.size.seconds") as u64),
+        },
+        describe_topic_partitions_max: size("max.request.partition.size.limit"),
+        memory_bytes: limited("ottla.memory.bytes"),
+        settings,
+        unsupported_classes: Vec::new(),
+        notes,
+    })
+}
+
+/// How clients log in to each listener, and how this node logs in to others.
+struct Secured {
+    security: BTreeMap<String, ListenerSecurity>,
+    login_to_brokers: OwnLogin,
+    login_to_controllers: OwnLogin,
+}
+
+impl Secured {
+    /// A node that is alone needs no login of its own. If it has a listener for controllers, brokers may join it, and so it
+    /// uses a login that is configured. No fault of that login stops its start.
+    fn of(settings: &Settings, listeners: &Listeners, is_alone: bool) -> Result<Self, Vec<Problem>> {
+        let mut problems = Vec::new();
+        let mut security = BTreeMap::new();
+        for listener in listeners.listeners.iter().chain(&listeners.controllers) {
+            match ListenerSecurity::of(settings, listener) {
+                Ok(of_listener) => drop(security.insert(listener.name.clone(), of_listener)),
+                Err(problem) => problems.push(problem),
+            }
+        }
+        // The certificate of this listener is also the one that this node shows to others.
+        if let Some(between) = security.get_mut(&listeners.inter_broker).filter(|_| !is_alone)
+            && let Some(tls) = &mut between.tls
+        {
+            tls.is_between_nodes = true;
+        }
+        let mut own = |spoken: Option<(&str, SecurityProtocol)>, mechanism_key| match spoken {
+            Some((name, protocol)) if !is_alone => {
+                let login = OwnLogin::of(settings, name, protocol, mechanism_key);
+                login.map_err(|problem| problems.push(problem)).unwrap_or_default()
+            }
+            Some((name, protocol)) if !listeners.controllers.is_empty() && name == listeners.inter_broker => {
+                OwnLogin::of(settings, name, protocol, mechanism_key).unwrap_or_default()
+            }
+            _ => OwnLogin::default(),
+        };
+        let inter_broker = listeners.listeners.iter().find(|listener| listener.name == listeners.inter_broker);
+        let inter_broker = inter_broker.map(|listener| (listener.name.as_str(), listener.protocol));
+        let login_to_brokers = own(inter_broker, "sasl.mechanism.inter.broker.protocol");
+        let to_controllers = listeners.to_controllers.as_ref().map(|(name, protocol)| (name.as_str(), *protocol));
+        let login_to_controllers = own(to_controllers, TO_CONTROLLERS);
+        match problems.is_empty() {
+            true => Ok(Self { security, login_to_brokers, login_to_controllers }),
+            false => Err(problems),
+        }
+    }
+}
+
+/// Names the settings of listeners that this node does not have. A mere broker has settings for the controllers'
+/// listener, too: they say how it connects to the controllers.
+fn strange_listeners(settings: &Settings, listeners: &[Listener], of_controllers: &[String]) -> Vec<String> {
+    let names = listeners.iter().map(|listener| &listener.name).chain(of_controllers);
+    let known: Vec<String> = names.map(|name| name.to_lowercase()).collect();
+    let is_there =
+        |name: &str| configs::of_listener(name).is_some_and(|(listener, _)| known.iter().any(|one| one == listener));
+    let strange = settings.of_listeners().filter(|(name, ..)| !is_there(name));
+    strange
+        .map(|(name, _, source)| format!("{}: {name} has no effect: there is no such listener", settings.place(source)))
+        .collect()
+}

@@ -1,0 +1,112 @@
+//! Turns environment variables into keys and values, as the container images of Kafka do. Reads no file.
+use configs::properties;
+use security::MappingRules;
+use security::jaas::Login;
+
+use crate::docker_secrets;
+
+/// Variables of Kafka's images (`docker/resources/common-scripts`, `KafkaDockerWrapper`) and of Ottla's commands that are no keys.
+const NOT_KEYS: &[&str] = &[
+    "KAFKA_BOOTSTRAP_SERVERS",
+    "KAFKA_CLUSTER_ID",
+    "KAFKA_COMMAND_CONFIG",
+    "KAFKA_DEBUG",
+    "KAFKA_GC_LOG_OPTS",
+    "KAFKA_HEAP_OPTS",
+    "KAFKA_HOME",
+    "KAFKA_JMX_HOSTNAME",
+    "KAFKA_JMX_OPTS",
+    "KAFKA_JMX_PORT",
+    "KAFKA_JVM_PERFORMANCE_OPTS",
+    "KAFKA_OPTS",
+    "KAFKA_TOOLS_LOG4J_LOGLEVEL",
+    "KAFKA_USER",
+    "KAFKA_VERSION",
+];
+const PEM_KEYS: [&str; 3] = ["ssl.keystore.certificate.chain", "ssl.keystore.key", "ssl.truststore.certificates"];
+const MAPPING_RULES: &str = "ssl.principal.mapping.rules";
+
+/// The key that a variable sets, if it sets one.
+pub(crate) fn key(variable: &str, value: &str) -> Option<String> {
+    match variable {
+        "CLUSTER_ID" => Some("ottla.cluster.id".to_owned()),
+        _ if is_no_key(variable, value) => None,
+        _ => variable.strip_prefix("KAFKA_CFG_").or_else(|| variable.strip_prefix("KAFKA_")).map(key_of_variable),
+    }
+}
+
+/// The value that a variable means. Kafka's images copy it into `server.properties`, where a backslash begins an escape.
+/// Ottla takes it as it is written, so that a password may have a backslash, unless it only makes sense with escapes.
+pub(crate) fn value(key: &str, written: &str) -> String {
+    let unescaped = || properties::value(written);
+    let meant = if properties::has_continued_line(written.trim_end()) {
+        unescaped()
+    } else if PEM_KEYS.iter().any(|pem| key.ends_with(pem)) {
+        Some(written.replace("\\r", "\r").replace("\\n", "\n"))
+    } else if key.ends_with("sasl.jaas.config") && Login::parse(written).is_err() {
+        unescaped().filter(|text| Login::parse(text).is_ok())
+    } else if key.ends_with(MAPPING_RULES) && MappingRules::parse(written.trim()).is_err() {
+        unescaped().filter(|text| MappingRules::parse(text.trim()).is_ok())
+    } else {
+        None
+    };
+    meant.unwrap_or_else(|| written.to_owned())
+}
+
+/// Whether these are mapping rules that are taken as they are written, and would match other names in Kafka's images.
+pub(crate) fn has_doubled_backslash(key: &str, written: &str, meant: &str) -> bool {
+    key.ends_with(MAPPING_RULES) && written == meant && written.contains("\\\\")
+}
+
+/// Kafka's images turn `_` into `.`, `__` into `_`, `___` into `-`.
+fn key_of_variable(rest: &str) -> String {
+    let mut name = String::new();
+    let mut letters = rest.chars().peekable();
+    while let Some(letter) = letters.next() {
+        if letter != '_' {
+            name.extend(letter.to_lowercase());
+            continue;
+        }
+        let mut count = 1;
+        while count < 3 && letters.next_if_eq(&'_').is_some() {
+            count += 1;
+        }
+        name.push(match count {
+            1 => '.',
+            2 => '_',
+            _ => '-',
+        });
+    }
+    name
+}
+
+/// Whether a variable sets no key. Kubernetes sets some for services named kafka or kafka-ui
+/// (`KAFKA_UI_PORT=tcp://...`), which must neither stop a broker nor cause a warning.
+fn is_no_key(variable: &str, value: &str) -> bool {
+    let is_address = ["tcp://", "udp://", "sctp://"].iter().any(|protocol| value.starts_with(protocol));
+    let is_part = ["_SERVICE_HOST", "_SERVICE_PORT", "_TCP_PROTO", "_TCP_PORT", "_TCP_ADDR", "_UDP_PORT", "_UDP_ADDR"];
+    let of_service = is_address && variable.contains("_PORT") || is_part.iter().any(|part| variable.contains(part));
+    of_service
+        || variable.starts_with("KAFKA_PORT")
+        || variable.starts_with("KAFKA_LOG4J_")
+        || NOT_KEYS.contains(&variable)
+        || docker_secrets::reads(variable)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn underscores_of_variables_become_dots_underscores_and_dashes() {
+        for (variable, name) in [
+            ("LOG_DIRS", "log.dirs"),
+            ("A__B", "a_b"),
+            ("A___B", "a-b"),
+            ("A____B", "a-.b"),
+            ("NUM_PARTITIONS", "num.partitions"),
+        ] {
+            assert_eq!(key_of_variable(variable), name);
+        }
+    }
+}

@@ -1,0 +1,35 @@
+//! Parses `ottla.http.listener` and `ottla.http.login`.
+use env::tls::Secret;
+
+use crate::problem::Problem;
+use crate::settings::Settings;
+
+#[derive(Clone, Debug, Eq, PartialEq)]
+pub struct HttpListener {
+    pub host: String,
+    pub port: u16,
+    /// Nobody has asked for this address, so the node starts without it if it is taken.
+    pub is_default: bool,
+    /// `name:password`, for all but the node's health.
+    pub login: Option<Secret>,
+}
+
+pub(crate) fn http(settings: &Settings) -> Result<Option<HttpListener>, Problem> {
+    let text = settings.text("ottla.http.listener").unwrap_or_default();
+    if text.is_empty() {
+        return Ok(None);
+    }
+    let parts = text.rsplit_once(':').and_then(|(host, port)| Some((host, port.parse::<u16>().ok()?)));
+    match parts {
+        Some((host, port)) if !host.is_empty() => {
+            let host = host.trim_start_matches('[').trim_end_matches(']').to_owned();
+            let login = settings.secret("ottla.http.login");
+            Ok(Some(HttpListener { host, port, is_default: !settings.is_written("ottla.http.listener"), login }))
+        }
+        _ => Err(Problem {
+            subject: settings.subject("ottla.http.listener"),
+            rule: "must be host:port".to_owned(),
+            remedy: "write 127.0.0.1:9644, or nothing for no HTTP".to_owned(),
+        }),
+    }
+}

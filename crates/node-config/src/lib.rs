@@ -1,0 +1,45 @@
+//! The configuration of a broker: Kafka's `server.properties`, `KAFKA_` variables, `--override`, and the defaults
+//! beneath them, checked as a whole and brought into types. The caller passes in the file, the variables, and
+//! the disk with the files to which they refer.
+mod authorizer;
+mod cluster;
+mod config;
+mod docker_secrets;
+mod docs_page;
+pub mod dynamic_listeners;
+mod env_vars;
+mod http_listener;
+mod jaas_file;
+mod java_classes;
+pub mod listener_reconfiguration;
+mod listener_security;
+pub mod listener_warnings;
+mod listeners;
+mod loader;
+mod per_ip_overrides;
+mod problem;
+mod profile;
+mod settings;
+mod sources;
+mod validation;
+mod voters;
+
+#[cfg(test)]
+mod tests;
+
+pub use authorizer::AccessConfig;
+pub use cluster::{ClusterConfig, QuorumConfig};
+pub use config::{
+    Config, FetchConfig, LogConfig, NetworkConfig, OffsetsConfig, QuotaConfig, ReplicationConfig, TopicDefaults,
+};
+pub use docs_page::configuration_page;
+pub use http_listener::HttpListener;
+pub use listener_security::{ListenerSecurity, OwnCredentials, OwnLogin, SaslConfig, TokenConfig};
+pub use listeners::{Endpoint, Listener, SecurityProtocol};
+pub use per_ip_overrides::per_ip_overrides;
+pub use problem::{ConfigErrors, Problem};
+pub use profile::{DEVIATIONS, Deviation, Profile};
+pub use settings::{Setting, Settings, Source};
+pub use sources::Sources;
+pub use validation::SHARE_GROUP_BOUNDS;
+pub use voters::Voter;

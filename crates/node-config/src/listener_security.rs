@@ -1,0 +1,362 @@
+//! Who is let in through each listener, and how this node proves to others who it is: Kafka's `ssl.*` and `sasl.*`, with what a listener has
+//! of them for itself (`ChannelBuilders`, `JaasContext`, `DefaultSslEngineFactory`). Opens no file.
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use configs::broker_key;
+use env::tls::{ClientAuth, Secret, TlsSettings};
+use oauth::{TokenSettings, provider_tls};
+use security::MappingRules;
+use security::jaas::{Login, Module};
+use security::sasl::Mechanism;
+use security::tls::{WrongValue, tls_settings};
+
+use crate::listeners::{Listener, SecurityProtocol};
+use crate::problem::Problem;
+use crate::settings::Settings;
+
+/// What a listener asks of those who come.
+#[derive(Clone, Debug)]
+pub struct ListenerSecurity {
+    pub tls: Option<TlsSettings>,
+    /// `ssl.principal.mapping.rules`
+    pub principal_rules: Arc<MappingRules>,
+    pub sasl: Option<SaslConfig>,
+}
+
+#[derive(Clone, Debug, Eq, PartialEq)]
+pub struct SaslConfig {
+    pub mechanisms: Vec<Mechanism>,
+    /// Those whom PLAIN lets in, with their passwords.
+    pub plain_users: BTreeMap<String, Secret>,
+    pub tokens: Option<TokenConfig>,
+    /// `connections.max.reauth.ms` of each mechanism whose sessions end by themselves.
+    pub session_max: BTreeMap<Mechanism, Duration>,
+    /// `sasl.server.max.receive.size`
+    pub message_bytes_max: usize,
+    /// `connection.failed.authentication.delay.ms`
+    pub failure_delay: Duration,
+    /// `delegation.token.secret.key`
+    pub token_key: Option<Secret>,
+}
+
+/// Whose tokens OAUTHBEARER takes: `sasl.oauthbearer.*`.
+#[derive(Clone, Debug, Eq, PartialEq)]
+pub struct TokenConfig {
+    pub keys_url: String,
+    pub keys_tls: TlsSettings,
+    pub keys_refresh: Duration,
+    pub keys_retry: Duration,
+    pub keys_retry_max: Duration,
+    /// Empty if any audience is accepted.
+    pub audiences: Vec<String>,
+    /// `None` if any issuer is accepted.
+    pub issuer: Option<String>,
+    pub subject_claim: String,
+    pub scope_claim: String,
+    pub clock_skew: Duration,
+}
+
+/// How this node comes to others through their listener of the same name.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct OwnLogin {
+    pub listener: String,
+    pub tls: Option<TlsSettings>,
+    pub sasl: Option<OwnCredentials>,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub enum OwnCredentials {
+    Password {
+        mechanism: Mechanism,
+        user: String,
+        password: Secret,
+    },
+    /// OAUTHBEARER
+    Token(TokenSettings),
+}
+
+const GSSAPI: &str = "GSSAPI";
+/// How nodes log in to controllers.
+pub(crate) const TO_CONTROLLERS: &str = "sasl.mechanism.controller.protocol";
+
+impl SecurityProtocol {
+    pub fn has_tls(self) -> bool {
+        matches!(self, SecurityProtocol::Ssl | SecurityProtocol::SaslSsl)
+    }
+
+    pub fn has_sasl(self) -> bool {
+        matches!(self, SecurityProtocol::SaslPlaintext | SecurityProtocol::SaslSsl)
+    }
+}
+
+/// The values that count for one listener.
+struct Values<'s> {
+    settings: &'s Settings,
+    listener: String,
+}
+
+impl<'s> Values<'s> {
+    fn new(settings: &'s Settings, listener: &str) -> Self {
+        Self { settings, listener: listener.to_lowercase() }
+    }
+
+    fn own(&self, key: &str) -> Option<&'s str> {
+        self.settings.of_listener(&format!("listener.name.{}.{key}", self.listener))
+    }
+
+    fn of(&self, key: &str) -> Option<&'s str> {
+        self.own(key).or_else(|| self.settings.text(key)).filter(|value| !value.is_empty())
+    }
+
+    fn tls(&self) -> Result<TlsSettings, WrongValue> {
+        tls_settings(&|key| self.own(key).or_else(|| self.settings.text(key)).map(str::to_owned))
+    }
+
+    /// Of one mechanism, of the listener, or of all.
+    fn of_mechanism(&self, mechanism: Mechanism, key: &str) -> Option<&'s str> {
+        self.own(&format!("{}.{key}", mechanism.name().to_lowercase())).or_else(|| self.of(key))
+    }
+
+    fn millis(&self, mechanism: Mechanism, key: &str) -> Duration {
+        let value = self.of_mechanism(mechanism, key).and_then(|text| text.parse::<i64>().ok()).unwrap_or_default();
+        Duration::from_millis(value.max(0) as u64)
+    }
+
+    fn problem(&self, (key, rule, remedy): WrongValue) -> Problem {
+        let name = format!("listener.name.{}.{key}", self.listener);
+        let subject = match self.settings.of_listener(&name) {
+            Some(_) => name,
+            None => {
+                let subject = if self.settings.is_written(key) { self.settings.subject(key) } else { key.to_owned() };
+                format!("{subject} for the listener {}", self.listener.to_uppercase())
+            }
+        };
+        Problem { subject, rule, remedy }
+    }
+
+    /// The login of a mechanism: the one that names the listener, or else that of the JAAS file, as in Kafka.
+    fn login(&self, mechanism: Mechanism) -> Result<Option<Login>, Problem> {
+        let name = format!("listener.name.{}.{}.sasl.jaas.config", self.listener, mechanism.name().to_lowercase());
+        let Some(text) = self.settings.of_listener(&name) else {
+            let file = self.settings.jaas_file.as_ref();
+            return Ok(file.and_then(|file| file.login(&file.server_section(&self.listener), module(mechanism))));
+        };
+        let wrong = |rule: String| Problem {
+            subject: name.clone(),
+            rule,
+            remedy: format!("write {name}={} required username=\"...\" password=\"...\";", module_name(mechanism)),
+        };
+        let login = Login::parse(text).map_err(|why| wrong(format!("is no login: {why}")))?;
+        match login.module == module(mechanism) {
+            true => Ok(Some(login)),
+            false => Err(wrong(format!("names a login module that is not for {mechanism}"))),
+        }
+    }
+}
+
+fn module(mechanism: Mechanism) -> Module {
+    match mechanism {
+        Mechanism::OAuthBearer => Module::OAuthBearer,
+        Mechanism::Plain => Module::Plain,
+        Mechanism::Scram(_) => Module::Scram,
+    }
+}
+
+fn module_name(mechanism: Mechanism) -> &'static str {
+    match mechanism {
+        Mechanism::OAuthBearer => "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule",
+        Mechanism::Plain => "org.apache.kafka.common.security.plain.PlainLoginModule",
+        Mechanism::Scram(_) => "org.apache.kafka.common.security.scram.ScramLoginModule",
+    }
+}
+
+impl ListenerSecurity {
+    pub(crate) fn of(settings: &Settings, listener: &Listener) -> Result<Self, Problem> {
+        let values = Values::new(settings, &listener.name);
+        let tls = match listener.protocol.has_tls() {
+            true => Some(served_tls(&values, listener.protocol).map_err(|wrong| values.problem(wrong))?),
+            false => None,
+        };
+        let sasl = if listener.protocol.has_sasl() { Some(SaslConfig::of(&values)?) } else { None };
+        let key = "ssl.principal.mapping.rules";
+        let principal_rules = MappingRules::parse(values.of(key).unwrap_or("DEFAULT")).map_err(|why| {
+            values.problem((key, format!("is no list of rules: {why}"), "write DEFAULT, or correct it".to_owned()))
+        })?;
+        Ok(Self { tls, principal_rules: Arc::new(principal_rules), sasl })
+    }
+}
+
+fn served_tls(values: &Values<'_>, protocol: SecurityProtocol) -> Result<TlsSettings, WrongValue> {
+    let settings = values.tls()?;
+    if settings.keystore.is_none() {
+        let rule = "must be set, as the listener speaks TLS".to_owned();
+        return Err(("ssl.keystore.location", rule, "write the file with the key and its certificates".to_owned()));
+    }
+    // For SASL_SSL Kafka looks only at the listener's own value.
+    let client_auth = if protocol.has_sasl() { values.own("ssl.client.auth") } else { values.of("ssl.client.auth") };
+    let client_auth = match client_auth {
+        Some("required") => ClientAuth::Required,
+        Some("requested") => ClientAuth::Requested,
+        _ => ClientAuth::None,
+    };
+    Ok(TlsSettings { client_auth, ..settings })
+}
+
+impl SaslConfig {
+    fn of(values: &Values<'_>) -> Result<Self, Problem> {
+        let settings = values.settings;
+        let mechanisms = mechanisms(values)?;
+        let mut plain_users = BTreeMap::new();
+        let mut tokens = None;
+        for &mechanism in &mechanisms {
+            match (mechanism, values.login(mechanism)?) {
+                (Mechanism::Plain, Some(login)) => {
+                    plain_users = login.users().map(|(user, password)| (user.to_owned(), password.clone())).collect();
+                }
+                (Mechanism::Plain, None) => {
+                    let name = format!("listener.name.{}.plain.sasl.jaas.config", values.listener);
+                    return Err(Problem {
+                        rule: "must be set: it says whom PLAIN lets in".to_owned(),
+                        remedy: format!("write {name}={} required user_alice=\"...\";", module_name(mechanism)),
+                        subject: name,
+                    });
+                }
+                (Mechanism::OAuthBearer, login) => {
+                    tokens = Some(TokenConfig::of(values, login.as_ref()).map_err(|wrong| values.problem(wrong))?);
+                }
+                (Mechanism::Scram(_), _) => {}
+            }
+        }
+        let limits = mechanisms.iter().map(|&one| (one, values.millis(one, "connections.max.reauth.ms")));
+        let session_max = limits.filter(|(_, longest)| !longest.is_zero()).collect();
+        let message_bytes_max = values.of("sasl.server.max.receive.size").and_then(|text| text.parse().ok());
+        Ok(Self {
+            mechanisms,
+            plain_users,
+            tokens,
+            session_max,
+            message_bytes_max: message_bytes_max.unwrap_or(0),
+            failure_delay: Duration::from_millis(settings.number("connection.failed.authentication.delay.ms") as u64),
+            token_key: settings.secret("delegation.token.secret.key"),
+        })
+    }
+}
+
+fn mechanisms(values: &Values<'_>) -> Result<Vec<Mechanism>, Problem> {
+    let key = "sasl.enabled.mechanisms";
+    let mut mechanisms = Vec::new();
+    for name in values.of(key).unwrap_or_default().split(',').map(str::trim).filter(|name| !name.is_empty()) {
+        let served = Mechanism::ALL.map(Mechanism::name).join(", ");
+        match name.parse() {
+            Ok(mechanism) => mechanisms.push(mechanism),
+            Err(()) => {
+                let why = if name == GSSAPI { "needs Kerberos, which Ottla does not speak" } else { "is not served" };
+                let (rule, remedy) =
+                    (format!("must be any of {served}; {name} {why}"), format!("write {key}=SCRAM-SHA-512"));
+                return Err(values.problem((key, rule, remedy)));
+            }
+        }
+    }
+    match mechanisms.is_empty() {
+        true => Err(values.problem((key, "must name a mechanism".to_owned(), format!("write {key}=SCRAM-SHA-512")))),
+        false => Ok(mechanisms),
+    }
+}
+
+impl TokenConfig {
+    fn of(values: &Values<'_>, login: Option<&Login>) -> Result<Self, WrongValue> {
+        let mechanism = Mechanism::OAuthBearer;
+        let required = |key: &'static str, what: &str| match values.of_mechanism(mechanism, key) {
+            Some(value) => Ok(value.to_owned()),
+            None => Err((key, "must be set: without it anybody could make tokens".to_owned(), format!("write {what}"))),
+        };
+        let millis = |key| values.millis(mechanism, key);
+        let claim = |key, default: &str| values.of_mechanism(mechanism, key).unwrap_or(default).to_owned();
+        // As in Kafka, a claim that is expected is checked even if it may be unverified.
+        let expected =
+            |key, claim: &str, waiver: &str| match required(key, &format!("the {claim} that the tokens have")) {
+                Ok(value) => Ok(Some(value)),
+                Err(_) if values.of_mechanism(mechanism, waiver) == Some("true") => Ok(None),
+                Err((key, rule, remedy)) => Err((key, rule, format!("{remedy}, or {waiver}=true if they have none"))),
+            };
+        let audiences =
+            expected("sasl.oauthbearer.expected.audience", "audience", "sasl.oauthbearer.allow.unverified.audience")?;
+        let skew =
+            values.of_mechanism(mechanism, "sasl.oauthbearer.clock.skew.seconds").and_then(|text| text.parse().ok());
+        Ok(Self {
+            keys_url: required("sasl.oauthbearer.jwks.endpoint.url", "where the issuer shows its keys")?,
+            keys_tls: provider_tls(login)?,
+            keys_refresh: millis("sasl.oauthbearer.jwks.endpoint.refresh.ms"),
+            keys_retry: millis("sasl.oauthbearer.jwks.endpoint.retry.backoff.ms"),
+            keys_retry_max: millis("sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms"),
+            audiences: audiences
+                .iter()
+                .flat_map(|list| list.split(','))
+                .map(|audience| audience.trim().to_owned())
+                .collect(),
+            issuer: expected("sasl.oauthbearer.expected.issuer", "issuer", "sasl.oauthbearer.allow.unverified.issuer")?,
+            subject_claim: claim("sasl.oauthbearer.sub.claim.name", "sub"),
+            scope_claim: claim("sasl.oauthbearer.scope.claim.name", "scope"),
+            clock_skew: Duration::from_secs(skew.unwrap_or_default()),
+        })
+    }
+}
+
+impl OwnLogin {
+    /// `mechanism_key` says by which mechanism nodes log in there.
+    pub(crate) fn of(
+        settings: &Settings,
+        listener: &str,
+        protocol: SecurityProtocol,
+        mechanism_key: &'static str,
+    ) -> Result<Self, Problem> {
+        let values = Values::new(settings, listener);
+        let tls = match protocol.has_tls() {
+            true => Some(values.tls().map_err(|wrong| values.problem(wrong))?),
+            false => None,
+        };
+        if !protocol.has_sasl() {
+            return Ok(Self { listener: listener.to_owned(), tls, sasl: None });
+        }
+        let name = values.of(mechanism_key).unwrap_or_default();
+        let wrong = |rule: String, remedy: String| values.problem((mechanism_key, rule, remedy));
+        let mechanism: Mechanism = name.parse().map_err(|()| {
+            let served = Mechanism::ALL.map(Mechanism::name).join(", ");
+            wrong(
+                format!("must be one of {served}, and {name} is none of them"),
+                format!("write {mechanism_key}=PLAIN"),
+            )
+        })?;
+        let is_controller = settings.list("process.roles").contains(&"controller");
+        if matches!(mechanism, Mechanism::Scram(_)) && mechanism_key == TO_CONTROLLERS && is_controller {
+            return Err(wrong(
+                "must not be SCRAM: its passwords are in the metadata, which nobody can read before the controllers have \
+                 found each other"
+                    .to_owned(),
+                format!("write {mechanism_key}=PLAIN, or let the controllers show certificates"),
+            ));
+        }
+        let key = format!("listener.name.{}.{}.sasl.jaas.config", values.listener, mechanism.name().to_lowercase());
+        let login = values.login(mechanism)?;
+        let missing = |rule: &str, options: &str| Problem {
+            rule: rule.to_owned(),
+            remedy: format!("write {key}={} required{options};", module_name(mechanism)),
+            subject: key.clone(),
+        };
+        let own = if mechanism == Mechanism::OAuthBearer {
+            let login = login.ok_or_else(|| missing("must be set: with it this node gets its token", ""))?;
+            // Only clients of Kafka have some of the keys that are asked for.
+            let value =
+                |key: &str| broker_key(key).and_then(|_| values.of_mechanism(mechanism, key)).map(str::to_owned);
+            OwnCredentials::Token(TokenSettings::read(&value, &login).map_err(|wrong| values.problem(wrong))?)
+        } else {
+            let rule = "must have a username and a password: with them this node logs in to others";
+            let own = login.as_ref().and_then(Login::own);
+            let (user, password) = own.ok_or_else(|| missing(rule, " username=\"...\" password=\"...\""))?;
+            OwnCredentials::Password { mechanism, user: user.to_owned(), password: password.clone() }
+        };
+        Ok(Self { listener: listener.to_owned(), tls, sasl: Some(own) })
+    }
+}

@@ -1,0 +1,54 @@
+//! Warns of listeners that let in clients who have proven too little. Resolves no name: only `localhost` and loopback
+//! addresses count as out of a stranger's reach.
+use std::net::IpAddr;
+
+use env::tls::ClientAuth;
+use security::Principal;
+
+use crate::authorizer::AccessConfig;
+use crate::listener_security::ListenerSecurity;
+use crate::listeners::Listener;
+
+pub fn warnings(listener: &Listener, security: &ListenerSecurity, access: Option<&AccessConfig>) -> Vec<String> {
+    let name = &listener.name;
+    let mut warnings = Vec::from_iter(without_authentication(listener, security, access));
+    if let Some(tokens) = security.sasl.as_ref().and_then(|sasl| sasl.tokens.as_ref()) {
+        let claims = [("audience", tokens.audiences.is_empty()), ("issuer", tokens.issuer.is_none())];
+        warnings.extend(claims.into_iter().filter(|(_, is_unverified)| *is_unverified).map(|(claim, _)| {
+            format!(
+                "listener {name} accepts OAuth tokens with any {claim}, because sasl.oauthbearer.allow.unverified.{claim} \
+                 is true; set sasl.oauthbearer.expected.{claim} if the tokens have one"
+            )
+        }));
+    }
+    warnings
+}
+
+fn without_authentication(
+    listener: &Listener,
+    security: &ListenerSecurity,
+    access: Option<&AccessConfig>,
+) -> Option<String> {
+    let Listener { name, host, port, .. } = listener;
+    let needs_certificate = security.tls.as_ref().is_some_and(|tls| tls.client_auth == ClientAuth::Required);
+    if security.sasl.is_some() || needs_certificate || host.as_deref().is_some_and(is_loopback) {
+        return None;
+    }
+    let permissions = match access {
+        Some(access) if !access.super_users.contains(&Principal::anonymous()) => match access.allows_without_acls {
+            true => "is User:ANONYMOUS, and may use every resource that has no ACL",
+            false => "is User:ANONYMOUS, and may do what the ACLs allow that user",
+        },
+        Some(_) | None => "may do everything",
+    };
+    let remedy = if security.tls.is_some() { "set ssl.client.auth=required, use SASL" } else { "use SASL" };
+    Some(format!(
+        "listener {name} binds {} without authentication: whoever reaches port {port} of this machine {permissions}; \
+         {remedy}, or bind {name}://127.0.0.1:{port}",
+        host.as_deref().unwrap_or("all interfaces")
+    ))
+}
+
+fn is_loopback(host: &str) -> bool {
+    host.eq_ignore_ascii_case("localhost") || host.parse::<IpAddr>().is_ok_and(|ip| ip.to_canonical().is_loopback())
+}

@@ -1,0 +1,323 @@
+//! Where the broker listens and what it tells clients of it: `listeners`, `advertised.listeners`, the map of protocols,
+//! and Kafka's rules between them (`SocketServerConfigs.listenerListToEndPoints`, `KafkaConfig.validateValues`). Resolves
+//! no name and binds nothing.
+use client::Address;
+
+use crate::problem::Problem;
+use crate::settings::Settings;
+use crate::voters::own_voter_address;
+
+/// A socket to listen on.
+#[derive(Clone, Debug, Eq, PartialEq)]
+pub struct Listener {
+    /// The name in upper case, as Kafka has it.
+    pub name: String,
+    /// `None` is every interface.
+    pub host: Option<String>,
+    /// 0 takes a free port.
+    pub port: u16,
+    pub protocol: SecurityProtocol,
+}
+
+/// What clients are told about a listener.
+#[derive(Clone, Debug, Eq, PartialEq)]
+pub struct Endpoint {
+    pub name: String,
+    /// `None` is the name of this machine.
+    pub host: Option<String>,
+    /// 0 is the port that the listener got.
+    pub port: u16,
+}
+
+/// The name of a listener of other nodes, and its protocol.
+pub(crate) type Spoken = (String, SecurityProtocol);
+
+/// The protocol of a listener.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum SecurityProtocol {
+    Plaintext,
+    Ssl,
+    SaslPlaintext,
+    SaslSsl,
+}
+
+impl SecurityProtocol {
+    pub(crate) fn named(name: &str) -> Option<Self> {
+        match name {
+            "PLAINTEXT" => Some(SecurityProtocol::Plaintext),
+            "SSL" => Some(SecurityProtocol::Ssl),
+            "SASL_PLAINTEXT" => Some(SecurityProtocol::SaslPlaintext),
+            "SASL_SSL" => Some(SecurityProtocol::SaslSsl),
+            _ => None,
+        }
+    }
+
+    /// The protocol's code in the metadata.
+    pub fn code(self) -> i16 {
+        match self {
+            SecurityProtocol::Plaintext => 0,
+            SecurityProtocol::Ssl => 1,
+            SecurityProtocol::SaslPlaintext => 2,
+            SecurityProtocol::SaslSsl => 3,
+        }
+    }
+}
+
+/// The listeners as all their keys together define them.
+#[derive(Clone, Debug, Eq, PartialEq)]
+pub(crate) struct Listeners {
+    pub listeners: Vec<Listener>,
+    pub advertised: Vec<Endpoint>,
+    pub inter_broker: String,
+    /// The listeners for other controllers and for brokers, if this node is a controller.
+    pub controllers: Vec<Listener>,
+    pub controllers_advertised: Vec<Endpoint>,
+    /// `controller.listener.names`, in upper case.
+    pub controller_names: Vec<String>,
+    /// The listener at which this node reaches the controllers: the first of `controller_names`.
+    pub to_controllers: Option<Spoken>,
+}
+
+/// Hosts that stand for this machine in an address.
+const LOCAL: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
+pub(crate) const PROTOCOLS: &[&str] = &["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"];
+
+impl Listeners {
+    pub fn of(settings: &Settings) -> Result<Listeners, Problem> {
+        let controllers_named: Vec<String> =
+            settings.list("controller.listener.names").into_iter().map(str::to_uppercase).collect();
+        let is_controller = |endpoint: &Endpoint| controllers_named.contains(&endpoint.name);
+        let mut protocols = protocols(settings)?;
+
+        let mut bound = endpoints(settings, "listeners")?;
+        let mut advertised = endpoints(settings, "advertised.listeners")?;
+        if !settings.is_written("listeners") && !advertised.is_empty() {
+            // As in Kafka's images: if only `advertised.listeners` is set, the node listens on these ports, on all interfaces.
+            bound = advertised.iter().map(|endpoint| Endpoint { host: None, ..endpoint.clone() }).collect();
+        }
+        check_bound(settings, &bound)?;
+        if !settings.is_written("listener.security.protocol.map") && !bound.iter().any(is_secured) {
+            // As in Kafka: if no listener is secured, those of the controllers are plain text without a word in the map.
+            let unknown = controllers_named.iter().filter(|name| !PROTOCOLS.contains(&name.as_str()));
+            protocols.extend(unknown.map(|name| (name.clone(), "PLAINTEXT".to_owned())));
+        }
+        let of_controllers = bound.extract_if(.., |endpoint| is_controller(endpoint)).collect::<Vec<_>>();
+        let mut controllers_advertised =
+            advertised.extract_if(.., |endpoint| is_controller(endpoint)).collect::<Vec<_>>();
+        let is_broker = settings.list("process.roles").contains(&"broker");
+        if let (false, Some(endpoint)) = (is_broker, bound.first()) {
+            return Err(Problem {
+                subject: settings.subject("listeners"),
+                rule: format!("has the listener {} for clients, and this node is a controller only", endpoint.name),
+                remedy: "name only listeners of controller.listener.names".to_owned(),
+            });
+        }
+        if is_broker && bound.is_empty() {
+            return Err(Problem {
+                subject: settings.subject("listeners"),
+                rule: "has no listener for clients: all are of the controller".to_owned(),
+                remedy: "add one such as PLAINTEXT://:9092".to_owned(),
+            });
+        }
+        let listener = |endpoint: &Endpoint| {
+            let protocol = protocol_of(settings, &protocols, &endpoint.name)?;
+            let Endpoint { name, host, port } = endpoint.clone();
+            Ok(Listener { name, host: host.filter(|host| !is_every_interface(host)), port, protocol })
+        };
+        let listeners = bound.iter().map(listener).collect::<Result<Vec<_>, Problem>>()?;
+        let controllers = of_controllers.iter().map(listener).collect::<Result<Vec<_>, Problem>>()?;
+        for bound in &controllers {
+            if controllers_advertised.iter().all(|advertised| advertised.name != bound.name) {
+                // The machine's own name may be one that the others cannot resolve (KAFKA-20380).
+                let is_unnamed = bound.host.is_none() && Some(&bound.name) == controllers_named.first();
+                controllers_advertised.push(match own_voter_address(settings).filter(|_| is_unnamed) {
+                    Some(Address { host, port }) => Endpoint { name: bound.name.clone(), host: Some(host), port },
+                    None => bound.endpoint(),
+                });
+            }
+        }
+        let advertised = match advertised.is_empty() {
+            true => listeners.iter().map(Listener::endpoint).collect(),
+            false => check_advertised(settings, &listeners, advertised)?,
+        };
+        let inter_broker = match is_broker {
+            true => inter_broker(settings, &advertised)?,
+            false => settings.text("inter.broker.listener.name").unwrap_or("PLAINTEXT").to_uppercase(),
+        };
+        let to_controllers = match controllers_named.first() {
+            Some(name) => Some((name.clone(), protocol_of(settings, &protocols, name)?)),
+            None => None,
+        };
+        Ok(Listeners {
+            listeners,
+            advertised,
+            inter_broker,
+            controllers,
+            controllers_advertised,
+            controller_names: controllers_named,
+            to_controllers,
+        })
+    }
+}
+
+impl Listeners {
+    /// Whether this node itself listens at this address for controllers and brokers, as far as names tell.
+    pub fn is_own_controller(&self, address: &Address) -> bool {
+        let bound = self.controllers.iter().map(|listener| &listener.host);
+        let mut hosts = bound.chain(self.controllers_advertised.iter().map(|endpoint| &endpoint.host)).flatten();
+        self.controllers.iter().any(|listener| listener.port == address.port)
+            && (LOCAL.contains(&address.host.as_str()) || hosts.any(|host| *host == address.host))
+    }
+}
+
+impl Listener {
+    /// What others are told of this listener if nothing else is configured.
+    fn endpoint(&self) -> Endpoint {
+        Endpoint { name: self.name.clone(), host: self.host.clone(), port: self.port }
+    }
+}
+
+/// Whether a listener is named after a protocol that is more than plain text.
+fn is_secured(endpoint: &Endpoint) -> bool {
+    endpoint.name != "PLAINTEXT" && PROTOCOLS.contains(&endpoint.name.as_str())
+}
+
+/// `NAME:PROTOCOL` pairs, names in upper case.
+fn protocols(settings: &Settings) -> Result<Vec<(String, String)>, Problem> {
+    let key = "listener.security.protocol.map";
+    let wrong = |rule: String, remedy: String| Problem { subject: settings.subject(key), rule, remedy };
+    let mut pairs: Vec<(String, String)> = Vec::new();
+    for pair in settings.list(key) {
+        let Some((name, protocol)) = pair.trim().rsplit_once(':') else {
+            let rule = format!("must be pairs of listener and protocol, and {pair} is none");
+            return Err(wrong(rule, format!("write {pair}:PLAINTEXT")));
+        };
+        let (name, protocol) = (name.trim().to_uppercase(), protocol.trim().to_uppercase());
+        if !PROTOCOLS.contains(&protocol.as_str()) {
+            let rule = format!("must map to {}, and {protocol} is none of them", PROTOCOLS.join(", "));
+            return Err(wrong(rule, format!("write {name}:PLAINTEXT")));
+        }
+        pairs.retain(|(earlier, _)| *earlier != name); // The last pair of a name counts, as in a map of Java.
+        pairs.push((name, protocol));
+    }
+    Ok(pairs)
+}
+
+fn protocol_of(settings: &Settings, protocols: &[(String, String)], name: &str) -> Result<SecurityProtocol, Problem> {
+    let protocol = protocols.iter().find(|(listener, _)| listener == name).map(|(_, protocol)| protocol.as_str());
+    protocol.and_then(SecurityProtocol::named).ok_or_else(|| Problem {
+        subject: settings.subject("listeners"),
+        rule: format!("has the listener {name}, for which no protocol is defined"),
+        remedy: format!("add {name}:PLAINTEXT to listener.security.protocol.map"),
+    })
+}
+
+fn endpoints(settings: &Settings, key: &'static str) -> Result<Vec<Endpoint>, Problem> {
+    settings
+        .list(key)
+        .into_iter()
+        .map(|text| {
+            endpoint(text).ok_or_else(|| Problem {
+                subject: settings.subject(key),
+                rule: format!("must be listeners of the form NAME://host:port, and {text} is none"),
+                remedy: "write PLAINTEXT://localhost:9092, or PLAINTEXT://:9092 for all interfaces".to_owned(),
+            })
+        })
+        .collect()
+}
+
+pub(crate) fn endpoint(text: &str) -> Option<Endpoint> {
+    let (name, address) = text.trim().split_once("://")?;
+    let (host, port) = address.rsplit_once(':')?;
+    let is_host = |letter: char| letter.is_ascii_alphanumeric() || "-%._:".contains(letter);
+    let bare = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host);
+    if name.is_empty() || !bare.chars().all(is_host) {
+        return None;
+    }
+    let host = (!bare.is_empty()).then(|| bare.to_owned());
+    Some(Endpoint { name: name.to_uppercase(), host, port: port.parse().ok()? })
+}
+
+fn check_bound(settings: &Settings, bound: &[Endpoint]) -> Result<(), Problem> {
+    let wrong = |rule: String, remedy: &str| {
+        Err(Problem { subject: settings.subject("listeners"), rule, remedy: remedy.to_owned() })
+    };
+    for (index, endpoint) in bound.iter().enumerate() {
+        let Endpoint { name, port, host } = endpoint;
+        for earlier in &bound[..index] {
+            if earlier.name == *name {
+                return wrong(format!("must not name the listener {name} twice"), "give each its own name");
+            }
+            if earlier.port == *port && *port != 0 && !is_pair_of_families(&earlier.host, host) {
+                return wrong(format!("must not use port {port} twice"), "give each listener its own port");
+            }
+        }
+    }
+    Ok(())
+}
+
+/// One port may serve an IPv4 and an IPv6 address (KIP-797).
+pub(crate) fn is_pair_of_families(left: &Option<String>, right: &Option<String>) -> bool {
+    let family = |host: &Option<String>| {
+        let address = host.as_ref()?.parse::<std::net::IpAddr>().ok()?;
+        Some(address.is_ipv6())
+    };
+    matches!((family(left), family(right)), (Some(left), Some(right)) if left != right)
+}
+
+pub(crate) fn is_every_interface(host: &str) -> bool {
+    host.parse::<std::net::IpAddr>().is_ok_and(|address| address.is_unspecified())
+}
+
+fn check_advertised(
+    settings: &Settings,
+    listeners: &[Listener],
+    advertised: Vec<Endpoint>,
+) -> Result<Vec<Endpoint>, Problem> {
+    let wrong =
+        |rule: String, remedy: String| Err(Problem { subject: settings.subject("advertised.listeners"), rule, remedy });
+    for (index, Endpoint { name, host, port }) in advertised.iter().enumerate() {
+        if advertised[..index].iter().any(|earlier| earlier.name == *name) {
+            return wrong(format!("must not name the listener {name} twice"), "name it once".to_owned());
+        }
+        if !listeners.iter().any(|listener| listener.name == *name) {
+            let names: Vec<&str> = listeners.iter().map(|listener| listener.name.as_str()).collect();
+            let rule = format!("must name listeners of `listeners` ({}), and {name} is none of them", names.join(", "));
+            return wrong(rule, format!("add {name}://:{port} to listeners"));
+        }
+        if let Some(host) = host.as_ref().filter(|host| is_every_interface(host)) {
+            let rule = format!("must not advertise {host}, to which no client can connect");
+            return wrong(rule, "write the name or address of this machine as its clients know it".to_owned());
+        }
+    }
+    Ok(advertised)
+}
+
+fn inter_broker(settings: &Settings, advertised: &[Endpoint]) -> Result<String, Problem> {
+    let key = "inter.broker.listener.name";
+    let written = settings.some_text(key).map(str::to_uppercase);
+    if written.is_some() && settings.is_written("security.inter.broker.protocol") {
+        return Err(Problem {
+            subject: settings.subject(key),
+            rule: "must not be set together with security.inter.broker.protocol".to_owned(),
+            remedy: "take the latter out".to_owned(),
+        });
+    }
+    match (written, advertised) {
+        (None, [only]) => Ok(only.name.clone()), // Kafka wants the name even if there is only one listener.
+        (written, _) => {
+            // Without this key the listener counts that has the same name as its protocol.
+            let protocol = settings.text("security.inter.broker.protocol").unwrap_or("PLAINTEXT");
+            let name = written.unwrap_or_else(|| protocol.to_owned());
+            let names: Vec<&str> = advertised.iter().map(|endpoint| endpoint.name.as_str()).collect();
+            if names.contains(&name.as_str()) {
+                return Ok(name);
+            }
+            Err(Problem {
+                subject: settings.subject(key),
+                rule: format!("must be one of the advertised listeners, and {name} is not"),
+                remedy: format!("set it to {}", names.join(" or ")),
+            })
+        }
+    }
+}

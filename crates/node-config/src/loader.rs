@@ -1,0 +1,74 @@
+//! Loads a [`Config`] from its sources, and collects all errors and warnings.
+use env::Disk;
+use providers::Host;
+
+use crate::config::{self, Config};
+use crate::problem::ConfigErrors;
+use crate::profile::Profile;
+use crate::settings::Settings;
+use crate::sources::{Given, Sources};
+use crate::{docker_secrets, jaas_file, java_classes};
+
+impl Config {
+    /// Like [`Config::load_from`], on a machine without any of the files to which a configuration may refer.
+    pub fn load(sources: &Sources<'_>) -> Result<Config, ConfigErrors> {
+        Config::load_from(sources, None)
+    }
+
+    /// Reads all sources, or says everything that is wrong with them. `disk` has the files of config providers, the JAAS
+    /// file, and the secrets of Kafka's images.
+    pub fn load_from(sources: &Sources<'_>, disk: Option<&dyn Disk>) -> Result<Config, ConfigErrors> {
+        let host = Host { disk, variables: sources.variables };
+        let mut settings = Settings::defaults(sources.file.map_or("", |(name, _)| name));
+        let Given { mut problems, mut notes, .. } = Given::gather(sources, host, &mut settings);
+        problems.extend(java_classes::refused(&settings));
+        if !problems.is_empty() {
+            return Err(ConfigErrors { problems });
+        }
+        settings.jaas_file = jaas_file::read(host, &mut notes);
+        let unsupported_classes = java_classes::unsupported(&settings);
+        let completed = docker_secrets::add(host, &settings, &mut notes);
+        let loaded = completed.and_then(|completed| config::config(sources, completed)).or_else(|problems| {
+            // Earlier releases ignored the images' variables, so a configuration that is complete without them must start.
+            let Ok(config) = config::config(sources, settings.clone()) else { return Err(problems) };
+            let ignored = "the variables that name files in /etc/kafka/secrets are ignored";
+            notes.extend(problems.iter().map(|problem| format!("{ignored}: {problem}")));
+            Ok(config)
+        });
+        match loaded {
+            Ok(mut config) => {
+                notes.append(&mut config.notes);
+                Ok(Config { notes, unsupported_classes, ..config })
+            }
+            Err(mut problems) => {
+                jaas_file::mention(&settings, &mut problems);
+                problems.extend(unsupported_classes);
+                Err(ConfigErrors { problems })
+            }
+        }
+    }
+
+    /// The configuration of `ottla dev` for tests: one listener on 127.0.0.1, and no HTTP. With port 0 the system
+    /// chooses a free port.
+    pub fn for_tests(log_dir: &str, port: u16) -> Config {
+        Config::for_tests_at(log_dir, "127.0.0.1", port)
+    }
+
+    /// Like [`Config::for_tests`], on another address of this machine.
+    pub fn for_tests_at(log_dir: &str, host: &str, port: u16) -> Config {
+        let overrides = [
+            format!("listeners=PLAINTEXT://{host}:{port}"),
+            format!("log.dirs={log_dir}"),
+            "ottla.http.listener=".to_owned(),
+        ];
+        let sources = Sources {
+            profile: Profile::Dev,
+            file: None,
+            variables: &[],
+            overrides: &overrides,
+            strict: true,
+            ephemeral: false,
+        };
+        Config::load(&sources).unwrap_or_else(|errors| panic!("{errors}"))
+    }
+}

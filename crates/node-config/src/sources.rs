@@ -1,0 +1,198 @@
+//! Reads the values that the file, the variables and the command line set, replaces their placeholders, and finds the key of
+//! each. Knows nothing of listeners, and of rules between keys.
+use configs::{ConfigKey, Effect, Foreign, Wrong, properties};
+use providers::{Host, Providers};
+
+use crate::problem::Problem;
+use crate::profile::Profile;
+use crate::settings::{Settings, Source};
+use crate::{env_vars, java_classes};
+
+/// Where settings come from, the weakest first; the profile is beneath all of them.
+#[derive(Clone, Copy, Debug)]
+pub struct Sources<'a> {
+    pub profile: Profile,
+    /// The name of the file, and its content.
+    pub file: Option<(&'a str, &'a [u8])>,
+    /// All environment variables of the process. `CLUSTER_ID` and those that begin with `KAFKA_` set keys.
+    pub variables: &'a [(String, String)],
+    /// Texts of the form `key=value`.
+    pub overrides: &'a [String],
+    /// Whether unknown keys are problems, and not only warnings.
+    pub strict: bool,
+    /// Whether the data is removed when the node stops.
+    pub ephemeral: bool,
+}
+
+/// The problems and warnings about the values that were set.
+#[derive(Default)]
+pub(crate) struct Given {
+    pub problems: Vec<Problem>,
+    pub notes: Vec<String>,
+    without_effect: Vec<(&'static str, &'static str)>,
+}
+
+/// One value as it was written, with its placeholders.
+struct Entry {
+    name: String,
+    text: String,
+    source: Source,
+}
+
+impl Given {
+    /// Puts all sources, one over the other, into `settings`.
+    pub fn gather(sources: &Sources<'_>, host: Host<'_>, settings: &mut Settings) -> Given {
+        let mut given = Given::default();
+        if sources.profile == Profile::Dev {
+            for (name, value) in sources.profile.values() {
+                settings.set(name, value.to_owned(), Source::Profile);
+            }
+        }
+        let mut entries = given.file(sources, settings);
+        entries.extend(given.variables(sources));
+        entries.extend(sources.overrides.iter().filter_map(|written| {
+            let (name, text) = written.split_once('=')?;
+            Some(Entry { name: name.trim().to_owned(), text: text.to_owned(), source: Source::Override })
+        }));
+        let providers = Providers::new(host, entries.iter().map(|entry| (entry.name.as_str(), entry.text.as_str())));
+        for (index, entry) in entries.iter().enumerate() {
+            let is_overridden = || entries[index + 1..].iter().any(|later| later.name == entry.name);
+            match configs::broker_key(&entry.name).or_else(|| configs::served_of_listener(&entry.name)) {
+                // What an overridden placeholder refers to need not exist.
+                Some(_) if providers::has_placeholder(&entry.text) && is_overridden() => {}
+                Some(key) => given.take(key, entry, &providers, settings),
+                None if providers.reads(&entry.name) => {}
+                None => given.unknown(&entry.name, &settings.place(&entry.source), sources.strict),
+            }
+        }
+        given.problems.extend(sources.overrides.iter().filter(|written| !written.contains('=')).map(|written| {
+            Problem {
+                subject: format!("--override {written}"),
+                rule: "must be a key and a value".to_owned(),
+                remedy: format!("write --override {written}=VALUE"),
+            }
+        }));
+        given.note_keys_without_effect(settings);
+        given
+    }
+
+    fn file(&mut self, sources: &Sources<'_>, settings: &Settings) -> Vec<Entry> {
+        let Some((file, bytes)) = sources.file else { return Vec::new() };
+        let place = |line| settings.place(&Source::File { line });
+        let entries = match properties::parse(bytes) {
+            Ok(entries) => entries,
+            Err(properties::BadEscape { line }) => {
+                self.problems.push(Problem {
+                    subject: place(line),
+                    rule: "has a \\u that four hexadecimal digits do not follow, or ends in a backslash".to_owned(),
+                    remedy: "write \\\\ for a backslash".to_owned(),
+                });
+                return Vec::new();
+            }
+        };
+        for (index, entry) in entries.iter().enumerate() {
+            if let Some(earlier) = entries[..index].iter().find(|earlier| earlier.name == entry.name) {
+                let (name, place, earlier) = (&entry.name, place(entry.line), earlier.line);
+                self.notes
+                    .push(format!("{place}: {name} was set in line {earlier} of {file} already; the last counts"));
+            }
+        }
+        let entry =
+            |properties::Entry { name, value, line }| Entry { name, text: value, source: Source::File { line } };
+        entries.into_iter().map(entry).collect()
+    }
+
+    fn variables(&mut self, sources: &Sources<'_>) -> Vec<Entry> {
+        let mut entries = Vec::new();
+        for (variable, written) in sources.variables {
+            let Some(name) = env_vars::key(variable, written) else { continue };
+            let text = env_vars::value(&name, written);
+            if env_vars::has_doubled_backslash(&name, written, &text) {
+                self.notes.push(format!(
+                    "variable {variable}: \\\\ stays two backslashes here, while Kafka's image makes one of them; write \\ \
+                     to escape a character in a pattern"
+                ));
+            }
+            entries.push(Entry { name, text, source: Source::Variable(variable.clone()) });
+        }
+        entries
+    }
+
+    fn take(&mut self, key: &'static ConfigKey, entry: &Entry, providers: &Providers<'_>, settings: &mut Settings) {
+        let Entry { name, text, source } = entry;
+        let place = settings.place(source);
+        if key.runtime_only {
+            return self.notes.push(format!("{place}: {name} has no effect: Kafka, too, takes it only at runtime"));
+        }
+        let value = providers.resolve(text, key.is_sensitive()).and_then(|resolved| {
+            self.notes.extend(resolved.warning.map(|warning| format!("{place}: {name} {warning}")));
+            key.read(&resolved.text).map_err(|wrong| with_default(key, wrong))
+        });
+        match value {
+            Ok(value) if name != key.name => settings.set_of_listener(name, value, source.clone()),
+            Ok(value) => settings.set(name, java_classes::with_assignor_names(name, value), source.clone()),
+            Err(Wrong { rule, remedy }) => {
+                let shown = if key.is_sensitive() { "***" } else { text.as_str() };
+                self.problems.push(Problem { subject: format!("{name}={shown} ({place})"), rule, remedy });
+            }
+        }
+    }
+
+    fn unknown(&mut self, name: &str, place: &str, strict: bool) {
+        match configs::foreign(name) {
+            Some(Foreign::Removed(why)) => {
+                self.notes.push(format!("{place}: {name} is no key of Kafka 4 any more: {why}"));
+            }
+            Some(Foreign::WithoutEffect(why)) => self.notes.push(format!("{place}: {name} has no effect: {why}")),
+            None => {
+                let near = configs::nearest(name, configs::broker_keys().iter().map(|key| key.name));
+                let meant = near.map_or(String::new(), |near| format!("; did you mean {near}?"));
+                if strict {
+                    self.problems.push(Problem {
+                        subject: format!("{name} ({place})"),
+                        rule: "is no key of Kafka 4.4 or of Ottla, and --strict allows no others".to_owned(),
+                        remedy: near.map_or("take it out".to_owned(), |near| format!("did you mean {near}?")),
+                    });
+                } else {
+                    self.notes
+                        .push(format!("{place}: {name} is no key of Kafka 4.4 or of Ottla and is ignored{meant}"));
+                }
+            }
+        }
+    }
+
+    /// Names all keys without effect in one warning, by reason. Refused keys become problems.
+    fn note_keys_without_effect(&mut self, settings: &Settings) {
+        for setting in settings.iter().filter(|setting| setting.source.is_written()) {
+            match setting.key.effect {
+                Effect::Served => {}
+                // `/metrics` takes the place of Kafka's default reporter, which is that for JMX.
+                Effect::WithoutEffect(_)
+                    if setting.key.name == "metric.reporters" && setting.value == setting.key.default => {}
+                Effect::WithoutEffect(why) => self.without_effect.push((why, setting.key.name)),
+                Effect::Refused(_) if setting.value == setting.key.default => {}
+                Effect::Refused(why) => self.problems.push(Problem {
+                    subject: settings.subject(setting.key.name),
+                    rule: format!("cannot be kept: {why}"),
+                    remedy: "take it out".to_owned(),
+                }),
+            }
+        }
+        self.without_effect.sort();
+        let reasons = self.without_effect.chunk_by(|(left, _), (right, _)| left == right).map(|group| {
+            let names: Vec<&str> = group.iter().map(|(_, name)| *name).collect();
+            format!("{} ({})", names.join(", "), group[0].0)
+        });
+        let reasons: Vec<String> = reasons.collect();
+        if !reasons.is_empty() {
+            self.notes.push(format!("keys of Kafka's without effect in Ottla: {}", reasons.join("; ")));
+        }
+    }
+}
+
+/// Adds the key's default to the remedy for a wrong value.
+fn with_default(key: &ConfigKey, wrong: Wrong) -> Wrong {
+    let Some(default) = key.default.filter(|default| !default.is_empty()) else { return wrong };
+    let remedy = wrong.remedy.trim_end_matches(", or take it out");
+    Wrong { remedy: format!("{remedy}, or take it out: the default is {default}"), rule: wrong.rule }
+}

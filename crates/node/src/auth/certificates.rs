@@ -1,0 +1,271 @@
+//! The keystore and the truststore of each listener, for the connections that this node accepts and those that it opens.
+//! They are read again when the broker's configs are altered, even to the same values (`DynamicBrokerConfig`, `SslFactory`),
+//! and when the watcher finds a changed file. Open connections keep the old certificates.
+use std::collections::BTreeMap;
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::sync::{Arc, Once, Weak};
+use std::time::Duration;
+
+use env::spawn::{Next, Worker};
+use env::tls::{CertificateLifetime, ClientAuth, Reload, ReloadTrigger, StoreSource, TlsSettings, TlsStores};
+use env::{Clock, Disk, Env, Instant, TlsClient, TlsServer};
+use parking_lot::Mutex;
+use security::tls::tls_settings;
+
+use crate::auth::certificate_expiry;
+use crate::auth::jwks::RenewalFailures;
+
+const NO_TLS: &str = "this program was built without TLS";
+/// The largest file that is read as a store.
+const FILE_BYTES_MAX: u64 = 16 << 20;
+
+pub(crate) struct Certificates {
+    /// The listeners by their names in lower case. The lock is never held while a file is read.
+    listeners: Mutex<BTreeMap<String, Listener>>,
+    /// Held for every change of `listeners`, so that a reload cannot undo a newer change.
+    changing: Mutex<()>,
+    /// The watcher starts with the first listener that uses TLS, which may be added at runtime.
+    watcher: Once,
+    this: Weak<Self>,
+    /// The keys of OAuth providers are renewed too, and health reports them with the certificates.
+    pub key_sets: RenewalFailures,
+}
+
+#[derive(Clone)]
+pub(crate) struct Listener {
+    disk: Arc<dyn Disk>,
+    /// The listener's server, this node's client for it, or both. They all have the same stores.
+    sides: Vec<Side>,
+    /// The fingerprint of the files just before they were last read.
+    pub read_fingerprint: u64,
+    /// Why the last reload has failed.
+    pub problem: Option<String>,
+}
+
+#[derive(Clone)]
+struct Side {
+    /// The settings that should be in force. Only the stores in them can change.
+    settings: TlsSettings,
+    tls: Arc<dyn TlsStores>,
+}
+
+/// Returns the present value of a key for a listener.
+pub(crate) type ValueOf<'v> = &'v dyn Fn(&str, &str) -> Option<String>;
+
+impl Certificates {
+    pub fn new() -> Arc<Self> {
+        Arc::new_cyclic(|this| Self {
+            listeners: Mutex::default(),
+            changing: Mutex::default(),
+            watcher: Once::new(),
+            this: this.clone(),
+            key_sets: RenewalFailures::default(),
+        })
+    }
+
+    /// Makes the TLS server of a listener.
+    pub fn server(&self, env: &Env, listener: &str, settings: &TlsSettings) -> Result<Arc<dyn TlsServer>, String> {
+        let fingerprint = fingerprint(&*env.disk, settings);
+        let server = env.tls.as_ref().ok_or(NO_TLS)?.server(settings)?;
+        self.add(env, listener, fingerprint, Side { settings: settings.clone(), tls: server.clone() });
+        Ok(server)
+    }
+
+    /// Makes the TLS client with which this node connects to a listener of other nodes.
+    pub fn client(&self, env: &Env, listener: &str, settings: &TlsSettings) -> Result<Arc<dyn TlsClient>, String> {
+        let fingerprint = fingerprint(&*env.disk, settings);
+        let client = env.tls.as_ref().ok_or(NO_TLS)?.client(settings)?;
+        self.add(env, listener, fingerprint, Side { settings: settings.clone(), tls: client.clone() });
+        Ok(client)
+    }
+
+    fn add(&self, env: &Env, listener: &str, read_fingerprint: u64, side: Side) {
+        let _changing = self.changing.lock();
+        let first = Listener { disk: env.disk.clone(), sides: Vec::new(), read_fingerprint, problem: None };
+        self.listeners.lock().entry(listener.to_lowercase()).or_insert(first).sides.push(side);
+        self.watcher.call_once(|| start_watcher(env, self.this.clone()));
+    }
+
+    /// Forgets the certificates of a listener that was removed.
+    pub fn forget(&self, listener: &str) {
+        let _changing = self.changing.lock();
+        self.listeners.lock().remove(&listener.to_lowercase());
+    }
+
+    pub fn listeners(&self) -> BTreeMap<String, Listener> {
+        self.listeners.lock().clone()
+    }
+
+    /// Checks new values for a listener, and returns what is wrong with them.
+    pub fn check(&self, name: &str, value_of: ValueOf<'_>) -> Result<(), String> {
+        let Some(mut listener) = self.listeners().remove(name) else { return Ok(()) };
+        let trigger = listener.configure(name, value_of)?;
+        listener.prepare(trigger).map(drop)
+    }
+
+    /// Reads the stores of all listeners again, after the broker's configs were altered.
+    pub fn renew(&self, value_of: ValueOf<'_>) {
+        let _changing = self.changing.lock();
+        for (name, mut listener) in self.listeners() {
+            let outcome = listener.configure(&name, value_of).and_then(|trigger| listener.reload(trigger));
+            if let Err(error) = &outcome {
+                tracing::error!("{}", keeps_old_stores(&name, error));
+            }
+            self.listeners.lock().insert(name, Listener { problem: outcome.err(), ..listener });
+        }
+    }
+
+    /// Reads the stores of one listener again, after a file has changed.
+    pub fn reload_files(&self, name: &str) {
+        let _changing = self.changing.lock();
+        let Some(mut listener) = self.listeners().remove(name) else { return };
+        let outcome = listener.reload(ReloadTrigger::FileChange);
+        match &outcome {
+            Ok(()) => tracing::info!(listener = name, "new connections use the changed keystore or truststore"),
+            Err(error) => tracing::warn!("{}", keeps_old_stores(name, error)),
+        }
+        self.listeners.lock().insert(name.to_owned(), Listener { problem: outcome.err(), ..listener });
+    }
+
+    /// What health says about expired certificates and refused files. The node stays ready: its open connections and other
+    /// listeners work, and the certificates of a cluster tend to expire together.
+    pub fn notices(&self, now_ms: i64) -> Vec<String> {
+        let mut notices = self.key_sets.notices();
+        for (name, listener) in self.listeners() {
+            let findings = certificate_expiry::find(&name, &listener.lifetimes(), now_ms);
+            notices.extend(findings.into_iter().filter(|finding| finding.has_expired).map(|finding| finding.text));
+            notices.extend(listener.problem.map(|error| keeps_old_stores(&name, &error)));
+        }
+        notices
+    }
+}
+
+fn keeps_old_stores(listener: &str, error: &str) -> String {
+    format!("the listener {listener} keeps its old keystore and truststore, as the new ones cannot be used: {error}")
+}
+
+impl Listener {
+    pub fn lifetimes(&self) -> Vec<CertificateLifetime> {
+        self.sides[0].tls.lifetimes()
+    }
+
+    /// The fingerprint of the files as they are now.
+    pub fn fingerprint(&self) -> u64 {
+        fingerprint(&*self.disk, &self.sides[0].settings)
+    }
+
+    /// Takes the stores that the configs name. If they are the same as before, only their files can have changed, and a
+    /// change of an unrelated config must not load a file that the watcher has refused.
+    fn configure(&mut self, name: &str, value_of: ValueOf<'_>) -> Result<ReloadTrigger, String> {
+        let new = tls_settings(&|key| value_of(name, key));
+        let new = new.map_err(|(key, rule, remedy)| format!("{key} {rule}; {remedy}"))?;
+        let old = &self.sides[0].settings;
+        if old.client_auth != ClientAuth::None && old.truststore.is_some() && new.truststore.is_none() {
+            return Err(
+                "without a truststore, every certificate of a public CA would authenticate a client; name another \
+                        truststore, or remove the listener first"
+                    .to_owned(),
+            );
+        }
+        let is_same = old.keystore == new.keystore && old.truststore == new.truststore;
+        for side in &mut self.sides {
+            side.settings.keystore.clone_from(&new.keystore);
+            side.settings.truststore.clone_from(&new.truststore);
+        }
+        Ok(if is_same { ReloadTrigger::FileChange } else { ReloadTrigger::AlterConfigs })
+    }
+
+    fn prepare(&self, trigger: ReloadTrigger) -> Result<Vec<Reload<'_>>, String> {
+        self.sides.iter().map(|side| side.tls.prepare_reload(&side.settings, trigger)).collect()
+    }
+
+    /// Reloads all sides or none, so that a node never shows a certificate to others that its own listener has refused.
+    fn reload(&mut self, trigger: ReloadTrigger) -> Result<(), String> {
+        self.read_fingerprint = self.fingerprint();
+        self.prepare(trigger)?.into_iter().for_each(|reload| reload());
+        Ok(())
+    }
+}
+
+/// A hash of the content of the stores' files. Times of modification would miss a swapped symlink or a copy that keeps them.
+fn fingerprint(disk: &dyn Disk, settings: &TlsSettings) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    for store in settings.keystore.iter().chain(&settings.truststore) {
+        if let StoreSource::File(path) = &store.source {
+            env::disk::read_file(disk, path, FILE_BYTES_MAX).ok().hash(&mut hasher);
+        }
+    }
+    hasher.finish()
+}
+
+/// How often the files are read. A change is loaded once two readings agree, so not while a file is being written.
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
+/// How often files that were refused are tried again. A certificate that is not valid yet becomes so without a change.
+const RETRY_INTERVAL: Duration = Duration::from_secs(60);
+const EXPIRES_SOON_LOG_INTERVAL: Duration = Duration::from_secs(24 * 60 * 60);
+const EXPIRED_LOG_INTERVAL: Duration = Duration::from_secs(60 * 60);
+
+/// Starts the worker that reloads changed stores and logs expiring certificates. It ends with `certificates`.
+fn start_watcher(env: &Env, certificates: Weak<Certificates>) {
+    let watcher = Watcher { clock: env.clock.clone(), certificates, listeners: BTreeMap::new() };
+    env.spawn.worker("certificates", Box::new(watcher));
+}
+
+struct Watcher {
+    clock: Arc<dyn Clock>,
+    certificates: Weak<Certificates>,
+    listeners: BTreeMap<String, Watched>,
+}
+
+#[derive(Default)]
+struct Watched {
+    /// The fingerprint of the files at the last poll.
+    fingerprint: Option<u64>,
+    reloaded_at: Option<Instant>,
+    /// When a line was last logged, by store and by whether the certificate had expired.
+    logged_at: BTreeMap<(&'static str, bool), Instant>,
+}
+
+impl Worker for Watcher {
+    fn step(&mut self) -> Next {
+        let Some(certificates) = self.certificates.upgrade() else { return Next::Stop };
+        let listeners = certificates.listeners();
+        self.listeners.retain(|name, _| listeners.contains_key(name));
+        for (name, listener) in listeners {
+            let watched = self.listeners.entry(name.clone()).or_default();
+            if watched.wants_reload(&listener, self.clock.now()) {
+                certificates.reload_files(&name);
+            }
+            watched.log_expiry(&name, &listener, &*self.clock);
+        }
+        Next::At(self.clock.now() + POLL_INTERVAL)
+    }
+}
+
+impl Watched {
+    fn wants_reload(&mut self, listener: &Listener, now: Instant) -> bool {
+        let fingerprint = listener.fingerprint();
+        let has_settled = self.fingerprint.replace(fingerprint) == Some(fingerprint);
+        let is_retry = listener.problem.is_some() && self.reloaded_at.is_none_or(|at| now.since(at) >= RETRY_INTERVAL);
+        let wants_reload = has_settled && (fingerprint != listener.read_fingerprint || is_retry);
+        if wants_reload {
+            self.reloaded_at = Some(now);
+        }
+        wants_reload
+    }
+
+    fn log_expiry(&mut self, name: &str, listener: &Listener, clock: &dyn Clock) {
+        let now = clock.now();
+        for finding in certificate_expiry::find(name, &listener.lifetimes(), clock.wall_ms()) {
+            let interval = if finding.has_expired { EXPIRED_LOG_INTERVAL } else { EXPIRES_SOON_LOG_INTERVAL };
+            let key = (finding.store, finding.has_expired);
+            if self.logged_at.get(&key).is_none_or(|at| now.since(*at) >= interval) {
+                self.logged_at.insert(key, now);
+                match finding.has_expired {
+                    true => tracing::error!("{}", finding.text),
+                    false => tracing::warn!("{}", finding.text),
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,132 @@
+//! Makes the TLS server and the login of each listener from its configuration. Files are read before any socket is
+//! bound, so that a mistake in them keeps the node from starting.
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use client::{Credentials, Login};
+use env::{Env, TlsServer};
+use metadata::Image;
+use node_config::{Config, ListenerSecurity, OwnCredentials, OwnLogin, SaslConfig};
+use oauth::OwnToken;
+use security::token::TokenRules;
+use server::login::{Entrance, SaslServer, SaslSettings};
+
+use crate::auth::certificates::Certificates;
+use crate::auth::jwks;
+use crate::start_error::StartError;
+
+pub(crate) struct Entrances {
+    env: Env,
+    by_listener: BTreeMap<String, Opened>,
+}
+
+struct Opened {
+    security: ListenerSecurity,
+    tls: Option<Arc<dyn TlsServer>>,
+    tokens: Option<Arc<TokenRules>>,
+}
+
+impl Entrances {
+    pub async fn open(env: &Env, config: &Config, certificates: &Certificates) -> Result<Self, StartError> {
+        let mut by_listener = BTreeMap::new();
+        for (name, security) in &config.security {
+            let failed = |error: String| StartError(format!("the listener {name} cannot be opened: {error}"));
+            let tls = match &security.tls {
+                Some(settings) => Some(certificates.server(env, name, settings).map_err(failed)?),
+                None => None,
+            };
+            let tokens = match security.sasl.as_ref().and_then(|sasl| sasl.tokens.as_ref()) {
+                Some(tokens) => Some(
+                    jwks::token_rules(env, tokens, &config.proxies, &certificates.key_sets).await.map_err(failed)?,
+                ),
+                None => None,
+            };
+            by_listener.insert(name.clone(), Opened { security: security.clone(), tls, tokens });
+        }
+        Ok(Self { env: env.clone(), by_listener })
+    }
+
+    /// `image` gives the newest metadata, which has the passwords of SCRAM and the delegation tokens.
+    pub fn of(&self, listener: &str, image: impl Fn() -> Arc<Image> + Send + Sync + 'static) -> Arc<Entrance> {
+        let Some(Opened { security, tls, tokens }) = self.by_listener.get(listener) else {
+            return Arc::new(Entrance::open());
+        };
+        let sasl = security.sasl.as_ref().map(|sasl| {
+            let settings = settings(sasl, tokens.clone());
+            Arc::new(SaslServer::new(self.env.clone(), settings, Box::new(image)))
+        });
+        let rules = security.principal_rules.clone();
+        Arc::new(Entrance { tls: tls.clone(), name_of: Box::new(move |subject| rules.map(subject)), sasl })
+    }
+}
+
+fn settings(sasl: &SaslConfig, tokens: Option<Arc<TokenRules>>) -> SaslSettings {
+    SaslSettings {
+        mechanisms: sasl.mechanisms.clone(),
+        plain_users: sasl.plain_users.clone(),
+        tokens,
+        token_key: sasl.token_key.clone(),
+        session_max: sasl.session_max.clone(),
+        message_bytes_max: sasl.message_bytes_max,
+        failure_delay: sasl.failure_delay,
+    }
+}
+
+/// The environments with which this node connects to other nodes. They have its certificates and logins.
+pub(crate) struct OwnWays {
+    pub to_brokers: Env,
+    pub to_controllers: Env,
+}
+
+impl OwnWays {
+    pub async fn open(env: &Env, config: &Config, certificates: &Certificates) -> Result<Self, StartError> {
+        let (brokers, controllers) = (&config.login_to_brokers, &config.login_to_controllers);
+        let to_brokers = credentials(env, config, brokers).await?;
+        // One token is enough for both, if it comes from the same source.
+        let is_same = controllers.sasl == brokers.sasl;
+        let to_controllers = if is_same { to_brokers.clone() } else { credentials(env, config, controllers).await? };
+        let to_brokers = match own_way(env, brokers, to_brokers, certificates) {
+            Err(error) if config.cluster.is_alone(config.node_id) => {
+                tracing::warn!("{error}; that matters only once another broker joins");
+                env.clone()
+            }
+            opened => opened?,
+        };
+        Ok(Self { to_brokers, to_controllers: own_way(env, controllers, to_controllers, certificates)? })
+    }
+}
+
+fn failed(error: String) -> StartError {
+    StartError(format!("this node cannot connect to other nodes: {error}"))
+}
+
+async fn credentials(env: &Env, config: &Config, login: &OwnLogin) -> Result<Option<Credentials>, StartError> {
+    Ok(match &login.sasl {
+        Some(OwnCredentials::Password { mechanism, user, password }) => {
+            Some(Credentials::Password { mechanism: *mechanism, user: user.clone(), password: password.clone() })
+        }
+        Some(OwnCredentials::Token(settings)) => {
+            let token = OwnToken::start(env, settings.clone().with_proxies(&config.proxies));
+            // A mistake in the configuration keeps the node from starting, as in Kafka. A node that may stay alone
+            // does not depend on the provider.
+            if !config.cluster.is_alone(config.node_id) {
+                token.get().await.map_err(failed)?;
+            }
+            Some(token.credentials())
+        }
+        None => None,
+    })
+}
+
+fn own_way(
+    env: &Env,
+    login: &OwnLogin,
+    sasl: Option<Credentials>,
+    certificates: &Certificates,
+) -> Result<Env, StartError> {
+    let tls = match &login.tls {
+        Some(settings) => Some(certificates.client(env, &login.listener, settings).map_err(failed)?),
+        None => None,
+    };
+    Ok(Login { tls, sasl }.secure(env))
+}

@@ -1,0 +1,210 @@
+//! The keys that sign tokens, read from where their issuer publishes them: a URL of HTTP, or a file. They are read
+//! again at intervals, and when a token names an unknown key (`VerificationKeyResolver`, `RefreshingHttpsJwks`).
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use env::Env;
+use env::disk::read_file;
+use node_config::TokenConfig;
+use oauth::http::{self, Question};
+use oauth::{Proxies, file_of_url};
+use parking_lot::Mutex;
+use security::token::{KeySet, TokenRules};
+use server::log_limit::LogLimit;
+use tokio::sync::Notify;
+
+/// Tokens with unknown keys cause at most one read in this time, since strangers can make such tokens.
+const UNKNOWN_KEY_INTERVAL: Duration = Duration::from_secs(10);
+/// The least time between two reads after the start, whatever the configuration says.
+const INTERVAL_MIN: Duration = Duration::from_millis(100);
+
+/// Why each key set could not be renewed the last time, for health. An entry ends with the task that renews its key set.
+#[derive(Default)]
+pub(crate) struct RenewalFailures(Mutex<Vec<Weak<Failure>>>);
+
+type Failure = Mutex<Option<String>>;
+
+impl RenewalFailures {
+    fn add(&self) -> Arc<Failure> {
+        let (failure, mut all) = (Arc::default(), self.0.lock());
+        all.retain(|failure| failure.strong_count() > 0);
+        all.push(Arc::downgrade(&failure));
+        failure
+    }
+
+    pub fn notices(&self) -> Vec<String> {
+        self.0.lock().iter().filter_map(|failure| failure.upgrade()?.lock().clone()).collect()
+    }
+}
+
+/// Reads the keys, and keeps them up to date for as long as a listener has the rules.
+pub(crate) async fn token_rules(
+    env: &Env,
+    config: &TokenConfig,
+    proxies: &Proxies,
+    failures: &RenewalFailures,
+) -> Result<Arc<TokenRules>, String> {
+    let mut rules = TokenRules::new(
+        config.audiences.clone(),
+        config.issuer.clone(),
+        config.subject_claim.clone(),
+        config.scope_claim.clone(),
+        config.clock_skew.as_millis() as i64,
+    );
+    let unknown_key = Arc::new(Notify::new());
+    let notify = unknown_key.clone();
+    rules.on_unknown_key = Box::new(move || notify.notify_one());
+    let source = Source { env: env.clone(), config: config.clone(), proxies: proxies.clone() };
+    rules.set_keys(source.read_at_start().await?);
+    let rules = Arc::new(rules);
+    env.spawn.task("key set", Box::pin(source.follow(Arc::downgrade(&rules), unknown_key, failures.add())));
+    Ok(rules)
+}
+
+struct Source {
+    env: Env,
+    config: TokenConfig,
+    proxies: Proxies,
+}
+
+impl Source {
+    /// Retries a provider until `keys_retry_max` has passed, as Kafka's `Retry` does.
+    async fn read_at_start(&self) -> Result<KeySet, String> {
+        let clock = &self.env.clock;
+        let (mut backoff, deadline) = (self.config.keys_retry, clock.now() + self.config.keys_retry_max);
+        let is_http = self.config.keys_url.starts_with("http");
+        loop {
+            match self.fetch().await {
+                Err(_) if is_http && !backoff.is_zero() && clock.now() < deadline => {}
+                fetched => return self.parse(fetched),
+            }
+            clock.sleep_until((clock.now() + backoff).min(deadline)).await;
+            backoff = backoff.saturating_mul(2);
+        }
+    }
+
+    async fn follow(self, rules: Weak<TokenRules>, unknown_key: Arc<Notify>, failure: Arc<Failure>) {
+        let (clock, config, warnings) = (&self.env.clock, &self.config, LogLimit::default());
+        let (mut interval, mut backoff) = (config.keys_refresh, config.keys_retry);
+        let mut unknown_key_counts_at = clock.now();
+        loop {
+            let key_is_missing = async {
+                clock.sleep_until(unknown_key_counts_at).await;
+                unknown_key.notified().await;
+                clock.now()
+            };
+            let missed_at = tokio::select! {
+                biased;
+                () = clock.sleep_until(clock.now() + interval.max(INTERVAL_MIN)) => None,
+                now = key_is_missing => Some(now),
+            };
+            let Some(rules) = rules.upgrade() else { return };
+            if let Some(now) = missed_at {
+                unknown_key_counts_at = now + UNKNOWN_KEY_INTERVAL;
+            }
+            match self.parse(self.fetch().await) {
+                Ok(keys) => {
+                    rules.set_keys(keys);
+                    *failure.lock() = None;
+                    (interval, backoff) = (config.keys_refresh, config.keys_retry);
+                }
+                Err(error) => {
+                    *failure.lock() = Some(format!("{error}; the old keys stay in use"));
+                    if let Some(suppressed) = warnings.allow(clock.now()) {
+                        tracing::warn!(
+                            error,
+                            suppressed,
+                            "the keys of tokens cannot be renewed; the old ones stay in use"
+                        );
+                    }
+                    interval = backoff;
+                    backoff = backoff.max(INTERVAL_MIN).saturating_mul(2).min(config.keys_retry_max);
+                }
+            }
+        }
+    }
+
+    async fn fetch(&self) -> Result<Vec<u8>, String> {
+        let TokenConfig { keys_url: url, keys_tls: tls, .. } = &self.config;
+        if let Some(path) = file_of_url(url) {
+            return read_file(&*self.env.disk, &path, http::BYTES_MAX as u64).map_err(|error| error.to_string());
+        }
+        if !url.starts_with("http") {
+            return Err("it must begin with https://, http:// or file:".to_owned());
+        }
+        let question =
+            Question { url, headers: &[], form: None, tls, proxies: &self.proxies, time_max: http::TIME_MAX };
+        let answer = http::ask(&self.env, question).await?;
+        match answer.status {
+            200 => Ok(answer.body),
+            other => Err(format!("the answer has the status {other}")),
+        }
+    }
+
+    fn parse(&self, fetched: Result<Vec<u8>, String>) -> Result<KeySet, String> {
+        fetched.and_then(|text| KeySet::parse(&text)).map_err(|error| {
+            let url = &self.config.keys_url;
+            let shown = file_of_url(url).map_or_else(|| http::shown(url), |path| path.display().to_string());
+            format!("the key set {shown} cannot be read: {error}")
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+
+    use env::disk::replace_file;
+    use env::sim::{Settings, simulate};
+
+    use super::*;
+
+    /// Tokens with the headers `{"alg":"RS256","kid":"b"}` and `{"alg":"RS256","kid":"c"}`.
+    const OF_B: &str = "eyJhbGciOiJSUzI1NiIsImtpZCI6ImIifQ.e30.";
+    const OF_C: &str = "eyJhbGciOiJSUzI1NiIsImtpZCI6ImMifQ.e30.";
+
+    #[test]
+    fn an_unknown_key_is_looked_for_at_once_and_then_at_most_every_ten_seconds() {
+        simulate(Settings::seed(1), |world| async move {
+            let env = world.machine("node").env();
+            let publish = |id: &str| {
+                let keys = format!(r#"{{"keys":[{{"kty":"RSA","kid":"{id}","n":"AQAB","e":"AQAB"}}]}}"#);
+                replace_file(&*env.disk, Path::new("/keys"), keys.as_bytes()).unwrap();
+            };
+            let config = TokenConfig {
+                keys_url: "file:/keys".to_owned(),
+                keys_tls: Default::default(),
+                keys_refresh: Duration::from_secs(3600),
+                keys_retry: Duration::ZERO,
+                keys_retry_max: Duration::ZERO,
+                audiences: Vec::new(),
+                issuer: None,
+                subject_claim: "sub".to_owned(),
+                scope_claim: "scope".to_owned(),
+                clock_skew: Duration::ZERO,
+            };
+            publish("a");
+            let failures = RenewalFailures::default();
+            let rules = token_rules(&env, &config, &Proxies::default(), &failures).await.unwrap();
+            let knows = |token| !rules.check(token, 0, &|_, _, _, _| true).unwrap_err().contains("not in the key set");
+            publish("b");
+            assert!(!knows(OF_B));
+            world.sleep(Duration::from_millis(100)).await;
+            assert!(knows(OF_B));
+            publish("c");
+            for _ in 0..9 {
+                assert!(!knows(OF_C));
+                world.sleep(Duration::from_secs(1)).await;
+            }
+            world.sleep(Duration::from_secs(2)).await;
+            assert!(knows(OF_C));
+
+            replace_file(&*env.disk, Path::new("/keys"), b"half a file").unwrap();
+            world.sleep(Duration::from_secs(3601)).await;
+            assert!(knows(OF_C) && failures.notices().concat().contains("the key set /keys cannot be read"));
+            publish("c");
+            world.sleep(Duration::from_secs(1)).await;
+            assert_eq!(failures.notices(), [""; 0]);
+        });
+    }
+}

@@ -1,0 +1,58 @@
+//! Reads what Kafka's `kafka-storage.sh format` has prepared for a new cluster: its voters, the levels of its features,
+//! and its users' passwords.
+use std::path::Path;
+
+use env::Env;
+use node_config::Config;
+use protocol::MetadataRecord;
+use quorum::kraft::{self, Founder};
+use server::features::FEATURES;
+
+use crate::start_error::StartError;
+
+#[derive(Default)]
+pub(crate) struct Prepared {
+    /// The first voters. Empty if the configuration names them, or nobody does.
+    pub founders: Vec<Founder>,
+    pub first_records: Vec<MetadataRecord>,
+}
+
+impl Prepared {
+    /// `directory` is that of the metadata. The result is empty if the tool has prepared nothing, or the cluster has begun.
+    pub fn read(env: &Env, config: &Config, directory: &Path) -> Result<Prepared, StartError> {
+        if !config.cluster.is_controller {
+            return Ok(Prepared::default());
+        }
+        let refused = |reason: String| {
+            let directory = directory.display();
+            StartError(format!("{directory}: what kafka-storage.sh format has left cannot be used: {reason}"))
+        };
+        let log = directory.join(quorum::DIRECTORY);
+        let found = kraft::Prepared::read(&*env.disk, directory, &log).map_err(|error| refused(error.to_string()))?;
+        let listener = config.cluster.controller_listener();
+        let mut founders = Vec::new();
+        for voter in found.voters.iter() {
+            let id = voter.key.id;
+            let address = voter.endpoints.of(&listener).cloned();
+            let address = address.ok_or_else(|| refused(format!("controller {id} has no listener {listener}")))?;
+            founders.push(Founder { id, address });
+        }
+        let decode = |value: &bytes::Bytes| MetadataRecord::decode(value).map_err(|error| refused(error.to_string()));
+        let first_records: Vec<MetadataRecord> = found.records.iter().map(decode).collect::<Result<_, _>>()?;
+        first_records.iter().find_map(unknown).map_or(Ok(()), |reason| Err(refused(reason)))?;
+        Ok(Prepared { founders, first_records })
+    }
+}
+
+/// Why a cluster cannot begin with this record.
+fn unknown(record: &MetadataRecord) -> Option<String> {
+    let MetadataRecord::FeatureLevel(record) = record else { return None };
+    let known = FEATURES.iter().find(|feature| feature.name == record.name);
+    let newest = known.map_or(0, |feature| *feature.versions.end());
+    (!known.is_some_and(|feature| feature.versions.contains(&record.feature_level))).then(|| {
+        format!(
+            "{} is to have level {}, and this build of Ottla knows it up to {newest}; see --release-version and --feature",
+            record.name, record.feature_level
+        )
+    })
+}

@@ -1,0 +1,389 @@
+//! A broker's life in its cluster: it registers, sends heartbeats, is unfenced, and shuts down
+//! (`BrokerLifecycleManager`). Knows no partition: `publisher` says how far the metadata has been applied.
+use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering};
+use std::time::Duration;
+
+use client::CallError;
+use env::{Env, Instant};
+use metadata::Image;
+use metadata::disks::FailingDisk;
+use parking_lot::Mutex;
+use protocol::broker_heartbeat_request::BrokerHeartbeatRequest;
+use protocol::broker_heartbeat_response::BrokerHeartbeatResponse;
+use protocol::broker_registration_request::BrokerRegistrationRequest;
+use protocol::{ErrorCode, TaggedField, Uuid};
+use record::BrokerId;
+use server::to_controller::{Purpose, ToController};
+use tokio::sync::Notify;
+
+use crate::cluster::controller_contact::{ControllerContact, ELECTION_MAX, cause_of_failure, cause_of_refusal};
+use crate::cluster::log_reports::LogReports;
+use crate::start_error::StartError;
+
+pub(crate) struct Lifecycle {
+    env: Env,
+    registration: BrokerRegistrationRequest,
+    log_reports: Arc<LogReports>,
+    times: Times,
+    /// The epoch of the registration; -1 before there is one.
+    epoch: AtomicI64,
+    state: Mutex<State>,
+    contact: Mutex<ControllerContact>,
+    /// Wakes the task that sends heartbeats, when the next one must not wait.
+    wake: Notify,
+    /// Notified when the controller has answered a heartbeat, or the metadata has unfenced or fenced this broker.
+    answered: Notify,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Times {
+    pub heartbeat_interval: Duration,
+    pub registration_max: Duration,
+    pub session_max: Duration,
+}
+
+struct State {
+    /// The last record of the metadata log that this node has applied.
+    metadata_offset: i64,
+    /// Everything that the metadata wants of this node is in place, so it may lead.
+    is_ready: bool,
+    /// The metadata has unfenced this process, and this node has applied it.
+    is_let_in: bool,
+    wants_shutdown: bool,
+    offline_directories: Vec<Uuid>,
+    /// `None` while `metadata.version` has no cordoned directories: older controllers do not know the field.
+    cordoned_directories: Option<Vec<Uuid>>,
+    /// Whether this broker was fenced in the controller's last answer.
+    is_fenced: bool,
+    /// Whether this broker might stop, by the controller's last answer.
+    may_shut_down: bool,
+    /// How many of the offline directories the controller knows.
+    offline_told: usize,
+    /// What the disk monitor has last measured.
+    disk_reports: Option<TaggedField>,
+    /// The failing disks of the cluster, by the controller's last answer.
+    failing_disks: Vec<FailingDisk>,
+}
+
+/// The first pause after the controller could not be reached, or did not accept this broker. Each further pause is twice as long.
+const RETRY_MIN: Duration = Duration::from_millis(10);
+const RETRY_MAX: Duration = Duration::from_millis(500);
+/// As in Kafka, a heartbeat times out after `broker.heartbeat.interval.ms`. With a very short interval it gets this long,
+/// since its response may wait for a commit.
+const HEARTBEAT_TIMEOUT_MIN: Duration = Duration::from_secs(1);
+/// How often a broker that shuts down checks whether it still has a controller.
+const CONTACT_CHECK_INTERVAL: Duration = Duration::from_millis(100);
+
+impl Lifecycle {
+    pub fn new(
+        env: Env,
+        registration: BrokerRegistrationRequest,
+        log_reports: Arc<LogReports>,
+        times: Times,
+    ) -> Arc<Self> {
+        let state = State {
+            metadata_offset: -1,
+            is_ready: false,
+            is_let_in: false,
+            wants_shutdown: false,
+            offline_directories: Vec::new(),
+            cordoned_directories: None,
+            is_fenced: true,
+            may_shut_down: false,
+            offline_told: 0,
+            disk_reports: None,
+            failing_disks: Vec::new(),
+        };
+        Arc::new(Self {
+            env,
+            registration,
+            log_reports,
+            times,
+            epoch: AtomicI64::new(-1),
+            state: Mutex::new(state),
+            contact: Mutex::default(),
+            wake: Notify::new(),
+            answered: Notify::new(),
+        })
+    }
+
+    /// A random id, new at each start. By it the metadata names this very process.
+    pub fn incarnation(&self) -> Uuid {
+        self.registration.incarnation_id
+    }
+
+    pub fn epoch(&self) -> i64 {
+        self.epoch.load(Ordering::Acquire)
+    }
+
+    /// Registers this broker. Tries again until the controller accepts it, for `registration_max` at most.
+    pub async fn register(&self, controller: &ToController) -> Result<(), StartError> {
+        let clock = &self.env.clock;
+        let give_up_at = clock.now() + self.times.registration_max;
+        let mut pause = RETRY_MIN;
+        loop {
+            let reason = match self.register_once(controller).await {
+                Ok(()) => return Ok(()),
+                Err((Some(error), reason)) if !may_pass(error) => {
+                    return Err(StartError(format!("the controller does not take this broker: {reason}")));
+                }
+                Err((_, reason)) => reason,
+            };
+            if clock.now() >= give_up_at {
+                let seconds = self.times.registration_max.as_secs();
+                return Err(StartError(format!("no controller has taken this broker within {seconds} s: {reason}")));
+            }
+            clock.sleep_until(clock.now() + pause).await;
+            pause = (pause * 2).min(RETRY_MAX);
+        }
+    }
+
+    /// An error has the controller's code, if it has responded, and the cause in words.
+    async fn register_once(&self, controller: &ToController) -> Result<(), (Option<ErrorCode>, String)> {
+        self.contact.lock().sending(self.env.clock.now());
+        let (error, cause) = match controller.call(Purpose::Heartbeat, &self.registration).await {
+            Ok(answer) => match error_of(answer.error_code) {
+                ErrorCode::None => {
+                    self.epoch.store(answer.broker_epoch, Ordering::Release);
+                    self.contact.lock().accepted();
+                    return Ok(());
+                }
+                error => (Some(error), cause_of_refusal(error)),
+            },
+            Err(error) => (None, cause_of_failure(&error, controller.knows_active())),
+        };
+        self.failed(cause.clone());
+        Err((error, cause))
+    }
+
+    fn failed(&self, cause: String) {
+        self.contact.lock().failed(cause, self.env.clock.now());
+    }
+
+    /// Sends heartbeats until the controller lets this broker stop. A later one could only disturb the next process.
+    pub async fn run(self: Arc<Self>, controller: Arc<ToController>) {
+        let mut pause = RETRY_MIN;
+        loop {
+            let next = match self.beat(&controller).await {
+                _ if self.state.lock().may_shut_down => return,
+                Some(answer) if answer.is_fenced && self.state.lock().is_ready => {
+                    // The controller waits until this broker has applied more of the metadata.
+                    pause = (pause * 2).min(self.times.heartbeat_interval);
+                    pause
+                }
+                Some(_) => {
+                    pause = RETRY_MIN;
+                    self.times.heartbeat_interval
+                }
+                None => {
+                    pause = (pause * 2).min(RETRY_MAX);
+                    pause
+                }
+            };
+            let at: Instant = self.env.clock.now() + next;
+            tokio::select! { biased;
+                () = self.wake.notified() => {}
+                () = self.env.clock.sleep_until(at) => {}
+            }
+        }
+    }
+
+    async fn beat(&self, controller: &ToController) -> Option<BrokerHeartbeatResponse> {
+        let (mut request, offline_told) = {
+            let state = self.state.lock();
+            let request = BrokerHeartbeatRequest {
+                broker_id: self.registration.broker_id,
+                broker_epoch: self.epoch.load(Ordering::Acquire),
+                current_metadata_offset: state.metadata_offset,
+                want_fence: !state.is_ready,
+                want_shut_down: state.wants_shutdown,
+                offline_log_dirs: state.offline_directories.clone(),
+                cordoned_log_dirs: state.cordoned_directories.clone(),
+                unknown_tagged_fields: state.disk_reports.iter().cloned().collect(),
+            };
+            (request, state.offline_directories.len())
+        };
+        let has_more_reports = self.log_reports.add_to(&mut request);
+        self.contact.lock().sending(self.env.clock.now());
+        let timeout = self.times.heartbeat_interval.max(HEARTBEAT_TIMEOUT_MIN);
+        let mut answer = controller.call_within(Purpose::Heartbeat, &request, timeout).await;
+        // A controller that does not know the field cannot act on it either, and must get heartbeats all the same.
+        if matches!(answer, Err(CallError::Encode { .. })) && request.cordoned_log_dirs.take().is_some() {
+            answer = controller.call_within(Purpose::Heartbeat, &request, timeout).await;
+        }
+        let answer = match answer {
+            Ok(answer) => answer,
+            Err(error) => {
+                self.failed(cause_of_failure(&error, controller.knows_active()));
+                return None;
+            }
+        };
+        match error_of(answer.error_code) {
+            ErrorCode::None => {
+                self.contact.lock().accepted();
+                let mut state = self.state.lock();
+                if state.is_fenced != answer.is_fenced && !state.wants_shutdown {
+                    tracing::info!(is_fenced = answer.is_fenced, "the controller has fenced or unfenced this broker");
+                }
+                state.is_fenced = answer.is_fenced;
+                state.may_shut_down = answer.should_shut_down;
+                state.failing_disks = FailingDisk::from_fields(&answer.unknown_tagged_fields);
+                state.offline_told = state.offline_told.max(offline_told);
+                drop(state);
+                self.answered.notify_waiters();
+                if has_more_reports {
+                    self.heartbeat_now();
+                }
+                Some(answer)
+            }
+            // The registration is gone: somebody has removed it, or another process has taken it.
+            ErrorCode::StaleBrokerEpoch | ErrorCode::BrokerIdNotRegistered => {
+                // Without a registration the broker leads nothing, so it has nothing to hand over.
+                self.state.lock().may_shut_down = request.want_shut_down;
+                self.answered.notify_waiters();
+                if !request.want_shut_down {
+                    // A failure has been noted, and the next heartbeat leads to another attempt.
+                    let _ = self.register_once(controller).await;
+                }
+                None
+            }
+            error => {
+                self.failed(cause_of_refusal(error));
+                None
+            }
+        }
+    }
+
+    /// Why this broker must not count as ready, as far as its place in the cluster goes.
+    pub fn not_ready(&self, image: &Image) -> Option<String> {
+        let (wants_shutdown, is_fenced) = {
+            let state = self.state.lock();
+            (state.wants_shutdown, state.is_fenced || !state.is_let_in)
+        };
+        let registered = image.brokers.find(BrokerId(self.registration.broker_id));
+        // A broker that is cut off from the controllers is fenced after its session, and cannot learn of it.
+        let is_cut_off = self.contact.lock().problem(self.env.clock.now(), self.times.session_max).is_some();
+        let reason = if wants_shutdown {
+            "the broker is stopping"
+        } else if registered.is_some_and(|registered| registered.incarnation != self.incarnation()) {
+            "another process has registered with this node.id, and has replaced this broker"
+        } else if is_fenced {
+            "the broker is fenced"
+        } else if is_cut_off {
+            "the broker's session has timed out, so it is fenced unless the cluster has no active controller"
+        } else {
+            return None;
+        };
+        Some(self.contact_problem().map_or(reason.to_owned(), |problem| format!("{reason}; {problem}")))
+    }
+
+    /// Why no controller accepts this broker, if that has lasted longer than an election does.
+    pub fn contact_problem(&self) -> Option<String> {
+        self.contact.lock().problem(self.env.clock.now(), ELECTION_MAX.min(self.times.session_max))
+    }
+
+    /// Notes that the metadata is applied up to this record, and whether this broker is unfenced there.
+    pub fn applied(&self, offset: i64, is_let_in: bool) {
+        let mut state = self.state.lock();
+        state.metadata_offset = offset;
+        if std::mem::replace(&mut state.is_let_in, is_let_in) != is_let_in {
+            self.answered.notify_waiters();
+        }
+        let waits = state.is_fenced && state.is_ready;
+        drop(state);
+        if waits {
+            self.wake.notify_one();
+        }
+    }
+
+    /// Tells the controller that this broker can lead, and waits until the metadata has unfenced it.
+    pub async fn enter(&self) {
+        self.state.lock().is_ready = true;
+        self.wake.notify_one();
+        self.until(|state| !state.is_fenced && state.is_let_in).await;
+    }
+
+    /// Sends the next heartbeat without waiting for its time.
+    pub fn heartbeat_now(&self) {
+        self.wake.notify_one();
+    }
+
+    /// Tells the controller which log directories get no new replicas.
+    pub fn cordon(&self, directories: Option<Vec<Uuid>>) {
+        let mut state = self.state.lock();
+        if state.cordoned_directories != directories {
+            state.cordoned_directories = directories;
+            drop(state);
+            self.wake.notify_one();
+        }
+    }
+
+    /// Sets what the heartbeats say about this broker's disks. If that is urgent, the next one is sent at once.
+    pub fn report_disks(&self, reports: TaggedField, is_urgent: bool) {
+        self.state.lock().disk_reports = Some(reports);
+        if is_urgent {
+            self.wake.notify_one();
+        }
+    }
+
+    pub fn failing_disks(&self) -> Vec<FailingDisk> {
+        self.state.lock().failing_disks.clone()
+    }
+
+    /// Reports a failed log directory. Waits until the controller knows, and so gives the leaderships there to others.
+    pub async fn directory_failed(&self, directory: Uuid) {
+        let told = {
+            let mut state = self.state.lock();
+            state.offline_directories.push(directory);
+            state.offline_directories.len()
+        };
+        self.wake.notify_one();
+        self.until(|state| state.offline_told >= told).await;
+    }
+
+    /// Asks the controller to give this broker's leaderships to others. Waits until the broker may stop, for `timeout` at
+    /// most, and only as long as there is a controller to ask. An error says why the wait was given up.
+    pub async fn leave(&self, timeout: Duration) -> Result<(), String> {
+        self.state.lock().wants_shutdown = true;
+        self.wake.notify_one();
+        let clock = &self.env.clock;
+        let give_up_at = clock.now() + timeout;
+        while clock.now() < give_up_at {
+            tokio::select! { biased;
+                () = self.until(|state| state.may_shut_down) => return Ok(()),
+                () = clock.sleep_until(clock.now() + CONTACT_CHECK_INTERVAL) => {}
+            }
+            if let Some(problem) = self.contact.lock().problem(clock.now(), ELECTION_MAX) {
+                return Err(problem);
+            }
+        }
+        Err(format!("the controller has not let it stop within {} s", timeout.as_secs()))
+    }
+
+    async fn until(&self, holds: impl Fn(&State) -> bool) {
+        loop {
+            let mut answered = std::pin::pin!(self.answered.notified());
+            answered.as_mut().enable();
+            if holds(&self.state.lock()) {
+                return;
+            }
+            answered.await;
+        }
+    }
+}
+
+/// Errors that time alone can mend: an election, or the session of an earlier process.
+fn may_pass(error: ErrorCode) -> bool {
+    matches!(
+        error,
+        ErrorCode::NotController
+            | ErrorCode::DuplicateBrokerRegistration
+            | ErrorCode::RequestTimedOut
+            | ErrorCode::UnknownServerError
+    )
+}
+
+fn error_of(code: i16) -> ErrorCode {
+    ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError)
+}

@@ -1,0 +1,238 @@
+//! This node's part in the metadata of its cluster: it follows the log, decides while it leads the quorum, and serves the
+//! other controllers and brokers. It needs no log of any topic, and begins before those are opened.
+use std::sync::Arc;
+use std::time::Duration;
+
+use client::{Address, Links, SetupTimeout};
+use controller::{Handle, Options};
+use env::Env;
+use metadata::Update;
+use node_config::{ClusterConfig, Config, Voter};
+use quorum::kraft::{
+    Alone, Founder, Members, OpenError, Quorum, Reason, ReplicaKey, Settings, Sockets, Timing, Waiting,
+};
+use record::BrokerId;
+use server::doubts::Doubts;
+
+use crate::auth::connection_security::OwnWays;
+use crate::cluster::deleted_topics::RemovedTopicsFile;
+use crate::cluster::failure_detector::Lifelines;
+use crate::cluster::metadata_log;
+use crate::cluster::subscribers::Audience;
+use crate::disks::log_dirs::{self, MetadataDir};
+use crate::start_error::StartError;
+
+pub(crate) struct ClusterMetadata {
+    pub quorum: Quorum,
+    pub controller: Handle,
+    pub audience: Arc<Audience>,
+    pub removed_topics: Arc<RemovedTopicsFile>,
+    pub doubts: Arc<Doubts>,
+    pub links: Links,
+}
+
+/// When a node that waits for its cluster first says so, and when that becomes a warning.
+const WAIT_INFO_AFTER: Duration = Duration::from_secs(1);
+const WAIT_WARNING_AFTER: Duration = Duration::from_secs(10);
+const LOOK_EVERY: Duration = Duration::from_millis(20);
+/// The longest time for which a node that is alone listens for former peers.
+const LISTEN_MAX: Duration = Duration::from_secs(10);
+/// How often a node checks whether the quorum has something to report, and how often it repeats the same report.
+const NOTICE_CHECK_EVERY: Duration = Duration::from_millis(500);
+const NOTICE_REPEAT_EVERY: Duration = Duration::from_secs(60);
+
+impl ClusterMetadata {
+    /// `endpoints` says where others reach this node, if it is a controller.
+    pub async fn open(
+        env: &Env,
+        ways: &OwnWays,
+        config: &Config,
+        directory: &MetadataDir,
+        endpoints: Vec<metadata::Endpoint>,
+        options: Options,
+    ) -> Result<ClusterMetadata, StartError> {
+        let settings = settings(config, directory, endpoints);
+        let links = Links::new(setup_timeout(config));
+        let network = Arc::new(Sockets::new(&ways.to_controllers, settings.node_id, &settings.listener, links.clone()));
+        let opened = Quorum::open_with(&ways.to_controllers, &directory.log(), settings, network).await;
+        let (quorum, events) = opened.map_err(|error| refused(&error))?;
+        let audience = Arc::new(Audience::default());
+        let removed_topics = Arc::new(RemovedTopicsFile::open(&env.disk, &directory.log()));
+        let (log, events) = metadata_log::open(env, &quorum, events, &audience, &removed_topics);
+        let doubts = Arc::new(Doubts::default());
+        let lifelines = (!config.cluster.is_alone(config.node_id)).then(|| {
+            let (node_id, listener) = (BrokerId(config.node_id), &config.inter_broker_listener);
+            Lifelines::new(&ways.to_brokers, links_to_brokers(config, &links), node_id, listener, doubts.clone())
+        });
+        let (told, follows) = (audience.clone(), lifelines.clone());
+        let on_update = move |update: &Update| {
+            told.tell(update);
+            if let Some(lifelines) = follows.as_ref().filter(|_| !update.delta.brokers.is_empty()) {
+                lifelines.follow(&update.image);
+            }
+        };
+        let controller = controller::start(env, log, events, options, Box::new(on_update));
+        if let Some(lifelines) = lifelines {
+            lifelines.report_to(controller.clone());
+        }
+        if !config.controller_listeners.is_empty() || !config.cluster.is_controller {
+            env.spawn.task("quorum notices", Box::pin(log_notices(env.clone(), quorum.clone(), controller.clone())));
+        }
+        Ok(ClusterMetadata { quorum, controller, audience, removed_topics, doubts, links })
+    }
+
+    /// Waits until the cluster has an id, for however long: the other nodes may be started hours later.
+    pub async fn cluster_id(&self, env: &Env) -> Result<String, StartError> {
+        let (mut info_at, mut warn_at) =
+            (Some(env.clock.now() + WAIT_INFO_AFTER), env.clock.now() + WAIT_WARNING_AFTER);
+        let mut ended = std::pin::pin!(self.controller.ended());
+        loop {
+            if let Some(id) = self.quorum.cluster_id() {
+                return Ok(id);
+            }
+            let now = env.clock.now();
+            // A notice of the quorum is logged by a task of its own.
+            if now >= warn_at && self.quorum.notice().is_none() {
+                warn_at = now + NOTICE_REPEAT_EVERY;
+                tracing::warn!(
+                    "this node still waits for its cluster: {}. A new cluster needs all nodes of \
+                     controller.quorum.voters running, each with a node.id of its own and with the same list",
+                    Missing(self.quorum.waiting())
+                );
+            } else if info_at.take_if(|at| now >= *at).is_some() && self.quorum.notice().is_none() {
+                tracing::info!(waiting = %Missing(self.quorum.waiting()), "this node waits for its cluster");
+            }
+            tokio::select! { biased;
+                () = &mut ended => return Err(log_ended(&self.quorum)),
+                () = env.clock.sleep_until(now + LOOK_EVERY) => {}
+            }
+        }
+    }
+}
+
+/// A timeout of zero would allow no connection at all, so it stands for the default.
+fn setup_timeout(config: &Config) -> SetupTimeout {
+    let ms = |name| Some(config.settings.ms(name)).filter(|timeout| !timeout.is_zero());
+    let default = SetupTimeout::default();
+    SetupTimeout {
+        initial: ms("socket.connection.setup.timeout.ms").unwrap_or(default.initial),
+        max: ms("socket.connection.setup.timeout.max.ms").unwrap_or(default.max),
+    }
+}
+
+/// A node that is only a controller need not be able to reach brokers, as in Kafka, so its failures to do so are not reported.
+pub(crate) fn links_to_brokers(config: &Config, links: &Links) -> Links {
+    if config.cluster.is_broker { links.clone() } else { links.unreported() }
+}
+
+/// Why a start fails whose metadata log has ended.
+pub(crate) fn log_ended(quorum: &Quorum) -> StartError {
+    StartError(quorum.failure().unwrap_or_else(|| "the metadata log has ended; see the node's log".to_owned()))
+}
+
+/// Logs why the node has no leader, whenever the reason changes and once a minute.
+async fn log_notices(env: Env, quorum: Quorum, controller: Handle) {
+    let mut ended = std::pin::pin!(controller.ended());
+    let (mut logged, mut repeat_at) = (None, env.clock.now());
+    loop {
+        tokio::select! { biased;
+            () = &mut ended => return,
+            () = env.clock.sleep_until(env.clock.now() + NOTICE_CHECK_EVERY) => {}
+        }
+        let (notice, now) = (quorum.notice(), env.clock.now());
+        if let Some(text) = notice.as_ref().filter(|_| notice != logged || now >= repeat_at) {
+            tracing::warn!("{text}");
+            (logged, repeat_at) = (notice, now + NOTICE_REPEAT_EVERY);
+        }
+    }
+}
+
+fn settings(config: &Config, directory: &MetadataDir, endpoints: Vec<metadata::Endpoint>) -> Settings {
+    let cluster = &config.cluster;
+    let endpoint =
+        |endpoint: metadata::Endpoint| (endpoint.listener, Address { host: endpoint.host, port: endpoint.port });
+    Settings {
+        node_id: BrokerId(config.node_id),
+        endpoints: endpoints.into_iter().map(endpoint).collect(),
+        listener: cluster.controller_listener(),
+        is_controller: cluster.is_controller,
+        // A node on the list of voters is meant to vote, even if its disk was replaced by an empty one.
+        joins: cluster.quorum.joins || cluster.voters.iter().any(|voter| voter.id == config.node_id),
+        members: members(config, directory),
+        cluster_id: directory.cluster_id().map(str::to_owned),
+        timing: Timing {
+            election_timeout: cluster.quorum.election_timeout,
+            election_backoff_max: cluster.quorum.election_backoff_max,
+            fetch_timeout: cluster.quorum.fetch_timeout,
+            request_timeout: cluster.quorum.request_timeout,
+            retry_backoff: cluster.quorum.retry_backoff,
+            ..Timing::default()
+        },
+    }
+}
+
+fn members(config: &Config, directory: &MetadataDir) -> Members {
+    let ClusterConfig { voters, bootstrap_servers, .. } = &config.cluster;
+    let founder = |voter: &Voter| Founder { id: BrokerId(voter.id), address: voter.address.clone() };
+    if config.cluster.is_alone(config.node_id) {
+        // A leader calls a silent voter twice within the fetch timeout, and followers ask for votes when it is over.
+        let calls_within = (config.cluster.quorum.fetch_timeout * 3 / 2).min(LISTEN_MAX);
+        let listen_for = if may_have_peers(config) { calls_within } else { Duration::ZERO };
+        return Members::Alone(Alone { listen_for, has_configured_cluster_id: config.cluster_id.is_some() });
+    }
+    let prepared = &directory.prepared.founders;
+    match voters.is_empty() {
+        true if prepared.iter().any(|founder| founder.id.0 == config.node_id) => Members::Founders(prepared.clone()),
+        true => Members::Known(bootstrap_servers.clone()),
+        false if !config.cluster.is_controller => Members::Static(voters.iter().map(founder).collect()),
+        // This node has lost the metadata of its cluster. The other voters may have it, so this node must not found a new one.
+        false if directory.has_lost_its_log() => {
+            Members::Known(voters.iter().map(|voter| voter.address.clone()).collect())
+        }
+        false => Members::Founders(voters.iter().map(founder).collect()),
+    }
+}
+
+/// Whether other nodes can have joined a node whose configuration names none. Kafka's examples of a single node have a
+/// controller listener, but name it as `localhost`: unless such a node is set up to grow, it starts without listening.
+fn may_have_peers(config: &Config) -> bool {
+    let is_local = |address: &str| ["localhost:", "127.0.0.1:", "[::1]:"].iter().any(|host| address.starts_with(host));
+    let listed =
+        ["controller.quorum.voters", "controller.quorum.bootstrap.servers"].map(|key| config.settings.list(key));
+    let mut addresses = listed.iter().flatten().filter_map(|entry| entry.trim().rsplit('@').next()).peekable();
+    let is_only_local = addresses.peek().is_some() && addresses.all(is_local);
+    !config.controller_listeners.is_empty() && (config.cluster.quorum.joins || !is_only_local)
+}
+
+fn refused(error: &OpenError) -> StartError {
+    match error {
+        OpenError::Storage(error) => log_dirs::refused(error),
+        error => StartError(error.to_string()),
+    }
+}
+
+/// Says in words which nodes this one waits for, and why.
+pub(crate) struct Missing(pub Vec<Waiting>);
+
+impl std::fmt::Display for Missing {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        if self.0.is_empty() {
+            return write!(f, "the controllers elect one of them");
+        }
+        for (place, Waiting { address, reason }) in self.0.iter().enumerate() {
+            let comma = if place == 0 { "" } else { ", " };
+            write!(f, "{comma}{}:{} ", address.host, address.port)?;
+            match reason {
+                Reason::NoAnswer => write!(f, "does not answer")?,
+                Reason::OtherNode { answers } => write!(f, "is node {} and should be another one", answers.id)?,
+                Reason::OtherCluster { cluster_id } => write!(f, "belongs to the cluster {cluster_id}")?,
+                Reason::NoCluster => write!(f, "has no cluster either (a new cluster needs controller.quorum.voters)")?,
+                Reason::SeesOthers { seen } => {
+                    let seen: Vec<String> = seen.iter().map(|ReplicaKey { id, .. }| id.to_string()).collect();
+                    write!(f, "sees only the nodes {} yet", seen.join(", "))?;
+                }
+            }
+        }
+        Ok(())
+    }
+}

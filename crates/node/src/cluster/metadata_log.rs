@@ -1,0 +1,123 @@
+//! Gives the controller the quorum's log in the form that it needs. Committed events come through a bounded channel.
+use std::sync::Arc;
+use std::task::{Context, Poll};
+
+use bytes::Bytes;
+use controller::log::{self, Batches, MetadataLog};
+use env::{BoxFuture, Env};
+use quorum::kraft::{self, ProposeError, Quorum, SnapshotPieces};
+use record::{BrokerId, LeaderEpoch, Offset, OffsetAndEpoch};
+use tokio::sync::mpsc;
+
+use crate::cluster::deleted_topics::RemovedTopicsFile;
+use crate::cluster::subscribers::Audience;
+
+/// Most events that wait for the controller. Further ones wait in the log.
+const EVENTS_AHEAD: usize = 64;
+
+/// The log and its events, with which a controller starts.
+pub(crate) fn open(
+    env: &Env,
+    quorum: &Quorum,
+    events: kraft::Events,
+    audience: &Arc<Audience>,
+    removed_topics: &Arc<RemovedTopicsFile>,
+) -> (Arc<dyn MetadataLog>, Box<dyn log::Events>) {
+    let (sender, receiver) = mpsc::channel(EVENTS_AHEAD);
+    env.spawn.task("metadata events", Box::pin(pass_on(events, sender)));
+    let log = QuorumLog { quorum: quorum.clone(), audience: audience.clone(), removed_topics: removed_topics.clone() };
+    (Arc::new(log), Box::new(Receiver(receiver)))
+}
+
+struct Receiver(mpsc::Receiver<log::Event>);
+
+impl log::Events for Receiver {
+    fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<Option<log::Event>> {
+        self.0.poll_recv(context)
+    }
+}
+
+async fn pass_on(mut events: kraft::Events, sender: mpsc::Sender<log::Event>) {
+    while let Some(event) = events.next().await {
+        let event = match event {
+            kraft::Event::Batch { base, end, append_time, records } => {
+                log::Event::Batch { base, end, append_time, records }
+            }
+            kraft::Event::Leading { epoch, .. } => log::Event::Leading { epoch },
+            kraft::Event::Resigned { epoch } => log::Event::Resigned { epoch },
+            kraft::Event::Snapshot { id, pieces } => match whole(pieces).await {
+                Ok(batches) => log::Event::Snapshot { id, batches: Box::new(batches.into_iter()) },
+                Err(error) => {
+                    return tracing::error!(%error, at = id.offset.0, "a snapshot of the metadata is unreadable");
+                }
+            },
+            kraft::Event::Failed { reason } => return tracing::error!(reason, "the metadata log has failed"),
+        };
+        if sender.send(event).await.is_err() {
+            return; // The controller has ended.
+        }
+    }
+}
+
+/// Reads a snapshot into memory, where the image that is made of it must fit as well.
+async fn whole(mut pieces: SnapshotPieces) -> std::io::Result<Vec<Vec<Bytes>>> {
+    let mut batches = Vec::new();
+    while let Some(batch) = pieces.next().await {
+        batches.push(batch?);
+    }
+    Ok(batches)
+}
+
+struct QuorumLog {
+    quorum: Quorum,
+    audience: Arc<Audience>,
+    removed_topics: Arc<RemovedTopicsFile>,
+}
+
+impl MetadataLog for QuorumLog {
+    fn next_offset(&self) -> Offset {
+        self.quorum.role().log_end
+    }
+
+    fn high_watermark(&self) -> Option<Offset> {
+        let role = self.quorum.role();
+        (role.leader_id.is_some() && role.committed > Offset::ZERO).then_some(role.committed)
+    }
+
+    fn quorum(&self) -> log::Quorum {
+        let voters: Vec<BrokerId> = self.quorum.voters().iter().map(|voter| voter.key.id).collect();
+        let cluster_id = self.quorum.cluster_id().unwrap_or_default();
+        log::Quorum { cluster_id, voters, kraft_version: self.quorum.kraft_version() }
+    }
+
+    fn propose(&self, epoch: LeaderEpoch, expected: Offset, records: Vec<Bytes>) -> Result<(), log::ProposeError> {
+        let refused = match self.quorum.propose(epoch, expected, records) {
+            Ok(_) => return Ok(()), // An event tells what becomes of the records.
+            Err(refused) => refused,
+        };
+        Err(match refused {
+            ProposeError::BadRecord { index, reason } => {
+                tracing::error!(index, reason, "the controller has decided on a record that nobody could read");
+                log::ProposeError::NotLeader
+            }
+            ProposeError::Empty | ProposeError::NotLeader { .. } => log::ProposeError::NotLeader,
+            ProposeError::Moved { .. } => log::ProposeError::Moved,
+            ProposeError::Offline => log::ProposeError::Closed,
+            ProposeError::TooLarge { .. } => log::ProposeError::TooLarge,
+        })
+    }
+
+    fn take_snapshot(&self, at: OffsetAndEpoch, batches: Batches) {
+        // Before the whole log is read there is no image, and no snapshot is taken. A later one will be.
+        let Some(image) = self.audience.newest() else { return };
+        let file = self.removed_topics.clone();
+        // The deleted topics are saved before the records, on the thread that writes the snapshot.
+        let save = std::iter::once_with(move || file.save(&image.removed)).filter_map(|()| None);
+        self.quorum.take_snapshot(at, Box::new(save.chain(batches.flatten())));
+    }
+
+    fn close(&self) -> BoxFuture<()> {
+        let quorum = self.quorum.clone();
+        Box::pin(async move { quorum.close().await })
+    }
+}

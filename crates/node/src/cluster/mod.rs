@@ -1,0 +1,12 @@
+//! A node's membership in its cluster: the metadata log, registration, heartbeats, and failure detection.
+pub(crate) mod bootstrap_metadata;
+pub(crate) mod broker_lifecycle;
+pub(crate) mod cluster_metadata;
+pub(crate) mod controller_contact;
+pub(crate) mod controller_requests;
+pub(crate) mod deleted_topics;
+pub(crate) mod failure_detector;
+pub(crate) mod log_reports;
+pub(crate) mod metadata_log;
+pub(crate) mod registration;
+pub(crate) mod subscribers;

@@ -1,0 +1,124 @@
+//! A controller tells the active one its addresses and the features that it supports (KIP-919). Tools ask for the addresses, and
+//! no feature gets a level that some controller does not support. Kafka's `ControllerRegistrationManager`.
+use std::sync::Arc;
+use std::time::Duration;
+
+use controller::Handle;
+use env::Env;
+use metadata::MetadataVersion;
+use node_config::Config;
+use protocol::broker_registration_request::{self, BrokerRegistrationRequest};
+use protocol::controller_registration_request::{ControllerRegistrationRequest, Feature, Listener};
+use protocol::{ErrorCode, Uuid};
+use record::BrokerId;
+use server::features::FEATURES;
+use server::log_limit::LogLimit;
+use server::to_controller::{Purpose, ToController};
+use storage::LogDirs;
+
+use crate::disks::log_dirs;
+
+/// How long a controller waits before it looks again whether it is registered. The time doubles after each look.
+const BACKOFF_MIN: Duration = Duration::from_millis(20);
+const BACKOFF_MAX: Duration = Duration::from_secs(2);
+
+pub(crate) fn controller_request(
+    env: &Env,
+    config: &Config,
+    endpoints: Vec<metadata::Endpoint>,
+) -> ControllerRegistrationRequest {
+    let listener = |endpoint: metadata::Endpoint| Listener {
+        name: endpoint.listener,
+        host: endpoint.host,
+        port: endpoint.port,
+        security_protocol: endpoint.security_protocol,
+        ..Default::default()
+    };
+    let feature = |feature: &server::features::Feature| Feature {
+        name: feature.name.to_owned(),
+        min_supported_version: *feature.versions.start(),
+        max_supported_version: *feature.versions.end(),
+        ..Default::default()
+    };
+    ControllerRegistrationRequest {
+        controller_id: config.node_id,
+        incarnation_id: Uuid(random_id(env)),
+        listeners: endpoints.into_iter().map(listener).collect(),
+        features: FEATURES.iter().map(feature).collect(),
+        ..Default::default()
+    }
+}
+
+/// Registers this controller whenever the metadata does not have the present process.
+pub(crate) async fn keep_controller_registered(
+    env: Env,
+    controller: Handle,
+    to_controller: Arc<ToController>,
+    request: ControllerRegistrationRequest,
+) {
+    let (mut backoff, warnings) = (BACKOFF_MIN, LogLimit::default());
+    loop {
+        let image = controller.image();
+        let is_begun = image.features.level(MetadataVersion::FEATURE).is_some();
+        let known = image.controllers.find(BrokerId(request.controller_id));
+        let is_known = known.is_some_and(|known| known.incarnation_id == request.incarnation_id);
+        if is_begun && image.metadata_version().has_controller_registration() && !is_known {
+            match to_controller.call(Purpose::Registration, &request).await {
+                Ok(answer) => match ErrorCode::from_code(answer.error_code).unwrap_or(ErrorCode::UnknownServerError) {
+                    ErrorCode::None => {}
+                    error if error.is_retriable() || warnings.allow(env.clock.now()).is_none() => {
+                        tracing::debug!(%error, "this controller is not registered yet");
+                    }
+                    error => tracing::warn!(
+                        %error,
+                        "the active controller refuses to register this controller, so tools cannot find it"
+                    ),
+                },
+                Err(error) => tracing::debug!(%error, "this controller is not registered yet"),
+            }
+        }
+        env.clock.sleep_until(env.clock.now() + backoff).await;
+        backoff = (backoff * 2).min(BACKOFF_MAX);
+    }
+}
+
+/// The request with which this process registers.
+pub(crate) fn broker_request(
+    env: &Env,
+    config: &Config,
+    cluster_id: &str,
+    endpoints: Vec<metadata::Endpoint>,
+    directories: &LogDirs,
+) -> BrokerRegistrationRequest {
+    let listener = |endpoint: metadata::Endpoint| broker_registration_request::Listener {
+        name: endpoint.listener,
+        host: endpoint.host,
+        port: endpoint.port,
+        security_protocol: endpoint.security_protocol,
+        ..Default::default()
+    };
+    let feature = |feature: &server::features::Feature| broker_registration_request::Feature {
+        name: feature.name.to_owned(),
+        min_supported_version: *feature.versions.start(),
+        max_supported_version: *feature.versions.end(),
+        ..Default::default()
+    };
+    let mut log_dirs = log_dirs::online_ids(directories);
+    log_dirs.sort_unstable();
+    BrokerRegistrationRequest {
+        broker_id: config.node_id,
+        cluster_id: cluster_id.to_owned(),
+        incarnation_id: Uuid(random_id(env)),
+        listeners: endpoints.into_iter().map(listener).collect(),
+        features: FEATURES.iter().map(feature).collect(),
+        rack: config.rack.clone(),
+        log_dirs,
+        ..Default::default()
+    }
+}
+
+fn random_id(env: &Env) -> [u8; 16] {
+    let mut bytes = [0; 16];
+    env.rng.fill(&mut bytes);
+    bytes
+}

@@ -1,0 +1,39 @@
+//! Delivers each new metadata image to the components that have subscribed to it.
+use std::sync::Arc;
+
+use metadata::{Delta, Image, Update};
+use parking_lot::Mutex;
+
+/// The listeners that get each new image, in the order in which they have joined. One that joins after the first image
+/// gets everything in the newest one.
+#[derive(Default)]
+pub(crate) struct Audience(Mutex<Listening>);
+
+type Listener = dyn FnMut(&Update) + Send;
+
+#[derive(Default)]
+struct Listening {
+    newest: Option<Arc<Image>>,
+    listeners: Vec<Box<Listener>>,
+}
+
+impl Audience {
+    pub fn tell(&self, update: &Update) {
+        let Listening { newest, listeners } = &mut *self.0.lock();
+        *newest = Some(update.image.clone());
+        listeners.iter_mut().for_each(|listener| listener(update));
+    }
+
+    /// The newest image, or `None` before the first one.
+    pub fn newest(&self) -> Option<Arc<Image>> {
+        self.0.lock().newest.clone()
+    }
+
+    pub fn join(&self, mut listener: Box<Listener>) {
+        let mut listening = self.0.lock();
+        if let Some(image) = &listening.newest {
+            listener(&Update { delta: Delta::of_all(image), image: image.clone() });
+        }
+        listening.listeners.push(listener);
+    }
+}

@@ -1,0 +1,274 @@
+//! Keeps the cluster time of a node up to date: polls the clocks of the controllers and of some brokers, each over a
+//! connection of its own, and logs what is wrong with the time. `rule` decides what the responses mean.
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use client::{Address, Connection, ConnectionOptions, Links};
+use env::{Clock, ClusterTime, Env, Instant};
+use metadata::{Image, Update};
+use node_config::Config;
+use parking_lot::Mutex;
+use quorum::kraft::Quorum;
+use record::BrokerId;
+use server::clock_report::ClockReport;
+use tokio::sync::Notify;
+
+use super::clock::{ClusterClock, notice, offset_of};
+use super::majority_rule::Response;
+use crate::auth::connection_security::OwnWays;
+use crate::cluster::cluster_metadata::{ClusterMetadata, links_to_brokers};
+
+pub(crate) struct ClockSync {
+    clock: Arc<ClusterClock>,
+    node_id: BrokerId,
+    is_broker: bool,
+    quorum: Quorum,
+    to_controllers: Env,
+    to_brokers: Env,
+    controller_links: Links,
+    broker_links: Links,
+    controller_listener: String,
+    broker_listener: String,
+    state: Mutex<State>,
+    /// Ends the backoff of all polls.
+    poll_now: Notify,
+}
+
+#[derive(Default)]
+struct State {
+    /// The newest metadata. Before the first, this node cannot know which other nodes there are.
+    image: Option<Arc<Image>>,
+    peers: BTreeMap<BrokerId, Peer>,
+    /// How many polling tasks have been started.
+    tasks: u64,
+}
+
+struct Peer {
+    endpoint: Endpoint,
+    /// The number of the task that polls this peer. Any other task for it ends.
+    task: u64,
+    response: Response,
+}
+
+#[derive(Clone, Debug, Eq, PartialEq)]
+enum Endpoint {
+    Broker {
+        address: Address,
+        epoch: i64,
+    },
+    Controller(Address),
+    /// The node belongs to the cluster, but cannot be polled now: it is fenced, for example.
+    None,
+}
+
+/// A node polls all voters, and brokers until it has this many peers.
+const PEERS_MAX: usize = 6;
+/// So many voters outvote one wrong clock without the help of brokers.
+const VOTERS_ENOUGH: usize = 3;
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
+const BACKOFF_MIN: Duration = Duration::from_millis(50);
+const TIMEOUT: Duration = Duration::from_secs(5);
+/// A clock is taken to have been read in the middle of the round trip, so a slower response says too little.
+const ROUND_TRIP_MAX: Duration = Duration::from_secs(1);
+const START_WAIT_MAX: Duration = Duration::from_secs(3);
+const START_WAIT_STEP: Duration = Duration::from_millis(5);
+const WARNING_INTERVAL: Duration = Duration::from_secs(300);
+
+impl ClockSync {
+    pub fn start(clock: Arc<ClusterClock>, ways: &OwnWays, config: &Config, metadata: &ClusterMetadata) -> Arc<Self> {
+        let sync = Arc::new(Self {
+            clock,
+            node_id: BrokerId(config.node_id),
+            is_broker: config.cluster.is_broker,
+            quorum: metadata.quorum.clone(),
+            to_controllers: ways.to_controllers.clone(),
+            to_brokers: ways.to_brokers.clone(),
+            controller_links: metadata.links.clone(),
+            broker_links: links_to_brokers(config, &metadata.links),
+            controller_listener: config.cluster.controller_listener(),
+            broker_listener: config.inter_broker_listener.clone(),
+            state: Mutex::default(),
+            poll_now: Notify::new(),
+        });
+        let listener = sync.clone();
+        metadata.audience.join(Box::new(move |update: &Update| {
+            let is_first = listener.state.lock().image.replace(update.image.clone()).is_none();
+            if is_first || !update.delta.brokers.is_empty() {
+                listener.refresh_peers();
+            }
+        }));
+        let (running, controller) = (sync.clone(), metadata.controller.clone());
+        let run = async move {
+            tokio::select! { biased;
+                () = controller.ended() => {}
+                () = running.watch() => {}
+            }
+            // The node has stopped. Without peers, the polling tasks end too.
+            running.state.lock().peers.clear();
+        };
+        sync.to_controllers.spawn.task("cluster time", Box::pin(run));
+        sync
+    }
+
+    /// Waits a little for the cluster time, so that a broker with a wrong clock stamps nothing by it. A broker calls this
+    /// once it has registered: then some other voter is running, unless this node is the only one.
+    pub async fn wait_for_time(self: &Arc<Self>) {
+        self.refresh_peers();
+        self.poll_now.notify_waiters();
+        if self.voters().keys().eq([&self.node_id]) {
+            return;
+        }
+        let deadline = self.clock.now() + START_WAIT_MAX;
+        while matches!(self.clock.cluster_time(), ClusterTime::Unknown { .. }) && self.clock.now() < deadline {
+            self.clock.sleep_until(self.clock.now() + START_WAIT_STEP).await;
+        }
+    }
+
+    /// Follows changes of the voters, which no image announces, and logs a notice for as long as there is one.
+    async fn watch(self: &Arc<Self>) {
+        let (mut next_warning, mut has_warned) = (Instant(0), false);
+        loop {
+            self.clock.sleep_until(self.clock.now() + POLL_INTERVAL).await;
+            self.refresh_peers();
+            match notice(&*self.clock) {
+                Some(notice) if self.clock.now() >= next_warning => {
+                    tracing::warn!("{notice}");
+                    (next_warning, has_warned) = (self.clock.now() + WARNING_INTERVAL, true);
+                }
+                None if std::mem::take(&mut has_warned) => {
+                    tracing::info!("the clock of this machine agrees with the cluster time again");
+                }
+                Some(_) | None => {}
+            }
+        }
+    }
+
+    fn refresh_peers(self: &Arc<Self>) {
+        let voters = self.voters();
+        let mut state = self.state.lock();
+        let Some(image) = &state.image else { return };
+        let wanted = self.choose_peers(voters, image);
+        state.peers.retain(|id, peer| wanted.get(id) == Some(&peer.endpoint));
+        for (id, endpoint) in wanted {
+            if !state.peers.contains_key(&id) {
+                state.tasks += 1;
+                let task = state.tasks;
+                state.peers.insert(id, Peer { endpoint: endpoint.clone(), task, response: Response::Missing });
+                self.to_controllers.spawn.task("clock poll", Box::pin(self.clone().poll(id, task, endpoint)));
+            }
+        }
+        self.update_clock(&state);
+    }
+
+    /// The voters as far as this node knows them. A broker of a static quorum of Kafka's may know only the leader.
+    fn voters(&self) -> BTreeMap<BrokerId, Endpoint> {
+        let (voters, role) = (self.quorum.voters(), self.quorum.role());
+        let leader = role.leader_id.map(|id| (id, &role.leader_endpoints));
+        let all = leader.into_iter().chain(voters.iter().map(|voter| (voter.key.id, &voter.endpoints)));
+        let endpoint = |address: Option<&Address>| address.cloned().map_or(Endpoint::None, Endpoint::Controller);
+        all.map(|(id, endpoints)| (id, endpoint(endpoints.of(&self.controller_listener)))).collect()
+    }
+
+    fn choose_peers(&self, voters: BTreeMap<BrokerId, Endpoint>, image: &Image) -> BTreeMap<BrokerId, Endpoint> {
+        // A node that is only a controller may have no credentials for brokers, so it polls them only if it needs them.
+        let polls_brokers = self.is_broker || voters.len() < VOTERS_ENOUGH;
+        let mut peers = voters;
+        peers.remove(&self.node_id);
+        let brokers = image.brokers.unfenced().chain(image.brokers.iter().filter(|broker| broker.fenced));
+        for broker in brokers.filter(|broker| polls_brokers && broker.id != self.node_id) {
+            if peers.len() >= PEERS_MAX {
+                break;
+            }
+            let named = broker.endpoints.iter().find(|endpoint| *endpoint.listener == *self.broker_listener);
+            let Some(named) = named else { continue };
+            peers.entry(broker.id).or_insert_with(|| match broker.fenced {
+                true => Endpoint::None,
+                false => {
+                    let address = Address { host: named.host.to_string(), port: named.port };
+                    Endpoint::Broker { address, epoch: broker.epoch }
+                }
+            });
+        }
+        peers
+    }
+
+    async fn poll(self: Arc<Self>, id: BrokerId, task: u64, endpoint: Endpoint) {
+        let (env, links, address) = match &endpoint {
+            Endpoint::Broker { address, .. } => (&self.to_brokers, &self.broker_links, address),
+            Endpoint::Controller(address) => (&self.to_controllers, &self.controller_links, address),
+            Endpoint::None => return,
+        };
+        let (mut connection, mut backoff) = (None, BACKOFF_MIN);
+        loop {
+            let mut poll_now = std::pin::pin!(self.poll_now.notified());
+            poll_now.as_mut().enable();
+            let response = self.read_clock(env, links, id, address, &mut connection).await.unwrap_or_else(|reason| {
+                tracing::debug!(node = id.0, reason, "the clock of another node could not be read");
+                Response::Missing
+            });
+            if !self.record(id, task, response) {
+                return;
+            }
+            let pause = if response == Response::Missing { backoff } else { POLL_INTERVAL };
+            backoff = if response == Response::Missing { (backoff * 2).min(POLL_INTERVAL) } else { BACKOFF_MIN };
+            tokio::select! { biased;
+                () = poll_now => {}
+                () = self.clock.sleep_until(self.clock.now() + pause) => {}
+            }
+        }
+    }
+
+    /// Uses the connection in `kept` if there is one, and leaves one there unless it has failed.
+    async fn read_clock(
+        &self,
+        env: &Env,
+        links: &Links,
+        id: BrokerId,
+        address: &Address,
+        kept: &mut Option<Connection>,
+    ) -> Result<Response, String> {
+        let attempt = links.attempt(env, Some(id.0), address, "clock");
+        let connection = match kept.take() {
+            Some(connection) => connection,
+            None => {
+                let client_id = format!("node-{}-clock", self.node_id);
+                let options = ConnectionOptions { client_id, request_timeout: TIMEOUT, ..ConnectionOptions::default() };
+                attempt.connect(env, address, options).await.map_err(|error| error.to_string())?
+            }
+        };
+        let (request, versions) = (ClockReport::request(), ClockReport::VERSION..=ClockReport::VERSION);
+        let sent_at = self.clock.now();
+        let response = connection.call_within(&request, versions, TIMEOUT).await;
+        let response = response.inspect_err(|error| attempt.failed(error)).map_err(|error| error.to_string())?;
+        let round_trip = self.clock.now() - sent_at;
+        let report = ClockReport::of(&response);
+        if let Some(other) = report.filter(|report| report.node_id != id) {
+            let cause = format!("node {} responds at its address", other.node_id);
+            attempt.failed_because(format!("{cause}; give each node an address of its own in advertised.listeners"));
+            return Err(cause);
+        }
+        attempt.succeeded();
+        *kept = Some(connection);
+        let Some(report) = report else { return Ok(Response::Unsupported) };
+        if round_trip > ROUND_TRIP_MAX {
+            return Err(format!("the response took {} ms", round_trip.as_millis()));
+        }
+        let offset = |wall_ms| offset_of(wall_ms, sent_at + round_trip / 2);
+        Ok(Response::Clock { machine: offset(report.machine_ms), confirmed: report.confirmed_ms.map(offset) })
+    }
+
+    /// Returns whether this task is still the one that polls the peer.
+    fn record(&self, id: BrokerId, task: u64, response: Response) -> bool {
+        let mut state = self.state.lock();
+        let Some(peer) = state.peers.get_mut(&id).filter(|peer| peer.task == task) else { return false };
+        peer.response = response;
+        self.update_clock(&state);
+        true
+    }
+
+    fn update_clock(&self, state: &State) {
+        let responses: Vec<Response> = state.peers.values().map(|peer| peer.response).collect();
+        self.clock.update(&responses);
+    }
+}

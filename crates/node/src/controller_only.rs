@@ -1,0 +1,103 @@
+//! A node that is a controller and no broker (`process.roles=controller`): it votes, keeps the metadata and decides on it while
+//! it leads. It has no topic and no clients.
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use controller::Handle;
+use env::Env;
+use env::disk::Lock;
+use metrics::ControllerMetrics;
+use node_config::Config;
+use server::loggers::Loggers;
+use storage::Identity;
+
+use crate::cluster_time::clock::ClusterClock;
+use crate::disks::disk_monitor;
+use crate::disks::log_dirs::{self, MetadataDir};
+use crate::health::{ControllerStatus, Monitors};
+use crate::listeners::socket_server::Reception;
+use crate::node::Resources;
+use crate::settings::component_settings;
+use crate::settings::memory_budget::Memory;
+use crate::shared_server::Beginning;
+use crate::start_error::StartError;
+
+/// A running controller. Dropping it stops nothing: [`MereController::stop`] does.
+pub struct MereController {
+    /// Keeps other processes out of the directory.
+    _lock: Box<dyn Lock>,
+    controller: Handle,
+    reception: Reception,
+    addresses: Vec<(String, SocketAddr)>,
+    http: Option<SocketAddr>,
+    cluster_id: String,
+}
+
+impl MereController {
+    pub async fn start(env: Env, config: &Config, resources: Resources) -> Result<MereController, StartError> {
+        let (env, clock) = ClusterClock::install(env);
+        let memory = Memory::of(config, resources.memory_bytes);
+        let config = &memory.fit(config);
+        let place = MetadataDir::find(&env, config).await?;
+        let begun = Beginning::of(&env, clock, config, &place, &memory).await?;
+        let Beginning { configs, reception, metadata, pages, addresses, .. } = begun;
+        let controller = metadata.controller.clone();
+        let claimed = async {
+            let cluster_id = metadata.cluster_id(&env).await?;
+            let identity = Identity { cluster_id: Some(cluster_id.clone()), node_id: config.node_id };
+            let claimed = storage::claim_without_logs(&env, place.path(), &identity);
+            Ok((cluster_id, claimed.map_err(|error| log_dirs::refused(&error))?.1))
+        };
+        let (cluster_id, _lock) = match claimed.await {
+            Ok(claimed) => claimed,
+            Err(error) => {
+                controller.close().await;
+                return Err(error);
+            }
+        };
+        let disks = disk_monitor::start(&env, config, &controller, &metadata.quorum, None);
+        let certificates = configs.certificates.clone();
+        let monitors = Arc::new(Monitors { clock: env.clock.clone(), disks, certificates, listeners: Arc::default() });
+        let metrics = Arc::new(ControllerMetrics {
+            controller: controller.clone(),
+            quorum: metadata.quorum.clone(),
+            clock: env.clock.clone(),
+            cluster_id: cluster_id.clone(),
+            node_id: config.node_id.to_string(),
+            started_ms: env.clock.wall_ms(),
+            node: monitors.clone(),
+            usual: component_settings::metrics(config),
+        });
+        pages.show(Arc::new(ControllerStatus { metrics, monitors }));
+        let http = pages.address();
+        Ok(MereController { _lock, controller, reception, addresses, http, cluster_id })
+    }
+
+    /// Listener name and address of each socket.
+    pub fn addresses(&self) -> &[(String, SocketAddr)] {
+        &self.addresses
+    }
+
+    pub fn http(&self) -> Option<SocketAddr> {
+        self.http
+    }
+
+    pub fn cluster_id(&self) -> &str {
+        &self.cluster_id
+    }
+
+    pub fn loggers(&self) -> &Loggers {
+        &self.reception.loggers
+    }
+
+    /// Waits until the controller cannot go on, because its log has failed.
+    pub async fn failed(&self) {
+        self.controller.ended().await;
+    }
+
+    /// Gives up the lead of the quorum, and closes the log.
+    pub async fn stop(self) {
+        self.controller.close().await;
+        self.reception.of_controllers.closing.close();
+    }
+}

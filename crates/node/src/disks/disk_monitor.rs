@@ -1,0 +1,284 @@
+//! Watches this node's disks from a task that never touches them, and so goes on when they are stuck. It reports them to the
+//! controller with the heartbeats, passes the controller's verdicts on to the replicas, and names a failing disk in the log,
+//! in health and in metrics. What follows for partitions is the controller's decision.
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use controller::Handle;
+use env::disk::Space;
+use env::{Env, Instant};
+use metadata::disks::{DiskReport, DiskState, FailingDisk};
+use node_config::Config;
+use parking_lot::Mutex;
+use protocol::Uuid;
+use quorum::kraft::Quorum;
+use record::BrokerId;
+use replication::Replicas;
+use storage::LogDir;
+
+use crate::cluster::broker_lifecycle::Lifecycle;
+use crate::disks::stall_gauge::{CommitWindows, Commits, StallGauge};
+
+/// A disk is named as stuck after this time if `ottla.replica.stall.timeout.ms` switches demotions off.
+const TIMEOUT_FOR_HEALTH: Duration = Duration::from_secs(2);
+/// How many readings are taken within the timeout. The only broker of a cluster takes one: nobody could take over.
+const READINGS: u32 = 8;
+/// Commit times are averaged over windows of this length.
+const WINDOW: Duration = Duration::from_secs(5);
+/// A problem that lasts is logged again after this time.
+const REMIND_EVERY: Duration = Duration::from_secs(60);
+
+/// The disks of a node as the monitor has last found them.
+#[derive(Default)]
+pub(crate) struct DiskHealth(Mutex<Vec<DiskStatus>>);
+
+#[derive(Clone, Debug)]
+pub(crate) struct DiskStatus {
+    pub path: String,
+    pub state: DiskState,
+    pub is_demoted: bool,
+    low_space: Option<Space>,
+}
+
+/// The parts of a broker that the monitor works with. A node that is only a controller has none.
+pub(crate) struct BrokerParts {
+    pub lifecycle: Arc<Lifecycle>,
+    pub replicas: Arc<Replicas>,
+}
+
+struct Monitor {
+    env: Env,
+    node_id: BrokerId,
+    controller: Handle,
+    quorum: Quorum,
+    broker: Option<BrokerParts>,
+    /// `ottla.replica.stall.timeout.ms`
+    stall_timeout: Option<Duration>,
+    disks: Vec<Disk>,
+    window_ends_at: Instant,
+}
+
+/// One configured directory.
+struct Disk {
+    path: PathBuf,
+    /// `None` if the directory holds only the metadata log, or could not be opened.
+    data: Option<Journal>,
+    /// The metadata log, if it is in this directory. It is written twice a second, so it also tells of an idle broker's disk.
+    metadata: Option<Journal>,
+    windows: CommitWindows,
+    /// The problem that was last logged, and when.
+    logged: Option<(&'static str, Instant)>,
+}
+
+/// A directory of the log engine, with what was last read of it.
+struct Journal {
+    directory: LogDir,
+    gauge: StallGauge,
+    commits: Commits,
+}
+
+/// Starts to watch the metadata log, and the log directories of a broker, until the node's controller has ended.
+pub(crate) fn start(
+    env: &Env,
+    config: &Config,
+    controller: &Handle,
+    quorum: &Quorum,
+    broker: Option<BrokerParts>,
+) -> Arc<DiskHealth> {
+    let configured = broker.iter().flat_map(|broker| broker.replicas.directories().all());
+    let mut disks: Vec<Disk> = configured.map(|directory| Disk::new(directory.path(), directory.online())).collect();
+    let metadata_path = config.metadata_log_dir.as_ref().unwrap_or(&config.log_dirs[0]);
+    let place = disks.iter().position(|disk| disk.path == *metadata_path).unwrap_or_else(|| {
+        disks.push(Disk::new(metadata_path, None));
+        disks.len() - 1
+    });
+    disks[place].metadata = Some(Journal::new(quorum.directory()));
+    let monitor = Monitor {
+        env: env.clone(),
+        node_id: BrokerId(config.node_id),
+        controller: controller.clone(),
+        quorum: quorum.clone(),
+        broker,
+        stall_timeout: config.replication.stall_timeout,
+        disks,
+        window_ends_at: env.clock.now() + WINDOW,
+    };
+    let health = Arc::new(DiskHealth::default());
+    env.spawn.task("disk monitor", Box::pin(monitor.run(health.clone())));
+    health
+}
+
+impl Monitor {
+    async fn run(mut self, health: Arc<DiskHealth>) {
+        let timeout = self.stall_timeout.unwrap_or(TIMEOUT_FOR_HEALTH);
+        let mut interval = Duration::ZERO;
+        let mut reported = Vec::new();
+        loop {
+            let reports = self.read(interval, timeout);
+            let failing = self.broker.as_ref().map(|broker| broker.lifecycle.failing_disks()).unwrap_or_default();
+            let statuses = self.statuses(&reports, &failing);
+            if let Some(broker) = &self.broker {
+                // The controller demotes a disk only after a second report, so that one must not wait either.
+                let awaits_demotion = |(report, status): (&DiskReport, &DiskStatus)| {
+                    report.may_demote
+                        && matches!(report.state, DiskState::Stuck | DiskState::Full)
+                        && !status.is_demoted
+                };
+                let states: Vec<DiskState> = reports.iter().map(|report| report.state).collect();
+                let has_changed = !reported.is_empty() && reported != states;
+                let is_urgent = has_changed || reports.iter().zip(&statuses).any(awaits_demotion);
+                broker.lifecycle.report_disks(DiskReport::to_field(&reports), is_urgent);
+                reported = states;
+                let stalling = reports.iter().filter(|report| report.state != DiskState::Good);
+                broker.replicas.placement().failing_disks().update(failing, stalling.map(|it| it.directory).collect());
+            }
+            *health.0.lock() = statuses;
+            let is_alone = self.broker.is_some() && self.controller.image().brokers.len() <= 1;
+            interval = if is_alone { TIMEOUT_FOR_HEALTH } else { timeout.min(TIMEOUT_FOR_HEALTH) / READINGS };
+            tokio::select! { biased;
+                () = self.controller.ended() => return,
+                () = self.env.clock.sleep_until(self.env.clock.now() + interval) => {}
+            }
+        }
+    }
+
+    fn read(&mut self, interval: Duration, timeout: Duration) -> Vec<DiskReport> {
+        let now = self.env.clock.now();
+        if now >= self.window_ends_at {
+            self.window_ends_at = now + WINDOW;
+            self.disks.iter_mut().for_each(Disk::end_window);
+        }
+        let may_demote = self.stall_timeout.is_some();
+        let reports = self.disks.iter_mut().map(|disk| disk.read(interval, timeout, may_demote)).collect();
+        // With a shorter timeout, voters on disks that are all slow would never tell their leader what they have synced.
+        let is_stuck = |log: &Journal| log.gauge.stuck_for() >= TIMEOUT_FOR_HEALTH;
+        self.quorum.set_disk_stuck(may_demote && self.disks.iter().flat_map(|disk| &disk.metadata).any(is_stuck));
+        reports
+    }
+
+    /// Adds the controller's verdicts to what was measured here, and logs the problems.
+    fn statuses(&mut self, reports: &[DiskReport], failing: &[FailingDisk]) -> Vec<DiskStatus> {
+        let (node_id, now) = (self.node_id, self.env.clock.now());
+        let status = |(disk, report): (&mut Disk, &DiskReport)| {
+            let verdict = failing.iter().find(|known| known.broker == node_id && known.path == report.path);
+            let is_slow = verdict.is_some_and(|verdict| verdict.state == DiskState::Slow);
+            let status = DiskStatus {
+                path: report.path.clone(),
+                state: if is_slow { report.state.max(DiskState::Slow) } else { report.state },
+                is_demoted: verdict.is_some_and(|verdict| verdict.is_demoted),
+                low_space: disk.data.iter().chain(&disk.metadata).find_map(|log| log.directory.low_space()),
+            };
+            disk.log(&status, now);
+            status
+        };
+        self.disks.iter_mut().zip(reports).map(status).collect()
+    }
+}
+
+impl Disk {
+    fn new(path: &Path, directory: Option<&LogDir>) -> Self {
+        let (path, data) = (path.to_owned(), directory.map(Journal::new));
+        Self { path, data, metadata: None, windows: CommitWindows::default(), logged: None }
+    }
+
+    fn read(&mut self, interval: Duration, timeout: Duration, may_demote: bool) -> DiskReport {
+        let read = |Journal { directory, gauge, .. }: &mut Journal| match directory.is_offline() {
+            true => DiskState::Offline,
+            false => gauge.read(directory.activity(), directory.refuses_produce(), interval, timeout),
+        };
+        DiskReport {
+            state: self.data.iter_mut().chain(&mut self.metadata).map(read).max().unwrap_or(DiskState::Offline),
+            directory: self.data.as_ref().map_or(Uuid::ZERO, |log| Uuid(log.directory.id().0)),
+            path: self.path.display().to_string(),
+            may_demote: may_demote && self.data.is_some(),
+            commit_ms_low: self.windows.low_ms(),
+            commit_ms_high: self.windows.high_ms(),
+        }
+    }
+
+    /// Notes the mean time of the data's commits or, if there were none, of the metadata log's.
+    fn end_window(&mut self) {
+        let mean = |log: &mut Journal| {
+            let earlier = std::mem::replace(&mut log.commits, commits(&log.directory));
+            log.commits.mean_since(&earlier)
+        };
+        let (of_data, of_metadata) = (self.data.as_mut().and_then(mean), self.metadata.as_mut().and_then(mean));
+        self.windows.push(of_data.or(of_metadata));
+    }
+
+    fn log(&mut self, status: &DiskStatus, now: Instant) {
+        match (status.problem(), self.logged) {
+            (Some((kind, _)), Some((logged, at))) if kind == logged && now < at + REMIND_EVERY => {}
+            (Some((kind, text)), _) => {
+                tracing::warn!("{text}");
+                self.logged = Some((kind, now));
+            }
+            (None, Some(_)) => {
+                tracing::info!("the disk of {} is good again", status.path);
+                self.logged = None;
+            }
+            (None, None) => {}
+        }
+    }
+}
+
+impl Journal {
+    fn new(directory: &LogDir) -> Self {
+        Self { directory: directory.clone(), gauge: StallGauge::default(), commits: commits(directory) }
+    }
+}
+
+fn commits(directory: &LogDir) -> Commits {
+    let times = directory.commit_times().both;
+    Commits { count: times.count(), time: times.sum(), bytes: directory.counters().appended_bytes }
+}
+
+impl DiskStatus {
+    /// What is wrong with the disk: a word for its kind, and a sentence with the remedy.
+    fn problem(&self) -> Option<(&'static str, String)> {
+        let (kind, remedy) = match (self.state, self.low_space) {
+            (DiskState::Offline, _) => ("offline", "repair or replace it, and restart the node".to_owned()),
+            (DiskState::Full, _) => ("full", "enlarge it, or lower the retention of topics".to_owned()),
+            (DiskState::Stuck, _) => ("stuck", "a write does not return; check the device or its volume".to_owned()),
+            (DiskState::Slow, _) => {
+                ("slow", "commits take much longer than on other brokers; check the device or its volume".to_owned())
+            }
+            _ if self.is_demoted => ("recovering", "its replicas rejoin the ISR if it stays good".to_owned()),
+            (_, Some(Space { free_bytes, total_bytes, .. })) => {
+                let (free_mib, total_mib) = (free_bytes >> 20, total_bytes >> 20);
+                let remedy = "enlarge it, or lower the retention of topics";
+                ("nearly full", format!("{free_mib} of {total_mib} MiB are free; {remedy}"))
+            }
+            (_, None) => return None,
+        };
+        Some((kind, format!("the disk of {} is {kind}: {remedy}", self.path)))
+    }
+
+    fn takes_no_writes(&self) -> bool {
+        matches!(self.state, DiskState::Stuck | DiskState::Full)
+    }
+}
+
+impl DiskHealth {
+    pub fn statuses(&self) -> Vec<DiskStatus> {
+        self.0.lock().clone()
+    }
+
+    /// Names the disks that take no writes: the node is not ready then.
+    pub fn not_ready(&self) -> Option<String> {
+        self.problems(true)
+    }
+
+    /// Names the other problems of disks.
+    pub fn notice(&self) -> Option<String> {
+        self.problems(false)
+    }
+
+    fn problems(&self, takes_no_writes: bool) -> Option<String> {
+        let statuses = self.0.lock();
+        let meant = statuses.iter().filter(|status| status.takes_no_writes() == takes_no_writes);
+        let texts: Vec<String> = meant.filter_map(DiskStatus::problem).map(|(_, text)| text).collect();
+        (!texts.is_empty()).then(|| texts.join("; "))
+    }
+}

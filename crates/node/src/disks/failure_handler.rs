@@ -1,0 +1,156 @@
+//! Watches for failures while the node runs. When a log directory fails, the controller is told, so that this broker
+//! leads nothing there any more. When the metadata log or the last log directory fails, the node must end. The rules
+//! are those of Kafka's `LogDirFailureHandler` and `LogManager`.
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use controller::Handle;
+use env::Env;
+use protocol::Uuid;
+use record::BrokerId;
+use replication::{Partition, Replicas};
+use server::to_controller::ToController;
+use storage::LogDir;
+use tokio::sync::Semaphore;
+
+use crate::cluster::broker_lifecycle::Lifecycle;
+use crate::cluster::controller_requests::{ASSIGNMENTS_MAX, assign};
+
+/// The reason why the node cannot go on. The first reason stays.
+#[derive(Clone)]
+pub(crate) struct Failure {
+    reason: Arc<OnceLock<String>>,
+    /// This semaphore is closed when there is a reason.
+    untold: Arc<Semaphore>,
+}
+
+impl Default for Failure {
+    fn default() -> Self {
+        Self { reason: Arc::default(), untold: Arc::new(Semaphore::new(0)) }
+    }
+}
+
+impl Failure {
+    fn tell(&self, reason: String) {
+        if self.reason.set(reason).is_ok() {
+            self.untold.close();
+        }
+    }
+
+    pub async fn told(&self) -> String {
+        let closed = self.untold.acquire().await;
+        assert!(closed.is_err(), "nobody adds permits to this semaphore");
+        self.reason.get().cloned().expect("it is set before the semaphore is closed")
+    }
+}
+
+#[derive(Clone)]
+pub(crate) struct Watch {
+    pub env: Env,
+    /// Gives the newest metadata, and ends when its log has failed.
+    pub controller: Handle,
+    pub to_controller: Arc<ToController>,
+    pub lifecycle: Arc<Lifecycle>,
+    pub node_id: BrokerId,
+    pub replicas: Arc<Replicas>,
+    /// `log.dir.failure.timeout.ms`
+    pub report_max: Duration,
+    pub failure: Failure,
+}
+
+/// The pause after the controller has not accepted a report.
+const PAUSE: Duration = Duration::from_millis(500);
+
+impl Watch {
+    /// Starts the tasks that watch, for as long as the node lives.
+    pub fn start(self) {
+        let env = self.env.clone();
+        for directory in self.replicas.directories().opened() {
+            let (watch, directory) = (self.clone(), directory.clone());
+            env.spawn.task("log directory", Box::pin(async move { watch.follow(directory).await }));
+        }
+        let watch = self.clone();
+        env.spawn.task("moves", Box::pin(async move { watch.carry_moves().await }));
+        let watch = self.clone();
+        env.spawn.task("assignments", Box::pin(async move { watch.tell_assignments().await }));
+        env.spawn.task(
+            "metadata",
+            Box::pin(async move {
+                self.controller.ended().await;
+                self.failure.tell("the metadata log has failed".to_owned());
+            }),
+        );
+    }
+
+    async fn follow(&self, directory: LogDir) {
+        loop {
+            let mut failed = std::pin::pin!(directory.failure().notified());
+            failed.as_mut().enable();
+            if directory.is_offline() {
+                break;
+            }
+            failed.await;
+        }
+        let path = directory.path();
+        if self.replicas.directories().online().next().is_none() {
+            return self.failure.tell("every log directory has failed".to_owned());
+        }
+        let deadline = self.env.clock.now() + self.report_max;
+        let reported = tokio::select! {
+            biased;
+            () = self.lifecycle.directory_failed(Uuid(directory.id().0)) => true,
+            () = self.env.clock.sleep_until(deadline) => false,
+        };
+        match reported {
+            true => tracing::warn!(directory = %path.display(), "the log directory is offline; the others go on"),
+            false => {
+                self.failure.tell(format!("the failure of {} could not be reported to the controller", path.display()))
+            }
+        }
+    }
+
+    async fn tell_assignments(&self) {
+        let waiting = self.replicas.placement().assignments();
+        loop {
+            let assignments = waiting.next(ASSIGNMENTS_MAX).await;
+            let left = assign(&self.to_controller, self.broker(), assignments).await;
+            if !left.is_empty() {
+                waiting.tell_again(left);
+                self.env.clock.sleep_until(self.env.clock.now() + PAUSE).await;
+            }
+        }
+    }
+
+    /// Moves replicas to other directories, one after the other.
+    async fn carry_moves(&self) {
+        loop {
+            let partition = self.replicas.moves().next().await;
+            // The controller must first know the present directory: a late report of it would undo the move.
+            while !self.is_where_the_metadata_says(&partition) {
+                self.env.clock.sleep_until(self.env.clock.now() + PAUSE / 10).await;
+            }
+            let Some(directory) = partition.copy(&*self.env.clock).await else { continue };
+            let assignment = ((partition.topic_id(), partition.name().partition), directory);
+            // The controller may have accepted the report even if no answer came. So it is repeated until there is one.
+            while !assign(&self.to_controller, self.broker(), vec![assignment]).await.is_empty() {
+                self.env.clock.sleep_until(self.env.clock.now() + PAUSE).await;
+            }
+            // The copy has taken over already, unless the topic is gone.
+            partition.abandon_move();
+        }
+    }
+
+    /// This broker, and the epoch of its registration.
+    fn broker(&self) -> (i32, i64) {
+        (self.node_id.0, self.lifecycle.epoch())
+    }
+
+    /// Whether the metadata has this replica in its present directory, or no longer has it at all.
+    fn is_where_the_metadata_says(&self, partition: &Partition) -> bool {
+        let image = self.controller.image();
+        let topic = image.topics.by_id(partition.topic_id());
+        let known = topic.and_then(|topic| topic.partitions.find(partition.name().partition));
+        let here = Uuid(partition.directory().id().0);
+        known.is_none_or(|known| known.directory_of(self.node_id) == Some(here))
+    }
+}

@@ -1,0 +1,256 @@
+//! Opens the directories of a node, by the rules of Kafka's `MetaPropertiesEnsemble` and `KafkaRaftServer`. The node
+//! starts without a directory that cannot be read, unless this is the last one or has the metadata log. It does not
+//! start with a directory that belongs to another node or cluster.
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+use env::Env;
+use env::disk::Lock;
+use format1::{Migration, MigrationError};
+use node_config::Config;
+use protocol::Uuid;
+use record::TopicId;
+use storage::{ConfiguredDir, Identity, LogDir, LogDirs, MetaError, OpenError};
+
+use crate::blocking_work::on_worker;
+use crate::cluster::bootstrap_metadata::Prepared;
+use crate::settings::component_settings;
+use crate::start_error::StartError;
+
+pub(crate) struct Directories {
+    pub logs: LogDirs,
+    /// The lock of the metadata's directory, if that is not in `log.dirs`. Log directories have locks of their own.
+    _lock: Option<Box<dyn Lock>>,
+}
+
+/// The directory of the metadata log, as a start finds it.
+pub(crate) struct MetadataDir {
+    path: PathBuf,
+    /// The cluster's id, from `ottla.cluster.id` or from the directories.
+    cluster_id: Option<String>,
+    has_lost_its_log: bool,
+    /// Whether no node has run in any of the directories yet.
+    pub is_new: bool,
+    pub prepared: Prepared,
+}
+
+impl MetadataDir {
+    /// Reads the directories, and creates none. Turns a metadata log of format 1 over.
+    pub async fn find(env: &Env, config: &Config) -> Result<MetadataDir, StartError> {
+        let path = config.metadata_log_dir.as_ref().unwrap_or(&config.log_dirs[0]);
+        let (cluster_id, is_formatted) = cluster_of(env, config, path)?;
+        let is_there = |path: &Path| env.disk.read_dir(&path.join(quorum::DIRECTORY)).is_ok();
+        if let Some(elsewhere) = config.log_dirs.iter().find(|other| *other != path && is_there(other)) {
+            return Err(StartError(format!(
+                "Found unexpected metadata location in data directory `{}` (the configured metadata directory is {}); name \
+                 it first in log.dirs, or in metadata.log.dir",
+                elsewhere.join(quorum::DIRECTORY).display(),
+                path.display()
+            )));
+        }
+        migrate(env, config, path).await?;
+        let has_lost_its_log = is_formatted && !is_there(path);
+        let prepared = Prepared::read(env, config, path)?;
+        Ok(MetadataDir { path: path.clone(), cluster_id, has_lost_its_log, is_new: !is_formatted, prepared })
+    }
+
+    pub fn path(&self) -> &Path {
+        &self.path
+    }
+
+    pub fn log(&self) -> PathBuf {
+        self.path.join(quorum::DIRECTORY)
+    }
+
+    pub fn cluster_id(&self) -> Option<&str> {
+        self.cluster_id.as_deref()
+    }
+
+    /// Whether the directories belong to a cluster already, but there is no metadata log.
+    pub fn has_lost_its_log(&self) -> bool {
+        self.has_lost_its_log
+    }
+}
+
+/// Migrates the metadata log in `directory` if it has format 1.
+async fn migrate(env: &Env, config: &Config, directory: &Path) -> Result<(), StartError> {
+    let migration = Migration {
+        env: env.clone(),
+        directory: directory.to_owned(),
+        others: config.log_dirs.iter().filter(|other| *other != directory).cloned().collect(),
+        identity: Identity { cluster_id: config.cluster_id.clone(), node_id: config.node_id },
+        is_controller: config.cluster.is_controller,
+        min_isr: component_settings::broker_configs(config).value("min.insync.replicas").unwrap_or("1").to_owned(),
+    };
+    let failed = |error| match error {
+        MigrationError::Storage(error) => refused(&error),
+        MigrationError::Other(text) => StartError(text),
+    };
+    if migration.is_needed().map_err(failed)? {
+        on_worker(env, "format migration", move || migration.run().map_err(failed)).await?;
+    }
+    Ok(())
+}
+
+/// The size of the smallest volume that a log directory is on, or will be. 0 if no volume says how large it is.
+pub(crate) fn smallest_volume_bytes(env: &Env, config: &Config) -> u64 {
+    let volume = |path: &PathBuf| path.ancestors().find_map(|path| env.disk.space(path).ok());
+    let sizes = config.log_dirs.iter().filter_map(volume).map(|space| space.total_bytes);
+    sizes.filter(|bytes| *bytes > 0).min().unwrap_or(0)
+}
+
+/// Opens the log directories, and formats new ones for this cluster.
+pub(crate) async fn open(
+    env: &Env,
+    config: &Config,
+    metadata: &MetadataDir,
+    cluster_id: &str,
+    settings: storage::Settings,
+) -> Result<Directories, StartError> {
+    let directories = open_as_they_are(env, config, metadata, cluster_id, settings).await?;
+    // A directory still has format 1 if it was offline when the metadata log was turned over, or if there was no such log.
+    for directory in directories.logs.online() {
+        if let Err(error) = directory.raise_format() {
+            tracing::warn!(%error, "the log directory keeps its old format until the next start");
+        }
+    }
+    Ok(directories)
+}
+
+async fn open_as_they_are(
+    env: &Env,
+    config: &Config,
+    metadata: &MetadataDir,
+    cluster_id: &str,
+    mut settings: storage::Settings,
+) -> Result<Directories, StartError> {
+    let identity = Identity { cluster_id: Some(cluster_id.to_owned()), node_id: config.node_id };
+    let path = &metadata.path;
+    let lock = match config.log_dirs.contains(path) {
+        false => Some(storage::claim_without_logs(env, path, &identity).map_err(|error| refused(&error))?.1),
+        true => None,
+    };
+    settings.memory_bytes_max /= config.log_dirs.len();
+    let logs = open_all(env, config, path, &identity, &settings).await?;
+    Ok(Directories { logs, _lock: lock })
+}
+
+/// Refuses to start a node that is alone and has logs, but no metadata log. With an empty one it would take every log
+/// for a stray, and no other node has the metadata.
+pub(crate) async fn check_without_metadata(
+    env: &Env,
+    config: &Config,
+    metadata: &MetadataDir,
+    settings: storage::Settings,
+) -> Result<(), StartError> {
+    let Some(cluster_id) = metadata.cluster_id() else { return Ok(()) };
+    let Directories { logs, _lock } = open_as_they_are(env, config, metadata, cluster_id, settings).await?;
+    let has_logs = logs.online().any(|directory| directory.logs_count() > 0);
+    close(&logs).await;
+    match has_logs {
+        false => Ok(()),
+        true => Err(StartError(format!(
+            "there are logs, and no metadata log in {}: without it nobody knows their topics; see metadata.log.dir",
+            metadata.path.display()
+        ))),
+    }
+}
+
+/// Returns the cluster that all directories belong to, or else the configured one, and whether any directory is formatted.
+fn cluster_of(env: &Env, config: &Config, metadata: &PathBuf) -> Result<(Option<String>, bool), StartError> {
+    let mut identity = Identity { cluster_id: config.cluster_id.clone(), node_id: config.node_id };
+    let mut known: BTreeMap<TopicId, &Path> = BTreeMap::new();
+    let mut is_formatted = false;
+    // The directory of the metadata comes first: new directories get the cluster that it belongs to.
+    let others = config.log_dirs.iter().filter(|path| *path != metadata);
+    for path in std::iter::once(metadata).chain(others) {
+        let facts = match LogDir::identify(env, path, &identity) {
+            Ok(Some(facts)) => facts,
+            Ok(None) => continue,
+            Err(error) if path == metadata || is_of_somebody_else(&error) => return Err(refused(&error.into())),
+            // The opening of this directory meets the error again, and reports it.
+            Err(_) => continue,
+        };
+        if let Some(other) = known.insert(facts.directory_id, path) {
+            return Err(StartError(format!(
+                "{} and {} have the same directory.id {}: one is a copy of the other; take it out of log.dirs",
+                other.display(),
+                path.display(),
+                facts.directory_id
+            )));
+        }
+        is_formatted |= !facts.is_prepared();
+        identity.cluster_id.get_or_insert(facts.cluster_id);
+    }
+    Ok((identity.cluster_id, is_formatted))
+}
+
+fn is_of_somebody_else(error: &MetaError) -> bool {
+    matches!(error, MetaError::Foreign { .. } | MetaError::Format { .. })
+}
+
+async fn open_all(
+    env: &Env,
+    config: &Config,
+    metadata: &Path,
+    identity: &Identity,
+    settings: &storage::Settings,
+) -> Result<LogDirs, StartError> {
+    let opening: Vec<_> = config
+        .log_dirs
+        .iter()
+        .map(|path| (path, LogDir::open_beside(env, path.clone(), identity.clone(), settings.clone())))
+        .collect();
+    let (mut all, mut fatal, mut last) = (Vec::new(), None, None);
+    for (path, ticket) in opening {
+        let opened = ticket.await.map_err(|_| StartError("the process ends".to_owned()))?;
+        if let Err(error) = &opened {
+            let is_fatal = match error {
+                OpenError::Locked { .. } => true,
+                OpenError::Meta(error) => is_of_somebody_else(error),
+                _ => path == metadata,
+            };
+            if is_fatal {
+                fatal.get_or_insert(refused(error));
+            } else if config.log_dirs.len() > 1 {
+                tracing::error!(directory = %path.display(), %error, "the log directory is offline");
+            }
+            last = Some(refused(error));
+        }
+        all.push(ConfiguredDir::new(path.clone(), opened.ok()));
+    }
+    let logs = LogDirs::new(all);
+    let error = fatal.or_else(|| if logs.online().next().is_none() { last } else { None });
+    match error {
+        Some(error) => {
+            close(&logs).await;
+            Err(error)
+        }
+        None => Ok(logs),
+    }
+}
+
+/// Closes all log directories cleanly, so that the next start has nothing to recover.
+pub(crate) async fn close(logs: &LogDirs) {
+    let closing: Vec<_> = logs.online().map(|directory| (directory, directory.close())).collect();
+    for (directory, closed) in closing {
+        if !matches!(closed.await, Ok(Ok(()))) {
+            let path = directory.path().display();
+            tracing::error!(directory = %path, "the log directory could not be sealed; the next start recovers it");
+        }
+    }
+}
+
+pub(crate) fn online_ids(logs: &LogDirs) -> Vec<Uuid> {
+    logs.online().map(|directory| Uuid(directory.id().0)).collect()
+}
+
+pub(crate) fn refused(error: &OpenError) -> StartError {
+    let remedy = match error {
+        OpenError::Locked { .. } => "; stop that process, or give this node a directory of its own with log.dirs",
+        OpenError::Meta(MetaError::Foreign { .. }) => "; correct the configuration, or choose another log.dirs",
+        OpenError::Io { .. } | OpenError::Meta(MetaError::Io { .. }) => "; see log.dirs",
+        _ => "",
+    };
+    StartError(format!("{error}{remedy}"))
+}

@@ -1,0 +1,258 @@
+//! What a node says over HTTP: its health here, and its numbers in `metrics`.
+use std::net::SocketAddr;
+use std::sync::{Arc, OnceLock};
+
+use admin::{Health, Status, Writing};
+use client::Links;
+use env::tls::CertificateLifetime;
+use env::{Clock, Env, Listening};
+use metadata::Image;
+use metrics::{BrokerMetrics, ControllerMetrics, DiskSample, NodeProbe};
+use node_config::Config;
+use quorum::kraft::Quorum;
+use record::BrokerId;
+use server::admission::ListenerCounts;
+use storage::LogDir;
+
+use crate::auth::certificates::Certificates;
+use crate::cluster::broker_lifecycle::Lifecycle;
+use crate::cluster::cluster_metadata::{ClusterMetadata, Missing};
+use crate::cluster_time::clock;
+use crate::disks::disk_monitor::{DiskHealth, DiskStatus};
+use crate::listeners::client_listeners::ListenerStatus;
+use crate::start_error::StartError;
+
+/// The pages that HTTP serves from the beginning of a start. They show that the process lives, and what it waits for.
+pub(crate) struct Pages {
+    address: Option<SocketAddr>,
+    status: Arc<StartingStatus>,
+}
+
+/// The status of a node that starts, and afterwards that of the running node.
+struct StartingStatus {
+    clock: Arc<dyn Clock>,
+    quorum: Quorum,
+    links: Links,
+    lifecycle: OnceLock<Arc<Lifecycle>>,
+    started: OnceLock<Arc<dyn Status>>,
+    unsupported_classes: Option<String>,
+}
+
+impl Pages {
+    /// The address of the HTTP listener, if the configuration has one.
+    pub fn address(&self) -> Option<SocketAddr> {
+        self.address
+    }
+
+    /// From now on the pages say why no controller accepts the starting broker.
+    pub fn follow(&self, lifecycle: Arc<Lifecycle>) {
+        drop(self.status.lifecycle.set(lifecycle));
+    }
+
+    /// From now on `status` answers.
+    pub fn show(&self, status: Arc<dyn Status>) {
+        drop(self.status.started.set(status));
+    }
+}
+
+impl Status for StartingStatus {
+    fn health(&self) -> Health {
+        // A failing peer does not make this node unready: one node that is down must not take the others out of service.
+        let of_links = self.links.problem(self.clock.now());
+        if let Some(started) = self.started.get() {
+            let notices = [self.quorum.notice(), of_links, self.unsupported_classes.clone()];
+            return notices.into_iter().fold(started.health(), with_notice);
+        }
+        let waits = match self.quorum.cluster_id() {
+            _ if let Some(notice) = self.quorum.notice() => format!("the node waits for its cluster: {notice}"),
+            Some(_) => match self.lifecycle.get().and_then(|lifecycle| lifecycle.contact_problem()) {
+                Some(problem) => format!("the node is starting; {problem}"),
+                None => "the node is starting".to_owned(),
+            },
+            None => format!("the node waits for its cluster: {}", Missing(self.quorum.waiting())),
+        };
+        with_notice(Health { live: true, not_ready: Some(waits), notice: None, out_of_sync: None }, of_links)
+    }
+
+    fn metrics(self: Arc<Self>, query: &[(String, String)]) -> Result<Writing, String> {
+        match self.started.get() {
+            Some(started) => started.clone().metrics(query),
+            None => Err("the node is starting, and has no metrics yet".to_owned()),
+        }
+    }
+}
+
+/// Adds a notice. A response that is not ready shows none, so there it goes with the reason.
+fn with_notice(mut health: Health, notice: Option<String>) -> Health {
+    if let Some(notice) = notice {
+        let text = if health.not_ready.is_some() { &mut health.not_ready } else { &mut health.notice };
+        *text = Some(text.take().map_or(notice.clone(), |before| format!("{before}; {notice}")));
+    }
+    health
+}
+
+/// Binds the HTTP listener, if one is configured, and serves it from now on.
+pub(crate) async fn begin(env: &Env, config: &Config, metadata: &ClusterMetadata) -> Result<Pages, StartError> {
+    let status = Arc::new(StartingStatus {
+        clock: env.clock.clone(),
+        quorum: metadata.quorum.clone(),
+        links: metadata.links.clone(),
+        lifecycle: OnceLock::new(),
+        started: OnceLock::new(),
+        unsupported_classes: crate::settings::unsupported_classes::notice(config),
+    });
+    let Some(wanted) = &config.http else { return Ok(Pages { address: None, status }) };
+    let failed = |error: std::io::Error| {
+        let place = format!("{}:{}", wanted.host, wanted.port);
+        StartError(format!("cannot listen on {place} for HTTP: {error}; see ottla.http.listener (empty: no HTTP)"))
+    };
+    let addresses = env.net.resolve(&wanted.host, wanted.port).await.map_err(failed)?;
+    let address = addresses.first().ok_or_else(|| StartError(format!("{} has no address", wanted.host)))?;
+    let listener = match env.net.listen(*address, Listening::with_backlog(64)) {
+        Err(error) if error.kind() == std::io::ErrorKind::AddrInUse && wanted.is_default => {
+            tracing::warn!(
+                %address,
+                "the default address for HTTP is taken, so this node serves neither /metrics nor /health; set \
+                 ottla.http.listener"
+            );
+            return Ok(Pages { address: None, status });
+        }
+        listener => listener.map_err(failed)?,
+    };
+    let local = listener.local_address();
+    let (clock, served, login) = (env.clock.clone(), status.clone(), wanted.login.clone());
+    let serving = async move {
+        if let Err(error) = admin::serve(listener, clock, served, login).await {
+            tracing::error!(%error, "HTTP has stopped");
+        }
+    };
+    env.spawn.task("http", Box::pin(serving));
+    Ok(Pages { address: Some(local), status })
+}
+
+/// The monitors of a running node, which both the health endpoints and the metrics read.
+pub(crate) struct Monitors {
+    pub clock: Arc<dyn Clock>,
+    pub disks: Arc<DiskHealth>,
+    pub certificates: Arc<Certificates>,
+    pub listeners: Arc<ListenerStatus>,
+}
+
+impl NodeProbe for Monitors {
+    fn listeners(&self) -> Vec<(String, Arc<ListenerCounts>)> {
+        self.listeners.counts()
+    }
+
+    fn certificates(&self) -> Vec<(String, Vec<CertificateLifetime>)> {
+        self.certificates.listeners().into_iter().map(|(name, stores)| (name, stores.lifetimes())).collect()
+    }
+
+    fn disks(&self) -> Vec<DiskSample> {
+        let sample = |DiskStatus { path, state, is_demoted, .. }| DiskSample { path, state, is_demoted };
+        self.disks.statuses().into_iter().map(sample).collect()
+    }
+
+    fn clock_skew_ms(&self) -> i64 {
+        clock::skew_ms(&*self.clock)
+    }
+}
+
+/// The health and the metrics of a running controller-only node.
+pub(crate) struct ControllerStatus {
+    pub metrics: Arc<ControllerMetrics>,
+    pub monitors: Arc<Monitors>,
+}
+
+impl Status for ControllerStatus {
+    fn health(&self) -> Health {
+        let Monitors { clock, disks, certificates, .. } = &*self.monitors;
+        let has_leader = self.metrics.quorum.role().leader_id.is_some();
+        let not_ready = (!has_leader).then(|| "nobody leads the controllers".to_owned());
+        let mut notices: Vec<String> = disks.notice().into_iter().chain(clock::notice(&**clock)).collect();
+        notices.extend(certificates.notices(clock.wall_ms()));
+        let notice = (!notices.is_empty()).then(|| notices.join("; "));
+        Health { live: true, not_ready: disks.not_ready().or(not_ready), notice, out_of_sync: None }
+    }
+
+    fn metrics(self: Arc<Self>, query: &[(String, String)]) -> Result<Writing, String> {
+        self.metrics.writing(query)
+    }
+}
+
+/// The health and the metrics of a running broker.
+pub(crate) struct BrokerStatus {
+    pub metrics: Arc<BrokerMetrics>,
+    pub monitors: Arc<Monitors>,
+    pub lifecycle: Arc<Lifecycle>,
+}
+
+impl Status for BrokerStatus {
+    fn health(&self) -> Health {
+        let (source, monitors) = (self.metrics.source(), &self.monitors);
+        let directories = source.broker.replicas.directories();
+        let has_none = directories.online().next().is_none();
+        let is_full = directories.online().any(LogDir::refuses_produce);
+        // The monitor names a full disk a moment after it has begun to refuse produces.
+        let of_disks = monitors.disks.not_ready().or_else(|| is_full.then(|| "the disk is full".to_owned()));
+        let not_ready = match (has_none, source.closing.is_closed(), of_disks) {
+            (true, _, _) => Some("every log directory is offline".to_owned()),
+            (_, true, _) => Some("the broker is stopping".to_owned()),
+            (_, _, Some(problem)) => Some(problem),
+            _ => self.lifecycle.not_ready(&source.broker.image()),
+        };
+        let faulty = match directories.online().map(LogDir::faulty_ranges).sum() {
+            0 => None,
+            1 => Some("a range of records is damaged; the broker's log names it".to_owned()),
+            count => Some(format!("{count} ranges of records are damaged; the broker's log names them")),
+        };
+        let strays = match directories.online().map(LogDir::strays_count).sum() {
+            0 => None,
+            1 => Some("a partition's log is a stray, kept and not served; the broker's log names it".to_owned()),
+            count => {
+                Some(format!("{count} partitions' logs are strays, kept and not served; the broker's log names them"))
+            }
+        };
+        let lost = match source.broker.replicas.lost_with_directories(&source.broker.image()) {
+            0 => None,
+            count => {
+                Some(format!("{count} partitions have no leader: their log directory is not in log.dirs any more"))
+            }
+        };
+        let mut notices: Vec<String> =
+            monitors.disks.notice().into_iter().chain(faulty).chain(strays).chain(lost).collect();
+        notices.extend(self.lifecycle.contact_problem());
+        notices.extend(monitors.listeners.problems());
+        notices.extend(directories.online().filter_map(storage::set_aside::notice));
+        notices.extend(match source.broker.replicas.leaderless_count() {
+            0 => None,
+            count => Some(format!("{count} partitions of this broker have no leader; `ottla cluster health` says why")),
+        });
+        notices.extend(monitors.certificates.notices(monitors.clock.wall_ms()));
+        notices.extend(clock::notice(&*monitors.clock));
+        let notice = (!notices.is_empty()).then(|| notices.join("; "));
+        let out_of_sync = out_of_sync(&source.broker.image(), source.broker.node_id);
+        Health { live: !has_none, not_ready, notice, out_of_sync }
+    }
+
+    fn metrics(self: Arc<Self>, query: &[(String, String)]) -> Result<Writing, String> {
+        self.metrics.writing(query)
+    }
+}
+
+/// Describes the broker's replicas that are not in their ISR. A replica that a reassignment adds does not count, since
+/// its partition is complete without it.
+fn out_of_sync(image: &Image, broker: BrokerId) -> Option<String> {
+    let mut behind = image.topics.iter().flat_map(|topic| {
+        let partitions = topic.partitions.iter().filter(|(_, partition)| {
+            partition.replicas.contains(&broker)
+                && !partition.isr.contains(&broker)
+                && !partition.adding.contains(&broker)
+        });
+        partitions.map(|(index, _)| (&topic.name, index))
+    });
+    let (topic, index) = behind.next()?;
+    Some(match behind.count() {
+        0 => format!("its replica of {topic}-{index} is not in sync yet"),
+        more => format!("its replicas of {topic}-{index} and {more} more partitions are not in sync yet"),
+    })
+}

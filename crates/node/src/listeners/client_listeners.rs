@@ -1,0 +1,257 @@
+//! Serves the broker's listeners for clients, and opens and closes those that its dynamic configs add, move and remove.
+//! A listener that cannot be opened is reported and tried again. `listener_checks` says which changes are accepted.
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use env::Env;
+use metadata::{Overrides, Update};
+use node_config::dynamic_listeners::fixed_security_configs;
+use node_config::listener_reconfiguration::check_against_configuration;
+use node_config::listener_warnings;
+use node_config::{Config, Listener, ListenerSecurity, SecurityProtocol};
+use parking_lot::Mutex;
+use server::admission::ListenerCounts;
+use server::broker::Broker;
+use server::log_limit::LogLimit;
+use tokio::sync::Notify;
+
+use crate::auth::connection_security::Entrances;
+use crate::cluster::subscribers::Audience;
+use crate::listeners::socket_server::{Acceptors, Reception};
+use crate::listeners::sockets::{Listeners, addresses, listen};
+use crate::settings::broker_configs::NodeConfigs;
+use crate::start_error::StartError;
+
+/// The backoff after a listener could not be opened.
+const RETRY_INTERVAL: Duration = Duration::from_secs(2);
+
+/// What metrics and health show of the listeners.
+#[derive(Default)]
+pub(crate) struct ListenerStatus {
+    counts: Mutex<BTreeMap<String, Arc<ListenerCounts>>>,
+    problems: Mutex<Vec<String>>,
+}
+
+impl ListenerStatus {
+    /// The counts of each open listener, by name.
+    pub fn counts(&self) -> Vec<(String, Arc<ListenerCounts>)> {
+        self.counts.lock().clone().into_iter().collect()
+    }
+
+    pub fn problems(&self) -> Vec<String> {
+        self.problems.lock().clone()
+    }
+}
+
+pub(crate) struct ClientListeners {
+    env: Env,
+    configs: Arc<NodeConfigs>,
+    reception: Arc<Reception>,
+    broker: Arc<Broker>,
+    status: Arc<ListenerStatus>,
+    /// The listeners that should be open besides the advertised ones. Invalid dynamic configs leave them as they are.
+    wanted: Vec<Listener>,
+    /// Those of `wanted` that are open.
+    open: Vec<Open>,
+    log_limit: LogLimit,
+}
+
+struct Open {
+    listener: Listener,
+    /// The dynamic security configs with which it was opened.
+    security: Overrides,
+    addresses: Vec<(String, SocketAddr)>,
+    acceptors: Acceptors,
+}
+
+/// The dynamic configs of this broker in the newest image.
+#[derive(Default)]
+struct DynamicConfigs {
+    newest: Mutex<Overrides>,
+    changed: Notify,
+}
+
+impl ClientListeners {
+    /// The listeners that must be bound before the broker registers. The others depend on the metadata.
+    pub fn advertised(config: &Config) -> Vec<Listener> {
+        config.listeners.iter().filter(|listener| config.is_advertised(&listener.name)).cloned().collect()
+    }
+
+    /// Serves the `advertised` sockets and opens the other listeners, until the node stops. The broker must have caught
+    /// up with the metadata, or a listener that was removed would open. Returns the address of each socket.
+    pub async fn start(
+        configs: &Arc<NodeConfigs>,
+        reception: &Arc<Reception>,
+        broker: &Arc<Broker>,
+        audience: &Audience,
+        advertised: Listeners,
+    ) -> Result<(Arc<ListenerStatus>, Vec<(String, SocketAddr)>), StartError> {
+        let config = configs.config();
+        let dynamic = DynamicConfigs::follow(configs.clone(), audience);
+        let mut this = ClientListeners {
+            env: broker.env.clone(),
+            configs: configs.clone(),
+            reception: reception.clone(),
+            broker: broker.clone(),
+            status: Arc::default(),
+            wanted: config.listeners.iter().filter(|listener| !config.is_advertised(&listener.name)).cloned().collect(),
+            open: Vec::new(),
+            log_limit: LogLimit::default(),
+        };
+        // An added listener with SASL may have to wait for an OAuth provider, which must not delay the start.
+        let may_wait = |listener: &Listener| {
+            config.listener(&listener.name).is_none()
+                && matches!(listener.protocol, SecurityProtocol::SaslPlaintext | SecurityProtocol::SaslSsl)
+        };
+        let failed = this.apply(&dynamic, |listener| !may_wait(listener)).await;
+        if this.wanted.iter().any(may_wait) {
+            dynamic.changed.notify_one();
+        }
+        if let Some((_, error)) = failed.into_iter().find(|(listener, _)| config.listeners.contains(listener)) {
+            return Err(error);
+        }
+        let mut all = addresses(&advertised);
+        all.extend(this.open.iter().flat_map(|open| open.addresses.clone()));
+        all.sort_by_key(|(name, _)| config.listeners.iter().position(|one| one.name == *name).unwrap_or(usize::MAX));
+        let mut by_name: BTreeMap<String, Listeners> = BTreeMap::new();
+        for (name, socket) in advertised {
+            by_name.entry(name.clone()).or_default().push((name, socket));
+        }
+        for (name, sockets) in by_name {
+            let acceptors = reception.serve_clients(broker, &name, sockets, None);
+            this.status.counts.lock().insert(name, acceptors.counts.clone());
+        }
+        let status = this.status.clone();
+        broker.env.spawn.task("dynamic listeners", Box::pin(this.run(dynamic)));
+        Ok((status, all))
+    }
+
+    async fn run(mut self, dynamic: Arc<DynamicConfigs>) {
+        loop {
+            let (clock, has_problems) = (&self.env.clock, !self.status.problems.lock().is_empty());
+            tokio::select! { biased;
+                _ = self.reception.limits.closing.acquire() => return,
+                () = dynamic.changed.notified() => {}
+                () = clock.sleep_until(clock.now() + RETRY_INTERVAL), if has_problems => {}
+            }
+            self.apply(&dynamic, |_| true).await;
+        }
+    }
+
+    /// Closes and opens listeners until they are as the dynamic configs say. Returns those that could not be opened.
+    async fn apply(
+        &mut self,
+        dynamic: &DynamicConfigs,
+        may_open: impl Fn(&Listener) -> bool,
+    ) -> Vec<(Listener, StartError)> {
+        let (configs, dynamic) = (self.configs.clone(), dynamic.newest.lock().clone());
+        let config = configs.config();
+        let checked = config.dynamic_listeners(&dynamic).and_then(|listeners| {
+            let may_change = |listener: &&Listener| !config.is_advertised(&listener.name);
+            self.wanted = listeners.iter().filter(may_change).cloned().collect();
+            check_against_configuration(config, &dynamic, &listeners)
+        });
+        let security_of = |listener: &Listener| match config.listener(&listener.name) {
+            Some(_) => Overrides::default(),
+            None => fixed_security_configs(&dynamic, &listener.name),
+        };
+        let is_outdated =
+            |open: &mut Open| !self.wanted.contains(&open.listener) || open.security != security_of(&open.listener);
+        let outdated: Vec<Open> = self.open.extract_if(.., is_outdated).collect();
+        for open in outdated {
+            self.close(open).await;
+        }
+        let mut failed = Vec::new();
+        for listener in self.wanted.clone() {
+            if may_open(&listener) && self.open.iter().all(|open| open.listener != listener) {
+                match self.open(&dynamic, &listener, security_of(&listener)).await {
+                    Ok(open) => self.open.push(open),
+                    Err(error) => failed.push((listener, error)),
+                }
+            }
+        }
+        let ignored = checked.err().map(|reason| {
+            format!("this broker's dynamic listener configs are not applied in full, so alter or delete them: {reason}")
+        });
+        self.report(ignored.into_iter().chain(failed.iter().map(|(_, error)| error.to_string())).collect());
+        failed
+    }
+
+    async fn open(&self, dynamic: &Overrides, listener: &Listener, security: Overrides) -> Result<Open, StartError> {
+        let (config, name) = (self.configs.config(), &listener.name);
+        let sockets = listen(&self.env, config, std::slice::from_ref(listener)).await?;
+        let warn = |security: &ListenerSecurity| {
+            for warning in listener_warnings::warnings(listener, security, config.access.as_ref()) {
+                tracing::warn!("{warning}");
+            }
+        };
+        let added = match config.listener(name) {
+            Some(configured) if configured == listener => None, // The start has warned of it.
+            Some(_) => {
+                config.security.get(name).inspect(|security| warn(security));
+                None
+            }
+            None => {
+                let failed = |reason| StartError(format!("the listener {name} cannot be opened: {reason}"));
+                let security =
+                    BTreeMap::from([(name.clone(), config.added_security(dynamic, listener).map_err(failed)?)]);
+                let config = Box::new(Config { security, ..config.clone() });
+                let opened = Entrances::open(&self.env, &config, &self.configs.certificates).await;
+                let opened = opened.inspect_err(|_| self.configs.certificates.forget(name))?;
+                warn(&config.security[name]);
+                Some(opened)
+            }
+        };
+        let image = self.broker.image();
+        if added.is_some() && self.configs.dynamic(&image) != *dynamic {
+            // The listener may have missed a change of its keystore or truststore while it was being opened.
+            self.configs.certificates.renew(&|listener, name| self.configs.value_of_listener(&image, listener, name));
+        }
+        let addresses = addresses(&sockets);
+        let acceptors = self.reception.serve_clients(&self.broker, name, sockets, added.as_ref());
+        self.status.counts.lock().insert(name.clone(), acceptors.counts.clone());
+        if !config.listeners.contains(listener) {
+            tracing::info!(listener = name, protocol = ?listener.protocol, port = listener.port, "a listener was added");
+        }
+        Ok(Open { listener: listener.clone(), security, addresses, acceptors })
+    }
+
+    async fn close(&self, open: Open) {
+        let name = &open.listener.name;
+        self.reception.close_listener(name, open.acceptors).await;
+        self.status.counts.lock().remove(name);
+        if self.configs.config().listener(name).is_none() {
+            self.configs.certificates.forget(name);
+        }
+        tracing::info!(
+            listener = name,
+            port = open.listener.port,
+            "a listener was removed, and its connections closed"
+        );
+    }
+
+    /// Shows the problems in health, and logs each when it is new and then once a minute.
+    fn report(&self, problems: Vec<String>) {
+        let known = std::mem::replace(&mut *self.status.problems.lock(), problems.clone());
+        let is_due = !problems.is_empty() && self.log_limit.allow(self.env.clock.now()).is_some();
+        for problem in problems.iter().filter(|problem| is_due || !known.contains(problem)) {
+            tracing::error!("{problem}");
+        }
+    }
+}
+
+impl DynamicConfigs {
+    fn follow(configs: Arc<NodeConfigs>, audience: &Audience) -> Arc<Self> {
+        let this = Arc::new(Self::default());
+        let following = this.clone();
+        audience.join(Box::new(move |update: &Update| {
+            if !update.delta.configs.is_empty() {
+                *following.newest.lock() = configs.dynamic(&update.image);
+                following.changed.notify_one();
+            }
+        }));
+        this
+    }
+}

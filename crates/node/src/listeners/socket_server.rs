@@ -1,0 +1,200 @@
+//! What all connections of a node share, and which service answers on which listener.
+use std::sync::Arc;
+use std::time::Duration;
+
+use env::Env;
+use node_config::{Config, QuotaConfig};
+use record::BrokerId;
+use security::Principal;
+use server::admission::{ConnectionCounts, ListenerCounts};
+use server::api::{Api, Peer};
+use server::audit::Audit;
+use server::authorizer::Authorizer;
+use server::broker::Broker;
+use server::connection::Limits;
+use server::controller_api::{Asker, ControllerConnection, ControllerNode};
+use server::listener::{Door, accept};
+use server::loggers::Loggers;
+use server::login::Entrance;
+use server::memory::FrameMemory;
+use server::quotas::{Quotas, Windows};
+use tokio::sync::{Semaphore, oneshot};
+
+use crate::auth::connection_security::Entrances;
+use crate::cluster::cluster_metadata::ClusterMetadata;
+use crate::listeners::connection_limits::CurrentLimits;
+use crate::listeners::sockets::Listeners;
+use crate::settings::broker_configs::NodeConfigs;
+use crate::settings::component_settings;
+
+pub(crate) struct Reception {
+    env: Env,
+    /// `None`: everybody may do everything.
+    pub authorizer: Option<Arc<Authorizer>>,
+    pub audit: Option<Arc<dyn Audit>>,
+    pub connection_limits: Arc<CurrentLimits>,
+    /// The connections of clients. The controllers' listener counts its own: a crowd of clients must not keep
+    /// controllers and brokers out.
+    pub counts: Arc<ConnectionCounts>,
+    pub quotas: Arc<Quotas>,
+    pub loggers: Arc<Loggers>,
+    pub limits: Limits,
+    /// The limits on the controllers' listener. Its connections close later than the clients', since others need this
+    /// node until it has left.
+    pub of_controllers: Limits,
+    windows: Windows,
+    entrances: Entrances,
+}
+
+/// The tasks that accept the connections of one listener. Dropping this stops nothing.
+pub(crate) struct Acceptors {
+    pub counts: Arc<ListenerCounts>,
+    stop: Arc<Semaphore>,
+    /// Each task drops its sender once it has closed its socket.
+    stopped: Vec<oneshot::Receiver<()>>,
+}
+
+impl Reception {
+    pub fn new(
+        env: &Env,
+        config: &Config,
+        configs: &Arc<NodeConfigs>,
+        frames_bytes: usize,
+        entrances: Entrances,
+        audit: Option<Arc<dyn Audit>>,
+    ) -> Self {
+        let windows = windows(&config.quotas);
+        let counts = ConnectionCounts::new(windows);
+        let limits = Limits {
+            frame_bytes_max: config.network.request_bytes_max,
+            idle_max: config.network.connections_max_idle.unwrap_or(Duration::MAX),
+            memory: FrameMemory::new(frames_bytes),
+            clock: env.clock.clone(),
+            closing: Arc::new(Semaphore::new(0)),
+        };
+        let mutations = Windows { count: config.quotas.mutation_windows, length: config.quotas.mutation_window };
+        Self {
+            env: env.clone(),
+            authorizer: config
+                .access
+                .clone()
+                .map(|access| Arc::new(component_settings::authorizer(access, audit.clone()))),
+            audit,
+            connection_limits: CurrentLimits::new(env.clone(), configs.clone(), counts.clone()),
+            counts,
+            quotas: Arc::new(Quotas::new(windows, mutations)),
+            loggers: Arc::default(),
+            of_controllers: Limits { closing: Arc::new(Semaphore::new(0)), ..limits.clone() },
+            limits,
+            windows,
+            entrances,
+        }
+    }
+
+    /// Serves controllers and brokers from the beginning of a start: the founders of a cluster must reach each other
+    /// before it exists.
+    pub fn serve_controllers(
+        &self,
+        node_id: BrokerId,
+        metadata: &ClusterMetadata,
+        listeners: Listeners,
+    ) -> Arc<ControllerNode> {
+        let node = Arc::new(ControllerNode {
+            env: self.env.clone(),
+            node_id,
+            controller: metadata.controller.clone(),
+            quorum: metadata.quorum.clone(),
+            authorizer: self.authorizer.clone(),
+            audit: self.audit.clone(),
+            quotas: self.quotas.clone(),
+            loggers: self.loggers.clone(),
+        });
+        let counts = ConnectionCounts::new(self.windows);
+        for (name, listener) in listeners {
+            let (node, listener_name): (_, Arc<str>) = (node.clone(), name.into());
+            let name = listener_name.clone();
+            let controller = metadata.controller.clone();
+            let entrance = self.entrances.of(&name, move || controller.image());
+            let door = self.door(name, &counts, &Arc::default(), entrance);
+            let service = move |connection: &env::Connection| {
+                let asker = Asker {
+                    principal: Arc::new(Principal::anonymous()),
+                    is_by_token: false,
+                    address: connection.peer.ip(),
+                    listener: listener_name.clone(),
+                    was_forwarded: false,
+                };
+                ControllerConnection { node: node.clone(), asker }
+            };
+            let accepting = accept(listener, self.env.clone(), door, self.of_controllers.clone(), service);
+            self.env.spawn.task("listener", Box::pin(accepting));
+        }
+        node
+    }
+
+    /// Serves clients on the sockets of one listener. `added` has its security if the configuration does not.
+    pub fn serve_clients(
+        &self,
+        broker: &Arc<Broker>,
+        name: &str,
+        sockets: Listeners,
+        added: Option<&Entrances>,
+    ) -> Acceptors {
+        let mut acceptors =
+            Acceptors { counts: Arc::default(), stop: Arc::new(Semaphore::new(0)), stopped: Vec::new() };
+        for (_, socket) in sockets {
+            let (broker, name): (_, Arc<str>) = (broker.clone(), name.into());
+            let controller = broker.controller.clone();
+            let entrance = added.unwrap_or(&self.entrances).of(&name, move || controller.image());
+            let door = self.door(name.clone(), &self.counts, &acceptors.counts, entrance);
+            let service = move |connection: &env::Connection| Api {
+                broker: broker.clone(),
+                peer: Arc::new(Peer::new(Arc::new(Principal::anonymous()), connection.peer, name.clone())),
+            };
+            let accepting = Box::pin(accept(socket, self.env.clone(), door, self.limits.clone(), service));
+            let (stop, (has_stopped, stopped)) = (acceptors.stop.clone(), oneshot::channel());
+            acceptors.stopped.push(stopped);
+            let until_stopped = async move {
+                tokio::select! { biased;
+                    _ = stop.acquire() => {}
+                    () = accepting => {}
+                }
+                drop(has_stopped);
+            };
+            self.env.spawn.task("listener", Box::pin(until_stopped));
+        }
+        acceptors
+    }
+
+    /// Closes the sockets of a listener, so that its port is free, and then its connections.
+    pub async fn close_listener(&self, name: &str, acceptors: Acceptors) {
+        acceptors.stop.close();
+        for stopped in acceptors.stopped {
+            let _ = stopped.await;
+        }
+        self.counts.close_listener(name, &acceptors.counts);
+    }
+
+    fn door(
+        &self,
+        name: Arc<str>,
+        counts: &Arc<ConnectionCounts>,
+        of_listener: &Arc<ListenerCounts>,
+        entrance: Arc<Entrance>,
+    ) -> Door {
+        let connection_limits = self.connection_limits.clone();
+        let present = Box::new(move || connection_limits.now());
+        Door {
+            name,
+            counts: counts.clone(),
+            of_listener: of_listener.clone(),
+            entrance,
+            audit: self.audit.clone(),
+            limits: present,
+        }
+    }
+}
+
+fn windows(config: &QuotaConfig) -> Windows {
+    Windows { count: config.windows, length: config.window }
+}

@@ -1,0 +1,155 @@
+//! Binds the sockets of the configured listeners, and makes the endpoints that clients are told.
+use std::net::SocketAddr;
+
+use env::{Env, Listener, Listening};
+use node_config::{Config, Endpoint};
+
+use crate::start_error::StartError;
+
+/// Listeners by name, with their sockets.
+pub(crate) type Listeners = Vec<(String, Box<dyn Listener>)>;
+
+pub(crate) fn addresses(listeners: &Listeners) -> Vec<(String, SocketAddr)> {
+    listeners.iter().map(|(name, listener)| (name.clone(), listener.local_address())).collect()
+}
+
+/// Binds every listener at every address that its host has, and listens at once.
+pub async fn listen(env: &Env, config: &Config, all: &[node_config::Listener]) -> Result<Listeners, StartError> {
+    let mut listeners = bind(env, config, all).await?;
+    open(&mut listeners)?;
+    Ok(listeners)
+}
+
+/// Lets bound sockets accept connections.
+pub fn open(listeners: &mut Listeners) -> Result<(), StartError> {
+    listeners.iter_mut().try_for_each(|(name, listener)| {
+        listener.open().map_err(|error| cannot_listen(&format!("{name}://{}", listener.local_address()), &error))
+    })
+}
+
+fn cannot_listen(listener: &str, error: &std::io::Error) -> StartError {
+    let remedy = match error.kind() {
+        std::io::ErrorKind::AddrInUse => "another program uses this port; stop it, or choose another port",
+        std::io::ErrorKind::PermissionDenied => "this port is reserved; choose one above 1023",
+        _ => "see listeners",
+    };
+    StartError(format!("cannot listen on {listener}: {error}; {remedy}"))
+}
+
+/// Binds every listener at every address that its host has. The sockets refuse connections until [`open`], so that
+/// clients turn to another broker instead of waiting for this one.
+pub async fn bind(env: &Env, config: &Config, all: &[node_config::Listener]) -> Result<Listeners, StartError> {
+    let mut listeners = Vec::new();
+    let listening = Listening {
+        backlog: config.network.backlog,
+        receive_buffer_bytes: config.network.receive_buffer_bytes,
+        send_buffer_bytes: config.network.send_buffer_bytes,
+        is_deferred: true,
+    };
+    for wanted in all {
+        let shown = format!("{}://{}:{}", wanted.name, wanted.host.as_deref().unwrap_or(""), wanted.port);
+        let failed = |error: std::io::Error| cannot_listen(&shown, &error);
+        let addresses = match &wanted.host {
+            Some(host) if host == "localhost" => loopback(env, wanted.port),
+            Some(host) => env.net.resolve(host, wanted.port).await.map_err(failed)?,
+            None => vec![every_interface(env, wanted.port)],
+        };
+        let mut elsewhere = None;
+        let before = listeners.len();
+        for address in addresses {
+            match env.net.listen(address, listening) {
+                Ok(listener) => listeners.push((wanted.name.clone(), listener)),
+                // A name may have addresses of other machines, too.
+                Err(error) if error.kind() == std::io::ErrorKind::AddrNotAvailable => elsewhere = Some(error),
+                Err(error) => return Err(failed(error)),
+            }
+        }
+        if let Some(error) = elsewhere.filter(|_| listeners.len() == before) {
+            return Err(failed(error));
+        }
+    }
+    Ok(listeners)
+}
+
+/// The addresses of `localhost`, of both families if the machine has IPv6: Node.js asks for [::1] first, other clients
+/// for 127.0.0.1. Port 0 is bound once, since each socket would get a port of its own.
+fn loopback(env: &Env, port: u16) -> Vec<SocketAddr> {
+    let v4 = SocketAddr::from((std::net::Ipv4Addr::LOCALHOST, port));
+    let v6 = SocketAddr::from((std::net::Ipv6Addr::LOCALHOST, port));
+    let has_v6 =
+        env.net.listen(SocketAddr::from((std::net::Ipv6Addr::LOCALHOST, 0)), Listening::with_backlog(1)).is_ok();
+    if has_v6 && port != 0 { vec![v4, v6] } else { vec![v4] }
+}
+
+/// The wildcard address of IPv6, which takes IPv4 too, or that of IPv4 on a machine without IPv6.
+fn every_interface(env: &Env, port: u16) -> SocketAddr {
+    let v6 = SocketAddr::from((std::net::Ipv6Addr::UNSPECIFIED, 0));
+    match env.net.listen(v6, Listening::with_backlog(1)) {
+        Ok(_) => SocketAddr::from((std::net::Ipv6Addr::UNSPECIFIED, port)),
+        Err(_) => SocketAddr::from((std::net::Ipv4Addr::UNSPECIFIED, port)),
+    }
+}
+
+/// The endpoints that clients are told. `all` are the configured listeners, and `listeners` their bound sockets.
+pub fn advertised(
+    endpoints: &[Endpoint],
+    all: &[node_config::Listener],
+    listeners: &[(String, Box<dyn Listener>)],
+) -> Vec<metadata::Endpoint> {
+    let bound_port = |name: &str| {
+        let bound = listeners.iter().find(|(bound, _)| bound == name);
+        bound.map_or(0, |(_, listener)| listener.local_address().port())
+    };
+    let protocol = |name: &str| all.iter().find(|listener| listener.name == name).map_or(0, |one| one.protocol.code());
+    let endpoint = |endpoint: &Endpoint| metadata::Endpoint {
+        listener: endpoint.name.clone(),
+        host: endpoint.host.clone().unwrap_or_else(env::process::host_name),
+        port: if endpoint.port == 0 { bound_port(&endpoint.name) } else { endpoint.port },
+        security_protocol: protocol(&endpoint.name),
+    };
+    endpoints.iter().map(endpoint).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io;
+    use std::sync::Arc;
+
+    use env::{BoxFuture, Connection, Net};
+
+    use super::*;
+
+    /// Resolves `both` to an address of another machine and one of this machine. No machine has an address in
+    /// 192.0.2.0/24 (RFC 5737).
+    struct TwoAddresses(Arc<dyn Net>);
+
+    impl Net for TwoAddresses {
+        fn listen(&self, address: SocketAddr, wanted: Listening) -> io::Result<Box<dyn Listener>> {
+            self.0.listen(address, wanted)
+        }
+
+        fn connect(&self, address: SocketAddr) -> BoxFuture<io::Result<Connection>> {
+            self.0.connect(address)
+        }
+
+        fn resolve(&self, host: &str, port: u16) -> BoxFuture<io::Result<Vec<SocketAddr>>> {
+            let addresses: &[[u8; 4]] =
+                if host == "both" { &[[192, 0, 2, 1], [127, 0, 0, 1]] } else { &[[192, 0, 2, 1]] };
+            let addresses = addresses.iter().map(|ip| SocketAddr::from((*ip, port))).collect();
+            Box::pin(std::future::ready(Ok(addresses)))
+        }
+    }
+
+    #[test]
+    fn a_name_is_listened_on_where_it_is_this_machine_s() {
+        let runtime = env::real::Runtime::new(1).unwrap();
+        let real = runtime.env();
+        let env = Env { net: Arc::new(TwoAddresses(real.net.clone())), ..real };
+        let config = Config::for_tests("data", 0);
+        let at = |host: &str| node_config::Listener { host: Some(host.to_owned()), ..config.listeners[0].clone() };
+        let listeners = runtime.block_on(listen(&env, &config, &[at("both")])).ok().unwrap();
+        let [(_, listener)] = &listeners[..] else { panic!("one address is ours: {}", listeners.len()) };
+        assert_eq!(listener.local_address().ip(), std::net::Ipv4Addr::LOCALHOST);
+        assert!(runtime.block_on(listen(&env, &config, &[at("elsewhere")])).is_err());
+    }
+}

@@ -1,0 +1,109 @@
+//! Knows the present values of this broker's own keys: those of its configuration, and those that the cluster has set since.
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use configs::{Value, broker_key};
+use metadata::configs::{BrokerConfigs, Layers};
+use metadata::{Image, Overrides, Resource, Update};
+use node_config::Config;
+use record::BrokerId;
+
+use crate::auth::certificates::Certificates;
+use crate::settings::component_settings;
+
+pub(crate) struct NodeConfigs {
+    node_id: BrokerId,
+    fixed: BrokerConfigs,
+    /// The names of this broker's listeners in lower case.
+    listeners: Vec<String>,
+    log_dirs: Vec<PathBuf>,
+    pub certificates: Arc<Certificates>,
+    config: Config,
+}
+
+impl NodeConfigs {
+    pub fn new(config: &Config) -> Self {
+        Self {
+            node_id: BrokerId(config.node_id),
+            fixed: component_settings::broker_configs(config),
+            listeners: config.listeners.iter().map(|listener| listener.name.to_lowercase()).collect(),
+            log_dirs: config.log_dirs.clone(),
+            certificates: Certificates::new(),
+            config: config.clone(),
+        }
+    }
+
+    /// The configuration that the broker was started with.
+    pub fn config(&self) -> &Config {
+        &self.config
+    }
+
+    /// The dynamic configs that are set for this broker alone.
+    pub fn dynamic(&self, image: &Image) -> Overrides {
+        image.configs.of(&Resource::Broker(self.node_id)).cloned().unwrap_or_default()
+    }
+
+    pub fn log_dirs(&self) -> &[PathBuf] {
+        &self.log_dirs
+    }
+
+    /// The log directories that get no new replicas (KIP-1066).
+    pub fn cordoned_log_dirs(&self, image: &Image) -> BTreeSet<PathBuf> {
+        let value = self.value(image, "cordoned.log.dirs").unwrap_or_default();
+        let named: BTreeSet<&str> = value.split(',').map(str::trim).collect();
+        let is_named = |path: &&PathBuf| named.contains("*") || path.to_str().is_some_and(|path| named.contains(path));
+        self.log_dirs.iter().filter(is_named).cloned().collect()
+    }
+
+    pub fn has_listener(&self, lower_case: &str) -> bool {
+        self.listeners.iter().any(|known| known == lower_case)
+    }
+
+    /// The value that the broker was started with.
+    pub fn static_value(&self, name: &str) -> Option<&str> {
+        self.fixed.value(name)
+    }
+
+    /// The value that counts at present.
+    pub fn value(&self, image: &Image, name: &str) -> Option<String> {
+        let layers = Layers::of_broker(&image.configs, self.node_id, &self.fixed);
+        layers.broker_value(name).map(str::to_owned)
+    }
+
+    /// The value that was set at runtime, for this broker or for all. A text that does not parse is passed over.
+    pub fn dynamic_value(&self, image: &Image, name: &str) -> Option<Value> {
+        let key = broker_key(name)?;
+        let resources = [Resource::Broker(self.node_id), Resource::BrokerDefault];
+        resources.iter().find_map(|resource| key.parse(image.configs.value(resource, name)?).ok())
+    }
+
+    /// The value that counts for one listener: its own, or that of all.
+    pub fn value_of_listener(&self, image: &Image, listener: &str, name: &str) -> Option<String> {
+        self.changed_value_of_listener(image, &[], listener, name)
+    }
+
+    /// The value that would count for one listener after changes that are not in the image yet.
+    pub fn changed_value_of_listener(
+        &self,
+        image: &Image,
+        changes: &[(&str, Option<&str>)],
+        listener: &str,
+        name: &str,
+    ) -> Option<String> {
+        let own = format!("listener.name.{}.{name}", listener.to_lowercase());
+        match changes.iter().find(|(name, _)| *name == own) {
+            Some((_, Some(value))) => Some((*value).to_owned()),
+            Some((_, None)) => self.fixed.value(&own).map(str::to_owned).or_else(|| self.value(image, name)),
+            None => self.value(image, &own).or_else(|| self.value(image, name)),
+        }
+    }
+
+    /// Reads the certificates of all listeners again if this broker's configs were altered.
+    pub fn renew_certificates(&self, update: &Update) {
+        if update.delta.configs.contains(&Resource::Broker(self.node_id)) {
+            self.certificates
+                .renew(&|listener: &str, name: &str| self.value_of_listener(&update.image, listener, name));
+        }
+    }
+}

@@ -1,0 +1,267 @@
+//! Turns the configuration into the settings of the lower crates: sizes of the log engine, defaults of topics, rules of groups.
+use std::sync::Arc;
+use std::time::Duration;
+
+use controller::{CheckBroker, Options, Placement, Snapshots, Times, TokenOptions, TopicDefaults};
+use coordinator::group::{
+    Assignor, ConsumerGroupConfig, GroupConfig, MigrationPolicy, ShareGroupConfig, StreamsGroupConfig,
+};
+use coordinator::share_state::ShareStateConfig;
+use coordinator::transaction::TransactionConfig;
+use metadata::configs::BrokerConfigs;
+use metrics::{Detail, Vocabulary, Wanted};
+use node_config::{AccessConfig, Config, SHARE_GROUP_BOUNDS, Source};
+use record::BrokerId;
+use replication::leader::LagMax;
+use replication::{FetchSettings, ReplicationSettings};
+use server::audit::Audit;
+use server::authorizer::Authorizer;
+use server::auto_creation::InternalTopics;
+use server::features::FEATURES;
+use server::share_partitions::{Bounded, DeadLetterSettings, ShareGroupSettings};
+
+use crate::settings::memory_budget::Memory;
+
+/// Most requests that may wait for a decision of the controller. Further callers wait.
+const CONTROLLER_REQUESTS_MAX: usize = 1024;
+
+/// Without a backoff the compactor would look for work all the time.
+pub(crate) const CLEANER_BACKOFF_MIN: Duration = Duration::from_millis(100);
+const OPEN_SEGMENTS_MIN: u64 = 64;
+/// An open segment costs the kernel a kilobyte, and a checkpoint that syncs many of them takes long.
+const OPEN_SEGMENTS_MAX: u64 = 20_000;
+
+/// Three quarters of the process's descriptors are for segments, whose indexes are seldom open as well; the rest is for
+/// sockets.
+pub(crate) fn settings(config: &Config, memory: &Memory, open_files_max: u64) -> storage::Settings {
+    let of_one_directory = open_files_max / 4 * 3 / config.log_dirs.len().max(1) as u64;
+    storage::Settings {
+        memory_bytes_max: memory.tails_bytes,
+        group_bytes_max: memory.group_bytes,
+        open_segments_max: of_one_directory.clamp(OPEN_SEGMENTS_MIN, OPEN_SEGMENTS_MAX) as usize,
+        retention_check: config.log.retention_check_interval,
+        producer_expiration_check: config.log.producer_expiration_check_interval,
+        compaction: storage::CompactionSettings {
+            is_enabled: config.log.cleaner.is_enabled,
+            backoff: config.log.cleaner.backoff.max(CLEANER_BACKOFF_MIN),
+            key_bytes_max: config.log.cleaner.key_bytes_max,
+            bytes_per_second_max: config.log.cleaner.bytes_per_second_max,
+        },
+        ..storage::Settings::default()
+    }
+}
+
+/// The values that this broker's configuration sets, by its keys: topics fall back to them, and DescribeConfigs shows them.
+pub(crate) fn broker_configs(config: &Config) -> BrokerConfigs {
+    let set = config.settings.iter().filter(|setting| *setting.source != Source::Default);
+    let set = set.filter_map(|setting| Some((setting.key.name, setting.value?)));
+    let of_listeners = config.settings.of_listeners().map(|(name, value, _)| (name, value));
+    // The node's id has two keys. Whichever was written, both are set.
+    let id = config.node_id.to_string();
+    set.chain(of_listeners).chain([("node.id", &*id), ("broker.id", &*id)]).collect()
+}
+
+pub(crate) fn authorizer(access: AccessConfig, audit: Option<Arc<dyn Audit>>) -> Authorizer {
+    let AccessConfig { allows_without_acls, super_users } = access;
+    Authorizer { super_users, allows_without_acls, audit, ..Authorizer::default() }
+}
+
+pub(crate) fn topic_defaults(config: &Config) -> TopicDefaults {
+    let node_config::TopicDefaults { auto_create: _, delete_enabled, num_partitions, replication_factor } =
+        config.topics;
+    TopicDefaults { partitions: num_partitions, replication_factor, delete_enabled }
+}
+
+pub(crate) fn internal_topics(config: &Config) -> InternalTopics {
+    let number = |name| config.settings.number(name);
+    let is_set = |name| config.settings.find(name).is_some_and(|setting| setting.source.is_written());
+    InternalTopics {
+        default_partitions: is_set("num.partitions").then_some(config.topics.num_partitions),
+        default_replication_factor: is_set("default.replication.factor").then_some(config.topics.replication_factor),
+        offsets_partitions: config.offsets.topic_partitions,
+        offsets_replication_factor: config.offsets.topic_replication_factor,
+        offsets_segment_bytes: i32::try_from(config.offsets.topic_segment_bytes).unwrap_or(i32::MAX),
+        share_states_partitions: number("share.coordinator.state.topic.num.partitions") as i32,
+        share_states_replication_factor: number("share.coordinator.state.topic.replication.factor") as i16,
+        share_states_segment_bytes: number("share.coordinator.state.topic.segment.bytes") as i32,
+        share_states_min_isr: number("share.coordinator.state.topic.min.isr") as i16,
+        transactions_partitions: number("transaction.state.log.num.partitions") as i32,
+        transactions_replication_factor: number("transaction.state.log.replication.factor") as i16,
+        transactions_segment_bytes: number("transaction.state.log.segment.bytes") as i32,
+        transactions_min_isr: number("transaction.state.log.min.isr") as i32,
+    }
+}
+
+/// Members that join within this time share a group's first generation, even if `group.initial.rebalance.delay.ms` is
+/// 0. Otherwise all but the first would wait for a heartbeat of the first one. In Kafka they share it by chance.
+const TOGETHER: Duration = Duration::from_millis(5);
+
+pub(crate) fn group_config(config: &Config) -> GroupConfig {
+    let set = &config.settings;
+    let (ms, size) = (|name| set.ms(name), |name| set.size(name));
+    let protocols = set.list("group.coordinator.rebalance.protocols");
+    let migration = set.text("group.consumer.migration.policy").unwrap_or_default();
+    GroupConfig {
+        consumer: ConsumerGroupConfig {
+            assignment_interval: ms("group.consumer.assignment.interval.ms"),
+            assignors: set.list("group.consumer.assignors").into_iter().filter_map(Assignor::by_name).collect(),
+            heartbeat_interval: ms("group.consumer.heartbeat.interval.ms"),
+            members_max: size("group.consumer.max.size"),
+            migration: MigrationPolicy::by_name(migration).unwrap_or_default(),
+            session_timeout: ms("group.consumer.session.timeout.ms"),
+        },
+        serves_consumer_protocol: protocols.contains(&"consumer"),
+        serves_streams_protocol: protocols.contains(&"streams"),
+        initial_rebalance_delay: ms("group.initial.rebalance.delay.ms").max(TOGETHER),
+        members_max: size("group.max.size"),
+        node_id: BrokerId(config.node_id),
+        offset_metadata_max: config.offsets.metadata_bytes_max,
+        commit_timeout: config.offsets.commit_timeout,
+        retention_check_interval: config.offsets.retention_check_interval,
+        retention: config.offsets.retention,
+        session_timeout_max: ms("group.max.session.timeout.ms"),
+        session_timeout_min: ms("group.min.session.timeout.ms"),
+        share: ShareGroupConfig {
+            assignment_interval: ms("group.share.assignment.interval.ms"),
+            heartbeat_interval: ms("group.share.heartbeat.interval.ms"),
+            initialize_retry_interval: ms("group.share.initialize.retry.interval.ms"),
+            members_max: size("group.share.max.size"),
+            session_timeout: ms("group.share.session.timeout.ms"),
+        },
+        streams: StreamsGroupConfig {
+            acceptable_recovery_lag: set.number("group.streams.acceptable.recovery.lag"),
+            assignment_interval: ms("group.streams.assignment.interval.ms"),
+            heartbeat_interval: ms("group.streams.heartbeat.interval.ms"),
+            initial_rebalance_delay: ms("group.streams.initial.rebalance.delay.ms"),
+            members_max: size("group.streams.max.size"),
+            rack_aware_tags: set
+                .list("group.streams.rack.aware.assignment.tags")
+                .into_iter()
+                .map(str::to_owned)
+                .collect(),
+            session_timeout: ms("group.streams.session.timeout.ms"),
+            standby_replicas: set.number("group.streams.num.standby.replicas") as i32,
+            task_offset_interval: ms("group.streams.task.offset.interval.ms"),
+        },
+        ..GroupConfig::default()
+    }
+}
+
+pub(crate) fn share_group_settings(config: &Config) -> ShareGroupSettings {
+    let [deliveries_max, lock_ms, locks_max] = SHARE_GROUP_BOUNDS.map(|names| {
+        let [default, least, most] = names.map(|name| config.settings.number(name) as i32);
+        Bounded { default, least, most }
+    });
+    let sessions_max = config.settings.size("group.share.max.share.sessions");
+    ShareGroupSettings { deliveries_max, lock_ms, locks_max, sessions_max }
+}
+
+pub(crate) fn dead_letter_settings(config: &Config) -> DeadLetterSettings {
+    DeadLetterSettings {
+        creates_topics: config.settings.boolean("errors.deadletterqueue.auto.create.topics.enable"),
+        prefix: config.settings.text("errors.deadletterqueue.topic.name.prefix").unwrap_or_default().to_owned(),
+    }
+}
+
+pub(crate) fn share_state_config(config: &Config) -> ShareStateConfig {
+    let set = &config.settings;
+    ShareStateConfig {
+        cold_snapshot_interval: set.ms("share.coordinator.cold.partition.snapshot.interval.ms"),
+        prune_interval: set.ms("share.coordinator.state.topic.prune.interval.ms"),
+        updates_per_snapshot: set.number("share.coordinator.snapshot.update.records.per.snapshot") as u32,
+        commit_timeout: set.ms("share.coordinator.write.timeout.ms"),
+        ..ShareStateConfig::default()
+    }
+}
+
+pub(crate) fn transaction_config(config: &Config) -> TransactionConfig {
+    let set = &config.settings;
+    TransactionConfig {
+        timeout_ms_max: set.number("transaction.max.timeout.ms") as i32,
+        timeout_check_interval: set.ms("transaction.abort.timed.out.transaction.cleanup.interval.ms"),
+        expiration: set.ms("transactional.id.expiration.ms"),
+        expiration_check_interval: set.ms("transaction.remove.expired.transaction.cleanup.interval.ms"),
+        ..TransactionConfig::default()
+    }
+}
+
+pub(crate) fn controller(config: &Config, check_broker: Arc<CheckBroker>) -> Options {
+    let quorum = &config.cluster.quorum;
+    let features = FEATURES.iter().filter(|feature| feature.name != "kraft.version"); // The quorum has this one.
+    Options {
+        node_id: BrokerId(config.node_id),
+        may_lead: config.cluster.is_controller,
+        defaults: topic_defaults(config),
+        placement: placement(config),
+        broker_configs: broker_configs(config),
+        check_broker,
+        features: features.map(|feature| (feature.name, feature.versions.clone())).collect(),
+        first_records: Vec::new(),
+        times: Times {
+            session_max: config.cluster.session_max,
+            idle_max: quorum.idle_max,
+            rebalance_interval: config.cluster.rebalance_interval,
+            election_wait: config.settings.ms("ottla.leader.election.wait.ms"),
+            unclean_election_interval: config.cluster.unclean_election_interval,
+            token_check_interval: config.settings.ms("delegation.token.expiry.check.interval.ms"),
+        },
+        tokens: TokenOptions {
+            key: config.settings.secret("delegation.token.secret.key"),
+            lifetime_max_ms: config.settings.number("delegation.token.max.lifetime.ms"),
+            renewal_ms: config.settings.number("delegation.token.expiry.time.ms"),
+        },
+        snapshots: Snapshots { after_bytes: quorum.snapshot_after_bytes, after: quorum.snapshot_after },
+        requests_max: CONTROLLER_REQUESTS_MAX,
+    }
+}
+
+pub(crate) fn replication(config: &Config, links: client::Links) -> ReplicationSettings {
+    let set = &config.replication;
+    ReplicationSettings {
+        inter_broker_listener: config.inter_broker_listener.clone(),
+        lag_max: LagMax { time: set.lag_max, messages: set.lag_messages_max, stall: set.stall_timeout },
+        fetch: FetchSettings {
+            backoff_max: set.backoff_max,
+            partition_bytes_max: set.fetch_partition_bytes_max,
+            bytes_min: set.fetch_bytes_min,
+            response_bytes_max: set.fetch_response_bytes_max,
+            wait_max: set.fetch_wait_max,
+            request_timeout: set.request_timeout,
+            links,
+        },
+    }
+}
+
+fn placement(config: &Config) -> Placement {
+    match config.settings.text("ottla.replica.placement") {
+        Some("round-robin") => Placement::RoundRobin,
+        _ => Placement::RackAware,
+    }
+}
+
+pub(crate) fn metrics(config: &Config) -> Wanted {
+    let set = &config.settings;
+    Wanted {
+        vocabularies: set.list("ottla.metrics.dialects").into_iter().filter_map(Vocabulary::named).collect(),
+        detail: set.text("ottla.metrics.detail").and_then(Detail::named).unwrap_or(Detail::Auto),
+        shown_max: set.size("ottla.metrics.shown.max"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use node_config::{Profile, Sources};
+
+    use super::*;
+
+    #[test]
+    fn the_round_robin_placement_can_be_chosen() {
+        let placement_of = |text: &str| {
+            let (profile, file) = (Profile::Server, Some(("server.properties", text.as_bytes())));
+            let sources = Sources { profile, file, variables: &[], overrides: &[], strict: false, ephemeral: false };
+            placement(&Config::load(&sources).unwrap())
+        };
+        assert_eq!(placement_of(""), Placement::RackAware);
+        assert_eq!(placement_of("ottla.replica.placement=round-robin"), Placement::RoundRobin);
+    }
+}

@@ -1,0 +1,59 @@
+//! Applies the `log.cleaner.*` keys that are altered at runtime to the log directories. The keys that are defaults of topics
+//! reach the logs with the topics' configs instead.
+use std::time::Duration;
+
+use configs::Value;
+use metadata::{Image, Resource, Update};
+use storage::LogDirs;
+
+use crate::settings::broker_configs::NodeConfigs;
+use crate::settings::component_settings::CLEANER_BACKOFF_MIN;
+
+const BUFFER: &str = "log.cleaner.dedupe.buffer.size";
+const THREADS: &str = "log.cleaner.threads";
+
+pub(crate) struct Cleaner {
+    /// The largest buffer for keys that fits into the memory of this machine.
+    pub key_bytes_max: usize,
+}
+
+impl Cleaner {
+    /// A key without a dynamic value has, or gets back, the value of the start.
+    pub fn reconfigure(&self, configs: &NodeConfigs, update: &Update, directories: &LogDirs) {
+        if !update.delta.configs.iter().any(|changed| matches!(changed, Resource::Broker(_) | Resource::BrokerDefault))
+        {
+            return;
+        }
+        let dynamic = |name| configs.dynamic_value(&update.image, name);
+        for directory in directories.opened() {
+            let mut settings = directory.settings().compaction;
+            if let Some(Value::Number(ms)) = dynamic("log.cleaner.backoff.ms") {
+                settings.backoff = Duration::from_millis(ms.unsigned_abs()).max(CLEANER_BACKOFF_MIN);
+            }
+            if let Some(Value::Number(bytes)) = dynamic(BUFFER) {
+                settings.key_bytes_max = (bytes.max(0) as usize).min(self.key_bytes_max);
+            }
+            if let Some(Value::Double(rate)) = dynamic("log.cleaner.io.max.bytes.per.second") {
+                settings.bytes_per_second_max = rate;
+            }
+            directory.configure_compaction(settings);
+        }
+    }
+}
+
+/// Kafka demands more than 1 MiB of the buffer for each thread (`KafkaConfig.validateValues`). Its brokers read what is set here.
+pub(crate) fn check_buffer(
+    configs: &NodeConfigs,
+    image: &Image,
+    changes: &[(&str, Option<&str>)],
+) -> Result<(), String> {
+    let changed = |name: &str| changes.iter().find(|(changed, _)| *changed == name).and_then(|(_, value)| *value);
+    let number = |name: &str| {
+        let text = changed(name).map(str::to_owned).or_else(|| configs.value(image, name));
+        text.and_then(|text| text.trim().parse::<i64>().ok()).unwrap_or_default()
+    };
+    if changed(BUFFER).or(changed(THREADS)).is_some() && number(BUFFER) / number(THREADS).max(1) <= 1 << 20 {
+        return Err(format!("requirement failed: {BUFFER} must be at least 1MB per cleaner thread."));
+    }
+    Ok(())
+}

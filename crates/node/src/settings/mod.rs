@@ -1,0 +1,8 @@
+//! Applies the static and the dynamic configuration to the components of a node.
+pub(crate) mod broker_configs;
+pub(crate) mod component_settings;
+pub(crate) mod dynamic_config_validation;
+pub(crate) mod ignored_keys;
+pub(crate) mod log_cleaner;
+pub(crate) mod memory_budget;
+pub(crate) mod unsupported_classes;

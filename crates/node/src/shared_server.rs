@@ -1,0 +1,127 @@
+//! The first part of every start, of a broker or of a mere controller: the HTTP pages that say how the start goes, the
+//! listener of the controllers, and the node's part in the metadata.
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use env::Env;
+use metadata::Update;
+use node_config::Config;
+use record::BrokerId;
+use server::audit::Audit;
+use server::controller_api::ControllerNode;
+use server::to_controller::{FindActive, ToController};
+
+use crate::auth::audit_log::AuditLog;
+use crate::auth::connection_security::{Entrances, OwnWays};
+use crate::cluster::cluster_metadata::ClusterMetadata;
+use crate::cluster::registration;
+use crate::cluster_time::clock::ClusterClock;
+use crate::cluster_time::clock_sync::ClockSync;
+use crate::disks::log_dirs::MetadataDir;
+use crate::health::{self, Pages};
+use crate::listeners::socket_server::Reception;
+use crate::listeners::sockets::{addresses, advertised, listen};
+use crate::settings::broker_configs::NodeConfigs;
+use crate::settings::component_settings;
+use crate::settings::memory_budget::Memory;
+use crate::start_error::StartError;
+
+pub(crate) struct Beginning {
+    pub configs: Arc<NodeConfigs>,
+    /// The environment for connections to other brokers.
+    pub to_brokers: Env,
+    pub reception: Reception,
+    pub metadata: ClusterMetadata,
+    pub to_controller: Arc<ToController>,
+    pub pages: Pages,
+    pub clock_sync: Arc<ClockSync>,
+    /// Where this node listens for controllers and brokers.
+    pub addresses: Vec<(String, SocketAddr)>,
+}
+
+impl Beginning {
+    /// `clock` is the clock of `env`.
+    pub async fn of(
+        env: &Env,
+        clock: Arc<ClusterClock>,
+        config: &Config,
+        place: &MetadataDir,
+        memory: &Memory,
+    ) -> Result<Beginning, StartError> {
+        crate::settings::unsupported_classes::check(config, place.is_new)?;
+        let configs = Arc::new(NodeConfigs::new(config));
+        let entrances = Entrances::open(env, config, &configs.certificates).await?;
+        let audit = audit_log(env, config)?;
+        let reception = Reception::new(env, config, &configs, memory.requests_bytes, entrances, audit);
+        let ways = OwnWays::open(env, config, &configs.certificates).await?;
+        let listeners = listen(env, config, &config.controller_listeners).await?;
+        let (endpoints, addresses) = (
+            advertised(&config.controller_advertised, &config.controller_listeners, &listeners),
+            addresses(&listeners),
+        );
+        let checking = configs.clone();
+        let mut options = component_settings::controller(
+            config,
+            Arc::new(move |image, changes, all| checking.check(image, changes, all)),
+        );
+        options.first_records.clone_from(&place.prepared.first_records);
+        let metadata = ClusterMetadata::open(env, &ways, config, place, endpoints.clone(), options).await?;
+        let renewing = configs.clone();
+        metadata.audience.join(Box::new(move |update: &Update| renewing.renew_certificates(update)));
+        let pages = match health::begin(env, config, &metadata).await {
+            Ok(pages) => pages,
+            Err(error) => {
+                metadata.controller.close().await;
+                return Err(error);
+            }
+        };
+        let node_id = BrokerId(config.node_id);
+        let here = reception.serve_controllers(node_id, &metadata, listeners);
+        let here = config.cluster.is_controller.then_some(here);
+        let to_controller = Arc::new(way_to_controller(&ways.to_controllers, config, &metadata, here));
+        // The only controller of a cluster registers too: tools find it by that. Without a listener no tool reaches it.
+        if config.cluster.is_controller && !endpoints.is_empty() {
+            let registers = registration::keep_controller_registered(
+                env.clone(),
+                metadata.controller.clone(),
+                to_controller.clone(),
+                registration::controller_request(env, config, endpoints),
+            );
+            env.spawn.task("controller registration", Box::pin(registers));
+        }
+        let clock_sync = ClockSync::start(clock, &ways, config, &metadata);
+        Ok(Beginning {
+            configs,
+            to_brokers: ways.to_brokers,
+            reception,
+            metadata,
+            to_controller,
+            pages,
+            clock_sync,
+            addresses,
+        })
+    }
+}
+
+fn audit_log(env: &Env, config: &Config) -> Result<Option<Arc<dyn Audit>>, StartError> {
+    let Some(path) = &config.audit_log else { return Ok(None) };
+    let log = AuditLog::open(env, path)
+        .map_err(|error| StartError(format!("the audit log {} cannot be opened: {error}", path.display())))?;
+    Ok(Some(log))
+}
+
+/// Makes the way from this node to the leader of the quorum.
+fn way_to_controller(
+    env: &Env,
+    config: &Config,
+    metadata: &ClusterMetadata,
+    here: Option<Arc<ControllerNode>>,
+) -> ToController {
+    let (quorum, listener) = (metadata.quorum.clone(), config.cluster.controller_listener());
+    let find_active: Box<FindActive> = Box::new(move || {
+        let role = quorum.role();
+        Some((role.leader_id?, role.leader_endpoints.of(&listener).cloned()))
+    });
+    let (links, node_id) = (metadata.links.clone(), BrokerId(config.node_id));
+    ToController::new(env.clone(), links, node_id, here, find_active, config.cluster.request_timeout)
+}
