@@ -12,11 +12,11 @@ use server::loggers::Loggers;
 use storage::Identity;
 
 use crate::cluster_time::clock::ClusterClock;
-use crate::disks::disk_monitor;
 use crate::disks::log_dirs::{self, MetadataDir};
-use crate::health::{ControllerStatus, Monitors};
+use crate::health::ControllerStatus;
 use crate::listeners::socket_server::Reception;
 use crate::node::Resources;
+use crate::services::Services;
 use crate::settings::component_settings;
 use crate::settings::memory_budget::Memory;
 use crate::shared_server::Beginning;
@@ -27,7 +27,8 @@ pub struct MereController {
     /// Keeps other processes out of the directory.
     _lock: Box<dyn Lock>,
     controller: Handle,
-    reception: Reception,
+    services: Services,
+    reception: Arc<Reception>,
     addresses: Vec<(String, SocketAddr)>,
     http: Option<SocketAddr>,
     cluster_id: String,
@@ -39,8 +40,8 @@ impl MereController {
         let memory = Memory::of(config, resources.memory_bytes);
         let config = &memory.fit(config);
         let place = MetadataDir::find(&env, config).await?;
-        let begun = Beginning::of(&env, clock, config, &place, &memory).await?;
-        let Beginning { configs, reception, metadata, pages, addresses, .. } = begun;
+        let shared = Beginning::of(&env, clock, config, &place, &memory).await?;
+        let metadata = &shared.metadata;
         let controller = metadata.controller.clone();
         let claimed = async {
             let cluster_id = metadata.cluster_id(&env).await?;
@@ -55,9 +56,9 @@ impl MereController {
                 return Err(error);
             }
         };
-        let disks = disk_monitor::start(&env, config, &controller, &metadata.quorum, None);
-        let certificates = configs.certificates.clone();
-        let monitors = Arc::new(Monitors { clock: env.clock.clone(), disks, certificates, listeners: Arc::default() });
+        let services = Services::of_controller();
+        services.start(&shared);
+        let monitors = shared.monitors(Arc::default());
         let metrics = Arc::new(ControllerMetrics {
             controller: controller.clone(),
             quorum: metadata.quorum.clone(),
@@ -68,9 +69,10 @@ impl MereController {
             node: monitors.clone(),
             usual: component_settings::metrics(config),
         });
+        let Beginning { reception, pages, addresses, .. } = shared;
         pages.show(Arc::new(ControllerStatus { metrics, monitors }));
         let http = pages.address();
-        Ok(MereController { _lock, controller, reception, addresses, http, cluster_id })
+        Ok(MereController { _lock, controller, services, reception, addresses, http, cluster_id })
     }
 
     /// Listener name and address of each socket.
@@ -97,6 +99,7 @@ impl MereController {
 
     /// Gives up the lead of the quorum, and closes the log.
     pub async fn stop(self) {
+        self.services.stop();
         self.controller.close().await;
         self.reception.of_controllers.closing.close();
     }

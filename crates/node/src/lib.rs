@@ -1,6 +1,7 @@
 //! Assembles a node from the lower crates, starts it and stops it. Start reading at `node.rs` and `services.rs`.
 mod auth;
 mod blocking_work;
+mod broker_builder;
 mod cluster;
 mod cluster_time;
 mod controller_only;
@@ -10,10 +11,12 @@ mod listeners;
 mod metadata_publisher;
 mod node;
 pub mod quorum_recovery;
+mod services;
 mod settings;
 mod shared_server;
 mod start_error;
 
+pub use broker_builder::Tuning;
 pub use controller_only::MereController;
-pub use node::{Node, Resources, Tuning};
+pub use node::{Node, Resources};
 pub use start_error::StartError;

@@ -17,8 +17,10 @@ use crate::cluster::cluster_metadata::ClusterMetadata;
 use crate::cluster::registration;
 use crate::cluster_time::clock::ClusterClock;
 use crate::cluster_time::clock_sync::ClockSync;
+use crate::disks::disk_monitor::DiskHealth;
 use crate::disks::log_dirs::MetadataDir;
-use crate::health::{self, Pages};
+use crate::health::{self, Monitors, Pages};
+use crate::listeners::client_listeners::ListenerStatus;
 use crate::listeners::socket_server::Reception;
 use crate::listeners::sockets::{addresses, advertised, listen};
 use crate::settings::broker_configs::NodeConfigs;
@@ -27,14 +29,18 @@ use crate::settings::memory_budget::Memory;
 use crate::start_error::StartError;
 
 pub(crate) struct Beginning {
+    pub env: Env,
+    pub memory: Memory,
     pub configs: Arc<NodeConfigs>,
     /// The environment for connections to other brokers.
     pub to_brokers: Env,
-    pub reception: Reception,
+    pub reception: Arc<Reception>,
     pub metadata: ClusterMetadata,
     pub to_controller: Arc<ToController>,
     pub pages: Pages,
     pub clock_sync: Arc<ClockSync>,
+    /// Empty until the disk monitor has started.
+    pub disks: Arc<DiskHealth>,
     /// Where this node listens for controllers and brokers.
     pub addresses: Vec<(String, SocketAddr)>,
 }
@@ -91,15 +97,27 @@ impl Beginning {
         }
         let clock_sync = ClockSync::start(clock, &ways, config, &metadata);
         Ok(Beginning {
+            env: env.clone(),
+            memory: *memory,
             configs,
             to_brokers: ways.to_brokers,
-            reception,
+            reception: Arc::new(reception),
             metadata,
             to_controller,
             pages,
             clock_sync,
+            disks: Arc::default(),
             addresses,
         })
+    }
+
+    pub fn config(&self) -> &Config {
+        self.configs.config()
+    }
+
+    pub fn monitors(&self, listeners: Arc<ListenerStatus>) -> Arc<Monitors> {
+        let (clock, certificates) = (self.env.clock.clone(), self.configs.certificates.clone());
+        Arc::new(Monitors { clock, disks: self.disks.clone(), certificates, listeners })
     }
 }
 

@@ -24,7 +24,7 @@ use crate::start_error::StartError;
 pub(crate) struct Lifecycle {
     env: Env,
     registration: BrokerRegistrationRequest,
-    log_reports: Arc<LogReports>,
+    pub log_reports: Arc<LogReports>,
     times: Times,
     /// The epoch of the registration; -1 before there is one.
     epoch: AtomicI64,

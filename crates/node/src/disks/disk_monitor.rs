@@ -42,6 +42,7 @@ pub(crate) struct DiskStatus {
 }
 
 /// The parts of a broker that the monitor works with. A node that is only a controller has none.
+#[derive(Clone)]
 pub(crate) struct BrokerParts {
     pub lifecycle: Arc<Lifecycle>,
     pub replicas: Arc<Replicas>,
@@ -85,7 +86,8 @@ pub(crate) fn start(
     controller: &Handle,
     quorum: &Quorum,
     broker: Option<BrokerParts>,
-) -> Arc<DiskHealth> {
+    health: Arc<DiskHealth>,
+) {
     let configured = broker.iter().flat_map(|broker| broker.replicas.directories().all());
     let mut disks: Vec<Disk> = configured.map(|directory| Disk::new(directory.path(), directory.online())).collect();
     let metadata_path = config.metadata_log_dir.as_ref().unwrap_or(&config.log_dirs[0]);
@@ -104,9 +106,7 @@ pub(crate) fn start(
         disks,
         window_ends_at: env.clock.now() + WINDOW,
     };
-    let health = Arc::new(DiskHealth::default());
-    env.spawn.task("disk monitor", Box::pin(monitor.run(health.clone())));
-    health
+    env.spawn.task("disk monitor", Box::pin(monitor.run(health)));
 }
 
 impl Monitor {

@@ -63,8 +63,8 @@ const PAUSE: Duration = Duration::from_millis(500);
 
 impl Watch {
     /// Starts the tasks that watch, for as long as the node lives.
-    pub fn start(self) {
-        let env = self.env.clone();
+    pub fn spawn_tasks(&self) {
+        let env = &self.env;
         for directory in self.replicas.directories().opened() {
             let (watch, directory) = (self.clone(), directory.clone());
             env.spawn.task("log directory", Box::pin(async move { watch.follow(directory).await }));
@@ -73,11 +73,12 @@ impl Watch {
         env.spawn.task("moves", Box::pin(async move { watch.carry_moves().await }));
         let watch = self.clone();
         env.spawn.task("assignments", Box::pin(async move { watch.tell_assignments().await }));
+        let watch = self.clone();
         env.spawn.task(
             "metadata",
             Box::pin(async move {
-                self.controller.ended().await;
-                self.failure.tell("the metadata log has failed".to_owned());
+                watch.controller.ended().await;
+                watch.failure.tell("the metadata log has failed".to_owned());
             }),
         );
     }

@@ -12,32 +12,24 @@ use crate::settings::component_settings::CLEANER_BACKOFF_MIN;
 const BUFFER: &str = "log.cleaner.dedupe.buffer.size";
 const THREADS: &str = "log.cleaner.threads";
 
-pub(crate) struct Cleaner {
-    /// The largest buffer for keys that fits into the memory of this machine.
-    pub key_bytes_max: usize,
-}
-
-impl Cleaner {
-    /// A key without a dynamic value has, or gets back, the value of the start.
-    pub fn reconfigure(&self, configs: &NodeConfigs, update: &Update, directories: &LogDirs) {
-        if !update.delta.configs.iter().any(|changed| matches!(changed, Resource::Broker(_) | Resource::BrokerDefault))
-        {
-            return;
+/// A key without a dynamic value has, or gets back, the value of the start.
+pub(crate) fn reconfigure(configs: &NodeConfigs, update: &Update, directories: &LogDirs, key_bytes_max: usize) {
+    if !update.delta.configs.iter().any(|changed| matches!(changed, Resource::Broker(_) | Resource::BrokerDefault)) {
+        return;
+    }
+    let dynamic = |name| configs.dynamic_value(&update.image, name);
+    for directory in directories.opened() {
+        let mut settings = directory.settings().compaction;
+        if let Some(Value::Number(ms)) = dynamic("log.cleaner.backoff.ms") {
+            settings.backoff = Duration::from_millis(ms.unsigned_abs()).max(CLEANER_BACKOFF_MIN);
         }
-        let dynamic = |name| configs.dynamic_value(&update.image, name);
-        for directory in directories.opened() {
-            let mut settings = directory.settings().compaction;
-            if let Some(Value::Number(ms)) = dynamic("log.cleaner.backoff.ms") {
-                settings.backoff = Duration::from_millis(ms.unsigned_abs()).max(CLEANER_BACKOFF_MIN);
-            }
-            if let Some(Value::Number(bytes)) = dynamic(BUFFER) {
-                settings.key_bytes_max = (bytes.max(0) as usize).min(self.key_bytes_max);
-            }
-            if let Some(Value::Double(rate)) = dynamic("log.cleaner.io.max.bytes.per.second") {
-                settings.bytes_per_second_max = rate;
-            }
-            directory.configure_compaction(settings);
+        if let Some(Value::Number(bytes)) = dynamic(BUFFER) {
+            settings.key_bytes_max = (bytes.max(0) as usize).min(key_bytes_max);
         }
+        if let Some(Value::Double(rate)) = dynamic("log.cleaner.io.max.bytes.per.second") {
+            settings.bytes_per_second_max = rate;
+        }
+        directory.configure_compaction(settings);
     }
 }
 

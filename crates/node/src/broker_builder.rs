@@ -1,0 +1,154 @@
+//! Constructs the components of a broker and wires them together into the [`Broker`] that request handlers use.
+use std::sync::Arc;
+
+use record::BrokerId;
+use replication::Replicas;
+use server::answer_memory::AnswerMemory;
+use server::api::{FETCH_FOLLOWER, SERVED};
+use server::auto_creation::AutoCreation;
+use server::broker::{Broker, Settings};
+use server::error_counts::ErrorCounts;
+use server::fetch_session::FetchSessions;
+use server::groups::GroupCoordinators;
+use server::latest_offsets::LatestOffsets;
+use server::producer_ids::ProducerIds;
+use server::request_times::RequestTimes;
+use server::share_partitions::{DeadLetterOffice, SharePartitions};
+use server::share_persister::{self, SharePersister};
+use server::share_sessions::ShareSessions;
+use server::share_states::ShareStates;
+use server::telemetry::Telemetry;
+use server::to_brokers::ToBrokers;
+use server::transactions::{self, Transactions};
+use storage::LogDirs;
+
+use crate::cluster::cluster_metadata::ClusterMetadata;
+use crate::cluster::controller_requests::ControllerLink;
+use crate::settings::component_settings;
+use crate::shared_server::Beginning;
+
+/// Choices of simulations alone: sizes of the log engine with which a short run sees everything, and a bug to be found.
+#[derive(Default)]
+pub struct Tuning {
+    pub storage: Option<storage::Settings>,
+    #[cfg(feature = "mutants")]
+    pub watermark_over_received: bool,
+}
+
+#[cfg_attr(not(feature = "mutants"), allow(unused_variables))]
+pub(crate) fn build_broker(shared: &Beginning, cluster_id: String, logs: &LogDirs, tuning: &Tuning) -> Arc<Broker> {
+    let Beginning { env, memory, to_brokers: to_others, reception, to_controller, .. } = shared;
+    let ClusterMetadata { quorum, controller, doubts, links, .. } = &shared.metadata;
+    let (config, node_id) = (shared.config(), BrokerId(shared.config().node_id));
+    #[cfg_attr(not(feature = "mutants"), allow(unused_mut))]
+    let mut replicas = Replicas::new(
+        to_others.clone(),
+        node_id,
+        component_settings::replication(config, links.clone()),
+        logs.clone(),
+        component_settings::broker_configs(config),
+    );
+    #[cfg(feature = "mutants")]
+    {
+        replicas.watermark_over_received = tuning.watermark_over_received;
+    }
+    let replicas = Arc::new(replicas);
+    let share_states = ShareStates::new(env.clone(), replicas.clone(), component_settings::share_state_config(config));
+    let to_brokers = Arc::new(ToBrokers::new(
+        to_others.clone(),
+        links.clone(),
+        node_id,
+        controller.clone(),
+        config.inter_broker_listener.clone(),
+        config.replication.request_timeout,
+    ));
+    let share_persister = SharePersister::new(share_persister::Parts {
+        env: env.clone(),
+        node_id,
+        controller: controller.clone(),
+        states: share_states.clone(),
+        to_brokers: to_brokers.clone(),
+        to_controller: to_controller.clone(),
+        internal_topics: component_settings::internal_topics(config),
+    });
+    let groups = GroupCoordinators::new(
+        env.clone(),
+        replicas.clone(),
+        component_settings::group_config(config),
+        share_persister.clone(),
+    );
+    let share_settings = component_settings::share_group_settings(config);
+    let share_sessions = ShareSessions::new(share_settings.sessions_max);
+    let share_partitions = SharePartitions::new(
+        env.clone(),
+        node_id,
+        controller.clone(),
+        Arc::new(share_persister.clone()),
+        DeadLetterOffice {
+            env: env.clone(),
+            node_id,
+            controller: controller.clone(),
+            to_brokers: to_brokers.clone(),
+            to_controller: to_controller.clone(),
+            settings: component_settings::dead_letter_settings(config),
+        },
+        share_settings,
+    );
+    let producer_ids = Arc::new(ProducerIds::new(to_controller.clone()));
+    let around = transactions::Parts {
+        env: env.clone(),
+        node_id,
+        controller: controller.clone(),
+        replicas: replicas.clone(),
+        groups: groups.clone(),
+        producer_ids: producer_ids.clone(),
+        to_brokers: to_brokers.clone(),
+    };
+    let transactions = Transactions::new(around, component_settings::transaction_config(config));
+    let telemetry = Arc::new(Telemetry::new(config.network.telemetry_bytes_max));
+    replicas.start(Arc::new(ControllerLink::new(to_controller.clone())));
+
+    Arc::new(Broker {
+        env: env.clone(),
+        node_id,
+        cluster_id,
+        controller: controller.clone(),
+        to_controller: to_controller.clone(),
+        quorum: quorum.clone(),
+        authorizer: reception.authorizer.clone(),
+        audit: reception.audit.clone(),
+        latest_offsets: LatestOffsets {
+            node_id,
+            controller: controller.clone(),
+            replicas: replicas.clone(),
+            to_brokers,
+        },
+        replicas,
+        groups,
+        marker_writer: transactions.marker_writer(),
+        share_partitions,
+        share_sessions,
+        share_states,
+        share_persister,
+        transactions,
+        fetch_sessions: FetchSessions::new(config.fetch.session_slots),
+        answer_memory: AnswerMemory::new(memory.answers_bytes),
+        loggers: reception.loggers.clone(),
+        quotas: reception.quotas.clone(),
+        telemetry,
+        auto_creation: AutoCreation::default(),
+        doubts: doubts.clone(),
+        request_times: RequestTimes::new(FETCH_FOLLOWER + 1),
+        error_counts: ErrorCounts::new(SERVED.len()),
+        producer_ids,
+        settings: Settings {
+            auto_create_topics: config.topics.auto_create,
+            add_partitions_retry_backoff: config.settings.ms("add.partitions.to.txn.retry.backoff.ms"),
+            add_partitions_retry_max: config.settings.ms("add.partitions.to.txn.retry.backoff.max.ms"),
+            internal_topics: component_settings::internal_topics(config),
+            token_key: config.settings.secret("delegation.token.secret.key"),
+            fetch_bytes_max: config.fetch.response_bytes_max,
+            request_partitions_max: config.describe_topic_partitions_max,
+        },
+    })
+}

@@ -1,0 +1,214 @@
+//! The services of a node: the components that start with it, react to metadata changes, or stop with it.
+//!
+//! To add one, implement [`Service`] here and give it a place in [`Services::of_broker`] or [`Services::of_controller`].
+use std::sync::Arc;
+
+use metadata::{Resource, Update};
+use parking_lot::Mutex;
+use protocol::Uuid;
+use replication::Replicas;
+use server::broker::Broker;
+use server::groups::GroupCoordinators;
+use server::share_partitions::SharePartitions;
+use server::share_states::ShareStates;
+use server::telemetry::Telemetry;
+use server::transactions::Transactions;
+use tokio::sync::Semaphore;
+
+use crate::cluster::broker_lifecycle::Lifecycle;
+use crate::cluster::cluster_metadata::ClusterMetadata;
+use crate::disks::disk_monitor::{self, BrokerParts};
+use crate::disks::failure_handler::{Failure, Watch};
+use crate::listeners::connection_limits::CurrentLimits;
+use crate::settings::broker_configs::NodeConfigs;
+use crate::settings::ignored_keys::KeysWithoutEffect;
+use crate::settings::log_cleaner;
+use crate::shared_server::Beginning;
+
+/// None of the methods may block. On a broker, `apply` is called before `start`, because the broker must have caught up
+/// with the metadata before it is unfenced.
+trait Service: Send + Sync {
+    /// Called once, when the broker is unfenced and before it serves its first client.
+    fn start(&self, _shared: &Beginning) {}
+    /// Called on a broker for each metadata change, beginning with the image in which this process has registered.
+    fn apply(&self, _update: &Update) {}
+    /// Called once, after the controlled shutdown and before the metadata log and the log directories are closed.
+    fn stop(&self) {}
+}
+
+/// Services start and apply changes in the order of this list, and stop in the reverse order.
+pub(crate) struct Services(Vec<Arc<dyn Service>>);
+
+impl Services {
+    /// The order matters for correctness:
+    /// - Cordoned directories are known before the replicas choose a directory for a new partition.
+    /// - Replicas become leaders before the coordinators load their partitions.
+    /// - The broker stops taking requests before the coordinators stop.
+    pub fn of_broker(shared: &Beginning, broker: &Broker, lifecycle: &Arc<Lifecycle>, failure: &Failure) -> Self {
+        let (configs, replicas, sockets) = (&shared.configs, &broker.replicas, &shared.reception);
+        Self(vec![
+            Arc::new(Cordons { configs: configs.clone(), replicas: replicas.clone(), lifecycle: lifecycle.clone() }),
+            Arc::new(LogCleaner {
+                configs: configs.clone(),
+                replicas: replicas.clone(),
+                key_bytes_max: shared.memory.keys_bytes_max,
+            }),
+            Arc::new(Mutex::new(KeysWithoutEffect::new(broker.node_id))),
+            Arc::new(Replication { replicas: replicas.clone(), lifecycle: lifecycle.clone() }),
+            Arc::new(Coordinators {
+                groups: broker.groups.clone(),
+                share_partitions: broker.share_partitions.clone(),
+                share_states: broker.share_states.clone(),
+                transactions: broker.transactions.clone(),
+            }),
+            Arc::new(Watch {
+                env: shared.env.clone(),
+                controller: broker.controller.clone(),
+                to_controller: broker.to_controller.clone(),
+                lifecycle: lifecycle.clone(),
+                node_id: broker.node_id,
+                replicas: replicas.clone(),
+                report_max: shared.config().log_dir_failure_timeout,
+                failure: failure.clone(),
+            }),
+            Arc::new(DiskMonitoring(Some(BrokerParts { lifecycle: lifecycle.clone(), replicas: replicas.clone() }))),
+            Arc::new(ClientConnections {
+                limits: sockets.connection_limits.clone(),
+                closing: sockets.limits.closing.clone(),
+            }),
+            broker.telemetry.clone(),
+        ])
+    }
+
+    pub fn of_controller() -> Self {
+        Self(vec![Arc::new(DiskMonitoring(None))])
+    }
+
+    pub fn start(&self, shared: &Beginning) {
+        self.0.iter().for_each(|service| service.start(shared));
+    }
+
+    pub fn apply(&self, update: &Update) {
+        self.0.iter().for_each(|service| service.apply(update));
+    }
+
+    pub fn stop(&self) {
+        self.0.iter().rev().for_each(|service| service.stop());
+    }
+}
+
+/// Passes `cordoned.log.dirs` to the heartbeats and to the placement of new replicas.
+struct Cordons {
+    configs: Arc<NodeConfigs>,
+    replicas: Arc<Replicas>,
+    lifecycle: Arc<Lifecycle>,
+}
+
+impl Service for Cordons {
+    fn apply(&self, update: &Update) {
+        let cordoned = self.configs.cordoned_log_dirs(&update.image);
+        let directories = self.replicas.directories();
+        let ids = cordoned.iter().filter_map(|path| directories.find(path.to_str()?)?.online());
+        let can_cordon = update.image.metadata_version().has_cordoned_directories();
+        self.lifecycle.cordon(can_cordon.then(|| ids.map(|directory| Uuid(directory.id().0)).collect()));
+        self.replicas.placement().cordon(cordoned);
+    }
+}
+
+struct LogCleaner {
+    configs: Arc<NodeConfigs>,
+    replicas: Arc<Replicas>,
+    /// The largest deduplication buffer that fits into this host's memory.
+    key_bytes_max: usize,
+}
+
+impl Service for LogCleaner {
+    fn apply(&self, update: &Update) {
+        log_cleaner::reconfigure(&self.configs, update, self.replicas.directories(), self.key_bytes_max);
+    }
+}
+
+impl Service for Mutex<KeysWithoutEffect> {
+    fn apply(&self, update: &Update) {
+        self.lock().warn(update);
+    }
+}
+
+struct Replication {
+    replicas: Arc<Replicas>,
+    lifecycle: Arc<Lifecycle>,
+}
+
+impl Service for Replication {
+    fn apply(&self, update: &Update) {
+        self.replicas.apply(update);
+        if self.replicas.has_new_reports(update) {
+            self.lifecycle.heartbeat_now();
+        }
+    }
+}
+
+/// The coordinators are one service, because they do not stop in the reverse of the order in which they apply changes.
+struct Coordinators {
+    groups: GroupCoordinators,
+    share_partitions: SharePartitions,
+    share_states: ShareStates,
+    transactions: Transactions,
+}
+
+impl Service for Coordinators {
+    fn apply(&self, update: &Update) {
+        self.groups.apply(update);
+        self.share_partitions.apply(update);
+        self.share_states.apply(update);
+        self.transactions.apply(update);
+    }
+
+    fn stop(&self) {
+        self.transactions.close();
+        self.groups.close();
+        self.share_states.close();
+    }
+}
+
+impl Service for Watch {
+    fn start(&self, _shared: &Beginning) {
+        self.spawn_tasks();
+    }
+}
+
+struct DiskMonitoring(Option<BrokerParts>);
+
+impl Service for DiskMonitoring {
+    fn start(&self, shared: &Beginning) {
+        let ClusterMetadata { controller, quorum, .. } = &shared.metadata;
+        disk_monitor::start(&shared.env, shared.config(), controller, quorum, self.0.clone(), shared.disks.clone());
+    }
+}
+
+struct ClientConnections {
+    limits: Arc<CurrentLimits>,
+    closing: Arc<Semaphore>,
+}
+
+impl Service for ClientConnections {
+    fn start(&self, shared: &Beginning) {
+        self.limits.refresh(&shared.metadata.controller.image());
+    }
+
+    fn apply(&self, update: &Update) {
+        self.limits.refresh(&update.image);
+    }
+
+    fn stop(&self) {
+        self.closing.close();
+    }
+}
+
+impl Service for Telemetry {
+    fn apply(&self, update: &Update) {
+        if update.delta.configs.iter().any(|resource| matches!(resource, Resource::ClientMetrics(_))) {
+            self.subscriptions_changed();
+        }
+    }
+}
