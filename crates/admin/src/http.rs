@@ -18,9 +18,9 @@ use env::{Clock, Listener};
 use subtle::ConstantTimeEq;
 use tokio::io::Join;
 
-use crate::query;
-use crate::scrape::{self, Writing};
-use crate::text::Format;
+use crate::prometheus_format::Format;
+use crate::query_string;
+use crate::scrape_body::{self, Writing};
 
 /// What the broker tells about itself.
 pub trait Status: std::marker::Send + Sync + 'static {
@@ -100,7 +100,7 @@ fn readiness(health: Health, query: &str) -> (StatusCode, String) {
     if !live {
         return (StatusCode::SERVICE_UNAVAILABLE, "not live\n".to_owned());
     }
-    let must_be_in_sync = query::values(query).iter().any(|(name, value)| name == "in-sync" && value != "false");
+    let must_be_in_sync = query_string::values(query).iter().any(|(name, value)| name == "in-sync" && value != "false");
     if let Some(why) = not_ready.or_else(|| out_of_sync.clone().filter(|_| must_be_in_sync)) {
         return (StatusCode::SERVICE_UNAVAILABLE, format!("not ready: {why}\n"));
     }
@@ -113,10 +113,10 @@ fn readiness(health: Health, query: &str) -> (StatusCode, String) {
 async fn metrics(State(status): State<Arc<dyn Status>>, RawQuery(query): RawQuery, headers: HeaderMap) -> Response {
     let accept: Vec<&str> = headers.get_all(header::ACCEPT).iter().filter_map(|value| value.to_str().ok()).collect();
     let format = Format::accepted(&accept.join(","));
-    match status.metrics(&query::values(&query.unwrap_or_default())) {
+    match status.metrics(&query_string::values(&query.unwrap_or_default())) {
         Ok(writing) => {
             let content_type = [(header::CONTENT_TYPE, format.content_type())];
-            (StatusCode::OK, content_type, scrape::body(format, writing)).into_response()
+            (StatusCode::OK, content_type, scrape_body::body(format, writing)).into_response()
         }
         Err(reason) => (StatusCode::BAD_REQUEST, format!("{reason}\n")).into_response(),
     }

@@ -3,7 +3,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use admin::Writing;
-use admin::text::{Gone, Page};
+use admin::prometheus_format::{Gone, Page};
 use env::Env;
 use parking_lot::Mutex;
 

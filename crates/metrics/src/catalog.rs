@@ -1,7 +1,7 @@
 //! All metrics, in the order in which they are written. Names from other projects are as their dashboards ask for them.
-use admin::text::MetricKind::{Counter, Gauge, Histogram, Summary};
+use admin::prometheus_format::MetricKind::{Counter, Gauge, Histogram, Summary};
 
-use crate::family::{Family, exporter, lag_exporter, own, strimzi};
+use crate::metric_family::{Family, exporter, lag_exporter, own, strimzi};
 
 /// Families that belong together, under the heading that the documentation gives them.
 pub struct Section {

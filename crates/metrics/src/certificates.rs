@@ -1,5 +1,5 @@
 //! When the certificates of the listeners expire.
-use admin::text::Gone;
+use admin::prometheus_format::Gone;
 
 use crate::source::NodeProbe;
 use crate::writer::Report;

@@ -1,5 +1,5 @@
 //! The cluster as this node sees it, its controller, and the process.
-use admin::text::Gone;
+use admin::prometheus_format::Gone;
 use controller::Handle;
 use env::{Clock, ClusterTime};
 use quorum::kraft::Quorum;

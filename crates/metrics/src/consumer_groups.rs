@@ -2,7 +2,7 @@
 //! time.
 use std::sync::Arc;
 
-use admin::text::Gone;
+use admin::prometheus_format::Gone;
 use coordinator::group::{GroupState, GroupSummary};
 use server::broker::Broker;
 use server::together::breathe;

@@ -2,7 +2,7 @@
 use std::sync::Arc;
 
 use admin::Writing;
-use admin::text::Gone;
+use admin::prometheus_format::Gone;
 use controller::Handle;
 use env::Clock;
 use quorum::kraft::Quorum;

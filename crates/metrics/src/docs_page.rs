@@ -1,6 +1,6 @@
 //! `docs/monitoring.md`, made from the tables, so that it cannot say anything else than they do.
 use crate::catalog::SECTIONS;
-use crate::family::{Dialect, Family, MetricKind};
+use crate::metric_family::{Dialect, Family, MetricKind};
 
 const INTRODUCTION: &str = include_str!("page.md");
 

@@ -2,7 +2,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use admin::text::Gone;
+use admin::prometheus_format::Gone;
 use record::BrokerId;
 use replication::in_sync::IsrChanges;
 use replication::traffic::TrafficSums;

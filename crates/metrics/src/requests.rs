@@ -1,7 +1,7 @@
 //! Requests, their times, and the connections that bring them.
 use std::time::Duration;
 
-use admin::text::Gone;
+use admin::prometheus_format::Gone;
 use protocol::ApiKey;
 use server::api::{FETCH_FOLLOWER, SERVED};
 use server::quotas::{KINDS, QuotaKind, Throttled};

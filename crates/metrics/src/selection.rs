@@ -1,6 +1,6 @@
 //! Selects what one scrape contains: whose names, and how much detail. The configuration says what is usual, and the
 //! query of a scrape can ask for something else.
-use crate::family::{Dialect, Family};
+use crate::metric_family::{Dialect, Family};
 
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Wanted {

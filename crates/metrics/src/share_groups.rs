@@ -1,5 +1,5 @@
 //! Share groups: their sessions here, and the records in flight of the partitions that this node leads.
-use admin::text::Gone;
+use admin::prometheus_format::Gone;
 use server::broker::Broker;
 use server::share_partitions::Standing;
 

@@ -1,5 +1,5 @@
 //! The log engine: directories, commits, checkpoints, compaction, memory.
-use admin::text::Gone;
+use admin::prometheus_format::Gone;
 use metadata::disks::DiskState;
 use storage::{Counters, LogDir};
 

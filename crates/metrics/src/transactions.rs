@@ -1,5 +1,5 @@
 //! Transactions that are coordinated here: how many are in which state, and whether one takes long.
-use admin::text::Gone;
+use admin::prometheus_format::Gone;
 use coordinator::transaction::TransactionState;
 use server::broker::Broker;
 

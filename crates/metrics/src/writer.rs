@@ -1,7 +1,7 @@
 //! Writes families that are wanted and leaves the others out. Knows no metric by name.
 use std::time::Duration;
 
-use admin::text::{Gone, Page, Value};
+use admin::prometheus_format::{Gone, Page, Value};
 use tally::{Distribution, OCTAVES};
 
 use crate::catalog;

@@ -3,7 +3,7 @@ use std::collections::BTreeSet;
 
 use security::Principal;
 
-use crate::problem::Problem;
+use crate::errors::Problem;
 use crate::settings::Settings;
 
 /// The one authorizer that Kafka brings along. Its rules are built in here.

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use client::Address;
 
+use crate::errors::Problem;
 use crate::listeners::Listeners;
-use crate::problem::Problem;
 use crate::settings::Settings;
 use crate::voters::{Voter, address, voter};
 

@@ -8,12 +8,12 @@ use oauth::Proxies;
 
 use crate::authorizer::AccessConfig;
 use crate::cluster::ClusterConfig;
+use crate::default_profiles::Profile;
+use crate::errors::Problem;
 use crate::http_listener::{HttpListener, http};
 use crate::listener_security::{ListenerSecurity, OwnLogin, TO_CONTROLLERS};
 use crate::listener_warnings;
 use crate::listeners::{Endpoint, Listener, Listeners, SecurityProtocol};
-use crate::problem::Problem;
-use crate::profile::Profile;
 use crate::settings::{Settings, log_dirs, node_id, once_each};
 use crate::sources::Sources;
 use crate::validation::{cautions, contradictions};

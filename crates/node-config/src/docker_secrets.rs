@@ -4,7 +4,7 @@ use std::path::Path;
 
 use providers::Host;
 
-use crate::problem::Problem;
+use crate::errors::Problem;
 use crate::settings::{Settings, Source};
 
 const DIRECTORY: &str = "/etc/kafka/secrets";

@@ -3,7 +3,7 @@ use std::fmt::Write as _;
 
 use configs::{ConfigKey, Effect, Rule, Unit, UpdateMode, broker_areas, client_metrics_keys, group_keys, topic_keys};
 
-use crate::profile::DEVIATIONS;
+use crate::default_profiles::DEVIATIONS;
 
 const INTRODUCTION: &str = include_str!("page.md");
 

@@ -1,7 +1,7 @@
 //! Parses `ottla.http.listener` and `ottla.http.login`.
 use env::tls::Secret;
 
-use crate::problem::Problem;
+use crate::errors::Problem;
 use crate::settings::Settings;
 
 #[derive(Clone, Debug, Eq, PartialEq)]

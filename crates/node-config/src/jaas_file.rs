@@ -2,7 +2,7 @@
 use providers::Host;
 use security::jaas::JaasFile;
 
-use crate::problem::Problem;
+use crate::errors::Problem;
 use crate::settings::Settings;
 
 pub(crate) fn read(host: Host<'_>, notes: &mut Vec<String>) -> Option<JaasFile> {

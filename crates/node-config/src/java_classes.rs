@@ -1,7 +1,7 @@
 //! The keys that name Java classes: which of Kafka's own classes are built in, and which other classes would have a say in
 //! authentication. `authorizer.class.name` is in `access`.
+use crate::errors::Problem;
 use crate::listeners::{Listener, Listeners};
-use crate::problem::Problem;
 use crate::settings::{Settings, Source};
 
 const SECURITY_PACKAGE: &str = "org.apache.kafka.common.security.";

@@ -4,10 +4,12 @@
 mod authorizer;
 mod cluster;
 mod config;
+mod default_profiles;
 mod docker_secrets;
 mod docs_page;
 pub mod dynamic_listeners;
 mod env_vars;
+mod errors;
 mod http_listener;
 mod jaas_file;
 mod java_classes;
@@ -17,8 +19,6 @@ pub mod listener_warnings;
 mod listeners;
 mod loader;
 mod per_ip_overrides;
-mod problem;
-mod profile;
 mod settings;
 mod sources;
 mod validation;
@@ -32,13 +32,13 @@ pub use cluster::{ClusterConfig, QuorumConfig};
 pub use config::{
     Config, FetchConfig, LogConfig, NetworkConfig, OffsetsConfig, QuotaConfig, ReplicationConfig, TopicDefaults,
 };
+pub use default_profiles::{DEVIATIONS, Deviation, Profile};
 pub use docs_page::configuration_page;
+pub use errors::{ConfigErrors, Problem};
 pub use http_listener::HttpListener;
 pub use listener_security::{ListenerSecurity, OwnCredentials, OwnLogin, SaslConfig, TokenConfig};
 pub use listeners::{Endpoint, Listener, SecurityProtocol};
 pub use per_ip_overrides::per_ip_overrides;
-pub use problem::{ConfigErrors, Problem};
-pub use profile::{DEVIATIONS, Deviation, Profile};
 pub use settings::{Setting, Settings, Source};
 pub use sources::Sources;
 pub use validation::SHARE_GROUP_BOUNDS;

@@ -12,8 +12,8 @@ use security::jaas::{Login, Module};
 use security::sasl::Mechanism;
 use security::tls::{WrongValue, tls_settings};
 
+use crate::errors::Problem;
 use crate::listeners::{Listener, SecurityProtocol};
-use crate::problem::Problem;
 use crate::settings::Settings;
 
 /// What a listener asks of those who come.

@@ -3,7 +3,7 @@
 //! no name and binds nothing.
 use client::Address;
 
-use crate::problem::Problem;
+use crate::errors::Problem;
 use crate::settings::Settings;
 use crate::voters::own_voter_address;
 

@@ -3,8 +3,8 @@ use env::Disk;
 use providers::Host;
 
 use crate::config::{self, Config};
-use crate::problem::ConfigErrors;
-use crate::profile::Profile;
+use crate::default_profiles::Profile;
+use crate::errors::ConfigErrors;
 use crate::settings::Settings;
 use crate::sources::{Given, Sources};
 use crate::{docker_secrets, jaas_file, java_classes};

@@ -3,8 +3,8 @@
 use configs::{ConfigKey, Effect, Foreign, Wrong, properties};
 use providers::{Host, Providers};
 
-use crate::problem::Problem;
-use crate::profile::Profile;
+use crate::default_profiles::Profile;
+use crate::errors::Problem;
 use crate::settings::{Settings, Source};
 use crate::{env_vars, java_classes};
 

@@ -1,9 +1,9 @@
 //! Checks the rules between keys (`KafkaConfig.validateValues`, and Ottla's own), and warns of settings that are valid and will surprise.
 use std::path::Path;
 
+use crate::errors::Problem;
 use crate::http_listener::{HttpListener, http};
 use crate::per_ip_overrides::per_ip_overrides;
-use crate::problem::Problem;
 use crate::settings::{Settings, log_dirs, once_each};
 
 /// The default of each config of share groups, with the keys of its least and its greatest value.

@@ -21,7 +21,7 @@ use crate::disks::disk_monitor::{self, BrokerParts};
 use crate::disks::failure_handler::{Failure, Watch};
 use crate::listeners::connection_limits::CurrentLimits;
 use crate::settings::broker_configs::NodeConfigs;
-use crate::settings::ignored_keys::KeysWithoutEffect;
+use crate::settings::ignored_configs::KeysWithoutEffect;
 use crate::settings::log_cleaner;
 use crate::shared_server::Beginning;
 

@@ -9,8 +9,8 @@ use node_config::{Config, Profile, Sources};
 use protocol::create_topics_request::{CreatableReplicaAssignment, CreatableTopic, CreateTopicsRequest};
 use record::BrokerId;
 
-use crate::wire::Wire;
-use crate::wire::records::{batch_of, produce_request};
+use crate::test_client::Wire;
+use crate::test_client::records::{batch_of, produce_request};
 
 const RESOURCES: Resources = Resources { memory_bytes: 1 << 30, open_files_max: 1 << 12 };
 const TOPIC: &str = "letters";

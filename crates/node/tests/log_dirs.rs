@@ -23,9 +23,9 @@ use protocol::offset_for_leader_epoch_request::{
 use protocol::produce_request::ProduceRequest;
 use record::{BatchBuilder, Compression, ProducerEpoch, ProducerId, Sequence, Timestamp};
 
-use crate::home::{Home, story, story_of_seed};
-use crate::wire::Wire;
-use crate::wire::records::{batch_of, code, produce_request};
+use crate::broker_host::{Home, story, story_of_seed};
+use crate::test_client::Wire;
+use crate::test_client::records::{batch_of, code, produce_request};
 
 const TOPIC: &str = "flights";
 

@@ -6,8 +6,8 @@ use env::Disk as _;
 use node::quorum_recovery::{recover, rejoin};
 use node_config::Config;
 
-use crate::home::{Home, story, story_of_seed};
-use crate::wire::records::{batch_of, produce_request};
+use crate::broker_host::{Home, story, story_of_seed};
+use crate::test_client::records::{batch_of, produce_request};
 
 const TOPIC: &str = "flights";
 

@@ -14,9 +14,9 @@ use protocol::metadata_request::MetadataRequest;
 use security::sasl::ScramHash;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use crate::home::{self, Home};
-use crate::logins::{PLAIN, USERS, authenticate, config, handshake, knock};
-use crate::wire::Wire;
+use crate::broker_host::{self, Home};
+use crate::sasl_authentication::{PLAIN, USERS, authenticate, config, handshake, knock};
+use crate::test_client::Wire;
 
 const SECOND: Duration = Duration::from_secs(1);
 const OAUTH: [&str; 3] = [
@@ -42,7 +42,7 @@ fn each_mechanism_has_its_own_limit_for_sessions() {
         (&["listener.name.clients.scram-sha-256.connections.max.reauth.ms=5000"], 0),
         (&["connections.max.reauth.ms=60000", "listener.name.clients.plain.connections.max.reauth.ms=5000"], 5000),
     ] {
-        home::story(move |home| async move {
+        broker_host::story(move |home| async move {
             let config = config(&[&["sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256", USERS], more].concat());
             let node = home.start_with(&config).await.expect("an empty disk");
             let (mut wire, told_ms) = as_alice(&home).await;
@@ -57,7 +57,7 @@ fn each_mechanism_has_its_own_limit_for_sessions() {
 #[test]
 fn a_listener_has_its_own_limit_for_messages_and_a_failure_is_delayed() {
     for limit in ["sasl.server.max.receive.size=200", "listener.name.clients.sasl.server.max.receive.size=200"] {
-        home::story(move |home| async move {
+        broker_host::story(move |home| async move {
             let config = config(&[PLAIN, USERS, limit, "connection.failed.authentication.delay.ms=3000"]);
             let node = home.start_with(&config).await.expect("an empty disk");
             let began = home.world.now();
@@ -81,7 +81,7 @@ fn without_acls_only_super_users_may_create_a_topic_unless_everyone_is_allowed()
         ("super.users=User:bob", [refused, refused]),
         ("allow.everyone.if.no.acl.found=true", [0, 0]),
     ] {
-        home::story(move |home| async move {
+        broker_host::story(move |home| async move {
             let authorizer = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";
             let node = home.start_with(&config(&[PLAIN, USERS, authorizer, setting])).await.expect("an empty disk");
             let wires = [("of-alice", as_alice(&home).await.0), ("of-anybody", home.connect().await)];
@@ -102,7 +102,7 @@ fn without_acls_only_super_users_may_create_a_topic_unless_everyone_is_allowed()
 
 #[test]
 fn a_delegation_token_lives_as_long_as_configured() {
-    home::story(|home| async move {
+    broker_host::story(|home| async move {
         let config = config(&[
             PLAIN,
             USERS,
@@ -153,7 +153,7 @@ fn serve_keys(home: &Home, failing: &'static [usize]) -> impl Fn() -> Vec<u128> 
 
 #[test]
 fn the_key_set_is_retried_with_backoff_and_refreshed() {
-    home::story(|home| async move {
+    broker_host::story(|home| async move {
         let intervals = serve_keys(&home, &[0, 1, 3, 4, 5, 6]);
         let own = [
             "sasl.oauthbearer.jwks.endpoint.url=http://issuer/keys",
@@ -170,7 +170,7 @@ fn the_key_set_is_retried_with_backoff_and_refreshed() {
 
 #[test]
 fn a_provider_that_stays_down_stops_the_start_and_a_file_needs_only_one_slash() {
-    home::story(|home| async move {
+    broker_host::story(|home| async move {
         let intervals = serve_keys(&home, &[0, 1, 2, 3, 4, 5, 6, 7, 8, 9]);
         let with_url = |url| config(&[&OAUTH[..], &[&format!("sasl.oauthbearer.jwks.endpoint.url={url}")]].concat());
         let error = home.start_with(&with_url("http://issuer/keys")).await.err().expect("there are no keys");

@@ -9,9 +9,9 @@ use protocol::Records;
 use protocol::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
 use protocol::produce_request::{PartitionProduceData, ProduceRequest, TopicProduceData};
 
-use crate::home::Home;
-use crate::wire::Wire;
-use crate::wire::records::{batch_of, fetched};
+use crate::broker_host::Home;
+use crate::test_client::Wire;
+use crate::test_client::records::{batch_of, fetched};
 
 const PARTITIONS: i32 = 8;
 const READ: Duration = Duration::from_secs(3);

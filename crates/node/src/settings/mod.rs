@@ -2,7 +2,7 @@
 pub(crate) mod broker_configs;
 pub(crate) mod component_settings;
 pub(crate) mod dynamic_config_validation;
-pub(crate) mod ignored_keys;
+pub(crate) mod ignored_configs;
 pub(crate) mod log_cleaner;
 pub(crate) mod memory_budget;
 pub(crate) mod unsupported_classes;

@@ -21,7 +21,7 @@ use protocol::{ApiKey, ErrorCode, Message, Records, Uuid};
 use record::{BatchBuilder, Compression, ProducerEpoch, ProducerId, Sequence, Timestamp};
 use server::api::SERVED;
 
-use crate::wire::{Wire, with_broker};
+use crate::test_client::{Wire, with_broker};
 
 const TOPIC: &str = "letters";
 

@@ -3,8 +3,8 @@ use env::sim::disk::{Call, Fault};
 use node_config::{Config, Profile, Sources};
 
 use super::*;
-use crate::home::story;
-use crate::wire::records::batch_of;
+use crate::broker_host::story;
+use crate::test_client::records::batch_of;
 
 #[test]
 fn logs_are_in_the_log_directories() {

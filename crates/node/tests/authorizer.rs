@@ -9,8 +9,8 @@ use protocol::find_coordinator_request::FindCoordinatorRequest;
 use protocol::metadata_request::{MetadataRequest, MetadataRequestTopic};
 use protocol::{ErrorCode, Uuid};
 
-use crate::home;
-use crate::wire::Wire;
+use crate::broker_host;
+use crate::test_client::Wire;
 
 /// `User:ANONYMOUS` is no super user, and everybody is called that here, the broker too.
 fn config(allows_without_acls: bool) -> Config {
@@ -33,7 +33,7 @@ fn create(name: &str) -> CreateTopicsRequest {
 
 #[test]
 fn a_broker_without_entries_refuses_everybody_but_itself() {
-    home::story(|home| async move {
+    broker_host::story(|home| async move {
         let node = home.start_with(&config(false)).await.expect("its own requests need no rights");
         let mut wire = home.connect().await;
         assert_eq!(metadata_of(&mut wire, "letters").await, (ErrorCode::TopicAuthorizationFailed.code(), Uuid::ZERO));
@@ -55,7 +55,7 @@ fn a_broker_without_entries_refuses_everybody_but_itself() {
 /// The coordinator's topic is made in the name of the broker: the client has a right to its group, and to nothing else.
 #[test]
 fn an_entry_counts_from_the_next_request_on() {
-    home::story(|home| async move {
+    broker_host::story(|home| async move {
         let node = home.start_with(&config(true)).await.expect("an empty disk");
         let mut wire = home.connect().await;
         let entry = |resource_type, resource_name: &str, operation| AclCreation {

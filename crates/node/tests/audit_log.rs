@@ -25,9 +25,9 @@ use protocol::unregister_broker_request::UnregisterBrokerRequest;
 use protocol::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic, WriteTxnMarkersRequest};
 use serde_json::{Value, json};
 
-use crate::home::{self, Home};
-use crate::logins::{USERS, authenticate, config, handshake, knock};
-use crate::wire::Wire;
+use crate::broker_host::{self, Home};
+use crate::sasl_authentication::{USERS, authenticate, config, handshake, knock};
+use crate::test_client::Wire;
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -48,7 +48,7 @@ async fn send<R: Request>(wire: &mut Wire, request: R, version: i16) {
 
 #[test]
 fn changes_that_a_broker_makes_itself_are_audited() {
-    home::story(|home| async move {
+    broker_host::story(|home| async move {
         let config = config(&["sasl.enabled.mechanisms=PLAIN", USERS, "ottla.audit.log=/own.json"]);
         let node = home.start_with(&config).await.expect("an empty disk");
         let wire = &mut home.connect().await;
@@ -120,7 +120,7 @@ fn changes_that_a_broker_makes_itself_are_audited() {
 
 #[test]
 fn a_failed_authentication_names_the_user_and_the_mechanism() {
-    home::story(|home| async move {
+    broker_host::story(|home| async move {
         let mechanisms = "sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256";
         let config = config(&[mechanisms, USERS, "ottla.audit.log=/own.json", "connections.max.reauth.ms=60000"]);
         let node = home.start_with(&config).await.expect("an empty disk");

@@ -13,8 +13,8 @@ use protocol::push_telemetry_request::PushTelemetryRequest;
 
 use super::cluster::{Cluster, TOPIC, metadata, with_nodes};
 use super::{assert_seconds, seconds};
-use crate::wire::Wire;
-use crate::wire::records::{batch_of, code, produce_request};
+use crate::test_client::Wire;
+use crate::test_client::records::{batch_of, code, produce_request};
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 enum Fate {

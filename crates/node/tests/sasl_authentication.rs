@@ -22,8 +22,8 @@ use protocol::{ApiKey, ErrorCode, Message};
 use security::sasl::ScramHash;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use crate::home::{self, Home};
-use crate::wire::Wire;
+use crate::broker_host::{self, Home};
+use crate::test_client::Wire;
 
 const GUARDED_PORT: u16 = 9093;
 pub const PLAIN: &str = "sasl.enabled.mechanisms=PLAIN";
@@ -97,7 +97,7 @@ async fn judged(wire: &mut Wire) -> i16 {
 
 #[test]
 fn who_does_not_log_in_is_waited_for_half_a_minute_and_may_not_say_much() {
-    home::story(|home| async move {
+    broker_host::story(|home| async move {
         let node = home.start_with(&config(&[PLAIN, USERS])).await.expect("an empty disk");
         let longest = MESSAGE_BYTES_MAX.to_be_bytes();
         for (said, seconds) in [
@@ -119,7 +119,7 @@ fn who_does_not_log_in_is_waited_for_half_a_minute_and_may_not_say_much() {
 
 #[test]
 fn security_settings_that_would_stay_as_they_are_cannot_be_altered() {
-    home::story(|home| async move {
+    broker_host::story(|home| async move {
         let node = home.start_with(&config(&[PLAIN, USERS])).await.expect("an empty disk");
         let mut wire =
             Wire::new(home.client.env().net.connect(SocketAddr::new(home.machine.ip(), 9092)).await.unwrap());
@@ -147,7 +147,7 @@ fn security_settings_that_would_stay_as_they_are_cannot_be_altered() {
 
 #[test]
 fn a_hundred_wrong_passwords_hold_up_nobody_else() {
-    home::story(|home| async move {
+    broker_host::story(|home| async move {
         let node = home.start_with(&config(&[PLAIN, USERS])).await.expect("an empty disk");
         let mut guessing = Vec::new();
         for _ in 0..100 {
@@ -181,7 +181,7 @@ fn a_hundred_wrong_passwords_hold_up_nobody_else() {
 
 #[test]
 fn what_is_asked_behind_a_login_that_is_not_over_is_not_done() {
-    home::story(|home| async move {
+    broker_host::story(|home| async move {
         let node = home.start_with(&config(&[PLAIN, USERS])).await.expect("an empty disk");
         let topic =
             CreatableTopic { name: "early".into(), num_partitions: 1, replication_factor: 1, ..Default::default() };
@@ -205,7 +205,7 @@ fn what_is_asked_behind_a_login_that_is_not_over_is_not_done() {
 /// A redirection could lead to any server that the broker can reach.
 #[test]
 fn keys_of_tokens_come_from_the_address_that_is_configured_and_from_no_other() {
-    home::story(|home| async move {
+    broker_host::story(|home| async move {
         let issuer = home.world.machine("issuer");
         let listen = |port| {
             let address = SocketAddr::new(Ipv4Addr::UNSPECIFIED.into(), port);
@@ -258,7 +258,7 @@ fn keys_of_tokens_come_from_the_address_that_is_configured_and_from_no_other() {
 /// The controller itself could not: it would have to know the password before it has read any metadata.
 #[test]
 fn a_mere_broker_logs_in_to_its_controller_by_scram() {
-    home::story(|home| async move {
+    broker_host::story(|home| async move {
         let machine = home.world.machine("controller");
         let voters = format!("controller.quorum.voters=1@{}:{GUARDED_PORT}", machine.ip());
         let listeners = format!("listeners=CONTROLLER://{}:{GUARDED_PORT}", machine.ip());

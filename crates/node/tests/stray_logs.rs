@@ -13,9 +13,9 @@ use node_config::Config;
 use protocol::ErrorCode;
 use protocol::delete_topics_request::{DeleteTopicState, DeleteTopicsRequest};
 
-use crate::home::{Home, story};
-use crate::wire::Wire;
-use crate::wire::records::{batch_of, produce_request};
+use crate::broker_host::{Home, story};
+use crate::test_client::Wire;
+use crate::test_client::records::{batch_of, produce_request};
 
 const TOPIC: &str = "flights";
 const PARTITIONS: i32 = 4;

@@ -3,8 +3,8 @@
 mod clients;
 mod cluster;
 mod controllers;
-mod recorder;
 mod replication;
+mod request_recorder;
 
 use std::ops::Range;
 use std::time::Duration;

@@ -10,7 +10,7 @@ use protocol::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
 };
 
-use crate::wire::{Wire, with_broker};
+use crate::test_client::{Wire, with_broker};
 
 const FILE: &str = "server.properties";
 

@@ -1,6 +1,6 @@
 //! Describes a metric apart from its value: its names, its type, its labels, its meaning. The tables are in `families`,
 //! and the documentation is made from them.
-pub use admin::text::MetricKind;
+pub use admin::prometheus_format::MetricKind;
 
 pub struct Family {
     /// The name of the samples, with `_total` if this is a counter.

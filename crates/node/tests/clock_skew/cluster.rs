@@ -9,7 +9,7 @@ use node_config::{Config, Profile, Sources};
 use protocol::{Message, Request};
 use tokio::sync::oneshot;
 
-use crate::wire::Wire;
+use crate::test_client::Wire;
 
 pub const NODES: [i32; 3] = [1, 2, 3];
 const RESOURCES: Resources = Resources { memory_bytes: 1 << 30, open_files_max: 1 << 12 };

@@ -17,9 +17,9 @@ use protocol::metadata_request::MetadataRequest;
 use protocol::metadata_response::MetadataResponse;
 use tokio::sync::oneshot;
 
-use super::recorder::Recorder;
+use super::request_recorder::Recorder;
 use super::seconds;
-use crate::wire::Wire;
+use crate::test_client::Wire;
 
 pub const BROKER_PORT: u16 = 9092;
 pub const CONTROLLER_PORT: u16 = 9093;

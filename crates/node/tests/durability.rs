@@ -13,9 +13,9 @@ use protocol::delete_topics_request::{DeleteTopicState, DeleteTopicsRequest};
 use protocol::produce_request::ProduceRequest;
 use record::{BatchBuilder, Compression, ProducerEpoch, ProducerId, Sequence, Timestamp};
 
-use crate::home::{Home, story};
-use crate::wire::Wire;
-use crate::wire::records::produce_request;
+use crate::broker_host::{Home, story};
+use crate::test_client::Wire;
+use crate::test_client::records::produce_request;
 
 const FLUSH: &str = "flush";
 const RELAXED: &str = "relaxed";

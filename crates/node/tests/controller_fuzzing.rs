@@ -9,8 +9,8 @@ use protocol::api_versions_request::ApiVersionsRequest;
 use protocol::{ApiKey, MessageKind};
 use server::rights::{OF_CONTROLLERS, UNFORWARDED};
 
-use crate::home::{self, Home};
-use crate::wire::Wire;
+use crate::broker_host::{self, Home};
+use crate::test_client::Wire;
 
 const CONTROLLER_PORT: u16 = 9093;
 const CASES_PER_VERSION: usize = 12;
@@ -92,7 +92,7 @@ fn frame(api: ApiKey, version: i16, body: &[u8]) -> Vec<u8> {
 
 #[test]
 fn a_controller_survives_whatever_a_node_asks() {
-    home::story(|home| async move {
+    broker_host::story(|home| async move {
         let node = home.start_with(&config(&home)).await.expect("an empty disk");
         let mut apis: Vec<ApiKey> = OF_CONTROLLERS.iter().chain(UNFORWARDED).map(|right| right.api).collect();
         apis.dedup();

@@ -14,8 +14,8 @@ use protocol::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
 };
 
-use crate::home::{self, Home};
-use crate::logins::{authenticate, config, handshake, knock};
+use crate::broker_host::{self, Home};
+use crate::sasl_authentication::{authenticate, config, handshake, knock};
 
 const SCRAM: &str = "sasl.enabled.mechanisms=SCRAM-SHA-256,SCRAM-SHA-512";
 const SALT_OF_JAVA: &[u8] = b"9w2zq0x7k3m5c1v8b4n6l2j0h";
@@ -40,7 +40,7 @@ async fn challenge(home: &Home, at: &Machine, bits: u16, user: &str, extension: 
 
 #[test]
 fn an_unknown_user_has_the_same_salt_on_every_broker_and_after_a_restart() {
-    home::story(|home| async move {
+    broker_host::story(|home| async move {
         let voters = format!("controller.quorum.voters=1@{}:9094", home.machine.ip());
         let of_node = |id: i32, machine: &Machine, roles: &str, more: &str| {
             let ip = machine.ip();
@@ -83,7 +83,7 @@ fn an_unknown_user_has_the_same_salt_on_every_broker_and_after_a_restart() {
 
 #[test]
 fn unknown_users_have_the_iterations_and_the_kinds_of_salts_of_real_ones() {
-    home::story(|home| async move {
+    broker_host::story(|home| async move {
         let node = home.start_with(&config(&[SCRAM])).await.expect("an empty disk");
         add_user(&home, "alice", SALT_OF_JAVA, 4096).await;
         add_user(&home, "alice", SALT_OF_JAVA, 8192).await;
@@ -103,7 +103,7 @@ fn unknown_users_have_the_iterations_and_the_kinds_of_salts_of_real_ones() {
 
 #[test]
 fn no_client_reads_or_changes_the_decoy_secret() {
-    home::story(|home| async move {
+    broker_host::story(|home| async move {
         let node = home.start_with(&config(&[SCRAM])).await.expect("an empty disk");
         add_user(&home, "alice", SALT_OF_JAVA, 4096).await;
         let secret = node.broker().image().scram.decoy_secret().expect("the first user brings it").to_owned();

@@ -9,7 +9,7 @@ use env::BoxFuture;
 use futures_core::Stream;
 use tokio::sync::mpsc;
 
-use crate::text::{Format, Gone, Page};
+use crate::prometheus_format::{Format, Gone, Page};
 
 /// Writes all metrics to a page.
 pub type Writing = Box<dyn FnOnce(Page) -> BoxFuture<Result<(), Gone>> + Send>;

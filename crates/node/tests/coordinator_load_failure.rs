@@ -9,8 +9,8 @@ use protocol::find_coordinator_request::FindCoordinatorRequest;
 use protocol::offset_commit_request::{OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use protocol::offset_fetch_request::{OffsetFetchRequest, OffsetFetchRequestTopic};
 
-use crate::home;
-use crate::wire::Wire;
+use crate::broker_host;
+use crate::test_client::Wire;
 
 const GROUP: &str = "readers";
 const OFFSET: i64 = 7;
@@ -19,7 +19,7 @@ const SERVED_MAX: Duration = Duration::from_secs(15);
 
 #[test]
 fn groups_are_served_once_their_log_can_be_read_again() {
-    home::story(|home| async move {
+    broker_host::story(|home| async move {
         let config = Config::for_tests_at("/data", "0.0.0.0", 9092);
         let node = home.start_with(&config).await.expect("an empty disk");
         let mut wire = home.connect().await;

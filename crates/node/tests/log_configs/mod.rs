@@ -23,8 +23,8 @@ use protocol::incremental_alter_configs_request::{
 use protocol::{ErrorCode, Records};
 use record::{BatchBuilder, BrokerId, Compression, Timestamp};
 
-use crate::clocks::cluster::{Cluster, with_cluster};
-use crate::wire::records::{code, produce_request};
+use crate::clock_skew::cluster::{Cluster, with_cluster};
+use crate::test_client::records::{code, produce_request};
 
 const TOPIC: &str = "letters";
 const HOUR_MS: i64 = 3_600_000;

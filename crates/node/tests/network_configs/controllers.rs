@@ -7,7 +7,7 @@ use protocol::create_topics_request::{CreatableTopic, CreateTopicsRequest};
 use record::BrokerId;
 
 use super::cluster::{CONTROLLER_PORT, Cluster, TOPIC, metadata, with_nodes};
-use super::recorder::Fault;
+use super::request_recorder::Fault;
 use super::{assert_seconds, seconds};
 
 impl Cluster {

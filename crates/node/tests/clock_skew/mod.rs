@@ -1,13 +1,13 @@
 //! A wrong clock on one node deletes nothing. In each test that node is the leader of some partitions, a follower of
 //! others, and the coordinator of some groups and transactions.
 pub mod cluster;
-mod data;
+mod expiring_data;
 
 use std::collections::BTreeSet;
 
 use cluster::{Cluster, NODES, with_cluster};
-use data::Kind;
 use env::ClusterTime;
+use expiring_data::Kind;
 use record::Offset;
 
 const MONTH_MS: i64 = 30 * 86_400_000;

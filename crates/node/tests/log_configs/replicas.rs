@@ -7,7 +7,7 @@ use protocol::metadata_request::{MetadataRequest, MetadataRequestTopic};
 use protocol::metadata_response::MetadataResponsePartition;
 
 use super::*;
-use crate::wire::Wire;
+use crate::test_client::Wire;
 
 /// The partitions of a topic, which is created if it is missing and the broker allows that.
 async fn partitions(cluster: &Cluster, topic: &str) -> Vec<MetadataResponsePartition> {

@@ -11,8 +11,8 @@ use metadata::{Image, Resource, Topic};
 use node::Node;
 use node_config::Config;
 
-use crate::home::{Home, story, story_of_seed};
-use crate::wire::records::{batch_of, produce_request};
+use crate::broker_host::{Home, story, story_of_seed};
+use crate::test_client::records::{batch_of, produce_request};
 
 const KEPT: &str = "flights";
 const REMOVED: &str = "gone";

@@ -20,7 +20,7 @@ use record::{
 };
 
 use super::cluster::{Cluster, NODES};
-use crate::wire::records::produce_request;
+use crate::test_client::records::produce_request;
 
 const TABLE: &str = "table";
 const ALL_TOPICS: &[&str] = &["events-1", "events-2", TABLE, "__consumer_offsets", "__transaction_state"];

@@ -6,7 +6,7 @@ use env::sim::{Machine, Settings, World};
 use node::{Node, Resources, StartError};
 use node_config::Config;
 
-use crate::wire::Wire;
+use crate::test_client::Wire;
 
 const RESOURCES: Resources = Resources { memory_bytes: 1 << 30, open_files_max: 1 << 12 };
 

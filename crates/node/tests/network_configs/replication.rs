@@ -6,9 +6,9 @@ use protocol::produce_request::ProduceRequest;
 use record::BrokerId;
 
 use super::cluster::{BROKER_PORT, Cluster, TOPIC, metadata, with_nodes};
-use super::recorder::Fault;
+use super::request_recorder::Fault;
 use super::{assert_seconds, seconds};
-use crate::wire::records::{batch_of, produce_request};
+use crate::test_client::records::{batch_of, produce_request};
 
 const NO_STALL_TIMEOUT: &str = "ottla.replica.stall.timeout.ms=0";
 
