@@ -20,13 +20,13 @@ use tokio::io::Join;
 
 use crate::prometheus_format::Format;
 use crate::query_string;
-use crate::scrape_body::{self, Writing};
+use crate::scrape_body::{self, WriteMetrics};
 
 /// What the broker tells about itself.
 pub trait Status: std::marker::Send + Sync + 'static {
     fn health(&self) -> Health;
     /// A function that writes the metrics that `query` asks for. An error says what is wrong with the query.
-    fn metrics(self: Arc<Self>, query: &[(String, String)]) -> Result<Writing, String>;
+    fn metrics(self: Arc<Self>, query: &[(String, String)]) -> Result<WriteMetrics, String>;
 }
 
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -50,7 +50,7 @@ pub async fn serve(
 ) -> io::Result<()> {
     let guarded = Router::new().route("/metrics", get(metrics));
     let guarded = match login {
-        Some(login) => guarded.route_layer(from_fn_with_state(Arc::new(Guard::new(&login)), Guard::check)),
+        Some(login) => guarded.route_layer(from_fn_with_state(Arc::new(BasicAuth::new(&login)), BasicAuth::check)),
         None => guarded,
     };
     let routes = Router::new()
@@ -58,20 +58,20 @@ pub async fn serve(
         .route("/health/ready", get(ready))
         .merge(guarded)
         .with_state(status);
-    axum::serve(Sockets { listener, clock }, routes).await
+    axum::serve(AxumListener { listener, clock }, routes).await
 }
 
 /// Lets requests through that have the right name and password (RFC 7617).
-struct Guard {
+struct BasicAuth {
     expected: String,
 }
 
-impl Guard {
+impl BasicAuth {
     fn new(login: &Secret) -> Self {
         Self { expected: BASE64.encode(login.reveal()) }
     }
 
-    async fn check(State(guard): State<Arc<Guard>>, request: Request, next: Next) -> Response {
+    async fn check(State(guard): State<Arc<BasicAuth>>, request: Request, next: Next) -> Response {
         let given = request.headers().get(header::AUTHORIZATION).and_then(|value| value.to_str().ok());
         let given =
             given.and_then(|value| value.split_once(' ')).filter(|(scheme, _)| scheme.eq_ignore_ascii_case("basic"));
@@ -123,7 +123,7 @@ async fn metrics(State(status): State<Arc<dyn Status>>, RawQuery(query): RawQuer
 }
 
 /// axum's view of a listener.
-struct Sockets {
+struct AxumListener {
     listener: Box<dyn Listener>,
     clock: Arc<dyn Clock>,
 }
@@ -131,7 +131,7 @@ struct Sockets {
 /// Pause after a connection could not be accepted, for example for want of descriptors.
 const ACCEPT_RETRY: Duration = Duration::from_millis(100);
 
-impl axum::serve::Listener for Sockets {
+impl axum::serve::Listener for AxumListener {
     type Io = Join<Box<dyn Receive>, Box<dyn Send>>;
     type Addr = SocketAddr;
 

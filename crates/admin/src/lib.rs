@@ -6,4 +6,4 @@ mod query_string;
 mod scrape_body;
 
 pub use http::{Health, Status, serve};
-pub use scrape_body::Writing;
+pub use scrape_body::WriteMetrics;

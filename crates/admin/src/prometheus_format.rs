@@ -29,17 +29,17 @@ pub enum Value {
 
 /// The scraper has gone.
 #[derive(Debug)]
-pub struct Gone;
+pub struct ScraperGone;
 
 /// The text that is being written for one scraper.
-pub struct Page {
+pub struct MetricsPage {
     format: Format,
     text: String,
-    pieces: mpsc::Sender<Bytes>,
+    chunks: mpsc::Sender<Bytes>,
 }
 
 /// A piece is sent when it has reached this size.
-const PIECE_BYTES: usize = 32 * 1024;
+const CHUNK_BYTES: usize = 32 * 1024;
 /// The end of a counter's name, which OpenMetrics requires.
 const TOTAL: &str = "_total";
 
@@ -78,10 +78,10 @@ fn quality_of(range: &str) -> f64 {
     quality.map_or(1.0, |quality| quality.trim().parse().unwrap_or(0.0))
 }
 
-impl Page {
-    pub(crate) fn new(format: Format) -> (Page, mpsc::Receiver<Bytes>) {
-        let (pieces, receiver) = mpsc::channel(1);
-        (Page { format, text: String::with_capacity(PIECE_BYTES + PIECE_BYTES / 4), pieces }, receiver)
+impl MetricsPage {
+    pub(crate) fn new(format: Format) -> (MetricsPage, mpsc::Receiver<Bytes>) {
+        let (chunks, receiver) = mpsc::channel(1);
+        (MetricsPage { format, text: String::with_capacity(CHUNK_BYTES + CHUNK_BYTES / 4), chunks }, receiver)
     }
 
     /// Begins a family. `name` is that of its samples, a counter's `_total` included.
@@ -119,25 +119,25 @@ impl Page {
     }
 
     /// Sends the text if there is enough of it. Must be called often, since it also lets other tasks run.
-    pub async fn turn(&mut self) -> Result<(), Gone> {
+    pub async fn send_if_full(&mut self) -> Result<(), ScraperGone> {
         match self.text.len() {
-            PIECE_BYTES.. => self.send().await,
+            CHUNK_BYTES.. => self.send().await,
             _ => Ok(()),
         }
     }
 
     /// Ends the page.
-    pub async fn end(mut self) -> Result<(), Gone> {
+    pub async fn end(mut self) -> Result<(), ScraperGone> {
         if self.format == Format::OpenMetrics {
             self.text.push_str("# EOF\n");
         }
         self.send().await
     }
 
-    async fn send(&mut self) -> Result<(), Gone> {
-        let piece = Bytes::copy_from_slice(self.text.as_bytes());
+    async fn send(&mut self) -> Result<(), ScraperGone> {
+        let chunk = Bytes::copy_from_slice(self.text.as_bytes());
         self.text.clear();
-        self.pieces.send(piece).await.map_err(|_| Gone)
+        self.chunks.send(chunk).await.map_err(|_| ScraperGone)
     }
 }
 
@@ -193,7 +193,7 @@ mod tests {
     }
 
     fn written(format: Format) -> String {
-        let (mut page, _) = Page::new(format);
+        let (mut page, _) = MetricsPage::new(format);
         page.family("a_total", MetricKind::Counter, None, "Back\\slash, \"quotes\"\nand a line");
         page.sample("a_total", "", &[], Value::Unsigned(7));
         page.family("oldpersec", MetricKind::Counter, None, "A counter of others");

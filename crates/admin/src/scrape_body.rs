@@ -9,19 +9,19 @@ use env::BoxFuture;
 use futures_core::Stream;
 use tokio::sync::mpsc;
 
-use crate::prometheus_format::{Format, Gone, Page};
+use crate::prometheus_format::{Format, MetricsPage, ScraperGone};
 
 /// Writes all metrics to a page.
-pub type Writing = Box<dyn FnOnce(Page) -> BoxFuture<Result<(), Gone>> + Send>;
+pub type WriteMetrics = Box<dyn FnOnce(MetricsPage) -> BoxFuture<Result<(), ScraperGone>> + Send>;
 
-pub fn body(format: Format, writing: Writing) -> Body {
-    let (page, pieces) = Page::new(format);
-    Body::from_stream(Scrape { writing: Some(writing(page)), pieces })
+pub fn body(format: Format, writing: WriteMetrics) -> Body {
+    let (page, chunks) = MetricsPage::new(format);
+    Body::from_stream(Scrape { writing: Some(writing(page)), chunks })
 }
 
 struct Scrape {
-    writing: Option<BoxFuture<Result<(), Gone>>>,
-    pieces: mpsc::Receiver<Bytes>,
+    writing: Option<BoxFuture<Result<(), ScraperGone>>>,
+    chunks: mpsc::Receiver<Bytes>,
 }
 
 impl Stream for Scrape {
@@ -33,6 +33,6 @@ impl Stream for Scrape {
         {
             self.writing = None; // This drops the page too, so the pieces end.
         }
-        self.pieces.poll_recv(context).map(|piece| piece.map(Ok))
+        self.chunks.poll_recv(context).map(|chunk| chunk.map(Ok))
     }
 }

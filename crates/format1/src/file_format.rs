@@ -41,7 +41,7 @@ pub struct FileHeader {
 
 /// What a group says of itself.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub struct GroupHeader {
+pub struct CommitHeader {
     pub run: u64,
     pub number: u64,
     /// The newest group whose sync had returned. All syncs before it had returned, too.
@@ -63,7 +63,7 @@ pub struct GroupHeader {
 pub enum Invalid {
     /// Written by a later Ottla.
     Newer(u16),
-    NotThis,
+    Unrecognized,
 }
 
 impl FileHeader {
@@ -79,15 +79,15 @@ impl FileHeader {
             previous: LogId { term: reader.u64(), index: reader.u64() },
         };
         let numbers = [header.number, header.previous_group, header.previous.term, header.previous.index];
-        if numbers.iter().all(|number| *number < NUMBER_MAX) { Ok(header) } else { Err(Invalid::NotThis) }
+        if numbers.iter().all(|number| *number < NUMBER_MAX) { Ok(header) } else { Err(Invalid::Unrecognized) }
     }
 }
 
-impl GroupHeader {
-    pub fn decode(block: &[u8]) -> Result<GroupHeader, Invalid> {
+impl CommitHeader {
+    pub fn decode(block: &[u8]) -> Result<CommitHeader, Invalid> {
         let mut reader = Fields::checked(block, GROUP_HEADER_BYTES, &GROUP_MAGIC)?;
         reader.version()?;
-        Ok(GroupHeader {
+        Ok(CommitHeader {
             is_last_of_file: reader.u16() & 1 != 0,
             run: reader.u64(),
             number: reader.u64(),
@@ -138,7 +138,7 @@ pub fn term_of_vote(bytes: &[u8]) -> Result<u64, Invalid> {
     let mut reader = Fields::checked(bytes, VOTE_BYTES, &VOTE_MAGIC)?;
     reader.version()?;
     let term = reader.u64();
-    if term < NUMBER_MAX { Ok(term) } else { Err(Invalid::NotThis) }
+    if term < NUMBER_MAX { Ok(term) } else { Err(Invalid::Unrecognized) }
 }
 
 /// Reads numbers from bytes whose length was checked before.
@@ -149,10 +149,10 @@ pub struct Fields<'a> {
 impl<'a> Fields<'a> {
     /// The fields behind the magic, if the magic is right, and the checksum in the last four of `len` bytes.
     pub fn checked(bytes: &'a [u8], len: usize, magic: &[u8]) -> Result<Fields<'a>, Invalid> {
-        let whole = bytes.get(..len).ok_or(Invalid::NotThis)?;
+        let whole = bytes.get(..len).ok_or(Invalid::Unrecognized)?;
         let (covered, crc) = whole.split_at(len - 4);
         if !covered.starts_with(magic) || crc32c::crc32c(covered).to_be_bytes() != crc {
-            return Err(Invalid::NotThis);
+            return Err(Invalid::Unrecognized);
         }
         Ok(Fields { bytes: &whole[magic.len()..] })
     }

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use env::{Disk, File, OpenOptions};
 
 use crate::entries::{Entry, Inspected, LogId, Snapshot};
-use crate::file_format::{BLOCK, FileHeader, GROUP_BYTES_MAX, GROUP_HEADER_BYTES, GroupHeader, Invalid, term_of_vote};
+use crate::file_format::{BLOCK, CommitHeader, FileHeader, GROUP_BYTES_MAX, GROUP_HEADER_BYTES, Invalid, term_of_vote};
 use crate::snapshot;
 
 const VOTE: &str = "vote";
@@ -55,7 +55,7 @@ impl std::error::Error for OpenError {}
 
 /// Where the log ends, and with it the last file.
 #[derive(Debug, Default)]
-struct End {
+struct LogEnd {
     last: LogId,
     group: u64,
     chain: u32,
@@ -107,27 +107,27 @@ pub fn inspect(disk: &dyn Disk, directory: &Path) -> Result<Inspected, OpenError
     };
     opened.drain(..from);
 
-    let mut walk = Walk::default();
+    let mut scan = LogScan::default();
     for (place, file) in opened.iter().enumerate() {
-        walk.file(file, place == 0, opened.get(place + 1))?;
+        scan.file(file, place == 0, opened.get(place + 1))?;
     }
-    if term.is_none() && (walk.end.last.index > 0 || snapshot.is_some()) {
+    if term.is_none() && (scan.end.last.index > 0 || snapshot.is_some()) {
         return Err(damaged(&directory.join(VOTE), "it is missing".into()));
     }
-    if walk.end.last.index < base.index {
-        let what = format!("it ends at entry {}, before the snapshot at {}", walk.end.last.index, base.index);
+    if scan.end.last.index < base.index {
+        let what = format!("it ends at entry {}, before the snapshot at {}", scan.end.last.index, base.index);
         return Err(damaged(directory, what));
     }
-    let at_base = walk.entries.iter().find(|entry| entry.id.index == base.index).map(|entry| entry.id);
+    let at_base = scan.entries.iter().find(|entry| entry.id.index == base.index).map(|entry| entry.id);
     if at_base
         .or_else(|| opened.first().map(|file| file.header.previous))
         .is_some_and(|id| id.index == base.index && id != base)
     {
         return Err(damaged(directory, format!("log and snapshot disagree about the term of entry {}", base.index)));
     }
-    walk.entries.retain(|entry| entry.id.index > base.index);
+    scan.entries.retain(|entry| entry.id.index > base.index);
     let mut last = base;
-    for entry in &walk.entries {
+    for entry in &scan.entries {
         if entry.id.term < last.term {
             let LogId { term, index } = entry.id;
             return Err(damaged(
@@ -137,7 +137,7 @@ pub fn inspect(disk: &dyn Disk, directory: &Path) -> Result<Inspected, OpenError
         }
         last = entry.id;
     }
-    Ok(Inspected { term, snapshot, entries: walk.entries, is_torn: walk.end.is_torn })
+    Ok(Inspected { term, snapshot, entries: scan.entries, is_torn: scan.end.is_torn })
 }
 
 fn damaged(path: &Path, what: String) -> OpenError {
@@ -153,7 +153,7 @@ fn read_term(disk: &dyn Disk, path: &Path) -> Result<Option<u64>, OpenError> {
     match term_of_vote(&bytes) {
         Ok(term) => Ok(Some(term)),
         Err(Invalid::Newer(version)) => Err(OpenError::Newer { path: path.to_owned(), version }),
-        Err(Invalid::NotThis) => Err(damaged(path, "its checksum is wrong".into())),
+        Err(Invalid::Unrecognized) => Err(damaged(path, "its checksum is wrong".into())),
     }
 }
 
@@ -186,7 +186,7 @@ impl OpenFile {
             Ok(header) if header.number == number => Ok(Some(OpenFile { path, file, bytes, header })),
             Ok(header) => Err(damaged(&path, format!("its header is that of file {}", header.number))),
             Err(Invalid::Newer(version)) => Err(OpenError::Newer { path, version }),
-            Err(Invalid::NotThis) => {
+            Err(Invalid::Unrecognized) => {
                 let blank = OpenFile { path, file, bytes, header: FileHeader::default() };
                 match is_last && blank.is_zero_from(BLOCK)? {
                     true => Ok(None),
@@ -218,10 +218,10 @@ impl OpenFile {
     }
 
     /// The header of a group of this file at this place, whatever the group's number.
-    fn header_at(&self, at: u64) -> Result<Option<GroupHeader>, OpenError> {
-        match GroupHeader::decode(&self.read(at, GROUP_HEADER_BYTES as u64)?) {
+    fn header_at(&self, at: u64) -> Result<Option<CommitHeader>, OpenError> {
+        match CommitHeader::decode(&self.read(at, GROUP_HEADER_BYTES as u64)?) {
             Ok(header) if header.run == self.header.run => Ok(Some(header)),
-            Ok(_) | Err(Invalid::NotThis) => Ok(None),
+            Ok(_) | Err(Invalid::Unrecognized) => Ok(None),
             Err(Invalid::Newer(version)) => Err(OpenError::Newer { path: self.path.clone(), version }),
         }
     }
@@ -239,12 +239,12 @@ impl OpenFile {
 
 /// Follows the chain of groups through the files.
 #[derive(Default)]
-struct Walk {
+struct LogScan {
     entries: Vec<Entry>,
-    end: End,
+    end: LogEnd,
 }
 
-impl Walk {
+impl LogScan {
     fn file(&mut self, file: &OpenFile, is_first: bool, next: Option<&OpenFile>) -> Result<(), OpenError> {
         if is_first {
             self.end.last = file.header.previous;
@@ -315,7 +315,7 @@ impl Walk {
         ))
     }
 
-    fn next_group(&self, file: &OpenFile, at: u64) -> Result<Option<(GroupHeader, Vec<Entry>)>, OpenError> {
+    fn next_group(&self, file: &OpenFile, at: u64) -> Result<Option<(CommitHeader, Vec<Entry>)>, OpenError> {
         let Some(header) = file.header_at(at)? else { return Ok(None) };
         let fits = header.previous_chain == self.end.chain
             && header.number == self.end.group + 1

@@ -48,7 +48,7 @@ pub enum MigrationError {
 }
 
 /// The image that the old log leads to, and its end.
-struct Old {
+struct OldLog {
     image: Image,
     /// Where the new log begins. Indexes and epochs of brokers are both offsets now, which only grow: this one is above
     /// all of the old log's, and in a later epoch.
@@ -93,7 +93,7 @@ impl Migration {
     }
 
     /// Returns `None` if there is no old log: a start that was cut short has never written one, or it is lost.
-    fn read_old(&self) -> Result<Option<Old>, MigrationError> {
+    fn read_old(&self) -> Result<Option<OldLog>, MigrationError> {
         let path = self.directory.join(quorum::DIRECTORY);
         if !exists(&*self.env.disk, &path).map_err(|error| failed(&path, &error))? {
             return Ok(None);
@@ -126,7 +126,7 @@ impl Migration {
         let epoch = i32::try_from(term).ok().and_then(|term| term.checked_add(1));
         match (offset, epoch) {
             (Some(offset), Some(epoch)) => {
-                Ok(Some(Old { image, end: OffsetAndEpoch { epoch: LeaderEpoch(epoch), offset: Offset(offset) } }))
+                Ok(Some(OldLog { image, end: OffsetAndEpoch { epoch: LeaderEpoch(epoch), offset: Offset(offset) } }))
             }
             _ => Err(damaged(&"its last index or epoch is too large")),
         }
@@ -176,7 +176,7 @@ impl Migration {
     }
 
     /// Writes the new log, which is synced when this returns.
-    fn write_next(&self, cluster_id: &str, old: Old) -> Result<(), MigrationError> {
+    fn write_next(&self, cluster_id: &str, old: OldLog) -> Result<(), MigrationError> {
         let disk = &*self.env.disk;
         let next = self.directory.join(NEXT);
         let io = |error: io::Error| failed(&next, &error);
@@ -184,7 +184,7 @@ impl Migration {
             remove_dir_all(disk, &next).map_err(io)?;
             disk.sync_dir(&self.directory).map_err(io)?;
         }
-        let Old { image, end } = old;
+        let OldLog { image, end } = old;
         let removed = image.removed.to_lines();
         let beginning = Beginning { node_id: BrokerId(self.identity.node_id), cluster_id: cluster_id.to_owned(), end };
         let pieces = Box::new(metadata::batches(image).flatten());

@@ -45,7 +45,7 @@ impl From<Invalid> for ReadError {
     fn from(invalid: Invalid) -> Self {
         match invalid {
             Invalid::Newer(version) => ReadError::Newer(version),
-            Invalid::NotThis => ReadError::Damaged("its header is damaged"),
+            Invalid::Unrecognized => ReadError::Damaged("its header is damaged"),
         }
     }
 }

@@ -50,7 +50,7 @@ fn inspected(disk: &Disk) -> Option<Inspected> {
 }
 
 /// Corrects the checksums of the header, of every group's header and of its body, and the chain from group to group.
-fn mend_log(bytes: &mut [u8]) {
+fn fix_log_checksums(bytes: &mut [u8]) {
     if bytes.len() < BLOCK {
         return;
     }
@@ -87,14 +87,14 @@ fn finish(header: &mut [u8]) -> [u8; 4] {
     crc
 }
 
-fn mend_vote(bytes: &mut [u8]) {
+fn fix_vote_checksum(bytes: &mut [u8]) {
     if let Some((covered, crc)) = bytes.get_mut(..26).map(|bytes| bytes.split_at_mut(22)) {
         crc.copy_from_slice(&crc32c::crc32c(covered).to_be_bytes());
     }
 }
 
 /// Corrects the checksums of the header, of each piece, and of the end.
-fn mend_snapshot(bytes: &mut [u8]) {
+fn fix_snapshot_checksums(bytes: &mut [u8]) {
     let crc_of = |bytes: &[u8]| crc32c::crc32c(bytes).to_be_bytes();
     if bytes.len() < 30 {
         return;
@@ -122,7 +122,7 @@ fn mend_snapshot(bytes: &mut [u8]) {
 #[test]
 fn any_bytes_as_a_file_of_the_metadata_log() {
     let (mut taken, mut entries, mut refused) = (0, 0, 0);
-    mutate::run("metadata-log", mend_log, |bytes| match inspected(&directory(&[(LOG, bytes)])) {
+    mutate::run("metadata-log", fix_log_checksums, |bytes| match inspected(&directory(&[(LOG, bytes)])) {
         Some(inspected) => {
             taken += 1;
             entries += inspected.entries.len();
@@ -137,9 +137,11 @@ fn any_bytes_as_a_file_of_the_metadata_log() {
 fn any_bytes_as_a_vote() {
     let log = seed("metadata-log/killed");
     let (mut taken, mut refused) = (0, 0);
-    mutate::run("metadata-vote", mend_vote, |bytes| match inspected(&directory(&[(LOG, &log), ("vote", bytes)])) {
-        Some(_) => taken += 1,
-        None => refused += 1,
+    mutate::run("metadata-vote", fix_vote_checksum, |bytes| {
+        match inspected(&directory(&[(LOG, &log), ("vote", bytes)])) {
+            Some(_) => taken += 1,
+            None => refused += 1,
+        }
     });
     assert!(taken > 0 && refused > 0, "{taken} taken, {refused} refused");
 }
@@ -148,7 +150,7 @@ fn any_bytes_as_a_vote() {
 fn any_bytes_as_a_snapshot_of_the_metadata() {
     let log = seed("metadata-log/behind-snapshot");
     let (mut taken, mut refused) = (0, 0);
-    mutate::run("metadata-snapshot", mend_snapshot, |bytes| {
+    mutate::run("metadata-snapshot", fix_snapshot_checksums, |bytes| {
         match inspected(&directory(&[("0000000002.log", &log), (SNAPSHOT, bytes)])) {
             Some(inspected) => {
                 assert!(inspected.snapshot.is_some());

@@ -85,7 +85,7 @@ fn a_missing_file_is_damage() {
 }
 
 #[test]
-fn a_file_that_was_cut_is_refused_or_has_lost_nothing() {
+fn a_truncated_file_is_refused_or_has_lost_nothing() {
     for how in ["killed", "stopped"] {
         let files = files(how);
         let (mut refused, mut harmless) = (0, 0);

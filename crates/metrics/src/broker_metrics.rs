@@ -2,24 +2,24 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use admin::Writing;
-use admin::prometheus_format::{Gone, Page};
+use admin::WriteMetrics;
+use admin::prometheus_format::{MetricsPage, ScraperGone};
 use env::Env;
 use parking_lot::Mutex;
 
 use crate::consumer_groups::GroupMetrics;
 use crate::lag_time::LagTimes;
-use crate::recent_readings::Recent;
-use crate::selection::Wanted;
-use crate::source::{Reading, Source};
-use crate::writer::Report;
+use crate::recent_readings::RecentReadings;
+use crate::selection::Selection;
+use crate::source::{MetricsSource, Reading};
+use crate::writer::MetricsWriter;
 use crate::{certificates, cluster, partitions, requests, share_groups, storage_metrics, transactions};
 
 pub struct BrokerMetrics {
-    source: Source,
+    source: MetricsSource,
     /// The metrics that a scrape gets if it asks for no others.
-    usual: Wanted,
-    recent: Mutex<Recent<Arc<Reading>>>,
+    default_selection: Selection,
+    recent: Mutex<RecentReadings<Arc<Reading>>>,
     lag_times: LagTimes,
 }
 
@@ -27,16 +27,20 @@ const READING_INTERVAL: Duration = Duration::from_secs(60);
 
 impl BrokerMetrics {
     /// Also starts the task that takes a reading each minute.
-    pub fn start(source: Source, usual: Wanted) -> Arc<Self> {
+    pub fn start(source: MetricsSource, default_selection: Selection) -> Arc<Self> {
         let env = source.broker.env.clone();
         let first = Arc::new(Reading::of(&source));
-        let metrics =
-            Arc::new(Self { source, usual, recent: Mutex::new(Recent::new(first)), lag_times: LagTimes::default() });
+        let metrics = Arc::new(Self {
+            source,
+            default_selection,
+            recent: Mutex::new(RecentReadings::new(first)),
+            lag_times: LagTimes::default(),
+        });
         env.spawn.task("recent metrics", Box::pin(Self::keep_recent(Arc::downgrade(&metrics), env.clone())));
         metrics
     }
 
-    pub fn source(&self) -> &Source {
+    pub fn source(&self) -> &MetricsSource {
         &self.source
     }
 
@@ -50,13 +54,13 @@ impl BrokerMetrics {
         }
     }
 
-    pub fn writing(self: &Arc<Self>, query: &[(String, String)]) -> Result<Writing, String> {
-        let (metrics, wanted) = (self.clone(), self.usual.asked(query)?);
-        Ok(Box::new(move |page| Box::pin(async move { metrics.write(page, wanted).await })))
+    pub fn writing(self: &Arc<Self>, query: &[(String, String)]) -> Result<WriteMetrics, String> {
+        let (metrics, selection) = (self.clone(), self.default_selection.with_query(query)?);
+        Ok(Box::new(move |page| Box::pin(async move { metrics.write(page, selection).await })))
     }
 
-    async fn write(&self, page: Page, wanted: Wanted) -> Result<(), Gone> {
-        let mut report = Report::new(page, wanted);
+    async fn write(&self, page: MetricsPage, selection: Selection) -> Result<(), ScraperGone> {
+        let mut report = MetricsWriter::new(page, selection);
         let (source, broker) = (&self.source, &*self.source.broker);
         let (now, before) = (Reading::of(source), self.recent.lock().oldest().clone());
         cluster::write(&mut report, source, &now, &before).await?;
@@ -67,10 +71,10 @@ impl BrokerMetrics {
         let rows = partitions::rows(broker).await;
         partitions::write_sums(&mut report, &rows, broker.replicas.isr_changes()).await?;
         partitions::write(&mut report, &rows, &broker.cluster_id).await?;
-        let hidden_partitions = if report.wanted.shows_partitions(rows.len()) { 0 } else { rows.len() };
+        let hidden_partitions = if report.selection.shows_partitions(rows.len()) { 0 } else { rows.len() };
         drop(rows);
         let topics = broker.image().topics.len();
-        let hidden_topics = if report.wanted.shows_topics(topics) { 0 } else { topics };
+        let hidden_topics = if report.selection.shows_topics(topics) { 0 } else { topics };
         let groups = GroupMetrics::read(broker, &report, &self.lag_times).await;
         groups.write(&mut report, &broker.cluster_id).await?;
         share_groups::write(&mut report, broker).await?;

@@ -1,10 +1,10 @@
 //! When the certificates of the listeners expire.
-use admin::prometheus_format::Gone;
+use admin::prometheus_format::ScraperGone;
 
 use crate::source::NodeProbe;
-use crate::writer::Report;
+use crate::writer::MetricsWriter;
 
-pub async fn write(report: &mut Report, node: &dyn NodeProbe) -> Result<(), Gone> {
+pub async fn write(report: &mut MetricsWriter, node: &dyn NodeProbe) -> Result<(), ScraperGone> {
     report
         .rows("ottla_certificate_expiry_timestamp_seconds", &node.certificates(), |samples, (listener, lifetimes)| {
             for it in lifetimes {

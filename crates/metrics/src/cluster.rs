@@ -1,17 +1,22 @@
 //! The cluster as this node sees it, its controller, and the process.
-use admin::prometheus_format::Gone;
+use admin::prometheus_format::ScraperGone;
 use controller::Handle;
 use env::{Clock, ClusterTime};
 use quorum::kraft::Quorum;
 
-use crate::source::{NodeProbe, Reading, Source};
-use crate::writer::Report;
+use crate::source::{MetricsSource, NodeProbe, Reading};
+use crate::writer::MetricsWriter;
 
 /// Kafka's `BrokerState`.
 const RUNNING: i32 = 3;
 const PENDING_CONTROLLED_SHUTDOWN: i32 = 6;
 
-pub async fn write(report: &mut Report, source: &Source, now: &Reading, before: &Reading) -> Result<(), Gone> {
+pub async fn write(
+    report: &mut MetricsWriter,
+    source: &MetricsSource,
+    now: &Reading,
+    before: &Reading,
+) -> Result<(), ScraperGone> {
     let broker = &source.broker;
     let image = broker.image();
     let version = env!("CARGO_PKG_VERSION");
@@ -38,14 +43,18 @@ pub async fn write(report: &mut Report, source: &Source, now: &Reading, before: 
     report.family("kafka_exporter_build_info", |samples| samples.add(build, 1)).await?;
     let state = if source.closing.is_closed() { PENDING_CONTROLLED_SHUTDOWN } else { RUNNING };
     report.one("kafka_server_kafkaserver_brokerstate", state).await?;
-    write_decisions(report, &broker.controller, &broker.quorum).await?;
+    write_controller(report, &broker.controller, &broker.quorum).await?;
     write_commits(report, source, now, before).await?;
     write_clock(report, &*broker.env.clock, &*source.node).await?;
     write_process(report, source.started_ms).await
 }
 
 /// Writes what the controllers have decided, and this node's role among them.
-pub async fn write_decisions(report: &mut Report, controller: &Handle, quorum: &Quorum) -> Result<(), Gone> {
+pub async fn write_controller(
+    report: &mut MetricsWriter,
+    controller: &Handle,
+    quorum: &Quorum,
+) -> Result<(), ScraperGone> {
     let (image, role) = (controller.image(), quorum.role());
     report.one("kafka_controller_kafkacontroller_activecontrollercount", u64::from(role.leads)).await?;
     let active = image.brokers.unfenced().count();
@@ -69,9 +78,14 @@ pub async fn write_decisions(report: &mut Report, controller: &Handle, quorum: &
     report.one("kafka_server_raftmetrics_log_end_offset", role.log_end.0).await
 }
 
-async fn write_commits(report: &mut Report, source: &Source, now: &Reading, before: &Reading) -> Result<(), Gone> {
-    let lately = now.commits.since(&before.commits);
-    let average = lately.sum().as_secs_f64() * 1000.0 / lately.count().max(1) as f64;
+async fn write_commits(
+    report: &mut MetricsWriter,
+    source: &MetricsSource,
+    now: &Reading,
+    before: &Reading,
+) -> Result<(), ScraperGone> {
+    let recent = now.commits.since(&before.commits);
+    let average = recent.sum().as_secs_f64() * 1000.0 / recent.count().max(1) as f64;
     report.one("kafka_server_raftmetrics_commit_latency_avg", average).await?;
     let passed = (now.at - before.at).as_secs_f64();
     let rate = |records: f64| if passed > 0.0 { records / passed } else { 0.0 };
@@ -82,13 +96,17 @@ async fn write_commits(report: &mut Report, source: &Source, now: &Reading, befo
     report.family("ottla_metadata_commit_seconds", |samples| samples.histogram(&[], &now.commits)).await
 }
 
-pub async fn write_clock(report: &mut Report, clock: &dyn Clock, node: &dyn NodeProbe) -> Result<(), Gone> {
+pub async fn write_clock(
+    report: &mut MetricsWriter,
+    clock: &dyn Clock,
+    node: &dyn NodeProbe,
+) -> Result<(), ScraperGone> {
     report.one("ottla_clock_skew_seconds", node.clock_skew_ms() as f64 / 1000.0).await?;
     let is_in_doubt = matches!(clock.cluster_time(), ClusterTime::Disputed { .. } | ClusterTime::Unknown { .. });
     report.one("ottla_clock_in_doubt", u64::from(is_in_doubt)).await
 }
 
-pub async fn write_process(report: &mut Report, started_ms: i64) -> Result<(), Gone> {
+pub async fn write_process(report: &mut MetricsWriter, started_ms: i64) -> Result<(), ScraperGone> {
     let Ok(usage) = env::process::usage() else { return Ok(()) };
     report.one("process_cpu_seconds_total", usage.cpu.as_secs_f64()).await?;
     report.one("process_resident_memory_bytes", usage.resident_bytes).await?;

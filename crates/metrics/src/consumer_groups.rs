@@ -2,19 +2,19 @@
 //! time.
 use std::sync::Arc;
 
-use admin::prometheus_format::Gone;
+use admin::prometheus_format::ScraperGone;
 use coordinator::group::{GroupState, GroupSummary};
 use server::broker::Broker;
 use server::together::breathe;
 
 use crate::lag_time::{LagTimes, PartitionOffset};
-use crate::writer::Report;
+use crate::writer::MetricsWriter;
 
 /// The groups that are coordinated here, as they were when the scrape came to them.
 pub struct GroupMetrics {
-    groups: Vec<Group>,
-    topics: Vec<OfTopic>,
-    partitions: Vec<OfPartition>,
+    groups: Vec<GroupRow>,
+    topics: Vec<GroupTopicRow>,
+    partitions: Vec<GroupPartitionRow>,
     /// The number of committed offsets, whether they are shown one by one or not.
     pub offsets: usize,
 }
@@ -22,7 +22,7 @@ pub struct GroupMetrics {
 /// Most partitions that are kept to be shown one by one.
 const PARTITIONS_MAX: usize = 200_000;
 
-struct Group {
+struct GroupRow {
     id: Arc<str>,
     state: GroupState,
     members: usize,
@@ -31,14 +31,14 @@ struct Group {
     lag_seconds_max: Option<f64>,
 }
 
-struct OfTopic {
+struct GroupTopicRow {
     group: Arc<str>,
     topic: Box<str>,
     offset_sum: i64,
     lag_sum: u64,
 }
 
-struct OfPartition {
+struct GroupPartitionRow {
     /// The index of the group in `groups`.
     group: usize,
     topic: Box<str>,
@@ -54,7 +54,7 @@ struct OfPartition {
 impl GroupMetrics {
     /// Reads the groups of one partition of the offsets topic after the other. If there are too many partitions to
     /// show, only sums are kept.
-    pub async fn read(broker: &Broker, report: &Report, lag_times: &LagTimes) -> GroupMetrics {
+    pub async fn read(broker: &Broker, report: &MetricsWriter, lag_times: &LagTimes) -> GroupMetrics {
         let mut groups = GroupMetrics { groups: vec![], topics: vec![], partitions: vec![], offsets: 0 };
         for shard in broker.groups.shards() {
             for summary in broker.groups.summaries(shard) {
@@ -66,9 +66,9 @@ impl GroupMetrics {
         groups
     }
 
-    fn add(&mut self, broker: &Broker, report: &Report, summary: GroupSummary) {
+    fn add(&mut self, broker: &Broker, report: &MetricsWriter, summary: GroupSummary) {
         let index = self.groups.len();
-        let mut group = Group {
+        let mut group = GroupRow {
             id: summary.group_id.clone(),
             state: summary.state,
             members: summary.members,
@@ -77,9 +77,9 @@ impl GroupMetrics {
             lag_seconds_max: None,
         };
         self.offsets += summary.committed.len();
-        let shows_group = report.wanted.shows_topics(index + 1);
+        let shows_group = report.selection.shows_topics(index + 1);
         let shows_partitions =
-            shows_group && self.offsets <= PARTITIONS_MAX && report.wanted.shows_partitions(self.offsets);
+            shows_group && self.offsets <= PARTITIONS_MAX && report.selection.shows_partitions(self.offsets);
         if !shows_partitions {
             self.partitions = vec![];
         }
@@ -99,7 +99,7 @@ impl GroupMetrics {
                     last.lag_sum += lag.unwrap_or(0);
                 }
                 _ if !shows_group => {}
-                _ => self.topics.push(OfTopic {
+                _ => self.topics.push(GroupTopicRow {
                     group: group.id.clone(),
                     topic: committed.topic.clone(),
                     offset_sum: committed.offset,
@@ -107,7 +107,7 @@ impl GroupMetrics {
                 }),
             }
             if shows_partitions {
-                self.partitions.push(OfPartition {
+                self.partitions.push(GroupPartitionRow {
                     group: index,
                     topic: committed.topic,
                     partition: committed.partition,
@@ -146,20 +146,20 @@ impl GroupMetrics {
     }
 
     /// How many groups, and how many of their partitions, are not shown one by one.
-    pub fn hidden(&self, report: &Report) -> [usize; 2] {
-        let groups = if report.wanted.shows_topics(self.groups.len()) { 0 } else { self.groups.len() };
+    pub fn hidden(&self, report: &MetricsWriter) -> [usize; 2] {
+        let groups = if report.selection.shows_topics(self.groups.len()) { 0 } else { self.groups.len() };
         [groups, self.offsets - self.partitions.len()]
     }
 
-    pub async fn write(&self, report: &mut Report, cluster_id: &str) -> Result<(), Gone> {
+    pub async fn write(&self, report: &mut MetricsWriter, cluster_id: &str) -> Result<(), ScraperGone> {
         self.write_states(report).await?;
-        if report.wanted.shows_topics(self.groups.len()) {
+        if report.selection.shows_topics(self.groups.len()) {
             self.write_sums(report, cluster_id).await?;
         }
         self.write_partitions(report, cluster_id).await
     }
 
-    async fn write_states(&self, report: &mut Report) -> Result<(), Gone> {
+    async fn write_states(&self, report: &mut MetricsWriter) -> Result<(), ScraperGone> {
         let count = |state: GroupState| self.groups.iter().filter(|group| group.state == state).count();
         let name = |what: &str| format!("kafka_coordinator_group_groupmetadatamanager_{what}");
         report.one(&name("numgroups"), self.groups.len()).await?;
@@ -175,13 +175,13 @@ impl GroupMetrics {
         report.one(&name("numoffsets"), self.offsets).await
     }
 
-    async fn write_sums(&self, report: &mut Report, cluster_id: &str) -> Result<(), Gone> {
+    async fn write_sums(&self, report: &mut MetricsWriter, cluster_id: &str) -> Result<(), ScraperGone> {
         report
             .rows("kafka_consumergroup_members", &self.groups, |samples, group| {
                 samples.add(&[("consumergroup", &group.id)], group.members);
             })
             .await?;
-        let of_topic = |row: &OfTopic, value: i64, samples: &mut crate::writer::Samples<'_>| {
+        let of_topic = |row: &GroupTopicRow, value: i64, samples: &mut crate::writer::Samples<'_>| {
             samples.add(&[("consumergroup", &row.group), ("topic", &row.topic)], value);
         };
         report
@@ -194,9 +194,9 @@ impl GroupMetrics {
                 of_topic(row, row.lag_sum as i64, samples);
             })
             .await?;
-        let committed: Vec<&Group> = self.groups_with_offsets().collect();
-        let labels = |group: &'_ Group| [("cluster_name", cluster_id.to_owned()), ("group", group.id.to_string())];
-        let add = |samples: &mut crate::writer::Samples<'_>, group: &Group, value: crate::writer::Number| {
+        let committed: Vec<&GroupRow> = self.groups_with_offsets().collect();
+        let labels = |group: &'_ GroupRow| [("cluster_name", cluster_id.to_owned()), ("group", group.id.to_string())];
+        let add = |samples: &mut crate::writer::Samples<'_>, group: &GroupRow, value: crate::writer::Number| {
             let labels = labels(group);
             samples.add(&[(labels[0].0, &labels[0].1), (labels[1].0, &labels[1].1)], value);
         };
@@ -216,7 +216,7 @@ impl GroupMetrics {
                 samples.add(labels, row.lag_sum);
             })
             .await?;
-        let timed: Vec<(&Group, f64)> =
+        let timed: Vec<(&GroupRow, f64)> =
             self.groups.iter().filter_map(|group| Some((group, group.lag_seconds_max?))).collect();
         report
             .rows("kafka_consumergroup_group_max_lag_seconds", &timed, |samples, (group, seconds)| {
@@ -225,7 +225,7 @@ impl GroupMetrics {
             .await
     }
 
-    fn groups_with_offsets(&self) -> impl Iterator<Item = &Group> {
+    fn groups_with_offsets(&self) -> impl Iterator<Item = &GroupRow> {
         let mut with_offsets = self.topics.iter().map(|row| &row.group).peekable();
         self.groups.iter().filter(move |group| {
             let has_offsets = with_offsets.peek().is_some_and(|with_offsets| Arc::ptr_eq(with_offsets, &group.id));
@@ -234,10 +234,10 @@ impl GroupMetrics {
         })
     }
 
-    async fn write_partitions(&self, report: &mut Report, cluster_id: &str) -> Result<(), Gone> {
-        let lagging: Vec<&OfPartition> = self.partitions.iter().filter(|row| row.lag.is_some()).collect();
-        let timed: Vec<&OfPartition> = lagging.iter().copied().filter(|row| row.lag_seconds.is_some()).collect();
-        let group = |row: &OfPartition| &*self.groups[row.group].id;
+    async fn write_partitions(&self, report: &mut MetricsWriter, cluster_id: &str) -> Result<(), ScraperGone> {
+        let lagging: Vec<&GroupPartitionRow> = self.partitions.iter().filter(|row| row.lag.is_some()).collect();
+        let timed: Vec<&GroupPartitionRow> = lagging.iter().copied().filter(|row| row.lag_seconds.is_some()).collect();
+        let group = |row: &GroupPartitionRow| &*self.groups[row.group].id;
         report
             .rows("kafka_consumergroup_current_offset", &self.partitions, |samples, row| {
                 let labels = &[("consumergroup", group(row)), ("topic", &row.topic), ("partition", &row.number)];
@@ -250,7 +250,7 @@ impl GroupMetrics {
                 samples.add(labels, row.lag.unwrap_or(0));
             })
             .await?;
-        let add = |samples: &mut crate::writer::Samples<'_>, row: &OfPartition, value: crate::writer::Number| {
+        let add = |samples: &mut crate::writer::Samples<'_>, row: &GroupPartitionRow, value: crate::writer::Number| {
             let labels = &[
                 ("cluster_name", cluster_id),
                 ("group", group(row)),

@@ -1,16 +1,16 @@
 //! Writes the metrics of a controller-only node.
 use std::sync::Arc;
 
-use admin::Writing;
-use admin::prometheus_format::Gone;
+use admin::WriteMetrics;
+use admin::prometheus_format::ScraperGone;
 use controller::Handle;
 use env::Clock;
 use quorum::kraft::Quorum;
 
-use crate::cluster::{write_clock, write_decisions, write_process};
-use crate::selection::Wanted;
+use crate::cluster::{write_clock, write_controller, write_process};
+use crate::selection::Selection;
 use crate::source::NodeProbe;
-use crate::writer::Report;
+use crate::writer::MetricsWriter;
 use crate::{certificates, storage_metrics};
 
 pub struct ControllerMetrics {
@@ -22,21 +22,21 @@ pub struct ControllerMetrics {
     pub started_ms: i64,
     pub node: Arc<dyn NodeProbe>,
     /// The metrics that a scrape without query parameters gets.
-    pub usual: Wanted,
+    pub default_selection: Selection,
 }
 
 impl ControllerMetrics {
-    pub fn writing(self: &Arc<Self>, query: &[(String, String)]) -> Result<Writing, String> {
-        let (metrics, wanted) = (self.clone(), self.usual.asked(query)?);
-        Ok(Box::new(move |page| Box::pin(async move { metrics.write(Report::new(page, wanted)).await })))
+    pub fn writing(self: &Arc<Self>, query: &[(String, String)]) -> Result<WriteMetrics, String> {
+        let (metrics, selection) = (self.clone(), self.default_selection.with_query(query)?);
+        Ok(Box::new(move |page| Box::pin(async move { metrics.write(MetricsWriter::new(page, selection)).await })))
     }
 
-    async fn write(&self, mut report: Report) -> Result<(), Gone> {
+    async fn write(&self, mut report: MetricsWriter) -> Result<(), ScraperGone> {
         let version = env!("CARGO_PKG_VERSION");
         report.family("ottla_build_info", |samples| samples.add(&[("version", version)], 1)).await?;
         let labels = &[("cluster_id", &*self.cluster_id), ("node_id", &self.node_id)];
         report.family("ottla_node_info", |samples| samples.add(labels, 1)).await?;
-        write_decisions(&mut report, &self.controller, &self.quorum).await?;
+        write_controller(&mut report, &self.controller, &self.quorum).await?;
         storage_metrics::write_disks(&mut report, &*self.node).await?;
         certificates::write(&mut report, &*self.node).await?;
         write_clock(&mut report, &*self.clock, &*self.node).await?;

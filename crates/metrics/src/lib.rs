@@ -22,5 +22,5 @@ mod writer;
 pub use broker_metrics::BrokerMetrics;
 pub use controller_metrics::ControllerMetrics;
 pub use docs_page::monitoring_page;
-pub use selection::{Detail, Vocabulary, Wanted};
-pub use source::{DiskSample, NodeProbe, Source};
+pub use selection::{Detail, Selection, Vocabulary};
+pub use source::{DiskSample, MetricsSource, NodeProbe};

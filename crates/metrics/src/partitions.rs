@@ -2,17 +2,17 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use admin::prometheus_format::Gone;
+use admin::prometheus_format::ScraperGone;
 use record::BrokerId;
 use replication::in_sync::IsrChanges;
 use replication::traffic::TrafficSums;
 use server::broker::Broker;
 use server::together::breathe;
 
-use crate::writer::{Column, Report, Samples};
+use crate::writer::{Column, MetricsWriter, Samples};
 
 /// One partition, as it was when the scrape came to it.
-pub struct Row {
+pub struct PartitionRow {
     pub topic: Arc<str>,
     /// The partition's index as a text, for labels.
     pub partition: String,
@@ -42,7 +42,7 @@ const LATE_AFTER: Duration = Duration::from_secs(300);
 const ROWS_AT_ONCE: usize = 256;
 
 /// All partitions of the cluster, by topic and index.
-pub async fn rows(broker: &Broker) -> Vec<Row> {
+pub async fn rows(broker: &Broker) -> Vec<PartitionRow> {
     let image = broker.image();
     let late_ms = broker.env.clock.wall_ms() - (broker.transactions.timeout_max() + LATE_AFTER).as_millis() as i64;
     let mut rows = Vec::with_capacity(image.topics.partitions_count());
@@ -52,7 +52,7 @@ pub async fn rows(broker: &Broker) -> Vec<Row> {
             let ends = here.as_ref().and_then(|partition| partition.ends(None).ok());
             let log = here.as_ref().map(|partition| partition.log());
             let (producers, open_since) = log.as_ref().map(|log| log.producers_summary()).unwrap_or_default();
-            let row = Row {
+            let row = PartitionRow {
                 topic: topic.name.clone(),
                 partition: index.to_string(),
                 leader: partition.leader,
@@ -83,16 +83,20 @@ pub async fn rows(broker: &Broker) -> Vec<Row> {
     rows
 }
 
-impl Row {
+impl PartitionRow {
     fn is_under_replicated(&self) -> bool {
         self.in_sync < self.replicas
     }
 }
 
 /// Writes how many partitions are led here, out of sync, offline and so on.
-pub async fn write_sums(report: &mut Report, rows: &[Row], isr_changes: &IsrChanges) -> Result<(), Gone> {
-    let count = |is: &dyn Fn(&Row) -> bool| rows.iter().filter(|row| is(row)).count();
-    let led = |is: &dyn Fn(&Row) -> bool| count(&|row| row.is_led_here && is(row));
+pub async fn write_sums(
+    report: &mut MetricsWriter,
+    rows: &[PartitionRow],
+    isr_changes: &IsrChanges,
+) -> Result<(), ScraperGone> {
+    let count = |is: &dyn Fn(&PartitionRow) -> bool| rows.iter().filter(|row| is(row)).count();
+    let led = |is: &dyn Fn(&PartitionRow) -> bool| count(&|row| row.is_led_here && is(row));
     report.one("kafka_server_replicamanager_leadercount", count(&|row| row.is_led_here)).await?;
     report.one("kafka_server_replicamanager_partitioncount", count(&|row| row.is_here)).await?;
     let under_replicated = led(&|row| row.is_under_replicated());
@@ -121,7 +125,7 @@ pub async fn write_sums(report: &mut Report, rows: &[Row], isr_changes: &IsrChan
     report.one("kafka_server_replicamanager_isrexpands_total", isr_changes.expansions.value()).await
 }
 
-pub async fn write_traffic(report: &mut Report, broker: &Broker) -> Result<(), Gone> {
+pub async fn write_traffic(report: &mut MetricsWriter, broker: &Broker) -> Result<(), ScraperGone> {
     const SUMS: &[Column<TrafficSums, u64>] = &[
         ("kafka_server_brokertopicmetrics_messagesin_total", |sums| sums.messages_in),
         ("kafka_server_brokertopicmetrics_bytesin_total", |sums| sums.bytes_in),
@@ -135,7 +139,7 @@ pub async fn write_traffic(report: &mut Report, broker: &Broker) -> Result<(), G
     ];
     let (topics, all) = broker.replicas.traffic();
     let mut rows: Vec<(Option<Arc<str>>, TrafficSums)> = vec![(None, all)];
-    if report.wanted.shows_topics(topics.len()) {
+    if report.selection.shows_topics(topics.len()) {
         rows.extend(topics.into_iter().map(|(topic, sums)| (Some(topic), sums)));
     }
     for (name, sum) in SUMS {
@@ -149,23 +153,27 @@ pub async fn write_traffic(report: &mut Report, broker: &Broker) -> Result<(), G
     Ok(())
 }
 
-pub async fn write(report: &mut Report, rows: &[Row], cluster_id: &str) -> Result<(), Gone> {
-    let topics: Vec<&[Row]> = rows.chunk_by(|one, other| one.topic == other.topic).collect();
-    if report.wanted.shows_topics(topics.len()) {
+pub async fn write(report: &mut MetricsWriter, rows: &[PartitionRow], cluster_id: &str) -> Result<(), ScraperGone> {
+    let topics: Vec<&[PartitionRow]> = rows.chunk_by(|one, other| one.topic == other.topic).collect();
+    if report.selection.shows_topics(topics.len()) {
         report
             .rows("kafka_topic_partitions", &topics, |samples, rows| {
                 samples.add(&[("topic", &rows[0].topic)], rows.len());
             })
             .await?;
     }
-    if report.wanted.shows_partitions(rows.len()) {
+    if report.selection.shows_partitions(rows.len()) {
         write_partitions(report, rows, cluster_id).await?;
     }
     Ok(())
 }
 
-async fn write_partitions(report: &mut Report, rows: &[Row], cluster_id: &str) -> Result<(), Gone> {
-    let of_each: &[Column<Row, i64>] = &[
+async fn write_partitions(
+    report: &mut MetricsWriter,
+    rows: &[PartitionRow],
+    cluster_id: &str,
+) -> Result<(), ScraperGone> {
+    let of_each: &[Column<PartitionRow, i64>] = &[
         ("kafka_topic_partition_leader", |row| row.leader.map_or(-1, |leader| leader.0.into())),
         ("kafka_topic_partition_leader_is_preferred", |row| row.is_preferred.into()),
         ("kafka_topic_partition_replicas", |row| row.replicas as i64),
@@ -175,22 +183,22 @@ async fn write_partitions(report: &mut Report, rows: &[Row], cluster_id: &str) -
     for (name, value) in of_each {
         report.rows(name, rows, |samples, row| add(samples, row, value(row))).await?;
     }
-    let here: Vec<&Row> = rows.iter().filter(|row| row.is_here).collect();
-    let of_those_here: &[Column<Row, i64>] = &[
+    let here: Vec<&PartitionRow> = rows.iter().filter(|row| row.is_here).collect();
+    let of_those_here: &[Column<PartitionRow, i64>] = &[
         ("kafka_log_log_size", |row| row.size_bytes as i64),
         ("kafka_log_log_numlogsegments", |row| row.segments as i64),
     ];
     for (name, value) in of_those_here {
         report.rows(name, &here, |samples, row| add(samples, row, value(row))).await?;
     }
-    let followed: Vec<&Row> = rows.iter().filter(|row| row.lag.is_some()).collect();
+    let followed: Vec<&PartitionRow> = rows.iter().filter(|row| row.lag.is_some()).collect();
     report
         .rows("kafka_server_fetcherlagmetrics_consumerlag", &followed, |samples, row| {
             add(samples, row, row.lag.unwrap_or(0));
         })
         .await?;
-    let led: Vec<&Row> = rows.iter().filter(|row| row.is_led_here).collect();
-    let of_those_led: &[Column<Row, i64>] = &[
+    let led: Vec<&PartitionRow> = rows.iter().filter(|row| row.is_led_here).collect();
+    let of_those_led: &[Column<PartitionRow, i64>] = &[
         ("kafka_topic_partition_current_offset", |row| row.high_watermark),
         ("kafka_topic_partition_oldest_offset", |row| row.log_start),
         ("kafka_log_log_logstartoffset", |row| row.log_start),
@@ -204,7 +212,7 @@ async fn write_partitions(report: &mut Report, rows: &[Row], cluster_id: &str) -
     for (name, value) in of_those_led {
         report.rows(name, &led, |samples, row| add(samples, row, value(row))).await?;
     }
-    let ends: &[Column<Row, i64>] = &[
+    let ends: &[Column<PartitionRow, i64>] = &[
         ("kafka_partition_latest_offset", |row| row.high_watermark),
         ("kafka_partition_earliest_offset", |row| row.log_start),
     ];
@@ -219,6 +227,6 @@ async fn write_partitions(report: &mut Report, rows: &[Row], cluster_id: &str) -
     Ok(())
 }
 
-fn add(samples: &mut Samples<'_>, row: &Row, value: i64) {
+fn add(samples: &mut Samples<'_>, row: &PartitionRow, value: i64) {
     samples.add(&[("topic", &row.topic), ("partition", &row.partition)], value);
 }

@@ -6,11 +6,11 @@ use std::collections::VecDeque;
 const READINGS_MAX: usize = 5;
 
 #[derive(Debug)]
-pub struct Recent<T> {
+pub struct RecentReadings<T> {
     readings: VecDeque<T>,
 }
 
-impl<T> Recent<T> {
+impl<T> RecentReadings<T> {
     /// `first` is the reading at the start.
     pub fn new(first: T) -> Self {
         Self { readings: VecDeque::from([first]) }
@@ -34,7 +34,7 @@ mod tests {
 
     #[test]
     fn the_oldest_of_five_is_compared_with() {
-        let mut recent = Recent::new(0);
+        let mut recent = RecentReadings::new(0);
         assert_eq!(*recent.oldest(), 0);
         (1..5).for_each(|minute| recent.push(minute));
         assert_eq!(*recent.oldest(), 0);

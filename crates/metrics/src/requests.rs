@@ -1,18 +1,18 @@
 //! Requests, their times, and the connections that bring them.
 use std::time::Duration;
 
-use admin::prometheus_format::Gone;
+use admin::prometheus_format::ScraperGone;
 use protocol::ApiKey;
 use server::api::{FETCH_FOLLOWER, SERVED};
 use server::quotas::{KINDS, QuotaKind, Throttled};
 use server::request_times::{ApiDistributions, PARTS, RequestPhase};
 use tally::Distribution;
 
-use crate::source::{Reading, Source};
-use crate::writer::Report;
+use crate::source::{MetricsSource, Reading};
+use crate::writer::MetricsWriter;
 
 /// The times of one API: those since the start, and those from before the last minutes.
-struct Times {
+struct ApiTimes {
     request: &'static str,
     all: ApiDistributions,
     before: Option<ApiDistributions>,
@@ -23,7 +23,12 @@ const ALL_FETCHES: &str = "Fetch";
 const FETCH_BY_CONSUMER: &str = "FetchConsumer";
 const FETCH_BY_FOLLOWER: &str = "FetchFollower";
 
-pub async fn write(report: &mut Report, source: &Source, now: &Reading, before: &Reading) -> Result<(), Gone> {
+pub async fn write(
+    report: &mut MetricsWriter,
+    source: &MetricsSource,
+    now: &Reading,
+    before: &Reading,
+) -> Result<(), ScraperGone> {
     let times = |request: &'static str, places: &[usize]| {
         let sum = |reading: &Reading| {
             let known = places.iter().filter_map(|place| reading.requests.get(*place)?.clone());
@@ -32,7 +37,7 @@ pub async fn write(report: &mut Report, source: &Source, now: &Reading, before: 
                 sum
             })
         };
-        sum(now).map(|all| Times { request, all, before: sum(before) })
+        sum(now).map(|all| ApiTimes { request, all, before: sum(before) })
     };
     let mut rows = Vec::new();
     for (index, served) in SERVED.iter().enumerate() {
@@ -103,7 +108,7 @@ pub async fn write(report: &mut Report, source: &Source, now: &Reading, before: 
 }
 
 /// Writes the errors of each API. Like Kafka, it counts all fetches together.
-async fn write_errors(report: &mut Report, source: &Source) -> Result<(), Gone> {
+async fn write_errors(report: &mut MetricsWriter, source: &MetricsSource) -> Result<(), ScraperGone> {
     let of_api = |(index, served): (usize, &server::api::Served)| {
         let request = served.key.name();
         source.broker.error_counts.read(index).into_iter().map(move |(error, count)| (request, error.name(), count))
@@ -134,7 +139,7 @@ fn phase_of(part: RequestPhase) -> &'static str {
     }
 }
 
-async fn write_connections(report: &mut Report, source: &Source) -> Result<(), Gone> {
+async fn write_connections(report: &mut MetricsWriter, source: &MetricsSource) -> Result<(), ScraperGone> {
     let listeners = &source.node.listeners();
     report
         .rows("kafka_server_socket_server_metrics_connection_count", listeners, |samples, (listener, counts)| {
@@ -205,7 +210,7 @@ async fn write_connections(report: &mut Report, source: &Source) -> Result<(), G
 }
 
 /// How often clients were throttled, and for how long in all, by the name of the quota.
-fn throttled(source: &Source) -> Vec<(&'static str, u64, Duration)> {
+fn throttled(source: &MetricsSource) -> Vec<(&'static str, u64, Duration)> {
     let sum = |quota, all: &[&Throttled]| {
         let nanos = all.iter().map(|throttled| throttled.nanos.value()).sum();
         (quota, all.iter().map(|throttled| throttled.times.value()).sum(), Duration::from_nanos(nanos))
@@ -229,7 +234,7 @@ fn quota(kind: QuotaKind) -> &'static str {
 }
 
 /// Writes how idle the threads are, if the environment knows.
-async fn write_idle(report: &mut Report, now: &Reading, before: &Reading) -> Result<(), Gone> {
+async fn write_idle(report: &mut MetricsWriter, now: &Reading, before: &Reading) -> Result<(), ScraperGone> {
     let (Some(busy), Some(busy_before)) = (&now.busy, &before.busy) else { return Ok(()) };
     let passed = (now.at - before.at).as_secs_f64() * busy.threads as f64;
     let worked = busy.time.saturating_sub(busy_before.time).as_secs_f64();

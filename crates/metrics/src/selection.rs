@@ -3,7 +3,7 @@
 use crate::metric_family::{Dialect, Family};
 
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub struct Wanted {
+pub struct Selection {
     pub vocabularies: Vec<Vocabulary>,
     pub detail: Detail,
     /// With [`Detail::Auto`]: most topics, groups or partitions that are shown one by one.
@@ -57,27 +57,27 @@ impl Detail {
     }
 }
 
-impl Wanted {
+impl Selection {
     /// The usual choice, changed by a query, which may have `detail` and any number of `dialect`.
-    pub fn asked(&self, query: &[(String, String)]) -> Result<Wanted, String> {
-        let mut wanted = self.clone();
+    pub fn with_query(&self, query: &[(String, String)]) -> Result<Selection, String> {
+        let mut selection = self.clone();
         if query.iter().any(|(name, _)| name == "dialect") {
-            wanted.vocabularies.clear();
+            selection.vocabularies.clear();
         }
         for (name, value) in query {
             match &**name {
                 "dialect" => match Vocabulary::named(value) {
-                    Some(vocabulary) => wanted.vocabularies.push(vocabulary),
+                    Some(vocabulary) => selection.vocabularies.push(vocabulary),
                     None => return Err(unknown("dialect", value, VOCABULARIES)),
                 },
                 "detail" => match Detail::named(value) {
-                    Some(detail) => wanted.detail = detail,
+                    Some(detail) => selection.detail = detail,
                     None => return Err(unknown("detail", value, DETAILS)),
                 },
                 name => return Err(format!("there is no parameter {name}: write dialect or detail")),
             }
         }
-        Ok(wanted)
+        Ok(selection)
     }
 
     /// The names under which a family is written: none, one or two.
@@ -124,30 +124,35 @@ mod tests {
     use super::*;
     use crate::catalog;
 
-    fn usual() -> Wanted {
-        Wanted { vocabularies: vec![Vocabulary::Strimzi], detail: Detail::Auto, shown_max: 10 }
+    fn default_selection() -> Selection {
+        Selection { vocabularies: vec![Vocabulary::Strimzi], detail: Detail::Auto, shown_max: 10 }
     }
 
-    fn asked(query: &[(&str, &str)]) -> Result<Wanted, String> {
+    fn with_query(query: &[(&str, &str)]) -> Result<Selection, String> {
         let query: Vec<_> = query.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
-        usual().asked(&query)
+        default_selection().with_query(&query)
     }
 
     #[test]
     fn a_query_takes_the_place_of_what_is_usual() {
-        assert_eq!(asked(&[]).unwrap(), usual());
-        let both = asked(&[("dialect", "confluent"), ("dialect", "kafka-exporter"), ("detail", "partition")]).unwrap();
+        assert_eq!(with_query(&[]).unwrap(), default_selection());
+        let both =
+            with_query(&[("dialect", "confluent"), ("dialect", "kafka-exporter"), ("detail", "partition")]).unwrap();
         assert_eq!(both.vocabularies, [Vocabulary::Confluent, Vocabulary::KafkaExporter]);
-        assert!(both.shows_partitions(usize::MAX) && usual().shows_partitions(10) && !usual().shows_partitions(11));
-        assert!(asked(&[("dialect", "redpanda")]).unwrap_err().contains("kafka-lag-exporter"));
-        assert!(asked(&[("detail", "all")]).is_err() && asked(&[("details", "topic")]).is_err());
+        assert!(
+            both.shows_partitions(usize::MAX)
+                && default_selection().shows_partitions(10)
+                && !default_selection().shows_partitions(11)
+        );
+        assert!(with_query(&[("dialect", "redpanda")]).unwrap_err().contains("kafka-lag-exporter"));
+        assert!(with_query(&[("detail", "all")]).is_err() && with_query(&[("details", "topic")]).is_err());
     }
 
     #[test]
     fn each_dialect_has_its_names_once() {
         let names = |vocabularies: &[Vocabulary], family: &str| -> Vec<&str> {
-            let wanted = Wanted { vocabularies: vocabularies.to_vec(), ..usual() };
-            wanted.names(catalog::find(family)).collect()
+            let selection = Selection { vocabularies: vocabularies.to_vec(), ..default_selection() };
+            selection.names(catalog::find(family)).collect()
         };
         let (bytes, leaders) =
             ("kafka_server_brokertopicmetrics_bytesin_total", "kafka_server_replicamanager_leadercount");

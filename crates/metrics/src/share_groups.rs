@@ -1,11 +1,11 @@
 //! Share groups: their sessions here, and the records in flight of the partitions that this node leads.
-use admin::prometheus_format::Gone;
+use admin::prometheus_format::ScraperGone;
 use server::broker::Broker;
 use server::share_partitions::Standing;
 
-use crate::writer::{Report, Samples};
+use crate::writer::{MetricsWriter, Samples};
 
-pub async fn write(report: &mut Report, broker: &Broker) -> Result<(), Gone> {
+pub async fn write(report: &mut MetricsWriter, broker: &Broker) -> Result<(), ScraperGone> {
     let (sessions, partitions) = broker.share_sessions.counts();
     report.one("kafka_server_sharesessioncache_sharesessionscount", sessions).await?;
     report.one("kafka_server_sharesessioncache_sharepartitionscount", partitions).await?;
@@ -18,7 +18,7 @@ pub async fn write(report: &mut Report, broker: &Broker) -> Result<(), Gone> {
         })
         .await?;
     let standings = broker.share_partitions.standings();
-    if !report.wanted.shows_partitions(standings.len()) {
+    if !report.selection.shows_partitions(standings.len()) {
         return Ok(());
     }
     let add = |samples: &mut Samples<'_>, standing: &Standing, value: u64| {

@@ -33,7 +33,7 @@ pub struct DiskSample {
 }
 
 /// What the metrics are read from.
-pub struct Source {
+pub struct MetricsSource {
     pub broker: Arc<Broker>,
     pub node: Arc<dyn NodeProbe>,
     pub frame_memory: Arc<FrameMemory>,
@@ -42,7 +42,7 @@ pub struct Source {
     pub started_ms: i64,
 }
 
-impl Source {
+impl MetricsSource {
     /// The log directories that were opened at the start, even if they have failed since.
     pub fn directories(&self) -> Vec<LogDir> {
         self.broker.replicas.directories().opened().cloned().collect()
@@ -66,7 +66,7 @@ pub struct Reading {
 }
 
 impl Reading {
-    pub fn of(source: &Source) -> Reading {
+    pub fn of(source: &MetricsSource) -> Reading {
         let mut syncs = Distribution::NONE;
         source.directories().iter().for_each(|directory| syncs.add(&directory.commit_times().sync));
         let env = &source.broker.env;

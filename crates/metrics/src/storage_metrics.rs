@@ -1,25 +1,30 @@
 //! The log engine: directories, commits, checkpoints, compaction, memory.
-use admin::prometheus_format::Gone;
+use admin::prometheus_format::ScraperGone;
 use metadata::disks::DiskState;
 use storage::{Counters, LogDir};
 
-use crate::source::{NodeProbe, Reading, Source};
-use crate::writer::{Column, Report};
+use crate::source::{MetricsSource, NodeProbe, Reading};
+use crate::writer::{Column, MetricsWriter};
 
 /// A log directory, with its counters as they were read.
-struct Row {
+struct DirectoryRow {
     path: String,
     directory: LogDir,
     counters: Counters,
 }
 
-pub async fn write(report: &mut Report, source: &Source, now: &Reading, before: &Reading) -> Result<(), Gone> {
-    let row = |directory: LogDir| Row {
+pub async fn write(
+    report: &mut MetricsWriter,
+    source: &MetricsSource,
+    now: &Reading,
+    before: &Reading,
+) -> Result<(), ScraperGone> {
+    let row = |directory: LogDir| DirectoryRow {
         path: directory.path().display().to_string(),
         counters: directory.counters(),
         directory,
     };
-    let rows: Vec<Row> = source.directories().into_iter().map(row).collect();
+    let rows: Vec<DirectoryRow> = source.directories().into_iter().map(row).collect();
     let configured = source.broker.replicas.directories();
     report.one("kafka_log_logmanager_offlinelogdirectorycount", configured.offline_count()).await?;
     report
@@ -28,10 +33,10 @@ pub async fn write(report: &mut Report, source: &Source, now: &Reading, before: 
             samples.add(&[("logDirectory", &path)], directory.online().is_none());
         })
         .await?;
-    let lately = now.syncs.since(&before.syncs);
+    let recent = now.syncs.since(&before.syncs);
     report
         .family("kafka_log_logflushstats_logflushrateandtimems", |samples| {
-            samples.summary_ms(&[], &now.syncs, &lately);
+            samples.summary_ms(&[], &now.syncs, &recent);
         })
         .await?;
     report
@@ -51,7 +56,7 @@ pub async fn write(report: &mut Report, source: &Source, now: &Reading, before: 
     write_state(report, source, &rows).await
 }
 
-async fn write_counters(report: &mut Report, rows: &[Row]) -> Result<(), Gone> {
+async fn write_counters(report: &mut MetricsWriter, rows: &[DirectoryRow]) -> Result<(), ScraperGone> {
     let counters: &[Column<Counters, u64>] = &[
         ("ottla_log_appended_batches_total", |counters| counters.appended_batches),
         ("ottla_log_appended_bytes_total", |counters| counters.appended_bytes),
@@ -74,7 +79,7 @@ async fn write_counters(report: &mut Report, rows: &[Row]) -> Result<(), Gone> {
     Ok(())
 }
 
-pub async fn write_disks(report: &mut Report, node: &dyn NodeProbe) -> Result<(), Gone> {
+pub async fn write_disks(report: &mut MetricsWriter, node: &dyn NodeProbe) -> Result<(), ScraperGone> {
     let disks = node.disks();
     report
         .rows("ottla_disk_failing", &disks, |samples, disk| {
@@ -88,7 +93,11 @@ pub async fn write_disks(report: &mut Report, node: &dyn NodeProbe) -> Result<()
         .await
 }
 
-async fn write_state(report: &mut Report, source: &Source, rows: &[Row]) -> Result<(), Gone> {
+async fn write_state(
+    report: &mut MetricsWriter,
+    source: &MetricsSource,
+    rows: &[DirectoryRow],
+) -> Result<(), ScraperGone> {
     let state: &[Column<LogDir, u64>] = &[
         ("ottla_log_tails_max_bytes", |directory| directory.memory_bytes_max() as u64),
         ("ottla_log_faulty_ranges", |directory| directory.faulty_ranges() as u64),
@@ -100,7 +109,7 @@ async fn write_state(report: &mut Report, source: &Source, rows: &[Row]) -> Resu
         report.rows(name, rows, |samples, row| samples.add(&[("directory", &row.path)], value(&row.directory))).await?;
     }
     write_disks(report, &*source.node).await?;
-    let space = |row: &Row| source.broker.env.disk.space(row.directory.path()).ok();
+    let space = |row: &DirectoryRow| source.broker.env.disk.space(row.directory.path()).ok();
     let rows: Vec<_> = rows.iter().filter_map(|row| Some((&row.path, space(row)?))).collect();
     report
         .rows("ottla_log_directory_free_bytes", &rows, |samples, (path, space)| {

@@ -1,11 +1,11 @@
 //! Transactions that are coordinated here: how many are in which state, and whether one takes long.
-use admin::prometheus_format::Gone;
+use admin::prometheus_format::ScraperGone;
 use coordinator::transaction::TransactionState;
 use server::broker::Broker;
 
-use crate::writer::Report;
+use crate::writer::MetricsWriter;
 
-pub async fn write(report: &mut Report, broker: &Broker) -> Result<(), Gone> {
+pub async fn write(report: &mut MetricsWriter, broker: &Broker) -> Result<(), ScraperGone> {
     let mut counts = [0_u64; TransactionState::ALL.len()];
     let mut oldest_ms = None;
     // Transactions in a partition that is still loading are left out.

@@ -1,15 +1,15 @@
 //! Writes families that are wanted and leaves the others out. Knows no metric by name.
 use std::time::Duration;
 
-use admin::prometheus_format::{Gone, Page, Value};
+use admin::prometheus_format::{MetricsPage, ScraperGone, Value};
 use tally::{Distribution, OCTAVES};
 
 use crate::catalog;
-use crate::selection::Wanted;
+use crate::selection::Selection;
 
-pub struct Report {
-    page: Page,
-    pub wanted: Wanted,
+pub struct MetricsWriter {
+    page: MetricsPage,
+    pub selection: Selection,
 }
 
 /// A family, and how its value follows from a row.
@@ -19,7 +19,7 @@ pub type Labels<'l> = &'l [(&'l str, &'l str)];
 
 /// The family that is being written, by one of its names.
 pub struct Samples<'r> {
-    page: &'r mut Page,
+    page: &'r mut MetricsPage,
     name: &'static str,
     /// A histogram has a bound after every so many doublings.
     octaves: u32,
@@ -35,24 +35,24 @@ const _: () = assert!(OCTAVES_LAST < OCTAVES);
 const QUANTILES: &[(f64, &str)] =
     &[(0.5, "0.50"), (0.75, "0.75"), (0.95, "0.95"), (0.98, "0.98"), (0.99, "0.99"), (0.999, "0.999")];
 
-impl Report {
-    pub fn new(page: Page, wanted: Wanted) -> Self {
-        Self { page, wanted }
+impl MetricsWriter {
+    pub fn new(page: MetricsPage, selection: Selection) -> Self {
+        Self { page, selection }
     }
 
     /// Writes the samples of a family, once for each of its names.
-    pub async fn family(&mut self, name: &str, mut write: impl FnMut(&mut Samples<'_>)) -> Result<(), Gone> {
+    pub async fn family(&mut self, name: &str, mut write: impl FnMut(&mut Samples<'_>)) -> Result<(), ScraperGone> {
         let family = catalog::find(name);
-        for name in self.wanted.names(family) {
+        for name in self.selection.names(family) {
             self.page.family(name, family.kind, family.unit, family.help);
             write(&mut Samples { page: &mut self.page, name, octaves: 1 });
-            self.page.turn().await?;
+            self.page.send_if_full().await?;
         }
         Ok(())
     }
 
     /// A family with one sample.
-    pub async fn one(&mut self, name: &str, value: impl Into<Number>) -> Result<(), Gone> {
+    pub async fn one(&mut self, name: &str, value: impl Into<Number>) -> Result<(), ScraperGone> {
         let value = value.into();
         self.family(name, |samples| samples.add(&[], value)).await
     }
@@ -63,22 +63,22 @@ impl Report {
         name: &str,
         rows: &[R],
         mut write: impl FnMut(&mut Samples<'_>, &R),
-    ) -> Result<(), Gone> {
+    ) -> Result<(), ScraperGone> {
         if rows.is_empty() {
             return Ok(());
         }
         let family = catalog::find(name);
-        for name in self.wanted.names(family) {
+        for name in self.selection.names(family) {
             self.page.family(name, family.kind, family.unit, family.help);
             for row in rows {
                 write(&mut Samples { page: &mut self.page, name, octaves: 1 }, row);
-                self.page.turn().await?;
+                self.page.send_if_full().await?;
             }
         }
         Ok(())
     }
 
-    pub async fn end(self) -> Result<(), Gone> {
+    pub async fn end(self) -> Result<(), ScraperGone> {
         self.page.end().await
     }
 }
@@ -113,15 +113,15 @@ impl Samples<'_> {
         self.octaves = 1;
     }
 
-    /// A summary in milliseconds. The quantiles are those of `lately`, count and sum those of `all`.
-    pub fn summary_ms(&mut self, labels: Labels<'_>, all: &Distribution, lately: &Distribution) {
+    /// A summary in milliseconds. The quantiles are those of `recent`, count and sum those of `all`.
+    pub fn summary_ms(&mut self, labels: Labels<'_>, all: &Distribution, recent: &Distribution) {
         let mut with_quantile = labels.to_vec();
         with_quantile.push(("quantile", ""));
         let last = with_quantile.len() - 1;
         for (share, quantile) in QUANTILES {
             with_quantile[last].1 = quantile;
             // Without values a quantile is 0, as in Kafka's beans. NaN would make holes in every graph of a quiet broker.
-            let value = millis(lately.quantile(*share).unwrap_or_default());
+            let value = millis(recent.quantile(*share).unwrap_or_default());
             self.page.sample(self.name, "", &with_quantile, Value::Float(value));
         }
         self.page.sample(self.name, "_count", labels, Value::Unsigned(all.count()));

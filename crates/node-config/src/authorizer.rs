@@ -11,14 +11,14 @@ const STANDARD_AUTHORIZER: &str = "org.apache.kafka.metadata.authorizer.Standard
 
 /// The configuration of the authorizer, if there is one.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
-pub struct AccessConfig {
+pub struct AuthorizerConfig {
     pub allows_without_acls: bool,
     pub super_users: BTreeSet<Principal>,
 }
 
-impl AccessConfig {
+impl AuthorizerConfig {
     /// Returns `None` if everybody may do everything.
-    pub(crate) fn of(settings: &Settings) -> Result<Option<AccessConfig>, Problem> {
+    pub(crate) fn of(settings: &Settings) -> Result<Option<AuthorizerConfig>, Problem> {
         let class = settings.text("authorizer.class.name").unwrap_or_default();
         if ![STANDARD_AUTHORIZER, ""].contains(&class) {
             return Err(Problem {
@@ -35,6 +35,6 @@ impl AccessConfig {
             remedy: "write User:name, separated by semicolons".to_owned(),
         })?;
         let allows_without_acls = settings.boolean("allow.everyone.if.no.acl.found");
-        Ok((class == STANDARD_AUTHORIZER).then_some(AccessConfig { allows_without_acls, super_users }))
+        Ok((class == STANDARD_AUTHORIZER).then_some(AuthorizerConfig { allows_without_acls, super_users }))
     }
 }

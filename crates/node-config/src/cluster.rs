@@ -28,7 +28,7 @@ pub struct ClusterConfig {
     /// `initial.broker.registration.timeout.ms`
     pub registration_max: Duration,
     /// `controlled.shutdown.enable`
-    pub gives_leadership_away: bool,
+    pub controlled_shutdown: bool,
     /// `controller.socket.timeout.ms`
     pub request_timeout: Duration,
     /// `leader.imbalance.check.interval.seconds`; `None`: only on request (`auto.leader.rebalance.enable`).
@@ -85,7 +85,7 @@ impl ClusterConfig {
             heartbeat_interval: ms("broker.heartbeat.interval.ms"),
             session_max: ms("broker.session.timeout.ms"),
             registration_max: ms("initial.broker.registration.timeout.ms"),
-            gives_leadership_away: settings.boolean("controlled.shutdown.enable"),
+            controlled_shutdown: settings.boolean("controlled.shutdown.enable"),
             request_timeout: ms("controller.socket.timeout.ms"),
             rebalance_interval: settings
                 .boolean("auto.leader.rebalance.enable")

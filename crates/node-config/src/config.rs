@@ -6,17 +6,17 @@ use std::time::Duration;
 
 use oauth::Proxies;
 
-use crate::authorizer::AccessConfig;
+use crate::authorizer::AuthorizerConfig;
 use crate::cluster::ClusterConfig;
 use crate::default_profiles::Profile;
 use crate::errors::Problem;
 use crate::http_listener::{HttpListener, http};
-use crate::listener_security::{ListenerSecurity, OwnLogin, TO_CONTROLLERS};
+use crate::listener_security::{ListenerSecurity, OutboundSecurity, TO_CONTROLLERS};
 use crate::listener_warnings;
 use crate::listeners::{Endpoint, Listener, Listeners, SecurityProtocol};
-use crate::settings::{Settings, log_dirs, node_id, once_each};
+use crate::settings::{Settings, log_dirs, node_id, without_duplicates};
 use crate::sources::Sources;
-use crate::validation::{cautions, contradictions};
+use crate::validation::{contradictions, warnings};
 
 /// A shorter `ottla.replica.stall.timeout.ms` counts as this one, since disks and followers are checked eight times within it.
 const STALL_TIMEOUT_MIN: Duration = Duration::from_millis(100);
@@ -44,13 +44,13 @@ pub struct Config {
     pub controller_advertised: Vec<Endpoint>,
     /// The security of each listener by its name, also of those for controllers.
     pub security: BTreeMap<String, ListenerSecurity>,
-    pub login_to_brokers: OwnLogin,
-    pub login_to_controllers: OwnLogin,
+    pub to_brokers_security: OutboundSecurity,
+    pub to_controllers_security: OutboundSecurity,
     /// The HTTP proxies on the way to OAuth providers.
     pub proxies: Proxies,
     pub cluster: ClusterConfig,
     /// `None`: everybody may do everything.
-    pub access: Option<AccessConfig>,
+    pub access: Option<AuthorizerConfig>,
     pub audit_log: Option<PathBuf>,
     pub replication: ReplicationConfig,
     pub http: Option<HttpListener>,
@@ -156,21 +156,21 @@ pub(crate) fn config(sources: &Sources<'_>, settings: Settings) -> Result<Config
     let mut problems = Vec::new();
     let listeners = Listeners::of(&settings).map_err(|problem| problems.push(problem)).ok();
     let http = http(&settings).map_err(|problem| problems.push(problem)).ok();
-    let access = AccessConfig::of(&settings).map_err(|problem| problems.push(problem)).ok();
+    let access = AuthorizerConfig::of(&settings).map_err(|problem| problems.push(problem)).ok();
     problems.extend(contradictions(&settings));
     let (Some(listeners), Some(http), Some(access), true) = (listeners, http, access, problems.is_empty()) else {
         return Err(problems);
     };
     let cluster = ClusterConfig::of(&settings, node_id(&settings), &listeners)?;
-    let Secured { security, login_to_brokers, login_to_controllers } =
-        Secured::of(&settings, &listeners, cluster.is_alone(node_id(&settings)))?;
+    let SecurityConfigs { security, to_brokers_security, to_controllers_security } =
+        SecurityConfigs::of(&settings, &listeners, cluster.is_alone(node_id(&settings)))?;
     let Listeners { listeners, advertised, inter_broker, controllers, controllers_advertised, .. } = listeners;
     let warn = |listener: &Listener| listener_warnings::warnings(listener, &security[&listener.name], access.as_ref());
     let mut notes: Vec<String> = listeners.iter().chain(&controllers).flat_map(warn).collect();
     // Without a listener for controllers and brokers no other broker can join.
     let stays_alone = cluster.is_alone(node_id(&settings)) && controllers.is_empty();
-    notes.extend(cautions(&settings, stays_alone));
-    notes.extend(strange_listeners(&settings, &listeners, &cluster.controller_listeners));
+    notes.extend(warnings(&settings, stays_alone));
+    notes.extend(unknown_listener_warnings(&settings, &listeners, &cluster.controller_listeners));
     if !stays_alone && access.as_ref().is_some_and(|access| access.super_users.is_empty()) {
         let why = "other nodes need it before any access control entry is known, and will be refused";
         notes.push(format!("super.users is empty: {why}"));
@@ -190,7 +190,7 @@ pub(crate) fn config(sources: &Sources<'_>, settings: Settings) -> Result<Config
         node_id: node_id(set),
         rack: set.some_text("broker.rack").map(str::to_owned),
         cluster_id: set.some_text("ottla.cluster.id").map(str::to_owned),
-        log_dirs: once_each(log_dirs(set)).into_iter().map(PathBuf::from).collect(),
+        log_dirs: without_duplicates(log_dirs(set)).into_iter().map(PathBuf::from).collect(),
         metadata_log_dir: set.some_text("metadata.log.dir").map(PathBuf::from),
         log_dir_failure_timeout: ms("log.dir.failure.timeout.ms"),
         listeners,
@@ -199,8 +199,8 @@ pub(crate) fn config(sources: &Sources<'_>, settings: Settings) -> Result<Config
         controller_listeners: controllers,
         controller_advertised: controllers_advertised,
         security,
-        login_to_brokers,
-        login_to_controllers,
+        to_brokers_security,
+        to_controllers_security,
         proxies: Proxies::of(sources.variables),
         cluster,
         access,
@@ -272,13 +272,13 @@ pub(crate) fn config(sources: &Sources<'_>, settings: Settings) -> Result<Config
 }
 
 /// How clients log in to each listener, and how this node logs in to others.
-struct Secured {
+struct SecurityConfigs {
     security: BTreeMap<String, ListenerSecurity>,
-    login_to_brokers: OwnLogin,
-    login_to_controllers: OwnLogin,
+    to_brokers_security: OutboundSecurity,
+    to_controllers_security: OutboundSecurity,
 }
 
-impl Secured {
+impl SecurityConfigs {
     /// A node that is alone needs no login of its own. If it has a listener for controllers, brokers may join it, and so it
     /// uses a login that is configured. No fault of that login stops its start.
     fn of(settings: &Settings, listeners: &Listeners, is_alone: bool) -> Result<Self, Vec<Problem>> {
@@ -298,21 +298,21 @@ impl Secured {
         }
         let mut own = |spoken: Option<(&str, SecurityProtocol)>, mechanism_key| match spoken {
             Some((name, protocol)) if !is_alone => {
-                let login = OwnLogin::of(settings, name, protocol, mechanism_key);
+                let login = OutboundSecurity::of(settings, name, protocol, mechanism_key);
                 login.map_err(|problem| problems.push(problem)).unwrap_or_default()
             }
             Some((name, protocol)) if !listeners.controllers.is_empty() && name == listeners.inter_broker => {
-                OwnLogin::of(settings, name, protocol, mechanism_key).unwrap_or_default()
+                OutboundSecurity::of(settings, name, protocol, mechanism_key).unwrap_or_default()
             }
-            _ => OwnLogin::default(),
+            _ => OutboundSecurity::default(),
         };
         let inter_broker = listeners.listeners.iter().find(|listener| listener.name == listeners.inter_broker);
         let inter_broker = inter_broker.map(|listener| (listener.name.as_str(), listener.protocol));
-        let login_to_brokers = own(inter_broker, "sasl.mechanism.inter.broker.protocol");
+        let to_brokers_security = own(inter_broker, "sasl.mechanism.inter.broker.protocol");
         let to_controllers = listeners.to_controllers.as_ref().map(|(name, protocol)| (name.as_str(), *protocol));
-        let login_to_controllers = own(to_controllers, TO_CONTROLLERS);
+        let to_controllers_security = own(to_controllers, TO_CONTROLLERS);
         match problems.is_empty() {
-            true => Ok(Self { security, login_to_brokers, login_to_controllers }),
+            true => Ok(Self { security, to_brokers_security, to_controllers_security }),
             false => Err(problems),
         }
     }
@@ -320,13 +320,13 @@ impl Secured {
 
 /// Names the settings of listeners that this node does not have. A mere broker has settings for the controllers'
 /// listener, too: they say how it connects to the controllers.
-fn strange_listeners(settings: &Settings, listeners: &[Listener], of_controllers: &[String]) -> Vec<String> {
+fn unknown_listener_warnings(settings: &Settings, listeners: &[Listener], of_controllers: &[String]) -> Vec<String> {
     let names = listeners.iter().map(|listener| &listener.name).chain(of_controllers);
     let known: Vec<String> = names.map(|name| name.to_lowercase()).collect();
     let is_there =
         |name: &str| configs::of_listener(name).is_some_and(|(listener, _)| known.iter().any(|one| one == listener));
-    let strange = settings.of_listeners().filter(|(name, ..)| !is_there(name));
-    strange
+    let unknown = settings.of_listeners().filter(|(name, ..)| !is_there(name));
+    unknown
         .map(|(name, _, source)| format!("{}: {name} has no effect: there is no such listener", settings.place(source)))
         .collect()
 }

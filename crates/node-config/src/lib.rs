@@ -27,7 +27,7 @@ mod voters;
 #[cfg(test)]
 mod tests;
 
-pub use authorizer::AccessConfig;
+pub use authorizer::AuthorizerConfig;
 pub use cluster::{ClusterConfig, QuorumConfig};
 pub use config::{
     Config, FetchConfig, LogConfig, NetworkConfig, OffsetsConfig, QuotaConfig, ReplicationConfig, TopicDefaults,
@@ -36,7 +36,7 @@ pub use default_profiles::{DEVIATIONS, Deviation, Profile};
 pub use docs_page::configuration_page;
 pub use errors::{ConfigErrors, Problem};
 pub use http_listener::HttpListener;
-pub use listener_security::{ListenerSecurity, OwnCredentials, OwnLogin, SaslConfig, TokenConfig};
+pub use listener_security::{ListenerSecurity, OutboundCredentials, OutboundSecurity, SaslConfig, TokenConfig};
 pub use listeners::{Endpoint, Listener, SecurityProtocol};
 pub use per_ip_overrides::per_ip_overrides;
 pub use settings::{Setting, Settings, Source};

@@ -60,14 +60,14 @@ pub struct TokenConfig {
 
 /// How this node comes to others through their listener of the same name.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct OwnLogin {
+pub struct OutboundSecurity {
     pub listener: String,
     pub tls: Option<TlsSettings>,
-    pub sasl: Option<OwnCredentials>,
+    pub sasl: Option<OutboundCredentials>,
 }
 
 #[derive(Clone, Debug, PartialEq)]
-pub enum OwnCredentials {
+pub enum OutboundCredentials {
     Password {
         mechanism: Mechanism,
         user: String,
@@ -92,12 +92,12 @@ impl SecurityProtocol {
 }
 
 /// The values that count for one listener.
-struct Values<'s> {
+struct ListenerValues<'s> {
     settings: &'s Settings,
     listener: String,
 }
 
-impl<'s> Values<'s> {
+impl<'s> ListenerValues<'s> {
     fn new(settings: &'s Settings, listener: &str) -> Self {
         Self { settings, listener: listener.to_lowercase() }
     }
@@ -174,7 +174,7 @@ fn module_name(mechanism: Mechanism) -> &'static str {
 
 impl ListenerSecurity {
     pub(crate) fn of(settings: &Settings, listener: &Listener) -> Result<Self, Problem> {
-        let values = Values::new(settings, &listener.name);
+        let values = ListenerValues::new(settings, &listener.name);
         let tls = match listener.protocol.has_tls() {
             true => Some(served_tls(&values, listener.protocol).map_err(|wrong| values.problem(wrong))?),
             false => None,
@@ -188,7 +188,7 @@ impl ListenerSecurity {
     }
 }
 
-fn served_tls(values: &Values<'_>, protocol: SecurityProtocol) -> Result<TlsSettings, WrongValue> {
+fn served_tls(values: &ListenerValues<'_>, protocol: SecurityProtocol) -> Result<TlsSettings, WrongValue> {
     let settings = values.tls()?;
     if settings.keystore.is_none() {
         let rule = "must be set, as the listener speaks TLS".to_owned();
@@ -205,7 +205,7 @@ fn served_tls(values: &Values<'_>, protocol: SecurityProtocol) -> Result<TlsSett
 }
 
 impl SaslConfig {
-    fn of(values: &Values<'_>) -> Result<Self, Problem> {
+    fn of(values: &ListenerValues<'_>) -> Result<Self, Problem> {
         let settings = values.settings;
         let mechanisms = mechanisms(values)?;
         let mut plain_users = BTreeMap::new();
@@ -244,7 +244,7 @@ impl SaslConfig {
     }
 }
 
-fn mechanisms(values: &Values<'_>) -> Result<Vec<Mechanism>, Problem> {
+fn mechanisms(values: &ListenerValues<'_>) -> Result<Vec<Mechanism>, Problem> {
     let key = "sasl.enabled.mechanisms";
     let mut mechanisms = Vec::new();
     for name in values.of(key).unwrap_or_default().split(',').map(str::trim).filter(|name| !name.is_empty()) {
@@ -266,7 +266,7 @@ fn mechanisms(values: &Values<'_>) -> Result<Vec<Mechanism>, Problem> {
 }
 
 impl TokenConfig {
-    fn of(values: &Values<'_>, login: Option<&Login>) -> Result<Self, WrongValue> {
+    fn of(values: &ListenerValues<'_>, login: Option<&Login>) -> Result<Self, WrongValue> {
         let mechanism = Mechanism::OAuthBearer;
         let required = |key: &'static str, what: &str| match values.of_mechanism(mechanism, key) {
             Some(value) => Ok(value.to_owned()),
@@ -304,7 +304,7 @@ impl TokenConfig {
     }
 }
 
-impl OwnLogin {
+impl OutboundSecurity {
     /// `mechanism_key` says by which mechanism nodes log in there.
     pub(crate) fn of(
         settings: &Settings,
@@ -312,7 +312,7 @@ impl OwnLogin {
         protocol: SecurityProtocol,
         mechanism_key: &'static str,
     ) -> Result<Self, Problem> {
-        let values = Values::new(settings, listener);
+        let values = ListenerValues::new(settings, listener);
         let tls = match protocol.has_tls() {
             true => Some(values.tls().map_err(|wrong| values.problem(wrong))?),
             false => None,
@@ -350,12 +350,12 @@ impl OwnLogin {
             // Only clients of Kafka have some of the keys that are asked for.
             let value =
                 |key: &str| broker_key(key).and_then(|_| values.of_mechanism(mechanism, key)).map(str::to_owned);
-            OwnCredentials::Token(TokenSettings::read(&value, &login).map_err(|wrong| values.problem(wrong))?)
+            OutboundCredentials::Token(TokenSettings::read(&value, &login).map_err(|wrong| values.problem(wrong))?)
         } else {
             let rule = "must have a username and a password: with them this node logs in to others";
             let own = login.as_ref().and_then(Login::own);
             let (user, password) = own.ok_or_else(|| missing(rule, " username=\"...\" password=\"...\""))?;
-            OwnCredentials::Password { mechanism, user: user.to_owned(), password: password.clone() }
+            OutboundCredentials::Password { mechanism, user: user.to_owned(), password: password.clone() }
         };
         Ok(Self { listener: listener.to_owned(), tls, sasl: Some(own) })
     }

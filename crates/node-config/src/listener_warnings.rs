@@ -5,11 +5,11 @@ use std::net::IpAddr;
 use env::tls::ClientAuth;
 use security::Principal;
 
-use crate::authorizer::AccessConfig;
+use crate::authorizer::AuthorizerConfig;
 use crate::listener_security::ListenerSecurity;
 use crate::listeners::Listener;
 
-pub fn warnings(listener: &Listener, security: &ListenerSecurity, access: Option<&AccessConfig>) -> Vec<String> {
+pub fn warnings(listener: &Listener, security: &ListenerSecurity, access: Option<&AuthorizerConfig>) -> Vec<String> {
     let name = &listener.name;
     let mut warnings = Vec::from_iter(without_authentication(listener, security, access));
     if let Some(tokens) = security.sasl.as_ref().and_then(|sasl| sasl.tokens.as_ref()) {
@@ -27,7 +27,7 @@ pub fn warnings(listener: &Listener, security: &ListenerSecurity, access: Option
 fn without_authentication(
     listener: &Listener,
     security: &ListenerSecurity,
-    access: Option<&AccessConfig>,
+    access: Option<&AuthorizerConfig>,
 ) -> Option<String> {
     let Listener { name, host, port, .. } = listener;
     let needs_certificate = security.tls.as_ref().is_some_and(|tls| tls.client_auth == ClientAuth::Required);

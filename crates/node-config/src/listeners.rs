@@ -30,7 +30,7 @@ pub struct Endpoint {
 }
 
 /// The name of a listener of other nodes, and its protocol.
-pub(crate) type Spoken = (String, SecurityProtocol);
+pub(crate) type NamedProtocol = (String, SecurityProtocol);
 
 /// The protocol of a listener.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -75,7 +75,7 @@ pub(crate) struct Listeners {
     /// `controller.listener.names`, in upper case.
     pub controller_names: Vec<String>,
     /// The listener at which this node reaches the controllers: the first of `controller_names`.
-    pub to_controllers: Option<Spoken>,
+    pub to_controllers: Option<NamedProtocol>,
 }
 
 /// Hosts that stand for this machine in an address.

@@ -6,7 +6,7 @@ use crate::config::{self, Config};
 use crate::default_profiles::Profile;
 use crate::errors::ConfigErrors;
 use crate::settings::Settings;
-use crate::sources::{Given, Sources};
+use crate::sources::{SourceFindings, Sources};
 use crate::{docker_secrets, jaas_file, java_classes};
 
 impl Config {
@@ -20,7 +20,7 @@ impl Config {
     pub fn load_from(sources: &Sources<'_>, disk: Option<&dyn Disk>) -> Result<Config, ConfigErrors> {
         let host = Host { disk, variables: sources.variables };
         let mut settings = Settings::defaults(sources.file.map_or("", |(name, _)| name));
-        let Given { mut problems, mut notes, .. } = Given::gather(sources, host, &mut settings);
+        let SourceFindings { mut problems, mut notes, .. } = SourceFindings::gather(sources, host, &mut settings);
         problems.extend(java_classes::refused(&settings));
         if !problems.is_empty() {
             return Err(ConfigErrors { problems });

@@ -202,7 +202,7 @@ pub(crate) fn log_dirs(settings: &Settings) -> Vec<&str> {
 }
 
 /// Removes repeated elements of a list. Kafka does so with a warning.
-pub(crate) fn once_each(dirs: Vec<&str>) -> Vec<&str> {
+pub(crate) fn without_duplicates(dirs: Vec<&str>) -> Vec<&str> {
     let is_first = |(index, dir): &(usize, &&str)| !dirs[..*index].contains(*dir);
     dirs.iter().enumerate().filter(is_first).map(|(_, dir)| *dir).collect()
 }

@@ -26,7 +26,7 @@ pub struct Sources<'a> {
 
 /// The problems and warnings about the values that were set.
 #[derive(Default)]
-pub(crate) struct Given {
+pub(crate) struct SourceFindings {
     pub problems: Vec<Problem>,
     pub notes: Vec<String>,
     without_effect: Vec<(&'static str, &'static str)>,
@@ -39,10 +39,10 @@ struct Entry {
     source: Source,
 }
 
-impl Given {
+impl SourceFindings {
     /// Puts all sources, one over the other, into `settings`.
-    pub fn gather(sources: &Sources<'_>, host: Host<'_>, settings: &mut Settings) -> Given {
-        let mut given = Given::default();
+    pub fn gather(sources: &Sources<'_>, host: Host<'_>, settings: &mut Settings) -> SourceFindings {
+        let mut given = SourceFindings::default();
         if sources.profile == Profile::Dev {
             for (name, value) in sources.profile.values() {
                 settings.set(name, value.to_owned(), Source::Profile);

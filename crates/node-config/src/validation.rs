@@ -4,7 +4,7 @@ use std::path::Path;
 use crate::errors::Problem;
 use crate::http_listener::{HttpListener, http};
 use crate::per_ip_overrides::per_ip_overrides;
-use crate::settings::{Settings, log_dirs, once_each};
+use crate::settings::{Settings, log_dirs, without_duplicates};
 
 /// The default of each config of share groups, with the keys of its least and its greatest value.
 pub const SHARE_GROUP_BOUNDS: [[&str; 3]; 3] = [
@@ -48,9 +48,9 @@ pub(crate) fn contradictions(settings: &Settings) -> Vec<Problem> {
         check(false, "log.dirs", &rule, "give each log directory a place of its own");
     }
     let cordoned = settings.list("cordoned.log.dirs");
-    let strange = cordoned.iter().find(|path| **path != "*" && !log_dirs(settings).contains(*path));
-    if let Some(strange) = strange {
-        let rule = format!("must name log directories, and {strange} is none of log.dirs");
+    let unknown = cordoned.iter().find(|path| **path != "*" && !log_dirs(settings).contains(*path));
+    if let Some(unknown) = unknown {
+        let rule = format!("must name log directories, and {unknown} is none of log.dirs");
         check(false, "cordoned.log.dirs", &rule, "write it as in log.dirs, or take it out");
     }
     check(
@@ -134,7 +134,7 @@ pub(crate) fn contradictions(settings: &Settings) -> Vec<Problem> {
 }
 
 /// Finds settings that are valid and will surprise.
-pub(crate) fn cautions(settings: &Settings, stays_alone: bool) -> Vec<String> {
+pub(crate) fn warnings(settings: &Settings, stays_alone: bool) -> Vec<String> {
     let mut notes = Vec::new();
     let factor = settings.number("offsets.topic.replication.factor");
     if factor > 1 && stays_alone {
@@ -156,7 +156,7 @@ pub(crate) fn cautions(settings: &Settings, stays_alone: bool) -> Vec<String> {
         notes.push(format!("sasl.jaas.config has no effect on a server, as in Kafka; write {form}"));
     }
     let dirs = log_dirs(settings);
-    if once_each(dirs.clone()).len() < dirs.len() {
+    if without_duplicates(dirs.clone()).len() < dirs.len() {
         notes.push("log.dirs names a directory more than once; it is taken once".to_owned());
     }
     if let Some(dir) = dirs.into_iter().find(|dir| *dir == "/tmp" || dir.starts_with("/tmp/")) {

@@ -23,9 +23,9 @@ use server::transactions::{self, Transactions};
 use storage::LogDirs;
 
 use crate::cluster::cluster_metadata::ClusterMetadata;
-use crate::cluster::controller_requests::ControllerLink;
+use crate::cluster::controller_requests::AlterPartitionSender;
 use crate::settings::component_settings;
-use crate::shared_server::Beginning;
+use crate::shared_server::SharedServer;
 
 /// Choices of simulations alone: sizes of the log engine with which a short run sees everything, and a bug to be found.
 #[derive(Default)]
@@ -36,8 +36,8 @@ pub struct Tuning {
 }
 
 #[cfg_attr(not(feature = "mutants"), allow(unused_variables))]
-pub(crate) fn build_broker(shared: &Beginning, cluster_id: String, logs: &LogDirs, tuning: &Tuning) -> Arc<Broker> {
-    let Beginning { env, memory, to_brokers: to_others, reception, to_controller, .. } = shared;
+pub(crate) fn build_broker(shared: &SharedServer, cluster_id: String, logs: &LogDirs, tuning: &Tuning) -> Arc<Broker> {
+    let SharedServer { env, memory, to_brokers: to_others, socket_server, to_controller, .. } = shared;
     let ClusterMetadata { quorum, controller, doubts, links, .. } = &shared.metadata;
     let (config, node_id) = (shared.config(), BrokerId(shared.config().node_id));
     #[cfg_attr(not(feature = "mutants"), allow(unused_mut))]
@@ -106,7 +106,7 @@ pub(crate) fn build_broker(shared: &Beginning, cluster_id: String, logs: &LogDir
     };
     let transactions = Transactions::new(around, component_settings::transaction_config(config));
     let telemetry = Arc::new(Telemetry::new(config.network.telemetry_bytes_max));
-    replicas.start(Arc::new(ControllerLink::new(to_controller.clone())));
+    replicas.start(Arc::new(AlterPartitionSender::new(to_controller.clone())));
 
     Arc::new(Broker {
         env: env.clone(),
@@ -115,8 +115,8 @@ pub(crate) fn build_broker(shared: &Beginning, cluster_id: String, logs: &LogDir
         controller: controller.clone(),
         to_controller: to_controller.clone(),
         quorum: quorum.clone(),
-        authorizer: reception.authorizer.clone(),
-        audit: reception.audit.clone(),
+        authorizer: socket_server.authorizer.clone(),
+        audit: socket_server.audit.clone(),
         latest_offsets: LatestOffsets {
             node_id,
             controller: controller.clone(),
@@ -132,9 +132,9 @@ pub(crate) fn build_broker(shared: &Beginning, cluster_id: String, logs: &LogDir
         share_persister,
         transactions,
         fetch_sessions: FetchSessions::new(config.fetch.session_slots),
-        answer_memory: AnswerMemory::new(memory.answers_bytes),
-        loggers: reception.loggers.clone(),
-        quotas: reception.quotas.clone(),
+        answer_memory: AnswerMemory::new(memory.responses_bytes),
+        loggers: socket_server.loggers.clone(),
+        quotas: socket_server.quotas.clone(),
         telemetry,
         auto_creation: AutoCreation::default(),
         doubts: doubts.clone(),

@@ -14,33 +14,33 @@ use storage::Identity;
 use crate::cluster_time::clock::ClusterClock;
 use crate::disks::log_dirs::{self, MetadataDir};
 use crate::health::ControllerStatus;
-use crate::listeners::socket_server::Reception;
+use crate::listeners::socket_server::SocketServer;
 use crate::node::Resources;
 use crate::services::Services;
 use crate::settings::component_settings;
-use crate::settings::memory_budget::Memory;
-use crate::shared_server::Beginning;
+use crate::settings::memory_budget::MemoryBudget;
+use crate::shared_server::SharedServer;
 use crate::start_error::StartError;
 
-/// A running controller. Dropping it stops nothing: [`MereController::stop`] does.
-pub struct MereController {
+/// A running controller. Dropping it stops nothing: [`ControllerOnlyNode::stop`] does.
+pub struct ControllerOnlyNode {
     /// Keeps other processes out of the directory.
     _lock: Box<dyn Lock>,
     controller: Handle,
     services: Services,
-    reception: Arc<Reception>,
+    socket_server: Arc<SocketServer>,
     addresses: Vec<(String, SocketAddr)>,
     http: Option<SocketAddr>,
     cluster_id: String,
 }
 
-impl MereController {
-    pub async fn start(env: Env, config: &Config, resources: Resources) -> Result<MereController, StartError> {
+impl ControllerOnlyNode {
+    pub async fn start(env: Env, config: &Config, resources: Resources) -> Result<ControllerOnlyNode, StartError> {
         let (env, clock) = ClusterClock::install(env);
-        let memory = Memory::of(config, resources.memory_bytes);
+        let memory = MemoryBudget::of(config, resources.memory_bytes);
         let config = &memory.fit(config);
         let place = MetadataDir::find(&env, config).await?;
-        let shared = Beginning::of(&env, clock, config, &place, &memory).await?;
+        let shared = SharedServer::start(&env, clock, config, &place, &memory).await?;
         let metadata = &shared.metadata;
         let controller = metadata.controller.clone();
         let claimed = async {
@@ -67,12 +67,12 @@ impl MereController {
             node_id: config.node_id.to_string(),
             started_ms: env.clock.wall_ms(),
             node: monitors.clone(),
-            usual: component_settings::metrics(config),
+            default_selection: component_settings::metrics(config),
         });
-        let Beginning { reception, pages, addresses, .. } = shared;
-        pages.show(Arc::new(ControllerStatus { metrics, monitors }));
-        let http = pages.address();
-        Ok(MereController { _lock, controller, services, reception, addresses, http, cluster_id })
+        let SharedServer { socket_server, http_endpoints, addresses, .. } = shared;
+        http_endpoints.show(Arc::new(ControllerStatus { metrics, monitors }));
+        let http = http_endpoints.address();
+        Ok(ControllerOnlyNode { _lock, controller, services, socket_server, addresses, http, cluster_id })
     }
 
     /// Listener name and address of each socket.
@@ -89,7 +89,7 @@ impl MereController {
     }
 
     pub fn loggers(&self) -> &Loggers {
-        &self.reception.loggers
+        &self.socket_server.loggers
     }
 
     /// Waits until the controller cannot go on, because its log has failed.
@@ -101,6 +101,6 @@ impl MereController {
     pub async fn stop(self) {
         self.services.stop();
         self.controller.close().await;
-        self.reception.of_controllers.closing.close();
+        self.socket_server.of_controllers.closing.close();
     }
 }

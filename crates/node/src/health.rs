@@ -2,7 +2,7 @@
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 
-use admin::{Health, Status, Writing};
+use admin::{Health, Status, WriteMetrics};
 use client::Links;
 use env::tls::CertificateLifetime;
 use env::{Clock, Env, Listening};
@@ -15,15 +15,15 @@ use server::admission::ListenerCounts;
 use storage::LogDir;
 
 use crate::auth::certificates::Certificates;
-use crate::cluster::broker_lifecycle::Lifecycle;
-use crate::cluster::cluster_metadata::{ClusterMetadata, Missing};
+use crate::cluster::broker_lifecycle::BrokerLifecycle;
+use crate::cluster::cluster_metadata::{AwaitedNodes, ClusterMetadata};
 use crate::cluster_time::clock;
 use crate::disks::disk_monitor::{DiskHealth, DiskStatus};
 use crate::listeners::client_listeners::ListenerStatus;
 use crate::start_error::StartError;
 
 /// The pages that HTTP serves from the beginning of a start. They show that the process lives, and what it waits for.
-pub(crate) struct Pages {
+pub(crate) struct HttpEndpoints {
     address: Option<SocketAddr>,
     status: Arc<StartingStatus>,
 }
@@ -33,19 +33,19 @@ struct StartingStatus {
     clock: Arc<dyn Clock>,
     quorum: Quorum,
     links: Links,
-    lifecycle: OnceLock<Arc<Lifecycle>>,
+    lifecycle: OnceLock<Arc<BrokerLifecycle>>,
     started: OnceLock<Arc<dyn Status>>,
     unsupported_classes: Option<String>,
 }
 
-impl Pages {
+impl HttpEndpoints {
     /// The address of the HTTP listener, if the configuration has one.
     pub fn address(&self) -> Option<SocketAddr> {
         self.address
     }
 
     /// From now on the pages say why no controller accepts the starting broker.
-    pub fn follow(&self, lifecycle: Arc<Lifecycle>) {
+    pub fn follow(&self, lifecycle: Arc<BrokerLifecycle>) {
         drop(self.status.lifecycle.set(lifecycle));
     }
 
@@ -69,12 +69,12 @@ impl Status for StartingStatus {
                 Some(problem) => format!("the node is starting; {problem}"),
                 None => "the node is starting".to_owned(),
             },
-            None => format!("the node waits for its cluster: {}", Missing(self.quorum.waiting())),
+            None => format!("the node waits for its cluster: {}", AwaitedNodes(self.quorum.waiting())),
         };
         with_notice(Health { live: true, not_ready: Some(waits), notice: None, out_of_sync: None }, of_links)
     }
 
-    fn metrics(self: Arc<Self>, query: &[(String, String)]) -> Result<Writing, String> {
+    fn metrics(self: Arc<Self>, query: &[(String, String)]) -> Result<WriteMetrics, String> {
         match self.started.get() {
             Some(started) => started.clone().metrics(query),
             None => Err("the node is starting, and has no metrics yet".to_owned()),
@@ -92,7 +92,7 @@ fn with_notice(mut health: Health, notice: Option<String>) -> Health {
 }
 
 /// Binds the HTTP listener, if one is configured, and serves it from now on.
-pub(crate) async fn begin(env: &Env, config: &Config, metadata: &ClusterMetadata) -> Result<Pages, StartError> {
+pub(crate) async fn begin(env: &Env, config: &Config, metadata: &ClusterMetadata) -> Result<HttpEndpoints, StartError> {
     let status = Arc::new(StartingStatus {
         clock: env.clock.clone(),
         quorum: metadata.quorum.clone(),
@@ -101,7 +101,7 @@ pub(crate) async fn begin(env: &Env, config: &Config, metadata: &ClusterMetadata
         started: OnceLock::new(),
         unsupported_classes: crate::settings::unsupported_classes::notice(config),
     });
-    let Some(wanted) = &config.http else { return Ok(Pages { address: None, status }) };
+    let Some(wanted) = &config.http else { return Ok(HttpEndpoints { address: None, status }) };
     let failed = |error: std::io::Error| {
         let place = format!("{}:{}", wanted.host, wanted.port);
         StartError(format!("cannot listen on {place} for HTTP: {error}; see ottla.http.listener (empty: no HTTP)"))
@@ -115,7 +115,7 @@ pub(crate) async fn begin(env: &Env, config: &Config, metadata: &ClusterMetadata
                 "the default address for HTTP is taken, so this node serves neither /metrics nor /health; set \
                  ottla.http.listener"
             );
-            return Ok(Pages { address: None, status });
+            return Ok(HttpEndpoints { address: None, status });
         }
         listener => listener.map_err(failed)?,
     };
@@ -127,7 +127,7 @@ pub(crate) async fn begin(env: &Env, config: &Config, metadata: &ClusterMetadata
         }
     };
     env.spawn.task("http", Box::pin(serving));
-    Ok(Pages { address: Some(local), status })
+    Ok(HttpEndpoints { address: Some(local), status })
 }
 
 /// The monitors of a running node, which both the health endpoints and the metrics read.
@@ -174,7 +174,7 @@ impl Status for ControllerStatus {
         Health { live: true, not_ready: disks.not_ready().or(not_ready), notice, out_of_sync: None }
     }
 
-    fn metrics(self: Arc<Self>, query: &[(String, String)]) -> Result<Writing, String> {
+    fn metrics(self: Arc<Self>, query: &[(String, String)]) -> Result<WriteMetrics, String> {
         self.metrics.writing(query)
     }
 }
@@ -183,7 +183,7 @@ impl Status for ControllerStatus {
 pub(crate) struct BrokerStatus {
     pub metrics: Arc<BrokerMetrics>,
     pub monitors: Arc<Monitors>,
-    pub lifecycle: Arc<Lifecycle>,
+    pub lifecycle: Arc<BrokerLifecycle>,
 }
 
 impl Status for BrokerStatus {
@@ -234,7 +234,7 @@ impl Status for BrokerStatus {
         Health { live: !has_none, not_ready, notice, out_of_sync }
     }
 
-    fn metrics(self: Arc<Self>, query: &[(String, String)]) -> Result<Writing, String> {
+    fn metrics(self: Arc<Self>, query: &[(String, String)]) -> Result<WriteMetrics, String> {
         self.metrics.writing(query)
     }
 }

@@ -17,6 +17,6 @@ mod shared_server;
 mod start_error;
 
 pub use broker_builder::Tuning;
-pub use controller_only::MereController;
+pub use controller_only::ControllerOnlyNode;
 pub use node::{Node, Resources};
 pub use start_error::StartError;

@@ -7,26 +7,26 @@ use record::BrokerId;
 use replication::Replicas;
 use server::broker::Broker;
 
-use crate::cluster::broker_lifecycle::Lifecycle;
+use crate::cluster::broker_lifecycle::BrokerLifecycle;
 use crate::cluster::cluster_metadata::ClusterMetadata;
-use crate::cluster::deleted_topics::RemovedTopicsFile;
+use crate::cluster::deleted_topics::DeletedTopicsFile;
 use crate::services::Services;
 
-pub(crate) struct Publisher {
+pub(crate) struct MetadataPublisher {
     node_id: BrokerId,
     replicas: Arc<Replicas>,
-    lifecycle: Arc<Lifecycle>,
+    lifecycle: Arc<BrokerLifecycle>,
     services: Arc<Services>,
-    removed_topics: Arc<RemovedTopicsFile>,
+    removed_topics: Arc<DeletedTopicsFile>,
     /// Whether an image has had the registration of this process.
     is_registered: bool,
 }
 
-impl Publisher {
+impl MetadataPublisher {
     pub fn subscribe(
         metadata: &ClusterMetadata,
         broker: &Broker,
-        lifecycle: &Arc<Lifecycle>,
+        lifecycle: &Arc<BrokerLifecycle>,
         services: &Arc<Services>,
     ) {
         let mut publisher = Self {
@@ -37,7 +37,7 @@ impl Publisher {
             removed_topics: metadata.removed_topics.clone(),
             is_registered: false,
         };
-        metadata.audience.join(Box::new(move |update: &Update| publisher.publish(update)));
+        metadata.subscribers.subscribe(Box::new(move |update: &Update| publisher.publish(update)));
     }
 
     fn publish(&mut self, update: &Update) {

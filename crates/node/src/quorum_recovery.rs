@@ -14,7 +14,7 @@ use record::{BrokerId, LeaderEpoch, OffsetAndEpoch, ProducerId, Timestamp};
 use storage::{Held, Identity};
 
 use crate::blocking_work::on_worker;
-use crate::cluster::deleted_topics::RemovedTopicsFile;
+use crate::cluster::deleted_topics::DeletedTopicsFile;
 use crate::disks::log_dirs::MetadataDir;
 use crate::start_error::StartError;
 
@@ -135,7 +135,7 @@ impl StoppedNode {
         let epoch = found.epoch.unwrap_or(last.epoch).max(last.epoch).0.checked_add(RECOVERY_EPOCH_GAP);
         let epoch = epoch.ok_or_else(|| failed(source, &"its epoch is too large"))?;
         let end = OffsetAndEpoch { epoch: LeaderEpoch(epoch), offset: last.offset + OFFSET_GAP };
-        distrust(&mut image).map_err(|error| failed(source, &error))?;
+        reset_leadership(&mut image).map_err(|error| failed(source, &error))?;
         let mut recovery = Recovery {
             cluster_id: cluster_id.clone(),
             last,
@@ -147,7 +147,7 @@ impl StoppedNode {
             old_log: None,
         };
         if !dry_run {
-            let image = RemovedTopicsFile::open(&self.env.disk, source).complete(&image);
+            let image = DeletedTopicsFile::open(&self.env.disk, source).complete(&image);
             let beginning = Beginning { node_id: BrokerId(self.identity.node_id), cluster_id, end };
             recovery.old_log = self.replace_log(&beginning, image).map_err(|error| failed(&self.directory, &error))?;
         }
@@ -219,7 +219,7 @@ fn replay(found: &Inspected) -> Result<(Image, Option<Timestamp>), metadata::Loa
 }
 
 /// Removes from the image what the lost end of the log may have made untrue, and skips the numbers it may have used.
-fn distrust(image: &mut Image) -> Result<(), ReplayError> {
+fn reset_leadership(image: &mut Image) -> Result<(), ReplayError> {
     let (before, version) = (image.clone(), image.metadata_version());
     let mut apply = |record: protocol::MetadataRecord| image.apply(record, &mut Delta::default());
     for broker in before.brokers.unfenced() {

@@ -15,21 +15,21 @@ use server::telemetry::Telemetry;
 use server::transactions::Transactions;
 use tokio::sync::Semaphore;
 
-use crate::cluster::broker_lifecycle::Lifecycle;
+use crate::cluster::broker_lifecycle::BrokerLifecycle;
 use crate::cluster::cluster_metadata::ClusterMetadata;
-use crate::disks::disk_monitor::{self, BrokerParts};
-use crate::disks::failure_handler::{Failure, Watch};
-use crate::listeners::connection_limits::CurrentLimits;
+use crate::disks::disk_monitor::{self, MonitoredBroker};
+use crate::disks::failure_handler::{FailureHandler, FatalFailure};
+use crate::listeners::connection_limits::DynamicConnectionLimits;
 use crate::settings::broker_configs::NodeConfigs;
-use crate::settings::ignored_configs::KeysWithoutEffect;
+use crate::settings::ignored_configs::IgnoredConfigWarnings;
 use crate::settings::log_cleaner;
-use crate::shared_server::Beginning;
+use crate::shared_server::SharedServer;
 
 /// None of the methods may block. On a broker, `apply` is called before `start`, because the broker must have caught up
 /// with the metadata before it is unfenced.
 trait Service: Send + Sync {
     /// Called once, when the broker is unfenced and before it serves its first client.
-    fn start(&self, _shared: &Beginning) {}
+    fn start(&self, _shared: &SharedServer) {}
     /// Called on a broker for each metadata change, beginning with the image in which this process has registered.
     fn apply(&self, _update: &Update) {}
     /// Called once, after the controlled shutdown and before the metadata log and the log directories are closed.
@@ -44,8 +44,13 @@ impl Services {
     /// - Cordoned directories are known before the replicas choose a directory for a new partition.
     /// - Replicas become leaders before the coordinators load their partitions.
     /// - The broker stops taking requests before the coordinators stop.
-    pub fn of_broker(shared: &Beginning, broker: &Broker, lifecycle: &Arc<Lifecycle>, failure: &Failure) -> Self {
-        let (configs, replicas, sockets) = (&shared.configs, &broker.replicas, &shared.reception);
+    pub fn of_broker(
+        shared: &SharedServer,
+        broker: &Broker,
+        lifecycle: &Arc<BrokerLifecycle>,
+        failure: &FatalFailure,
+    ) -> Self {
+        let (configs, replicas, sockets) = (&shared.configs, &broker.replicas, &shared.socket_server);
         Self(vec![
             Arc::new(Cordons { configs: configs.clone(), replicas: replicas.clone(), lifecycle: lifecycle.clone() }),
             Arc::new(LogCleaner {
@@ -53,7 +58,7 @@ impl Services {
                 replicas: replicas.clone(),
                 key_bytes_max: shared.memory.keys_bytes_max,
             }),
-            Arc::new(Mutex::new(KeysWithoutEffect::new(broker.node_id))),
+            Arc::new(Mutex::new(IgnoredConfigWarnings::new(broker.node_id))),
             Arc::new(Replication { replicas: replicas.clone(), lifecycle: lifecycle.clone() }),
             Arc::new(Coordinators {
                 groups: broker.groups.clone(),
@@ -61,7 +66,7 @@ impl Services {
                 share_states: broker.share_states.clone(),
                 transactions: broker.transactions.clone(),
             }),
-            Arc::new(Watch {
+            Arc::new(FailureHandler {
                 env: shared.env.clone(),
                 controller: broker.controller.clone(),
                 to_controller: broker.to_controller.clone(),
@@ -71,7 +76,10 @@ impl Services {
                 report_max: shared.config().log_dir_failure_timeout,
                 failure: failure.clone(),
             }),
-            Arc::new(DiskMonitoring(Some(BrokerParts { lifecycle: lifecycle.clone(), replicas: replicas.clone() }))),
+            Arc::new(DiskMonitoring(Some(MonitoredBroker {
+                lifecycle: lifecycle.clone(),
+                replicas: replicas.clone(),
+            }))),
             Arc::new(ClientConnections {
                 limits: sockets.connection_limits.clone(),
                 closing: sockets.limits.closing.clone(),
@@ -84,7 +92,7 @@ impl Services {
         Self(vec![Arc::new(DiskMonitoring(None))])
     }
 
-    pub fn start(&self, shared: &Beginning) {
+    pub fn start(&self, shared: &SharedServer) {
         self.0.iter().for_each(|service| service.start(shared));
     }
 
@@ -101,7 +109,7 @@ impl Services {
 struct Cordons {
     configs: Arc<NodeConfigs>,
     replicas: Arc<Replicas>,
-    lifecycle: Arc<Lifecycle>,
+    lifecycle: Arc<BrokerLifecycle>,
 }
 
 impl Service for Cordons {
@@ -128,7 +136,7 @@ impl Service for LogCleaner {
     }
 }
 
-impl Service for Mutex<KeysWithoutEffect> {
+impl Service for Mutex<IgnoredConfigWarnings> {
     fn apply(&self, update: &Update) {
         self.lock().warn(update);
     }
@@ -136,7 +144,7 @@ impl Service for Mutex<KeysWithoutEffect> {
 
 struct Replication {
     replicas: Arc<Replicas>,
-    lifecycle: Arc<Lifecycle>,
+    lifecycle: Arc<BrokerLifecycle>,
 }
 
 impl Service for Replication {
@@ -171,28 +179,28 @@ impl Service for Coordinators {
     }
 }
 
-impl Service for Watch {
-    fn start(&self, _shared: &Beginning) {
+impl Service for FailureHandler {
+    fn start(&self, _shared: &SharedServer) {
         self.spawn_tasks();
     }
 }
 
-struct DiskMonitoring(Option<BrokerParts>);
+struct DiskMonitoring(Option<MonitoredBroker>);
 
 impl Service for DiskMonitoring {
-    fn start(&self, shared: &Beginning) {
+    fn start(&self, shared: &SharedServer) {
         let ClusterMetadata { controller, quorum, .. } = &shared.metadata;
         disk_monitor::start(&shared.env, shared.config(), controller, quorum, self.0.clone(), shared.disks.clone());
     }
 }
 
 struct ClientConnections {
-    limits: Arc<CurrentLimits>,
+    limits: Arc<DynamicConnectionLimits>,
     closing: Arc<Semaphore>,
 }
 
 impl Service for ClientConnections {
-    fn start(&self, shared: &Beginning) {
+    fn start(&self, shared: &SharedServer) {
         self.limits.refresh(&shared.metadata.controller.image());
     }
 

@@ -12,32 +12,32 @@ use server::controller_api::ControllerNode;
 use server::to_controller::{FindActive, ToController};
 
 use crate::auth::audit_log::AuditLog;
-use crate::auth::connection_security::{Entrances, OwnWays};
+use crate::auth::connection_security::{ListenerSecurities, OutboundEnvs};
 use crate::cluster::cluster_metadata::ClusterMetadata;
 use crate::cluster::registration;
 use crate::cluster_time::clock::ClusterClock;
 use crate::cluster_time::clock_sync::ClockSync;
 use crate::disks::disk_monitor::DiskHealth;
 use crate::disks::log_dirs::MetadataDir;
-use crate::health::{self, Monitors, Pages};
+use crate::health::{self, HttpEndpoints, Monitors};
 use crate::listeners::client_listeners::ListenerStatus;
-use crate::listeners::socket_server::Reception;
+use crate::listeners::socket_server::SocketServer;
 use crate::listeners::sockets::{addresses, advertised, listen};
 use crate::settings::broker_configs::NodeConfigs;
 use crate::settings::component_settings;
-use crate::settings::memory_budget::Memory;
+use crate::settings::memory_budget::MemoryBudget;
 use crate::start_error::StartError;
 
-pub(crate) struct Beginning {
+pub(crate) struct SharedServer {
     pub env: Env,
-    pub memory: Memory,
+    pub memory: MemoryBudget,
     pub configs: Arc<NodeConfigs>,
     /// The environment for connections to other brokers.
     pub to_brokers: Env,
-    pub reception: Arc<Reception>,
+    pub socket_server: Arc<SocketServer>,
     pub metadata: ClusterMetadata,
     pub to_controller: Arc<ToController>,
-    pub pages: Pages,
+    pub http_endpoints: HttpEndpoints,
     pub clock_sync: Arc<ClockSync>,
     /// Empty until the disk monitor has started.
     pub disks: Arc<DiskHealth>,
@@ -45,21 +45,21 @@ pub(crate) struct Beginning {
     pub addresses: Vec<(String, SocketAddr)>,
 }
 
-impl Beginning {
+impl SharedServer {
     /// `clock` is the clock of `env`.
-    pub async fn of(
+    pub async fn start(
         env: &Env,
         clock: Arc<ClusterClock>,
         config: &Config,
         place: &MetadataDir,
-        memory: &Memory,
-    ) -> Result<Beginning, StartError> {
+        memory: &MemoryBudget,
+    ) -> Result<SharedServer, StartError> {
         crate::settings::unsupported_classes::check(config, place.is_new)?;
         let configs = Arc::new(NodeConfigs::new(config));
-        let entrances = Entrances::open(env, config, &configs.certificates).await?;
+        let securities = ListenerSecurities::open(env, config, &configs.certificates).await?;
         let audit = audit_log(env, config)?;
-        let reception = Reception::new(env, config, &configs, memory.requests_bytes, entrances, audit);
-        let ways = OwnWays::open(env, config, &configs.certificates).await?;
+        let socket_server = SocketServer::new(env, config, &configs, memory.requests_bytes, securities, audit);
+        let outbound = OutboundEnvs::open(env, config, &configs.certificates).await?;
         let listeners = listen(env, config, &config.controller_listeners).await?;
         let (endpoints, addresses) = (
             advertised(&config.controller_advertised, &config.controller_listeners, &listeners),
@@ -71,20 +71,20 @@ impl Beginning {
             Arc::new(move |image, changes, all| checking.check(image, changes, all)),
         );
         options.first_records.clone_from(&place.prepared.first_records);
-        let metadata = ClusterMetadata::open(env, &ways, config, place, endpoints.clone(), options).await?;
+        let metadata = ClusterMetadata::open(env, &outbound, config, place, endpoints.clone(), options).await?;
         let renewing = configs.clone();
-        metadata.audience.join(Box::new(move |update: &Update| renewing.renew_certificates(update)));
-        let pages = match health::begin(env, config, &metadata).await {
-            Ok(pages) => pages,
+        metadata.subscribers.subscribe(Box::new(move |update: &Update| renewing.renew_certificates(update)));
+        let http_endpoints = match health::begin(env, config, &metadata).await {
+            Ok(http_endpoints) => http_endpoints,
             Err(error) => {
                 metadata.controller.close().await;
                 return Err(error);
             }
         };
         let node_id = BrokerId(config.node_id);
-        let here = reception.serve_controllers(node_id, &metadata, listeners);
+        let here = socket_server.serve_controllers(node_id, &metadata, listeners);
         let here = config.cluster.is_controller.then_some(here);
-        let to_controller = Arc::new(way_to_controller(&ways.to_controllers, config, &metadata, here));
+        let to_controller = Arc::new(controller_channel(&outbound.to_controllers, config, &metadata, here));
         // The only controller of a cluster registers too: tools find it by that. Without a listener no tool reaches it.
         if config.cluster.is_controller && !endpoints.is_empty() {
             let registers = registration::keep_controller_registered(
@@ -95,16 +95,16 @@ impl Beginning {
             );
             env.spawn.task("controller registration", Box::pin(registers));
         }
-        let clock_sync = ClockSync::start(clock, &ways, config, &metadata);
-        Ok(Beginning {
+        let clock_sync = ClockSync::start(clock, &outbound, config, &metadata);
+        Ok(SharedServer {
             env: env.clone(),
             memory: *memory,
             configs,
-            to_brokers: ways.to_brokers,
-            reception: Arc::new(reception),
+            to_brokers: outbound.to_brokers,
+            socket_server: Arc::new(socket_server),
             metadata,
             to_controller,
-            pages,
+            http_endpoints,
             clock_sync,
             disks: Arc::default(),
             addresses,
@@ -129,7 +129,7 @@ fn audit_log(env: &Env, config: &Config) -> Result<Option<Arc<dyn Audit>>, Start
 }
 
 /// Makes the way from this node to the leader of the quorum.
-fn way_to_controller(
+fn controller_channel(
     env: &Env,
     config: &Config,
     metadata: &ClusterMetadata,

@@ -21,7 +21,7 @@ use protocol::{ApiKey, ErrorCode, Message, Records, Uuid};
 use record::{BatchBuilder, Compression, ProducerEpoch, ProducerId, Sequence, Timestamp};
 use server::api::SERVED;
 
-use crate::test_client::{Wire, with_broker};
+use crate::test_client::{TestConnection, with_broker};
 
 const TOPIC: &str = "letters";
 
@@ -79,7 +79,7 @@ fn a_topic_that_is_missing_is_created_if_that_is_allowed() {
 }
 
 /// Sends a request of an API, with everything in it that its version can say and that exists here.
-async fn ask_one(wire: &mut Wire, key: ApiKey, version: i16, id: Uuid) {
+async fn ask_one(wire: &mut TestConnection, key: ApiKey, version: i16, id: Uuid) {
     let what = format!("{key:?} version {version}");
     match key {
         ApiKey::Produce => {
@@ -173,7 +173,7 @@ async fn ask_one(wire: &mut Wire, key: ApiKey, version: i16, id: Uuid) {
 }
 
 /// Sends a request that asks about nothing. It must be answered, too.
-async fn ask_empty(wire: &mut Wire, key: ApiKey, version: i16, what: &str) {
+async fn ask_empty(wire: &mut TestConnection, key: ApiKey, version: i16, what: &str) {
     use protocol::*;
     macro_rules! ask {
         ($($key:ident $module:ident $request:ident;)*) => {
@@ -408,7 +408,7 @@ fn api_versions() -> ApiVersionsRequest {
     }
 }
 
-async fn create(wire: &mut Wire) -> Uuid {
+async fn create(wire: &mut TestConnection) -> Uuid {
     let topic =
         CreatableTopic { name: TOPIC.to_owned(), num_partitions: 2, replication_factor: 1, ..Default::default() };
     let request = CreateTopicsRequest { topics: vec![topic], ..Default::default() };
@@ -418,7 +418,7 @@ async fn create(wire: &mut Wire) -> Uuid {
 }
 
 /// Waits until the coordinator of the group has loaded.
-async fn find_group(wire: &mut Wire) {
+async fn find_group(wire: &mut TestConnection) {
     wire.ask(&find_coordinator(6, 0), 6).await.expect("an answer");
     loop {
         let response = wire.ask(&offset_commit(9, Uuid::ZERO), 9).await.expect("an answer");

@@ -25,14 +25,14 @@ use protocol::unregister_broker_request::UnregisterBrokerRequest;
 use protocol::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic, WriteTxnMarkersRequest};
 use serde_json::{Value, json};
 
-use crate::broker_host::{self, Home};
-use crate::sasl_authentication::{USERS, authenticate, config, handshake, knock};
-use crate::test_client::Wire;
+use crate::broker_host::{self, BrokerHost};
+use crate::sasl_authentication::{USERS, authenticate, config, connect_unauthenticated, handshake};
+use crate::test_client::TestConnection;
 
 const SECOND: Duration = Duration::from_secs(1);
 
 /// These fields of each line of an event.
-async fn noted(home: &Home, event: &str, fields: &[&str]) -> Vec<Value> {
+async fn noted(home: &BrokerHost, event: &str, fields: &[&str]) -> Vec<Value> {
     home.sleep(SECOND).await;
     let written = env::disk::read_file(&*home.machine.env().disk, Path::new("/own.json"), 1 << 20).unwrap();
     let written = String::from_utf8(written).unwrap();
@@ -42,13 +42,13 @@ async fn noted(home: &Home, event: &str, fields: &[&str]) -> Vec<Value> {
     lines.map(|line| fields.iter().map(|field| line[field].clone()).collect::<Value>()).collect()
 }
 
-async fn send<R: Request>(wire: &mut Wire, request: R, version: i16) {
+async fn send<R: Request>(wire: &mut TestConnection, request: R, version: i16) {
     wire.ask(&request, version).await.expect("a response");
 }
 
 #[test]
 fn changes_that_a_broker_makes_itself_are_audited() {
-    broker_host::story(|home| async move {
+    broker_host::scenario(|home| async move {
         let config = config(&["sasl.enabled.mechanisms=PLAIN", USERS, "ottla.audit.log=/own.json"]);
         let node = home.start_with(&config).await.expect("an empty disk");
         let wire = &mut home.connect().await;
@@ -120,22 +120,22 @@ fn changes_that_a_broker_makes_itself_are_audited() {
 
 #[test]
 fn a_failed_authentication_names_the_user_and_the_mechanism() {
-    broker_host::story(|home| async move {
+    broker_host::scenario(|home| async move {
         let mechanisms = "sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256";
         let config = config(&[mechanisms, USERS, "ottla.audit.log=/own.json", "connections.max.reauth.ms=60000"]);
         let node = home.start_with(&config).await.expect("an empty disk");
         let forged = "eve\"}\n{\"event\":\"login\",\"principal\":\"User:admin\"}";
-        let mut wire = knock(&home, &home.machine).await;
+        let mut wire = connect_unauthenticated(&home, &home.machine).await;
         handshake(&mut wire, "PLAIN").await;
         authenticate(&mut wire, &format!("\0{forged}\0e-secret")).await;
 
         // This client leaves once it has seen the salt.
-        let mut wire = knock(&home, &home.machine).await;
+        let mut wire = connect_unauthenticated(&home, &home.machine).await;
         handshake(&mut wire, "SCRAM-SHA-256").await;
         authenticate(&mut wire, "n,,n=mallory,r=abc").await;
         drop(wire);
 
-        let mut wire = knock(&home, &home.machine).await;
+        let mut wire = connect_unauthenticated(&home, &home.machine).await;
         for password in ["a-secret", "b-secret"] {
             handshake(&mut wire, "PLAIN").await;
             authenticate(&mut wire, &format!("\0alice\0{password}")).await;

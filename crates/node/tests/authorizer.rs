@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use node_config::{AccessConfig, Config};
+use node_config::{AuthorizerConfig, Config};
 use protocol::create_acls_request::{AclCreation, CreateAclsRequest};
 use protocol::create_topics_request::{CreatableTopic, CreateTopicsRequest};
 use protocol::find_coordinator_request::FindCoordinatorRequest;
@@ -10,17 +10,17 @@ use protocol::metadata_request::{MetadataRequest, MetadataRequestTopic};
 use protocol::{ErrorCode, Uuid};
 
 use crate::broker_host;
-use crate::test_client::Wire;
+use crate::test_client::TestConnection;
 
 /// `User:ANONYMOUS` is no super user, and everybody is called that here, the broker too.
 fn config(allows_without_acls: bool) -> Config {
     let mut config = Config::for_tests_at("/data", "0.0.0.0", 9092);
-    config.access = Some(AccessConfig { allows_without_acls, ..Default::default() });
+    config.access = Some(AuthorizerConfig { allows_without_acls, ..Default::default() });
     config.audit_log = Some("/audit.json".into());
     config
 }
 
-async fn metadata_of(wire: &mut Wire, name: &str) -> (i16, Uuid) {
+async fn metadata_of(wire: &mut TestConnection, name: &str) -> (i16, Uuid) {
     let topics = Some(vec![MetadataRequestTopic { name: Some(name.to_owned()), ..Default::default() }]);
     let response = wire.ask(&MetadataRequest { topics, ..Default::default() }, 12).await.expect("an answer");
     (response.topics[0].error_code, response.topics[0].topic_id)
@@ -32,8 +32,8 @@ fn create(name: &str) -> CreateTopicsRequest {
 }
 
 #[test]
-fn a_broker_without_entries_refuses_everybody_but_itself() {
-    broker_host::story(|home| async move {
+fn a_broker_without_acls_denies_everybody_but_itself() {
+    broker_host::scenario(|home| async move {
         let node = home.start_with(&config(false)).await.expect("its own requests need no rights");
         let mut wire = home.connect().await;
         assert_eq!(metadata_of(&mut wire, "letters").await, (ErrorCode::TopicAuthorizationFailed.code(), Uuid::ZERO));
@@ -54,8 +54,8 @@ fn a_broker_without_entries_refuses_everybody_but_itself() {
 
 /// The coordinator's topic is made in the name of the broker: the client has a right to its group, and to nothing else.
 #[test]
-fn an_entry_counts_from_the_next_request_on() {
-    broker_host::story(|home| async move {
+fn an_acl_applies_from_the_next_request_on() {
+    broker_host::scenario(|home| async move {
         let node = home.start_with(&config(true)).await.expect("an empty disk");
         let mut wire = home.connect().await;
         let entry = |resource_type, resource_name: &str, operation| AclCreation {

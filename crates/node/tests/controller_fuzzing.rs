@@ -9,8 +9,8 @@ use protocol::api_versions_request::ApiVersionsRequest;
 use protocol::{ApiKey, MessageKind};
 use server::rights::{OF_CONTROLLERS, UNFORWARDED};
 
-use crate::broker_host::{self, Home};
-use crate::test_client::Wire;
+use crate::broker_host::{self, BrokerHost};
+use crate::test_client::TestConnection;
 
 const CONTROLLER_PORT: u16 = 9093;
 const CASES_PER_VERSION: usize = 12;
@@ -40,7 +40,7 @@ const PIECES: [&[u8]; 16] = [
     &[0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1],
 ];
 
-fn config(home: &Home) -> Config {
+fn config(home: &BrokerHost) -> Config {
     let overrides = [
         "process.roles=broker,controller".to_owned(),
         "node.id=1".to_owned(),
@@ -62,13 +62,13 @@ fn config(home: &Home) -> Config {
     Config::load(&sources).unwrap_or_else(|errors| panic!("{errors}"))
 }
 
-async fn connect(home: &Home) -> Wire {
+async fn connect(home: &BrokerHost) -> TestConnection {
     let address = SocketAddr::new(home.machine.ip(), CONTROLLER_PORT);
-    Wire::new(home.client.env().net.connect(address).await.expect("the controller listens"))
+    TestConnection::new(home.client.env().net.connect(address).await.expect("the controller listens"))
 }
 
 /// A random message of this version.
-fn body(home: &Home, kind: MessageKind, version: i16) -> Option<Vec<u8>> {
+fn body(home: &BrokerHost, kind: MessageKind, version: i16) -> Option<Vec<u8>> {
     (0..TRIES_MAX).find_map(|_| {
         let mut chance = [0; BODY_BYTES_MAX];
         home.world.env().rng.fill(&mut chance);
@@ -91,8 +91,8 @@ fn frame(api: ApiKey, version: i16, body: &[u8]) -> Vec<u8> {
 }
 
 #[test]
-fn a_controller_survives_whatever_a_node_asks() {
-    broker_host::story(|home| async move {
+fn a_controller_survives_any_request() {
+    broker_host::scenario(|home| async move {
         let node = home.start_with(&config(&home)).await.expect("an empty disk");
         let mut apis: Vec<ApiKey> = OF_CONTROLLERS.iter().chain(UNFORWARDED).map(|right| right.api).collect();
         apis.dedup();

@@ -10,7 +10,7 @@ use protocol::offset_commit_request::{OffsetCommitRequest, OffsetCommitRequestPa
 use protocol::offset_fetch_request::{OffsetFetchRequest, OffsetFetchRequestTopic};
 
 use crate::broker_host;
-use crate::test_client::Wire;
+use crate::test_client::TestConnection;
 
 const GROUP: &str = "readers";
 const OFFSET: i64 = 7;
@@ -19,7 +19,7 @@ const SERVED_MAX: Duration = Duration::from_secs(15);
 
 #[test]
 fn groups_are_served_once_their_log_can_be_read_again() {
-    broker_host::story(|home| async move {
+    broker_host::scenario(|home| async move {
         let config = Config::for_tests_at("/data", "0.0.0.0", 9092);
         let node = home.start_with(&config).await.expect("an empty disk");
         let mut wire = home.connect().await;
@@ -51,7 +51,7 @@ fn groups_are_served_once_their_log_can_be_read_again() {
     });
 }
 
-async fn commit(wire: &mut Wire) -> ErrorCode {
+async fn commit(wire: &mut TestConnection) -> ErrorCode {
     let partition = OffsetCommitRequestPartition { committed_offset: OFFSET, ..Default::default() };
     let topic =
         OffsetCommitRequestTopic { name: "topic".to_owned(), partitions: vec![partition], ..Default::default() };
@@ -65,7 +65,7 @@ async fn commit(wire: &mut Wire) -> ErrorCode {
     ErrorCode::from_code(answer.topics[0].partitions[0].error_code).expect("a known error")
 }
 
-async fn offset(wire: &mut Wire) -> Result<i64, ErrorCode> {
+async fn offset(wire: &mut TestConnection) -> Result<i64, ErrorCode> {
     let topic = OffsetFetchRequestTopic { name: "topic".to_owned(), partition_indexes: vec![0], ..Default::default() };
     let request = OffsetFetchRequest { group_id: GROUP.to_owned(), topics: Some(vec![topic]), ..Default::default() };
     let answer = wire.ask(&request, 7).await.expect("an answer");

@@ -13,8 +13,8 @@ use protocol::delete_topics_request::{DeleteTopicState, DeleteTopicsRequest};
 use protocol::produce_request::ProduceRequest;
 use record::{BatchBuilder, Compression, ProducerEpoch, ProducerId, Sequence, Timestamp};
 
-use crate::broker_host::{Home, story};
-use crate::test_client::Wire;
+use crate::broker_host::{BrokerHost, scenario};
+use crate::test_client::TestConnection;
 use crate::test_client::records::produce_request;
 
 const FLUSH: &str = "flush";
@@ -23,13 +23,13 @@ const RELAXED: &str = "relaxed";
 const SETTLED: Duration = Duration::from_secs(5);
 const ACKS_ALL: i16 = -1;
 
-impl Home {
+impl BrokerHost {
     async fn start_node(&self) -> Node {
         self.start_with(&Config::for_tests_at("/data", "0.0.0.0", 9092)).await.expect("it starts")
     }
 
     /// Starts a broker, and creates one topic of each durability.
-    async fn start_with_topics(&self) -> (Node, Wire) {
+    async fn start_with_topics(&self) -> (Node, TestConnection) {
         let node = self.start_node().await;
         let mut wire = self.connect().await;
         for name in [FLUSH, RELAXED] {
@@ -38,7 +38,7 @@ impl Home {
         (node, wire)
     }
 
-    async fn again(&self) -> (Node, Wire) {
+    async fn again(&self) -> (Node, TestConnection) {
         let node = self.start_node().await;
         (node, self.connect().await)
     }
@@ -54,15 +54,15 @@ fn request_of(topic: &str, mut batch: BatchBuilder, acks: i16, value: &str) -> P
     ProduceRequest { acks, ..produce_request(topic, 0, batch) }
 }
 
-async fn produce(wire: &mut Wire, topic: &str, acks: i16, value: &str) -> Result<i64, ErrorCode> {
+async fn produce(wire: &mut TestConnection, topic: &str, acks: i16, value: &str) -> Result<i64, ErrorCode> {
     wire.produce(&request_of(topic, BatchBuilder::new(Compression::None), acks, value)).await
 }
 
-async fn fetch(wire: &mut Wire, topic: &str, from: i64) -> Result<Vec<(i64, String)>, ErrorCode> {
+async fn fetch(wire: &mut TestConnection, topic: &str, from: i64) -> Result<Vec<(i64, String)>, ErrorCode> {
     wire.fetch(topic, 0, from).await
 }
 
-async fn read_all(wire: &mut Wire, topic: &str) -> Vec<String> {
+async fn read_all(wire: &mut TestConnection, topic: &str) -> Vec<String> {
     let mut all: Vec<String> = Vec::new();
     loop {
         let read = fetch(wire, topic, all.len() as i64).await.expect("readable");
@@ -80,7 +80,7 @@ fn values(range: std::ops::Range<u32>) -> Vec<String> {
     range.map(|number| format!("value {number}")).collect()
 }
 
-async fn produce_all(wire: &mut Wire, topic: &str, range: std::ops::Range<u32>) {
+async fn produce_all(wire: &mut TestConnection, topic: &str, range: std::ops::Range<u32>) {
     for value in values(range) {
         produce(wire, topic, ACKS_ALL, &value).await.expect("acknowledged");
     }
@@ -88,7 +88,7 @@ async fn produce_all(wire: &mut Wire, topic: &str, range: std::ops::Range<u32>) 
 
 #[test]
 fn a_clean_restart_keeps_everything_that_was_acknowledged() {
-    story(|home| async move {
+    scenario(|home| async move {
         let (node, mut wire) = home.start_with_topics().await;
         for topic in [FLUSH, RELAXED] {
             produce_all(&mut wire, topic, 0..20).await;
@@ -108,7 +108,7 @@ fn a_clean_restart_keeps_everything_that_was_acknowledged() {
 
 #[test]
 fn a_kill_keeps_everything_that_was_acknowledged_whatever_the_durability() {
-    story(|home| async move {
+    scenario(|home| async move {
         let (node, mut wire) = home.start_with_topics().await;
         for topic in [FLUSH, RELAXED] {
             produce_all(&mut wire, topic, 0..20).await;
@@ -125,7 +125,7 @@ fn a_kill_keeps_everything_that_was_acknowledged_whatever_the_durability() {
 
 #[test]
 fn a_power_loss_takes_nothing_that_a_flush_topic_has_acknowledged_with_acks_1_or_all() {
-    story(|home| async move {
+    scenario(|home| async move {
         let (mut node, mut wire) = home.start_with_topics().await;
         let mut count = 0;
         for round in 0..6 {
@@ -146,8 +146,8 @@ fn a_power_loss_takes_nothing_that_a_flush_topic_has_acknowledged_with_acks_1_or
 }
 
 #[test]
-fn a_power_loss_takes_no_more_of_a_relaxed_topic_than_its_newest_group() {
-    story(|home| async move {
+fn a_power_loss_takes_no_more_of_a_relaxed_topic_than_its_last_commit_batch() {
+    scenario(|home| async move {
         let (node, mut wire) = home.start_with_topics().await;
         produce_all(&mut wire, RELAXED, 0..20).await;
         home.settle().await;
@@ -163,7 +163,7 @@ fn a_power_loss_takes_no_more_of_a_relaxed_topic_than_its_newest_group() {
 
 #[test]
 fn an_idempotent_producer_s_repeated_batch_is_in_the_log_once_also_after_a_power_loss() {
-    story(|home| async move {
+    scenario(|home| async move {
         let (node, mut wire) = home.start_with_topics().await;
         let batch = |sequence: i32| {
             BatchBuilder::new(Compression::None).with_producer(
@@ -194,7 +194,7 @@ fn directory(node: &Node) -> &storage::LogDir {
 }
 
 /// The segment of a topic.
-fn segment(home: &Home, topic: &str) -> String {
+fn segment(home: &BrokerHost, topic: &str) -> String {
     use env::Disk;
     let entries = home.machine.disk().read_dir(std::path::Path::new("/data")).unwrap();
     let prefix = format!("{topic}-0.");
@@ -204,7 +204,7 @@ fn segment(home: &Home, topic: &str) -> String {
 
 #[test]
 fn bit_rot_is_never_served_and_everything_around_it_is() {
-    story(|home| async move {
+    scenario(|home| async move {
         let (node, mut wire) = home.start_with_topics().await;
         produce_all(&mut wire, FLUSH, 0..20).await;
         home.settle().await;
@@ -233,7 +233,7 @@ fn bit_rot_is_never_served_and_everything_around_it_is() {
 
 #[test]
 fn a_write_that_landed_in_another_file_is_missed_here_and_known_there_and_never_served() {
-    story(|home| async move {
+    scenario(|home| async move {
         let (node, mut wire) = home.start_with_topics().await;
         let value = |topic: &str, number: i64| format!("{topic} {number} {}", "x".repeat(1000));
         for number in 0..20 {
@@ -275,7 +275,7 @@ fn a_write_that_landed_in_another_file_is_missed_here_and_known_there_and_never_
 #[test]
 fn one_rotten_checkpoint_costs_nothing_whichever_of_the_two_it_is() {
     use env::{Disk, OpenOptions};
-    story(|home| async move {
+    scenario(|home| async move {
         let (mut node, mut wire) = home.start_with_topics().await;
         let mut count = 0;
         for round in 0..8 {
@@ -307,7 +307,7 @@ fn a_sync_that_fails_also_for_want_of_space_takes_the_directory_offline_and_ackn
 }
 
 fn a_sync_fails(fault: Fault) {
-    story(|home| async move {
+    scenario(|home| async move {
         let (node, mut wire) = home.start_with_topics().await;
         produce_all(&mut wire, FLUSH, 0..5).await;
         home.machine.disk().inject(fault);
@@ -324,8 +324,8 @@ fn a_sync_fails(fault: Fault) {
 }
 
 #[test]
-fn a_full_disk_refuses_produces_with_a_retriable_error_and_everything_else_goes_on_until_there_is_room() {
-    story(|home| async move {
+fn a_full_disk_refuses_produces_with_a_retriable_error_and_everything_else_goes_on_until_there_is_space() {
+    scenario(|home| async move {
         let (node, mut wire) = home.start_with_topics().await;
         wire.create("spare", 1, &[("durability", FLUSH)]).await;
         produce_all(&mut wire, FLUSH, 0..20).await;
@@ -368,7 +368,7 @@ fn a_full_disk_refuses_produces_with_a_retriable_error_and_everything_else_goes_
 
 #[test]
 fn a_clock_that_jumps_by_hours_loses_nothing() {
-    story(|home| async move {
+    scenario(|home| async move {
         let (node, mut wire) = home.start_with_topics().await;
         let mut count = 0;
         for hours in [5, -20, 30, -10] {
@@ -389,7 +389,7 @@ fn a_clock_that_jumps_by_hours_loses_nothing() {
 
 #[test]
 fn acks_0_may_lose_what_is_in_flight_and_never_the_order() {
-    story(|home| async move {
+    scenario(|home| async move {
         let (node, mut wire) = home.start_with_topics().await;
         for value in values(0..30) {
             let request = request_of(FLUSH, BatchBuilder::new(Compression::None), 0, &value);

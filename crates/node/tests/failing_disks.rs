@@ -9,7 +9,7 @@ use node_config::{Config, Profile, Sources};
 use protocol::create_topics_request::{CreatableReplicaAssignment, CreatableTopic, CreateTopicsRequest};
 use record::BrokerId;
 
-use crate::test_client::Wire;
+use crate::test_client::TestConnection;
 use crate::test_client::records::{batch_of, produce_request};
 
 const RESOURCES: Resources = Resources { memory_bytes: 1 << 30, open_files_max: 1 << 12 };
@@ -82,9 +82,9 @@ impl Cluster {
         (self.victim + places) % 3
     }
 
-    async fn connect(&self, node: usize) -> Wire {
+    async fn connect(&self, node: usize) -> TestConnection {
         let address = SocketAddr::new(self.machines[node].ip(), 9092);
-        Wire::new(self.client.env().net.connect(address).await.expect("it listens"))
+        TestConnection::new(self.client.env().net.connect(address).await.expect("it listens"))
     }
 
     async fn create(&self, topic: CreatableTopic) {

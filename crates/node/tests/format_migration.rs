@@ -11,14 +11,14 @@ use metadata::{Image, Resource, Topic};
 use node::Node;
 use node_config::Config;
 
-use crate::broker_host::{Home, story, story_of_seed};
+use crate::broker_host::{BrokerHost, scenario, scenario_with_seed};
 use crate::test_client::records::{batch_of, produce_request};
 
 const KEPT: &str = "flights";
 const REMOVED: &str = "gone";
 const META: [&str; 2] = ["/a/meta.properties", "/b/meta.properties"];
 
-async fn try_start(home: &Home) -> Result<Node, node::StartError> {
+async fn try_start(home: &BrokerHost) -> Result<Node, node::StartError> {
     let mut config = Config::for_tests_at("/a", "0.0.0.0", 9092);
     config.log_dirs = ["/a", "/b"].map(Into::into).to_vec();
     home.start_with(&config).await
@@ -99,7 +99,7 @@ fn files(entries: &[Vec<u8>]) -> [Vec<u8>; 2] {
 fn of_format_1() -> Disk {
     let made = Arc::new(Mutex::new(None));
     let disk = made.clone();
-    story(|home| async move {
+    scenario(|home| async move {
         let node = try_start(&home).await.expect("an empty disk");
         let mut wire = home.connect().await;
         wire.create(KEPT, 2, &[]).await;
@@ -143,7 +143,7 @@ fn files_below(disk: &Disk, directory: &str) -> Vec<(String, Vec<u8>)> {
 }
 
 /// Asserts that the broker knows everything from the old log, and works with it.
-async fn check_whole(home: &Home, node: &Node, what: &str) {
+async fn check_whole(home: &BrokerHost, node: &Node, what: &str) {
     let image = node.broker().image();
     let names: Vec<&str> = image.topics.iter().map(|topic| &*topic.name).collect();
     assert_eq!(names, [KEPT], "{what}");
@@ -174,7 +174,7 @@ async fn check_whole(home: &Home, node: &Node, what: &str) {
 fn calls_of(base: &Disk) -> u64 {
     let calls = Arc::new(Mutex::new(0));
     let (disk, counted) = (base.fork(), calls.clone());
-    story(|home| async move {
+    scenario(|home| async move {
         home.machine.kill();
         home.machine.down().await;
         home.machine.replace_disk(disk);
@@ -195,7 +195,7 @@ fn calls_of(base: &Disk) -> u64 {
 }
 
 /// Starts a broker whose power fails in this call of the disk.
-async fn cut(home: &Home, call: u64) {
+async fn cut(home: &BrokerHost, call: u64) {
     home.machine.boot();
     home.machine.power_loss_in(call);
     tokio::select! { biased;
@@ -207,7 +207,7 @@ async fn cut(home: &Home, call: u64) {
 }
 
 #[test]
-fn a_turn_over_that_is_cut_short_anywhere_is_whole_at_the_next_start() {
+fn a_migration_that_is_interrupted_anywhere_is_completed_at_the_next_start() {
     let base = of_format_1();
     let old = files_below(&base, "/a/metadata/");
     assert!(!old.is_empty());
@@ -215,7 +215,7 @@ fn a_turn_over_that_is_cut_short_anywhere_is_whole_at_the_next_start() {
     let seen = Arc::new(Mutex::new([0; 2]));
     for call in 0..calls {
         let (disk, old, seen) = (base.fork(), old.clone(), seen.clone());
-        story_of_seed(call, move |home| async move {
+        scenario_with_seed(call, move |home| async move {
             home.machine.kill();
             home.machine.down().await;
             home.machine.replace_disk(disk);
@@ -244,7 +244,7 @@ fn a_turn_over_that_is_cut_short_anywhere_is_whole_at_the_next_start() {
 #[test]
 fn a_damaged_log_of_format_1_refuses_the_start_and_nothing_is_changed() {
     let base = of_format_1();
-    story(|home| async move {
+    scenario(|home| async move {
         home.machine.kill();
         home.machine.down().await;
         home.machine.replace_disk(base);

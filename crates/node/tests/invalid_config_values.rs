@@ -10,7 +10,7 @@ use protocol::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
 };
 
-use crate::test_client::{Wire, with_broker};
+use crate::test_client::{TestConnection, with_broker};
 
 const FILE: &str = "server.properties";
 
@@ -34,13 +34,13 @@ fn refused() -> BTreeMap<&'static str, Vec<&'static ConfigKey>> {
 }
 
 #[derive(Clone, Copy, Debug)]
-enum Door {
+enum ConfigSource {
     File,
     Flag,
     Variable,
 }
 
-impl Door {
+impl ConfigSource {
     /// The texts of all problems that one start reports.
     fn problems(self, written: &[(&str, &str)]) -> Vec<String> {
         let line = |(name, value): &(&str, &str)| format!("{name}={}", value.replace(' ', "\\ "));
@@ -50,9 +50,9 @@ impl Door {
             written.iter().map(|(name, value)| (variable(name), (*value).to_owned())).collect();
         let sources = Sources {
             profile: Profile::Server,
-            file: matches!(self, Door::File).then_some((FILE, file.as_bytes())),
-            variables: if matches!(self, Door::Variable) { &variables } else { &[] },
-            overrides: if matches!(self, Door::Flag) { &overrides } else { &[] },
+            file: matches!(self, ConfigSource::File).then_some((FILE, file.as_bytes())),
+            variables: if matches!(self, ConfigSource::Variable) { &variables } else { &[] },
+            overrides: if matches!(self, ConfigSource::Flag) { &overrides } else { &[] },
             strict: true,
             ephemeral: false,
         };
@@ -62,9 +62,9 @@ impl Door {
 
     fn place(self, name: &str, line: usize) -> String {
         match self {
-            Door::File => format!("({FILE}, line {line})"),
-            Door::Flag => "(--override)".to_owned(),
-            Door::Variable => format!("(variable {})", variable(name)),
+            ConfigSource::File => format!("({FILE}, line {line})"),
+            ConfigSource::Flag => "(--override)".to_owned(),
+            ConfigSource::Variable => format!("(variable {})", variable(name)),
         }
     }
 }
@@ -77,14 +77,14 @@ fn variable(name: &str) -> String {
 fn a_file_a_variable_and_a_flag_refuse_what_kafka_refuses_and_say_all_of_it() {
     for (value, keys) in refused() {
         let written: Vec<(&str, &str)> = keys.iter().map(|key| (key.name, value)).collect();
-        for door in [Door::File, Door::Flag, Door::Variable] {
-            let problems = door.problems(&written);
-            assert_eq!(problems.len(), keys.len(), "{door:?}, {value:?}: one problem for each key");
+        for source in [ConfigSource::File, ConfigSource::Flag, ConfigSource::Variable] {
+            let problems = source.problems(&written);
+            assert_eq!(problems.len(), keys.len(), "{source:?}, {value:?}: one problem for each key");
             for (at, (key, problem)) in keys.iter().zip(&problems).enumerate() {
                 let shown = if key.kind == ConfigType::Password { "***" } else { value };
-                let subject = format!("{}={shown} {}", key.name, door.place(key.name, at + 1));
+                let subject = format!("{}={shown} {}", key.name, source.place(key.name, at + 1));
                 let rest = problem.strip_prefix(&subject);
-                let rest = rest.unwrap_or_else(|| panic!("{door:?}: {problem:?} does not begin with {subject:?}"));
+                let rest = rest.unwrap_or_else(|| panic!("{source:?}: {problem:?} does not begin with {subject:?}"));
                 let (rule, remedy) = rest.split_once("; ").unwrap_or_else(|| panic!("no remedy in {problem:?}"));
                 assert!(rule.starts_with(" must "), "{problem}");
                 assert!(!remedy.is_empty(), "{problem}");
@@ -117,7 +117,7 @@ fn alter_configs_refuses_what_kafka_refuses_and_names_it() {
     });
 }
 
-async fn alter(wire: &mut Wire, resource_name: &str, name: &str, value: &str) -> (i16, String) {
+async fn alter(wire: &mut TestConnection, resource_name: &str, name: &str, value: &str) -> (i16, String) {
     let config = AlterableConfig { name: name.to_owned(), value: Some(value.to_owned()), ..Default::default() };
     let resource = AlterConfigsResource {
         resource_type: 4,

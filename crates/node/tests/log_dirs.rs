@@ -23,20 +23,20 @@ use protocol::offset_for_leader_epoch_request::{
 use protocol::produce_request::ProduceRequest;
 use record::{BatchBuilder, Compression, ProducerEpoch, ProducerId, Sequence, Timestamp};
 
-use crate::broker_host::{Home, story, story_of_seed};
-use crate::test_client::Wire;
+use crate::broker_host::{BrokerHost, scenario, scenario_with_seed};
+use crate::test_client::TestConnection;
 use crate::test_client::records::{batch_of, code, produce_request};
 
 const TOPIC: &str = "flights";
 
-impl Home {
+impl BrokerHost {
     async fn try_start(&self, log_dirs: &[&str]) -> Result<Node, StartError> {
         let mut config = Config::for_tests_at("/a", "0.0.0.0", 9092);
         config.log_dirs = log_dirs.iter().map(Into::into).collect();
         self.start_with(&config).await
     }
 
-    async fn start(&self) -> (Node, Wire) {
+    async fn start(&self) -> (Node, TestConnection) {
         let node = self.try_start(&["/a", "/b"]).await.expect("it starts");
         (node, self.connect().await)
     }
@@ -63,16 +63,16 @@ impl Home {
     }
 }
 
-async fn produce(wire: &mut Wire, index: i32, value: &str) -> Result<i64, ErrorCode> {
+async fn produce(wire: &mut TestConnection, index: i32, value: &str) -> Result<i64, ErrorCode> {
     wire.produce(&produce_request(TOPIC, index, batch_of(value))).await
 }
 
 /// The offsets of all records from the beginning.
-async fn fetch(wire: &mut Wire, index: i32) -> Result<Vec<i64>, ErrorCode> {
+async fn fetch(wire: &mut TestConnection, index: i32) -> Result<Vec<i64>, ErrorCode> {
     fetch_all(wire, index, 0).await
 }
 
-async fn fetch_all(wire: &mut Wire, index: i32, from: i64) -> Result<Vec<i64>, ErrorCode> {
+async fn fetch_all(wire: &mut TestConnection, index: i32, from: i64) -> Result<Vec<i64>, ErrorCode> {
     let mut all: Vec<i64> = Vec::new();
     loop {
         let next = all.last().map_or(from, |last| last + 1);
@@ -84,26 +84,26 @@ async fn fetch_all(wire: &mut Wire, index: i32, from: i64) -> Result<Vec<i64>, E
     }
 }
 
-async fn fetch_from(wire: &mut Wire, index: i32, from: i64) -> Result<Vec<i64>, ErrorCode> {
+async fn fetch_from(wire: &mut TestConnection, index: i32, from: i64) -> Result<Vec<i64>, ErrorCode> {
     let read = wire.fetch(TOPIC, index, from).await?;
     Ok(read.into_iter().map(|(offset, _)| offset).collect())
 }
 
-async fn list_offset(wire: &mut Wire, index: i32) -> ErrorCode {
+async fn list_offset(wire: &mut TestConnection, index: i32) -> ErrorCode {
     let partition = ListOffsetsPartition { partition_index: index, timestamp: -1, ..Default::default() };
     let topic = ListOffsetsTopic { name: TOPIC.to_owned(), partitions: vec![partition], ..Default::default() };
     let request = ListOffsetsRequest { replica_id: -1, topics: vec![topic], ..Default::default() };
     code(wire.ask(&request, 7).await.expect("an answer").topics[0].partitions[0].error_code)
 }
 
-async fn epoch_end(wire: &mut Wire, index: i32) -> ErrorCode {
+async fn epoch_end(wire: &mut TestConnection, index: i32) -> ErrorCode {
     let partition = OffsetForLeaderPartition { partition: index, current_leader_epoch: -1, ..Default::default() };
     let topic = OffsetForLeaderTopic { topic: TOPIC.to_owned(), partitions: vec![partition], ..Default::default() };
     let request = OffsetForLeaderEpochRequest { replica_id: -1, topics: vec![topic], ..Default::default() };
     code(wire.ask(&request, 4).await.expect("an answer").topics[0].partitions[0].error_code)
 }
 
-async fn delete_records(wire: &mut Wire, index: i32, offset: i64) -> ErrorCode {
+async fn delete_records(wire: &mut TestConnection, index: i32, offset: i64) -> ErrorCode {
     let partitions = vec![DeleteRecordsPartition { partition_index: index, offset, ..Default::default() }];
     let topics = vec![DeleteRecordsTopic { name: TOPIC.to_owned(), partitions, ..Default::default() }];
     let request = DeleteRecordsRequest { topics, timeout_ms: 5000, ..Default::default() };
@@ -111,7 +111,7 @@ async fn delete_records(wire: &mut Wire, index: i32, offset: i64) -> ErrorCode {
 }
 
 /// The error code, the leader, and the in-sync and offline replicas of each partition, by index.
-async fn metadata(wire: &mut Wire) -> Vec<(ErrorCode, i32, Vec<i32>, Vec<i32>)> {
+async fn metadata(wire: &mut TestConnection) -> Vec<(ErrorCode, i32, Vec<i32>, Vec<i32>)> {
     let topics = Some(vec![MetadataRequestTopic { name: Some(TOPIC.to_owned()), ..Default::default() }]);
     let response = wire.ask(&MetadataRequest { topics, ..Default::default() }, 9).await.expect("an answer");
     let mut partitions = response.topics[0].partitions.clone();
@@ -123,7 +123,7 @@ async fn metadata(wire: &mut Wire) -> Vec<(ErrorCode, i32, Vec<i32>, Vec<i32>)> 
 }
 
 /// The partitions of all topics in each directory, or the error of an offline directory.
-async fn described(wire: &mut Wire) -> BTreeMap<String, Result<Vec<(String, i32)>, ErrorCode>> {
+async fn described(wire: &mut TestConnection) -> BTreeMap<String, Result<Vec<(String, i32)>, ErrorCode>> {
     let response =
         wire.ask(&DescribeLogDirsRequest { topics: None, ..Default::default() }, 4).await.expect("an answer");
     let described = response.results.into_iter().map(|result| {
@@ -138,13 +138,13 @@ async fn described(wire: &mut Wire) -> BTreeMap<String, Result<Vec<(String, i32)
 }
 
 /// The indexes of the topic's partitions in a directory.
-async fn indexes(wire: &mut Wire, directory: &str) -> Vec<i32> {
+async fn indexes(wire: &mut TestConnection, directory: &str) -> Vec<i32> {
     let mut all = described(wire).await;
     let partitions = all.remove(directory).expect("it is configured").expect("it is online");
     partitions.into_iter().filter(|(topic, _)| topic == TOPIC).map(|(_, index)| index).collect()
 }
 
-async fn move_to(wire: &mut Wire, directory: &str, topic: &str, index: i32) -> ErrorCode {
+async fn move_to(wire: &mut TestConnection, directory: &str, topic: &str, index: i32) -> ErrorCode {
     let response = wire.ask(&move_request(directory, topic, index), 2).await.expect("an answer");
     code(response.results[0].partitions[0].error_code)
 }
@@ -158,7 +158,7 @@ fn move_request(directory: &str, topic: &str, index: i32) -> AlterReplicaLogDirs
 
 #[test]
 fn new_partitions_go_where_the_fewest_are_or_where_they_were_wanted() {
-    story(|home| async move {
+    scenario(|home| async move {
         let (node, mut wire) = home.start().await;
         assert_eq!(move_to(&mut wire, "/b", TOPIC, 0).await, ErrorCode::UnknownTopicOrPartition, "and remembered");
         wire.create(TOPIC, 4, &[]).await;
@@ -187,7 +187,7 @@ fn topic(name: &str) -> CreateTopicsRequest {
 }
 
 /// Starts a broker with a topic of four partitions, two in each directory, and one record in each partition.
-async fn spread(home: &Home) -> (Node, Wire, Vec<i32>, Vec<i32>) {
+async fn spread(home: &BrokerHost) -> (Node, TestConnection, Vec<i32>, Vec<i32>) {
     let (node, mut wire) = home.start().await;
     wire.create(TOPIC, 4, &[]).await;
     for index in 0..4 {
@@ -202,7 +202,7 @@ async fn spread(home: &Home) -> (Node, Wire, Vec<i32>, Vec<i32>) {
 const LED: (ErrorCode, i32) = (ErrorCode::None, 1);
 const ALONE: (ErrorCode, i32) = (ErrorCode::LeaderNotAvailable, -1);
 
-async fn assert_offline(wire: &mut Wire, offline: &[i32], serving: &[i32]) {
+async fn assert_offline(wire: &mut TestConnection, offline: &[i32], serving: &[i32]) {
     let metadata = metadata(wire).await;
     for &index in serving {
         let (error, leader, in_sync, gone) = &metadata[index as usize];
@@ -228,7 +228,7 @@ async fn assert_offline(wire: &mut Wire, offline: &[i32], serving: &[i32]) {
 
 #[test]
 fn a_directory_that_fails_takes_its_own_partitions_with_it_and_no_others() {
-    story(|home| async move {
+    scenario(|home| async move {
         let (node, mut wire, here, there) = spread(&home).await;
         home.machine.disk().inject(Fault::input_output(Call::SyncData).on_path("/b/lane/"));
         assert_eq!(produce(&mut wire, there[0], "lost").await, Err(ErrorCode::KafkaStorageError));
@@ -275,8 +275,8 @@ fn a_directory_that_fails_takes_its_own_partitions_with_it_and_no_others() {
 }
 
 #[test]
-fn a_directory_that_cannot_be_opened_is_offline_and_its_partitions_are_not_made_anew_elsewhere() {
-    story(|home| async move {
+fn a_directory_that_cannot_be_opened_is_offline_and_its_partitions_are_not_recreated_elsewhere() {
+    scenario(|home| async move {
         let (node, wire, here, there) = spread(&home).await;
         drop(wire);
         node.stop().await;
@@ -308,9 +308,9 @@ fn a_directory_that_cannot_be_opened_is_offline_and_its_partitions_are_not_made_
 }
 
 #[test]
-fn a_partition_whose_place_the_controller_never_heard_of_is_not_made_anew_while_a_directory_is_offline() {
+fn a_partition_with_an_unreported_directory_is_not_recreated_while_a_directory_is_offline() {
     for seed in 0..20 {
-        story_of_seed(seed, move |home| async move {
+        scenario_with_seed(seed, move |home| async move {
             let (node, mut wire) = home.start().await;
             wire.create(TOPIC, 4, &[]).await;
             // In some runs the controller does not know yet where the partitions are.
@@ -344,7 +344,7 @@ fn a_partition_whose_place_the_controller_never_heard_of_is_not_made_anew_while_
 #[test]
 fn the_node_cannot_go_on_without_the_directory_of_the_metadata_log_nor_without_any() {
     for (first, second) in [("/a/metadata/", None), ("/b/lane/", Some("/a/lane/"))] {
-        story(move |home| async move {
+        scenario(move |home| async move {
             let (node, mut wire, here, there) = spread(&home).await;
             home.machine.disk().inject(Fault::input_output(Call::SyncData).on_path(first));
             let index = if second.is_some() { there[0] } else { here[0] };
@@ -367,7 +367,7 @@ fn the_node_cannot_go_on_without_the_directory_of_the_metadata_log_nor_without_a
 
 #[test]
 fn directories_that_do_not_belong_together_are_refused() {
-    story(|home| async move {
+    scenario(|home| async move {
         let node = home.try_start(&["/a", "/b"]).await.expect("it starts");
         let ids: Vec<_> = node.directories().opened().map(|directory| directory.facts().clone()).collect();
         assert_eq!(ids[0].cluster_id, ids[1].cluster_id);
@@ -388,7 +388,7 @@ fn directories_that_do_not_belong_together_are_refused() {
 
 #[test]
 fn logs_without_their_metadata_are_not_taken_for_strays() {
-    story(|home| async move {
+    scenario(|home| async move {
         let (node, wire, _, _) = spread(&home).await;
         drop(wire);
         node.stop().await;
@@ -403,7 +403,7 @@ fn logs_without_their_metadata_are_not_taken_for_strays() {
 }
 
 /// Starts a broker with a topic of one partition, which is in the first directory.
-async fn one_in_a(home: &Home, configs: &[(&str, &str)]) -> (Node, Wire) {
+async fn one_in_a(home: &BrokerHost, configs: &[(&str, &str)]) -> (Node, TestConnection) {
     let (node, mut wire) = home.start().await;
     move_to(&mut wire, "/a", TOPIC, 0).await;
     wire.create(TOPIC, 1, configs).await;
@@ -411,7 +411,7 @@ async fn one_in_a(home: &Home, configs: &[(&str, &str)]) -> (Node, Wire) {
 }
 
 /// The directories that have the partition, and those that have a copy of it on its way.
-async fn whereabouts(wire: &mut Wire, index: i32) -> (Vec<String>, Vec<String>) {
+async fn replica_location(wire: &mut TestConnection, index: i32) -> (Vec<String>, Vec<String>) {
     let response =
         wire.ask(&DescribeLogDirsRequest { topics: None, ..Default::default() }, 4).await.expect("an answer");
     let (mut current, mut future) = (Vec::new(), Vec::new());
@@ -426,7 +426,7 @@ async fn whereabouts(wire: &mut Wire, index: i32) -> (Vec<String>, Vec<String>) 
 }
 
 /// Whether the directory has a copy of the partition that is marked as one, so that a start recognises it.
-fn is_marked(home: &Home, directory: &str) -> bool {
+fn is_marked(home: &BrokerHost, directory: &str) -> bool {
     use env::Disk;
     let disk = home.machine.disk();
     let logs = disk.read_dir(directory.as_ref()).expect("it is there");
@@ -434,19 +434,19 @@ fn is_marked(home: &Home, directory: &str) -> bool {
     logs.any(|log| disk.visible(format!("{directory}/{}/copy", log.name)).is_some())
 }
 
-async fn moved(home: &Home, wire: &mut Wire, index: i32, to: &str) {
+async fn moved(home: &BrokerHost, wire: &mut TestConnection, index: i32, to: &str) {
     for _ in 0..1000 {
-        if whereabouts(wire, index).await == (vec![to.to_owned()], vec![]) {
+        if replica_location(wire, index).await == (vec![to.to_owned()], vec![]) {
             return;
         }
         home.world.sleep(Duration::from_millis(10)).await;
     }
-    panic!("it never moved: {:?}", whereabouts(wire, index).await);
+    panic!("it never moved: {:?}", replica_location(wire, index).await);
 }
 
 #[test]
 fn a_replica_moves_while_it_is_written_and_read_and_stays_where_it_went() {
-    story(|home| async move {
+    scenario(|home| async move {
         let (node, mut wire) = one_in_a(&home, &[]).await;
         let mut end = 0;
         for (round, to) in ["/b", "/a", "/b"].into_iter().enumerate() {
@@ -472,7 +472,7 @@ fn a_replica_moves_while_it_is_written_and_read_and_stays_where_it_went() {
         assert_eq!(fetch_from(&mut wire, 0, 9).await, Err(ErrorCode::OffsetOutOfRange));
         home.without_power(node).await;
         let (node, mut wire) = home.start().await;
-        assert_eq!(whereabouts(&mut wire, 0).await, (vec!["/b".to_owned()], vec![]));
+        assert_eq!(replica_location(&mut wire, 0).await, (vec!["/b".to_owned()], vec![]));
         assert_eq!(fetch_all(&mut wire, 0, 10).await, Ok((10..end).collect()));
         node.stop().await;
     });
@@ -480,7 +480,7 @@ fn a_replica_moves_while_it_is_written_and_read_and_stays_where_it_went() {
 
 #[test]
 fn records_that_are_deleted_while_the_move_takes_effect_stay_deleted() {
-    story(|home| async move {
+    scenario(|home| async move {
         let (node, mut wire) = one_in_a(&home, &[]).await;
         for offset in 0..20 {
             assert_eq!(produce(&mut wire, 0, "value").await, Ok(offset));
@@ -490,7 +490,7 @@ fn records_that_are_deleted_while_the_move_takes_effect_stay_deleted() {
         home.machine.disk().inject(Fault::no_space(Call::Write).on_path("/metadata/"));
         assert_eq!(move_to(&mut wire, "/b", TOPIC, 0).await, ErrorCode::None);
         home.sleep(Duration::from_millis(300)).await;
-        assert_eq!(whereabouts(&mut wire, 0).await, (vec!["/a".to_owned()], vec!["/b".to_owned()]), "it waits");
+        assert_eq!(replica_location(&mut wire, 0).await, (vec!["/a".to_owned()], vec!["/b".to_owned()]), "it waits");
         assert_eq!(delete_records(&mut wire, 0, 10).await, ErrorCode::None);
         moved(&home, &mut wire, 0, "/b").await;
         assert_eq!(fetch_from(&mut wire, 0, 9).await, Err(ErrorCode::OffsetOutOfRange));
@@ -506,7 +506,7 @@ fn records_that_are_deleted_while_the_move_takes_effect_stay_deleted() {
 #[test]
 fn a_moved_replica_remembers_what_a_producer_wrote_though_the_records_are_gone() {
     for (seed, has_power_losses) in [(0, false), (1, true), (2, true), (3, true)] {
-        story_of_seed(seed, move |home| async move {
+        scenario_with_seed(seed, move |home| async move {
             let (node, mut wire) = one_in_a(&home, &[]).await;
             let request = |sequence| {
                 let batch = batch_of("value").with_producer(ProducerId(7), ProducerEpoch(0), Sequence(sequence), false);
@@ -540,7 +540,7 @@ fn a_moved_replica_remembers_what_a_producer_wrote_though_the_records_are_gone()
 
 #[test]
 fn a_move_that_waits_for_its_producers_can_be_called_off() {
-    story(|home| async move {
+    scenario(|home| async move {
         let (node, mut wire) = one_in_a(&home, &[]).await;
         let batch = batch_of("value").with_producer(ProducerId(7), ProducerEpoch(0), Sequence(0), false);
         assert_eq!(wire.produce(&produce_request(TOPIC, 0, batch)).await, Ok(0));
@@ -550,7 +550,7 @@ fn a_move_that_waits_for_its_producers_can_be_called_off() {
         home.machine.disk().inject(Fault::no_space(Call::Write).on_path("/b/checkpoint"));
         assert_eq!(move_to(&mut wire, "/b", TOPIC, 0).await, ErrorCode::None);
         home.sleep(Duration::from_millis(300)).await;
-        assert_eq!(whereabouts(&mut wire, 0).await, (vec!["/a".to_owned()], vec!["/b".to_owned()]), "it waits");
+        assert_eq!(replica_location(&mut wire, 0).await, (vec!["/a".to_owned()], vec!["/b".to_owned()]), "it waits");
         assert_eq!(move_to(&mut wire, "/a", TOPIC, 0).await, ErrorCode::None);
         moved(&home, &mut wire, 0, "/a").await;
         assert_eq!(produce(&mut wire, 0, "value").await, Ok(2));
@@ -565,7 +565,7 @@ fn a_move_that_waits_for_its_producers_can_be_called_off() {
 #[test]
 fn a_replica_may_move_before_the_controller_has_heard_where_it_is() {
     for seed in 0..20 {
-        story_of_seed(seed, move |home| async move {
+        scenario_with_seed(seed, move |home| async move {
             let (node, mut wire) = one_in_a(&home, &[]).await;
             assert_eq!(move_to(&mut wire, "/b", TOPIC, 0).await, ErrorCode::None);
             assert_eq!(produce(&mut wire, 0, "value").await, Ok(0));
@@ -573,7 +573,7 @@ fn a_replica_may_move_before_the_controller_has_heard_where_it_is() {
             home.sleep(Duration::from_secs(seed % 3)).await;
             home.without_power(node).await;
             let (node, mut wire) = home.start().await;
-            assert_eq!(whereabouts(&mut wire, 0).await, (vec!["/b".to_owned()], vec![]));
+            assert_eq!(replica_location(&mut wire, 0).await, (vec!["/b".to_owned()], vec![]));
             assert_eq!(fetch(&mut wire, 0).await, Ok(vec![0]), "seed {seed}");
             node.stop().await;
         });
@@ -586,7 +586,7 @@ fn a_power_loss_before_the_controller_has_heard_where_a_moving_replica_is_leaves
     for seed in 0..30 {
         let seen = std::sync::Arc::new(std::sync::atomic::AtomicBool::new(false));
         let found = seen.clone();
-        story_of_seed(seed, move |home| async move {
+        scenario_with_seed(seed, move |home| async move {
             let (node, mut wire) = one_in_a(&home, &[]).await;
             assert_eq!(produce(&mut wire, 0, "value").await, Ok(0));
             assert_eq!(move_to(&mut wire, "/b", TOPIC, 0).await, ErrorCode::None);
@@ -597,7 +597,7 @@ fn a_power_loss_before_the_controller_has_heard_where_a_moving_replica_is_leaves
             assert_eq!(fetch(&mut wire, 0).await, Ok(vec![0]), "seed {seed}");
             assert_eq!(produce(&mut wire, 0, "value").await, Ok(1), "seed {seed}");
             home.sleep(Duration::from_secs(2)).await;
-            let (current, future) = whereabouts(&mut wire, 0).await;
+            let (current, future) = replica_location(&mut wire, 0).await;
             assert_eq!((current.len(), future.len()), (1, 0), "seed {seed}: exactly one");
             let to = if current[0] == "/a" { "/b" } else { "/a" };
             assert_eq!(move_to(&mut wire, to, TOPIC, 0).await, ErrorCode::None, "nothing is in its way");
@@ -613,8 +613,8 @@ fn a_power_loss_before_the_controller_has_heard_where_a_moving_replica_is_leaves
 
 /// Asks for a move to /b and writes from offset `end` on, until the power fails. Returns the end of the acknowledged records.
 async fn moving_until_the_power_goes(
-    home: &Home,
-    wire: &mut Wire,
+    home: &BrokerHost,
+    wire: &mut TestConnection,
     mut end: i64,
     request: impl Fn(i64) -> ProduceRequest,
 ) -> i64 {
@@ -641,7 +641,7 @@ fn a_move_that_power_losses_cut_short_goes_on_by_itself_with_everything_that_was
     for seed in 0..48 {
         let at = std::sync::Arc::new(std::sync::Mutex::new((String::new(), false)));
         let found = at.clone();
-        story_of_seed(seed, move |home| async move {
+        scenario_with_seed(seed, move |home| async move {
             let (node, mut wire) = one_in_a(&home, &[]).await;
             let mut end = 0;
             for _ in 0..20 {
@@ -664,7 +664,7 @@ fn a_move_that_power_losses_cut_short_goes_on_by_itself_with_everything_that_was
                 moved(&home, &mut wire, 0, "/b").await;
             }
             home.sleep(Duration::from_secs(1)).await;
-            let (current, future) = whereabouts(&mut wire, 0).await;
+            let (current, future) = replica_location(&mut wire, 0).await;
             assert_eq!((current.len(), future.len()), (1, 0), "seed {seed}: exactly one");
             let left = fetch(&mut wire, 0).await.expect("readable");
             assert_eq!(left, (0..left.len() as i64).collect::<Vec<i64>>(), "seed {seed}");
@@ -706,7 +706,7 @@ const COMPACTED: [(&str, &str); 3] =
 const KEYS: i64 = 5;
 
 /// Asserts that the newest record of each key is there, which compaction never removes, and that all records are in order.
-async fn assert_holds_newest(wire: &mut Wire, acknowledged: i64, what: &str) -> i64 {
+async fn assert_holds_newest(wire: &mut TestConnection, acknowledged: i64, what: &str) -> i64 {
     let left = fetch(wire, 0).await.expect("readable");
     assert!(left.is_sorted(), "{what}: {left:?}");
     let end = left.last().expect("something").saturating_add(1);
@@ -723,7 +723,7 @@ fn a_move_of_a_compacted_topic_goes_on_after_power_losses_that_follow_each_other
     for seed in 0..32 {
         let at = std::sync::Arc::new(std::sync::Mutex::new((false, false)));
         let found = at.clone();
-        story_of_seed(seed, move |home| async move {
+        scenario_with_seed(seed, move |home| async move {
             let (node, mut wire) = one_in_a(&home, &COMPACTED).await;
             let mut end = 0;
             for round in 0..4 {
@@ -749,7 +749,7 @@ fn a_move_of_a_compacted_topic_goes_on_after_power_losses_that_follow_each_other
                 moved(&home, &mut wire, 0, "/b").await;
             }
             home.sleep(Duration::from_secs(1)).await;
-            let (current, future) = whereabouts(&mut wire, 0).await;
+            let (current, future) = replica_location(&mut wire, 0).await;
             assert_eq!((current.len(), future.len()), (1, 0), "{what}: exactly one");
             assert_eq!(assert_holds_newest(&mut wire, end, &what).await, end);
             for _ in 0..KEYS {
@@ -773,7 +773,7 @@ fn a_move_of_a_compacted_topic_goes_on_after_power_losses_that_follow_each_other
 
 #[test]
 fn a_move_ends_when_the_present_directory_is_named_or_the_other_one_fails() {
-    story(|home| async move {
+    scenario(|home| async move {
         let (node, mut wire) = one_in_a(&home, &[]).await;
         // These records are enough for a move that takes a while.
         for offset in 0..10 {
@@ -781,7 +781,7 @@ fn a_move_ends_when_the_present_directory_is_named_or_the_other_one_fails() {
         }
         home.sleep(Duration::from_secs(2)).await;
         assert_eq!(move_to(&mut wire, "/b", TOPIC, 0).await, ErrorCode::None);
-        let underway = whereabouts(&mut wire, 0).await;
+        let underway = replica_location(&mut wire, 0).await;
         assert_eq!(move_to(&mut wire, "/a", TOPIC, 0).await, ErrorCode::None);
         moved(&home, &mut wire, 0, "/a").await;
         assert_eq!(underway, (vec!["/a".to_owned()], vec!["/b".to_owned()]), "it was under way");
@@ -791,7 +791,7 @@ fn a_move_ends_when_the_present_directory_is_named_or_the_other_one_fails() {
         assert_eq!(move_to(&mut wire, "/b", TOPIC, 0).await, ErrorCode::None);
         home.sleep(Duration::from_secs(1)).await;
         assert_eq!(described(&mut wire).await["/b"], Err(ErrorCode::KafkaStorageError));
-        assert_eq!(whereabouts(&mut wire, 0).await, (vec!["/a".to_owned()], vec![]));
+        assert_eq!(replica_location(&mut wire, 0).await, (vec!["/a".to_owned()], vec![]));
         assert_eq!(produce(&mut wire, 0, "value").await, Ok(11), "it goes on where it is");
         assert_eq!(fetch(&mut wire, 0).await, Ok((0..12).collect()));
         node.stop().await;

@@ -6,7 +6,7 @@ use env::Disk as _;
 use node::quorum_recovery::{recover, rejoin};
 use node_config::Config;
 
-use crate::broker_host::{Home, story, story_of_seed};
+use crate::broker_host::{BrokerHost, scenario, scenario_with_seed};
 use crate::test_client::records::{batch_of, produce_request};
 
 const TOPIC: &str = "flights";
@@ -16,7 +16,7 @@ fn config() -> Config {
 }
 
 /// Leaves a stopped node that has one topic with one record.
-async fn fill(home: &Home) {
+async fn fill(home: &BrokerHost) {
     let node = Box::pin(home.start_with(&config())).await.expect("it starts");
     let mut wire = home.connect().await;
     wire.create(TOPIC, 2, &[]).await;
@@ -28,7 +28,7 @@ async fn fill(home: &Home) {
 }
 
 /// Starts the node, and returns whether its metadata comes from a recovery.
-async fn is_recovered(home: &Home) -> bool {
+async fn is_recovered(home: &BrokerHost) -> bool {
     let node = Box::pin(home.start_with(&config())).await.expect("it starts");
     home.sleep(Duration::from_secs(2)).await;
     let image = node.broker().image();
@@ -51,7 +51,7 @@ async fn is_recovered(home: &Home) -> bool {
 
 #[test]
 fn a_recovery_keeps_the_topics_and_skips_every_number_that_may_have_been_used() {
-    story(|home| async move {
+    scenario(|home| async move {
         fill(&home).await;
         let env = home.machine.env();
         let found = recover(&env, &config(), None, true).await.expect("the log is readable");
@@ -71,7 +71,7 @@ fn a_power_loss_during_a_recovery_leaves_the_old_log_or_the_new_one() {
     // The calls are counted back from the last one, since the renames at the end are what matters.
     for before_end in (0..12).chain([20, 30]) {
         let outcomes = outcomes.clone();
-        story_of_seed(before_end, move |home| async move {
+        scenario_with_seed(before_end, move |home| async move {
             fill(&home).await;
             let (disk, first) = (home.machine.disk().fork(), home.machine.disk().operations());
             recover(&home.machine.env(), &config(), None, false).await.expect("it is written");
@@ -96,7 +96,7 @@ fn a_power_loss_during_a_recovery_leaves_the_old_log_or_the_new_one() {
 
 #[test]
 fn a_node_without_metadata_or_without_peers_is_refused_with_a_remedy() {
-    story(|home| async move {
+    scenario(|home| async move {
         let refused = recover(&home.machine.env(), &config(), None, false).await.expect_err("the disk is empty");
         assert!(refused.to_string().contains("--from"), "{refused}");
         fill(&home).await;

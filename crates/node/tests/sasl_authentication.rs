@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use env::Listening;
 use env::sim::Machine;
-use node::{MereController, Resources};
+use node::{ControllerOnlyNode, Resources};
 use node_config::{Config, Profile, Sources};
 use protocol::alter_user_scram_credentials_request::{AlterUserScramCredentialsRequest, ScramCredentialUpsertion};
 use protocol::create_topics_request::{CreatableTopic, CreateTopicsRequest};
@@ -22,8 +22,8 @@ use protocol::{ApiKey, ErrorCode, Message};
 use security::sasl::ScramHash;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use crate::broker_host::{self, Home};
-use crate::test_client::Wire;
+use crate::broker_host::{self, BrokerHost};
+use crate::test_client::TestConnection;
 
 const GUARDED_PORT: u16 = 9093;
 pub const PLAIN: &str = "sasl.enabled.mechanisms=PLAIN";
@@ -60,23 +60,23 @@ fn load(lines: &[&str]) -> Config {
     Config::load(&sources).unwrap_or_else(|errors| panic!("{errors}"))
 }
 
-pub async fn knock(home: &Home, at: &Machine) -> Wire {
+pub async fn connect_unauthenticated(home: &BrokerHost, at: &Machine) -> TestConnection {
     let address = SocketAddr::new(at.ip(), GUARDED_PORT);
-    Wire::new(home.client.env().net.connect(address).await.expect("it listens"))
+    TestConnection::new(home.client.env().net.connect(address).await.expect("it listens"))
 }
 
-async fn begin_login(home: &Home, at: &Machine) -> Wire {
-    let mut wire = knock(home, at).await;
+async fn begin_authentication(home: &BrokerHost, at: &Machine) -> TestConnection {
+    let mut wire = connect_unauthenticated(home, at).await;
     handshake(&mut wire, "PLAIN").await;
     wire
 }
 
-pub async fn handshake(wire: &mut Wire, mechanism: &str) {
+pub async fn handshake(wire: &mut TestConnection, mechanism: &str) {
     let handshake = SaslHandshakeRequest { mechanism: mechanism.to_owned(), ..Default::default() };
     assert_eq!(wire.ask(&handshake, 1).await.expect("an answer").error_code, 0);
 }
 
-pub async fn authenticate(wire: &mut Wire, message: &str) -> SaslAuthenticateResponse {
+pub async fn authenticate(wire: &mut TestConnection, message: &str) -> SaslAuthenticateResponse {
     let request = SaslAuthenticateRequest { auth_bytes: message.as_bytes().to_vec().into(), ..Default::default() };
     wire.ask(&request, 2).await.expect("a response")
 }
@@ -89,15 +89,15 @@ fn password(password: &str) -> Vec<u8> {
 }
 
 /// The error of the answer to a password.
-async fn judged(wire: &mut Wire) -> i16 {
+async fn judged(wire: &mut TestConnection) -> i16 {
     let frame = wire.receive().await.expect("an answer");
     let (_, body) = protocol::decode_response_header(ApiKey::SaslAuthenticate, 2, &frame).expect("a header");
     SaslAuthenticateResponse::decode(2, body).expect("an answer to a password").error_code
 }
 
 #[test]
-fn who_does_not_log_in_is_waited_for_half_a_minute_and_may_not_say_much() {
-    broker_host::story(|home| async move {
+fn an_unauthenticated_client_gets_half_a_minute_and_only_small_requests() {
+    broker_host::scenario(|home| async move {
         let node = home.start_with(&config(&[PLAIN, USERS])).await.expect("an empty disk");
         let longest = MESSAGE_BYTES_MAX.to_be_bytes();
         for (said, seconds) in [
@@ -108,7 +108,7 @@ fn who_does_not_log_in_is_waited_for_half_a_minute_and_may_not_say_much() {
             (b"GET / HTTP/1.1\r\n\r\n", 0),
         ] {
             let began = home.world.now();
-            let mut wire = knock(&home, &home.machine).await;
+            let mut wire = connect_unauthenticated(&home, &home.machine).await;
             wire.send(said).await;
             assert!(wire.receive().await.is_none(), "{said:?} has an answer");
             assert_eq!((home.world.now() - began).as_secs(), seconds, "{said:?}");
@@ -119,10 +119,10 @@ fn who_does_not_log_in_is_waited_for_half_a_minute_and_may_not_say_much() {
 
 #[test]
 fn security_settings_that_would_stay_as_they_are_cannot_be_altered() {
-    broker_host::story(|home| async move {
+    broker_host::scenario(|home| async move {
         let node = home.start_with(&config(&[PLAIN, USERS])).await.expect("an empty disk");
         let mut wire =
-            Wire::new(home.client.env().net.connect(SocketAddr::new(home.machine.ip(), 9092)).await.unwrap());
+            TestConnection::new(home.client.env().net.connect(SocketAddr::new(home.machine.ip(), 9092)).await.unwrap());
         let users = USERS.split_once('=').unwrap().1.replace("a-secret", "b-secret");
         for (name, value, error) in [
             ("listener.name.clients.plain.sasl.jaas.config", users.as_str(), ErrorCode::InvalidRequest),
@@ -147,13 +147,13 @@ fn security_settings_that_would_stay_as_they_are_cannot_be_altered() {
 
 #[test]
 fn a_hundred_wrong_passwords_hold_up_nobody_else() {
-    broker_host::story(|home| async move {
+    broker_host::scenario(|home| async move {
         let node = home.start_with(&config(&[PLAIN, USERS])).await.expect("an empty disk");
         let mut guessing = Vec::new();
         for _ in 0..100 {
-            guessing.push(begin_login(&home, &home.machine).await);
+            guessing.push(begin_authentication(&home, &home.machine).await);
         }
-        let mut alice = begin_login(&home, &home.machine).await;
+        let mut alice = begin_authentication(&home, &home.machine).await;
         let began = home.world.now();
         for wire in &mut guessing {
             wire.send(&password("b-secret")).await;
@@ -180,15 +180,15 @@ fn a_hundred_wrong_passwords_hold_up_nobody_else() {
 }
 
 #[test]
-fn what_is_asked_behind_a_login_that_is_not_over_is_not_done() {
-    broker_host::story(|home| async move {
+fn requests_behind_an_unfinished_authentication_are_not_executed() {
+    broker_host::scenario(|home| async move {
         let node = home.start_with(&config(&[PLAIN, USERS])).await.expect("an empty disk");
         let topic =
             CreatableTopic { name: "early".into(), num_partitions: 1, replication_factor: 1, ..Default::default() };
         let create = CreateTopicsRequest { topics: vec![topic], timeout_ms: 9000, ..Default::default() };
         let create = protocol::encode_request(&create, 7, 8, None).unwrap();
         for (secret, error) in [("a-secret", 0), ("b-secret", ErrorCode::SaslAuthenticationFailed.code())] {
-            let mut wire = begin_login(&home, &home.machine).await;
+            let mut wire = begin_authentication(&home, &home.machine).await;
             wire.send(&[password(secret), create.clone()].concat()).await;
             assert_eq!(judged(&mut wire).await, error);
             assert!(wire.receive().await.is_none(), "{secret}: the request behind the login is answered");
@@ -205,7 +205,7 @@ fn what_is_asked_behind_a_login_that_is_not_over_is_not_done() {
 /// A redirection could lead to any server that the broker can reach.
 #[test]
 fn keys_of_tokens_come_from_the_address_that_is_configured_and_from_no_other() {
-    broker_host::story(|home| async move {
+    broker_host::scenario(|home| async move {
         let issuer = home.world.machine("issuer");
         let listen = |port| {
             let address = SocketAddr::new(Ipv4Addr::UNSPECIFIED.into(), port);
@@ -257,8 +257,8 @@ fn keys_of_tokens_come_from_the_address_that_is_configured_and_from_no_other() {
 
 /// The controller itself could not: it would have to know the password before it has read any metadata.
 #[test]
-fn a_mere_broker_logs_in_to_its_controller_by_scram() {
-    broker_host::story(|home| async move {
+fn a_broker_only_node_authenticates_to_its_controller_by_scram() {
+    broker_host::scenario(|home| async move {
         let machine = home.world.machine("controller");
         let voters = format!("controller.quorum.voters=1@{}:{GUARDED_PORT}", machine.ip());
         let listeners = format!("listeners=CONTROLLER://{}:{GUARDED_PORT}", machine.ip());
@@ -278,8 +278,9 @@ fn a_mere_broker_logs_in_to_its_controller_by_scram() {
             .concat(),
         );
         let resources = Resources { memory_bytes: 1 << 30, open_files_max: 1 << 12 };
-        let controller = MereController::start(machine.env(), &of_controller, resources).await.expect("an empty disk");
-        let mut alice = begin_login(&home, &machine).await;
+        let controller =
+            ControllerOnlyNode::start(machine.env(), &of_controller, resources).await.expect("an empty disk");
+        let mut alice = begin_authentication(&home, &machine).await;
         alice.send(&password("a-secret")).await;
         assert_eq!(judged(&mut alice).await, 0);
         let salt = b"some salt";

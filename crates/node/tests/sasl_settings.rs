@@ -14,9 +14,9 @@ use protocol::metadata_request::MetadataRequest;
 use security::sasl::ScramHash;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use crate::broker_host::{self, Home};
-use crate::sasl_authentication::{PLAIN, USERS, authenticate, config, handshake, knock};
-use crate::test_client::Wire;
+use crate::broker_host::{self, BrokerHost};
+use crate::sasl_authentication::{PLAIN, USERS, authenticate, config, connect_unauthenticated, handshake};
+use crate::test_client::TestConnection;
 
 const SECOND: Duration = Duration::from_secs(1);
 const OAUTH: [&str; 3] = [
@@ -27,8 +27,8 @@ const OAUTH: [&str; 3] = [
 const KEYS: &str = r#"{"keys":[{"kty":"RSA","n":"AQAB","e":"AQAB"}]}"#;
 
 /// A connection of alice, and the lifetime of its session.
-async fn as_alice(home: &Home) -> (Wire, i64) {
-    let mut wire = knock(home, &home.machine).await;
+async fn as_alice(home: &BrokerHost) -> (TestConnection, i64) {
+    let mut wire = connect_unauthenticated(home, &home.machine).await;
     handshake(&mut wire, "PLAIN").await;
     let response = authenticate(&mut wire, "\0alice\0a-secret").await;
     assert_eq!(response.error_code, 0);
@@ -42,7 +42,7 @@ fn each_mechanism_has_its_own_limit_for_sessions() {
         (&["listener.name.clients.scram-sha-256.connections.max.reauth.ms=5000"], 0),
         (&["connections.max.reauth.ms=60000", "listener.name.clients.plain.connections.max.reauth.ms=5000"], 5000),
     ] {
-        broker_host::story(move |home| async move {
+        broker_host::scenario(move |home| async move {
             let config = config(&[&["sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256", USERS], more].concat());
             let node = home.start_with(&config).await.expect("an empty disk");
             let (mut wire, told_ms) = as_alice(&home).await;
@@ -57,14 +57,14 @@ fn each_mechanism_has_its_own_limit_for_sessions() {
 #[test]
 fn a_listener_has_its_own_limit_for_messages_and_a_failure_is_delayed() {
     for limit in ["sasl.server.max.receive.size=200", "listener.name.clients.sasl.server.max.receive.size=200"] {
-        broker_host::story(move |home| async move {
+        broker_host::scenario(move |home| async move {
             let config = config(&[PLAIN, USERS, limit, "connection.failed.authentication.delay.ms=3000"]);
             let node = home.start_with(&config).await.expect("an empty disk");
             let began = home.world.now();
-            let mut wire = knock(&home, &home.machine).await;
+            let mut wire = connect_unauthenticated(&home, &home.machine).await;
             wire.send(&201_i32.to_be_bytes()).await;
             assert!(wire.receive().await.is_none() && home.world.now() - began < SECOND, "{limit}");
-            let mut wire = knock(&home, &home.machine).await;
+            let mut wire = connect_unauthenticated(&home, &home.machine).await;
             handshake(&mut wire, "PLAIN").await;
             assert_ne!(authenticate(&mut wire, "\0alice\0wrong").await.error_code, 0);
             assert_eq!((home.world.now() - began).as_secs(), 3);
@@ -81,7 +81,7 @@ fn without_acls_only_super_users_may_create_a_topic_unless_everyone_is_allowed()
         ("super.users=User:bob", [refused, refused]),
         ("allow.everyone.if.no.acl.found=true", [0, 0]),
     ] {
-        broker_host::story(move |home| async move {
+        broker_host::scenario(move |home| async move {
             let authorizer = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";
             let node = home.start_with(&config(&[PLAIN, USERS, authorizer, setting])).await.expect("an empty disk");
             let wires = [("of-alice", as_alice(&home).await.0), ("of-anybody", home.connect().await)];
@@ -102,7 +102,7 @@ fn without_acls_only_super_users_may_create_a_topic_unless_everyone_is_allowed()
 
 #[test]
 fn a_delegation_token_lives_as_long_as_configured() {
-    broker_host::story(|home| async move {
+    broker_host::scenario(|home| async move {
         let config = config(&[
             PLAIN,
             USERS,
@@ -130,7 +130,7 @@ fn a_delegation_token_lives_as_long_as_configured() {
 
 /// Serves `KEYS` at `http://issuer/`, or the status 503 for the requests with these numbers. Returns the milliseconds
 /// between each request and the one before it, rounded to hundreds.
-fn serve_keys(home: &Home, failing: &'static [usize]) -> impl Fn() -> Vec<u128> + use<> {
+fn serve_keys(home: &BrokerHost, failing: &'static [usize]) -> impl Fn() -> Vec<u128> + use<> {
     let (env, times) = (home.world.machine("issuer").env(), Arc::new(Mutex::new(Vec::new())));
     let address = SocketAddr::new(Ipv4Addr::UNSPECIFIED.into(), 80);
     let mut listener = env.net.listen(address, Listening::with_backlog(9)).expect("a free port");
@@ -153,7 +153,7 @@ fn serve_keys(home: &Home, failing: &'static [usize]) -> impl Fn() -> Vec<u128> 
 
 #[test]
 fn the_key_set_is_retried_with_backoff_and_refreshed() {
-    broker_host::story(|home| async move {
+    broker_host::scenario(|home| async move {
         let intervals = serve_keys(&home, &[0, 1, 3, 4, 5, 6]);
         let own = [
             "sasl.oauthbearer.jwks.endpoint.url=http://issuer/keys",
@@ -170,7 +170,7 @@ fn the_key_set_is_retried_with_backoff_and_refreshed() {
 
 #[test]
 fn a_provider_that_stays_down_stops_the_start_and_a_file_needs_only_one_slash() {
-    broker_host::story(|home| async move {
+    broker_host::scenario(|home| async move {
         let intervals = serve_keys(&home, &[0, 1, 2, 3, 4, 5, 6, 7, 8, 9]);
         let with_url = |url| config(&[&OAUTH[..], &[&format!("sasl.oauthbearer.jwks.endpoint.url={url}")]].concat());
         let error = home.start_with(&with_url("http://issuer/keys")).await.err().expect("there are no keys");

@@ -14,14 +14,14 @@ use protocol::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
 };
 
-use crate::broker_host::{self, Home};
-use crate::sasl_authentication::{authenticate, config, handshake, knock};
+use crate::broker_host::{self, BrokerHost};
+use crate::sasl_authentication::{authenticate, config, connect_unauthenticated, handshake};
 
 const SCRAM: &str = "sasl.enabled.mechanisms=SCRAM-SHA-256,SCRAM-SHA-512";
 const SALT_OF_JAVA: &[u8] = b"9w2zq0x7k3m5c1v8b4n6l2j0h";
 
 /// Gives a user a credential for SCRAM-SHA-512.
-async fn add_user(home: &Home, name: &str, salt: &[u8], iterations: i32) {
+async fn add_user(home: &BrokerHost, name: &str, salt: &[u8], iterations: i32) {
     let (name, salt, salted_password) = (name.to_owned(), salt.to_vec().into(), vec![1; 64].into());
     let user = ScramCredentialUpsertion { name, mechanism: 2, iterations, salt, salted_password, ..Default::default() };
     let request = AlterUserScramCredentialsRequest { upsertions: vec![user], ..Default::default() };
@@ -29,8 +29,8 @@ async fn add_user(home: &Home, name: &str, salt: &[u8], iterations: i32) {
 }
 
 /// The salt and the iterations that a client gets.
-async fn challenge(home: &Home, at: &Machine, bits: u16, user: &str, extension: &str) -> (Vec<u8>, u32) {
-    let mut wire = knock(home, at).await;
+async fn challenge(home: &BrokerHost, at: &Machine, bits: u16, user: &str, extension: &str) -> (Vec<u8>, u32) {
+    let mut wire = connect_unauthenticated(home, at).await;
     handshake(&mut wire, &format!("SCRAM-SHA-{bits}")).await;
     let response = authenticate(&mut wire, &format!("n,,n={user},r=abc{extension}")).await;
     let text = String::from_utf8(response.auth_bytes.to_vec()).unwrap();
@@ -40,7 +40,7 @@ async fn challenge(home: &Home, at: &Machine, bits: u16, user: &str, extension: 
 
 #[test]
 fn an_unknown_user_has_the_same_salt_on_every_broker_and_after_a_restart() {
-    broker_host::story(|home| async move {
+    broker_host::scenario(|home| async move {
         let voters = format!("controller.quorum.voters=1@{}:9094", home.machine.ip());
         let of_node = |id: i32, machine: &Machine, roles: &str, more: &str| {
             let ip = machine.ip();
@@ -83,7 +83,7 @@ fn an_unknown_user_has_the_same_salt_on_every_broker_and_after_a_restart() {
 
 #[test]
 fn unknown_users_have_the_iterations_and_the_kinds_of_salts_of_real_ones() {
-    broker_host::story(|home| async move {
+    broker_host::scenario(|home| async move {
         let node = home.start_with(&config(&[SCRAM])).await.expect("an empty disk");
         add_user(&home, "alice", SALT_OF_JAVA, 4096).await;
         add_user(&home, "alice", SALT_OF_JAVA, 8192).await;
@@ -103,7 +103,7 @@ fn unknown_users_have_the_iterations_and_the_kinds_of_salts_of_real_ones() {
 
 #[test]
 fn no_client_reads_or_changes_the_decoy_secret() {
-    broker_host::story(|home| async move {
+    broker_host::scenario(|home| async move {
         let node = home.start_with(&config(&[SCRAM])).await.expect("an empty disk");
         add_user(&home, "alice", SALT_OF_JAVA, 4096).await;
         let secret = node.broker().image().scram.decoy_secret().expect("the first user brings it").to_owned();

@@ -9,8 +9,8 @@ use protocol::Records;
 use protocol::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
 use protocol::produce_request::{PartitionProduceData, ProduceRequest, TopicProduceData};
 
-use crate::broker_host::Home;
-use crate::test_client::Wire;
+use crate::broker_host::BrokerHost;
+use crate::test_client::TestConnection;
 use crate::test_client::records::{batch_of, fetched};
 
 const PARTITIONS: i32 = 8;
@@ -24,7 +24,7 @@ fn a_slow_disk_is_waited_for_as_long_as_a_client_waits() {
     let settings = Settings { cold_read_ns: read_ns..read_ns + 1, ..Settings::seed(5) };
     env::sim::simulate(settings, |world: World| async move {
         let machine = world.machine("broker");
-        let home = Home { client: world.machine("client"), machine, world };
+        let home = BrokerHost { client: world.machine("client"), machine, world };
         let config = Config::for_tests_at("/data", "0.0.0.0", 9092);
         let node = home.start_with(&config).await.expect("it starts");
         let mut wire = home.connect().await;
@@ -50,7 +50,7 @@ fn a_slow_disk_is_waited_for_as_long_as_a_client_waits() {
     });
 }
 
-async fn write(wire: &mut Wire) {
+async fn write(wire: &mut TestConnection) {
     wire.create("slow", PARTITIONS, &[]).await;
     let partition = |index| {
         let records = Some(Records::Here(batch_of("a value").build().into()));
@@ -64,7 +64,7 @@ async fn write(wire: &mut Wire) {
 }
 
 /// Fetches, and returns the partitions of which records came.
-async fn fetch(wire: &mut Wire, offsets: &BTreeMap<i32, i64>) -> Vec<i32> {
+async fn fetch(wire: &mut TestConnection, offsets: &BTreeMap<i32, i64>) -> Vec<i32> {
     let partition = |(&partition, &fetch_offset): (&i32, &i64)| FetchPartition {
         partition,
         fetch_offset,

@@ -13,8 +13,8 @@ use node_config::Config;
 use protocol::ErrorCode;
 use protocol::delete_topics_request::{DeleteTopicState, DeleteTopicsRequest};
 
-use crate::broker_host::{Home, story};
-use crate::test_client::Wire;
+use crate::broker_host::{BrokerHost, scenario};
+use crate::test_client::TestConnection;
 use crate::test_client::records::{batch_of, produce_request};
 
 const TOPIC: &str = "flights";
@@ -22,12 +22,12 @@ const PARTITIONS: i32 = 4;
 const LOG_DIRS: [&str; 2] = ["/a", "/b"];
 const METADATA: &str = "/a/metadata";
 
-async fn start(home: &Home) -> (Node, Wire) {
+async fn start(home: &BrokerHost) -> (Node, TestConnection) {
     start_with_snapshots_after(home, 20 << 20).await
 }
 
 /// Starts a broker that takes a snapshot of the metadata after every so many bytes.
-async fn start_with_snapshots_after(home: &Home, bytes: u64) -> (Node, Wire) {
+async fn start_with_snapshots_after(home: &BrokerHost, bytes: u64) -> (Node, TestConnection) {
     let mut config = Config::for_tests_at("/a", "0.0.0.0", 9092);
     config.cluster.quorum.snapshot_after_bytes = bytes;
     config.log_dirs = LOG_DIRS.iter().map(Into::into).collect();
@@ -37,17 +37,17 @@ async fn start_with_snapshots_after(home: &Home, bytes: u64) -> (Node, Wire) {
     (node, wire)
 }
 
-async fn delete(wire: &mut Wire, name: &str) {
+async fn delete(wire: &mut TestConnection, name: &str) {
     let topics = vec![DeleteTopicState { name: Some(name.to_owned()), ..Default::default() }];
     let request = DeleteTopicsRequest { topics, timeout_ms: 5000, ..Default::default() };
     assert_eq!(wire.ask(&request, 6).await.expect("an answer").responses[0].error_code, 0);
 }
 
-async fn produce(wire: &mut Wire, index: i32, value: &str) {
+async fn produce(wire: &mut TestConnection, index: i32, value: &str) {
     wire.produce(&produce_request(TOPIC, index, batch_of(value))).await.expect("acknowledged");
 }
 
-async fn fetch(wire: &mut Wire, index: i32) -> Result<Vec<String>, ErrorCode> {
+async fn fetch(wire: &mut TestConnection, index: i32) -> Result<Vec<String>, ErrorCode> {
     let read = wire.fetch(TOPIC, index, 0).await?;
     Ok(read.into_iter().map(|(_, value)| value).collect())
 }
@@ -57,7 +57,7 @@ fn strays(node: &Node) -> usize {
 }
 
 /// The directories of the topic's logs, in all log directories.
-fn logs(home: &Home) -> Vec<String> {
+fn logs(home: &BrokerHost) -> Vec<String> {
     let disk = home.machine.disk();
     let of = |directory: &&str| {
         let entries = disk.read_dir(directory.as_ref()).expect("it is there");
@@ -70,14 +70,14 @@ fn logs(home: &Home) -> Vec<String> {
 type Files = Vec<(String, Vec<u8>)>;
 
 /// All files below this directory.
-fn saved(home: &Home, directory: &str) -> Files {
+fn saved(home: &BrokerHost, directory: &str) -> Files {
     let disk = home.machine.disk();
     let names =
         disk.files().into_iter().map(|(name, _)| name).filter(|name| name.starts_with(&format!("{directory}/")));
     names.map(|name| (name.clone(), disk.visible(&name).expect("a file"))).collect()
 }
 
-fn restored(home: &Home, directory: &str, files: &Files) {
+fn restored(home: &BrokerHost, directory: &str, files: &Files) {
     let disk = home.machine.disk();
     remove_dir_all(&disk, Path::new(directory)).expect("removed");
     for (name, content) in files {
@@ -90,7 +90,7 @@ fn restored(home: &Home, directory: &str, files: &Files) {
     }
 }
 
-fn dropped(home: &Home, directory: &str) {
+fn dropped(home: &BrokerHost, directory: &str) {
     let disk = home.machine.disk();
     disk.open(&Path::new(directory).join("drop-strays"), OpenOptions::CREATE_NEW).expect("made");
     disk.sync_dir(directory.as_ref()).expect("synced");
@@ -98,7 +98,7 @@ fn dropped(home: &Home, directory: &str) {
 
 #[test]
 fn an_older_metadata_log_costs_no_record() {
-    story(|home| async move {
+    scenario(|home| async move {
         let (node, mut wire) = start(&home).await;
         wire.create("before", 1, &[]).await;
         drop(wire);
@@ -169,15 +169,15 @@ fn what_the_metadata_log_says_was_deleted_frees_its_disk_also_while_its_director
 fn a_snapshot_of_the_metadata_forgets_no_deletion() {
     deleted_while_away(1, |_| {});
     // The snapshot itself names the deleted topics, for a node that has never seen their records.
-    let forget = |home: &Home| {
+    let forget = |home: &BrokerHost| {
         home.machine.disk().remove_file(Path::new("/a/metadata/removed-topics")).expect("it is there");
     };
     deleted_while_away(1, forget);
 }
 
 /// Deletes a topic while one of two directories is offline. After `meanwhile`, the next start must delete its logs.
-fn deleted_while_away(snapshot_after_bytes: u64, meanwhile: fn(&Home)) {
-    story(move |home| async move {
+fn deleted_while_away(snapshot_after_bytes: u64, meanwhile: fn(&BrokerHost)) {
+    scenario(move |home| async move {
         let (node, mut wire) = start_with_snapshots_after(&home, snapshot_after_bytes).await;
         wire.create(TOPIC, PARTITIONS, &[]).await;
         for index in 0..PARTITIONS {

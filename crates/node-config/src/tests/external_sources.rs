@@ -188,7 +188,7 @@ fn described(store: Option<&Store>) -> String {
 #[test]
 fn the_variables_of_kafkas_images_name_stores_and_passwords() {
     let config = load("", TLS_EXAMPLE, SECRETS).unwrap();
-    for tls in [config.security["SSL"].tls.as_ref().unwrap(), config.login_to_brokers.tls.as_ref().unwrap()] {
+    for tls in [config.security["SSL"].tls.as_ref().unwrap(), config.to_brokers_security.tls.as_ref().unwrap()] {
         assert_eq!(described(tls.keystore.as_ref()), "/etc/kafka/secrets/keys.jks one two");
         assert_eq!(described(tls.truststore.as_ref()), "/etc/kafka/secrets/trust.jks three");
         assert!(!tls.checks_host);

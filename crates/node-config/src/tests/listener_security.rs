@@ -43,7 +43,7 @@ fn a_listener_has_its_own_store_or_that_of_all() {
 }
 
 #[test]
-fn plain_lets_in_whom_its_login_names() {
+fn plain_authenticates_the_users_of_its_jaas_config() {
     let login = format!("{PLAIN} required username=\"broker\" password=\"b\" user_broker=\"b\" user_alice=\"a\";");
     let file = format!("{SASL}sasl.enabled.mechanisms=PLAIN\nlistener.name.clients.plain.sasl.jaas.config={login}\n");
     let config = load(&file).unwrap();
@@ -54,7 +54,7 @@ fn plain_lets_in_whom_its_login_names() {
 }
 
 #[test]
-fn a_listener_that_strangers_can_reach_without_authentication_is_warned_of() {
+fn a_remotely_reachable_listener_without_authentication_is_warned_of() {
     let keys = "ssl.keystore.type=PEM\nssl.keystore.location=/k\nsasl.enabled.mechanisms=SCRAM-SHA-512\n";
     let acls = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\n";
     for (listener, more, words) in [
@@ -84,7 +84,7 @@ fn a_listener_that_strangers_can_reach_without_authentication_is_warned_of() {
 }
 
 #[test]
-fn each_mistake_is_told_with_its_remedy_and_without_a_secret() {
+fn each_mistake_is_reported_with_its_remedy_and_without_a_secret() {
     let scram = "sasl.enabled.mechanisms=SCRAM-SHA-512\n";
     let others = "process.roles=broker\ncontroller.quorum.bootstrap.servers=other:9094\ncontroller.listener.names=C\n";
     for (file, why) in [

@@ -5,7 +5,7 @@ use crate::*;
 
 const FILE: &str = "server.properties";
 
-struct Written {
+struct TestSources {
     profile: Profile,
     file: &'static str,
     variables: Vec<(String, String)>,
@@ -13,17 +13,17 @@ struct Written {
     strict: bool,
 }
 
-fn server(file: &'static str) -> Written {
-    Written { profile: Profile::Server, file, variables: Vec::new(), overrides: Vec::new(), strict: false }
+fn server(file: &'static str) -> TestSources {
+    TestSources { profile: Profile::Server, file, variables: Vec::new(), overrides: Vec::new(), strict: false }
 }
 
-impl Written {
-    fn variable(mut self, name: &str, value: &str) -> Written {
+impl TestSources {
+    fn variable(mut self, name: &str, value: &str) -> TestSources {
         self.variables.push((name.to_owned(), value.to_owned()));
         self
     }
 
-    fn overridden(mut self, text: &str) -> Written {
+    fn overridden(mut self, text: &str) -> TestSources {
         self.overrides.push(text.to_owned());
         self
     }
@@ -56,7 +56,7 @@ impl Written {
 #[test]
 fn later_sources_win_and_are_named() {
     let written = server("num.partitions=2\nlog.retention.hours=1\nnum.partitions=3\n");
-    let setting = |written: &Written| {
+    let setting = |written: &TestSources| {
         let config = written.config();
         let found = config.settings.find("num.partitions").unwrap();
         (found.value.unwrap().to_owned(), found.source.clone(), config.topics.num_partitions)
@@ -134,7 +134,7 @@ fn the_variables_of_testcontainers_are_served() {
 
 #[test]
 fn dev_is_kafka_with_the_deviations_of_its_table() {
-    let config = Written { profile: Profile::Dev, ..server("") }.config();
+    let config = TestSources { profile: Profile::Dev, ..server("") }.config();
     assert_eq!(config.listeners[0].host.as_deref(), Some("localhost"));
     assert_eq!(config.log_dirs, [std::path::PathBuf::from("./ottla-data")]);
     assert_eq!(config.notes, Vec::<String>::new(), "who starts `ottla` is not warned of anything");
@@ -145,12 +145,12 @@ fn dev_is_kafka_with_the_deviations_of_its_table() {
         assert_eq!(dev.value, expected, "{}", dev.key.name);
     }
     assert_eq!(config.settings.text("log.durability"), Some("flush"));
-    let elsewhere = Written { profile: Profile::Dev, ..server("") }.overridden("log.dir=/data").config();
+    let elsewhere = TestSources { profile: Profile::Dev, ..server("") }.overridden("log.dir=/data").config();
     assert_eq!(elsewhere.log_dirs, [std::path::PathBuf::from("/data")]);
 }
 
 #[test]
-fn everything_that_is_wrong_is_said_at_once() {
+fn all_errors_are_reported_at_once() {
     let errors =
         server("# mine\nlog.segment.bytes=10MB\nlog.retention.ms=soon\nnum.partitions=0\nssl.key.password=x\n")
             .variable("KAFKA_AUTO_CREATE_TOPICS_ENABLE", "maybe")
@@ -181,7 +181,7 @@ fn everything_that_is_wrong_is_said_at_once() {
 }
 
 #[test]
-fn what_would_open_a_closed_door_is_refused() {
+fn settings_that_would_weaken_security_if_ignored_are_refused() {
     for (line, why) in [
         ("authorizer.class.name=com.example.Authorizer", "Java class"),
         ("super.users=User:a;admin", "principals"),
@@ -200,7 +200,7 @@ fn what_would_open_a_closed_door_is_refused() {
 }
 
 #[test]
-fn who_shows_the_metrics_to_other_machines_is_told_of_the_login() {
+fn exposing_metrics_without_a_password_is_warned_of() {
     let told = |file| server(file).notes().iter().any(|note| note.contains("ottla.http.login=NAME:PASSWORD"));
     assert!(told("ottla.http.listener=0.0.0.0:9644"));
     assert!(!told("ottla.http.listener=0.0.0.0:9644\nottla.http.login=ops:s3cret"));

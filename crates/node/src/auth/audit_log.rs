@@ -16,12 +16,12 @@ const WAITING_BYTES_MAX: usize = 4 << 20;
 
 pub(crate) struct AuditLog {
     clock: Arc<dyn Clock>,
-    waiting: Mutex<Waiting>,
+    waiting: Mutex<PendingLines>,
     writer: OnceLock<WorkerHandle>,
 }
 
 #[derive(Default)]
-struct Waiting {
+struct PendingLines {
     lines: Vec<u8>,
     /// Lines that have found no room since the last write.
     lost: u64,
@@ -32,7 +32,7 @@ impl AuditLog {
     pub fn open(env: &Env, path: &Path) -> io::Result<Arc<AuditLog>> {
         let file = open_or_make(&*env.disk, path)?;
         let log = Arc::new(AuditLog { clock: env.clock.clone(), waiting: Mutex::default(), writer: OnceLock::new() });
-        let writer = Writer { log: log.clone(), file, is_failing: false };
+        let writer = AuditWriter { log: log.clone(), file, is_failing: false };
         let _ = log.writer.set(env.spawn.worker("audit log", Box::new(writer))); // It is set once.
         Ok(log)
     }
@@ -47,7 +47,7 @@ fn open_or_make(disk: &dyn Disk, path: &Path) -> io::Result<Arc<dyn File>> {
 
 impl Audit for AuditLog {
     fn note(&self, who: &Principal, address: IpAddr, event: &Event<'_>) {
-        let mut line = told(event);
+        let mut line = to_json(event);
         line["time_ms"] = json!(self.clock.wall_ms());
         line["principal"] = json!(who.to_string());
         line["host"] = json!(address.to_canonical().to_string());
@@ -64,7 +64,7 @@ impl Audit for AuditLog {
     }
 }
 
-fn told(event: &Event<'_>) -> Value {
+fn to_json(event: &Event<'_>) -> Value {
     match *event {
         Event::Login { listener, mechanism, failure: None, .. } => {
             json!({ "event": "login", "listener": listener, "mechanism": mechanism })
@@ -88,15 +88,15 @@ fn told(event: &Event<'_>) -> Value {
     }
 }
 
-struct Writer {
+struct AuditWriter {
     log: Arc<AuditLog>,
     file: Arc<dyn File>,
     is_failing: bool,
 }
 
-impl Worker for Writer {
+impl Worker for AuditWriter {
     fn step(&mut self) -> Next {
-        let Waiting { mut lines, lost } = std::mem::take(&mut *self.log.waiting.lock());
+        let PendingLines { mut lines, lost } = std::mem::take(&mut *self.log.waiting.lock());
         if lost > 0 {
             let line = json!({ "event": "lost", "lines": lost, "time_ms": self.log.clock.wall_ms() });
             lines.extend_from_slice(format!("{line}\n").as_bytes());

@@ -7,14 +7,14 @@ const DAY_MS: i64 = 24 * HOUR_MS;
 const WARNING_MS_MAX: i64 = 30 * DAY_MS;
 
 /// The certificates of one store that have expired, or those that soon will.
-pub(crate) struct Finding {
+pub(crate) struct ExpiryWarning {
     pub store: &'static str,
     pub has_expired: bool,
     pub text: String,
 }
 
 /// Returns at most two findings for each store. Each names the certificate that ends first, and counts the others.
-pub(crate) fn find(listener: &str, lifetimes: &[CertificateLifetime], now_ms: i64) -> Vec<Finding> {
+pub(crate) fn find(listener: &str, lifetimes: &[CertificateLifetime], now_ms: i64) -> Vec<ExpiryWarning> {
     let finding = |store: &'static str, has_expired: bool| {
         let found = lifetimes.iter().filter(|it| {
             it.store == store && now_ms > it.expires_ms - warning_ms(it) && (now_ms > it.expires_ms) == has_expired
@@ -31,7 +31,7 @@ pub(crate) fn find(listener: &str, lifetimes: &[CertificateLifetime], now_ms: i6
         let remedy = if store == "keystore" { "renew it" } else { "renew it, or remove it if it is not in use" };
         let text =
             format!("the certificate {subject} in the {store} of the listener {listener} {when}{others}: {remedy}");
-        Some(Finding { store, has_expired, text })
+        Some(ExpiryWarning { store, has_expired, text })
     };
     ["keystore", "truststore"]
         .into_iter()

@@ -21,7 +21,7 @@ const FILE_BYTES_MAX: u64 = 16 << 20;
 
 pub(crate) struct Certificates {
     /// The listeners by their names in lower case. The lock is never held while a file is read.
-    listeners: Mutex<BTreeMap<String, Listener>>,
+    listeners: Mutex<BTreeMap<String, ListenerStores>>,
     /// Held for every change of `listeners`, so that a reload cannot undo a newer change.
     changing: Mutex<()>,
     /// The watcher starts with the first listener that uses TLS, which may be added at runtime.
@@ -32,10 +32,10 @@ pub(crate) struct Certificates {
 }
 
 #[derive(Clone)]
-pub(crate) struct Listener {
+pub(crate) struct ListenerStores {
     disk: Arc<dyn Disk>,
     /// The listener's server, this node's client for it, or both. They all have the same stores.
-    sides: Vec<Side>,
+    sides: Vec<TlsEndpoint>,
     /// The fingerprint of the files just before they were last read.
     pub read_fingerprint: u64,
     /// Why the last reload has failed.
@@ -43,7 +43,7 @@ pub(crate) struct Listener {
 }
 
 #[derive(Clone)]
-struct Side {
+struct TlsEndpoint {
     /// The settings that should be in force. Only the stores in them can change.
     settings: TlsSettings,
     tls: Arc<dyn TlsStores>,
@@ -67,7 +67,7 @@ impl Certificates {
     pub fn server(&self, env: &Env, listener: &str, settings: &TlsSettings) -> Result<Arc<dyn TlsServer>, String> {
         let fingerprint = fingerprint(&*env.disk, settings);
         let server = env.tls.as_ref().ok_or(NO_TLS)?.server(settings)?;
-        self.add(env, listener, fingerprint, Side { settings: settings.clone(), tls: server.clone() });
+        self.add(env, listener, fingerprint, TlsEndpoint { settings: settings.clone(), tls: server.clone() });
         Ok(server)
     }
 
@@ -75,13 +75,13 @@ impl Certificates {
     pub fn client(&self, env: &Env, listener: &str, settings: &TlsSettings) -> Result<Arc<dyn TlsClient>, String> {
         let fingerprint = fingerprint(&*env.disk, settings);
         let client = env.tls.as_ref().ok_or(NO_TLS)?.client(settings)?;
-        self.add(env, listener, fingerprint, Side { settings: settings.clone(), tls: client.clone() });
+        self.add(env, listener, fingerprint, TlsEndpoint { settings: settings.clone(), tls: client.clone() });
         Ok(client)
     }
 
-    fn add(&self, env: &Env, listener: &str, read_fingerprint: u64, side: Side) {
+    fn add(&self, env: &Env, listener: &str, read_fingerprint: u64, side: TlsEndpoint) {
         let _changing = self.changing.lock();
-        let first = Listener { disk: env.disk.clone(), sides: Vec::new(), read_fingerprint, problem: None };
+        let first = ListenerStores { disk: env.disk.clone(), sides: Vec::new(), read_fingerprint, problem: None };
         self.listeners.lock().entry(listener.to_lowercase()).or_insert(first).sides.push(side);
         self.watcher.call_once(|| start_watcher(env, self.this.clone()));
     }
@@ -92,7 +92,7 @@ impl Certificates {
         self.listeners.lock().remove(&listener.to_lowercase());
     }
 
-    pub fn listeners(&self) -> BTreeMap<String, Listener> {
+    pub fn listeners(&self) -> BTreeMap<String, ListenerStores> {
         self.listeners.lock().clone()
     }
 
@@ -111,7 +111,7 @@ impl Certificates {
             if let Err(error) = &outcome {
                 tracing::error!("{}", keeps_old_stores(&name, error));
             }
-            self.listeners.lock().insert(name, Listener { problem: outcome.err(), ..listener });
+            self.listeners.lock().insert(name, ListenerStores { problem: outcome.err(), ..listener });
         }
     }
 
@@ -124,7 +124,7 @@ impl Certificates {
             Ok(()) => tracing::info!(listener = name, "new connections use the changed keystore or truststore"),
             Err(error) => tracing::warn!("{}", keeps_old_stores(name, error)),
         }
-        self.listeners.lock().insert(name.to_owned(), Listener { problem: outcome.err(), ..listener });
+        self.listeners.lock().insert(name.to_owned(), ListenerStores { problem: outcome.err(), ..listener });
     }
 
     /// What health says about expired certificates and refused files. The node stays ready: its open connections and other
@@ -144,7 +144,7 @@ fn keeps_old_stores(listener: &str, error: &str) -> String {
     format!("the listener {listener} keeps its old keystore and truststore, as the new ones cannot be used: {error}")
 }
 
-impl Listener {
+impl ListenerStores {
     pub fn lifetimes(&self) -> Vec<CertificateLifetime> {
         self.sides[0].tls.lifetimes()
     }
@@ -207,18 +207,18 @@ const EXPIRED_LOG_INTERVAL: Duration = Duration::from_secs(60 * 60);
 
 /// Starts the worker that reloads changed stores and logs expiring certificates. It ends with `certificates`.
 fn start_watcher(env: &Env, certificates: Weak<Certificates>) {
-    let watcher = Watcher { clock: env.clock.clone(), certificates, listeners: BTreeMap::new() };
+    let watcher = CertificateWatcher { clock: env.clock.clone(), certificates, listeners: BTreeMap::new() };
     env.spawn.worker("certificates", Box::new(watcher));
 }
 
-struct Watcher {
+struct CertificateWatcher {
     clock: Arc<dyn Clock>,
     certificates: Weak<Certificates>,
-    listeners: BTreeMap<String, Watched>,
+    listeners: BTreeMap<String, WatchedListener>,
 }
 
 #[derive(Default)]
-struct Watched {
+struct WatchedListener {
     /// The fingerprint of the files at the last poll.
     fingerprint: Option<u64>,
     reloaded_at: Option<Instant>,
@@ -226,7 +226,7 @@ struct Watched {
     logged_at: BTreeMap<(&'static str, bool), Instant>,
 }
 
-impl Worker for Watcher {
+impl Worker for CertificateWatcher {
     fn step(&mut self) -> Next {
         let Some(certificates) = self.certificates.upgrade() else { return Next::Stop };
         let listeners = certificates.listeners();
@@ -242,8 +242,8 @@ impl Worker for Watcher {
     }
 }
 
-impl Watched {
-    fn wants_reload(&mut self, listener: &Listener, now: Instant) -> bool {
+impl WatchedListener {
+    fn wants_reload(&mut self, listener: &ListenerStores, now: Instant) -> bool {
         let fingerprint = listener.fingerprint();
         let has_settled = self.fingerprint.replace(fingerprint) == Some(fingerprint);
         let is_retry = listener.problem.is_some() && self.reloaded_at.is_none_or(|at| now.since(at) >= RETRY_INTERVAL);
@@ -254,7 +254,7 @@ impl Watched {
         wants_reload
     }
 
-    fn log_expiry(&mut self, name: &str, listener: &Listener, clock: &dyn Clock) {
+    fn log_expiry(&mut self, name: &str, listener: &ListenerStores, clock: &dyn Clock) {
         let now = clock.now();
         for finding in certificate_expiry::find(name, &listener.lifetimes(), clock.wall_ms()) {
             let interval = if finding.has_expired { EXPIRED_LOG_INTERVAL } else { EXPIRES_SOON_LOG_INTERVAL };

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use client::{Credentials, Login};
 use env::{Env, TlsServer};
 use metadata::Image;
-use node_config::{Config, ListenerSecurity, OwnCredentials, OwnLogin, SaslConfig};
+use node_config::{Config, ListenerSecurity, OutboundCredentials, OutboundSecurity, SaslConfig};
 use oauth::OwnToken;
 use security::token::TokenRules;
 use server::login::{Entrance, SaslServer, SaslSettings};
@@ -15,18 +15,18 @@ use crate::auth::certificates::Certificates;
 use crate::auth::jwks;
 use crate::start_error::StartError;
 
-pub(crate) struct Entrances {
+pub(crate) struct ListenerSecurities {
     env: Env,
-    by_listener: BTreeMap<String, Opened>,
+    by_listener: BTreeMap<String, LoadedSecurity>,
 }
 
-struct Opened {
+struct LoadedSecurity {
     security: ListenerSecurity,
     tls: Option<Arc<dyn TlsServer>>,
     tokens: Option<Arc<TokenRules>>,
 }
 
-impl Entrances {
+impl ListenerSecurities {
     pub async fn open(env: &Env, config: &Config, certificates: &Certificates) -> Result<Self, StartError> {
         let mut by_listener = BTreeMap::new();
         for (name, security) in &config.security {
@@ -41,14 +41,14 @@ impl Entrances {
                 ),
                 None => None,
             };
-            by_listener.insert(name.clone(), Opened { security: security.clone(), tls, tokens });
+            by_listener.insert(name.clone(), LoadedSecurity { security: security.clone(), tls, tokens });
         }
         Ok(Self { env: env.clone(), by_listener })
     }
 
     /// `image` gives the newest metadata, which has the passwords of SCRAM and the delegation tokens.
     pub fn of(&self, listener: &str, image: impl Fn() -> Arc<Image> + Send + Sync + 'static) -> Arc<Entrance> {
-        let Some(Opened { security, tls, tokens }) = self.by_listener.get(listener) else {
+        let Some(LoadedSecurity { security, tls, tokens }) = self.by_listener.get(listener) else {
             return Arc::new(Entrance::open());
         };
         let sasl = security.sasl.as_ref().map(|sasl| {
@@ -73,26 +73,26 @@ fn settings(sasl: &SaslConfig, tokens: Option<Arc<TokenRules>>) -> SaslSettings 
 }
 
 /// The environments with which this node connects to other nodes. They have its certificates and logins.
-pub(crate) struct OwnWays {
+pub(crate) struct OutboundEnvs {
     pub to_brokers: Env,
     pub to_controllers: Env,
 }
 
-impl OwnWays {
+impl OutboundEnvs {
     pub async fn open(env: &Env, config: &Config, certificates: &Certificates) -> Result<Self, StartError> {
-        let (brokers, controllers) = (&config.login_to_brokers, &config.login_to_controllers);
+        let (brokers, controllers) = (&config.to_brokers_security, &config.to_controllers_security);
         let to_brokers = credentials(env, config, brokers).await?;
         // One token is enough for both, if it comes from the same source.
         let is_same = controllers.sasl == brokers.sasl;
         let to_controllers = if is_same { to_brokers.clone() } else { credentials(env, config, controllers).await? };
-        let to_brokers = match own_way(env, brokers, to_brokers, certificates) {
+        let to_brokers = match outbound_env(env, brokers, to_brokers, certificates) {
             Err(error) if config.cluster.is_alone(config.node_id) => {
                 tracing::warn!("{error}; that matters only once another broker joins");
                 env.clone()
             }
             opened => opened?,
         };
-        Ok(Self { to_brokers, to_controllers: own_way(env, controllers, to_controllers, certificates)? })
+        Ok(Self { to_brokers, to_controllers: outbound_env(env, controllers, to_controllers, certificates)? })
     }
 }
 
@@ -100,12 +100,12 @@ fn failed(error: String) -> StartError {
     StartError(format!("this node cannot connect to other nodes: {error}"))
 }
 
-async fn credentials(env: &Env, config: &Config, login: &OwnLogin) -> Result<Option<Credentials>, StartError> {
+async fn credentials(env: &Env, config: &Config, login: &OutboundSecurity) -> Result<Option<Credentials>, StartError> {
     Ok(match &login.sasl {
-        Some(OwnCredentials::Password { mechanism, user, password }) => {
+        Some(OutboundCredentials::Password { mechanism, user, password }) => {
             Some(Credentials::Password { mechanism: *mechanism, user: user.clone(), password: password.clone() })
         }
-        Some(OwnCredentials::Token(settings)) => {
+        Some(OutboundCredentials::Token(settings)) => {
             let token = OwnToken::start(env, settings.clone().with_proxies(&config.proxies));
             // A mistake in the configuration keeps the node from starting, as in Kafka. A node that may stay alone
             // does not depend on the provider.
@@ -118,9 +118,9 @@ async fn credentials(env: &Env, config: &Config, login: &OwnLogin) -> Result<Opt
     })
 }
 
-fn own_way(
+fn outbound_env(
     env: &Env,
-    login: &OwnLogin,
+    login: &OutboundSecurity,
     sasl: Option<Credentials>,
     certificates: &Certificates,
 ) -> Result<Env, StartError> {

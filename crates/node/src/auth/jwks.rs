@@ -54,20 +54,20 @@ pub(crate) async fn token_rules(
     let unknown_key = Arc::new(Notify::new());
     let notify = unknown_key.clone();
     rules.on_unknown_key = Box::new(move || notify.notify_one());
-    let source = Source { env: env.clone(), config: config.clone(), proxies: proxies.clone() };
+    let source = JwksSource { env: env.clone(), config: config.clone(), proxies: proxies.clone() };
     rules.set_keys(source.read_at_start().await?);
     let rules = Arc::new(rules);
     env.spawn.task("key set", Box::pin(source.follow(Arc::downgrade(&rules), unknown_key, failures.add())));
     Ok(rules)
 }
 
-struct Source {
+struct JwksSource {
     env: Env,
     config: TokenConfig,
     proxies: Proxies,
 }
 
-impl Source {
+impl JwksSource {
     /// Retries a provider until `keys_retry_max` has passed, as Kafka's `Retry` does.
     async fn read_at_start(&self) -> Result<KeySet, String> {
         let clock = &self.env.clock;

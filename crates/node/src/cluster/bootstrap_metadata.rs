@@ -11,17 +11,17 @@ use server::features::FEATURES;
 use crate::start_error::StartError;
 
 #[derive(Default)]
-pub(crate) struct Prepared {
+pub(crate) struct BootstrapMetadata {
     /// The first voters. Empty if the configuration names them, or nobody does.
     pub founders: Vec<Founder>,
     pub first_records: Vec<MetadataRecord>,
 }
 
-impl Prepared {
+impl BootstrapMetadata {
     /// `directory` is that of the metadata. The result is empty if the tool has prepared nothing, or the cluster has begun.
-    pub fn read(env: &Env, config: &Config, directory: &Path) -> Result<Prepared, StartError> {
+    pub fn read(env: &Env, config: &Config, directory: &Path) -> Result<BootstrapMetadata, StartError> {
         if !config.cluster.is_controller {
-            return Ok(Prepared::default());
+            return Ok(BootstrapMetadata::default());
         }
         let refused = |reason: String| {
             let directory = directory.display();
@@ -40,7 +40,7 @@ impl Prepared {
         let decode = |value: &bytes::Bytes| MetadataRecord::decode(value).map_err(|error| refused(error.to_string()));
         let first_records: Vec<MetadataRecord> = found.records.iter().map(decode).collect::<Result<_, _>>()?;
         first_records.iter().find_map(unknown).map_or(Ok(()), |reason| Err(refused(reason)))?;
-        Ok(Prepared { founders, first_records })
+        Ok(BootstrapMetadata { founders, first_records })
     }
 }
 

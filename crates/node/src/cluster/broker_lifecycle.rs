@@ -21,35 +21,35 @@ use crate::cluster::controller_contact::{ControllerContact, ELECTION_MAX, cause_
 use crate::cluster::log_reports::LogReports;
 use crate::start_error::StartError;
 
-pub(crate) struct Lifecycle {
+pub(crate) struct BrokerLifecycle {
     env: Env,
     registration: BrokerRegistrationRequest,
     pub log_reports: Arc<LogReports>,
-    times: Times,
+    times: LifecycleTimeouts,
     /// The epoch of the registration; -1 before there is one.
     epoch: AtomicI64,
-    state: Mutex<State>,
+    state: Mutex<LifecycleState>,
     contact: Mutex<ControllerContact>,
     /// Wakes the task that sends heartbeats, when the next one must not wait.
     wake: Notify,
     /// Notified when the controller has answered a heartbeat, or the metadata has unfenced or fenced this broker.
-    answered: Notify,
+    state_changed: Notify,
 }
 
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Times {
+pub(crate) struct LifecycleTimeouts {
     pub heartbeat_interval: Duration,
     pub registration_max: Duration,
     pub session_max: Duration,
 }
 
-struct State {
+struct LifecycleState {
     /// The last record of the metadata log that this node has applied.
     metadata_offset: i64,
     /// Everything that the metadata wants of this node is in place, so it may lead.
     is_ready: bool,
     /// The metadata has unfenced this process, and this node has applied it.
-    is_let_in: bool,
+    is_unfenced: bool,
     wants_shutdown: bool,
     offline_directories: Vec<Uuid>,
     /// `None` while `metadata.version` has no cordoned directories: older controllers do not know the field.
@@ -59,7 +59,7 @@ struct State {
     /// Whether this broker might stop, by the controller's last answer.
     may_shut_down: bool,
     /// How many of the offline directories the controller knows.
-    offline_told: usize,
+    offline_reported: usize,
     /// What the disk monitor has last measured.
     disk_reports: Option<TaggedField>,
     /// The failing disks of the cluster, by the controller's last answer.
@@ -75,23 +75,23 @@ const HEARTBEAT_TIMEOUT_MIN: Duration = Duration::from_secs(1);
 /// How often a broker that shuts down checks whether it still has a controller.
 const CONTACT_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
-impl Lifecycle {
+impl BrokerLifecycle {
     pub fn new(
         env: Env,
         registration: BrokerRegistrationRequest,
         log_reports: Arc<LogReports>,
-        times: Times,
+        times: LifecycleTimeouts,
     ) -> Arc<Self> {
-        let state = State {
+        let state = LifecycleState {
             metadata_offset: -1,
             is_ready: false,
-            is_let_in: false,
+            is_unfenced: false,
             wants_shutdown: false,
             offline_directories: Vec::new(),
             cordoned_directories: None,
             is_fenced: true,
             may_shut_down: false,
-            offline_told: 0,
+            offline_reported: 0,
             disk_reports: None,
             failing_disks: Vec::new(),
         };
@@ -104,7 +104,7 @@ impl Lifecycle {
             state: Mutex::new(state),
             contact: Mutex::default(),
             wake: Notify::new(),
-            answered: Notify::new(),
+            state_changed: Notify::new(),
         })
     }
 
@@ -121,11 +121,11 @@ impl Lifecycle {
     pub async fn register(&self, controller: &ToController) -> Result<(), StartError> {
         let clock = &self.env.clock;
         let give_up_at = clock.now() + self.times.registration_max;
-        let mut pause = RETRY_MIN;
+        let mut backoff = RETRY_MIN;
         loop {
             let reason = match self.register_once(controller).await {
                 Ok(()) => return Ok(()),
-                Err((Some(error), reason)) if !may_pass(error) => {
+                Err((Some(error), reason)) if !is_transient(error) => {
                     return Err(StartError(format!("the controller does not take this broker: {reason}")));
                 }
                 Err((_, reason)) => reason,
@@ -134,8 +134,8 @@ impl Lifecycle {
                 let seconds = self.times.registration_max.as_secs();
                 return Err(StartError(format!("no controller has taken this broker within {seconds} s: {reason}")));
             }
-            clock.sleep_until(clock.now() + pause).await;
-            pause = (pause * 2).min(RETRY_MAX);
+            clock.sleep_until(clock.now() + backoff).await;
+            backoff = (backoff * 2).min(RETRY_MAX);
         }
     }
 
@@ -163,22 +163,22 @@ impl Lifecycle {
 
     /// Sends heartbeats until the controller lets this broker stop. A later one could only disturb the next process.
     pub async fn run(self: Arc<Self>, controller: Arc<ToController>) {
-        let mut pause = RETRY_MIN;
+        let mut backoff = RETRY_MIN;
         loop {
-            let next = match self.beat(&controller).await {
+            let next = match self.send_heartbeat(&controller).await {
                 _ if self.state.lock().may_shut_down => return,
                 Some(answer) if answer.is_fenced && self.state.lock().is_ready => {
                     // The controller waits until this broker has applied more of the metadata.
-                    pause = (pause * 2).min(self.times.heartbeat_interval);
-                    pause
+                    backoff = (backoff * 2).min(self.times.heartbeat_interval);
+                    backoff
                 }
                 Some(_) => {
-                    pause = RETRY_MIN;
+                    backoff = RETRY_MIN;
                     self.times.heartbeat_interval
                 }
                 None => {
-                    pause = (pause * 2).min(RETRY_MAX);
-                    pause
+                    backoff = (backoff * 2).min(RETRY_MAX);
+                    backoff
                 }
             };
             let at: Instant = self.env.clock.now() + next;
@@ -189,8 +189,8 @@ impl Lifecycle {
         }
     }
 
-    async fn beat(&self, controller: &ToController) -> Option<BrokerHeartbeatResponse> {
-        let (mut request, offline_told) = {
+    async fn send_heartbeat(&self, controller: &ToController) -> Option<BrokerHeartbeatResponse> {
+        let (mut request, offline_reported) = {
             let state = self.state.lock();
             let request = BrokerHeartbeatRequest {
                 broker_id: self.registration.broker_id,
@@ -229,9 +229,9 @@ impl Lifecycle {
                 state.is_fenced = answer.is_fenced;
                 state.may_shut_down = answer.should_shut_down;
                 state.failing_disks = FailingDisk::from_fields(&answer.unknown_tagged_fields);
-                state.offline_told = state.offline_told.max(offline_told);
+                state.offline_reported = state.offline_reported.max(offline_reported);
                 drop(state);
-                self.answered.notify_waiters();
+                self.state_changed.notify_waiters();
                 if has_more_reports {
                     self.heartbeat_now();
                 }
@@ -241,7 +241,7 @@ impl Lifecycle {
             ErrorCode::StaleBrokerEpoch | ErrorCode::BrokerIdNotRegistered => {
                 // Without a registration the broker leads nothing, so it has nothing to hand over.
                 self.state.lock().may_shut_down = request.want_shut_down;
-                self.answered.notify_waiters();
+                self.state_changed.notify_waiters();
                 if !request.want_shut_down {
                     // A failure has been noted, and the next heartbeat leads to another attempt.
                     let _ = self.register_once(controller).await;
@@ -259,7 +259,7 @@ impl Lifecycle {
     pub fn not_ready(&self, image: &Image) -> Option<String> {
         let (wants_shutdown, is_fenced) = {
             let state = self.state.lock();
-            (state.wants_shutdown, state.is_fenced || !state.is_let_in)
+            (state.wants_shutdown, state.is_fenced || !state.is_unfenced)
         };
         let registered = image.brokers.find(BrokerId(self.registration.broker_id));
         // A broker that is cut off from the controllers is fenced after its session, and cannot learn of it.
@@ -284,11 +284,11 @@ impl Lifecycle {
     }
 
     /// Notes that the metadata is applied up to this record, and whether this broker is unfenced there.
-    pub fn applied(&self, offset: i64, is_let_in: bool) {
+    pub fn applied(&self, offset: i64, is_unfenced: bool) {
         let mut state = self.state.lock();
         state.metadata_offset = offset;
-        if std::mem::replace(&mut state.is_let_in, is_let_in) != is_let_in {
-            self.answered.notify_waiters();
+        if std::mem::replace(&mut state.is_unfenced, is_unfenced) != is_unfenced {
+            self.state_changed.notify_waiters();
         }
         let waits = state.is_fenced && state.is_ready;
         drop(state);
@@ -298,10 +298,10 @@ impl Lifecycle {
     }
 
     /// Tells the controller that this broker can lead, and waits until the metadata has unfenced it.
-    pub async fn enter(&self) {
+    pub async fn wait_until_unfenced(&self) {
         self.state.lock().is_ready = true;
         self.wake.notify_one();
-        self.until(|state| !state.is_fenced && state.is_let_in).await;
+        self.until(|state| !state.is_fenced && state.is_unfenced).await;
     }
 
     /// Sends the next heartbeat without waiting for its time.
@@ -339,7 +339,7 @@ impl Lifecycle {
             state.offline_directories.len()
         };
         self.wake.notify_one();
-        self.until(|state| state.offline_told >= told).await;
+        self.until(|state| state.offline_reported >= told).await;
     }
 
     /// Asks the controller to give this broker's leaderships to others. Waits until the broker may stop, for `timeout` at
@@ -361,20 +361,20 @@ impl Lifecycle {
         Err(format!("the controller has not let it stop within {} s", timeout.as_secs()))
     }
 
-    async fn until(&self, holds: impl Fn(&State) -> bool) {
+    async fn until(&self, holds: impl Fn(&LifecycleState) -> bool) {
         loop {
-            let mut answered = std::pin::pin!(self.answered.notified());
-            answered.as_mut().enable();
+            let mut state_changed = std::pin::pin!(self.state_changed.notified());
+            state_changed.as_mut().enable();
             if holds(&self.state.lock()) {
                 return;
             }
-            answered.await;
+            state_changed.await;
         }
     }
 }
 
 /// Errors that time alone can mend: an election, or the session of an earlier process.
-fn may_pass(error: ErrorCode) -> bool {
+fn is_transient(error: ErrorCode) -> bool {
     matches!(
         error,
         ErrorCode::NotController

@@ -14,19 +14,19 @@ use quorum::kraft::{
 use record::BrokerId;
 use server::doubts::Doubts;
 
-use crate::auth::connection_security::OwnWays;
-use crate::cluster::deleted_topics::RemovedTopicsFile;
-use crate::cluster::failure_detector::Lifelines;
+use crate::auth::connection_security::OutboundEnvs;
+use crate::cluster::deleted_topics::DeletedTopicsFile;
+use crate::cluster::failure_detector::FailureDetector;
 use crate::cluster::metadata_log;
-use crate::cluster::subscribers::Audience;
+use crate::cluster::subscribers::Subscribers;
 use crate::disks::log_dirs::{self, MetadataDir};
 use crate::start_error::StartError;
 
 pub(crate) struct ClusterMetadata {
     pub quorum: Quorum,
     pub controller: Handle,
-    pub audience: Arc<Audience>,
-    pub removed_topics: Arc<RemovedTopicsFile>,
+    pub subscribers: Arc<Subscribers>,
+    pub removed_topics: Arc<DeletedTopicsFile>,
     pub doubts: Arc<Doubts>,
     pub links: Links,
 }
@@ -34,7 +34,7 @@ pub(crate) struct ClusterMetadata {
 /// When a node that waits for its cluster first says so, and when that becomes a warning.
 const WAIT_INFO_AFTER: Duration = Duration::from_secs(1);
 const WAIT_WARNING_AFTER: Duration = Duration::from_secs(10);
-const LOOK_EVERY: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// The longest time for which a node that is alone listens for former peers.
 const LISTEN_MAX: Duration = Duration::from_secs(10);
 /// How often a node checks whether the quorum has something to report, and how often it repeats the same report.
@@ -45,7 +45,7 @@ impl ClusterMetadata {
     /// `endpoints` says where others reach this node, if it is a controller.
     pub async fn open(
         env: &Env,
-        ways: &OwnWays,
+        outbound: &OutboundEnvs,
         config: &Config,
         directory: &MetadataDir,
         endpoints: Vec<metadata::Endpoint>,
@@ -53,32 +53,39 @@ impl ClusterMetadata {
     ) -> Result<ClusterMetadata, StartError> {
         let settings = settings(config, directory, endpoints);
         let links = Links::new(setup_timeout(config));
-        let network = Arc::new(Sockets::new(&ways.to_controllers, settings.node_id, &settings.listener, links.clone()));
-        let opened = Quorum::open_with(&ways.to_controllers, &directory.log(), settings, network).await;
+        let network =
+            Arc::new(Sockets::new(&outbound.to_controllers, settings.node_id, &settings.listener, links.clone()));
+        let opened = Quorum::open_with(&outbound.to_controllers, &directory.log(), settings, network).await;
         let (quorum, events) = opened.map_err(|error| refused(&error))?;
-        let audience = Arc::new(Audience::default());
-        let removed_topics = Arc::new(RemovedTopicsFile::open(&env.disk, &directory.log()));
-        let (log, events) = metadata_log::open(env, &quorum, events, &audience, &removed_topics);
+        let subscribers = Arc::new(Subscribers::default());
+        let removed_topics = Arc::new(DeletedTopicsFile::open(&env.disk, &directory.log()));
+        let (log, events) = metadata_log::open(env, &quorum, events, &subscribers, &removed_topics);
         let doubts = Arc::new(Doubts::default());
-        let lifelines = (!config.cluster.is_alone(config.node_id)).then(|| {
+        let failure_detector = (!config.cluster.is_alone(config.node_id)).then(|| {
             let (node_id, listener) = (BrokerId(config.node_id), &config.inter_broker_listener);
-            Lifelines::new(&ways.to_brokers, links_to_brokers(config, &links), node_id, listener, doubts.clone())
+            FailureDetector::new(
+                &outbound.to_brokers,
+                links_to_brokers(config, &links),
+                node_id,
+                listener,
+                doubts.clone(),
+            )
         });
-        let (told, follows) = (audience.clone(), lifelines.clone());
+        let (publishing, follows) = (subscribers.clone(), failure_detector.clone());
         let on_update = move |update: &Update| {
-            told.tell(update);
-            if let Some(lifelines) = follows.as_ref().filter(|_| !update.delta.brokers.is_empty()) {
-                lifelines.follow(&update.image);
+            publishing.publish(update);
+            if let Some(failure_detector) = follows.as_ref().filter(|_| !update.delta.brokers.is_empty()) {
+                failure_detector.follow(&update.image);
             }
         };
         let controller = controller::start(env, log, events, options, Box::new(on_update));
-        if let Some(lifelines) = lifelines {
-            lifelines.report_to(controller.clone());
+        if let Some(failure_detector) = failure_detector {
+            failure_detector.report_to(controller.clone());
         }
         if !config.controller_listeners.is_empty() || !config.cluster.is_controller {
             env.spawn.task("quorum notices", Box::pin(log_notices(env.clone(), quorum.clone(), controller.clone())));
         }
-        Ok(ClusterMetadata { quorum, controller, audience, removed_topics, doubts, links })
+        Ok(ClusterMetadata { quorum, controller, subscribers, removed_topics, doubts, links })
     }
 
     /// Waits until the cluster has an id, for however long: the other nodes may be started hours later.
@@ -97,14 +104,14 @@ impl ClusterMetadata {
                 tracing::warn!(
                     "this node still waits for its cluster: {}. A new cluster needs all nodes of \
                      controller.quorum.voters running, each with a node.id of its own and with the same list",
-                    Missing(self.quorum.waiting())
+                    AwaitedNodes(self.quorum.waiting())
                 );
             } else if info_at.take_if(|at| now >= *at).is_some() && self.quorum.notice().is_none() {
-                tracing::info!(waiting = %Missing(self.quorum.waiting()), "this node waits for its cluster");
+                tracing::info!(waiting = %AwaitedNodes(self.quorum.waiting()), "this node waits for its cluster");
             }
             tokio::select! { biased;
                 () = &mut ended => return Err(log_ended(&self.quorum)),
-                () = env.clock.sleep_until(now + LOOK_EVERY) => {}
+                () = env.clock.sleep_until(now + POLL_INTERVAL) => {}
             }
         }
     }
@@ -212,9 +219,9 @@ fn refused(error: &OpenError) -> StartError {
 }
 
 /// Says in words which nodes this one waits for, and why.
-pub(crate) struct Missing(pub Vec<Waiting>);
+pub(crate) struct AwaitedNodes(pub Vec<Waiting>);
 
-impl std::fmt::Display for Missing {
+impl std::fmt::Display for AwaitedNodes {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         if self.0.is_empty() {
             return write!(f, "the controllers elect one of them");

@@ -11,20 +11,20 @@ use replication::in_sync::Controller;
 use replication::placement::Replica;
 use server::to_controller::{Purpose, ToController};
 
-pub(crate) struct ControllerLink {
+pub(crate) struct AlterPartitionSender {
     controller: Arc<ToController>,
     /// Numbers the requests, so that a late copy of an earlier one has no effect: this node may have gone on as if the
     /// controller had refused it.
     tries: AtomicU64,
 }
 
-impl ControllerLink {
+impl AlterPartitionSender {
     pub fn new(controller: Arc<ToController>) -> Self {
         Self { controller, tries: AtomicU64::new(0) }
     }
 }
 
-impl Controller for ControllerLink {
+impl Controller for AlterPartitionSender {
     fn alter_partition(&self, mut request: AlterPartitionRequest) -> BoxFuture<Result<AlterPartitionResponse, String>> {
         controller::set_attempt(&mut request, self.tries.fetch_add(1, Ordering::Relaxed));
         let controller = self.controller.clone();

@@ -8,14 +8,14 @@ use env::Disk;
 use env::disk::{read_file, replace_file};
 use metadata::{Image, RemovedTopics};
 
-pub(crate) struct RemovedTopicsFile {
+pub(crate) struct DeletedTopicsFile {
     disk: Arc<dyn Disk>,
     path: PathBuf,
     /// The topics that the file had at the start.
     found: RemovedTopics,
 }
 
-impl RemovedTopicsFile {
+impl DeletedTopicsFile {
     /// Reads the file. If it cannot be read the list is empty, and the logs of deleted topics are kept as strays.
     pub fn open(disk: &Arc<dyn Disk>, metadata_log: &Path) -> Self {
         let path = metadata_log.join(RemovedTopics::FILE);

@@ -15,7 +15,7 @@ use server::doubts::Doubts;
 use tokio::io::AsyncReadExt;
 use tokio::sync::oneshot;
 
-pub(crate) struct Lifelines {
+pub(crate) struct FailureDetector {
     env: Env,
     links: Links,
     /// This node itself, to which no connection is kept.
@@ -24,26 +24,26 @@ pub(crate) struct Lifelines {
     listener: String,
     controller: OnceLock<Handle>,
     doubts: Arc<Doubts>,
-    held: Mutex<BTreeMap<BrokerId, Held>>,
+    connections: Mutex<BTreeMap<BrokerId, LivenessConnection>>,
 }
 
 /// The connection to one process of a broker.
-struct Held {
+struct LivenessConnection {
     epoch: i64,
     /// The connection ends when this is dropped.
-    _holds: oneshot::Sender<()>,
+    _cancel: oneshot::Sender<()>,
 }
 
 /// A firewall may drop a silent connection without a word, so each one is replaced after this time.
 const CONNECTION_AGE_MAX: Duration = Duration::from_secs(240);
 /// The first pause after a connection that failed or soon ended. A process that dies may still accept one.
-const PAUSE_MIN: Duration = Duration::from_millis(20);
-const PAUSE_MAX: Duration = Duration::from_secs(1);
+const BACKOFF_MIN: Duration = Duration::from_millis(20);
+const BACKOFF_MAX: Duration = Duration::from_secs(1);
 
-impl Lifelines {
+impl FailureDetector {
     pub fn new(env: &Env, links: Links, node_id: BrokerId, listener: &str, doubts: Arc<Doubts>) -> Arc<Self> {
-        let (listener, controller, held) = (listener.to_owned(), OnceLock::new(), Mutex::default());
-        Arc::new(Self { env: env.clone(), links, node_id, listener, controller, doubts, held })
+        let (listener, controller, connections) = (listener.to_owned(), OnceLock::new(), Mutex::default());
+        Arc::new(Self { env: env.clone(), links, node_id, listener, controller, doubts, connections })
     }
 
     /// Sets the controller that hears of processes that are gone.
@@ -53,9 +53,9 @@ impl Lifelines {
 
     /// Keeps a connection to each unfenced broker of this image, and to no other.
     pub fn follow(self: &Arc<Self>, image: &Image) {
-        let mut held = self.held.lock();
-        held.retain(|id, held| {
-            let serves = image.brokers.unfenced().any(|broker| (broker.id, broker.epoch) == (*id, held.epoch));
+        let mut connections = self.connections.lock();
+        connections.retain(|id, connections| {
+            let serves = image.brokers.unfenced().any(|broker| (broker.id, broker.epoch) == (*id, connections.epoch));
             if !serves {
                 self.doubts.end(*id);
             }
@@ -64,27 +64,27 @@ impl Lifelines {
         for broker in image.brokers.unfenced().filter(|broker| broker.id != self.node_id) {
             let named = broker.endpoints.iter().find(|endpoint| *endpoint.listener == *self.listener);
             let Some(endpoint) = named.or(broker.endpoints.first()) else { continue };
-            held.entry(broker.id).or_insert_with(|| {
+            connections.entry(broker.id).or_insert_with(|| {
                 let address = Address { host: endpoint.host.to_string(), port: endpoint.port };
-                let (holds, mut dropped) = oneshot::channel();
+                let (cancel, mut dropped) = oneshot::channel();
                 let (lines, id, epoch) = (self.clone(), broker.id, broker.epoch);
-                let hold = async move {
+                let monitor = async move {
                     tokio::select! { biased;
                         _ = &mut dropped => {}
-                        () = lines.hold(id, epoch, &address) => {}
+                        () = lines.monitor(id, epoch, &address) => {}
                     }
                 };
-                self.env.spawn.task("lifeline", Box::pin(hold));
-                Held { epoch, _holds: holds }
+                self.env.spawn.task("lifeline", Box::pin(monitor));
+                LivenessConnection { epoch, _cancel: cancel }
             });
         }
     }
 
     /// Keeps a connection to the broker, for as long as the broker is followed.
-    async fn hold(&self, broker: BrokerId, epoch: i64, address: &Address) {
+    async fn monitor(&self, broker: BrokerId, epoch: i64, address: &Address) {
         // If an address has never worked from here, its refusal says nothing about the broker.
         let mut was_reached = false;
-        let mut pause = PAUSE_MIN;
+        let mut backoff = BACKOFF_MIN;
         loop {
             let began = self.env.clock.now();
             let attempt = self.links.attempt(&self.env, Some(broker.0), address, "liveness");
@@ -110,12 +110,12 @@ impl Lifelines {
                 Err(_) => {}
             }
             let now = self.env.clock.now();
-            if now - began >= PAUSE_MAX {
-                pause = PAUSE_MIN;
+            if now - began >= BACKOFF_MAX {
+                backoff = BACKOFF_MIN;
                 continue;
             }
-            self.env.clock.sleep_until(now + pause).await;
-            pause = (pause * 2).min(PAUSE_MAX);
+            self.env.clock.sleep_until(now + backoff).await;
+            backoff = (backoff * 2).min(BACKOFF_MAX);
         }
     }
 }

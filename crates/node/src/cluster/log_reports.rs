@@ -21,10 +21,10 @@ const POSITIONS_INTERVAL: Duration = Duration::from_secs(5);
 pub(crate) struct LogReports {
     env: Env,
     replicas: Arc<Replicas>,
-    sent: Mutex<Sent>,
+    sent: Mutex<ReportProgress>,
 }
 
-struct Sent {
+struct ReportProgress {
     /// What every log directory has in its file `broker-epoch`.
     noted: Option<BrokerEpoch>,
     positions_due: Instant,
@@ -55,7 +55,7 @@ impl LogReports {
             max_supported_version: *replica_log::FEATURE_LEVELS.end(),
             ..Default::default()
         });
-        let sent = Sent { noted, positions_due: env.clock.now(), cursor: None };
+        let sent = ReportProgress { noted, positions_due: env.clock.now(), cursor: None };
         Arc::new(Self { env, replicas, sent: Mutex::new(sent) })
     }
 

@@ -9,8 +9,8 @@ use quorum::kraft::{self, ProposeError, Quorum, SnapshotPieces};
 use record::{BrokerId, LeaderEpoch, Offset, OffsetAndEpoch};
 use tokio::sync::mpsc;
 
-use crate::cluster::deleted_topics::RemovedTopicsFile;
-use crate::cluster::subscribers::Audience;
+use crate::cluster::deleted_topics::DeletedTopicsFile;
+use crate::cluster::subscribers::Subscribers;
 
 /// Most events that wait for the controller. Further ones wait in the log.
 const EVENTS_AHEAD: usize = 64;
@@ -20,12 +20,13 @@ pub(crate) fn open(
     env: &Env,
     quorum: &Quorum,
     events: kraft::Events,
-    audience: &Arc<Audience>,
-    removed_topics: &Arc<RemovedTopicsFile>,
+    subscribers: &Arc<Subscribers>,
+    removed_topics: &Arc<DeletedTopicsFile>,
 ) -> (Arc<dyn MetadataLog>, Box<dyn log::Events>) {
     let (sender, receiver) = mpsc::channel(EVENTS_AHEAD);
-    env.spawn.task("metadata events", Box::pin(pass_on(events, sender)));
-    let log = QuorumLog { quorum: quorum.clone(), audience: audience.clone(), removed_topics: removed_topics.clone() };
+    env.spawn.task("metadata events", Box::pin(forward_events(events, sender)));
+    let log =
+        QuorumLog { quorum: quorum.clone(), subscribers: subscribers.clone(), removed_topics: removed_topics.clone() };
     (Arc::new(log), Box::new(Receiver(receiver)))
 }
 
@@ -37,7 +38,7 @@ impl log::Events for Receiver {
     }
 }
 
-async fn pass_on(mut events: kraft::Events, sender: mpsc::Sender<log::Event>) {
+async fn forward_events(mut events: kraft::Events, sender: mpsc::Sender<log::Event>) {
     while let Some(event) = events.next().await {
         let event = match event {
             kraft::Event::Batch { base, end, append_time, records } => {
@@ -45,7 +46,7 @@ async fn pass_on(mut events: kraft::Events, sender: mpsc::Sender<log::Event>) {
             }
             kraft::Event::Leading { epoch, .. } => log::Event::Leading { epoch },
             kraft::Event::Resigned { epoch } => log::Event::Resigned { epoch },
-            kraft::Event::Snapshot { id, pieces } => match whole(pieces).await {
+            kraft::Event::Snapshot { id, pieces } => match read_snapshot(pieces).await {
                 Ok(batches) => log::Event::Snapshot { id, batches: Box::new(batches.into_iter()) },
                 Err(error) => {
                     return tracing::error!(%error, at = id.offset.0, "a snapshot of the metadata is unreadable");
@@ -60,7 +61,7 @@ async fn pass_on(mut events: kraft::Events, sender: mpsc::Sender<log::Event>) {
 }
 
 /// Reads a snapshot into memory, where the image that is made of it must fit as well.
-async fn whole(mut pieces: SnapshotPieces) -> std::io::Result<Vec<Vec<Bytes>>> {
+async fn read_snapshot(mut pieces: SnapshotPieces) -> std::io::Result<Vec<Vec<Bytes>>> {
     let mut batches = Vec::new();
     while let Some(batch) = pieces.next().await {
         batches.push(batch?);
@@ -70,8 +71,8 @@ async fn whole(mut pieces: SnapshotPieces) -> std::io::Result<Vec<Vec<Bytes>>> {
 
 struct QuorumLog {
     quorum: Quorum,
-    audience: Arc<Audience>,
-    removed_topics: Arc<RemovedTopicsFile>,
+    subscribers: Arc<Subscribers>,
+    removed_topics: Arc<DeletedTopicsFile>,
 }
 
 impl MetadataLog for QuorumLog {
@@ -109,7 +110,7 @@ impl MetadataLog for QuorumLog {
 
     fn take_snapshot(&self, at: OffsetAndEpoch, batches: Batches) {
         // Before the whole log is read there is no image, and no snapshot is taken. A later one will be.
-        let Some(image) = self.audience.newest() else { return };
+        let Some(image) = self.subscribers.newest() else { return };
         let file = self.removed_topics.clone();
         // The deleted topics are saved before the records, on the thread that writes the snapshot.
         let save = std::iter::once_with(move || file.save(&image.removed)).filter_map(|()| None);

@@ -7,19 +7,19 @@ use parking_lot::Mutex;
 /// The listeners that get each new image, in the order in which they have joined. One that joins after the first image
 /// gets everything in the newest one.
 #[derive(Default)]
-pub(crate) struct Audience(Mutex<Listening>);
+pub(crate) struct Subscribers(Mutex<SubscriberList>);
 
 type Listener = dyn FnMut(&Update) + Send;
 
 #[derive(Default)]
-struct Listening {
+struct SubscriberList {
     newest: Option<Arc<Image>>,
     listeners: Vec<Box<Listener>>,
 }
 
-impl Audience {
-    pub fn tell(&self, update: &Update) {
-        let Listening { newest, listeners } = &mut *self.0.lock();
+impl Subscribers {
+    pub fn publish(&self, update: &Update) {
+        let SubscriberList { newest, listeners } = &mut *self.0.lock();
         *newest = Some(update.image.clone());
         listeners.iter_mut().for_each(|listener| listener(update));
     }
@@ -29,7 +29,7 @@ impl Audience {
         self.0.lock().newest.clone()
     }
 
-    pub fn join(&self, mut listener: Box<Listener>) {
+    pub fn subscribe(&self, mut listener: Box<Listener>) {
         let mut listening = self.0.lock();
         if let Some(image) = &listening.newest {
             listener(&Update { delta: Delta::of_all(image), image: image.clone() });

@@ -7,12 +7,12 @@ use std::time::Duration;
 use env::{BoxFuture, Clock, ClusterTime, Env, Instant};
 use parking_lot::Mutex;
 
-use super::majority_rule::{self, Response, TOLERANCE_MS, Verdict};
+use super::majority_rule::{self, Response, TOLERANCE_MS, TimeVerdict};
 
 pub(crate) struct ClusterClock {
     machine: Arc<dyn Clock>,
     /// The verdict, and when it last changed.
-    verdict: Mutex<(Verdict, Instant)>,
+    verdict: Mutex<(TimeVerdict, Instant)>,
     /// The offset of timestamps by the verdict, or `NO_OFFSET`. Every Produce reads it, and takes no lock for that.
     timestamp_offset: AtomicI64,
 }
@@ -22,7 +22,7 @@ const NO_OFFSET: i64 = i64::MIN;
 impl ClusterClock {
     /// Returns `env` with such a clock in the place of the machine's. The time is unknown until the first update.
     pub fn install(env: Env) -> (Env, Arc<Self>) {
-        let verdict = Mutex::new((Verdict::Unknown, env.clock.now()));
+        let verdict = Mutex::new((TimeVerdict::Unknown, env.clock.now()));
         let clock = Arc::new(Self { machine: env.clock, verdict, timestamp_offset: AtomicI64::new(NO_OFFSET) });
         (Env { clock: clock.clone(), ..env }, clock)
     }
@@ -32,8 +32,8 @@ impl ClusterClock {
         let now = self.now();
         let verdict = majority_rule::decide(offset_of(self.machine_ms(), now), current.0, responses);
         let offset = match verdict {
-            Verdict::Confirmed(offset) | Verdict::Disputed { latest: offset, .. } => offset,
-            Verdict::Unchecked | Verdict::Unknown => NO_OFFSET,
+            TimeVerdict::Confirmed(offset) | TimeVerdict::Disputed { latest: offset, .. } => offset,
+            TimeVerdict::Unchecked | TimeVerdict::Unknown => NO_OFFSET,
         };
         self.timestamp_offset.store(offset, Ordering::Relaxed);
         if verdict != current.0 {
@@ -70,14 +70,14 @@ impl Clock for ClusterClock {
     fn cluster_time(&self) -> ClusterTime {
         let (verdict, since) = *self.verdict.lock();
         match verdict {
-            Verdict::Confirmed(offset) => ClusterTime::Confirmed { now_ms: self.time_of(offset) },
-            Verdict::Disputed { earliest, latest, confirmed } => ClusterTime::Disputed {
+            TimeVerdict::Confirmed(offset) => ClusterTime::Confirmed { now_ms: self.time_of(offset) },
+            TimeVerdict::Disputed { earliest, latest, confirmed } => ClusterTime::Disputed {
                 earliest_ms: self.time_of(earliest),
                 latest_ms: self.time_of(latest),
                 confirmed_ms: confirmed.map(|offset| self.time_of(offset)),
             },
-            Verdict::Unchecked => ClusterTime::Unchecked,
-            Verdict::Unknown => ClusterTime::Unknown { since },
+            TimeVerdict::Unchecked => ClusterTime::Unchecked,
+            TimeVerdict::Unknown => ClusterTime::Unknown { since },
         }
     }
 }

@@ -16,7 +16,7 @@ use tokio::sync::Notify;
 
 use super::clock::{ClusterClock, notice, offset_of};
 use super::majority_rule::Response;
-use crate::auth::connection_security::OwnWays;
+use crate::auth::connection_security::OutboundEnvs;
 use crate::cluster::cluster_metadata::{ClusterMetadata, links_to_brokers};
 
 pub(crate) struct ClockSync {
@@ -30,13 +30,13 @@ pub(crate) struct ClockSync {
     broker_links: Links,
     controller_listener: String,
     broker_listener: String,
-    state: Mutex<State>,
+    state: Mutex<PeerTable>,
     /// Ends the backoff of all polls.
     poll_now: Notify,
 }
 
 #[derive(Default)]
-struct State {
+struct PeerTable {
     /// The newest metadata. Before the first, this node cannot know which other nodes there are.
     image: Option<Arc<Image>>,
     peers: BTreeMap<BrokerId, Peer>,
@@ -76,14 +76,19 @@ const START_WAIT_STEP: Duration = Duration::from_millis(5);
 const WARNING_INTERVAL: Duration = Duration::from_secs(300);
 
 impl ClockSync {
-    pub fn start(clock: Arc<ClusterClock>, ways: &OwnWays, config: &Config, metadata: &ClusterMetadata) -> Arc<Self> {
+    pub fn start(
+        clock: Arc<ClusterClock>,
+        outbound: &OutboundEnvs,
+        config: &Config,
+        metadata: &ClusterMetadata,
+    ) -> Arc<Self> {
         let sync = Arc::new(Self {
             clock,
             node_id: BrokerId(config.node_id),
             is_broker: config.cluster.is_broker,
             quorum: metadata.quorum.clone(),
-            to_controllers: ways.to_controllers.clone(),
-            to_brokers: ways.to_brokers.clone(),
+            to_controllers: outbound.to_controllers.clone(),
+            to_brokers: outbound.to_brokers.clone(),
             controller_links: metadata.links.clone(),
             broker_links: links_to_brokers(config, &metadata.links),
             controller_listener: config.cluster.controller_listener(),
@@ -92,7 +97,7 @@ impl ClockSync {
             poll_now: Notify::new(),
         });
         let listener = sync.clone();
-        metadata.audience.join(Box::new(move |update: &Update| {
+        metadata.subscribers.subscribe(Box::new(move |update: &Update| {
             let is_first = listener.state.lock().image.replace(update.image.clone()).is_none();
             if is_first || !update.delta.brokers.is_empty() {
                 listener.refresh_peers();
@@ -210,11 +215,11 @@ impl ClockSync {
             if !self.record(id, task, response) {
                 return;
             }
-            let pause = if response == Response::Missing { backoff } else { POLL_INTERVAL };
+            let delay = if response == Response::Missing { backoff } else { POLL_INTERVAL };
             backoff = if response == Response::Missing { (backoff * 2).min(POLL_INTERVAL) } else { BACKOFF_MIN };
             tokio::select! { biased;
                 () = poll_now => {}
-                () = self.clock.sleep_until(self.clock.now() + pause) => {}
+                () = self.clock.sleep_until(self.clock.now() + delay) => {}
             }
         }
     }
@@ -267,7 +272,7 @@ impl ClockSync {
         true
     }
 
-    fn update_clock(&self, state: &State) {
+    fn update_clock(&self, state: &PeerTable) {
         let responses: Vec<Response> = state.peers.values().map(|peer| peer.response).collect();
         self.clock.update(&responses);
     }

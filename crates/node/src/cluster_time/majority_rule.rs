@@ -19,7 +19,7 @@ pub(super) enum Response {
 
 /// [`env::ClusterTime`] in offsets.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(super) enum Verdict {
+pub(super) enum TimeVerdict {
     Confirmed(i64),
     Disputed { earliest: i64, latest: i64, confirmed: Option<i64> },
     Unchecked,
@@ -27,9 +27,9 @@ pub(super) enum Verdict {
 }
 
 /// `own` is this machine's clock, and `responses` has an entry for each other node that counts.
-pub(super) fn decide(own: i64, before: Verdict, responses: &[Response]) -> Verdict {
+pub(super) fn decide(own: i64, before: TimeVerdict, responses: &[Response]) -> TimeVerdict {
     if responses.iter().all(|response| *response == Response::Unsupported) {
-        return Verdict::Unchecked;
+        return TimeVerdict::Unchecked;
     }
     let (mut clocks, mut all_confirmed) = (vec![own], Vec::new());
     for response in responses {
@@ -42,25 +42,25 @@ pub(super) fn decide(own: i64, before: Verdict, responses: &[Response]) -> Verdi
     let agrees = |clock: i64| clock.abs_diff(earliest) <= TOLERANCE_MS;
     let agreeing = clocks.iter().filter(|clock| agrees(**clock)).count();
     if agreeing >= 2 && agreeing > clocks.len() / 2 {
-        return Verdict::Confirmed(if agrees(own) { own } else { earliest });
+        return TimeVerdict::Confirmed(if agrees(own) { own } else { earliest });
     }
     // Without a majority, times that were confirmed earlier are better than the clocks, one of which may have jumped since.
     let confirmed = match before {
-        Verdict::Confirmed(confirmed) => Some(confirmed),
-        Verdict::Disputed { confirmed, .. } => confirmed,
-        Verdict::Unchecked | Verdict::Unknown => None,
+        TimeVerdict::Confirmed(confirmed) => Some(confirmed),
+        TimeVerdict::Disputed { confirmed, .. } => confirmed,
+        TimeVerdict::Unchecked | TimeVerdict::Unknown => None,
     };
     all_confirmed.extend(confirmed);
     match medians(&mut all_confirmed) {
         Some((earliest, latest)) if earliest.abs_diff(latest) <= TOLERANCE_MS => {
-            Verdict::Confirmed(confirmed.filter(|own| own.abs_diff(earliest) <= TOLERANCE_MS).unwrap_or(earliest))
+            TimeVerdict::Confirmed(confirmed.filter(|own| own.abs_diff(earliest) <= TOLERANCE_MS).unwrap_or(earliest))
         }
         // A monotonic clock has drifted, or has stopped while its virtual machine was suspended.
-        Some((earliest, latest)) => Verdict::Disputed { earliest, latest, confirmed },
-        None if clocks.len() > 1 => Verdict::Disputed { earliest, latest, confirmed },
+        Some((earliest, latest)) => TimeVerdict::Disputed { earliest, latest, confirmed },
+        None if clocks.len() > 1 => TimeVerdict::Disputed { earliest, latest, confirmed },
         // Expiry must not stop among nodes that will never report a clock, just because one of them is down.
-        None if responses.contains(&Response::Unsupported) => Verdict::Unchecked,
-        None => Verdict::Unknown,
+        None if responses.contains(&Response::Unsupported) => TimeVerdict::Unchecked,
+        None => TimeVerdict::Unknown,
     }
 }
 
@@ -74,7 +74,7 @@ fn medians(clocks: &mut [i64]) -> Option<(i64, i64)> {
 #[cfg(test)]
 mod tests {
     use super::Response::{Missing, Unsupported};
-    use super::Verdict::{Confirmed, Disputed, Unchecked, Unknown};
+    use super::TimeVerdict::{Confirmed, Disputed, Unchecked, Unknown};
     use super::*;
 
     const DAY: i64 = 86_400_000;
@@ -83,7 +83,7 @@ mod tests {
         Response::Clock { machine, confirmed: None }
     }
 
-    fn disputed(earliest: i64, latest: i64) -> Verdict {
+    fn disputed(earliest: i64, latest: i64) -> TimeVerdict {
         Disputed { earliest, latest, confirmed: None }
     }
 

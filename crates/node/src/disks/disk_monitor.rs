@@ -17,7 +17,7 @@ use record::BrokerId;
 use replication::Replicas;
 use storage::LogDir;
 
-use crate::cluster::broker_lifecycle::Lifecycle;
+use crate::cluster::broker_lifecycle::BrokerLifecycle;
 use crate::disks::stall_gauge::{CommitWindows, Commits, StallGauge};
 
 /// A disk is named as stuck after this time if `ottla.replica.stall.timeout.ms` switches demotions off.
@@ -43,17 +43,17 @@ pub(crate) struct DiskStatus {
 
 /// The parts of a broker that the monitor works with. A node that is only a controller has none.
 #[derive(Clone)]
-pub(crate) struct BrokerParts {
-    pub lifecycle: Arc<Lifecycle>,
+pub(crate) struct MonitoredBroker {
+    pub lifecycle: Arc<BrokerLifecycle>,
     pub replicas: Arc<Replicas>,
 }
 
-struct Monitor {
+struct DiskMonitor {
     env: Env,
     node_id: BrokerId,
     controller: Handle,
     quorum: Quorum,
-    broker: Option<BrokerParts>,
+    broker: Option<MonitoredBroker>,
     /// `ottla.replica.stall.timeout.ms`
     stall_timeout: Option<Duration>,
     disks: Vec<Disk>,
@@ -85,7 +85,7 @@ pub(crate) fn start(
     config: &Config,
     controller: &Handle,
     quorum: &Quorum,
-    broker: Option<BrokerParts>,
+    broker: Option<MonitoredBroker>,
     health: Arc<DiskHealth>,
 ) {
     let configured = broker.iter().flat_map(|broker| broker.replicas.directories().all());
@@ -96,7 +96,7 @@ pub(crate) fn start(
         disks.len() - 1
     });
     disks[place].metadata = Some(Journal::new(quorum.directory()));
-    let monitor = Monitor {
+    let monitor = DiskMonitor {
         env: env.clone(),
         node_id: BrokerId(config.node_id),
         controller: controller.clone(),
@@ -109,7 +109,7 @@ pub(crate) fn start(
     env.spawn.task("disk monitor", Box::pin(monitor.run(health)));
 }
 
-impl Monitor {
+impl DiskMonitor {
     async fn run(mut self, health: Arc<DiskHealth>) {
         let timeout = self.stall_timeout.unwrap_or(TIMEOUT_FOR_HEALTH);
         let mut interval = Duration::ZERO;

@@ -13,55 +13,55 @@ use server::to_controller::ToController;
 use storage::LogDir;
 use tokio::sync::Semaphore;
 
-use crate::cluster::broker_lifecycle::Lifecycle;
+use crate::cluster::broker_lifecycle::BrokerLifecycle;
 use crate::cluster::controller_requests::{ASSIGNMENTS_MAX, assign};
 
 /// The reason why the node cannot go on. The first reason stays.
 #[derive(Clone)]
-pub(crate) struct Failure {
+pub(crate) struct FatalFailure {
     reason: Arc<OnceLock<String>>,
     /// This semaphore is closed when there is a reason.
-    untold: Arc<Semaphore>,
+    pending: Arc<Semaphore>,
 }
 
-impl Default for Failure {
+impl Default for FatalFailure {
     fn default() -> Self {
-        Self { reason: Arc::default(), untold: Arc::new(Semaphore::new(0)) }
+        Self { reason: Arc::default(), pending: Arc::new(Semaphore::new(0)) }
     }
 }
 
-impl Failure {
-    fn tell(&self, reason: String) {
+impl FatalFailure {
+    fn set(&self, reason: String) {
         if self.reason.set(reason).is_ok() {
-            self.untold.close();
+            self.pending.close();
         }
     }
 
-    pub async fn told(&self) -> String {
-        let closed = self.untold.acquire().await;
+    pub async fn wait(&self) -> String {
+        let closed = self.pending.acquire().await;
         assert!(closed.is_err(), "nobody adds permits to this semaphore");
         self.reason.get().cloned().expect("it is set before the semaphore is closed")
     }
 }
 
 #[derive(Clone)]
-pub(crate) struct Watch {
+pub(crate) struct FailureHandler {
     pub env: Env,
     /// Gives the newest metadata, and ends when its log has failed.
     pub controller: Handle,
     pub to_controller: Arc<ToController>,
-    pub lifecycle: Arc<Lifecycle>,
+    pub lifecycle: Arc<BrokerLifecycle>,
     pub node_id: BrokerId,
     pub replicas: Arc<Replicas>,
     /// `log.dir.failure.timeout.ms`
     pub report_max: Duration,
-    pub failure: Failure,
+    pub failure: FatalFailure,
 }
 
 /// The pause after the controller has not accepted a report.
-const PAUSE: Duration = Duration::from_millis(500);
+const RETRY_BACKOFF: Duration = Duration::from_millis(500);
 
-impl Watch {
+impl FailureHandler {
     /// Starts the tasks that watch, for as long as the node lives.
     pub fn spawn_tasks(&self) {
         let env = &self.env;
@@ -70,15 +70,15 @@ impl Watch {
             env.spawn.task("log directory", Box::pin(async move { watch.follow(directory).await }));
         }
         let watch = self.clone();
-        env.spawn.task("moves", Box::pin(async move { watch.carry_moves().await }));
+        env.spawn.task("moves", Box::pin(async move { watch.run_replica_moves().await }));
         let watch = self.clone();
-        env.spawn.task("assignments", Box::pin(async move { watch.tell_assignments().await }));
+        env.spawn.task("assignments", Box::pin(async move { watch.report_assignments().await }));
         let watch = self.clone();
         env.spawn.task(
             "metadata",
             Box::pin(async move {
                 watch.controller.ended().await;
-                watch.failure.tell("the metadata log has failed".to_owned());
+                watch.failure.set("the metadata log has failed".to_owned());
             }),
         );
     }
@@ -94,7 +94,7 @@ impl Watch {
         }
         let path = directory.path();
         if self.replicas.directories().online().next().is_none() {
-            return self.failure.tell("every log directory has failed".to_owned());
+            return self.failure.set("every log directory has failed".to_owned());
         }
         let deadline = self.env.clock.now() + self.report_max;
         let reported = tokio::select! {
@@ -105,36 +105,36 @@ impl Watch {
         match reported {
             true => tracing::warn!(directory = %path.display(), "the log directory is offline; the others go on"),
             false => {
-                self.failure.tell(format!("the failure of {} could not be reported to the controller", path.display()))
+                self.failure.set(format!("the failure of {} could not be reported to the controller", path.display()))
             }
         }
     }
 
-    async fn tell_assignments(&self) {
+    async fn report_assignments(&self) {
         let waiting = self.replicas.placement().assignments();
         loop {
             let assignments = waiting.next(ASSIGNMENTS_MAX).await;
             let left = assign(&self.to_controller, self.broker(), assignments).await;
             if !left.is_empty() {
                 waiting.tell_again(left);
-                self.env.clock.sleep_until(self.env.clock.now() + PAUSE).await;
+                self.env.clock.sleep_until(self.env.clock.now() + RETRY_BACKOFF).await;
             }
         }
     }
 
     /// Moves replicas to other directories, one after the other.
-    async fn carry_moves(&self) {
+    async fn run_replica_moves(&self) {
         loop {
             let partition = self.replicas.moves().next().await;
             // The controller must first know the present directory: a late report of it would undo the move.
             while !self.is_where_the_metadata_says(&partition) {
-                self.env.clock.sleep_until(self.env.clock.now() + PAUSE / 10).await;
+                self.env.clock.sleep_until(self.env.clock.now() + RETRY_BACKOFF / 10).await;
             }
             let Some(directory) = partition.copy(&*self.env.clock).await else { continue };
             let assignment = ((partition.topic_id(), partition.name().partition), directory);
             // The controller may have accepted the report even if no answer came. So it is repeated until there is one.
             while !assign(&self.to_controller, self.broker(), vec![assignment]).await.is_empty() {
-                self.env.clock.sleep_until(self.env.clock.now() + PAUSE).await;
+                self.env.clock.sleep_until(self.env.clock.now() + RETRY_BACKOFF).await;
             }
             // The copy has taken over already, unless the topic is gone.
             partition.abandon_move();

@@ -13,11 +13,11 @@ use record::TopicId;
 use storage::{ConfiguredDir, Identity, LogDir, LogDirs, MetaError, OpenError};
 
 use crate::blocking_work::on_worker;
-use crate::cluster::bootstrap_metadata::Prepared;
+use crate::cluster::bootstrap_metadata::BootstrapMetadata;
 use crate::settings::component_settings;
 use crate::start_error::StartError;
 
-pub(crate) struct Directories {
+pub(crate) struct OpenedLogDirs {
     pub logs: LogDirs,
     /// The lock of the metadata's directory, if that is not in `log.dirs`. Log directories have locks of their own.
     _lock: Option<Box<dyn Lock>>,
@@ -31,7 +31,7 @@ pub(crate) struct MetadataDir {
     has_lost_its_log: bool,
     /// Whether no node has run in any of the directories yet.
     pub is_new: bool,
-    pub prepared: Prepared,
+    pub prepared: BootstrapMetadata,
 }
 
 impl MetadataDir {
@@ -50,7 +50,7 @@ impl MetadataDir {
         }
         migrate(env, config, path).await?;
         let has_lost_its_log = is_formatted && !is_there(path);
-        let prepared = Prepared::read(env, config, path)?;
+        let prepared = BootstrapMetadata::read(env, config, path)?;
         Ok(MetadataDir { path: path.clone(), cluster_id, has_lost_its_log, is_new: !is_formatted, prepared })
     }
 
@@ -106,8 +106,8 @@ pub(crate) async fn open(
     metadata: &MetadataDir,
     cluster_id: &str,
     settings: storage::Settings,
-) -> Result<Directories, StartError> {
-    let directories = open_as_they_are(env, config, metadata, cluster_id, settings).await?;
+) -> Result<OpenedLogDirs, StartError> {
+    let directories = open_without_migration(env, config, metadata, cluster_id, settings).await?;
     // A directory still has format 1 if it was offline when the metadata log was turned over, or if there was no such log.
     for directory in directories.logs.online() {
         if let Err(error) = directory.raise_format() {
@@ -117,13 +117,13 @@ pub(crate) async fn open(
     Ok(directories)
 }
 
-async fn open_as_they_are(
+async fn open_without_migration(
     env: &Env,
     config: &Config,
     metadata: &MetadataDir,
     cluster_id: &str,
     mut settings: storage::Settings,
-) -> Result<Directories, StartError> {
+) -> Result<OpenedLogDirs, StartError> {
     let identity = Identity { cluster_id: Some(cluster_id.to_owned()), node_id: config.node_id };
     let path = &metadata.path;
     let lock = match config.log_dirs.contains(path) {
@@ -132,7 +132,7 @@ async fn open_as_they_are(
     };
     settings.memory_bytes_max /= config.log_dirs.len();
     let logs = open_all(env, config, path, &identity, &settings).await?;
-    Ok(Directories { logs, _lock: lock })
+    Ok(OpenedLogDirs { logs, _lock: lock })
 }
 
 /// Refuses to start a node that is alone and has logs, but no metadata log. With an empty one it would take every log
@@ -144,7 +144,7 @@ pub(crate) async fn check_without_metadata(
     settings: storage::Settings,
 ) -> Result<(), StartError> {
     let Some(cluster_id) = metadata.cluster_id() else { return Ok(()) };
-    let Directories { logs, _lock } = open_as_they_are(env, config, metadata, cluster_id, settings).await?;
+    let OpenedLogDirs { logs, _lock } = open_without_migration(env, config, metadata, cluster_id, settings).await?;
     let has_logs = logs.online().any(|directory| directory.logs_count() > 0);
     close(&logs).await;
     match has_logs {
@@ -167,7 +167,7 @@ fn cluster_of(env: &Env, config: &Config, metadata: &PathBuf) -> Result<(Option<
         let facts = match LogDir::identify(env, path, &identity) {
             Ok(Some(facts)) => facts,
             Ok(None) => continue,
-            Err(error) if path == metadata || is_of_somebody_else(&error) => return Err(refused(&error.into())),
+            Err(error) if path == metadata || is_foreign(&error) => return Err(refused(&error.into())),
             // The opening of this directory meets the error again, and reports it.
             Err(_) => continue,
         };
@@ -185,7 +185,7 @@ fn cluster_of(env: &Env, config: &Config, metadata: &PathBuf) -> Result<(Option<
     Ok((identity.cluster_id, is_formatted))
 }
 
-fn is_of_somebody_else(error: &MetaError) -> bool {
+fn is_foreign(error: &MetaError) -> bool {
     matches!(error, MetaError::Foreign { .. } | MetaError::Format { .. })
 }
 
@@ -207,7 +207,7 @@ async fn open_all(
         if let Err(error) = &opened {
             let is_fatal = match error {
                 OpenError::Locked { .. } => true,
-                OpenError::Meta(error) => is_of_somebody_else(error),
+                OpenError::Meta(error) => is_foreign(error),
                 _ => path == metadata,
             };
             if is_fatal {

@@ -56,7 +56,7 @@ pub struct Commits {
 
 /// The mean commit time of one window, in milliseconds.
 #[derive(Clone, Copy, Debug)]
-pub struct Mean {
+pub struct MeanCommitTime {
     total_ms: u32,
     /// The part that the size of the commits does not explain.
     unexplained_ms: u32,
@@ -64,21 +64,21 @@ pub struct Mean {
 
 impl Commits {
     /// `None` if nothing was committed since `earlier`.
-    pub fn mean_since(&self, earlier: &Commits) -> Option<Mean> {
+    pub fn mean_since(&self, earlier: &Commits) -> Option<MeanCommitTime> {
         let count = self.count.checked_sub(earlier.count).filter(|count| *count > 0)?;
         let time = self.time.saturating_sub(earlier.time);
         let explained = Duration::from_secs_f64(self.bytes.saturating_sub(earlier.bytes) as f64 / BYTES_PER_SECOND_MIN);
         let mean_ms = |time: Duration| (time.as_millis() / u128::from(count)) as u32;
-        Some(Mean { total_ms: mean_ms(time), unexplained_ms: mean_ms(time.saturating_sub(explained)) })
+        Some(MeanCommitTime { total_ms: mean_ms(time), unexplained_ms: mean_ms(time.saturating_sub(explained)) })
     }
 }
 
 /// The mean commit times of the last windows.
 #[derive(Debug, Default)]
-pub struct CommitWindows([Option<Mean>; WINDOWS]);
+pub struct CommitWindows([Option<MeanCommitTime>; WINDOWS]);
 
 impl CommitWindows {
-    pub fn push(&mut self, mean: Option<Mean>) {
+    pub fn push(&mut self, mean: Option<MeanCommitTime>) {
         self.0.rotate_left(1);
         self.0[WINDOWS - 1] = mean;
     }

@@ -17,9 +17,9 @@ use server::broker::Broker;
 use server::log_limit::LogLimit;
 use tokio::sync::Notify;
 
-use crate::auth::connection_security::Entrances;
-use crate::cluster::subscribers::Audience;
-use crate::listeners::socket_server::{Acceptors, Reception};
+use crate::auth::connection_security::ListenerSecurities;
+use crate::cluster::subscribers::Subscribers;
+use crate::listeners::socket_server::{Acceptors, SocketServer};
 use crate::listeners::sockets::{Listeners, addresses, listen};
 use crate::settings::broker_configs::NodeConfigs;
 use crate::start_error::StartError;
@@ -48,17 +48,17 @@ impl ListenerStatus {
 pub(crate) struct ClientListeners {
     env: Env,
     configs: Arc<NodeConfigs>,
-    reception: Arc<Reception>,
+    socket_server: Arc<SocketServer>,
     broker: Arc<Broker>,
     status: Arc<ListenerStatus>,
     /// The listeners that should be open besides the advertised ones. Invalid dynamic configs leave them as they are.
     wanted: Vec<Listener>,
     /// Those of `wanted` that are open.
-    open: Vec<Open>,
+    open: Vec<OpenListener>,
     log_limit: LogLimit,
 }
 
-struct Open {
+struct OpenListener {
     listener: Listener,
     /// The dynamic security configs with which it was opened.
     security: Overrides,
@@ -83,17 +83,17 @@ impl ClientListeners {
     /// up with the metadata, or a listener that was removed would open. Returns the address of each socket.
     pub async fn start(
         configs: &Arc<NodeConfigs>,
-        reception: &Arc<Reception>,
+        socket_server: &Arc<SocketServer>,
         broker: &Arc<Broker>,
-        audience: &Audience,
+        subscribers: &Subscribers,
         advertised: Listeners,
     ) -> Result<(Arc<ListenerStatus>, Vec<(String, SocketAddr)>), StartError> {
         let config = configs.config();
-        let dynamic = DynamicConfigs::follow(configs.clone(), audience);
+        let dynamic = DynamicConfigs::follow(configs.clone(), subscribers);
         let mut this = ClientListeners {
             env: broker.env.clone(),
             configs: configs.clone(),
-            reception: reception.clone(),
+            socket_server: socket_server.clone(),
             broker: broker.clone(),
             status: Arc::default(),
             wanted: config.listeners.iter().filter(|listener| !config.is_advertised(&listener.name)).cloned().collect(),
@@ -120,7 +120,7 @@ impl ClientListeners {
             by_name.entry(name.clone()).or_default().push((name, socket));
         }
         for (name, sockets) in by_name {
-            let acceptors = reception.serve_clients(broker, &name, sockets, None);
+            let acceptors = socket_server.serve_clients(broker, &name, sockets, None);
             this.status.counts.lock().insert(name, acceptors.counts.clone());
         }
         let status = this.status.clone();
@@ -132,7 +132,7 @@ impl ClientListeners {
         loop {
             let (clock, has_problems) = (&self.env.clock, !self.status.problems.lock().is_empty());
             tokio::select! { biased;
-                _ = self.reception.limits.closing.acquire() => return,
+                _ = self.socket_server.limits.closing.acquire() => return,
                 () = dynamic.changed.notified() => {}
                 () = clock.sleep_until(clock.now() + RETRY_INTERVAL), if has_problems => {}
             }
@@ -157,9 +157,10 @@ impl ClientListeners {
             Some(_) => Overrides::default(),
             None => fixed_security_configs(&dynamic, &listener.name),
         };
-        let is_outdated =
-            |open: &mut Open| !self.wanted.contains(&open.listener) || open.security != security_of(&open.listener);
-        let outdated: Vec<Open> = self.open.extract_if(.., is_outdated).collect();
+        let is_outdated = |open: &mut OpenListener| {
+            !self.wanted.contains(&open.listener) || open.security != security_of(&open.listener)
+        };
+        let outdated: Vec<OpenListener> = self.open.extract_if(.., is_outdated).collect();
         for open in outdated {
             self.close(open).await;
         }
@@ -179,7 +180,12 @@ impl ClientListeners {
         failed
     }
 
-    async fn open(&self, dynamic: &Overrides, listener: &Listener, security: Overrides) -> Result<Open, StartError> {
+    async fn open(
+        &self,
+        dynamic: &Overrides,
+        listener: &Listener,
+        security: Overrides,
+    ) -> Result<OpenListener, StartError> {
         let (config, name) = (self.configs.config(), &listener.name);
         let sockets = listen(&self.env, config, std::slice::from_ref(listener)).await?;
         let warn = |security: &ListenerSecurity| {
@@ -198,7 +204,7 @@ impl ClientListeners {
                 let security =
                     BTreeMap::from([(name.clone(), config.added_security(dynamic, listener).map_err(failed)?)]);
                 let config = Box::new(Config { security, ..config.clone() });
-                let opened = Entrances::open(&self.env, &config, &self.configs.certificates).await;
+                let opened = ListenerSecurities::open(&self.env, &config, &self.configs.certificates).await;
                 let opened = opened.inspect_err(|_| self.configs.certificates.forget(name))?;
                 warn(&config.security[name]);
                 Some(opened)
@@ -210,17 +216,17 @@ impl ClientListeners {
             self.configs.certificates.renew(&|listener, name| self.configs.value_of_listener(&image, listener, name));
         }
         let addresses = addresses(&sockets);
-        let acceptors = self.reception.serve_clients(&self.broker, name, sockets, added.as_ref());
+        let acceptors = self.socket_server.serve_clients(&self.broker, name, sockets, added.as_ref());
         self.status.counts.lock().insert(name.clone(), acceptors.counts.clone());
         if !config.listeners.contains(listener) {
             tracing::info!(listener = name, protocol = ?listener.protocol, port = listener.port, "a listener was added");
         }
-        Ok(Open { listener: listener.clone(), security, addresses, acceptors })
+        Ok(OpenListener { listener: listener.clone(), security, addresses, acceptors })
     }
 
-    async fn close(&self, open: Open) {
+    async fn close(&self, open: OpenListener) {
         let name = &open.listener.name;
-        self.reception.close_listener(name, open.acceptors).await;
+        self.socket_server.close_listener(name, open.acceptors).await;
         self.status.counts.lock().remove(name);
         if self.configs.config().listener(name).is_none() {
             self.configs.certificates.forget(name);
@@ -243,10 +249,10 @@ impl ClientListeners {
 }
 
 impl DynamicConfigs {
-    fn follow(configs: Arc<NodeConfigs>, audience: &Audience) -> Arc<Self> {
+    fn follow(configs: Arc<NodeConfigs>, subscribers: &Subscribers) -> Arc<Self> {
         let this = Arc::new(Self::default());
         let following = this.clone();
-        audience.join(Box::new(move |update: &Update| {
+        subscribers.subscribe(Box::new(move |update: &Update| {
             if !update.delta.configs.is_empty() {
                 *following.newest.lock() = configs.dynamic(&update.image);
                 following.changed.notify_one();

@@ -12,22 +12,22 @@ use server::admission::{ConnectionCounts, ConnectionLimits, Limits};
 
 use crate::settings::broker_configs::NodeConfigs;
 
-pub(crate) struct CurrentLimits {
+pub(crate) struct DynamicConnectionLimits {
     env: Env,
     configs: Arc<NodeConfigs>,
     /// The open connections. Some of them are closed when a limit shrinks.
     counts: Arc<ConnectionCounts>,
-    state: Mutex<State>,
+    state: Mutex<LimitsState>,
 }
 
-struct State {
+struct LimitsState {
     /// The limits as they are set. `limits` follows once the hosts are looked up.
-    wanted: Written,
+    wanted: ConfiguredLimits,
     limits: Arc<ConnectionLimits>,
 }
 
 #[derive(Clone, Debug, PartialEq)]
-struct Written {
+struct ConfiguredLimits {
     of_broker: Limits,
     of_listeners: BTreeMap<Arc<str>, Limits>,
     per_ip_max: usize,
@@ -37,15 +37,15 @@ struct Written {
 }
 
 /// The addresses of each host that was looked up.
-type Found = BTreeMap<String, Vec<IpAddr>>;
+type ResolvedHosts = BTreeMap<String, Vec<IpAddr>>;
 
 /// Most hosts that are looked up. Further ones have no limits of their own.
 const HOSTS_MAX: usize = 100;
 
-impl CurrentLimits {
+impl DynamicConnectionLimits {
     /// There are no limits until the first `refresh`.
     pub fn new(env: Env, configs: Arc<NodeConfigs>, counts: Arc<ConnectionCounts>) -> Arc<Self> {
-        let wanted = Written {
+        let wanted = ConfiguredLimits {
             of_broker: Limits::NONE,
             of_listeners: BTreeMap::new(),
             per_ip_max: usize::MAX,
@@ -54,7 +54,7 @@ impl CurrentLimits {
             created_by_host: BTreeMap::new(),
         };
         let limits = Arc::new(ConnectionLimits::none());
-        Arc::new(Self { env, configs, counts, state: Mutex::new(State { wanted, limits }) })
+        Arc::new(Self { env, configs, counts, state: Mutex::new(LimitsState { wanted, limits }) })
     }
 
     pub fn now(&self) -> Arc<ConnectionLimits> {
@@ -63,13 +63,13 @@ impl CurrentLimits {
 
     /// Applies the limits that are set in this image.
     pub fn refresh(self: &Arc<Self>, image: &Image) {
-        let wanted = self.written(image);
+        let wanted = self.configured(image);
         let mut state = self.state.lock();
         if state.wanted == wanted {
             return;
         }
         // Limits of addresses apply at once, and those of names once their addresses are found.
-        state.limits = Arc::new(self.limits(&wanted, &Found::new()));
+        state.limits = Arc::new(self.limits(&wanted, &ResolvedHosts::new()));
         state.wanted = wanted.clone();
         self.counts.close_excess(&state.limits);
         drop(state);
@@ -80,7 +80,7 @@ impl CurrentLimits {
         }
     }
 
-    fn written(&self, image: &Image) -> Written {
+    fn configured(&self, image: &Image) -> ConfiguredLimits {
         let limits = |value: &dyn Fn(&str) -> Option<String>| Limits {
             connections_max: value("max.connections").and_then(|text| text.parse().ok()).unwrap_or(usize::MAX),
             created_per_second_max: value(CREATION_RATE).and_then(|text| text.parse().ok()).unwrap_or(f64::INFINITY),
@@ -104,7 +104,7 @@ impl CurrentLimits {
                 QuotaEntityPart::Named(host) => drop(created_by_host.insert(host.clone(), rate)),
             }
         }
-        Written {
+        ConfiguredLimits {
             of_broker: limits(&value),
             of_listeners: of_listeners.collect(),
             per_ip_max: value("max.connections.per.ip").and_then(|text| text.parse().ok()).unwrap_or(usize::MAX),
@@ -114,8 +114,8 @@ impl CurrentLimits {
         }
     }
 
-    async fn look_up(&self, wanted: Written, hosts: BTreeSet<String>) {
-        let mut found = Found::new();
+    async fn look_up(&self, wanted: ConfiguredLimits, hosts: BTreeSet<String>) {
+        let mut found = ResolvedHosts::new();
         for host in hosts.into_iter().take(HOSTS_MAX) {
             match self.env.net.resolve(&host, 0).await {
                 Ok(addresses) => {
@@ -131,7 +131,7 @@ impl CurrentLimits {
         }
     }
 
-    fn limits(&self, wanted: &Written, found: &Found) -> ConnectionLimits {
+    fn limits(&self, wanted: &ConfiguredLimits, found: &ResolvedHosts) -> ConnectionLimits {
         let addresses = |host: &str| match host.parse::<IpAddr>() {
             Ok(address) => vec![address.to_canonical()],
             Err(_) => found.get(host).cloned().unwrap_or_default(),
@@ -157,7 +157,7 @@ impl CurrentLimits {
 const CREATION_RATE: &str = "max.connection.creation.rate";
 const IP_RATE: &str = "connection_creation_rate";
 
-impl Written {
+impl ConfiguredLimits {
     fn hosts(&self) -> impl Iterator<Item = String> + use<'_> {
         let overridden = per_ip_overrides(&self.overrides).unwrap_or_default();
         overridden.into_iter().map(|(host, _)| host.to_owned()).chain(self.created_by_host.keys().cloned())

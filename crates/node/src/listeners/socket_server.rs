@@ -20,19 +20,19 @@ use server::memory::FrameMemory;
 use server::quotas::{Quotas, Windows};
 use tokio::sync::{Semaphore, oneshot};
 
-use crate::auth::connection_security::Entrances;
+use crate::auth::connection_security::ListenerSecurities;
 use crate::cluster::cluster_metadata::ClusterMetadata;
-use crate::listeners::connection_limits::CurrentLimits;
+use crate::listeners::connection_limits::DynamicConnectionLimits;
 use crate::listeners::sockets::Listeners;
 use crate::settings::broker_configs::NodeConfigs;
 use crate::settings::component_settings;
 
-pub(crate) struct Reception {
+pub(crate) struct SocketServer {
     env: Env,
     /// `None`: everybody may do everything.
     pub authorizer: Option<Arc<Authorizer>>,
     pub audit: Option<Arc<dyn Audit>>,
-    pub connection_limits: Arc<CurrentLimits>,
+    pub connection_limits: Arc<DynamicConnectionLimits>,
     /// The connections of clients. The controllers' listener counts its own: a crowd of clients must not keep
     /// controllers and brokers out.
     pub counts: Arc<ConnectionCounts>,
@@ -43,7 +43,7 @@ pub(crate) struct Reception {
     /// node until it has left.
     pub of_controllers: Limits,
     windows: Windows,
-    entrances: Entrances,
+    securities: ListenerSecurities,
 }
 
 /// The tasks that accept the connections of one listener. Dropping this stops nothing.
@@ -54,13 +54,13 @@ pub(crate) struct Acceptors {
     stopped: Vec<oneshot::Receiver<()>>,
 }
 
-impl Reception {
+impl SocketServer {
     pub fn new(
         env: &Env,
         config: &Config,
         configs: &Arc<NodeConfigs>,
         frames_bytes: usize,
-        entrances: Entrances,
+        securities: ListenerSecurities,
         audit: Option<Arc<dyn Audit>>,
     ) -> Self {
         let windows = windows(&config.quotas);
@@ -80,14 +80,14 @@ impl Reception {
                 .clone()
                 .map(|access| Arc::new(component_settings::authorizer(access, audit.clone()))),
             audit,
-            connection_limits: CurrentLimits::new(env.clone(), configs.clone(), counts.clone()),
+            connection_limits: DynamicConnectionLimits::new(env.clone(), configs.clone(), counts.clone()),
             counts,
             quotas: Arc::new(Quotas::new(windows, mutations)),
             loggers: Arc::default(),
             of_controllers: Limits { closing: Arc::new(Semaphore::new(0)), ..limits.clone() },
             limits,
             windows,
-            entrances,
+            securities,
         }
     }
 
@@ -114,7 +114,7 @@ impl Reception {
             let (node, listener_name): (_, Arc<str>) = (node.clone(), name.into());
             let name = listener_name.clone();
             let controller = metadata.controller.clone();
-            let entrance = self.entrances.of(&name, move || controller.image());
+            let entrance = self.securities.of(&name, move || controller.image());
             let door = self.door(name, &counts, &Arc::default(), entrance);
             let service = move |connection: &env::Connection| {
                 let asker = Asker {
@@ -138,14 +138,14 @@ impl Reception {
         broker: &Arc<Broker>,
         name: &str,
         sockets: Listeners,
-        added: Option<&Entrances>,
+        added: Option<&ListenerSecurities>,
     ) -> Acceptors {
         let mut acceptors =
             Acceptors { counts: Arc::default(), stop: Arc::new(Semaphore::new(0)), stopped: Vec::new() };
         for (_, socket) in sockets {
             let (broker, name): (_, Arc<str>) = (broker.clone(), name.into());
             let controller = broker.controller.clone();
-            let entrance = added.unwrap_or(&self.entrances).of(&name, move || controller.image());
+            let entrance = added.unwrap_or(&self.securities).of(&name, move || controller.image());
             let door = self.door(name.clone(), &self.counts, &acceptors.counts, entrance);
             let service = move |connection: &env::Connection| Api {
                 broker: broker.clone(),

@@ -9,8 +9,8 @@ use coordinator::group::{
 use coordinator::share_state::ShareStateConfig;
 use coordinator::transaction::TransactionConfig;
 use metadata::configs::BrokerConfigs;
-use metrics::{Detail, Vocabulary, Wanted};
-use node_config::{AccessConfig, Config, SHARE_GROUP_BOUNDS, Source};
+use metrics::{Detail, Selection, Vocabulary};
+use node_config::{AuthorizerConfig, Config, SHARE_GROUP_BOUNDS, Source};
 use record::BrokerId;
 use replication::leader::LagMax;
 use replication::{FetchSettings, ReplicationSettings};
@@ -20,7 +20,7 @@ use server::auto_creation::InternalTopics;
 use server::features::FEATURES;
 use server::share_partitions::{Bounded, DeadLetterSettings, ShareGroupSettings};
 
-use crate::settings::memory_budget::Memory;
+use crate::settings::memory_budget::MemoryBudget;
 
 /// Most requests that may wait for a decision of the controller. Further callers wait.
 const CONTROLLER_REQUESTS_MAX: usize = 1024;
@@ -33,11 +33,11 @@ const OPEN_SEGMENTS_MAX: u64 = 20_000;
 
 /// Three quarters of the process's descriptors are for segments, whose indexes are seldom open as well; the rest is for
 /// sockets.
-pub(crate) fn settings(config: &Config, memory: &Memory, open_files_max: u64) -> storage::Settings {
+pub(crate) fn settings(config: &Config, memory: &MemoryBudget, open_files_max: u64) -> storage::Settings {
     let of_one_directory = open_files_max / 4 * 3 / config.log_dirs.len().max(1) as u64;
     storage::Settings {
         memory_bytes_max: memory.tails_bytes,
-        group_bytes_max: memory.group_bytes,
+        group_bytes_max: memory.commit_batch_bytes,
         open_segments_max: of_one_directory.clamp(OPEN_SEGMENTS_MIN, OPEN_SEGMENTS_MAX) as usize,
         retention_check: config.log.retention_check_interval,
         producer_expiration_check: config.log.producer_expiration_check_interval,
@@ -61,8 +61,8 @@ pub(crate) fn broker_configs(config: &Config) -> BrokerConfigs {
     set.chain(of_listeners).chain([("node.id", &*id), ("broker.id", &*id)]).collect()
 }
 
-pub(crate) fn authorizer(access: AccessConfig, audit: Option<Arc<dyn Audit>>) -> Authorizer {
-    let AccessConfig { allows_without_acls, super_users } = access;
+pub(crate) fn authorizer(access: AuthorizerConfig, audit: Option<Arc<dyn Audit>>) -> Authorizer {
+    let AuthorizerConfig { allows_without_acls, super_users } = access;
     Authorizer { super_users, allows_without_acls, audit, ..Authorizer::default() }
 }
 
@@ -94,7 +94,7 @@ pub(crate) fn internal_topics(config: &Config) -> InternalTopics {
 
 /// Members that join within this time share a group's first generation, even if `group.initial.rebalance.delay.ms` is
 /// 0. Otherwise all but the first would wait for a heartbeat of the first one. In Kafka they share it by chance.
-const TOGETHER: Duration = Duration::from_millis(5);
+const INITIAL_REBALANCE_DELAY_MIN: Duration = Duration::from_millis(5);
 
 pub(crate) fn group_config(config: &Config) -> GroupConfig {
     let set = &config.settings;
@@ -112,7 +112,7 @@ pub(crate) fn group_config(config: &Config) -> GroupConfig {
         },
         serves_consumer_protocol: protocols.contains(&"consumer"),
         serves_streams_protocol: protocols.contains(&"streams"),
-        initial_rebalance_delay: ms("group.initial.rebalance.delay.ms").max(TOGETHER),
+        initial_rebalance_delay: ms("group.initial.rebalance.delay.ms").max(INITIAL_REBALANCE_DELAY_MIN),
         members_max: size("group.max.size"),
         node_id: BrokerId(config.node_id),
         offset_metadata_max: config.offsets.metadata_bytes_max,
@@ -239,9 +239,9 @@ fn placement(config: &Config) -> Placement {
     }
 }
 
-pub(crate) fn metrics(config: &Config) -> Wanted {
+pub(crate) fn metrics(config: &Config) -> Selection {
     let set = &config.settings;
-    Wanted {
+    Selection {
         vocabularies: set.list("ottla.metrics.dialects").into_iter().filter_map(Vocabulary::named).collect(),
         detail: set.text("ottla.metrics.detail").and_then(Detail::named).unwrap_or(Detail::Auto),
         shown_max: set.size("ottla.metrics.shown.max"),

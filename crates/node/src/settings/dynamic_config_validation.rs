@@ -148,7 +148,7 @@ fn check(
     }
     let Some(key) = broker_key(name) else { return Ok(()) };
     check_in_sync()?;
-    check_together(configs, image, name, value.trim()).or_else(&invalid)?;
+    check_against_other_keys(configs, image, name, value.trim()).or_else(&invalid)?;
     match key.effect {
         Effect::Refused(reason) if Some(value) != key.default => {
             invalid(format!("Ottla does not serve {name} yet: {reason}"))
@@ -217,7 +217,7 @@ fn parse(key: &ConfigKey, text: &str) -> Result<(), String> {
 
 /// Checks a value against the rest of the configuration, as `KafkaConfig.validateValues` and Kafka's reconfigurable
 /// components do.
-fn check_together(configs: &NodeConfigs, image: &Image, name: &str, value: &str) -> Result<(), String> {
+fn check_against_other_keys(configs: &NodeConfigs, image: &Image, name: &str, value: &str) -> Result<(), String> {
     let number = || value.parse::<i64>().unwrap_or_default(); // It was parsed before.
     let present = |name: &str| configs.value(image, name).unwrap_or_default();
     let present_number = |name: &str| present(name).parse::<i64>().unwrap_or_default();

@@ -9,7 +9,7 @@ use configs::{
 use metadata::{Resource, Update};
 use record::BrokerId;
 
-pub(crate) struct KeysWithoutEffect {
+pub(crate) struct IgnoredConfigWarnings {
     node_id: BrokerId,
     /// The resource types and keys that were warned about. The key tables bound this set, and so the number of warnings.
     reported: BTreeSet<(i8, &'static str)>,
@@ -19,7 +19,7 @@ pub(crate) struct KeysWithoutEffect {
 
 const UNKNOWN_MAX: usize = 100;
 
-impl KeysWithoutEffect {
+impl IgnoredConfigWarnings {
     pub fn new(node_id: BrokerId) -> Self {
         Self { node_id, reported: BTreeSet::new(), unknown: BTreeSet::new() }
     }

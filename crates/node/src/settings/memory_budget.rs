@@ -5,17 +5,17 @@ use node_config::Config;
 
 /// The shares. What one request or one answer may take follows from them, and may be less than is configured.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(crate) struct Memory {
+pub(crate) struct MemoryBudget {
     /// For batches that are not in their segments yet, in all log directories together.
     pub tails_bytes: usize,
     /// For one group of the journal. Each log directory has a buffer of this size.
-    pub group_bytes: usize,
+    pub commit_batch_bytes: usize,
     /// For requests, until they are carried out. A single request may go beyond it.
     pub requests_bytes: usize,
     request_bytes_max: usize,
     /// For records on their way to clients, unless they are sent from files.
-    pub answers_bytes: usize,
-    answer_bytes_max: usize,
+    pub responses_bytes: usize,
+    response_bytes_max: usize,
     /// For keys, while a log is compacted.
     pub keys_bytes_max: usize,
     /// The kernel's buffers of each connection; `None` leaves their size to the kernel.
@@ -25,25 +25,25 @@ pub(crate) struct Memory {
 /// The largest budget for requests and tails. More of them would only wait for the same disk.
 const BUDGET_BYTES_MAX: u64 = 1 << 30;
 const BUDGET_BYTES_MIN: u64 = 8 << 20;
-const GROUP_BYTES: usize = 4 << 20;
+const COMMIT_BATCH_BYTES: usize = 4 << 20;
 /// With less memory than this, the kernel's buffers count: without a limit it gives a connection up to 10 MiB.
 const SMALL_BYTES: u64 = 1 << 30;
 /// The limit of these buffers, for each direction. Kafka's default is 100 KiB.
 const SOCKET_BYTES: usize = 128 << 10;
 
-impl Memory {
+impl MemoryBudget {
     /// A quarter of the machine is for what is held for clients, or what `ottla.memory.bytes` says: half of that for tails,
     /// a quarter for requests, a quarter for answers.
-    pub fn of(config: &Config, machine_bytes: u64) -> Memory {
+    pub fn of(config: &Config, machine_bytes: u64) -> MemoryBudget {
         let of_clients = config.memory_bytes.unwrap_or(machine_bytes / 4).max(BUDGET_BYTES_MIN);
         let budget = of_clients.min(config.memory_bytes.map_or(BUDGET_BYTES_MAX, |_| of_clients));
-        Memory {
+        MemoryBudget {
             tails_bytes: (budget / 2) as usize,
-            group_bytes: GROUP_BYTES.min((budget / 16) as usize),
+            commit_batch_bytes: COMMIT_BATCH_BYTES.min((budget / 16) as usize),
             requests_bytes: config.network.requests_bytes_max.unwrap_or(budget / 4) as usize,
             request_bytes_max: (machine_bytes / 8).max(BUDGET_BYTES_MIN) as usize,
-            answers_bytes: (of_clients / 4) as usize,
-            answer_bytes_max: (of_clients / 16) as usize,
+            responses_bytes: (of_clients / 4) as usize,
+            response_bytes_max: (of_clients / 16) as usize,
             keys_bytes_max: (of_clients / 2) as usize,
             socket_bytes: (machine_bytes < SMALL_BYTES).then_some(SOCKET_BYTES),
         }
@@ -54,10 +54,10 @@ impl Memory {
         let mut fitting = config.clone();
         let least = |size: &mut usize, bytes_max: usize| *size = bytes_max.min(*size);
         least(&mut fitting.network.request_bytes_max, self.request_bytes_max);
-        least(&mut fitting.fetch.response_bytes_max, self.answer_bytes_max);
+        least(&mut fitting.fetch.response_bytes_max, self.response_bytes_max);
         least(&mut fitting.log.cleaner.key_bytes_max, self.keys_bytes_max);
         let followed = &mut fitting.replication.fetch_response_bytes_max;
-        *followed = (*followed).min(i32::try_from(self.answer_bytes_max).unwrap_or(i32::MAX));
+        *followed = (*followed).min(i32::try_from(self.response_bytes_max).unwrap_or(i32::MAX));
         let network = &mut fitting.network;
         network.receive_buffer_bytes = network.receive_buffer_bytes.or(self.socket_bytes);
         network.send_buffer_bytes = network.send_buffer_bytes.or(self.socket_bytes);
@@ -87,15 +87,15 @@ mod tests {
 
     /// All that may be held at the same time, one largest request beyond the budget of requests included.
     fn held_bytes(config: &Config, machine_bytes: u64) -> u64 {
-        let memory = Memory::of(config, machine_bytes);
+        let memory = MemoryBudget::of(config, machine_bytes);
         let fitting = memory.fit(config);
-        let shares = [memory.tails_bytes, memory.requests_bytes, memory.answers_bytes, memory.group_bytes];
+        let shares = [memory.tails_bytes, memory.requests_bytes, memory.responses_bytes, memory.commit_batch_bytes];
         let once = [fitting.network.request_bytes_max, fitting.log.cleaner.key_bytes_max];
         shares.iter().chain(&once).sum::<usize>() as u64
     }
 
     #[test]
-    fn what_is_held_leaves_room_for_the_process_itself() {
+    fn the_budgets_leave_memory_for_the_process_itself() {
         for machine_mib in [128, 192, 256, 512, 1024, 4096, 24_000] {
             let held = held_bytes(&config(&[]), machine_mib * MIB);
             assert!(held <= machine_mib * MIB * 5 / 8, "{} of {machine_mib} MiB", held / MIB);
@@ -105,7 +105,7 @@ mod tests {
     #[test]
     fn a_large_machine_takes_what_is_configured() {
         let config = config(&[]);
-        let memory = Memory::of(&config, 16 << 30);
+        let memory = MemoryBudget::of(&config, 16 << 30);
         let fitting = memory.fit(&config);
         assert_eq!(fitting.network, config.network);
         assert_eq!(fitting.replication, config.replication);
@@ -115,10 +115,10 @@ mod tests {
     }
 
     #[test]
-    fn what_somebody_has_written_counts() {
+    fn configured_sizes_take_precedence() {
         let config = config(&["ottla.memory.bytes=64MiB", "socket.send.buffer.bytes=4096"]);
-        let memory = Memory::of(&config, 16 << 30);
-        assert_eq!((memory.tails_bytes, memory.requests_bytes, memory.answers_bytes), (32 << 20, 16 << 20, 16 << 20));
-        assert_eq!(Memory::of(&config, 256 << 20).fit(&config).network.send_buffer_bytes, Some(4096));
+        let memory = MemoryBudget::of(&config, 16 << 30);
+        assert_eq!((memory.tails_bytes, memory.requests_bytes, memory.responses_bytes), (32 << 20, 16 << 20, 16 << 20));
+        assert_eq!(MemoryBudget::of(&config, 256 << 20).fit(&config).network.send_buffer_bytes, Some(4096));
     }
 }

@@ -6,40 +6,40 @@ use env::sim::{Machine, Settings, World};
 use node::{Node, Resources, StartError};
 use node_config::Config;
 
-use crate::test_client::Wire;
+use crate::test_client::TestConnection;
 
 const RESOURCES: Resources = Resources { memory_bytes: 1 << 30, open_files_max: 1 << 12 };
 
-pub struct Home {
+pub struct BrokerHost {
     pub world: World,
     pub machine: Machine,
     pub client: Machine,
 }
 
-pub fn story<F: Future<Output = ()> + Send + 'static>(test: impl FnOnce(Home) -> F + Send + 'static) {
-    story_of_seed(11, test);
+pub fn scenario<F: Future<Output = ()> + Send + 'static>(test: impl FnOnce(BrokerHost) -> F + Send + 'static) {
+    scenario_with_seed(11, test);
 }
 
-pub fn story_of_seed<F: Future<Output = ()> + Send + 'static>(
+pub fn scenario_with_seed<F: Future<Output = ()> + Send + 'static>(
     seed: u64,
-    test: impl FnOnce(Home) -> F + Send + 'static,
+    test: impl FnOnce(BrokerHost) -> F + Send + 'static,
 ) {
     env::sim::simulate(Settings::seed(seed), |world: World| async move {
         let machine = world.machine("broker");
-        test(Home { client: world.machine("client"), machine, world }).await;
+        test(BrokerHost { client: world.machine("client"), machine, world }).await;
     });
 }
 
-impl Home {
+impl BrokerHost {
     /// Starts a broker, and boots its machine first if that is down. `config` must be for port 9092.
     pub async fn start_with(&self, config: &Config) -> Result<Node, StartError> {
         let env = if self.machine.is_up() { self.machine.env() } else { self.machine.boot() };
         Node::start(env, config, RESOURCES).await
     }
 
-    pub async fn connect(&self) -> Wire {
+    pub async fn connect(&self) -> TestConnection {
         let address = SocketAddr::new(self.machine.ip(), 9092);
-        Wire::new(self.client.env().net.connect(address).await.expect("it listens"))
+        TestConnection::new(self.client.env().net.connect(address).await.expect("it listens"))
     }
 
     pub async fn killed(&self, node: Node) {

@@ -9,7 +9,7 @@ use node_config::{Config, Profile, Sources};
 use protocol::{Message, Request};
 use tokio::sync::oneshot;
 
-use crate::test_client::Wire;
+use crate::test_client::TestConnection;
 
 pub const NODES: [i32; 3] = [1, 2, 3];
 const RESOURCES: Resources = Resources { memory_bytes: 1 << 30, open_files_max: 1 << 12 };
@@ -129,7 +129,7 @@ impl Cluster {
         for _ in 0..STEPS_MAX {
             for id in self.running.keys() {
                 let address = SocketAddr::new(self.machines[id].ip(), 9092);
-                let mut wire = Wire::new(self.client.env().net.connect(address).await.expect("it listens"));
+                let mut wire = TestConnection::new(self.client.env().net.connect(address).await.expect("it listens"));
                 let response = wire.ask(request, version).await.expect("a response");
                 if is_final(&response) {
                     return response;

@@ -3,7 +3,7 @@ use env::sim::disk::{Call, Fault};
 use node_config::{Config, Profile, Sources};
 
 use super::*;
-use crate::broker_host::story;
+use crate::broker_host::scenario;
 use crate::test_client::records::batch_of;
 
 #[test]
@@ -16,7 +16,7 @@ fn logs_are_in_the_log_directories() {
 
 #[test]
 fn the_old_key_names_the_log_directory_if_the_new_one_is_not_set() {
-    story(|home| async move {
+    scenario(|home| async move {
         let overrides =
             &["log.dir=/old", "listeners=PLAINTEXT://0.0.0.0:9092", "ottla.http.listener="].map(str::to_owned);
         let sources =

@@ -7,7 +7,7 @@ use protocol::metadata_request::{MetadataRequest, MetadataRequestTopic};
 use protocol::metadata_response::MetadataResponsePartition;
 
 use super::*;
-use crate::test_client::Wire;
+use crate::test_client::TestConnection;
 
 /// The partitions of a topic, which is created if it is missing and the broker allows that.
 async fn partitions(cluster: &Cluster, topic: &str) -> Vec<MetadataResponsePartition> {
@@ -95,7 +95,8 @@ async fn add_broker_of_kafka(cluster: &Cluster) {
         ..Default::default()
     };
     let (env, world) = (cluster.machines[&3].env(), cluster.world.clone());
-    let mut wire = Wire::new(env.net.connect((cluster.machines[&1].ip(), 9093).into()).await.expect("it listens"));
+    let mut wire =
+        TestConnection::new(env.net.connect((cluster.machines[&1].ip(), 9093).into()).await.expect("it listens"));
     let registered = wire.ask(&registration, 3).await.expect("a response");
     assert_eq!(registered.error_code, 0);
     let heartbeat = BrokerHeartbeatRequest {

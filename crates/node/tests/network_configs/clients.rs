@@ -13,24 +13,24 @@ use protocol::push_telemetry_request::PushTelemetryRequest;
 
 use super::cluster::{Cluster, TOPIC, metadata, with_nodes};
 use super::{assert_seconds, seconds};
-use crate::test_client::Wire;
+use crate::test_client::TestConnection;
 use crate::test_client::records::{batch_of, code, produce_request};
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-enum Fate {
+enum ConnectionOutcome {
     Served,
     Waits,
     Closed,
 }
-use Fate::{Closed, Served, Waits};
+use ConnectionOutcome::{Closed, Served, Waits};
 
 impl Cluster {
     /// Opens connections one after the other, and says what becomes of a request on each while all are open.
-    async fn fates(&self, client: &Machine, connections: usize) -> Vec<Fate> {
-        let (mut open, mut fates) = (Vec::new(), Vec::new());
+    async fn outcomes(&self, client: &Machine, connections: usize) -> Vec<ConnectionOutcome> {
+        let (mut open, mut outcomes) = (Vec::new(), Vec::new());
         for _ in 0..connections {
             let mut wire = self.connect_from(client, 1).await;
-            fates.push(tokio::select! { biased;
+            outcomes.push(tokio::select! { biased;
                 response = metadata(&mut wire) => if response.is_some() { Served } else { Closed },
                 () = self.world.sleep(seconds(5.0)) => Waits,
             });
@@ -38,7 +38,7 @@ impl Cluster {
         }
         drop(open);
         self.world.sleep(seconds(2.0)).await;
-        fates
+        outcomes
     }
 
     async fn alter_broker(&self, configs: &[&str]) {
@@ -67,7 +67,7 @@ impl Cluster {
 }
 
 /// Produces one record of this size, and returns the throttle time. `None` means that the connection was closed.
-async fn produce(wire: &mut Wire, bytes: usize) -> Option<i32> {
+async fn produce(wire: &mut TestConnection, bytes: usize) -> Option<i32> {
     let response = wire.ask(&produce_request(TOPIC, 0, batch_of(&"a".repeat(bytes))), 9).await?;
     assert_eq!(response.responses[0].partition_responses[0].error_code, 0);
     Some(response.throttle_time_ms)
@@ -87,9 +87,9 @@ fn an_idle_connection_is_closed() {
 #[test]
 fn a_connection_beyond_the_limit_waits() {
     with_nodes(1, &["max.connections=2"], |cluster| async move {
-        assert_eq!(cluster.fates(&cluster.client, 3).await, [Served, Served, Waits]);
+        assert_eq!(cluster.outcomes(&cluster.client, 3).await, [Served, Served, Waits]);
         cluster.alter_broker(&["max.connections=3"]).await;
-        assert_eq!(cluster.fates(&cluster.client, 4).await, [Served, Served, Served, Waits]);
+        assert_eq!(cluster.outcomes(&cluster.client, 4).await, [Served, Served, Served, Waits]);
     });
 }
 
@@ -99,12 +99,12 @@ fn a_connection_beyond_the_limit_of_its_address_is_closed() {
         let other = cluster.world.machine("other");
         cluster.keys.push(format!("max.connections.per.ip.overrides={}:1", other.ip()));
         cluster.start([1]).await.unwrap();
-        assert_eq!(cluster.fates(&cluster.client, 3).await, [Served, Served, Closed]);
-        assert_eq!(cluster.fates(&other, 2).await, [Served, Closed]);
+        assert_eq!(cluster.outcomes(&cluster.client, 3).await, [Served, Served, Closed]);
+        assert_eq!(cluster.outcomes(&other, 2).await, [Served, Closed]);
         let overrides = format!("max.connections.per.ip.overrides={}:3", other.ip());
         cluster.alter_broker(&["max.connections.per.ip=1", &overrides]).await;
-        assert_eq!(cluster.fates(&cluster.client, 2).await, [Served, Closed]);
-        assert_eq!(cluster.fates(&other, 4).await, [Served, Served, Served, Closed]);
+        assert_eq!(cluster.outcomes(&cluster.client, 2).await, [Served, Closed]);
+        assert_eq!(cluster.outcomes(&other, 4).await, [Served, Served, Served, Closed]);
     });
 }
 

@@ -19,7 +19,7 @@ use tokio::sync::oneshot;
 
 use super::request_recorder::Recorder;
 use super::seconds;
-use crate::test_client::Wire;
+use crate::test_client::TestConnection;
 
 pub const BROKER_PORT: u16 = 9092;
 pub const CONTROLLER_PORT: u16 = 9093;
@@ -111,13 +111,13 @@ impl Cluster {
         entries.into_iter().map(|entry| entry.name).collect()
     }
 
-    pub async fn connect(&self, id: i32) -> Wire {
+    pub async fn connect(&self, id: i32) -> TestConnection {
         self.connect_from(&self.client, id).await
     }
 
-    pub async fn connect_from(&self, client: &Machine, id: i32) -> Wire {
+    pub async fn connect_from(&self, client: &Machine, id: i32) -> TestConnection {
         let address = SocketAddr::new(self.machines[&id].ip(), BROKER_PORT);
-        Wire::new(client.env().net.connect(address).await.expect("it listens"))
+        TestConnection::new(client.env().net.connect(address).await.expect("it listens"))
     }
 
     /// Creates [`TOPIC`] with one partition on these brokers, and lets them begin to replicate it.
@@ -133,7 +133,7 @@ impl Cluster {
     }
 
     /// Sets configs of a resource, each given as `key=value`, and lets them take effect.
-    pub async fn alter(&self, wire: &mut Wire, resource_type: i8, name: &str, configs: &[&str]) {
+    pub async fn alter(&self, wire: &mut TestConnection, resource_type: i8, name: &str, configs: &[&str]) {
         let config = |text: &&str| {
             let (name, value) = text.split_once('=').expect("key=value");
             AlterableConfig { name: name.to_owned(), value: Some(value.to_owned()), ..Default::default() }
@@ -181,6 +181,6 @@ impl Cluster {
 }
 
 /// Asks for all topics. `None` means that the broker has closed the connection.
-pub async fn metadata(wire: &mut Wire) -> Option<MetadataResponse> {
+pub async fn metadata(wire: &mut TestConnection) -> Option<MetadataResponse> {
     wire.ask(&MetadataRequest { topics: None, ..Default::default() }, 9).await
 }

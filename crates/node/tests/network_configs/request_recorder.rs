@@ -37,10 +37,10 @@ impl Sent {
 }
 
 #[derive(Clone, Default)]
-pub struct Recorder(Arc<Mutex<State>>);
+pub struct Recorder(Arc<Mutex<Recording>>);
 
 #[derive(Default)]
-struct State {
+struct Recording {
     sent: Vec<Sent>,
     faults: Vec<(u16, ApiKey, Fault)>,
 }

@@ -32,18 +32,18 @@ pub struct Broker {
 }
 
 impl Broker {
-    pub async fn connect(&self) -> Wire {
-        Wire { connection: self.client.net.connect(self.address).await.expect("it listens") }
+    pub async fn connect(&self) -> TestConnection {
+        TestConnection { connection: self.client.net.connect(self.address).await.expect("it listens") }
     }
 }
 
-pub struct Wire {
+pub struct TestConnection {
     connection: Connection,
 }
 
-impl Wire {
-    pub fn new(connection: Connection) -> Wire {
-        Wire { connection }
+impl TestConnection {
+    pub fn new(connection: Connection) -> TestConnection {
+        TestConnection { connection }
     }
 
     /// Sends a request and gives the response, decoded; `None` if the broker has closed the connection.

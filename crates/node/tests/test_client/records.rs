@@ -6,7 +6,7 @@ use protocol::produce_request::{PartitionProduceData, ProduceRequest, TopicProdu
 use protocol::{ErrorCode, Records};
 use record::{BatchBuilder, Batches, Compression, Decompressor, Timestamp};
 
-use super::Wire;
+use super::TestConnection;
 
 const FETCH_BYTES: i32 = 1 << 20;
 
@@ -50,7 +50,7 @@ pub fn fetched(partition: &PartitionData) -> Result<Vec<(i64, String)>, ErrorCod
     Ok(read)
 }
 
-impl Wire {
+impl TestConnection {
     /// Creates a topic with one replica of each partition.
     pub async fn create(&mut self, name: &str, partitions: i32, configs: &[(&str, &str)]) {
         let config = |(name, value): &(&str, &str)| CreatableTopicConfig {
