@@ -1,4 +1,4 @@
-//! The routes of the HTTP server, and axum over the sockets of `env`.
+//! The routes of the HTTP server, and the adapter that lets axum use the sockets of `env`.
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -22,10 +22,10 @@ use crate::prometheus_format::Format;
 use crate::query_string;
 use crate::scrape_body::{self, WriteMetrics};
 
-/// What the broker tells about itself.
+/// The source of a node's health and metrics.
 pub trait Status: std::marker::Send + Sync + 'static {
     fn health(&self) -> Health;
-    /// A function that writes the metrics that `query` asks for. An error says what is wrong with the query.
+    /// Returns a function that writes the metrics that `query` selects, or an error message if the query is invalid.
     fn metrics(self: Arc<Self>, query: &[(String, String)]) -> Result<WriteMetrics, String>;
 }
 
@@ -33,15 +33,16 @@ pub trait Status: std::marker::Send + Sync + 'static {
 pub struct Health {
     /// False if the process should be restarted.
     pub live: bool,
-    /// Why clients should wait, if they should.
+    /// The reason why the node is not ready for clients, or `None` if it is ready.
     pub not_ready: Option<String>,
-    /// A problem that the operator should know, though the broker serves.
+    /// A problem that the operator should know about, although the node is ready.
     pub notice: Option<String>,
-    /// What the broker has yet to catch up with. It serves meanwhile, but no other broker should be stopped.
+    /// Describes the replicas that are not yet in their ISRs. The broker is ready, but no other broker should be
+    /// stopped.
     pub out_of_sync: Option<String>,
 }
 
-/// Serves until the process ends. `login` is `name:password`, which all requests except those for the node's health need.
+/// Serves HTTP until the process ends. `login` is the `name:password` that all routes except the health checks require.
 pub async fn serve(
     listener: Box<dyn Listener>,
     clock: Arc<dyn Clock>,
@@ -61,7 +62,7 @@ pub async fn serve(
     axum::serve(AxumListener { listener, clock }, routes).await
 }
 
-/// Lets requests through that have the right name and password (RFC 7617).
+/// Middleware for HTTP Basic authentication (RFC 7617).
 struct BasicAuth {
     expected: String,
 }
@@ -122,13 +123,13 @@ async fn metrics(State(status): State<Arc<dyn Status>>, RawQuery(query): RawQuer
     }
 }
 
-/// axum's view of a listener.
+/// Adapts a listener of `env` to axum's `Listener` trait.
 struct AxumListener {
     listener: Box<dyn Listener>,
     clock: Arc<dyn Clock>,
 }
 
-/// Pause after a connection could not be accepted, for example for want of descriptors.
+/// The backoff after a connection could not be accepted, for example for lack of file descriptors.
 const ACCEPT_RETRY: Duration = Duration::from_millis(100);
 
 impl axum::serve::Listener for AxumListener {

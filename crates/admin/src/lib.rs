@@ -1,5 +1,5 @@
-//! HTTP for the operators of a broker: `/metrics`, `/health/live`, `/health/ready`, on a port of its own. Asks the broker and
-//! changes nothing; knows no partition and no file.
+//! A node's HTTP server for operators: `/metrics`, `/health/live` and `/health/ready`, on a port of its own. It is
+//! read-only, and gets all values from the node through the `Status` trait.
 pub mod http;
 pub mod prometheus_format;
 mod query_string;

@@ -1,5 +1,5 @@
-//! The two text formats that Prometheus reads: its own (0.0.4) and OpenMetrics 1.0. Written in pieces, so that a scrape of
-//! any size needs a bounded buffer. Knows no metric; the order of families and samples is the caller's.
+//! Writes the two text formats that Prometheus reads: its own (0.0.4) and OpenMetrics 1.0. The output is sent in
+//! chunks, so that a scrape of any size needs only a bounded buffer.
 use std::fmt::{self, Write as _};
 
 use bytes::Bytes;
@@ -27,24 +27,24 @@ pub enum Value {
     Unsigned(u64),
 }
 
-/// The scraper has gone.
+/// The error that the scraper has closed its connection.
 #[derive(Debug)]
 pub struct ScraperGone;
 
-/// The text that is being written for one scraper.
+/// The response body that is being written for one scrape.
 pub struct MetricsPage {
     format: Format,
     text: String,
     chunks: mpsc::Sender<Bytes>,
 }
 
-/// A piece is sent when it has reached this size.
+/// The buffered text is sent as a chunk when it has reached this size.
 const CHUNK_BYTES: usize = 32 * 1024;
-/// The end of a counter's name, which OpenMetrics requires.
+/// The suffix that OpenMetrics requires in the name of a counter.
 const TOTAL: &str = "_total";
 
 impl Format {
-    /// The format that the header `Accept` prefers. Without a preference it is the one that people can read.
+    /// The format that the `Accept` header prefers. Without a preference it is the Prometheus format.
     pub fn accepted(accept: &str) -> Format {
         let quality = |format: Format| {
             let of_format = accept.split(',').filter(|range| format.is_named_by(range.split(';').next().unwrap_or("")));
@@ -84,12 +84,12 @@ impl MetricsPage {
         (MetricsPage { format, text: String::with_capacity(CHUNK_BYTES + CHUNK_BYTES / 4), chunks }, receiver)
     }
 
-    /// Begins a family. `name` is that of its samples, a counter's `_total` included.
+    /// Writes the header of a metric family. `name` is that of its samples, including a counter's `_total`.
     pub fn family(&mut self, name: &str, kind: MetricKind, unit: Option<&str>, help: &str) {
         let (name, kind) = match (self.format, kind) {
             (Format::OpenMetrics, MetricKind::Counter) => match name.strip_suffix(TOTAL) {
                 Some(name) => (name, "counter"),
-                // Names that other exporters have chosen must stay, and OpenMetrics has no counter without `_total`.
+                // Names from other exporters must not change, and OpenMetrics allows no counter without `_total`.
                 None => (name, "unknown"),
             },
             (_, MetricKind::Counter) => (name, "counter"),
@@ -104,7 +104,7 @@ impl MetricsPage {
         }
     }
 
-    /// One line: the name with its suffix (`_bucket`, `_count`, `_sum` or nothing), labels in the order given.
+    /// Writes one sample line. `suffix` is `_bucket`, `_count`, `_sum` or empty, and the labels keep their order.
     pub fn sample(&mut self, name: &str, suffix: &str, labels: &[(&str, &str)], value: Value) {
         self.text.push_str(name);
         self.text.push_str(suffix);
@@ -118,7 +118,7 @@ impl MetricsPage {
         let _ = writeln!(self.text, " {value}");
     }
 
-    /// Sends the text if there is enough of it. Must be called often, since it also lets other tasks run.
+    /// Sends the buffered text if it fills a chunk. Must be called often, since it also lets other tasks run.
     pub async fn send_if_full(&mut self) -> Result<(), ScraperGone> {
         match self.text.len() {
             CHUNK_BYTES.. => self.send().await,
@@ -126,7 +126,7 @@ impl MetricsPage {
         }
     }
 
-    /// Ends the page.
+    /// Finishes the response, and sends the remaining text.
     pub async fn end(mut self) -> Result<(), ScraperGone> {
         if self.format == Format::OpenMetrics {
             self.text.push_str("# EOF\n");
@@ -141,7 +141,7 @@ impl MetricsPage {
     }
 }
 
-/// A text with the escapes of a HELP line or of a label's value.
+/// Formats a text with the escaping that a HELP line or a label value requires.
 struct Escaped<'t> {
     text: &'t str,
     quotes: bool,

@@ -1,6 +1,6 @@
-//! The part of a URL behind the question mark, as names and values. A value may hold several, with commas between them.
+//! Parses the query string of a URL. A parameter may have several comma-separated values.
 
-/// Every value, in order, with its name.
+/// Returns a name and value pair for each value in the query string, in order.
 pub fn values(query: &str) -> Vec<(String, String)> {
     let pairs = query.split('&').filter(|pair| !pair.is_empty());
     pairs

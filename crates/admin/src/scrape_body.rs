@@ -1,5 +1,5 @@
-//! The body of an answer with metrics. They are written as fast as the scraper reads, one piece ahead, and no longer if it goes
-//! away.
+//! The streaming body of a `/metrics` response. Metrics are produced only as fast as the scraper reads them, one chunk
+//! ahead, and production stops if it disconnects.
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
@@ -11,7 +11,7 @@ use tokio::sync::mpsc;
 
 use crate::prometheus_format::{Format, MetricsPage, ScraperGone};
 
-/// Writes all metrics to a page.
+/// A function that writes all selected metrics to a response.
 pub type WriteMetrics = Box<dyn FnOnce(MetricsPage) -> BoxFuture<Result<(), ScraperGone>> + Send>;
 
 pub fn body(format: Format, writing: WriteMetrics) -> Body {
@@ -31,7 +31,7 @@ impl Stream for Scrape {
         if let Some(writing) = &mut self.writing
             && writing.as_mut().poll(context).is_ready()
         {
-            self.writing = None; // This drops the page too, so the pieces end.
+            self.writing = None; // This drops the sender too, which ends the stream of chunks.
         }
         self.chunks.poll_recv(context).map(|chunk| chunk.map(Ok))
     }

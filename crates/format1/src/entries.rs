@@ -1,11 +1,11 @@
 //! The entries and the snapshot that a metadata log of format 1 contains.
 use bytes::Bytes;
 
-/// Where an entry stands. Greater is later; two logs that hold the same id hold the same entries up to it.
+/// The Raft term and index of an entry. Two logs that contain the same id have the same entries up to it.
 #[derive(Clone, Copy, Debug, Default, Eq, Ord, PartialEq, PartialOrd)]
 pub struct LogId {
     pub term: u64,
-    /// The first entry has 1.
+    /// The position of the entry in the log, counted from 1.
     pub index: u64,
 }
 
@@ -17,7 +17,7 @@ pub struct Entry {
 
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum Payload {
-    /// Each start began a term with this entry.
+    /// The entry with which each startup began a new term.
     TermStart,
     Records(Bytes),
 }
@@ -28,14 +28,14 @@ pub struct Snapshot {
     pub pieces: Vec<Bytes>,
 }
 
-/// What is committed.
+/// The committed content of a metadata log directory.
 #[derive(Debug)]
 pub struct Inspected {
-    /// `None` in a directory that has never been a log.
+    /// The current term, or `None` if the directory has never held a log.
     pub term: Option<u64>,
     pub snapshot: Option<Snapshot>,
-    /// The entries behind the snapshot.
+    /// The entries that follow the snapshot.
     pub entries: Vec<Entry>,
-    /// The last group is not whole, and nothing says that it was ever durable.
+    /// Whether the last write is incomplete, with no evidence that it was ever synced.
     pub is_torn: bool,
 }

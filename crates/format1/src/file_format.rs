@@ -1,8 +1,8 @@
-//! The bytes of a metadata log file and of the vote. Opens no file.
+//! Decodes the headers and entries of format 1 log files, and the file `vote`.
 //!
-//! A log file is a header block, then groups, each on a fresh 4 KiB block. A group is what one write and one sync made
-//! durable; it starts only after the sync of the one before it has returned. So a group whose checksum is wrong is torn
-//! if it is the last one, and damaged if any later one exists. All numbers are big-endian, all checksums CRC-32C.
+//! A log file is a header block followed by commit groups, each starting on a new 4 KiB block. A commit group is the
+//! entries of one write and one fsync, and starts only after the previous fsync has returned. So a group with a wrong
+//! checksum is a torn write if it is the last one, and corruption otherwise. Numbers are big-endian, checksums CRC-32C.
 
 use bytes::Bytes;
 
@@ -10,7 +10,7 @@ use crate::entries::{Entry, LogId, Payload};
 
 pub const BLOCK: u64 = env::buffer::BLOCK as u64;
 pub const VERSION: u16 = 1;
-/// Most bytes of one group.
+/// The maximum size of one commit group, the entries that were written and synced together.
 pub const GROUP_BYTES_MAX: usize = 16 * 1024 * 1024;
 
 const FILE_MAGIC: [u8; 8] = *b"OTTLALOG";
@@ -20,48 +20,48 @@ const FILE_HEADER_BYTES: usize = 60;
 pub const GROUP_HEADER_BYTES: usize = 60;
 const VOTE_BYTES: usize = 26;
 const ENTRY_HEADER_BYTES: usize = 13;
-/// No log comes this far. A header with a greater number is refused, so that counting on never overflows.
+/// No real log reaches this number. Headers with larger ones are rejected, so that incrementing cannot overflow.
 const NUMBER_MAX: u64 = 1 << 62;
 
 /// The first block of a log file.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub struct FileHeader {
-    /// The file's number: 1, 2, 3 ...
+    /// The sequence number of the file, counted from 1.
     pub number: u64,
-    /// Random for each file. Only headers that carry it count, so that no value of a client's can pass for a group.
+    /// A random id of this file. Commit headers must repeat it, so that client data cannot be mistaken for one.
     pub run: u64,
-    /// The last group and entry before this file.
+    /// The number of the last commit group in the previous file.
     pub previous_group: u64,
     pub previous_chain: u32,
     pub previous: LogId,
-    /// The file always has a synced block of zeros behind its last group, torn or whole: without that block it was cut.
-    /// Files of the first builds do not say so.
+    /// Whether the file always ends with a synced block of zeros, so that a missing block proves truncation. The
+    /// earliest builds did not set this flag.
     pub has_spare: bool,
 }
 
-/// What a group says of itself.
+/// The header of a commit group: the entries that were written and synced together.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct CommitHeader {
     pub run: u64,
     pub number: u64,
-    /// The newest group whose sync had returned. All syncs before it had returned, too.
+    /// The number of the latest commit group that was known to be synced when this one was written.
     pub durable: u64,
     pub first_index: u64,
     pub entries: u32,
     pub body_bytes: u32,
     body_crc: u32,
-    /// The checksum of the header before this one.
+    /// The checksum of the previous commit header, which chains the commit groups together.
     pub previous_chain: u32,
-    /// The next file exists. Such a group takes no number of its own.
+    /// Whether this is the end marker that says that the next file exists. A marker uses up no group number.
     pub is_last_of_file: bool,
     /// This header's own checksum.
     pub chain: u32,
 }
 
-/// Why bytes were not accepted.
+/// Why a header could not be decoded.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Invalid {
-    /// Written by a later Ottla.
+    /// The header has this format version, which a newer Ottla wrote.
     Newer(u16),
     Unrecognized,
 }
@@ -101,12 +101,12 @@ impl CommitHeader {
         })
     }
 
-    /// The group's size on disk, padding included.
+    /// The size of the commit group on disk, including padding.
     pub fn total_bytes(&self) -> u64 {
         (GROUP_HEADER_BYTES as u64 + u64::from(self.body_bytes)).next_multiple_of(BLOCK)
     }
 
-    /// `None` if the body is not the one this header was written with.
+    /// Decodes the entries in `body`, or returns `None` if it does not match this header.
     pub fn entries(&self, body: &Bytes) -> Option<Vec<Entry>> {
         if body.len() != self.body_bytes as usize || crc32c::crc32c(body) != self.body_crc {
             return None;
@@ -133,7 +133,7 @@ impl CommitHeader {
     }
 }
 
-/// The term that the file `vote` names.
+/// Decodes the file `vote`, and returns the term in it.
 pub fn term_of_vote(bytes: &[u8]) -> Result<u64, Invalid> {
     let mut reader = Fields::checked(bytes, VOTE_BYTES, &VOTE_MAGIC)?;
     reader.version()?;
@@ -147,7 +147,7 @@ pub struct Fields<'a> {
 }
 
 impl<'a> Fields<'a> {
-    /// The fields behind the magic, if the magic is right, and the checksum in the last four of `len` bytes.
+    /// Verifies the magic and the checksum in the last four of `len` bytes, and returns the fields after the magic.
     pub fn checked(bytes: &'a [u8], len: usize, magic: &[u8]) -> Result<Fields<'a>, Invalid> {
         let whole = bytes.get(..len).ok_or(Invalid::Unrecognized)?;
         let (covered, crc) = whole.split_at(len - 4);

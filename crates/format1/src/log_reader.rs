@@ -1,4 +1,4 @@
-//! Reads the directory of a metadata log: the snapshot and the entries behind it. What never was acknowledged may be
+//! Reads a format 1 metadata log directory: the snapshot and the entries that follow it. Unacknowledged entries may be
 //! missing at the end; anything else that is missing is an error.
 
 use std::fmt;
@@ -14,13 +14,13 @@ use crate::file_format::{BLOCK, CommitHeader, FileHeader, GROUP_BYTES_MAX, GROUP
 use crate::snapshot;
 
 const VOTE: &str = "vote";
-/// Most bytes of one read while a whole file is looked at.
+/// The size of each read when a file is scanned.
 const READ_BYTES: u64 = 1 << 16;
 
-/// Why the log cannot be opened. The text is what an operator reads.
+/// Why the log cannot be read. The `Display` text is meant for the operator.
 #[derive(Debug)]
 pub enum OpenError {
-    /// Something acknowledged is missing or changed.
+    /// Acknowledged data is missing or corrupt.
     Damaged {
         path: PathBuf,
         what: String,
@@ -53,19 +53,19 @@ impl fmt::Display for OpenError {
 
 impl std::error::Error for OpenError {}
 
-/// Where the log ends, and with it the last file.
+/// The end of the valid part of the log, as far as it has been scanned.
 #[derive(Debug, Default)]
 struct LogEnd {
     last: LogId,
     group: u64,
     chain: u32,
-    /// The position behind the last accepted group, in the last file.
+    /// The byte position in the current file just after the last valid commit group.
     position: u64,
-    /// Something unacknowledged lies behind `position`.
+    /// Whether an incomplete, unacknowledged write follows `position`.
     is_torn: bool,
 }
 
-/// `0000000001.log`
+/// The name of the log file with this sequence number, such as `0000000001.log`.
 fn file_name(number: u64) -> String {
     format!("{number:010}.log")
 }
@@ -75,7 +75,7 @@ fn parse_file_name(name: &str) -> Option<u64> {
     (file_name(number) == name).then_some(number)
 }
 
-/// Reads a directory, in which nothing is changed.
+/// Reads the metadata log in `directory` without modifying anything.
 pub fn inspect(disk: &dyn Disk, directory: &Path) -> Result<Inspected, OpenError> {
     let in_directory = |error| OpenError::Io { path: directory.to_owned(), error };
     let names: Vec<String> = disk.read_dir(directory).map_err(in_directory)?.into_iter().map(|e| e.name).collect();
@@ -91,7 +91,7 @@ pub fn inspect(disk: &dyn Disk, directory: &Path) -> Result<Inspected, OpenError
         let is_last = place + 1 == numbers.len();
         opened.extend(OpenFile::open(disk, directory.join(file_name(number)), number, is_last)?);
     }
-    // The snapshot has replaced the files before the last one that begins at or before its end.
+    // Start at the last file that begins at or before the snapshot's end. The snapshot covers all earlier files.
     let from = opened.iter().rposition(|file| file.header.previous.index <= base.index);
     let Some(from) = from else {
         return match opened.first() {
@@ -166,7 +166,7 @@ fn read_snapshot(disk: &dyn Disk, directory: &Path, last: LogId) -> Result<Snaps
     })
 }
 
-/// A log file with a good header.
+/// An open log file whose header is valid.
 struct OpenFile {
     path: PathBuf,
     file: Arc<dyn File>,
@@ -175,7 +175,8 @@ struct OpenFile {
 }
 
 impl OpenFile {
-    /// `None` for a last file whose making was interrupted: its header is durable before anything follows it.
+    /// Returns `None` for a last file whose creation was interrupted, that is, with no valid header and nothing after
+    /// it.
     fn open(disk: &dyn Disk, path: PathBuf, number: u64, is_last: bool) -> Result<Option<OpenFile>, OpenError> {
         let io_error = |error| OpenError::Io { path: path.clone(), error };
         let file = disk.open(&path, OpenOptions::READ).map_err(io_error)?;
@@ -196,7 +197,7 @@ impl OpenFile {
         }
     }
 
-    /// Whether nothing was ever written from here on.
+    /// Whether the file contains only zeros from position `at` on.
     fn is_zero_from(&self, mut at: u64) -> Result<bool, OpenError> {
         while at < self.bytes {
             let bytes = self.read(at, READ_BYTES)?;
@@ -211,13 +212,13 @@ impl OpenFile {
     fn read(&self, at: u64, bytes: u64) -> Result<Bytes, OpenError> {
         let mut buffer = vec![0; bytes.min(self.bytes.saturating_sub(at)) as usize];
         let read = self.file.read_at(&mut buffer, at);
-        // A failed read is an error and not the log's end: what cannot be read now may have been acknowledged.
+        // A failed read is an error and not the end of the log, because the unreadable data may have been acknowledged.
         let read = read.map_err(|error| OpenError::Io { path: self.path.clone(), error })?;
         buffer.truncate(read);
         Ok(buffer.into())
     }
 
-    /// The header of a group of this file at this place, whatever the group's number.
+    /// The commit header at position `at`, if there is a valid one that belongs to this file.
     fn header_at(&self, at: u64) -> Result<Option<CommitHeader>, OpenError> {
         match CommitHeader::decode(&self.read(at, GROUP_HEADER_BYTES as u64)?) {
             Ok(header) if header.run == self.header.run => Ok(Some(header)),
@@ -226,7 +227,7 @@ impl OpenFile {
         }
     }
 
-    /// Whether a group later than `group` begins at or after `at`: then the sync of `group` had returned.
+    /// Whether a commit header at or after `at` proves that the commit group with the number `group` was synced.
     fn has_later_group(&self, at: u64, group: u64) -> Result<bool, OpenError> {
         for at in (at..self.bytes).step_by(BLOCK as usize) {
             if self.header_at(at)?.is_some_and(|header| header.number > group || header.durable >= group) {
@@ -237,7 +238,7 @@ impl OpenFile {
     }
 }
 
-/// Follows the chain of groups through the files.
+/// Collects the entries by following the checksum chain of commit groups through the log files.
 #[derive(Default)]
 struct LogScan {
     entries: Vec<Entry>,
@@ -267,14 +268,14 @@ impl LogScan {
         Ok(())
     }
 
-    /// Takes the groups of one file. Whatever follows the last of them was never acknowledged.
+    /// Reads the valid commit groups of one file. Anything after the last of them was never acknowledged.
     fn groups(&mut self, file: &OpenFile, has_next: bool) -> Result<(), OpenError> {
         self.end.position = BLOCK;
         self.end.is_torn = false;
         while self.end.position < file.bytes {
             let at = self.end.position;
             let Some((header, entries)) = self.next_group(file, at)? else {
-                // A next file settles where this one ends: its header names the last group.
+                // If a next file exists, its header names this file's last commit group, so the caller checks the end.
                 if !has_next && file.has_later_group(at, self.end.group + 1)? {
                     let what = format!("the group at byte {at} is damaged, and later ones are sound");
                     return Err(damaged(&file.path, what));
@@ -299,7 +300,7 @@ impl LogScan {
         if has_next { Ok(()) } else { self.check_length(file) }
     }
 
-    /// Checks that the last file was not cut: it must have its block of zeros behind the last group.
+    /// Checks that the last file was not truncated: a block of zeros must follow its last commit group.
     fn check_length(&self, file: &OpenFile) -> Result<(), OpenError> {
         if !file.header.has_spare {
             return Ok(());

@@ -1,6 +1,6 @@
-//! Turns over data directories of format 1, whose metadata log had records of Ottla's own. The first start writes a new log with
-//! Kafka's records beside the old one. The format of the directory says which of the two counts. So a start that is cut short
-//! leaves either the whole old log, which the next start turns over from the beginning, or the whole new one.
+//! Migrates a format 1 metadata log to a KRaft log with Kafka's records. The new log is written beside the old one, and
+//! the format version of the directory says which of the two is valid. So an interrupted migration leaves either the
+//! complete old log, which the next startup migrates again, or the complete new one.
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
@@ -18,9 +18,9 @@ use crate::entries::Payload;
 use crate::log_reader::inspect;
 use crate::replay::Format1;
 
-/// The name of the new log, until it counts.
+/// The directory name of the new log until it replaces the old one.
 const NEXT: &str = "metadata.next";
-/// The name of the old log once the new one counts. Nothing reads it any more.
+/// The directory name under which the old log is kept after the migration. Nothing reads it.
 const OLD: &str = "metadata.format-1";
 
 const ELIGIBLE_LEADER_REPLICAS: &str = "eligible.leader.replicas.version";
@@ -31,7 +31,7 @@ pub struct Migration {
     pub env: Env,
     /// The directory of the metadata log.
     pub directory: PathBuf,
-    /// The other log directories.
+    /// The node's other log directories, whose format version is raised as well.
     pub others: Vec<PathBuf>,
     pub identity: Identity,
     pub is_controller: bool,
@@ -47,11 +47,11 @@ pub enum MigrationError {
     Other(String),
 }
 
-/// The image that the old log leads to, and its end.
+/// The metadata image that results from replaying the old log, and the position at which the new log starts.
 struct OldLog {
     image: Image,
-    /// Where the new log begins. Indexes and epochs of brokers are both offsets now, which only grow: this one is above
-    /// all of the old log's, and in a later epoch.
+    /// Where the new log starts. Old indexes and broker epochs both become offsets, which must only grow, so this
+    /// offset is above all of them, and its epoch is above the old term.
     end: OffsetAndEpoch,
 }
 
@@ -73,7 +73,7 @@ impl Migration {
             let others = self.hold_others()?;
             let topics = old.image.topics.len();
             if let Err(error) = self.write_next(&held.facts().cluster_id, old) {
-                // This frees the space. If it fails, the next start removes the rest.
+                // Free the disk space. If this fails, the next startup removes what is left.
                 let _ = remove_dir_all(&*self.env.disk, &self.directory.join(NEXT));
                 return Err(error);
             }
@@ -82,7 +82,7 @@ impl Migration {
                     tracing::warn!(%error, "the log directory keeps its old format for now");
                 }
             }
-            // From here on the new log counts.
+            // This is the commit point of the migration: from here on the new log is the valid one.
             held.raise_format().map_err(|error| MigrationError::Storage(error.into()))?;
             tracing::info!(
                 directory = %self.directory.display(), topics,
@@ -92,7 +92,7 @@ impl Migration {
         self.finish().map_err(|error| failed(&self.directory, &error))
     }
 
-    /// Returns `None` if there is no old log: a start that was cut short has never written one, or it is lost.
+    /// Replays the old log. Returns `None` if there is none: the first startup was interrupted, or the log is lost.
     fn read_old(&self) -> Result<Option<OldLog>, MigrationError> {
         let path = self.directory.join(quorum::DIRECTORY);
         if !exists(&*self.env.disk, &path).map_err(|error| failed(&path, &error))? {
@@ -132,8 +132,8 @@ impl Migration {
         }
     }
 
-    /// Gives the cluster the features of a new one. Which replicas are eligible to lead depends on
-    /// `min.insync.replicas`, so all brokers get one value: the one that has counted on this broker so far.
+    /// Sets the feature levels of a new cluster. Eligible leader replicas need one cluster-wide `min.insync.replicas`,
+    /// so it is set to this broker's effective value, and per-broker values are removed.
     fn finalize_features(&self, image: &mut Image) -> Result<(), ReplayError> {
         let own = Resource::Broker(BrokerId(self.identity.node_id));
         let min_isr = [&own, &Resource::BrokerDefault].into_iter().find_map(|one| image.configs.value(one, MIN_ISR));
@@ -162,7 +162,7 @@ impl Migration {
         Ok(())
     }
 
-    /// Locks the other log directories. One that is offline gets the new format when it returns.
+    /// Locks the other log directories. An offline one is upgraded when it comes back.
     fn hold_others(&self) -> Result<Vec<Held>, MigrationError> {
         let mut others = Vec::new();
         for path in &self.others {
@@ -175,7 +175,7 @@ impl Migration {
         Ok(others)
     }
 
-    /// Writes the new log, which is synced when this returns.
+    /// Writes the new log beside the old one, and syncs it.
     fn write_next(&self, cluster_id: &str, old: OldLog) -> Result<(), MigrationError> {
         let disk = &*self.env.disk;
         let next = self.directory.join(NEXT);
@@ -192,16 +192,16 @@ impl Migration {
         replace_file(disk, &next.join(RemovedTopics::FILE), removed.as_bytes()).map_err(io)
     }
 
-    /// The new log takes the place of the old one.
+    /// Renames the old log aside, and the new log into its place.
     fn finish(&self) -> io::Result<()> {
         let disk = &*self.env.disk;
         let (current, next) = (self.directory.join(quorum::DIRECTORY), self.directory.join(NEXT));
         if !exists(disk, &next)? {
-            return Ok(()); // Another process was faster.
+            return Ok(()); // Another process has finished the migration.
         }
         if exists(disk, &current)? {
             let mut aside = self.directory.join(OLD);
-            // There may be an old log already, if a backup of the directory was restored after an earlier start.
+            // The name may be taken, if a backup of the directory was restored after an earlier migration.
             for number in 2.. {
                 if !exists(disk, &aside)? {
                     break;
@@ -216,7 +216,7 @@ impl Migration {
     }
 }
 
-/// Fences all brokers. Their processes are gone, so nobody need wait for the end of their sessions.
+/// Fences all brokers. Their processes are gone, so there is no need to wait for their sessions to expire.
 fn fence_all(image: &mut Image) -> Result<(), ReplayError> {
     let brokers: Vec<_> = image.brokers.unfenced().map(|broker| (broker.id.0, broker.epoch)).collect();
     brokers.into_iter().try_for_each(|(id, epoch)| {

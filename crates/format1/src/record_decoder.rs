@@ -1,4 +1,4 @@
-//! Parses the records of format 1. Trusts no length in them.
+//! Decodes the metadata records of format 1. All lengths in them are checked against the input.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +12,7 @@ use record::{BrokerId, LeaderEpoch, ProducerId, TopicId};
 
 use crate::records::{DecodeError, Record};
 
-/// The number of each kind of record. No other kind ever gets the same number.
+/// The type code of each kind of record.
 mod kind {
     pub const TOPIC: u16 = 1;
     pub const PARTITION: u16 = 2;
@@ -30,10 +30,10 @@ mod kind {
     pub const BROKER_DIRECTORIES: u16 = 14;
 }
 
-/// The newest version of every kind of record.
+/// The latest record version, which is the same for all kinds of records.
 const VERSION: u16 = 0;
 
-/// Reads the records of one entry, up to the first error.
+/// Decodes the records of one log entry, and stops after the first error.
 pub fn decode(bytes: &[u8]) -> impl Iterator<Item = Result<Record, DecodeError>> + use<'_> {
     let mut reader = Some(Reader::new(bytes));
     std::iter::from_fn(move || {
@@ -59,7 +59,7 @@ fn read(reader: &mut Reader<'_>) -> Result<Record, DecodeError> {
     }
 }
 
-/// Returns `None` for an unknown kind.
+/// Decodes the fields of a record, or returns `None` if its type code is unknown.
 fn read_fields(kind: u16, reader: &mut Reader<'_>) -> Result<Option<Record>, DecodeError> {
     Ok(Some(match kind {
         kind::BROKER => Record::Broker(Broker {
@@ -166,7 +166,7 @@ fn partition(reader: &mut Reader<'_>) -> Result<Partition, DecodeError> {
     })
 }
 
-/// Translates the ids that stand for no directory: in format 1, 0 was unassigned and 1 was lost.
+/// Translates format 1's special directory ids to Kafka's: 0 meant unassigned, and 1 meant lost.
 fn directory(id: Uuid) -> Uuid {
     match u128::from_be_bytes(id.0) {
         0 => directory_id::UNASSIGNED,
@@ -249,7 +249,7 @@ impl<'a> Reader<'a> {
 
     fn array<T>(&mut self, read: impl Fn(&mut Self) -> Result<T, DecodeError>) -> Result<Vec<T>, DecodeError> {
         let length = self.u32()? as usize;
-        // Every element has at least two bytes, so a wrong length reserves no more than what is there.
+        // Every element has at least two bytes, so this cap keeps a corrupt length from causing a huge allocation.
         let mut elements = Vec::with_capacity(length.min(self.bytes.len() / 2));
         for _ in 0..length {
             elements.push(read(self)?);

@@ -1,4 +1,4 @@
-//! The records of format 1. Nobody writes them any more.
+//! The metadata records of format 1, which Ottla used before it adopted Kafka's, and the error of decoding them.
 
 use std::fmt;
 use std::sync::Arc;
@@ -9,10 +9,10 @@ use record::{BrokerId, ProducerId, TopicId};
 
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum Record {
-    /// A registration; replaces the broker's earlier one.
+    /// A broker registration, which replaces any earlier one of that broker.
     Broker(Broker),
-    /// The log directories of a broker that serve. A single replica loses its leadership when its directory goes
-    /// offline, and gets it back with the directory; no other record says so.
+    /// A broker's online log directories. Implicitly, a partition's only replica loses the leadership when its
+    /// directory goes offline, and regains it when the directory returns.
     BrokerDirectories {
         broker: BrokerId,
         epoch: i64,
@@ -24,35 +24,35 @@ pub enum Record {
         fenced: bool,
     },
     BrokerRemoved(BrokerId),
-    /// A limit of `None` removes the quota.
+    /// Sets a client quota, or removes it if the limit is `None`.
     ClientQuota {
         entity: QuotaEntity,
         key: String,
         limit: Option<Limit>,
     },
-    /// A value of `None` removes the config.
+    /// Sets a config, or removes it if the value is `None`.
     Config {
         resource: Resource,
         name: String,
         value: Option<String>,
     },
-    /// Level 0 switches the feature off.
+    /// Sets a feature level. Level 0 disables the feature.
     Feature {
         name: String,
         level: i16,
     },
-    /// The broker has started anew: all partitions that it leads begin a new leader epoch.
+    /// The broker has restarted, so all partitions that it leads get a new leader epoch.
     LeadershipRenewed(BrokerId),
-    /// The next epoch that a broker gets. Only snapshots have this record: epochs of removed brokers are not given again.
+    /// The next broker epoch to assign. Snapshots contain this record so that epochs of removed brokers are not reused.
     NextBrokerEpoch(i64),
     NextProducerId(ProducerId),
-    /// Creates a partition, or replaces it whole.
+    /// Creates a partition, or replaces its whole state.
     Partition {
         topic: TopicId,
         index: i32,
         partition: Partition,
     },
-    /// A credential of `None` removes the user's.
+    /// Sets a user's SCRAM credential, or removes it if it is `None`.
     ScramCredential {
         key: ScramKey,
         credential: Option<ScramCredential>,
@@ -65,7 +65,7 @@ pub enum Record {
     TopicRemoved(TopicId),
 }
 
-/// Why this broker cannot read an entry.
+/// Why the records of a log entry cannot be decoded.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum DecodeError {
     Malformed(&'static str),

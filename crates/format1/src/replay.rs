@@ -1,5 +1,5 @@
-//! The metadata log of format 1, which Ottla wrote before it kept Kafka's records. It is read back once, when a directory of that
-//! time is opened, and turned into an image. Replaying these records chose leaders, so the rules for that are here.
+//! Replays the records of a format 1 metadata log into a metadata image. Some of these records changed partition
+//! leaders implicitly, so the rules for that are here too.
 
 use metadata::{Broker, Delta, Image, Partition, Replicas, Resource};
 use record::LeaderEpoch;
@@ -7,7 +7,7 @@ use record::LeaderEpoch;
 use crate::record_decoder::decode;
 use crate::records::{DecodeError, Record};
 
-/// An image that grows by the entries of the log.
+/// Builds a metadata image from the entries of a format 1 log.
 #[derive(Debug, Default)]
 pub struct Format1 {
     image: Image,
@@ -22,9 +22,9 @@ impl Format1 {
         Ok(())
     }
 
-    /// Returns the image, and an epoch above all that brokers had in this log.
+    /// Returns the image, and a broker epoch that is higher than any in the log.
     pub fn finish(mut self) -> (Image, i64) {
-        // The only replica of such a partition is in an offline directory. Kafka keeps this replica eligible to lead.
+        // An empty ISR means that the only replica's directory is offline. Kafka keeps such a replica in the ELR.
         self.change_partitions(|partition| {
             (partition.isr.is_empty() && partition.replicas.len() == 1)
                 .then(|| Partition { elr: partition.replicas.clone(), ..partition.clone() })
@@ -91,7 +91,7 @@ fn with_next_epochs(partition: Partition) -> Partition {
     }
 }
 
-/// The partition after its broker reported which directories serve. `None` if nothing changes.
+/// The partition's new state after its broker has reported its online directories, or `None` if nothing changes.
 fn with_directories(partition: &Partition, broker: &Broker) -> Option<Partition> {
     let is_online = broker.has_online(partition.directory_of(broker.id)?);
     let is_last = partition.isr.is_empty() || partition.isr[..] == [broker.id];

@@ -1,5 +1,5 @@
-//! A snapshot's file: a header, pieces with a checksum each, and an end that counts them, so that a file cut anywhere
-//! is known as such. A damaged snapshot is an error, and never taken for a missing one.
+//! Reads a format 1 snapshot file: a header, checksummed chunks, and a trailer that counts them, so that any truncation
+//! is detected. A damaged snapshot is an error, and is never treated as a missing one.
 
 use std::io;
 use std::path::Path;
@@ -12,13 +12,13 @@ use crate::file_format::{Fields, Invalid};
 
 const MAGIC: [u8; 8] = *b"OTTLASNP";
 const HEADER_BYTES: usize = 30;
-/// Length and checksum, before each piece.
+/// The size of the length and the checksum that precede each chunk.
 const PIECE_HEADER_BYTES: usize = 8;
-/// Stands in the place of a piece's length, and marks the end.
+/// The value in a chunk's length field that marks the trailer.
 const END: u32 = u32::MAX;
 const END_BYTES: usize = 24;
 
-/// `00000000000000000042-0000000007.snapshot`: index and term of its last entry.
+/// The file name of a snapshot, from the index and term of its last entry: `00000000000000000042-0000000007.snapshot`.
 pub fn file_name(last: LogId) -> String {
     format!("{:020}-{:010}.snapshot", last.index, last.term)
 }
@@ -53,7 +53,7 @@ impl From<Invalid> for ReadError {
 pub fn read(disk: &dyn Disk, path: &Path, named: LogId) -> Result<Snapshot, ReadError> {
     let file = disk.open(path, OpenOptions::READ)?;
     let len = file.len()?;
-    // No allocation is larger than what the file holds.
+    // Each length is checked against the file's size before anything is allocated.
     let read = |at: u64, bytes: usize| -> Result<Bytes, ReadError> {
         if at.checked_add(bytes as u64).is_none_or(|end| end > len) {
             return Err(ReadError::Damaged("it is shorter than it says"));

@@ -1,5 +1,4 @@
-//! Any bytes in the place of a file of the metadata log of format 1: nothing panics, and nothing is allocated that is not
-//! there.
+//! Fuzzes the files and the records of a format 1 metadata log. No input may cause a panic or an oversized allocation.
 #[path = "../../../fuzz/mutate.rs"]
 mod mutate;
 
@@ -13,17 +12,17 @@ use protocol::MetadataRecord;
 
 const DIRECTORY: &str = "/data/metadata";
 const BLOCK: usize = 4096;
-/// The size of a file's header, and of a group's.
+/// The size of a file header, which is also that of a commit header.
 const HEADER_BYTES: usize = 60;
 const LOG: &str = "0000000001.log";
 const SNAPSHOT: &str = "00000000000000000003-0000000001.snapshot";
 
-/// Reads a file of the corpus.
+/// Reads a seed file of the fuzzing corpus.
 fn seed(path: &str) -> Vec<u8> {
     std::fs::read(Path::new(env!("CARGO_MANIFEST_DIR")).join("../../fuzz/seeds").join(path)).unwrap()
 }
 
-/// A directory with these files. The vote is of the first term, unless `files` has one.
+/// Creates a log directory with these files, plus a `vote` file for term 1 unless `files` contains one.
 fn directory(files: &[(&str, &[u8])]) -> Disk {
     let disk = Disk::new(1);
     env::disk::create_dir_all(&disk, Path::new(DIRECTORY)).unwrap();
@@ -37,7 +36,7 @@ fn directory(files: &[(&str, &[u8])]) -> Disk {
     disk
 }
 
-/// What the directory holds, if it can be read.
+/// Reads the log directory, or returns `None` if it is rejected as damaged or too new.
 fn inspected(disk: &Disk) -> Option<Inspected> {
     match format1::inspect(disk, Path::new(DIRECTORY)) {
         Ok(inspected) => Some(inspected),
@@ -49,14 +48,14 @@ fn inspected(disk: &Disk) -> Option<Inspected> {
     }
 }
 
-/// Corrects the checksums of the header, of every group's header and of its body, and the chain from group to group.
+/// Repairs the magic numbers, the checksums and the checksum chain of a mutated log file, so that parsing goes deeper.
 fn fix_log_checksums(bytes: &mut [u8]) {
     if bytes.len() < BLOCK {
         return;
     }
     bytes[..8].copy_from_slice(b"OTTLALOG");
     bytes[8..10].copy_from_slice(&1u16.to_be_bytes());
-    // The numbers of the file, the group, the term and the entry before stay so small that the next ones are allowed.
+    // Keep the file number, group number, term and index in the file header below the decoder's limit.
     [12, 28, 40, 48].into_iter().for_each(|at: usize| bytes[at] &= 0x1f);
     finish(bytes);
     let run: [u8; 8] = bytes[20..28].try_into().unwrap();
@@ -93,7 +92,7 @@ fn fix_vote_checksum(bytes: &mut [u8]) {
     }
 }
 
-/// Corrects the checksums of the header, of each piece, and of the end.
+/// Repairs the checksums of a mutated snapshot: those of the header, of each chunk, and of the trailer.
 fn fix_snapshot_checksums(bytes: &mut [u8]) {
     let crc_of = |bytes: &[u8]| crc32c::crc32c(bytes).to_be_bytes();
     if bytes.len() < 30 {
@@ -162,7 +161,7 @@ fn any_bytes_as_a_snapshot_of_the_metadata() {
     assert!(taken > 0 && refused > 0, "{taken} taken, {refused} refused");
 }
 
-/// Reads mutated entries of format 1. Whatever can be read is applied, and a snapshot gives back the same image.
+/// Replays mutated format 1 records. The resulting image must be writable as a snapshot of valid Kafka records.
 #[test]
 fn any_bytes_as_records_of_format_1_make_an_image_that_a_snapshot_keeps() {
     let (mut taken, mut refused) = (0, 0);

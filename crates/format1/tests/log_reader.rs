@@ -1,5 +1,5 @@
-//! Reads two directories that a build which wrote format 1 has left, with a snapshot and three log files each. One
-//! process was killed, the other one has stopped in order.
+//! Reads two fixture directories that an old build wrote in format 1, each with a snapshot and three log files. One is
+//! from a killed process, the other from a clean shutdown.
 use std::collections::BTreeMap;
 use std::io::IoSlice;
 use std::path::Path;
@@ -10,14 +10,14 @@ use format1::{OpenError, Payload, inspect};
 
 const DIRECTORY: &str = "/data/metadata";
 
-/// The files of a directory, by name.
+/// The content of each file in a fixture directory, by file name.
 fn files(how: &str) -> BTreeMap<String, Vec<u8>> {
     let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures").join(how);
     let entries = std::fs::read_dir(directory).unwrap().map(Result::unwrap);
     entries.map(|entry| (entry.file_name().into_string().unwrap(), std::fs::read(entry.path()).unwrap())).collect()
 }
 
-/// The texts of the snapshot and of the entries behind it.
+/// Reads a log made of these files, and returns the payloads of the snapshot and of the following entries as text.
 fn read(files: &BTreeMap<String, Vec<u8>>) -> Result<Vec<String>, OpenError> {
     let disk = Disk::new(1);
     env::disk::create_dir_all(&disk, Path::new(DIRECTORY)).unwrap();
@@ -37,7 +37,7 @@ fn read(files: &BTreeMap<String, Vec<u8>>) -> Result<Vec<String>, OpenError> {
     Ok(pieces.chain(entries).map(|bytes| String::from_utf8(bytes.into()).unwrap()).collect())
 }
 
-/// What the clients of that build had proposed: two starts with four rounds each, and two entries of a third one.
+/// The payloads in the fixtures: two runs with four rounds each, and two entries from a third run.
 fn written() -> Vec<String> {
     let of_start = |start: u32| {
         (0..4).flat_map(move |round: usize| {
@@ -57,7 +57,7 @@ fn everything_that_was_written_is_read() {
 
 #[test]
 fn damage_is_refused_or_lies_in_the_padding() {
-    // Only a stop proves that the last group was durable: without the proof it may be a torn write.
+    // Only a clean shutdown proves that the last commit was synced. Otherwise damage there looks like a torn write.
     let whole = files("stopped");
     let mut refused = 0;
     for (name, bytes) in &whole {

@@ -17,7 +17,7 @@ use crate::{certificates, cluster, partitions, requests, share_groups, storage_m
 
 pub struct BrokerMetrics {
     source: MetricsSource,
-    /// The metrics that a scrape gets if it asks for no others.
+    /// The metrics that a scrape without query parameters gets.
     default_selection: Selection,
     recent: Mutex<RecentReadings<Arc<Reading>>>,
     lag_times: LagTimes,
@@ -26,7 +26,7 @@ pub struct BrokerMetrics {
 const READING_INTERVAL: Duration = Duration::from_secs(60);
 
 impl BrokerMetrics {
-    /// Also starts the task that takes a reading each minute.
+    /// Creates the broker's metrics, and starts the task that reads their counters each minute.
     pub fn start(source: MetricsSource, default_selection: Selection) -> Arc<Self> {
         let env = source.broker.env.clone();
         let first = Arc::new(Reading::of(&source));
@@ -44,7 +44,7 @@ impl BrokerMetrics {
         &self.source
     }
 
-    /// Takes a reading each minute, for as long as the metrics are in use.
+    /// Reads the counters each minute, for recent quantiles and rates, until the metrics are dropped.
     async fn keep_recent(metrics: std::sync::Weak<Self>, env: Env) {
         loop {
             env.clock.sleep_until(env.clock.now() + READING_INTERVAL).await;

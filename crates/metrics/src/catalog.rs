@@ -1,9 +1,9 @@
-//! All metrics, in the order in which they are written. Names from other projects are as their dashboards ask for them.
+//! The name, type, labels and help text of every metric. Names from other exporters match their dashboards exactly.
 use admin::prometheus_format::MetricKind::{Counter, Gauge, Histogram, Summary};
 
 use crate::metric_family::{Family, exporter, lag_exporter, own, strimzi};
 
-/// Families that belong together, under the heading that the documentation gives them.
+/// A group of related metric families, with its heading in the documentation.
 pub struct Section {
     pub heading: &'static str,
     pub families: &'static [Family],
@@ -22,7 +22,7 @@ pub const SECTIONS: &[Section] = &[
     Section { heading: "Process", families: PROCESS },
 ];
 
-/// The family of this name. Every name is written where its values are made, and a test reads them all.
+/// Looks up a metric family by name. Panics on an unknown name, which a test that scrapes all metrics would catch.
 pub fn find(name: &str) -> &'static Family {
     let mut all = SECTIONS.iter().flat_map(|section| section.families);
     all.find(|family| family.name == name).unwrap_or_else(|| panic!("{name} is in no table of metrics"))

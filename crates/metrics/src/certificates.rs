@@ -1,4 +1,4 @@
-//! When the certificates of the listeners expire.
+//! Writes the expiry times of the listeners' certificates.
 use admin::prometheus_format::ScraperGone;
 
 use crate::source::NodeProbe;

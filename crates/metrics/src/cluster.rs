@@ -1,4 +1,4 @@
-//! The cluster as this node sees it, its controller, and the process.
+//! Writes the metrics of the cluster as this node sees it, of the controller and quorum, and of the process.
 use admin::prometheus_format::ScraperGone;
 use controller::Handle;
 use env::{Clock, ClusterTime};
@@ -7,7 +7,7 @@ use quorum::kraft::Quorum;
 use crate::source::{MetricsSource, NodeProbe, Reading};
 use crate::writer::MetricsWriter;
 
-/// Kafka's `BrokerState`.
+/// The values of Kafka's `BrokerState` enum.
 const RUNNING: i32 = 3;
 const PENDING_CONTROLLED_SHUTDOWN: i32 = 6;
 
@@ -49,7 +49,7 @@ pub async fn write(
     write_process(report, source.started_ms).await
 }
 
-/// Writes what the controllers have decided, and this node's role among them.
+/// Writes the controller's counts of brokers, topics and partitions, and this node's state in the KRaft quorum.
 pub async fn write_controller(
     report: &mut MetricsWriter,
     controller: &Handle,

@@ -1,5 +1,4 @@
-//! Consumer groups: how many are in which state, what they have committed, and how far that is behind, in records and in
-//! time.
+//! Writes the metrics of consumer groups: counts by state, committed offsets, and lag in records and in seconds.
 use std::sync::Arc;
 
 use admin::prometheus_format::ScraperGone;
@@ -10,16 +9,16 @@ use server::together::breathe;
 use crate::lag_time::{LagTimes, PartitionOffset};
 use crate::writer::MetricsWriter;
 
-/// The groups that are coordinated here, as they were when the scrape came to them.
+/// A snapshot, for one scrape, of the groups that this broker coordinates.
 pub struct GroupMetrics {
     groups: Vec<GroupRow>,
     topics: Vec<GroupTopicRow>,
     partitions: Vec<GroupPartitionRow>,
-    /// The number of committed offsets, whether they are shown one by one or not.
+    /// The number of committed offsets, including those that are not exported individually.
     pub offsets: usize,
 }
 
-/// Most partitions that are kept to be shown one by one.
+/// The maximum number of committed offsets that are exported individually.
 const PARTITIONS_MAX: usize = 200_000;
 
 struct GroupRow {
@@ -43,17 +42,17 @@ struct GroupPartitionRow {
     group: usize,
     topic: Box<str>,
     partition: i32,
-    /// The partition as a text, for labels.
+    /// The partition index as a string, for use as a label value.
     number: String,
     offset: i64,
-    /// `None` if this broker does not lead the partition.
+    /// The lag in records, or `None` if this broker does not lead the partition.
     lag: Option<u64>,
     lag_seconds: Option<f64>,
 }
 
 impl GroupMetrics {
-    /// Reads the groups of one partition of the offsets topic after the other. If there are too many partitions to
-    /// show, only sums are kept.
+    /// Reads the groups, one `__consumer_offsets` partition at a time. If there are too many committed offsets to
+    /// export individually, only their sums are kept.
     pub async fn read(broker: &Broker, report: &MetricsWriter, lag_times: &LagTimes) -> GroupMetrics {
         let mut groups = GroupMetrics { groups: vec![], topics: vec![], partitions: vec![], offsets: 0 };
         for shard in broker.groups.shards() {
@@ -89,7 +88,7 @@ impl GroupMetrics {
         for committed in summary.committed {
             let ends = broker.replicas.partition(&committed.topic, committed.partition);
             let ends = ends.and_then(|partition| partition.ends(None).ok());
-            // The lag is never negative, although a group may have committed offsets beyond the end of a log that was cut.
+            // The lag is clamped to zero, because a committed offset may lie beyond the end of a truncated log.
             let lag = ends.map(|ends| ends.high_watermark.0.saturating_sub(committed.offset).max(0) as u64);
             group.lag_max = group.lag_max.max(lag.unwrap_or(0));
             group.lag_sum += lag.unwrap_or(0);
@@ -134,7 +133,7 @@ impl GroupMetrics {
                 }
                 None => None,
             };
-            // A producer's clock may be ahead of ours.
+            // The lag is clamped to zero, because a producer's clock may be ahead of the broker's.
             row.lag_seconds = written_ms.map(|written_ms| now_ms.saturating_sub(written_ms).max(0) as f64 / 1000.0);
             let most = &mut self.groups[row.group].lag_seconds_max;
             *most = match (*most, row.lag_seconds) {
@@ -145,7 +144,7 @@ impl GroupMetrics {
         lookups.end();
     }
 
-    /// How many groups, and how many of their partitions, are not shown one by one.
+    /// The number of groups, and of their partitions, that are not exported individually.
     pub fn hidden(&self, report: &MetricsWriter) -> [usize; 2] {
         let groups = if report.selection.shows_topics(self.groups.len()) { 0 } else { self.groups.len() };
         [groups, self.offsets - self.partitions.len()]

@@ -1,10 +1,10 @@
-//! `docs/monitoring.md`, made from the tables, so that it cannot say anything else than they do.
+//! Generates `docs/monitoring.md` from the catalog of metrics, so that the page always matches the code.
 use crate::catalog::SECTIONS;
 use crate::metric_family::{Dialect, Family, MetricKind};
 
 const INTRODUCTION: &str = include_str!("page.md");
 
-/// The whole page, as Markdown.
+/// Returns the text of `docs/monitoring.md`.
 pub fn monitoring_page() -> String {
     let mut page = INTRODUCTION.to_owned();
     for section in SECTIONS {

@@ -1,5 +1,5 @@
-//! Finds when the record was written that a group comes to next. The time is read from the log once for each committed
-//! offset, and remembered only until the next scrape.
+//! Finds the timestamp of the record at a group's committed offset, for the consumer lag in seconds. The timestamp is
+//! read from the log once per committed offset, and cached from one scrape to the next.
 use std::sync::Arc;
 
 use parking_lot::Mutex;
@@ -17,13 +17,13 @@ pub struct PartitionOffset {
     pub offset: i64,
 }
 
-/// The times that the last scrape has found.
+/// The record timestamps that the last scrape has found, by partition and offset.
 #[derive(Debug, Default)]
 pub struct LagTimes {
     known: Mutex<FxHashMap<PartitionOffset, i64>>,
 }
 
-/// The lookups of one scrape.
+/// The timestamp lookups of one scrape.
 pub struct Lookups<'t> {
     times: &'t LagTimes,
     before: FxHashMap<PartitionOffset, i64>,
@@ -31,7 +31,7 @@ pub struct Lookups<'t> {
     reads_left: usize,
 }
 
-/// Most times that one scrape reads, each from one batch. The next scrapes read the others, as long as these groups stand still.
+/// The most batches that one scrape reads. Later scrapes read the rest, as long as the cached offsets do not change.
 const READS_MAX: usize = 1000;
 
 impl LagTimes {
@@ -42,8 +42,8 @@ impl LagTimes {
 }
 
 impl Lookups<'_> {
-    /// When the record at this offset was written, in milliseconds since 1970. `None` if the time is unknown, or this
-    /// scrape has read enough.
+    /// The timestamp of the record at this offset, in milliseconds since 1970. `None` if it is unknown, or this scrape
+    /// has used up its reads.
     pub async fn written_ms(&mut self, broker: &Broker, place: PartitionOffset) -> Option<i64> {
         let written_ms = match self.before.get(&place).or_else(|| self.now.get(&place)) {
             Some(written_ms) => *written_ms,
@@ -62,10 +62,10 @@ impl Lookups<'_> {
     }
 }
 
-/// The time of the first record from this offset on. It is interpolated between the first and the last time in the
-/// header of the batch.
+/// Estimates the timestamp of the first record at or after this offset, by interpolating between the base timestamp and
+/// the max timestamp in the batch header.
 async fn read(partition: &Arc<Partition>, offset: Offset) -> Option<i64> {
-    // A group cannot read records that retention has deleted, and goes on at the log start.
+    // If retention has deleted the committed offset, the group continues at the log start offset.
     let from = offset.max(partition.ends(None).ok()?.log_start);
     let fetch = Fetch {
         from,

@@ -1,5 +1,5 @@
-//! The metrics of a node (`/metrics`), under the names that existing dashboards ask for. Values are read when a scrape
-//! asks for them. Only quantiles need readings from some minutes ago.
+//! The Prometheus metrics of a node (`/metrics`), under the names that existing Kafka dashboards use. Values are read
+//! during each scrape. Only quantiles and rates also need readings from a few minutes earlier.
 mod broker_metrics;
 mod catalog;
 mod certificates;

@@ -1,11 +1,10 @@
-//! Describes a metric apart from its value: its names, its type, its labels, its meaning. The tables are in `families`,
-//! and the documentation is made from them.
+//! The description of a metric family: its names, type, labels and help text. `catalog` lists all families.
 pub use admin::prometheus_format::MetricKind;
 
 pub struct Family {
     /// The name of the samples, with `_total` if this is a counter.
     pub name: &'static str,
-    /// The name by Confluent's rules for the same bean of Kafka, if it differs.
+    /// The name that Confluent's JMX exporter rules give to the same Kafka MBean, if it differs.
     pub confluent: Option<&'static str>,
     pub dialect: Dialect,
     pub kind: MetricKind,
@@ -15,16 +14,16 @@ pub struct Family {
     pub help: &'static str,
 }
 
-/// Where the name of a metric comes from.
+/// The exporter whose naming a metric follows.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Dialect {
     /// The name is that of danielqsj/kafka_exporter.
     KafkaExporter,
     /// The name is that of seglo/kafka-lag-exporter.
     KafkaLagExporter,
-    /// The name is Ottla's own, or one that every process has.
+    /// The name is Ottla's own, or a standard Prometheus process metric.
     Ottla,
-    /// The name is made from that of a bean of Kafka, by the rules of Strimzi and of the JMX exporter's examples.
+    /// The name is derived from a Kafka MBean, by the JMX exporter rules of Strimzi and of the exporter's examples.
     Strimzi,
 }
 
@@ -57,7 +56,7 @@ impl Family {
         self
     }
 
-    /// Sets the unit. The name ends with it, before `_total`.
+    /// Sets the OpenMetrics unit. The metric's name must end with the unit, before any `_total`.
     pub const fn in_unit(mut self, unit: Text) -> Family {
         self.unit = Some(unit);
         self

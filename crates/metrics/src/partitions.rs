@@ -1,4 +1,4 @@
-//! Topics and partitions: where they begin and end, who leads them, how large they are, and what goes through them.
+//! Writes the metrics of topics and partitions: offsets, leaders, ISRs, sizes and traffic.
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,10 +11,10 @@ use server::together::breathe;
 
 use crate::writer::{Column, MetricsWriter, Samples};
 
-/// One partition, as it was when the scrape came to it.
+/// A snapshot of one partition, taken during a scrape.
 pub struct PartitionRow {
     pub topic: Arc<str>,
-    /// The partition's index as a text, for labels.
+    /// The partition index as a string, for use as a label value.
     pub partition: String,
     leader: Option<BrokerId>,
     is_here: bool,
@@ -32,16 +32,16 @@ pub struct PartitionRow {
     size_bytes: u64,
     segments: usize,
     producers: usize,
-    /// Whether a transaction is open here that its coordinator has ended long ago, or should have.
+    /// Whether the partition has a hanging transaction: one that is open for longer than its coordinator would allow.
     has_late_transaction: bool,
 }
 
-/// Markers must have come this long after the longest allowed transaction (`ReplicaManager`).
+/// A transaction is late once it is open for this much longer than the maximum timeout, as in Kafka's `ReplicaManager`.
 const LATE_AFTER: Duration = Duration::from_secs(300);
-/// How many partitions are read before other tasks may run.
+/// How many partitions are read before the scrape yields to other tasks.
 const ROWS_AT_ONCE: usize = 256;
 
-/// All partitions of the cluster, by topic and index.
+/// Takes a snapshot of all partitions of the cluster, ordered by topic and index.
 pub async fn rows(broker: &Broker) -> Vec<PartitionRow> {
     let image = broker.image();
     let late_ms = broker.env.clock.wall_ms() - (broker.transactions.timeout_max() + LATE_AFTER).as_millis() as i64;
@@ -57,7 +57,7 @@ pub async fn rows(broker: &Broker) -> Vec<PartitionRow> {
                 partition: index.to_string(),
                 leader: partition.leader,
                 is_here: here.is_some(),
-                // If the directory of a replica could not be opened, the broker does not know the replica at all.
+                // A replica whose log directory could not be opened is not among the broker's partitions at all.
                 is_offline: partition.replicas.contains(&broker.node_id)
                     && here.as_ref().is_none_or(|partition| partition.is_offline()),
                 is_led_here: ends.is_some(),
@@ -89,7 +89,7 @@ impl PartitionRow {
     }
 }
 
-/// Writes how many partitions are led here, out of sync, offline and so on.
+/// Writes the broker-wide partition counts: leaders, under-replicated, offline and so on.
 pub async fn write_sums(
     report: &mut MetricsWriter,
     rows: &[PartitionRow],

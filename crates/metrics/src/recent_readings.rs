@@ -1,5 +1,5 @@
-//! Keeps readings of the same counters from the last minutes, one a minute. So quantiles and shares tell of the
-//! present, and not of the node's whole life.
+//! Keeps one reading of the counters per minute for the last few minutes, so that quantiles and ratios describe recent
+//! activity instead of the node's whole uptime.
 use std::collections::VecDeque;
 
 /// With five readings the oldest one is four to five minutes old.
@@ -11,7 +11,7 @@ pub struct RecentReadings<T> {
 }
 
 impl<T> RecentReadings<T> {
-    /// `first` is the reading at the start.
+    /// Starts the history with `first`, the reading that was taken at startup.
     pub fn new(first: T) -> Self {
         Self { readings: VecDeque::from([first]) }
     }

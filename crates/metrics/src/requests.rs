@@ -1,4 +1,4 @@
-//! Requests, their times, and the connections that bring them.
+//! Writes the metrics of requests and connections: counts, errors, latencies and throttling.
 use std::time::Duration;
 
 use admin::prometheus_format::ScraperGone;
@@ -11,14 +11,14 @@ use tally::Distribution;
 use crate::source::{MetricsSource, Reading};
 use crate::writer::MetricsWriter;
 
-/// The times of one API: those since the start, and those from before the last minutes.
+/// The latency distributions of one API, as of now and as of a few minutes ago.
 struct ApiTimes {
     request: &'static str,
     all: ApiDistributions,
     before: Option<ApiDistributions>,
 }
 
-/// Kafka tells consumers' fetches from followers', and also counts all of them together.
+/// Kafka reports consumer and follower fetches separately, and also together under this name.
 const ALL_FETCHES: &str = "Fetch";
 const FETCH_BY_CONSUMER: &str = "FetchConsumer";
 const FETCH_BY_FOLLOWER: &str = "FetchFollower";
@@ -83,7 +83,7 @@ pub async fn write(
             samples.summary_ms(&[("request", row.request)], &at_once(&row.all.total), &at_once(&recent));
         })
         .await?;
-    rows.retain(|row| row.request != ALL_FETCHES); // In Ottla's own metrics the requests add up.
+    rows.retain(|row| row.request != ALL_FETCHES); // Ottla's own metrics must not count a fetch twice.
     for row in &mut rows {
         if row.request == FETCH_BY_CONSUMER {
             row.request = ApiKey::Fetch.name();
@@ -184,7 +184,7 @@ async fn write_connections(report: &mut MetricsWriter, source: &MetricsSource) -
             samples.add(&[("listener", listener)], counts.excess.value());
         })
         .await?;
-    // Without an authorizer no rights are checked.
+    // Without an authorizer no ACLs are checked, so both counts are 0.
     let counts = source.broker.authorizer.as_ref().map(|authorizer| &authorizer.counts);
     let (allowed, denied) = counts.map_or((0, 0), |counts| (counts.allowed.value(), counts.denied.value()));
     report
@@ -233,7 +233,7 @@ fn quota(kind: QuotaKind) -> &'static str {
     }
 }
 
-/// Writes how idle the threads are, if the environment knows.
+/// Writes the idle ratio of the request threads, if the runtime measures their busy time.
 async fn write_idle(report: &mut MetricsWriter, now: &Reading, before: &Reading) -> Result<(), ScraperGone> {
     let (Some(busy), Some(busy_before)) = (&now.busy, &before.busy) else { return Ok(()) };
     let passed = (now.at - before.at).as_secs_f64() * busy.threads as f64;

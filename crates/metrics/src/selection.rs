@@ -1,16 +1,16 @@
-//! Selects what one scrape contains: whose names, and how much detail. The configuration says what is usual, and the
-//! query of a scrape can ask for something else.
+//! Selects what a scrape contains: which exporters' metric names, and how much detail. The configuration sets the
+//! default, and the query parameters of a scrape can override it.
 use crate::metric_family::{Dialect, Family};
 
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Selection {
     pub vocabularies: Vec<Vocabulary>,
     pub detail: Detail,
-    /// With [`Detail::Auto`]: most topics, groups or partitions that are shown one by one.
+    /// With [`Detail::Auto`], the maximum number of topics, groups or partitions that are exported individually.
     pub shown_max: usize,
 }
 
-/// Whose names are written, besides Ottla's own.
+/// An exporter whose metric names are written in addition to Ottla's own.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Vocabulary {
     Confluent,
@@ -21,11 +21,11 @@ pub enum Vocabulary {
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Detail {
-    /// Topics, groups and partitions, each unless there are too many.
+    /// Metrics per topic, group and partition, each unless there are more than `shown_max`.
     Auto,
-    /// Sums only.
+    /// Only broker-wide totals.
     Cluster,
-    /// Topics and groups.
+    /// Metrics per topic and per group, but not per partition.
     Topic,
     Partition,
 }
@@ -58,7 +58,7 @@ impl Detail {
 }
 
 impl Selection {
-    /// The usual choice, changed by a query, which may have `detail` and any number of `dialect`.
+    /// Returns this selection overridden by a query, which may have a `detail` and any number of `dialect` parameters.
     pub fn with_query(&self, query: &[(String, String)]) -> Result<Selection, String> {
         let mut selection = self.clone();
         if query.iter().any(|(name, _)| name == "dialect") {
@@ -80,7 +80,7 @@ impl Selection {
         Ok(selection)
     }
 
-    /// The names under which a family is written: none, one or two.
+    /// The names under which a metric family is written in the selected dialects: none, one or two.
     pub fn names(&self, family: &Family) -> impl Iterator<Item = &'static str> + use<> {
         let has = |vocabulary: Vocabulary| self.vocabularies.contains(&vocabulary);
         let (own, confluent) = match family.dialect {
@@ -94,7 +94,7 @@ impl Selection {
         own.then_some(family.name).into_iter().chain(again.then_some(confluent_name))
     }
 
-    /// Whether this many topics or groups are shown one by one.
+    /// Whether metrics are exported per topic or per group, given that there are `count` of them.
     pub fn shows_topics(&self, count: usize) -> bool {
         match self.detail {
             Detail::Auto => count <= self.shown_max,
@@ -103,7 +103,7 @@ impl Selection {
         }
     }
 
-    /// Whether this many partitions are shown one by one.
+    /// Whether metrics are exported per partition, given that there are `count` of them.
     pub fn shows_partitions(&self, count: usize) -> bool {
         match self.detail {
             Detail::Auto => count <= self.shown_max,

@@ -1,4 +1,5 @@
-//! Share groups: their sessions here, and the records in flight of the partitions that this node leads.
+//! Writes the metrics of share groups: share sessions, and the in-flight records of the partitions that this broker
+//! leads.
 use admin::prometheus_format::ScraperGone;
 use server::broker::Broker;
 use server::share_partitions::Standing;

@@ -32,12 +32,12 @@ pub struct DiskSample {
     pub is_demoted: bool,
 }
 
-/// What the metrics are read from.
+/// The components of a broker from which its metrics are read.
 pub struct MetricsSource {
     pub broker: Arc<Broker>,
     pub node: Arc<dyn NodeProbe>,
     pub frame_memory: Arc<FrameMemory>,
-    /// Closed when the node stops.
+    /// This semaphore is closed when the node begins to stop.
     pub closing: Arc<Semaphore>,
     pub started_ms: i64,
 }
@@ -49,19 +49,19 @@ impl MetricsSource {
     }
 }
 
-/// The counters that quantiles and shares are made of, at one moment.
+/// A snapshot of the cumulative counters from which recent quantiles, rates and ratios are computed.
 pub struct Reading {
     pub at: Instant,
     pub busy: Option<Busy>,
-    /// The times of each API in the order of `server::api::SERVED`, followed by those of followers' fetches.
+    /// The latencies of each API, in the order of the table `SERVED`, followed by those of follower fetches.
     pub requests: Vec<Option<ApiDistributions>>,
-    /// Syncs of all directories.
+    /// The fsync latencies of all log directories together.
     pub syncs: Distribution,
-    /// How long commits of the metadata log have taken.
+    /// The commit latencies of the metadata log.
     pub commits: Distribution,
     /// How many records this node has proposed to the metadata log.
     pub records: u64,
-    /// Where the metadata log ended.
+    /// The end offset of the metadata log.
     pub log_end: Offset,
 }
 

@@ -1,4 +1,4 @@
-//! The log engine: directories, commits, checkpoints, compaction, memory.
+//! Writes the metrics of the storage engine: log directories, commits, checkpoints, compaction and memory.
 use admin::prometheus_format::ScraperGone;
 use metadata::disks::DiskState;
 use storage::{Counters, LogDir};
@@ -6,7 +6,7 @@ use storage::{Counters, LogDir};
 use crate::source::{MetricsSource, NodeProbe, Reading};
 use crate::writer::{Column, MetricsWriter};
 
-/// A log directory, with its counters as they were read.
+/// A log directory, with a snapshot of its counters.
 struct DirectoryRow {
     path: String,
     directory: LogDir,

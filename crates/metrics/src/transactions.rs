@@ -1,4 +1,5 @@
-//! Transactions that are coordinated here: how many are in which state, and whether one takes long.
+//! Writes the metrics of the transaction coordinator: transactional ids by state, and the age of the oldest
+//! transaction.
 use admin::prometheus_format::ScraperGone;
 use coordinator::transaction::TransactionState;
 use server::broker::Broker;

@@ -1,4 +1,4 @@
-//! Writes families that are wanted and leaves the others out. Knows no metric by name.
+//! Writes the samples of metric families to the response, under each selected name, and skips unselected families.
 use std::time::Duration;
 
 use admin::prometheus_format::{MetricsPage, ScraperGone, Value};
@@ -12,26 +12,26 @@ pub struct MetricsWriter {
     pub selection: Selection,
 }
 
-/// A family, and how its value follows from a row.
+/// The name of a metric family, and the function that extracts its value from a row.
 pub type Column<R, V> = (&'static str, fn(&R) -> V);
 
 pub type Labels<'l> = &'l [(&'l str, &'l str)];
 
-/// The family that is being written, by one of its names.
+/// Writes the samples of one metric family under one of its names.
 pub struct Samples<'r> {
     page: &'r mut MetricsPage,
     name: &'static str,
-    /// A histogram has a bound after every so many doublings.
+    /// The number of doublings from one histogram bucket bound to the next.
     octaves: u32,
 }
 
-/// The first bound of a histogram: 64 µs.
+/// The smallest histogram bucket bound, as a power of two in microseconds: 64 µs.
 const OCTAVES_FIRST: u32 = 6;
-/// The last bound of a histogram: about 17 seconds.
+/// The largest histogram bucket bound, as a power of two in microseconds: about 17 seconds.
 const OCTAVES_LAST: u32 = 24;
 const _: () = assert!(OCTAVES_LAST < OCTAVES);
 
-/// The quantiles of Kafka's beans, written as the JMX exporter's rules do.
+/// The quantiles of Kafka's MBeans, with their labels as the JMX exporter's rules write them.
 const QUANTILES: &[(f64, &str)] =
     &[(0.5, "0.50"), (0.75, "0.75"), (0.95, "0.95"), (0.98, "0.98"), (0.99, "0.99"), (0.999, "0.999")];
 
@@ -51,13 +51,13 @@ impl MetricsWriter {
         Ok(())
     }
 
-    /// A family with one sample.
+    /// Writes a metric family that has a single sample without labels.
     pub async fn one(&mut self, name: &str, value: impl Into<Number>) -> Result<(), ScraperGone> {
         let value = value.into();
         self.family(name, |samples| samples.add(&[], value)).await
     }
 
-    /// A family with a sample for each row, of which there may be any number.
+    /// Writes a metric family with samples for each row. The output is streamed, so there may be any number of rows.
     pub async fn rows<R>(
         &mut self,
         name: &str,
@@ -88,7 +88,7 @@ impl Samples<'_> {
         self.page.sample(self.name, "", labels, value.into().0);
     }
 
-    /// A histogram in seconds.
+    /// Writes a histogram in seconds.
     pub fn histogram(&mut self, labels: Labels<'_>, distribution: &Distribution) {
         let mut with_bound = labels.to_vec();
         with_bound.push(("le", ""));
@@ -106,21 +106,22 @@ impl Samples<'_> {
         self.page.sample(self.name, "_sum", labels, Value::Float(distribution.sum().as_secs_f64()));
     }
 
-    /// A histogram with a bound for every fourfold only.
+    /// Writes a histogram with half as many buckets: each bound is four times the previous one.
     pub fn coarse_histogram(&mut self, labels: Labels<'_>, distribution: &Distribution) {
         self.octaves = 2;
         self.histogram(labels, distribution);
         self.octaves = 1;
     }
 
-    /// A summary in milliseconds. The quantiles are those of `recent`, count and sum those of `all`.
+    /// Writes a summary in milliseconds. The quantiles come from `recent`, and the count and the sum from `all`.
     pub fn summary_ms(&mut self, labels: Labels<'_>, all: &Distribution, recent: &Distribution) {
         let mut with_quantile = labels.to_vec();
         with_quantile.push(("quantile", ""));
         let last = with_quantile.len() - 1;
         for (share, quantile) in QUANTILES {
             with_quantile[last].1 = quantile;
-            // Without values a quantile is 0, as in Kafka's beans. NaN would make holes in every graph of a quiet broker.
+            // Without values a quantile is 0, as in Kafka's MBeans. NaN would leave gaps in the graphs of an idle
+            // broker.
             let value = millis(recent.quantile(*share).unwrap_or_default());
             self.page.sample(self.name, "", &with_quantile, Value::Float(value));
         }
@@ -133,7 +134,7 @@ fn millis(took: Duration) -> f64 {
     took.as_secs_f64() * 1000.0
 }
 
-/// A bound in seconds, as OpenMetrics wants it: only numbers below 0.0001 have an exponent.
+/// Formats a bucket bound in seconds as OpenMetrics requires: only numbers below 0.0001 have an exponent.
 fn bound(octave: u32) -> String {
     match octave {
         6 => "6.4e-05".to_owned(),
@@ -141,7 +142,7 @@ fn bound(octave: u32) -> String {
     }
 }
 
-/// A value of any type that a metric may have.
+/// A sample value. It converts from all the numeric types that metrics use.
 #[derive(Clone, Copy)]
 pub struct Number(Value);
 

@@ -1,4 +1,4 @@
-//! `docs/monitoring.md` must say what the tables say. OTTLA_UPDATE=1 writes the page anew.
+//! Checks that `docs/monitoring.md` matches the catalog of metrics. OTTLA_UPDATE=1 regenerates the page.
 use std::fs;
 use std::path::Path;
 

@@ -1,4 +1,4 @@
-//! The keys of the authorizer, as Kafka's `StandardAuthorizer` reads them.
+//! Parses the authorizer's configs, as Kafka's `StandardAuthorizer` reads them.
 use std::collections::BTreeSet;
 
 use security::Principal;
@@ -6,7 +6,7 @@ use security::Principal;
 use crate::errors::Problem;
 use crate::settings::Settings;
 
-/// The one authorizer that Kafka brings along. Its rules are built in here.
+/// The class name of the only authorizer that ships with Kafka. Ottla has its behaviour built in.
 const STANDARD_AUTHORIZER: &str = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
 
 /// The configuration of the authorizer, if there is one.
@@ -17,7 +17,7 @@ pub struct AuthorizerConfig {
 }
 
 impl AuthorizerConfig {
-    /// Returns `None` if everybody may do everything.
+    /// Returns `None` if no authorizer is configured, so that all requests are allowed.
     pub(crate) fn of(settings: &Settings) -> Result<Option<AuthorizerConfig>, Problem> {
         let class = settings.text("authorizer.class.name").unwrap_or_default();
         if ![STANDARD_AUTHORIZER, ""].contains(&class) {

@@ -1,5 +1,5 @@
-//! A node's part in its cluster: its roles, the addresses of the controllers, and the times by which nodes know of each
-//! other. The rules are those of `KafkaConfig.validateValues`. Resolves no name.
+//! The configs that define a node's place in its cluster: its roles, the controllers' addresses, and the session and
+//! quorum timeouts. They are validated as in `KafkaConfig.validateValues`.
 use std::time::Duration;
 
 use client::Address;
@@ -11,48 +11,48 @@ use crate::voters::{Voter, address, voter};
 
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct ClusterConfig {
-    /// Whether `process.roles` has `broker`.
+    /// Whether `process.roles` includes `broker`.
     pub is_broker: bool,
-    /// Whether `process.roles` has `controller`. A node that is alone always is a controller.
+    /// Whether `process.roles` includes `controller`. The node of a single-node cluster is always a controller.
     pub is_controller: bool,
     /// `controller.listener.names`. Other nodes reach the controllers at the first of these listeners.
     pub controller_listeners: Vec<String>,
-    /// `controller.quorum.voters`
+    /// The value of `controller.quorum.voters`.
     pub voters: Vec<Voter>,
-    /// `controller.quorum.bootstrap.servers` without this node's own address, at which no other node can be asked.
+    /// `controller.quorum.bootstrap.servers` without this node's own address.
     pub bootstrap_servers: Vec<Address>,
-    /// `broker.heartbeat.interval.ms`
+    /// The value of `broker.heartbeat.interval.ms`.
     pub heartbeat_interval: Duration,
-    /// `broker.session.timeout.ms`
+    /// The value of `broker.session.timeout.ms`.
     pub session_max: Duration,
-    /// `initial.broker.registration.timeout.ms`
+    /// The value of `initial.broker.registration.timeout.ms`.
     pub registration_max: Duration,
-    /// `controlled.shutdown.enable`
+    /// The value of `controlled.shutdown.enable`.
     pub controlled_shutdown: bool,
-    /// `controller.socket.timeout.ms`
+    /// The value of `controller.socket.timeout.ms`.
     pub request_timeout: Duration,
-    /// `leader.imbalance.check.interval.seconds`; `None`: only on request (`auto.leader.rebalance.enable`).
+    /// `leader.imbalance.check.interval.seconds`, or `None` if `auto.leader.rebalance.enable` is false.
     pub rebalance_interval: Option<Duration>,
-    /// `unclean.leader.election.interval.ms`
+    /// The value of `unclean.leader.election.interval.ms`.
     pub unclean_election_interval: Duration,
     pub quorum: QuorumConfig,
 }
 
-/// Kafka's `controller.quorum.*`, and when its log gets a snapshot.
+/// Kafka's `controller.quorum.*` configs, and the thresholds for snapshots of the metadata log.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct QuorumConfig {
-    /// `controller.quorum.auto.join.enable`
+    /// The value of `controller.quorum.auto.join.enable`.
     pub joins: bool,
     pub election_timeout: Duration,
     pub election_backoff_max: Duration,
     pub fetch_timeout: Duration,
     pub request_timeout: Duration,
     pub retry_backoff: Duration,
-    /// `metadata.max.idle.interval.ms`; `None`: never.
+    /// `metadata.max.idle.interval.ms`, or `None` if no-op records are disabled.
     pub idle_max: Option<Duration>,
-    /// `metadata.log.max.record.bytes.between.snapshots`
+    /// The value of `metadata.log.max.record.bytes.between.snapshots`.
     pub snapshot_after_bytes: u64,
-    /// `metadata.log.max.snapshot.interval.ms`; `None`: no snapshot is taken because of time alone.
+    /// `metadata.log.max.snapshot.interval.ms`, or `None` if time-based snapshots are disabled.
     pub snapshot_after: Option<Duration>,
 }
 
@@ -63,7 +63,7 @@ impl ClusterConfig {
         self.controller_listeners.first().cloned().unwrap_or_else(|| "CONTROLLER".to_owned())
     }
 
-    /// Whether this node is a cluster by itself: the configuration names no other node that could have the metadata.
+    /// Whether this is a single-node cluster: the configuration names no other controller.
     pub fn is_alone(&self, node_id: i32) -> bool {
         self.bootstrap_servers.is_empty() && self.voters.iter().all(|voter| voter.id == node_id)
     }
@@ -163,7 +163,7 @@ impl QuorumConfig {
     }
 }
 
-/// Parses all elements of a list. Each one that is wrong becomes a problem.
+/// Parses each element of a list config, and adds an error to `problems` for each invalid one.
 fn collect<T>(
     settings: &Settings,
     name: &'static str,

@@ -1,5 +1,5 @@
-//! The settings in types, as the other parts of the broker read them. A key that neither this file nor `engine` reads
-//! has no effect, and its table must say so: a test compares them.
+//! The typed configuration of a node, built from the raw settings. A key that is read neither here nor in `node` has no
+//! effect, and must be marked so in the key tables of `configs`.
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -18,7 +18,7 @@ use crate::settings::{Settings, log_dirs, node_id, without_duplicates};
 use crate::sources::Sources;
 use crate::validation::{contradictions, warnings};
 
-/// A shorter `ottla.replica.stall.timeout.ms` counts as this one, since disks and followers are checked eight times within it.
+/// The lower bound of `ottla.replica.stall.timeout.ms`, since disks and followers are checked eight times per timeout.
 const STALL_TIMEOUT_MIN: Duration = Duration::from_millis(100);
 
 #[derive(Clone, Debug)]
@@ -27,29 +27,29 @@ pub struct Config {
     pub ephemeral: bool,
     pub node_id: i32,
     pub rack: Option<String>,
-    /// The id for a new cluster; `None` lets the node choose one.
+    /// The id to give to a new cluster. With `None` the node generates one.
     pub cluster_id: Option<String>,
-    /// At least one directory, and none twice.
+    /// The log directories: at least one, without duplicates.
     pub log_dirs: Vec<PathBuf>,
-    /// `metadata.log.dir`; `None`: in the first of `log_dirs`.
+    /// `metadata.log.dir`. With `None` the metadata log is in the first of `log_dirs`.
     pub metadata_log_dir: Option<PathBuf>,
-    /// `log.dir.failure.timeout.ms`
+    /// The value of `log.dir.failure.timeout.ms`.
     pub log_dir_failure_timeout: Duration,
     /// The listeners for clients: at least one, if this node is a broker.
     pub listeners: Vec<Listener>,
     pub advertised: Vec<Endpoint>,
     pub inter_broker_listener: String,
-    /// The listeners for other controllers and for brokers.
+    /// The controller listeners, to which brokers and other controllers connect.
     pub controller_listeners: Vec<Listener>,
     pub controller_advertised: Vec<Endpoint>,
-    /// The security of each listener by its name, also of those for controllers.
+    /// The TLS and SASL settings of each listener, including controller listeners, by listener name.
     pub security: BTreeMap<String, ListenerSecurity>,
     pub to_brokers_security: OutboundSecurity,
     pub to_controllers_security: OutboundSecurity,
-    /// The HTTP proxies on the way to OAuth providers.
+    /// The HTTP proxies through which OAuth providers are reached.
     pub proxies: Proxies,
     pub cluster: ClusterConfig,
-    /// `None`: everybody may do everything.
+    /// `None` if no authorizer is configured, so that all requests are allowed.
     pub access: Option<AuthorizerConfig>,
     pub audit_log: Option<PathBuf>,
     pub replication: ReplicationConfig,
@@ -61,10 +61,10 @@ pub struct Config {
     pub offsets: OffsetsConfig,
     pub quotas: QuotaConfig,
     pub describe_topic_partitions_max: usize,
-    /// `ottla.memory.bytes`; `None`: a quarter of the machine's memory.
+    /// `ottla.memory.bytes`. With `None` a quarter of the host's memory is used.
     pub memory_bytes: Option<u64>,
     pub settings: Settings,
-    /// Java classes that would take part in authentication. They stop a new node.
+    /// Configured Java authentication classes, which Ottla cannot load. A new node refuses to start if there are any.
     pub unsupported_classes: Vec<Problem>,
     /// Warnings about the configuration, to be logged once.
     pub notes: Vec<String>,
@@ -73,20 +73,20 @@ pub struct Config {
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct NetworkConfig {
     pub backlog: u32,
-    /// `connections.max.idle.ms`; `None`: never.
+    /// `connections.max.idle.ms`, or `None` if idle connections are never closed.
     pub connections_max_idle: Option<Duration>,
-    /// `socket.receive.buffer.bytes`, if somebody has set it. Otherwise the system chooses the size, which Kafka's
+    /// `socket.receive.buffer.bytes`, if it is set explicitly. Otherwise the kernel tunes the size, which Kafka's
     /// default would prevent.
     pub receive_buffer_bytes: Option<usize>,
     pub request_bytes_max: usize,
     pub send_buffer_bytes: Option<usize>,
-    /// Most bytes of all requests in memory; `None` leaves it to `memory_bytes`.
+    /// `queued.max.request.bytes`. With `None` the limit is derived from `memory_bytes`.
     pub requests_bytes_max: Option<u64>,
-    /// Most bytes of the metrics that a client pushes at a time.
+    /// The maximum size of the metrics in one PushTelemetry request.
     pub telemetry_bytes_max: usize,
 }
 
-/// Kafka's `replica.*`.
+/// The `replica.*` configs of followers and of the ISR.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct ReplicationConfig {
     pub backoff_max: Duration,
@@ -95,10 +95,10 @@ pub struct ReplicationConfig {
     pub fetch_response_bytes_max: i32,
     pub fetch_wait_max: Duration,
     pub lag_max: Duration,
-    /// `replica.lag.max.messages`
+    /// The value of `replica.lag.max.messages`.
     pub lag_messages_max: Option<i64>,
     pub request_timeout: Duration,
-    /// `ottla.replica.stall.timeout.ms`
+    /// The value of `ottla.replica.stall.timeout.ms`.
     pub stall_timeout: Option<Duration>,
 }
 
@@ -131,7 +131,7 @@ pub struct FetchConfig {
     pub session_slots: usize,
 }
 
-/// The number of windows in which uses are counted, and the length of each.
+/// The number and the length of the sample windows of client quotas and controller mutation quotas.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct QuotaConfig {
     pub windows: u32,
@@ -151,7 +151,7 @@ pub struct OffsetsConfig {
     pub topic_segment_bytes: u64,
 }
 
-/// Brings the settings into types, or says what does not fit together.
+/// Builds the typed configuration from the raw settings, or returns all inconsistencies among them.
 pub(crate) fn config(sources: &Sources<'_>, settings: Settings) -> Result<Config, Vec<Problem>> {
     let mut problems = Vec::new();
     let listeners = Listeners::of(&settings).map_err(|problem| problems.push(problem)).ok();
@@ -167,7 +167,7 @@ pub(crate) fn config(sources: &Sources<'_>, settings: Settings) -> Result<Config
     let Listeners { listeners, advertised, inter_broker, controllers, controllers_advertised, .. } = listeners;
     let warn = |listener: &Listener| listener_warnings::warnings(listener, &security[&listener.name], access.as_ref());
     let mut notes: Vec<String> = listeners.iter().chain(&controllers).flat_map(warn).collect();
-    // Without a listener for controllers and brokers no other broker can join.
+    // Without a controller listener, no other broker can ever join this node.
     let stays_alone = cluster.is_alone(node_id(&settings)) && controllers.is_empty();
     notes.extend(warnings(&settings, stays_alone));
     notes.extend(unknown_listener_warnings(&settings, &listeners, &cluster.controller_listeners));
@@ -271,7 +271,7 @@ pub(crate) fn config(sources: &Sources<'_>, settings: Settings) -> Result<Config
     })
 }
 
-/// How clients log in to each listener, and how this node logs in to others.
+/// How clients authenticate on each listener, and how this node authenticates to other nodes.
 struct SecurityConfigs {
     security: BTreeMap<String, ListenerSecurity>,
     to_brokers_security: OutboundSecurity,
@@ -279,8 +279,8 @@ struct SecurityConfigs {
 }
 
 impl SecurityConfigs {
-    /// A node that is alone needs no login of its own. If it has a listener for controllers, brokers may join it, and so it
-    /// uses a login that is configured. No fault of that login stops its start.
+    /// Reads the security settings. A single node needs no credentials of its own. If it has a controller listener,
+    /// brokers may join later, so it uses its inter-broker credentials, but an error in them does not stop the startup.
     fn of(settings: &Settings, listeners: &Listeners, is_alone: bool) -> Result<Self, Vec<Problem>> {
         let mut problems = Vec::new();
         let mut security = BTreeMap::new();
@@ -290,7 +290,7 @@ impl SecurityConfigs {
                 Err(problem) => problems.push(problem),
             }
         }
-        // The certificate of this listener is also the one that this node shows to others.
+        // The inter-broker listener's certificate is also this node's client certificate.
         if let Some(between) = security.get_mut(&listeners.inter_broker).filter(|_| !is_alone)
             && let Some(tls) = &mut between.tls
         {
@@ -318,8 +318,8 @@ impl SecurityConfigs {
     }
 }
 
-/// Names the settings of listeners that this node does not have. A mere broker has settings for the controllers'
-/// listener, too: they say how it connects to the controllers.
+/// Warns about settings for listeners that this node does not have. Settings for the controller listeners are valid on
+/// a broker-only node too: they say how it connects to the controllers.
 fn unknown_listener_warnings(settings: &Settings, listeners: &[Listener], of_controllers: &[String]) -> Vec<String> {
     let names = listeners.iter().map(|listener| &listener.name).chain(of_controllers);
     let known: Vec<String> = names.map(|name| name.to_lowercase()).collect();

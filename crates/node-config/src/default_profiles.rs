@@ -1,10 +1,10 @@
-//! The differences from Kafka's defaults: those that always count, and those of `ottla dev`. The table is complete: the
-//! documentation prints it, and `ottla dev` takes its values from it.
+//! The table of all defaults that differ from Kafka's, for `ottla server` and for `ottla dev`. The documentation is
+//! generated from it, and `ottla dev` takes its values from it.
 
-/// How the broker is meant to be used.
+/// The set of defaults that the node starts with.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Profile {
-    /// `ottla dev`: one node on this machine, for whoever writes a program.
+    /// `ottla dev`: a single local node for application developers.
     Dev,
     /// `ottla server`: Kafka's defaults.
     Server,
@@ -15,9 +15,9 @@ pub enum Profile {
 pub struct Deviation {
     pub name: &'static str,
     pub kafka: &'static str,
-    /// `None`: as Kafka.
+    /// The default of `ottla server`, or `None` if it is Kafka's.
     pub server: Option<&'static str>,
-    /// `None`: as `server`.
+    /// The default of `ottla dev`, or `None` if it is the same as that of `ottla server`.
     pub dev: Option<&'static str>,
     pub why: &'static str,
 }
@@ -46,7 +46,7 @@ pub const DEVIATIONS: &[Deviation] = &[
 ];
 
 impl Profile {
-    /// The values that this profile sets. Every other source overrules them.
+    /// The values that this profile sets. Every other configuration source overrides them.
     pub(crate) fn values(self) -> impl Iterator<Item = (&'static str, &'static str)> {
         let is_dev = self == Profile::Dev;
         DEVIATIONS.iter().filter(move |_| is_dev).filter_map(|deviation| Some((deviation.name, deviation.dev?)))

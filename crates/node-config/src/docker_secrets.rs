@@ -1,5 +1,5 @@
-//! The variables with which the images of Apache Kafka and Confluent name a keystore, a truststore and the files with their
-//! passwords (the script `configure`). It opens no store.
+//! The environment variables with which the Docker images of Apache Kafka and Confluent name a keystore, a truststore
+//! and their password files (see the images' script `configure`).
 use std::path::Path;
 
 use providers::Host;
@@ -8,7 +8,7 @@ use crate::errors::Problem;
 use crate::settings::{Settings, Source};
 
 const DIRECTORY: &str = "/etc/kafka/secrets";
-/// Each variable with the key that it sets. A location is the path of the named file, and a password is its content.
+/// Each variable, with the key that it sets. A location key gets the named file's path, a password key its content.
 const VARIABLES: [(&str, &str); 5] = [
     ("KAFKA_SSL_KEYSTORE_FILENAME", "ssl.keystore.location"),
     ("KAFKA_SSL_KEYSTORE_CREDENTIALS", "ssl.keystore.password"),
@@ -21,7 +21,7 @@ pub(crate) fn reads(variable: &str) -> bool {
     VARIABLES.iter().any(|(known, _)| *known == variable)
 }
 
-/// Returns the settings with what these variables add. A key that is set keeps its value.
+/// Returns the settings with the values of these variables added. A key that is already set keeps its value.
 pub(crate) fn add(host: Host<'_>, settings: &Settings, notes: &mut Vec<String>) -> Result<Settings, Vec<Problem>> {
     let (mut completed, mut problems) = (settings.clone(), Vec::new());
     for (variable, key) in VARIABLES {

@@ -1,4 +1,4 @@
-//! `docs/configuration.md`, made from the tables, so that it cannot say anything else than they do.
+//! Generates `docs/configuration.md` from the key tables, so that the page always matches the code.
 use std::fmt::Write as _;
 
 use configs::{ConfigKey, Effect, Rule, Unit, UpdateMode, broker_areas, client_metrics_keys, group_keys, topic_keys};
@@ -7,7 +7,7 @@ use crate::default_profiles::DEVIATIONS;
 
 const INTRODUCTION: &str = include_str!("page.md");
 
-/// The whole page, as Markdown.
+/// Returns the text of `docs/configuration.md`.
 pub fn configuration_page() -> String {
     let mut page = INTRODUCTION.to_owned();
     let line = |page: &mut String, text: String| {
@@ -52,14 +52,14 @@ fn legend() -> String {
     )
 }
 
-/// A table of keys, with one column that only their kind has.
+/// Formats a Markdown table of keys, with one extra column whose cells come from `cell`.
 fn table(keys: &[ConfigKey], column: &str, cell: fn(&ConfigKey) -> String) -> String {
     let heading =
         format!("| key | type | default | may be | effect | {column} | what it is |\n|---|---|---|---|---|---|---|");
     keys.iter().fold(heading, |table, key| table + "\n" + &row(key, &cell(key)))
 }
 
-/// Whether a broker key can be altered at runtime in Ottla. `page.md` explains the words.
+/// The "at runtime" cell of a broker key, which says whether it can be altered. `page.md` explains the values.
 fn at_runtime(key: &ConfigKey) -> &'static str {
     match key.update_mode {
         UpdateMode::ReadOnly => "no",

@@ -1,6 +1,6 @@
-//! What a broker's dynamic configs make of its listeners. A listener of the configuration keeps its protocol and its
-//! security settings, and one that is added takes them from the dynamic configs too. Error texts are Kafka's where it
-//! has the same rule (`SocketServerConfigs.listenerListToEndPoints`). Binds nothing.
+//! Computes a broker's listeners from its dynamic configs. A statically configured listener keeps its protocol and
+//! security settings; an added one takes them from the dynamic configs too. Error texts are Kafka's where it has the
+//! same rule (`SocketServerConfigs.listenerListToEndPoints`).
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -18,25 +18,25 @@ use crate::settings::Source;
 
 pub(crate) const LISTENERS: &str = "listeners";
 pub(crate) const PROTOCOL_MAP: &str = "listener.security.protocol.map";
-/// The most listeners that a dynamic config may name.
+/// The maximum number of listeners in a dynamic `listeners` config.
 const LISTENERS_MAX: usize = 100;
 const KEY_SET_URL: &str = "sasl.oauthbearer.jwks.endpoint.url";
-/// While an added listener waits for its key set, later changes of listeners wait too.
+/// Caps the retries of an added listener's JWKS fetch, because later listener changes wait behind it.
 const KEY_SET_RETRY_MAX: Duration = Duration::from_secs(10);
 
 impl Config {
-    /// The listener of this name in the configuration, for clients or for controllers.
+    /// Finds a client or controller listener of the static configuration by name.
     pub fn listener(&self, name: &str) -> Option<&Listener> {
         self.listeners.iter().chain(&self.controller_listeners).find(|listener| listener.name == name)
     }
 
-    /// Whether other nodes know this listener's address. Then it cannot change while the node runs.
+    /// Whether the listener is advertised or a controller listener. Such a listener cannot change at runtime.
     pub fn is_advertised(&self, name: &str) -> bool {
         self.advertised.iter().any(|endpoint| endpoint.name == name)
             || self.cluster.controller_listeners.iter().any(|controller| controller == name)
     }
 
-    /// All listeners that the dynamic configs of this broker name, or else those of the configuration.
+    /// The listeners in this broker's dynamic `listeners` config or, if that is not set, in the static configuration.
     pub fn dynamic_listeners(&self, dynamic: &Overrides) -> Result<Vec<Listener>, String> {
         let Some(text) = dynamic.value(LISTENERS) else {
             return Ok(self.listeners.iter().chain(&self.controller_listeners).cloned().collect());
@@ -75,7 +75,8 @@ impl Config {
         Ok(listeners)
     }
 
-    /// Checks that a dynamic protocol map has each of these listeners, and agrees with the configuration.
+    /// Checks that a dynamic `listener.security.protocol.map` covers these listeners and changes none of their
+    /// protocols.
     pub(crate) fn check_protocol_map(&self, dynamic: &Overrides, listeners: &[Listener]) -> Result<(), String> {
         if dynamic.value(PROTOCOL_MAP).is_none() {
             return Ok(());
@@ -109,8 +110,8 @@ impl Config {
         elements(text).map(|pair| entry(pair).ok_or_else(|| invalid(pair))).collect()
     }
 
-    /// The security settings of a listener that the configuration does not have. A setting that would be ignored is an
-    /// error, since the listener would be less protected than it was meant to be.
+    /// The security settings of a dynamically added listener. A setting that would be ignored is an error, since the
+    /// listener would be less protected than intended.
     pub fn added_security(&self, dynamic: &Overrides, listener: &Listener) -> Result<ListenerSecurity, String> {
         if listener.name.contains('.') {
             return Err("a name with a dot cannot have listener.name.* settings; choose another name".to_owned());
@@ -162,8 +163,8 @@ impl Config {
     }
 }
 
-/// The dynamic configs that protect a listener and are read only when it opens. Keystores and truststores are not among
-/// them, since an open listener reloads those.
+/// The dynamic security configs that are read only when a listener opens. Keystores and truststores are not among them,
+/// since an open listener reloads those.
 pub fn fixed_security_configs(dynamic: &Overrides, listener: &str) -> Overrides {
     let is_store = |name: &str| ["ssl.keystore.", "ssl.truststore.", "ssl.key."].iter().any(|part| name.contains(part));
     security_configs(dynamic, listener).filter(|(name, _)| !is_store(name)).collect()

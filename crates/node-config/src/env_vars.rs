@@ -1,11 +1,12 @@
-//! Turns environment variables into keys and values, as the container images of Kafka do. Reads no file.
+//! Translates environment variables into config keys and values, as Kafka's Docker images do.
 use configs::properties;
 use security::MappingRules;
 use security::jaas::Login;
 
 use crate::docker_secrets;
 
-/// Variables of Kafka's images (`docker/resources/common-scripts`, `KafkaDockerWrapper`) and of Ottla's commands that are no keys.
+/// The variables of Kafka's Docker images (`docker/resources/common-scripts`, `KafkaDockerWrapper`) and of Ottla's
+/// commands that are not config keys.
 const NOT_KEYS: &[&str] = &[
     "KAFKA_BOOTSTRAP_SERVERS",
     "KAFKA_CLUSTER_ID",
@@ -26,7 +27,7 @@ const NOT_KEYS: &[&str] = &[
 const PEM_KEYS: [&str; 3] = ["ssl.keystore.certificate.chain", "ssl.keystore.key", "ssl.truststore.certificates"];
 const MAPPING_RULES: &str = "ssl.principal.mapping.rules";
 
-/// The key that a variable sets, if it sets one.
+/// The config key that an environment variable sets, if any.
 pub(crate) fn key(variable: &str, value: &str) -> Option<String> {
     match variable {
         "CLUSTER_ID" => Some("ottla.cluster.id".to_owned()),
@@ -35,8 +36,8 @@ pub(crate) fn key(variable: &str, value: &str) -> Option<String> {
     }
 }
 
-/// The value that a variable means. Kafka's images copy it into `server.properties`, where a backslash begins an escape.
-/// Ottla takes it as it is written, so that a password may have a backslash, unless it only makes sense with escapes.
+/// The config value of a variable. Kafka's Docker images copy it into `server.properties`, where a backslash begins an
+/// escape. Ottla takes it literally, so that a password may contain a backslash, unless it is only valid with escapes.
 pub(crate) fn value(key: &str, written: &str) -> String {
     let unescaped = || properties::value(written);
     let meant = if properties::has_continued_line(written.trim_end()) {
@@ -53,12 +54,12 @@ pub(crate) fn value(key: &str, written: &str) -> String {
     meant.unwrap_or_else(|| written.to_owned())
 }
 
-/// Whether these are mapping rules that are taken as they are written, and would match other names in Kafka's images.
+/// Whether the value is a principal mapping rule with `\\`, which Kafka's Docker images would unescape and Ottla keeps.
 pub(crate) fn has_doubled_backslash(key: &str, written: &str, meant: &str) -> bool {
     key.ends_with(MAPPING_RULES) && written == meant && written.contains("\\\\")
 }
 
-/// Kafka's images turn `_` into `.`, `__` into `_`, `___` into `-`.
+/// Converts a variable name to a key as Kafka's Docker images do: `_` becomes `.`, `__` becomes `_`, `___` becomes `-`.
 fn key_of_variable(rest: &str) -> String {
     let mut name = String::new();
     let mut letters = rest.chars().peekable();
@@ -80,7 +81,7 @@ fn key_of_variable(rest: &str) -> String {
     name
 }
 
-/// Whether a variable sets no key. Kubernetes sets some for services named kafka or kafka-ui
+/// Whether a `KAFKA_` variable is not a config key. Kubernetes sets such variables for services named kafka or kafka-ui
 /// (`KAFKA_UI_PORT=tcp://...`), which must neither stop a broker nor cause a warning.
 fn is_no_key(variable: &str, value: &str) -> bool {
     let is_address = ["tcp://", "udp://", "sctp://"].iter().any(|protocol| value.starts_with(protocol));

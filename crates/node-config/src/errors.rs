@@ -1,17 +1,17 @@
-//! The problems of a configuration, in words that tell the reader what to write instead.
+//! Configuration errors. Each one says what is wrong and what to write instead.
 use std::fmt;
 
-/// One problem. It reads as a sentence: subject, rule; remedy.
+/// One configuration error. It is printed as the sentence "subject rule; remedy".
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Problem {
-    /// The key with its value and its place.
+    /// The offending key, with its value and where it was set.
     pub subject: String,
-    /// A predicate: "must be ...".
+    /// The rule that is violated, phrased to follow the subject: "must be ...".
     pub rule: String,
     pub remedy: String,
 }
 
-/// All problems of a configuration, so that nobody has to start five times.
+/// All errors of a configuration, which are reported together so that they can be fixed in one go.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct ConfigErrors {
     pub problems: Vec<Problem>,

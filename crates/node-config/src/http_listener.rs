@@ -8,9 +8,9 @@ use crate::settings::Settings;
 pub struct HttpListener {
     pub host: String,
     pub port: u16,
-    /// Nobody has asked for this address, so the node starts without it if it is taken.
+    /// Whether this is the default address. If so, and the port is in use, the node starts without HTTP.
     pub is_default: bool,
-    /// `name:password`, for all but the node's health.
+    /// The `name:password` for HTTP Basic authentication, which protects all routes except the health checks.
     pub login: Option<Secret>,
 }
 

@@ -1,4 +1,4 @@
-//! Finds the JAAS file that `KAFKA_OPTS` names, and reports on it. A file that cannot be used stops only a node that needs it.
+//! Reads the JAAS file that `KAFKA_OPTS` names. An unusable file stops the startup only if the node needs it.
 use providers::Host;
 use security::jaas::JaasFile;
 
@@ -11,7 +11,7 @@ pub(crate) fn read(host: Host<'_>, notes: &mut Vec<String>) -> Option<JaasFile> 
     Some(file)
 }
 
-/// Adds to the problems about a missing `sasl.jaas.config` why the file does not take its place.
+/// Extends errors about a missing `sasl.jaas.config` with the reason why the JAAS file does not provide it.
 pub(crate) fn mention(settings: &Settings, problems: &mut [Problem]) {
     let Some(file) = &settings.jaas_file else { return };
     for problem in problems {

@@ -1,5 +1,5 @@
-//! The keys that name Java classes: which of Kafka's own classes are built in, and which other classes would have a say in
-//! authentication. `authorizer.class.name` is in `access`.
+//! Checks the keys that name Java classes. Kafka's own classes are built in, and other classes that would take part in
+//! authentication are errors. `authorizer.rs` checks `authorizer.class.name`.
 use crate::errors::Problem;
 use crate::listeners::{Listener, Listeners};
 use crate::settings::{Settings, Source};
@@ -20,7 +20,7 @@ const AUTHENTICATION: &[(&str, &[&str])] = &[
             "authenticator.AbstractLogin$DefaultLoginCallbackHandler",
             "oauthbearer.OAuthBearerLoginCallbackHandler",
             "oauthbearer.secured.OAuthBearerLoginCallbackHandler",
-            // This is Kafka's default. It is refused where a node really needs a token of its own.
+            // This is Kafka's default. It is rejected elsewhere if the node actually needs an OAuth token.
             "oauthbearer.internals.unsecured.OAuthBearerUnsecuredLoginCallbackHandler",
         ],
     ),
@@ -49,7 +49,7 @@ const AUTHENTICATION: &[(&str, &[&str])] = &[
 ];
 
 const ASSIGNOR_PACKAGE: &str = "org.apache.kafka.coordinator.group.";
-/// The key, the class below `ASSIGNOR_PACKAGE`, and the name of each of Kafka's assignors.
+/// Kafka's built-in assignors: the config key, the class name below `ASSIGNOR_PACKAGE`, and the short name.
 const ASSIGNORS: [(&str, &str, &str); 4] = [
     ("group.consumer.assignors", "assignor.RangeAssignor", "range"),
     ("group.consumer.assignors", "assignor.UniformAssignor", "uniform"),
@@ -66,7 +66,7 @@ pub(crate) fn with_assignor_names(key: &str, value: String) -> String {
     })
 }
 
-/// Finds a foreign principal builder for all listeners. No release has ever started with one, so it stops every node.
+/// Finds a custom `principal.builder.class`. No release has ever started with one, so it stops every node.
 pub(crate) fn refused(settings: &Settings) -> Option<Problem> {
     foreign(
         PRINCIPAL_BUILDER,
@@ -77,15 +77,15 @@ pub(crate) fn refused(settings: &Settings) -> Option<Problem> {
     )
 }
 
-/// Finds the other foreign classes that would take part in authentication. Earlier releases ignored them, so they stop only
-/// a new node.
+/// Finds the other custom classes that would take part in authentication. Earlier releases ignored them, so they stop
+/// only a new node.
 pub(crate) fn unsupported(settings: &Settings) -> Vec<Problem> {
     let Ok(all) = Listeners::of(settings) else { return Vec::new() };
     let listeners: Vec<&Listener> = all.listeners.iter().chain(&all.controllers).collect();
     unsupported_by(settings, &listeners, &all.controller_names)
 }
 
-/// Finds those that would count for these listeners of this node, or for connections to listeners with the names in `remote`.
+/// Finds the custom authentication classes that apply to these listeners, or to connections to the `remote` ones.
 pub(crate) fn unsupported_by(settings: &Settings, listeners: &[&Listener], remote: &[String]) -> Vec<Problem> {
     let is_used = |listener: &str| {
         listeners.iter().map(|listener| &listener.name).chain(remote).any(|name| name.to_lowercase() == listener)
@@ -106,14 +106,14 @@ pub(crate) fn unsupported_by(settings: &Settings, listeners: &[&Listener], remot
     problems
 }
 
-/// `name` is `key`, or `key` with the prefix of a listener.
+/// Returns an error if `class` is a custom authentication class. `name` is `key`, possibly with a listener prefix.
 fn foreign(name: &str, key: &str, class: &str, source: &Source, settings: &Settings) -> Option<Problem> {
     let (_, built_in) = AUTHENTICATION.iter().find(|(other, _)| *other == key)?;
     let is_built_in = class.strip_prefix(SECURITY_PACKAGE).is_some_and(|class| built_in.contains(&class));
     (!class.is_empty() && !is_built_in).then(|| problem(format!("{name}={class} ({})", settings.place(source))))
 }
 
-/// The JAAS file counts for a listener if one of its mechanisms has no `sasl.jaas.config`.
+/// Finds custom login modules in the JAAS file, which a listener uses if a mechanism has no `sasl.jaas.config`.
 fn foreign_login_modules(settings: &Settings, listener: &Listener) -> Vec<Problem> {
     let Some(file) = settings.jaas_file.as_ref().filter(|_| listener.protocol.has_sasl()) else { return Vec::new() };
     let own = |key: &str| settings.of_listener(&format!("listener.name.{}.{key}", listener.name).to_lowercase());

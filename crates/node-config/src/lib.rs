@@ -1,6 +1,5 @@
-//! The configuration of a broker: Kafka's `server.properties`, `KAFKA_` variables, `--override`, and the defaults
-//! beneath them, checked as a whole and brought into types. The caller passes in the file, the variables, and
-//! the disk with the files to which they refer.
+//! The static configuration of a node. It is read from Kafka's `server.properties`, `KAFKA_` environment variables,
+//! `--override` flags and the defaults, validated as a whole, and converted into a typed [`Config`].
 mod authorizer;
 mod cluster;
 mod config;

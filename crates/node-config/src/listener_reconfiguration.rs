@@ -1,6 +1,5 @@
-//! Which changes of `listeners` and `listener.security.protocol.map` a running broker accepts: the rules of Kafka's
-//! `DynamicListenerConfig`. Advertised listeners and those of controllers stay as they are, since the cluster has
-//! their addresses. `client_listeners` carries the changes out.
+//! Validates dynamic changes of `listeners` and `listener.security.protocol.map`, by the rules of Kafka's
+//! `DynamicListenerConfig`. Advertised and controller listeners cannot change, since the cluster knows their addresses.
 use std::collections::BTreeMap;
 
 use metadata::Overrides;
@@ -9,13 +8,13 @@ use crate::config::Config;
 use crate::dynamic_listeners::{LISTENERS, PROTOCOL_MAP, fixed_security_configs, protocol_is_fixed};
 use crate::listeners::Listener;
 
-/// Checks changes of this broker's own dynamic configs, which are `before` now. `None` deletes a config.
+/// Validates changes to this broker's current dynamic configs, `before`. A value of `None` deletes a config.
 pub fn check(config: &Config, before: &Overrides, changes: &[(&str, Option<&str>)]) -> Result<(), String> {
     let mut after: BTreeMap<&str, Option<&str>> = before.iter().map(|(name, value)| (name, Some(value))).collect();
     after.extend(changes.iter().copied());
     let after: Overrides = after.into_iter().filter_map(|(name, value)| Some((name, value?))).collect();
 
-    // Stored listeners that are invalid must not keep anybody from changing other configs.
+    // An invalid stored `listeners` config must not block changes of other configs.
     let existing = config.dynamic_listeners(before).unwrap_or_default();
     let mut wanted = existing.clone();
     if changes.iter().any(|(name, _)| [LISTENERS, PROTOCOL_MAP].contains(name)) {
@@ -44,7 +43,7 @@ pub fn check(config: &Config, before: &Overrides, changes: &[(&str, Option<&str>
     Ok(())
 }
 
-/// Checks that the listeners of the dynamic configs leave alone what only the configuration can change.
+/// Checks that the dynamic configs do not change listeners that only the static configuration may change.
 pub fn check_against_configuration(config: &Config, dynamic: &Overrides, wanted: &[Listener]) -> Result<(), String> {
     let remedy = "change the broker's configuration file and restart the broker";
     let configured = config.listeners.iter().chain(&config.controller_listeners);
@@ -65,7 +64,7 @@ pub fn check_against_configuration(config: &Config, dynamic: &Overrides, wanted:
     config.check_protocol_map(dynamic, wanted)
 }
 
-/// The text in which Kafka wraps the error of a component that refuses a change.
+/// Wraps an error in the text that Kafka uses when a reconfigurable component rejects a dynamic config.
 pub fn invalid_dynamic(text: &str) -> String {
     format!(
         "Invalid value org.apache.kafka.common.config.ConfigException: {text} for configuration Invalid dynamic configuration"

@@ -1,5 +1,6 @@
-//! Who is let in through each listener, and how this node proves to others who it is: Kafka's `ssl.*` and `sasl.*`, with what a listener has
-//! of them for itself (`ChannelBuilders`, `JaasContext`, `DefaultSslEngineFactory`). Opens no file.
+//! Parses the `ssl.*` and `sasl.*` configs, including listener-prefixed ones: how clients authenticate on each
+//! listener, and how this node authenticates to others (Kafka's `ChannelBuilders`, `JaasContext`,
+//! `DefaultSslEngineFactory`).
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,11 +17,11 @@ use crate::errors::Problem;
 use crate::listeners::{Listener, SecurityProtocol};
 use crate::settings::Settings;
 
-/// What a listener asks of those who come.
+/// The TLS and SASL settings of one listener.
 #[derive(Clone, Debug)]
 pub struct ListenerSecurity {
     pub tls: Option<TlsSettings>,
-    /// `ssl.principal.mapping.rules`
+    /// The value of `ssl.principal.mapping.rules`.
     pub principal_rules: Arc<MappingRules>,
     pub sasl: Option<SaslConfig>,
 }
@@ -28,20 +29,20 @@ pub struct ListenerSecurity {
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct SaslConfig {
     pub mechanisms: Vec<Mechanism>,
-    /// Those whom PLAIN lets in, with their passwords.
+    /// The users of SASL/PLAIN, with their passwords.
     pub plain_users: BTreeMap<String, Secret>,
     pub tokens: Option<TokenConfig>,
-    /// `connections.max.reauth.ms` of each mechanism whose sessions end by themselves.
+    /// `connections.max.reauth.ms` for each SASL mechanism that has such a limit.
     pub session_max: BTreeMap<Mechanism, Duration>,
-    /// `sasl.server.max.receive.size`
+    /// The value of `sasl.server.max.receive.size`.
     pub message_bytes_max: usize,
-    /// `connection.failed.authentication.delay.ms`
+    /// The value of `connection.failed.authentication.delay.ms`.
     pub failure_delay: Duration,
-    /// `delegation.token.secret.key`
+    /// The value of `delegation.token.secret.key`.
     pub token_key: Option<Secret>,
 }
 
-/// Whose tokens OAUTHBEARER takes: `sasl.oauthbearer.*`.
+/// The `sasl.oauthbearer.*` configs that determine which OAuth tokens a listener accepts.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct TokenConfig {
     pub keys_url: String,
@@ -49,16 +50,16 @@ pub struct TokenConfig {
     pub keys_refresh: Duration,
     pub keys_retry: Duration,
     pub keys_retry_max: Duration,
-    /// Empty if any audience is accepted.
+    /// The expected audiences of a token. Empty if any audience is accepted.
     pub audiences: Vec<String>,
-    /// `None` if any issuer is accepted.
+    /// The expected issuer of a token. `None` if any issuer is accepted.
     pub issuer: Option<String>,
     pub subject_claim: String,
     pub scope_claim: String,
     pub clock_skew: Duration,
 }
 
-/// How this node comes to others through their listener of the same name.
+/// The TLS settings and SASL credentials with which this node connects to the named listener of other nodes.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct OutboundSecurity {
     pub listener: String,
@@ -73,12 +74,12 @@ pub enum OutboundCredentials {
         user: String,
         password: Secret,
     },
-    /// OAUTHBEARER
+    /// A token for SASL/OAUTHBEARER.
     Token(TokenSettings),
 }
 
 const GSSAPI: &str = "GSSAPI";
-/// How nodes log in to controllers.
+/// The key that selects the SASL mechanism for connections to controllers.
 pub(crate) const TO_CONTROLLERS: &str = "sasl.mechanism.controller.protocol";
 
 impl SecurityProtocol {
@@ -91,7 +92,7 @@ impl SecurityProtocol {
     }
 }
 
-/// The values that count for one listener.
+/// Looks up config values for one listener, preferring those with its `listener.name.` prefix.
 struct ListenerValues<'s> {
     settings: &'s Settings,
     listener: String,
@@ -114,7 +115,7 @@ impl<'s> ListenerValues<'s> {
         tls_settings(&|key| self.own(key).or_else(|| self.settings.text(key)).map(str::to_owned))
     }
 
-    /// Of one mechanism, of the listener, or of all.
+    /// Looks up a key with the listener and mechanism prefix, then with the listener prefix, then without a prefix.
     fn of_mechanism(&self, mechanism: Mechanism, key: &str) -> Option<&'s str> {
         self.own(&format!("{}.{key}", mechanism.name().to_lowercase())).or_else(|| self.of(key))
     }
@@ -136,7 +137,7 @@ impl<'s> ListenerValues<'s> {
         Problem { subject, rule, remedy }
     }
 
-    /// The login of a mechanism: the one that names the listener, or else that of the JAAS file, as in Kafka.
+    /// The JAAS entry of a mechanism: the listener's `sasl.jaas.config`, or else that of the JAAS file, as in Kafka.
     fn login(&self, mechanism: Mechanism) -> Result<Option<Login>, Problem> {
         let name = format!("listener.name.{}.{}.sasl.jaas.config", self.listener, mechanism.name().to_lowercase());
         let Some(text) = self.settings.of_listener(&name) else {
@@ -194,7 +195,7 @@ fn served_tls(values: &ListenerValues<'_>, protocol: SecurityProtocol) -> Result
         let rule = "must be set, as the listener speaks TLS".to_owned();
         return Err(("ssl.keystore.location", rule, "write the file with the key and its certificates".to_owned()));
     }
-    // For SASL_SSL Kafka looks only at the listener's own value.
+    // For SASL_SSL, Kafka honours only the listener-prefixed `ssl.client.auth`.
     let client_auth = if protocol.has_sasl() { values.own("ssl.client.auth") } else { values.of("ssl.client.auth") };
     let client_auth = match client_auth {
         Some("required") => ClientAuth::Required,
@@ -274,7 +275,7 @@ impl TokenConfig {
         };
         let millis = |key| values.millis(mechanism, key);
         let claim = |key, default: &str| values.of_mechanism(mechanism, key).unwrap_or(default).to_owned();
-        // As in Kafka, a claim that is expected is checked even if it may be unverified.
+        // As in Kafka, an expected audience or issuer is checked even if `allow.unverified` is set for it.
         let expected =
             |key, claim: &str, waiver: &str| match required(key, &format!("the {claim} that the tokens have")) {
                 Ok(value) => Ok(Some(value)),
@@ -305,7 +306,7 @@ impl TokenConfig {
 }
 
 impl OutboundSecurity {
-    /// `mechanism_key` says by which mechanism nodes log in there.
+    /// Reads the settings for connections to a listener. `mechanism_key` is the key that names the SASL mechanism.
     pub(crate) fn of(
         settings: &Settings,
         listener: &str,
@@ -347,7 +348,7 @@ impl OutboundSecurity {
         };
         let own = if mechanism == Mechanism::OAuthBearer {
             let login = login.ok_or_else(|| missing("must be set: with it this node gets its token", ""))?;
-            // Only clients of Kafka have some of the keys that are asked for.
+            // Some of the keys that the token settings look up are client configs, which a broker does not have.
             let value =
                 |key: &str| broker_key(key).and_then(|_| values.of_mechanism(mechanism, key)).map(str::to_owned);
             OutboundCredentials::Token(TokenSettings::read(&value, &login).map_err(|wrong| values.problem(wrong))?)

@@ -1,5 +1,5 @@
-//! Warns of listeners that let in clients who have proven too little. Resolves no name: only `localhost` and loopback
-//! addresses count as out of a stranger's reach.
+//! Warns about listeners that other hosts can reach without authentication, or that verify OAuth tokens only partly.
+//! Host names are not resolved: only `localhost` and loopback addresses are treated as local.
 use std::net::IpAddr;
 
 use env::tls::ClientAuth;

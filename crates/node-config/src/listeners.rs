@@ -1,38 +1,36 @@
-//! Where the broker listens and what it tells clients of it: `listeners`, `advertised.listeners`, the map of protocols,
-//! and Kafka's rules between them (`SocketServerConfigs.listenerListToEndPoints`, `KafkaConfig.validateValues`). Resolves
-//! no name and binds nothing.
+//! Parses and validates `listeners`, `advertised.listeners` and `listener.security.protocol.map`, by Kafka's rules
+//! (`SocketServerConfigs.listenerListToEndPoints`, `KafkaConfig.validateValues`).
 use client::Address;
 
 use crate::errors::Problem;
 use crate::settings::Settings;
 use crate::voters::own_voter_address;
 
-/// A socket to listen on.
+/// One entry of `listeners`, with its security protocol.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Listener {
-    /// The name in upper case, as Kafka has it.
+    /// The listener name, normalised to upper case as in Kafka.
     pub name: String,
-    /// `None` is every interface.
+    /// The host to bind, or `None` for all interfaces.
     pub host: Option<String>,
-    /// 0 takes a free port.
+    /// The port to bind, or 0 for any free port.
     pub port: u16,
     pub protocol: SecurityProtocol,
 }
 
-/// What clients are told about a listener.
+/// The advertised address of a listener.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Endpoint {
     pub name: String,
-    /// `None` is the name of this machine.
+    /// The advertised host, or `None` for this host's own name.
     pub host: Option<String>,
-    /// 0 is the port that the listener got.
+    /// The advertised port, or 0 for the port that the listener is bound to.
     pub port: u16,
 }
 
-/// The name of a listener of other nodes, and its protocol.
+/// A listener name and its security protocol.
 pub(crate) type NamedProtocol = (String, SecurityProtocol);
 
-/// The protocol of a listener.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum SecurityProtocol {
     Plaintext,
@@ -52,7 +50,7 @@ impl SecurityProtocol {
         }
     }
 
-    /// The protocol's code in the metadata.
+    /// The id of the security protocol in Kafka's metadata records.
     pub fn code(self) -> i16 {
         match self {
             SecurityProtocol::Plaintext => 0,
@@ -63,13 +61,13 @@ impl SecurityProtocol {
     }
 }
 
-/// The listeners as all their keys together define them.
+/// All listeners of a node, as defined by the listener configs together.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub(crate) struct Listeners {
     pub listeners: Vec<Listener>,
     pub advertised: Vec<Endpoint>,
     pub inter_broker: String,
-    /// The listeners for other controllers and for brokers, if this node is a controller.
+    /// The controller listeners, if this node is a controller.
     pub controllers: Vec<Listener>,
     pub controllers_advertised: Vec<Endpoint>,
     /// `controller.listener.names`, in upper case.
@@ -78,7 +76,7 @@ pub(crate) struct Listeners {
     pub to_controllers: Option<NamedProtocol>,
 }
 
-/// Hosts that stand for this machine in an address.
+/// The host names and addresses that refer to the local host.
 const LOCAL: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
 pub(crate) const PROTOCOLS: &[&str] = &["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"];
 
@@ -92,12 +90,12 @@ impl Listeners {
         let mut bound = endpoints(settings, "listeners")?;
         let mut advertised = endpoints(settings, "advertised.listeners")?;
         if !settings.is_written("listeners") && !advertised.is_empty() {
-            // As in Kafka's images: if only `advertised.listeners` is set, the node listens on these ports, on all interfaces.
+            // As in Kafka's Docker images: if only `advertised.listeners` is set, bind its ports on all interfaces.
             bound = advertised.iter().map(|endpoint| Endpoint { host: None, ..endpoint.clone() }).collect();
         }
         check_bound(settings, &bound)?;
         if !settings.is_written("listener.security.protocol.map") && !bound.iter().any(is_secured) {
-            // As in Kafka: if no listener is secured, those of the controllers are plain text without a word in the map.
+            // As in Kafka: if no listener uses SSL or SASL, controller listeners default to PLAINTEXT.
             let unknown = controllers_named.iter().filter(|name| !PROTOCOLS.contains(&name.as_str()));
             protocols.extend(unknown.map(|name| (name.clone(), "PLAINTEXT".to_owned())));
         }
@@ -128,7 +126,7 @@ impl Listeners {
         let controllers = of_controllers.iter().map(listener).collect::<Result<Vec<_>, Problem>>()?;
         for bound in &controllers {
             if controllers_advertised.iter().all(|advertised| advertised.name != bound.name) {
-                // The machine's own name may be one that the others cannot resolve (KAFKA-20380).
+                // Advertise the address in the voter list, since others may not resolve this host's name (KAFKA-20380).
                 let is_unnamed = bound.host.is_none() && Some(&bound.name) == controllers_named.first();
                 controllers_advertised.push(match own_voter_address(settings).filter(|_| is_unnamed) {
                     Some(Address { host, port }) => Endpoint { name: bound.name.clone(), host: Some(host), port },
@@ -161,7 +159,7 @@ impl Listeners {
 }
 
 impl Listeners {
-    /// Whether this node itself listens at this address for controllers and brokers, as far as names tell.
+    /// Whether this address is one of this node's own controller listeners, judged without resolving names.
     pub fn is_own_controller(&self, address: &Address) -> bool {
         let bound = self.controllers.iter().map(|listener| &listener.host);
         let mut hosts = bound.chain(self.controllers_advertised.iter().map(|endpoint| &endpoint.host)).flatten();
@@ -171,18 +169,18 @@ impl Listeners {
 }
 
 impl Listener {
-    /// What others are told of this listener if nothing else is configured.
+    /// The address to advertise for this listener if `advertised.listeners` does not name one.
     fn endpoint(&self) -> Endpoint {
         Endpoint { name: self.name.clone(), host: self.host.clone(), port: self.port }
     }
 }
 
-/// Whether a listener is named after a protocol that is more than plain text.
+/// Whether the listener is named after a security protocol other than PLAINTEXT.
 fn is_secured(endpoint: &Endpoint) -> bool {
     endpoint.name != "PLAINTEXT" && PROTOCOLS.contains(&endpoint.name.as_str())
 }
 
-/// `NAME:PROTOCOL` pairs, names in upper case.
+/// Parses `listener.security.protocol.map` into pairs of listener name and protocol, in upper case.
 fn protocols(settings: &Settings) -> Result<Vec<(String, String)>, Problem> {
     let key = "listener.security.protocol.map";
     let wrong = |rule: String, remedy: String| Problem { subject: settings.subject(key), rule, remedy };
@@ -197,7 +195,7 @@ fn protocols(settings: &Settings) -> Result<Vec<(String, String)>, Problem> {
             let rule = format!("must map to {}, and {protocol} is none of them", PROTOCOLS.join(", "));
             return Err(wrong(rule, format!("write {name}:PLAINTEXT")));
         }
-        pairs.retain(|(earlier, _)| *earlier != name); // The last pair of a name counts, as in a map of Java.
+        pairs.retain(|(earlier, _)| *earlier != name); // The last entry for a name wins, as in Kafka.
         pairs.push((name, protocol));
     }
     Ok(pairs)
@@ -256,7 +254,7 @@ fn check_bound(settings: &Settings, bound: &[Endpoint]) -> Result<(), Problem> {
     Ok(())
 }
 
-/// One port may serve an IPv4 and an IPv6 address (KIP-797).
+/// Whether one host is an IPv4 and the other an IPv6 address. Such listeners may share a port (KIP-797).
 pub(crate) fn is_pair_of_families(left: &Option<String>, right: &Option<String>) -> bool {
     let family = |host: &Option<String>| {
         let address = host.as_ref()?.parse::<std::net::IpAddr>().ok()?;
@@ -304,9 +302,9 @@ fn inter_broker(settings: &Settings, advertised: &[Endpoint]) -> Result<String, 
         });
     }
     match (written, advertised) {
-        (None, [only]) => Ok(only.name.clone()), // Kafka wants the name even if there is only one listener.
+        (None, [only]) => Ok(only.name.clone()), // Unlike Kafka, a single listener need not be named.
         (written, _) => {
-            // Without this key the listener counts that has the same name as its protocol.
+            // Without `inter.broker.listener.name`, use the listener named after the inter-broker protocol.
             let protocol = settings.text("security.inter.broker.protocol").unwrap_or("PLAINTEXT");
             let name = written.unwrap_or_else(|| protocol.to_owned());
             let names: Vec<&str> = advertised.iter().map(|endpoint| endpoint.name.as_str()).collect();

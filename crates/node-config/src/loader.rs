@@ -10,13 +10,13 @@ use crate::sources::{SourceFindings, Sources};
 use crate::{docker_secrets, jaas_file, java_classes};
 
 impl Config {
-    /// Like [`Config::load_from`], on a machine without any of the files to which a configuration may refer.
+    /// Like [`Config::load_from`], but without a disk, so that no file that the configuration refers to can be read.
     pub fn load(sources: &Sources<'_>) -> Result<Config, ConfigErrors> {
         Config::load_from(sources, None)
     }
 
-    /// Reads all sources, or says everything that is wrong with them. `disk` has the files of config providers, the JAAS
-    /// file, and the secrets of Kafka's images.
+    /// Loads the configuration, or returns all its errors. `disk` is used to read the files of config providers, the
+    /// JAAS file, and the secrets of Kafka's Docker images.
     pub fn load_from(sources: &Sources<'_>, disk: Option<&dyn Disk>) -> Result<Config, ConfigErrors> {
         let host = Host { disk, variables: sources.variables };
         let mut settings = Settings::defaults(sources.file.map_or("", |(name, _)| name));
@@ -29,7 +29,8 @@ impl Config {
         let unsupported_classes = java_classes::unsupported(&settings);
         let completed = docker_secrets::add(host, &settings, &mut notes);
         let loaded = completed.and_then(|completed| config::config(sources, completed)).or_else(|problems| {
-            // Earlier releases ignored the images' variables, so a configuration that is complete without them must start.
+            // Earlier releases ignored the Docker secret variables, so a configuration that works without them must
+            // load.
             let Ok(config) = config::config(sources, settings.clone()) else { return Err(problems) };
             let ignored = "the variables that name files in /etc/kafka/secrets are ignored";
             notes.extend(problems.iter().map(|problem| format!("{ignored}: {problem}")));
@@ -54,7 +55,7 @@ impl Config {
         Config::for_tests_at(log_dir, "127.0.0.1", port)
     }
 
-    /// Like [`Config::for_tests`], on another address of this machine.
+    /// Like [`Config::for_tests`], but with the listener on the given host.
     pub fn for_tests_at(log_dir: &str, host: &str, port: u16) -> Config {
         let overrides = [
             format!("listeners=PLAINTEXT://{host}:{port}"),

@@ -1,6 +1,6 @@
-//! `max.connections.per.ip.overrides`: how many connections a host may have.
+//! Parses `max.connections.per.ip.overrides`, the connection limits of individual hosts.
 
-/// Parses `host:number` elements, separated by commas. The number is behind the last colon, as hosts may be IPv6 addresses.
+/// Parses comma-separated `host:number` entries. The number follows the last colon, as a host may be an IPv6 address.
 pub fn per_ip_overrides(text: &str) -> Option<Vec<(&str, usize)>> {
     let elements = text.split(',').map(str::trim).filter(|element| !element.is_empty());
     elements

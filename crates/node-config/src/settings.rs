@@ -1,4 +1,4 @@
-//! What every key is set to, and by whom: the raw side of the configuration, which DescribeConfigs shows.
+//! The raw value of every broker key and where it was set, as DescribeConfigs shows it.
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -6,11 +6,11 @@ use configs::{ConfigKey, ConfigType, broker_keys};
 use env::tls::Secret;
 use security::jaas::JaasFile;
 
-/// Who set a value. Later ones win.
+/// Where a value was set. Later variants take precedence.
 #[derive(Clone, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub enum Source {
     Default,
-    /// `ottla dev` differs from `ottla server`.
+    /// A default of `ottla dev` that differs from that of `ottla server`.
     Profile,
     File {
         line: usize,
@@ -21,7 +21,7 @@ pub enum Source {
     Dynamic,
 }
 
-/// One key with its value.
+/// One config key with its value and the source of that value.
 #[derive(Clone, Copy, Debug)]
 pub struct Setting<'a> {
     pub key: &'static ConfigKey,
@@ -30,20 +30,20 @@ pub struct Setting<'a> {
     pub source: &'a Source,
 }
 
-/// The values of all keys.
+/// The raw values of all broker keys.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Settings {
-    // In the order of `broker_keys()`. `None` means the default.
+    // The explicitly set values, in the order of `broker_keys()`. `None` means that the key has its default.
     given: Vec<Option<(String, Source)>>,
-    /// `listener.name.LISTENER.KEY`, by the whole name.
+    /// The values of listener-prefixed keys, by their full name `listener.name.LISTENER.KEY`.
     of_listeners: BTreeMap<String, (String, Source)>,
     file: String,
-    /// The file that `KAFKA_OPTS` names. It counts where a listener has no `sasl.jaas.config`.
+    /// The JAAS file that `KAFKA_OPTS` names. It is used for listeners that have no `sasl.jaas.config`.
     pub(crate) jaas_file: Option<JaasFile>,
 }
 
 impl Settings {
-    /// `file` is how the file is called, if there is one.
+    /// Returns settings in which every key has its default. `file` is the configuration file's name, for messages.
     pub(crate) fn defaults(file: &str) -> Settings {
         Settings {
             given: vec![None; broker_keys().len()],
@@ -53,18 +53,18 @@ impl Settings {
         }
     }
 
-    /// Sets a canonical value. The caller goes from the weakest source to the strongest.
+    /// Sets a key to an already validated value. The caller applies the sources in order of increasing precedence.
     pub(crate) fn set(&mut self, name: &str, value: String, source: Source) {
         let index = position(name).unwrap_or_else(|| panic!("{name} is no key"));
         self.given[index] = Some((value, source));
     }
 
-    /// Sets a canonical value for a key of one listener.
+    /// Sets a listener-prefixed key to an already validated value.
     pub(crate) fn set_of_listener(&mut self, name: &str, value: String, source: Source) {
         self.of_listeners.insert(name.to_owned(), (value, source));
     }
 
-    /// What is set for single listeners, by the whole name.
+    /// The full name, the value and the source of each listener-prefixed key that is set.
     pub fn of_listeners(&self) -> impl Iterator<Item = (&str, &str, &Source)> {
         self.of_listeners.iter().map(|(name, (value, source))| (name.as_str(), value.as_str(), source))
     }
@@ -73,7 +73,7 @@ impl Settings {
         self.of_listeners.get(name).map(|(value, _)| value.as_str())
     }
 
-    /// All keys by name, Kafka's internal ones too.
+    /// All keys in the order of their names, including Kafka's internal ones.
     pub fn iter(&self) -> impl Iterator<Item = Setting<'_>> {
         broker_keys().iter().zip(&self.given).map(|(key, given)| setting(key, given))
     }
@@ -83,7 +83,7 @@ impl Settings {
         Some(setting(broker_keys()[index], &self.given[index]))
     }
 
-    /// Where a value was written, for people.
+    /// Describes where a value was set, such as a file name and line, for messages.
     pub fn place(&self, source: &Source) -> String {
         match source {
             Source::Default => "default".to_owned(),
@@ -95,18 +95,18 @@ impl Settings {
         }
     }
 
-    /// A key with its value and its place, as problems name it. Secrets stay out of it.
+    /// Formats a key with its value and source for an error message. Secret values are masked.
     pub(crate) fn subject(&self, name: &str) -> String {
         let Setting { key, value, source } = self.setting(name);
         format!("{} ({})", written(key, value), self.place(source))
     }
 
-    /// Whether a person has set the key, and not a default or a profile.
+    /// Whether the user has set the key explicitly, as opposed to a default or a profile.
     pub(crate) fn is_written(&self, name: &str) -> bool {
         self.setting(name).source.is_written()
     }
 
-    // The methods below read a key in its type. They panic if the tables do not have it so: tests read all these keys.
+    // The typed getters below panic if the key is unknown or has another type. The tests exercise all their callers.
 
     pub(crate) fn setting(&self, name: &str) -> Setting<'_> {
         self.find(name).unwrap_or_else(|| panic!("{name} is no key"))
@@ -116,7 +116,7 @@ impl Settings {
         self.setting(name).value
     }
 
-    /// The text of a key. An empty text counts as none.
+    /// The value of a key, or `None` if it is null or empty.
     pub fn some_text(&self, name: &str) -> Option<&str> {
         self.text(name).filter(|text| !text.is_empty())
     }
@@ -143,7 +143,7 @@ impl Settings {
         value.map(|value| value.parse().expect("what was set is canonical"))
     }
 
-    /// The duration of a key in milliseconds. A negative number counts as zero.
+    /// The value of a key in milliseconds, as a duration. A negative number is treated as zero.
     pub fn ms(&self, name: &str) -> Duration {
         Duration::from_millis(self.number(name).max(0) as u64)
     }
@@ -174,7 +174,7 @@ impl Source {
     }
 }
 
-/// `key=value`, without secrets.
+/// Formats `key=value`, masking a secret value.
 fn written(key: &ConfigKey, value: Option<&str>) -> String {
     match value {
         Some(_) if key.is_sensitive() => format!("{}=***", key.name),
@@ -201,7 +201,7 @@ pub(crate) fn log_dirs(settings: &Settings) -> Vec<&str> {
     }
 }
 
-/// Removes repeated elements of a list. Kafka does so with a warning.
+/// Removes duplicate directories from a list. Kafka does the same, with a warning.
 pub(crate) fn without_duplicates(dirs: Vec<&str>) -> Vec<&str> {
     let is_first = |(index, dir): &(usize, &&str)| !dirs[..*index].contains(*dir);
     dirs.iter().enumerate().filter(is_first).map(|(_, dir)| *dir).collect()

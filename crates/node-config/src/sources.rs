@@ -1,5 +1,5 @@
-//! Reads the values that the file, the variables and the command line set, replaces their placeholders, and finds the key of
-//! each. Knows nothing of listeners, and of rules between keys.
+//! Reads config values from the file, the environment variables and the command line, resolves config provider
+//! placeholders, and validates each value by itself. `validation.rs` checks the rules between keys.
 use configs::{ConfigKey, Effect, Foreign, Wrong, properties};
 use providers::{Host, Providers};
 
@@ -8,23 +8,23 @@ use crate::errors::Problem;
 use crate::settings::{Settings, Source};
 use crate::{env_vars, java_classes};
 
-/// Where settings come from, the weakest first; the profile is beneath all of them.
+/// The sources of a configuration, in order of increasing precedence.
 #[derive(Clone, Copy, Debug)]
 pub struct Sources<'a> {
     pub profile: Profile,
-    /// The name of the file, and its content.
+    /// The name and the content of the properties file, if there is one.
     pub file: Option<(&'a str, &'a [u8])>,
     /// All environment variables of the process. `CLUSTER_ID` and those that begin with `KAFKA_` set keys.
     pub variables: &'a [(String, String)],
-    /// Texts of the form `key=value`.
+    /// The `--override` arguments, each of the form `key=value`.
     pub overrides: &'a [String],
-    /// Whether unknown keys are problems, and not only warnings.
+    /// Whether an unknown key is an error instead of a warning.
     pub strict: bool,
     /// Whether the data is removed when the node stops.
     pub ephemeral: bool,
 }
 
-/// The problems and warnings about the values that were set.
+/// The errors and warnings that were found while the sources were read.
 #[derive(Default)]
 pub(crate) struct SourceFindings {
     pub problems: Vec<Problem>,
@@ -32,7 +32,7 @@ pub(crate) struct SourceFindings {
     without_effect: Vec<(&'static str, &'static str)>,
 }
 
-/// One value as it was written, with its placeholders.
+/// One key and value as written in a source, with placeholders not yet resolved.
 struct Entry {
     name: String,
     text: String,
@@ -40,7 +40,7 @@ struct Entry {
 }
 
 impl SourceFindings {
-    /// Puts all sources, one over the other, into `settings`.
+    /// Applies all sources to `settings`, in order of increasing precedence.
     pub fn gather(sources: &Sources<'_>, host: Host<'_>, settings: &mut Settings) -> SourceFindings {
         let mut given = SourceFindings::default();
         if sources.profile == Profile::Dev {
@@ -58,7 +58,7 @@ impl SourceFindings {
         for (index, entry) in entries.iter().enumerate() {
             let is_overridden = || entries[index + 1..].iter().any(|later| later.name == entry.name);
             match configs::broker_key(&entry.name).or_else(|| configs::served_of_listener(&entry.name)) {
-                // What an overridden placeholder refers to need not exist.
+                // A placeholder in an overridden value is not resolved, so its file or variable need not exist.
                 Some(_) if providers::has_placeholder(&entry.text) && is_overridden() => {}
                 Some(key) => given.take(key, entry, &providers, settings),
                 None if providers.reads(&entry.name) => {}
@@ -161,12 +161,13 @@ impl SourceFindings {
         }
     }
 
-    /// Names all keys without effect in one warning, by reason. Refused keys become problems.
+    /// Adds one warning that lists all set keys without effect, grouped by reason, and an error for each unsupported
+    /// key.
     fn note_keys_without_effect(&mut self, settings: &Settings) {
         for setting in settings.iter().filter(|setting| setting.source.is_written()) {
             match setting.key.effect {
                 Effect::Served => {}
-                // `/metrics` takes the place of Kafka's default reporter, which is that for JMX.
+                // No warning for Kafka's default JMX reporter, because `/metrics` replaces it.
                 Effect::WithoutEffect(_)
                     if setting.key.name == "metric.reporters" && setting.value == setting.key.default => {}
                 Effect::WithoutEffect(why) => self.without_effect.push((why, setting.key.name)),
@@ -190,7 +191,7 @@ impl SourceFindings {
     }
 }
 
-/// Adds the key's default to the remedy for a wrong value.
+/// Adds the key's default to the advice in the error about an invalid value.
 fn with_default(key: &ConfigKey, wrong: Wrong) -> Wrong {
     let Some(default) = key.default.filter(|default| !default.is_empty()) else { return wrong };
     let remedy = wrong.remedy.trim_end_matches(", or take it out");

@@ -1,4 +1,4 @@
-//! Checks the rules between keys (`KafkaConfig.validateValues`, and Ottla's own), and warns of settings that are valid and will surprise.
+//! Checks the rules between keys (`KafkaConfig.validateValues`, and Ottla's own), and warns about risky valid settings.
 use std::path::Path;
 
 use crate::errors::Problem;
@@ -6,7 +6,7 @@ use crate::http_listener::{HttpListener, http};
 use crate::per_ip_overrides::per_ip_overrides;
 use crate::settings::{Settings, log_dirs, without_duplicates};
 
-/// The default of each config of share groups, with the keys of its least and its greatest value.
+/// The bounded share group configs. Each entry has the keys of the default, the minimum and the maximum.
 pub const SHARE_GROUP_BOUNDS: [[&str; 3]; 3] = [
     [
         "group.share.delivery.count.limit",
@@ -25,7 +25,7 @@ pub const SHARE_GROUP_BOUNDS: [[&str; 3]; 3] = [
     ],
 ];
 
-/// Finds values that contradict each other, or that Ottla cannot keep.
+/// Finds values that contradict each other, or that Ottla cannot honour.
 pub(crate) fn contradictions(settings: &Settings) -> Vec<Problem> {
     let mut problems = Vec::new();
     let mut check = |holds: bool, name: &str, rule: &str, remedy: &str| {
@@ -71,7 +71,7 @@ pub(crate) fn contradictions(settings: &Settings) -> Vec<Problem> {
         "must be at least group.share.max.size",
         "raise it: each member of a share group has a session",
     );
-    // The classes of Kafka's own assignors have been replaced by their names.
+    // The class names of Kafka's built-in assignors have already been replaced by their short names.
     let known = settings.list("group.consumer.assignors").iter().all(|name| ["uniform", "range"].contains(name));
     check(
         known,
@@ -133,7 +133,7 @@ pub(crate) fn contradictions(settings: &Settings) -> Vec<Problem> {
     problems
 }
 
-/// Finds settings that are valid and will surprise.
+/// Returns warnings about settings that are valid but probably unintended.
 pub(crate) fn warnings(settings: &Settings, stays_alone: bool) -> Vec<String> {
     let mut notes = Vec::new();
     let factor = settings.number("offsets.topic.replication.factor");

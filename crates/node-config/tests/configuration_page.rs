@@ -1,4 +1,4 @@
-//! `docs/configuration.md` must say what the tables say. OTTLA_UPDATE=1 writes the page anew.
+//! Checks that `docs/configuration.md` matches the key tables. OTTLA_UPDATE=1 regenerates the page.
 use std::fs;
 use std::path::Path;
 

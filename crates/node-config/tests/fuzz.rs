@@ -1,4 +1,4 @@
-//! Any text as a configuration, through every door: it is taken or every problem is named, and nothing panics.
+//! Fuzzes the configuration as a file, as variables and as overrides: it must load or report errors, and never panic.
 #[path = "../../../fuzz/mutate.rs"]
 mod mutate;
 

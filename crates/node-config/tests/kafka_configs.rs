@@ -20,7 +20,7 @@ fn every_key_of_kafka_is_as_kafka_has_it() {
     let own: Vec<&str> =
         ours.keys().copied().filter(|name| !facts.contains_key(name) && !ours[name].runtime_only).collect();
     let without_prefix: Vec<&str> = own.into_iter().filter(|name| !name.starts_with("ottla.")).collect();
-    // Kafka's authorizer reads two keys that no table of Kafka's has.
+    // The two authorizer keys here are read by Kafka too, but are in none of its `ConfigDef` tables.
     let wanted = ["allow.everyone.if.no.acl.found", "log.durability", "replica.lag.max.messages", "super.users"];
     assert_eq!(without_prefix, wanted, "a key of ours has our prefix");
 
@@ -30,7 +30,8 @@ fn every_key_of_kafka_is_as_kafka_has_it() {
             differences.push(format!("{name} is missing"));
             continue;
         };
-        let kafka = [fields[1], fields[2], fields[3], fields[5], fields[6]]; // The importance in between is shown nowhere.
+        // Field 4, the importance, is not compared.
+        let kafka = [fields[1], fields[2], fields[3], fields[5], fields[6]];
         let deviates = DEVIATIONS.iter().any(|deviation| deviation.name == *name && deviation.server.is_some());
         let default = if deviates { kafka[1].to_owned() } else { key.default.unwrap_or("null").to_owned() };
         let ours = [
@@ -47,7 +48,7 @@ fn every_key_of_kafka_is_as_kafka_has_it() {
     assert!(differences.is_empty(), "{}", differences.join("\n"));
 }
 
-/// The same values for every key: what Kafka refuses is refused, what it takes comes out in the same form.
+/// Gives every key the same sample values. Ottla must reject those that Kafka rejects, and normalise the rest alike.
 #[test]
 fn every_value_is_what_kafka_makes_of_it() {
     let mut lines = include_str!("kafka/broker-values.tsv").lines().skip(1);
@@ -57,7 +58,7 @@ fn every_value_is_what_kafka_makes_of_it() {
     for line in lines {
         let mut fields = line.split('\t');
         let key = broker_key(fields.next().unwrap()).unwrap();
-        // Kafka looks for classes, which Ottla cannot. The values of the quorum's keys depend on other keys.
+        // Skipped: class keys, which Kafka validates by loading them, and quorum keys, which depend on other keys.
         let others = ["controller.listener.names", "controller.quorum.bootstrap.servers", "controller.quorum.voters"];
         if key.kind == ConfigType::Class || others.contains(&key.name) {
             continue;
@@ -79,8 +80,8 @@ fn every_value_is_what_kafka_makes_of_it() {
     assert!(differences.is_empty(), "{}", differences.join("\n"));
 }
 
-/// A key's rule, printed as Kafka's validators print themselves. Some of these print nothing and check lists, as Ottla
-/// always does.
+/// Formats a key's rule as Kafka's validators print themselves. Kafka's list validators print little or nothing, and
+/// Ottla always does their checks.
 fn validator(key: &ConfigKey, kafka: &str) -> String {
     match &key.rule {
         Rule::Any | Rule::AlsoEmpty => match kafka {

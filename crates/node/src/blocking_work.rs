@@ -17,7 +17,7 @@ pub(crate) async fn on_worker<T: Send + 'static>(
         }
     }
     let (sender, result) = oneshot::channel();
-    // The send fails only if the caller has given up.
+    // Sending the result fails only if the caller has stopped waiting for it.
     env.spawn.worker(name, Box::new(Once(Some(Box::new(move || drop(sender.send(work())))))));
     result.await.map_err(|_| StartError("the process ends".to_owned()))?
 }

@@ -27,7 +27,8 @@ use crate::cluster::controller_requests::AlterPartitionSender;
 use crate::settings::component_settings;
 use crate::shared_server::SharedServer;
 
-/// Choices of simulations alone: sizes of the log engine with which a short run sees everything, and a bug to be found.
+/// Overrides that only the simulator uses: small storage sizes, so that a short run covers everything, and a planted
+/// bug.
 #[derive(Default)]
 pub struct Tuning {
     pub storage: Option<storage::Settings>,

@@ -1,5 +1,5 @@
-//! A node that is a controller and no broker (`process.roles=controller`): it votes, keeps the metadata and decides on it while
-//! it leads. It has no topic and no clients.
+//! A controller-only node (`process.roles=controller`). It votes in the quorum, stores the metadata, and is the active
+//! controller while it leads. It hosts no partitions and serves no clients.
 use std::net::SocketAddr;
 use std::sync::Arc;
 
@@ -22,9 +22,9 @@ use crate::settings::memory_budget::MemoryBudget;
 use crate::shared_server::SharedServer;
 use crate::start_error::StartError;
 
-/// A running controller. Dropping it stops nothing: [`ControllerOnlyNode::stop`] does.
+/// A running controller-only node. Dropping it does not stop it: call [`ControllerOnlyNode::stop`].
 pub struct ControllerOnlyNode {
-    /// Keeps other processes out of the directory.
+    /// The lock that keeps other processes out of the metadata directory.
     _lock: Box<dyn Lock>,
     controller: Handle,
     services: Services,
@@ -75,7 +75,7 @@ impl ControllerOnlyNode {
         Ok(ControllerOnlyNode { _lock, controller, services, socket_server, addresses, http, cluster_id })
     }
 
-    /// Listener name and address of each socket.
+    /// The listener name and the bound address of each socket.
     pub fn addresses(&self) -> &[(String, SocketAddr)] {
         &self.addresses
     }
@@ -92,12 +92,12 @@ impl ControllerOnlyNode {
         &self.socket_server.loggers
     }
 
-    /// Waits until the controller cannot go on, because its log has failed.
+    /// Waits until the controller cannot continue because its metadata log has failed.
     pub async fn failed(&self) {
         self.controller.ended().await;
     }
 
-    /// Gives up the lead of the quorum, and closes the log.
+    /// Resigns as quorum leader, if this node is the leader, and closes the metadata log.
     pub async fn stop(self) {
         self.services.stop();
         self.controller.close().await;

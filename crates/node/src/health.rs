@@ -1,4 +1,4 @@
-//! What a node says over HTTP: its health here, and its numbers in `metrics`.
+//! The HTTP listener of a node and its health checks, during startup and afterwards. Metrics come from `metrics`.
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 
@@ -22,13 +22,14 @@ use crate::disks::disk_monitor::{DiskHealth, DiskStatus};
 use crate::listeners::client_listeners::ListenerStatus;
 use crate::start_error::StartError;
 
-/// The pages that HTTP serves from the beginning of a start. They show that the process lives, and what it waits for.
+/// The HTTP endpoints, which are served from early in the startup, to show that the process is alive and what it
+/// awaits.
 pub(crate) struct HttpEndpoints {
     address: Option<SocketAddr>,
     status: Arc<StartingStatus>,
 }
 
-/// The status of a node that starts, and afterwards that of the running node.
+/// Reports the progress of the startup, and delegates to the status of the running node once that is set.
 struct StartingStatus {
     clock: Arc<dyn Clock>,
     quorum: Quorum,
@@ -44,12 +45,12 @@ impl HttpEndpoints {
         self.address
     }
 
-    /// From now on the pages say why no controller accepts the starting broker.
+    /// Makes the health check report why no controller accepts the starting broker.
     pub fn follow(&self, lifecycle: Arc<BrokerLifecycle>) {
         drop(self.status.lifecycle.set(lifecycle));
     }
 
-    /// From now on `status` answers.
+    /// Ends the startup phase: from now on `status` provides the health and the metrics.
     pub fn show(&self, status: Arc<dyn Status>) {
         drop(self.status.started.set(status));
     }
@@ -82,7 +83,7 @@ impl Status for StartingStatus {
     }
 }
 
-/// Adds a notice. A response that is not ready shows none, so there it goes with the reason.
+/// Adds a notice to the health. A not-ready response shows no notices, so there it is appended to the reason.
 fn with_notice(mut health: Health, notice: Option<String>) -> Health {
     if let Some(notice) = notice {
         let text = if health.not_ready.is_some() { &mut health.not_ready } else { &mut health.notice };
@@ -91,7 +92,7 @@ fn with_notice(mut health: Health, notice: Option<String>) -> Health {
     health
 }
 
-/// Binds the HTTP listener, if one is configured, and serves it from now on.
+/// Binds the HTTP listener, if one is configured, and starts serving it.
 pub(crate) async fn begin(env: &Env, config: &Config, metadata: &ClusterMetadata) -> Result<HttpEndpoints, StartError> {
     let status = Arc::new(StartingStatus {
         clock: env.clock.clone(),
@@ -192,7 +193,7 @@ impl Status for BrokerStatus {
         let directories = source.broker.replicas.directories();
         let has_none = directories.online().next().is_none();
         let is_full = directories.online().any(LogDir::refuses_produce);
-        // The monitor names a full disk a moment after it has begun to refuse produces.
+        // The disk monitor reports a full disk slightly later than the directory begins to reject Produce requests.
         let of_disks = monitors.disks.not_ready().or_else(|| is_full.then(|| "the disk is full".to_owned()));
         let not_ready = match (has_none, source.closing.is_closed(), of_disks) {
             (true, _, _) => Some("every log directory is offline".to_owned()),

@@ -1,5 +1,5 @@
-//! Passes each new image of the cluster to the parts of this node that act on it, in order. Images from before this process has
-//! registered are not passed on: in them this broker may still lead, in an epoch that belongs to its earlier process.
+//! Applies each new metadata image to the broker's services, like Kafka's `BrokerMetadataPublisher`. Images from before
+//! this process registered are skipped: in them this broker may still be a leader, in an epoch of its earlier process.
 use std::sync::Arc;
 
 use metadata::{Delta, Update};
@@ -18,7 +18,7 @@ pub(crate) struct MetadataPublisher {
     lifecycle: Arc<BrokerLifecycle>,
     services: Arc<Services>,
     removed_topics: Arc<DeletedTopicsFile>,
-    /// Whether an image has had the registration of this process.
+    /// Whether this process's registration has appeared in a metadata image yet.
     is_registered: bool,
 }
 

@@ -1,5 +1,4 @@
-//! The life of a node: opens its directories, its metadata and its sockets, puts the rooms together, and takes them apart
-//! again. Decides nothing about records, groups or requests.
+//! Starts and stops a broker node: its metadata, its log directories, its services and its listeners.
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -30,9 +29,9 @@ use crate::settings::memory_budget::MemoryBudget;
 use crate::shared_server::SharedServer;
 use crate::start_error::StartError;
 
-/// A running node. Dropping it stops nothing: [`Node::stop`] does.
+/// A running broker, which may also be a controller. Dropping it does not stop it: call [`Node::stop`].
 pub struct Node {
-    /// Keeps other processes out of the directories.
+    /// The open log directories, which are locked against other processes.
     directories: OpenedLogDirs,
     failure: FatalFailure,
     lifecycle: Arc<BrokerLifecycle>,
@@ -41,22 +40,21 @@ pub struct Node {
     socket_server: Arc<SocketServer>,
     addresses: Vec<(String, SocketAddr)>,
     http: Option<SocketAddr>,
-    /// Whether a controlled shutdown is wanted, and has not been tried yet.
+    /// Whether `controlled.shutdown.enable` is set and the controlled shutdown has not been attempted yet.
     controlled_shutdown: AtomicBool,
 }
 
-/// How long a stopping node lets its connections finish what they have shared.
+/// How long a stopping node waits for its connections to finish their in-flight requests.
 const DRAIN_MAX: Duration = Duration::from_millis(700);
-/// How long a stopping node waits until others lead its partitions. Kafka waits for five minutes, but service managers
-/// kill earlier.
+/// The timeout of a controlled shutdown. Kafka waits five minutes, but service managers kill the process sooner.
 const CONTROLLED_SHUTDOWN_MAX: Duration = Duration::from_secs(20);
 const DRAIN_STEP: Duration = Duration::from_millis(5);
 
-/// What this process may use of the machine.
+/// The limits that the host sets for this process.
 #[derive(Clone, Copy, Debug)]
 pub struct Resources {
     pub memory_bytes: u64,
-    /// Files, sockets and whatever else has a descriptor.
+    /// The limit on open file descriptors, including sockets.
     pub open_files_max: u64,
 }
 
@@ -65,8 +63,8 @@ impl Node {
         Self::start_tuned(env, config, resources, Tuning::default()).await
     }
 
-    /// Starts the metadata first: it says to which cluster the log directories belong, and this node votes before they
-    /// are recovered.
+    /// Starts the node. The metadata starts first, because it determines the cluster id of the log directories, and so
+    /// that this node votes in the quorum while its logs are being recovered.
     pub async fn start_tuned(
         env: Env,
         config: &Config,
@@ -144,7 +142,7 @@ impl Node {
         })
     }
 
-    /// Listener name and address of each socket that takes Kafka's protocol.
+    /// The listener name and the bound address of each socket that serves the Kafka protocol.
     pub fn addresses(&self) -> &[(String, SocketAddr)] {
         &self.addresses
     }
@@ -161,19 +159,19 @@ impl Node {
         &self.directories.logs
     }
 
-    /// Whether no log directory had to be recovered at the start.
+    /// Whether the previous shutdown was clean, so that no log directory needed recovery.
     pub fn was_clean(&self) -> bool {
         self.directories().opened().all(|directory| directory.facts().was_clean)
     }
 
-    /// Waits until the node cannot go on, and returns the reason: no log directory is left, or that of the metadata log
-    /// has failed. Kafka's broker halts then.
+    /// Waits until the node cannot continue, and returns the reason: the metadata log or the last log directory has
+    /// failed. A Kafka broker halts in the same cases.
     pub async fn failed(&self) -> String {
         self.failure.wait().await
     }
 
-    /// Gives this broker's leaderships to others, if there are any, and takes no further requests. Lets those finish
-    /// that have shared, and seals the logs.
+    /// Shuts down in this order: controlled shutdown, stop the services, wait for in-flight requests, close the
+    /// metadata log, close the controller listeners, close the log directories.
     pub async fn stop(self) {
         self.leave().await;
         self.services.stop();
@@ -192,7 +190,7 @@ impl Node {
     pub async fn leave(&self) {
         let node_id = self.broker.node_id;
         let brokers = &self.broker.image().brokers;
-        // The last broker has nobody to hand over to. But a controller-only node outlives it, and must end its session.
+        // The last broker has nobody to hand leaderships to, but a controller-only node must still end its session.
         let others = brokers.iter().any(|broker| broker.id != node_id && broker.is_active())
             || self.broker.quorum.voters().iter().any(|voter| brokers.find(voter.key.id).is_none());
         if !self.controlled_shutdown.swap(false, Ordering::Relaxed) || !others {

@@ -1,6 +1,6 @@
-//! The two repairs of a stopped node's metadata log. [`recover`] makes one controller the only voter, after a majority
-//! of the voters is lost for good. [`rejoin`] makes a node fetch the metadata again. Both keep the old log under another
-//! name, and neither touches a partition.
+//! Two offline repairs of a stopped node's metadata log. [`recover`] makes one controller the only voter, after a
+//! majority of the voters is permanently lost. [`rejoin`] makes a node fetch the metadata again. Both keep the old log
+//! under another name, and neither touches topic data.
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
@@ -18,32 +18,32 @@ use crate::cluster::deleted_topics::DeletedTopicsFile;
 use crate::disks::log_dirs::MetadataDir;
 use crate::start_error::StartError;
 
-/// The name of the recovered log while it is written.
+/// The directory name of the recovered log while it is being written.
 const UNFINISHED: &str = "metadata.recovering";
-/// The name of the recovered log once it is complete. A start that finds it puts it in place.
+/// The directory name of the recovered log once it is complete. A startup that finds it renames it into place.
 const NEXT: &str = "metadata.next";
-/// The name of a log that was replaced, followed by a number.
+/// The directory name of a replaced metadata log. A number is appended.
 const OLD: &str = "metadata.old";
-/// The lost end of the log may have given out offsets (which are broker epochs), producer ids, leader epochs and
-/// partition epochs. The recovered log skips this many of each, so that none is used twice.
+/// The lost tail of the metadata log may have assigned offsets (which are broker epochs), producer ids, leader epochs
+/// and partition epochs. The recovered log skips this many of each, so that none is used twice.
 const OFFSET_GAP: i64 = 1 << 32;
 const PRODUCER_ID_GAP: i64 = 1 << 32;
 const PARTITION_EPOCH_GAP: i32 = 1 << 20;
 
-/// What a recovery starts from.
+/// A summary of the metadata that a quorum recovery has read.
 #[derive(Clone, Debug)]
 pub struct Recovery {
     pub cluster_id: String,
-    /// The end of the log that was read. Of all surviving logs, the one with the greatest end has the most.
+    /// The end of the log that was read. Among the surviving logs, the one with the greatest end is the most complete.
     pub last: OffsetAndEpoch,
     /// When the last record was written. `None` if the log is only a snapshot.
     pub last_written: Option<Timestamp>,
     pub brokers: Vec<BrokerId>,
     pub topics: usize,
     pub partitions: usize,
-    /// What could not be read. The log is used up to the first gap.
+    /// Descriptions of the unreadable parts of the log. The log is used up to the first gap.
     pub damage: Vec<String>,
-    /// Where this node's former log is kept. `None` after a dry run, or if the node had none.
+    /// Where this node's former metadata log is kept. `None` after a dry run, or if the node had none.
     pub old_log: Option<PathBuf>,
 }
 
@@ -62,8 +62,8 @@ pub async fn recover(env: &Env, config: &Config, from: Option<&Path>, dry_run: b
     on_worker(env, "quorum recovery", move || node.recover(&source, dry_run)).await
 }
 
-/// Sets this node's metadata log aside, so that its next start fetches the cluster's. Returns where the log is kept, or
-/// `None` if there was none.
+/// Renames this node's metadata log, so that the next startup fetches the metadata from the quorum. Returns the new
+/// path of the old log, or `None` if there was none.
 pub async fn rejoin(env: &Env, config: &Config) -> Result<Option<PathBuf>, StartError> {
     if config.cluster.is_alone(config.node_id) {
         return Err(StartError(
@@ -82,7 +82,7 @@ pub async fn rejoin(env: &Env, config: &Config) -> Result<Option<PathBuf>, Start
 
 struct StoppedNode {
     env: Env,
-    /// The directory that has `metadata/`.
+    /// The parent directory of the metadata log's directory `metadata/`.
     directory: PathBuf,
     identity: Identity,
 }
@@ -98,7 +98,7 @@ impl StoppedNode {
         self.directory.join(quorum::DIRECTORY)
     }
 
-    /// A node that still waits for its cluster has locked only its metadata log, so both locks are taken.
+    /// Locks both the directory and the metadata log, since a node that awaits its cluster has locked only the latter.
     fn lock(&self) -> Result<(Option<Held>, Option<storage::inspect::Held>), StartError> {
         let disk = &*self.env.disk;
         let directory = Held::take(&self.env, &self.directory, &self.identity).map_err(|error| in_use(&error))?;
@@ -154,7 +154,7 @@ impl StoppedNode {
         Ok(recovery)
     }
 
-    /// After a power loss the next start finds either the old log or the whole new one.
+    /// Replaces the metadata log atomically: after a power loss there is either the old log or the complete new one.
     fn replace_log(&self, beginning: &Beginning, image: Image) -> io::Result<Option<PathBuf>> {
         let disk = &*self.env.disk;
         let (unfinished, next) = (self.directory.join(UNFINISHED), self.directory.join(NEXT));
@@ -195,8 +195,8 @@ impl StoppedNode {
     }
 }
 
-/// The image of the snapshot and the batches that follow it without a gap, and when the last of them was written.
-/// Batches that this node did not know to be committed count too, since they may have been.
+/// Replays the snapshot and the batches up to the first gap. Returns the image and the time of the last batch. Batches
+/// that this node did not know to be committed are included, since they may have been.
 fn replay(found: &Inspected) -> Result<(Image, Option<Timestamp>), metadata::LoadError> {
     let mut loader = Loader::default();
     let mut load = |said: &Said| match said {
@@ -218,7 +218,7 @@ fn replay(found: &Inspected) -> Result<(Image, Option<Timestamp>), metadata::Loa
     Ok((Image { position, ..loader.stable_image().clone() }, last_written))
 }
 
-/// Removes from the image what the lost end of the log may have made untrue, and skips the numbers it may have used.
+/// Fences all brokers, clears all leaders and ISRs, and skips the epochs and ids that the lost records may have used.
 fn reset_leadership(image: &mut Image) -> Result<(), ReplayError> {
     let (before, version) = (image.clone(), image.metadata_version());
     let mut apply = |record: protocol::MetadataRecord| image.apply(record, &mut Delta::default());

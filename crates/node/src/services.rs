@@ -25,10 +25,10 @@ use crate::settings::ignored_configs::IgnoredConfigWarnings;
 use crate::settings::log_cleaner;
 use crate::shared_server::SharedServer;
 
-/// None of the methods may block. On a broker, `apply` is called before `start`, because the broker must have caught up
-/// with the metadata before it is unfenced.
+/// A component of a node. Its methods must not block. On a broker `apply` is called before `start`, because the broker
+/// must catch up with the metadata before it is unfenced.
 trait Service: Send + Sync {
-    /// Called once, when the broker is unfenced and before it serves its first client.
+    /// Called once. On a broker, that is after it is unfenced and before it serves its first client.
     fn start(&self, _shared: &SharedServer) {}
     /// Called on a broker for each metadata change, beginning with the image in which this process has registered.
     fn apply(&self, _update: &Update) {}
@@ -40,7 +40,7 @@ trait Service: Send + Sync {
 pub(crate) struct Services(Vec<Arc<dyn Service>>);
 
 impl Services {
-    /// The order matters for correctness:
+    /// Lists the services of a broker. Their order matters for correctness:
     /// - Cordoned directories are known before the replicas choose a directory for a new partition.
     /// - Replicas become leaders before the coordinators load their partitions.
     /// - The broker stops taking requests before the coordinators stop.

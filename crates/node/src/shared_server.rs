@@ -1,5 +1,5 @@
-//! The first part of every start, of a broker or of a mere controller: the HTTP pages that say how the start goes, the
-//! listener of the controllers, and the node's part in the metadata.
+//! The components that brokers and controller-only nodes have in common, like Kafka's `SharedServer`: the HTTP
+//! endpoints, the controller listeners, the quorum and the metadata. They start before anything else.
 use std::net::SocketAddr;
 use std::sync::Arc;
 
@@ -32,21 +32,21 @@ pub(crate) struct SharedServer {
     pub env: Env,
     pub memory: MemoryBudget,
     pub configs: Arc<NodeConfigs>,
-    /// The environment for connections to other brokers.
+    /// The I/O environment for connections to other brokers, with this node's TLS and SASL credentials.
     pub to_brokers: Env,
     pub socket_server: Arc<SocketServer>,
     pub metadata: ClusterMetadata,
     pub to_controller: Arc<ToController>,
     pub http_endpoints: HttpEndpoints,
     pub clock_sync: Arc<ClockSync>,
-    /// Empty until the disk monitor has started.
+    /// The status of the node's disks. It is empty until the disk monitor has started.
     pub disks: Arc<DiskHealth>,
-    /// Where this node listens for controllers and brokers.
+    /// The name and the bound address of each controller listener.
     pub addresses: Vec<(String, SocketAddr)>,
 }
 
 impl SharedServer {
-    /// `clock` is the clock of `env`.
+    /// Starts the shared components. `clock` must be the clock that is installed in `env`.
     pub async fn start(
         env: &Env,
         clock: Arc<ClusterClock>,
@@ -85,7 +85,7 @@ impl SharedServer {
         let here = socket_server.serve_controllers(node_id, &metadata, listeners);
         let here = config.cluster.is_controller.then_some(here);
         let to_controller = Arc::new(controller_channel(&outbound.to_controllers, config, &metadata, here));
-        // The only controller of a cluster registers too: tools find it by that. Without a listener no tool reaches it.
+        // Even a single controller registers, so that tools can find it, unless it has no listener for them to reach.
         if config.cluster.is_controller && !endpoints.is_empty() {
             let registers = registration::keep_controller_registered(
                 env.clone(),
@@ -128,7 +128,7 @@ fn audit_log(env: &Env, config: &Config) -> Result<Option<Arc<dyn Audit>>, Start
     Ok(Some(log))
 }
 
-/// Makes the way from this node to the leader of the quorum.
+/// Creates the channel through which this node sends requests to the active controller.
 fn controller_channel(
     env: &Env,
     config: &Config,

@@ -1,7 +1,7 @@
-//! Why a node does not start.
+//! The error with which the startup of a node fails.
 use std::fmt;
 
-/// One clear line that says what is wrong, where, and what to do.
+/// A startup failure, as one line that says what is wrong, where, and what to do.
 #[derive(Debug)]
 pub struct StartError(pub String);
 

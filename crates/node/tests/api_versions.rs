@@ -1,5 +1,5 @@
-//! Every served version of every API is answered, and the answer has no field that its version lacks. A request of an
-//! unserved version closes the connection.
+//! Tests that every served version of every API gets a response, without fields that its version lacks, and that a
+//! request of an unserved version closes the connection.
 
 use bytes::Bytes;
 use protocol::api_versions_request::ApiVersionsRequest;
@@ -48,7 +48,7 @@ fn members_that_come_together_share_the_first_generation() {
         let (mut one, mut other) = (broker.connect().await, broker.connect().await);
         create(&mut one).await;
         find_group(&mut one).await;
-        // Before version 4 a member need not ask a second time, with the id that it was given.
+        // Before JoinGroup version 4, a new member need not rejoin with the member id that it was assigned.
         let join = join_group(3);
         let (first, second) = tokio::join!(one.ask(&join, 3), other.ask(&join, 3));
         let (first, second) = (first.expect("an answer"), second.expect("an answer"));
@@ -58,7 +58,7 @@ fn members_that_come_together_share_the_first_generation() {
     });
 }
 
-/// The answer that creates a topic already has its partitions.
+/// The Metadata response that auto-creates a topic already lists its partitions.
 #[test]
 fn a_topic_that_is_missing_is_created_if_that_is_allowed() {
     with_broker(|_, broker| async move {
@@ -78,7 +78,7 @@ fn a_topic_that_is_missing_is_created_if_that_is_allowed() {
     });
 }
 
-/// Sends a request of an API, with everything in it that its version can say and that exists here.
+/// Sends one request of this API and version, filled in as far as the version and the test's topic and group allow.
 async fn ask_one(wire: &mut TestConnection, key: ApiKey, version: i16, id: Uuid) {
     let what = format!("{key:?} version {version}");
     match key {
@@ -172,7 +172,7 @@ async fn ask_one(wire: &mut TestConnection, key: ApiKey, version: i16, id: Uuid)
     }
 }
 
-/// Sends a request that asks about nothing. It must be answered, too.
+/// Sends a request of this API with all fields at their defaults, which must get a response too.
 async fn ask_empty(wire: &mut TestConnection, key: ApiKey, version: i16, what: &str) {
     use protocol::*;
     macro_rules! ask {
@@ -259,7 +259,7 @@ async fn ask_empty(wire: &mut TestConnection, key: ApiKey, version: i16, what: &
 #[test]
 fn what_is_not_served_closes_the_connection_as_in_kafka() {
     with_broker(|_, broker| async move {
-        // Produce is advertised from 0, and refused below 3.
+        // Produce is advertised from version 0, but versions below 3 are rejected.
         let served_by_kafka_only = [(ApiKey::Produce, 2), (ApiKey::Fetch, 3), (ApiKey::Metadata, 14)];
         for (key, version) in served_by_kafka_only {
             let mut wire = broker.connect().await;
@@ -289,7 +289,7 @@ fn api_versions_of_the_future_is_answered_in_the_form_of_the_past() {
         assert_eq!(response.error_code, ErrorCode::UnsupportedVersion.code());
         let named: Vec<i16> = response.api_keys.iter().map(|key| key.api_key).collect();
         assert_eq!(named, [ApiKey::ApiVersions.code()]);
-        // And the connection lives on.
+        // The connection is still usable afterwards.
         assert!(wire.ask(&list_offsets(-1), 1).await.is_some());
     });
 }
@@ -333,7 +333,7 @@ fn a_transaction_s_batch_is_refused_without_its_transaction() {
             let answer = wire.ask(&request, 4).await.expect("an answer");
             match ErrorCode::from_code(answer.error_code) {
                 Some(ErrorCode::None) => break answer,
-                // The partition of the coordinator is being loaded.
+                // The coordinator is still loading its partition.
                 Some(error) if error.is_retriable() => {}
                 error => panic!("{error:?}"),
             }
@@ -389,7 +389,7 @@ fn a_compacted_topic_wants_keys() {
     });
 }
 
-/// A frame that is only a header, with a correlation id and a client id. The broker must not read a body.
+/// Builds a request frame that has only a header. The broker must reject it without reading a body.
 fn frame(key: i16, version: i16) -> Vec<u8> {
     let mut frame = vec![0, 0, 0, 11];
     frame.extend(key.to_be_bytes());

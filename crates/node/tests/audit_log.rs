@@ -1,4 +1,4 @@
-//! The audit log has the changes that a broker makes itself, and says who has failed to authenticate.
+//! Tests that the audit log records the changes that a broker makes itself, and failed authentications.
 use std::path::Path;
 use std::time::Duration;
 
@@ -31,7 +31,7 @@ use crate::test_client::TestConnection;
 
 const SECOND: Duration = Duration::from_secs(1);
 
-/// These fields of each line of an event.
+/// Returns the given fields of each audit log line with this event type.
 async fn noted(home: &BrokerHost, event: &str, fields: &[&str]) -> Vec<Value> {
     home.sleep(SECOND).await;
     let written = env::disk::read_file(&*home.machine.env().disk, Path::new("/own.json"), 1 << 20).unwrap();
@@ -60,7 +60,7 @@ fn changes_that_a_broker_makes_itself_are_audited() {
             let topics = vec![DeleteRecordsTopic { name: t(), partitions, ..Default::default() }];
             send(wire, DeleteRecordsRequest { topics, timeout_ms: 9000, ..Default::default() }, 2).await;
         }
-        // The second commit is a member's, and is not audited.
+        // The second commit comes from a group member, and is not audited.
         for generation_id_or_member_epoch in [-1, 3] {
             let partitions = vec![OffsetCommitRequestPartition { committed_offset: 7, ..Default::default() }];
             let topics = vec![OffsetCommitRequestTopic { name: t(), partitions, ..Default::default() }];
@@ -129,7 +129,7 @@ fn a_failed_authentication_names_the_user_and_the_mechanism() {
         handshake(&mut wire, "PLAIN").await;
         authenticate(&mut wire, &format!("\0{forged}\0e-secret")).await;
 
-        // This client leaves once it has seen the salt.
+        // This client disconnects after it has received the SCRAM salt.
         let mut wire = connect_unauthenticated(&home, &home.machine).await;
         handshake(&mut wire, "SCRAM-SHA-256").await;
         authenticate(&mut wire, "n,,n=mallory,r=abc").await;

@@ -1,4 +1,5 @@
-//! A broker with an authorizer: it works for itself, goes by entries that were just made, and writes down whom it refused.
+//! Tests a broker with an authorizer: its internal requests are allowed, new ACLs apply at once, and denials are
+//! audited.
 
 use std::path::Path;
 
@@ -12,7 +13,7 @@ use protocol::{ErrorCode, Uuid};
 use crate::broker_host;
 use crate::test_client::TestConnection;
 
-/// `User:ANONYMOUS` is no super user, and everybody is called that here, the broker too.
+/// A configuration with an authorizer. All connections, the broker's too, are `User:ANONYMOUS`, who is no super user.
 fn config(allows_without_acls: bool) -> Config {
     let mut config = Config::for_tests_at("/data", "0.0.0.0", 9092);
     config.access = Some(AuthorizerConfig { allows_without_acls, ..Default::default() });
@@ -52,7 +53,7 @@ fn a_broker_without_acls_denies_everybody_but_itself() {
     });
 }
 
-/// The coordinator's topic is made in the name of the broker: the client has a right to its group, and to nothing else.
+/// The broker creates `__consumer_offsets` in its own name, so the client needs an ACL only for its group.
 #[test]
 fn an_acl_applies_from_the_next_request_on() {
     broker_host::scenario(|home| async move {

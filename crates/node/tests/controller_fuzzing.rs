@@ -1,5 +1,5 @@
-//! Sends a controller requests that make no sense: each API at each of its versions, with empty lists, negative numbers
-//! and huge ones. The sender may do everything. The controller answers or closes the connection, and goes on.
+//! Sends a controller random requests of every API and version, with empty lists and negative or huge numbers, from a
+//! client that is allowed everything. The controller must respond or close the connection, and keep running.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -14,13 +14,13 @@ use crate::test_client::TestConnection;
 
 const CONTROLLER_PORT: u16 = 9093;
 const CASES_PER_VERSION: usize = 12;
-/// How often random bytes are tried, since most of them are no message.
+/// The number of attempts to generate a request, since most random bytes do not decode as one.
 const TRIES_MAX: usize = 400;
 const BODY_BYTES_MAX: usize = 240;
-/// How long the test waits for an answer. Some requests ask the controller to wait, up to weeks.
+/// How long the test waits for a response. Some requests make the controller wait, for up to weeks.
 const ANSWER_WITHIN: Duration = Duration::from_millis(200);
-/// The pieces of which bodies are made. Zero is an empty list, an empty text, `false` and null. The names are those of
-/// the metadata log.
+/// The fragments from which request bodies are built. A zero encodes an empty list or string, `false` and null. The
+/// names are those of the metadata topic.
 const PIECES: [&[u8]; 16] = [
     &[0],
     &[0],
@@ -67,7 +67,7 @@ async fn connect(home: &BrokerHost) -> TestConnection {
     TestConnection::new(home.client.env().net.connect(address).await.expect("the controller listens"))
 }
 
-/// A random message of this version.
+/// Generates a random request body that decodes at this version.
 fn body(home: &BrokerHost, kind: MessageKind, version: i16) -> Option<Vec<u8>> {
     (0..TRIES_MAX).find_map(|_| {
         let mut chance = [0; BODY_BYTES_MAX];
@@ -84,7 +84,7 @@ fn frame(api: ApiKey, version: i16, body: &[u8]) -> Vec<u8> {
     let mut frame =
         [&api.code().to_be_bytes()[..], &version.to_be_bytes(), &7_i32.to_be_bytes(), &[0xff, 0xff]].concat();
     if api.request_header_version(version) >= 2 {
-        frame.push(0); // No tagged field.
+        frame.push(0); // The header has no tagged fields.
     }
     frame.extend_from_slice(body);
     [&(frame.len() as u32).to_be_bytes()[..], &frame].concat()

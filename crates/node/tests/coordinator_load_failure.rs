@@ -1,4 +1,4 @@
-//! A coordinator whose log cannot be read at the first attempt serves its groups as soon as the log can be read.
+//! Tests that a group coordinator whose log is unreadable at first serves its groups once the log can be read.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ use crate::test_client::TestConnection;
 
 const GROUP: &str = "readers";
 const OFFSET: i64 = 7;
-/// Waits that are longer than the pause before the next attempt.
+/// The time within which the group must be served. It is longer than the backoff between load attempts.
 const SERVED_MAX: Duration = Duration::from_secs(15);
 
 #[test]
@@ -24,16 +24,16 @@ fn groups_are_served_once_their_log_can_be_read_again() {
         let node = home.start_with(&config).await.expect("an empty disk");
         let mut wire = home.connect().await;
         wire.create("topic", 1, &[]).await;
-        // The first question makes the topic of the coordinators.
+        // The first FindCoordinator request creates `__consumer_offsets`.
         wire.ask(&FindCoordinatorRequest { key: GROUP.to_owned(), ..Default::default() }, 3).await.expect("an answer");
         while commit(&mut wire).await != ErrorCode::None {
             home.sleep(Duration::from_millis(100)).await;
         }
         node.stop().await;
-        home.machine.power_loss(); // The page cache is empty.
+        home.machine.power_loss(); // A power loss empties the page cache, so that the load must read from the disk.
         home.machine.down().await;
 
-        // The start itself reads once, and goes on without that.
+        // The startup also reads this log once, and tolerates that the read fails.
         home.machine.disk().inject(Fault::input_output(Call::Read).on_path("__consumer_offsets-").times(2));
         let node = home.start_with(&config).await.expect("the log is whole");
         let mut wire = home.connect().await;

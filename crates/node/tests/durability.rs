@@ -1,6 +1,6 @@
-//! Tests what one node promises, row by row of the table in docs/durability.md, through the whole broker on a simulated
-//! machine. The engine's own tests go through every crash (storage/tests/enumeration.rs) and every flipped bit
-//! (damage.rs), and `sim` through long lives. Here each row is one small story that can be read.
+//! Tests the durability guarantees of a single node on a simulated host, with one scenario for each row of the table in
+//! docs/durability.md. The tests of `storage` cover every crash point and every flipped bit, and `sim` covers long
+//! runs.
 
 use std::time::Duration;
 
@@ -19,7 +19,7 @@ use crate::test_client::records::produce_request;
 
 const FLUSH: &str = "flush";
 const RELAXED: &str = "relaxed";
-/// After this time all records are in segments, and those of a relaxed topic are synced.
+/// After this time all records are in their segments, and synced even in a topic with `durability=relaxed`.
 const SETTLED: Duration = Duration::from_secs(5);
 const ACKS_ALL: i16 = -1;
 
@@ -28,7 +28,7 @@ impl BrokerHost {
         self.start_with(&Config::for_tests_at("/data", "0.0.0.0", 9092)).await.expect("it starts")
     }
 
-    /// Starts a broker, and creates one topic of each durability.
+    /// Starts a broker, and creates one topic with `durability=flush` and one with `durability=relaxed`.
     async fn start_with_topics(&self) -> (Node, TestConnection) {
         let node = self.start_node().await;
         let mut wire = self.connect().await;
@@ -48,7 +48,7 @@ impl BrokerHost {
     }
 }
 
-/// A batch of one record, put into `batch`.
+/// Builds a Produce request with one record, which is appended to `batch`.
 fn request_of(topic: &str, mut batch: BatchBuilder, acks: i16, value: &str) -> ProduceRequest {
     batch.append(Timestamp(1), None, Some(value.as_bytes()));
     ProduceRequest { acks, ..produce_request(topic, 0, batch) }
@@ -188,12 +188,12 @@ fn an_idempotent_producer_s_repeated_batch_is_in_the_log_once_also_after_a_power
     });
 }
 
-/// The only log directory.
+/// Returns the node's only log directory.
 fn directory(node: &Node) -> &storage::LogDir {
     node.directories().opened().next().expect("it was opened")
 }
 
-/// The segment of a topic.
+/// Returns the path of a topic's segment file.
 fn segment(home: &BrokerHost, topic: &str) -> String {
     use env::Disk;
     let entries = home.machine.disk().read_dir(std::path::Path::new("/data")).unwrap();
@@ -221,7 +221,7 @@ fn bit_rot_is_never_served_and_everything_around_it_is() {
         produce(&mut wire, FLUSH, ACKS_ALL, "value 20").await.expect("the log goes on");
         assert_eq!(directory(&node).faulty_ranges(), 1);
 
-        // The broker remembers the damage, however it ends.
+        // The broker must remember the damaged range even after a power loss.
         home.without_power(node).await;
         let (node, mut wire) = home.again().await;
         assert_eq!(directory(&node).faulty_ranges(), 1);
@@ -242,7 +242,7 @@ fn a_write_that_landed_in_another_file_is_missed_here_and_known_there_and_never_
             }
         }
         home.settle().await;
-        // The write that goes astray belongs to a clean stop, after which the journal is not needed any more.
+        // The misdirected write happens during a clean shutdown, so no journal is left to repair it from.
         home.machine.disk().misdirect("/flush-0.", segment(&home, RELAXED), 2);
         node.stop().await;
         home.machine.power_loss();
@@ -340,7 +340,7 @@ fn a_full_disk_refuses_produces_with_a_retriable_error_and_everything_else_goes_
             home.settle().await;
         }
         for topic in [FLUSH, RELAXED] {
-            // KAFKA_STORAGE_ERROR is an InvalidMetadataException: every client sends again.
+            // KAFKA_STORAGE_ERROR is an InvalidMetadataException, so every client retries.
             assert_eq!(produce(&mut wire, topic, ACKS_ALL, "no").await, Err(ErrorCode::KafkaStorageError), "{topic}");
         }
         assert!(!directory(&node).is_offline());

@@ -1,5 +1,5 @@
-//! Three simulated nodes, of which one has a stuck, full or slow disk, or is frozen. Data and metadata share each disk. A
-//! producer that never gives up on a request writes all the time, and measures how long each record takes.
+//! Tests a simulated three-node cluster in which one node has a stuck, full or slow disk, or is frozen. Data and
+//! metadata share each disk. A producer that retries forever writes continuously, and measures each record's latency.
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -20,19 +20,19 @@ fn seconds(seconds: u64) -> Duration {
     Duration::from_secs(seconds)
 }
 
-/// Node `i` is at index `i` of both lists.
+/// The cluster under test. Node `i` is at index `i` of `machines` and of `nodes`.
 struct Cluster {
     world: World,
     client: Machine,
     machines: Vec<Machine>,
     nodes: Vec<Node>,
-    /// The node that gets the fault.
+    /// The index of the node into which the fault is injected.
     victim: usize,
     /// The values that were acknowledged, by partition.
     written: Vec<Vec<String>>,
 }
 
-/// Runs `test` twice: once the victim is the active controller, and once it is another node.
+/// Runs `test` twice: once with the fault on the active controller, and once with it on another node.
 fn with_cluster<F: Future<Output = ()> + Send + 'static>(keys: &'static [&'static str], test: fn(Cluster) -> F) {
     for after_controller in [0, 1] {
         env::sim::simulate(Settings::seed(22), |world: World| async move {
@@ -77,7 +77,7 @@ impl Cluster {
         Cluster { client: world.machine("client"), world, machines, nodes, victim, written: Vec::new() }
     }
 
-    /// The node that comes `places` after the victim.
+    /// The index of the node that comes `places` after the faulty one, wrapping around.
     fn node(&self, places: usize) -> usize {
         (self.victim + places) % 3
     }
@@ -94,7 +94,7 @@ impl Cluster {
         self.world.sleep(seconds(1)).await;
     }
 
-    /// Creates the topic with a partition for each of `leaders`, which count from the victim.
+    /// Creates the topic with one partition for each of `leaders`, which are positions relative to the faulty node.
     async fn create_led_by(&mut self, leaders: &[usize]) {
         let assignment = |(index, leader): (usize, &usize)| CreatableReplicaAssignment {
             partition_index: index as i32,
@@ -115,20 +115,21 @@ impl Cluster {
         self.write_for(seconds(3)).await;
     }
 
-    /// The partitions of a topic, as a node without a fault knows them.
+    /// The partitions of a topic, from the metadata of a healthy node.
     fn partitions(&self, topic: &str) -> Vec<metadata::Partition> {
         let image = self.nodes[self.node(1)].broker().image();
         let topic = image.topics.by_name(topic).expect("it was created");
         topic.partitions.iter().map(|(_, partition)| (**partition).clone()).collect()
     }
 
-    /// In how many ISRs the victim is. It leads only where it is in the ISR.
+    /// The number of ISRs that contain the faulty node. It can lead only those partitions.
     fn isrs_with_victim(&self) -> usize {
         let victim = BrokerId(self.victim as i32);
         self.partitions(TOPIC).iter().filter(|partition| partition.isr.contains(&victim)).count()
     }
 
-    /// Writes to one partition after the other, and returns how long the slowest round through all of them has taken.
+    /// Produces to each partition in turn for `span`, and returns the duration of the slowest round over all
+    /// partitions.
     async fn write_for(&mut self, span: Duration) -> Duration {
         let (until, mut slowest) = (self.world.now() + span, Duration::ZERO);
         while self.world.now() < until {
@@ -152,7 +153,7 @@ impl Cluster {
         slowest
     }
 
-    /// Lets each write and sync of a node take up to 400 ms, for `span`.
+    /// Delays each disk write and fsync of a node by up to 400 ms, for the duration `span`.
     fn slow_down(&self, node: usize, span: Duration) {
         let (world, machine, until) = (self.world.clone(), self.machines[node].clone(), self.world.now() + span);
         let stall = async move {
@@ -164,7 +165,7 @@ impl Cluster {
         self.world.env().spawn.task("slow disk", Box::pin(stall));
     }
 
-    /// Checks that the victim returns to all ISRs without delaying the producer, and that no record is lost.
+    /// Checks that the faulty node rejoins all ISRs without delaying the producer, and that no record is lost.
     async fn expect_return(mut self) {
         let slowest = self.write_for(seconds(30)).await;
         assert!(slowest < seconds(1), "a round has taken {slowest:?} during the return");
@@ -177,7 +178,7 @@ impl Cluster {
             {
                 values.extend(read.into_iter().map(|(_, value)| value));
             }
-            values.dedup(); // The producer is not idempotent.
+            values.dedup(); // The producer is not idempotent, so retries may have written duplicates.
             assert_eq!(values, self.written[index]);
         }
     }

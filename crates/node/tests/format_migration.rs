@@ -1,4 +1,4 @@
-//! The first start on directories of format 1: whatever cuts it short, the next one finds all that the old metadata log said.
+//! Tests the migration of a format 1 metadata log: wherever it is interrupted, the next startup has all the metadata.
 
 use std::path::Path;
 use std::sync::{Arc, Mutex};
@@ -24,7 +24,7 @@ async fn try_start(home: &BrokerHost) -> Result<Node, node::StartError> {
     home.start_with(&config).await
 }
 
-/// Records of format 1, as docs/format.md has them.
+/// Builds a log entry out of format 1 records, as docs/format.md specifies them.
 #[derive(Default)]
 struct Entry(Vec<u8>);
 
@@ -57,7 +57,7 @@ impl Entry {
     }
 }
 
-/// The entries that an old build would have written for this image. It has deleted one topic since, but not yet its logs.
+/// The entries that an old build would have written for this image. They delete one topic whose logs still exist.
 fn entries(image: &Image) -> [Vec<u8>; 2] {
     let (mut first, mut second) = (Entry::default(), Entry::default());
     image.topics.iter().for_each(|topic| first.topic(topic));
@@ -69,7 +69,7 @@ fn entries(image: &Image) -> [Vec<u8>; 2] {
     [first, second].map(|entry| entry.0)
 }
 
-/// The files `vote` and `0000000001.log` of format 1, as docs/format.md has them. Each entry is a group of its own.
+/// Builds the format 1 files `vote` and `0000000001.log` (docs/format.md), with each entry in its own commit.
 fn files(entries: &[Vec<u8>]) -> [Vec<u8>; 2] {
     const BLOCK: usize = 4096;
     let (version, term, run) = (1u16.to_be_bytes(), 1u64.to_be_bytes(), 7u64.to_be_bytes());
@@ -95,7 +95,7 @@ fn files(entries: &[Vec<u8>]) -> [Vec<u8>; 2] {
     [vote, log]
 }
 
-/// Two directories as an old build left them.
+/// Returns a disk with two log directories as a build that wrote format 1 would have left them.
 fn of_format_1() -> Disk {
     let made = Arc::new(Mutex::new(None));
     let disk = made.clone();
@@ -142,7 +142,7 @@ fn files_below(disk: &Disk, directory: &str) -> Vec<(String, Vec<u8>)> {
     names.map(|name| (name.clone(), disk.visible(&name).expect("a file"))).collect()
 }
 
-/// Asserts that the broker knows everything from the old log, and works with it.
+/// Asserts that the broker has all metadata from the old log, and serves its topics.
 async fn check_whole(home: &BrokerHost, node: &Node, what: &str) {
     let image = node.broker().image();
     let names: Vec<&str> = image.topics.iter().map(|topic| &*topic.name).collect();
@@ -170,7 +170,7 @@ async fn check_whole(home: &BrokerHost, node: &Node, what: &str) {
     assert_eq!(META.map(|path| format_of(&disk, path)), [2, 2], "{what}");
 }
 
-/// How many calls of the disk the turning over takes.
+/// The number of disk operations that the migration takes.
 fn calls_of(base: &Disk) -> u64 {
     let calls = Arc::new(Mutex::new(0));
     let (disk, counted) = (base.fork(), calls.clone());
@@ -194,7 +194,7 @@ fn calls_of(base: &Disk) -> u64 {
     *calls.lock().unwrap()
 }
 
-/// Starts a broker whose power fails in this call of the disk.
+/// Starts a broker that loses power at the disk operation with this number.
 async fn cut(home: &BrokerHost, call: u64) {
     home.machine.boot();
     home.machine.power_loss_in(call);

@@ -1,5 +1,5 @@
-//! Gives every key of the broker the same odd values through every door by which a configuration comes: file, variable, flag and
-//! AlterConfigs. Each door refuses what Kafka 4.4 refuses, and names the key, the value, the door, and what to write instead.
+//! Gives every broker key the same invalid values through each source: file, environment variable, flag and
+//! AlterConfigs. Each must reject what Kafka 4.4 rejects, and name the key, the value, the source and a remedy.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +14,7 @@ use crate::test_client::{TestConnection, with_broker};
 
 const FILE: &str = "server.properties";
 
-/// The keys for which Kafka refuses a value, by value.
+/// For each sample value, the keys for which Kafka rejects it.
 fn refused() -> BTreeMap<&'static str, Vec<&'static ConfigKey>> {
     let mut lines = include_str!("../../node-config/tests/kafka/broker-values.tsv").lines().skip(1);
     let samples: Vec<&str> = lines.next().unwrap().split('\t').skip(1).collect();
@@ -22,7 +22,7 @@ fn refused() -> BTreeMap<&'static str, Vec<&'static ConfigKey>> {
     for line in lines {
         let mut fields = line.split('\t');
         let key = broker_key(fields.next().unwrap()).unwrap();
-        // Kafka looks for classes, which Ottla cannot. The values of the quorum's keys depend on other keys.
+        // Skipped: class keys, which Kafka validates by loading them, and quorum keys, which depend on other keys.
         let others = ["controller.listener.names", "controller.quorum.bootstrap.servers", "controller.quorum.voters"];
         if key.kind != ConfigType::Class && !others.contains(&key.name) {
             let wrong = samples.iter().zip(fields).filter(|(_, made)| *made == "!");
@@ -41,7 +41,7 @@ enum ConfigSource {
 }
 
 impl ConfigSource {
-    /// The texts of all problems that one start reports.
+    /// Loads a configuration with these values from this source, and returns its error messages.
     fn problems(self, written: &[(&str, &str)]) -> Vec<String> {
         let line = |(name, value): &(&str, &str)| format!("{name}={}", value.replace(' ', "\\ "));
         let file: String = written.iter().map(|pair| line(pair) + "\n").collect();

@@ -1,5 +1,5 @@
-//! Tests a node with several log directories: where partitions go, and what becomes of them when a directory fails, at
-//! the start or while the node runs. Each answer was seen from Kafka 4.4 in the same situation.
+//! Tests a node with several log directories: where partitions are placed, how they move, and what happens when a
+//! directory fails at startup or at runtime. The expected responses are those of Kafka 4.4 in the same situation.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -41,7 +41,7 @@ impl BrokerHost {
         (node, self.connect().await)
     }
 
-    /// Starts a broker, and lets the power fail after so many calls of the disk, or after two seconds.
+    /// Starts a broker, and cuts its power after `calls` disk operations, or after two seconds at the latest.
     async fn lives(&self, calls: u64) {
         self.machine.power_loss_in(calls);
         let life = async {
@@ -67,7 +67,7 @@ async fn produce(wire: &mut TestConnection, index: i32, value: &str) -> Result<i
     wire.produce(&produce_request(TOPIC, index, batch_of(value))).await
 }
 
-/// The offsets of all records from the beginning.
+/// Fetches a partition from its beginning, and returns the offsets of all records.
 async fn fetch(wire: &mut TestConnection, index: i32) -> Result<Vec<i64>, ErrorCode> {
     fetch_all(wire, index, 0).await
 }
@@ -110,7 +110,7 @@ async fn delete_records(wire: &mut TestConnection, index: i32, offset: i64) -> E
     code(wire.ask(&request, 2).await.expect("an answer").topics[0].partitions[0].error_code)
 }
 
-/// The error code, the leader, and the in-sync and offline replicas of each partition, by index.
+/// The error code, the leader, the ISR and the offline replicas of each partition, by index.
 async fn metadata(wire: &mut TestConnection) -> Vec<(ErrorCode, i32, Vec<i32>, Vec<i32>)> {
     let topics = Some(vec![MetadataRequestTopic { name: Some(TOPIC.to_owned()), ..Default::default() }]);
     let response = wire.ask(&MetadataRequest { topics, ..Default::default() }, 9).await.expect("an answer");
@@ -122,7 +122,7 @@ async fn metadata(wire: &mut TestConnection) -> Vec<(ErrorCode, i32, Vec<i32>, V
         .collect()
 }
 
-/// The partitions of all topics in each directory, or the error of an offline directory.
+/// Sends DescribeLogDirs, and returns each directory's partitions, or its error if it is offline.
 async fn described(wire: &mut TestConnection) -> BTreeMap<String, Result<Vec<(String, i32)>, ErrorCode>> {
     let response =
         wire.ask(&DescribeLogDirsRequest { topics: None, ..Default::default() }, 4).await.expect("an answer");
@@ -137,7 +137,7 @@ async fn described(wire: &mut TestConnection) -> BTreeMap<String, Result<Vec<(St
     described.collect()
 }
 
-/// The indexes of the topic's partitions in a directory.
+/// The indexes of the test topic's partitions that are in this log directory.
 async fn indexes(wire: &mut TestConnection, directory: &str) -> Vec<i32> {
     let mut all = described(wire).await;
     let partitions = all.remove(directory).expect("it is configured").expect("it is online");
@@ -193,7 +193,8 @@ async fn spread(home: &BrokerHost) -> (Node, TestConnection, Vec<i32>, Vec<i32>)
     for index in 0..4 {
         assert_eq!(produce(&mut wire, index, "value").await, Ok(0));
     }
-    home.sleep(Duration::from_secs(1)).await; // The controller hears where the partitions are.
+    // Wait until the broker has reported the directory assignments to the controller.
+    home.sleep(Duration::from_secs(1)).await;
     let (here, there) = (indexes(&mut wire, "/a").await, indexes(&mut wire, "/b").await);
     assert_eq!((here.len(), there.len()), (2, 2));
     (node, wire, here, there)
@@ -220,7 +221,7 @@ async fn assert_offline(wire: &mut TestConnection, offline: &[i32], serving: &[i
         let (leader, in_sync, gone) = if is_offline { (-1, vec![], vec![1]) } else { (1, vec![1], vec![]) };
         assert_eq!((partition.error_code, partition.leader_id), (0, leader));
         assert_eq!((&partition.isr_nodes, &partition.offline_replicas), (&in_sync, &gone));
-        // After an unclean end the replica is only the last known one.
+        // After an unclean shutdown, the replica is only in the last known ELR.
         let known = [&partition.eligible_leader_replicas, &partition.last_known_elr].map(|ids| ids.clone().unwrap());
         assert!(known.contains(&gone), "{known:?} do not name who would lead if its directory came back: {gone:?}");
     }
@@ -258,7 +259,7 @@ fn a_directory_that_fails_takes_its_own_partitions_with_it_and_no_others() {
         wire.create("later", 3, &[]).await;
         assert_eq!(described(&mut wire).await["/a"].as_ref().expect("it is online").len(), 5, "all are made here");
 
-        // The directory comes back with the next start, with everything that was acknowledged.
+        // The directory is back online after a restart, with all acknowledged records.
         home.without_power(node).await;
         let (node, mut wire) = home.start().await;
         assert_offline(&mut wire, &[], &[0, 1, 2, 3]).await;
@@ -287,7 +288,7 @@ fn a_directory_that_cannot_be_opened_is_offline_and_its_partitions_are_not_recre
         home.sleep(Duration::from_secs(1)).await;
         assert_offline(&mut wire, &there, &here).await;
         for &index in &there {
-            // As far as the broker knows, nobody has this replica. Kafka's broker answers the same.
+            // The broker does not know that it has this replica. A Kafka broker returns the same error.
             assert_eq!(produce(&mut wire, index, "lost").await, Err(ErrorCode::NotLeaderOrFollower));
             assert_eq!(fetch(&mut wire, index).await, Err(ErrorCode::NotLeaderOrFollower));
             assert_eq!(move_to(&mut wire, "/a", TOPIC, index).await, ErrorCode::ReplicaNotAvailable);
@@ -313,7 +314,7 @@ fn a_partition_with_an_unreported_directory_is_not_recreated_while_a_directory_i
         scenario_with_seed(seed, move |home| async move {
             let (node, mut wire) = home.start().await;
             wire.create(TOPIC, 4, &[]).await;
-            // In some runs the controller does not know yet where the partitions are.
+            // In some runs, the directory assignments have not yet reached the controller.
             let mut acknowledged = Vec::new();
             for index in 0..4 {
                 produce(&mut wire, index, "value").await.expect("acknowledged");
@@ -349,7 +350,7 @@ fn the_node_cannot_go_on_without_the_directory_of_the_metadata_log_nor_without_a
             home.machine.disk().inject(Fault::input_output(Call::SyncData).on_path(first));
             let index = if second.is_some() { there[0] } else { here[0] };
             match second {
-                // It does not matter whether there is an answer.
+                // The response, if there is one, does not matter.
                 None => drop(wire.ask(&topic("lost"), 7).await),
                 Some(_) => assert_eq!(produce(&mut wire, index, "lost").await, Err(ErrorCode::KafkaStorageError)),
             }
@@ -377,7 +378,7 @@ fn directories_that_do_not_belong_together_are_refused() {
         node.stop().await;
         let reason = home.refused(&["/a", "/other"]).await;
         assert!(reason.contains("/other/meta.properties") && reason.contains("cluster.id"), "{reason}");
-        // The metadata log is in the directory that was first before.
+        // The metadata log is in `/a`, which is no longer the first of `log.dirs`.
         let reason = home.refused(&["/b", "/a"]).await;
         assert!(reason.contains("`/a/metadata`") && reason.contains("metadata.log.dir"), "{reason}");
         let node = home.try_start(&["/a", "/b", "/c"]).await.expect("a new one may be added");
@@ -410,7 +411,7 @@ async fn one_in_a(home: &BrokerHost, configs: &[(&str, &str)]) -> (Node, TestCon
     (node, wire)
 }
 
-/// The directories that have the partition, and those that have a copy of it on its way.
+/// The directories that hold the partition's current replica, and those that hold a future replica of it.
 async fn replica_location(wire: &mut TestConnection, index: i32) -> (Vec<String>, Vec<String>) {
     let response =
         wire.ask(&DescribeLogDirsRequest { topics: None, ..Default::default() }, 4).await.expect("an answer");
@@ -425,7 +426,7 @@ async fn replica_location(wire: &mut TestConnection, index: i32) -> (Vec<String>
     (current, future)
 }
 
-/// Whether the directory has a copy of the partition that is marked as one, so that a start recognises it.
+/// Whether the directory holds a copy of the partition that is marked on disk as a future replica.
 fn is_marked(home: &BrokerHost, directory: &str) -> bool {
     use env::Disk;
     let disk = home.machine.disk();
@@ -486,7 +487,7 @@ fn records_that_are_deleted_while_the_move_takes_effect_stay_deleted() {
             assert_eq!(produce(&mut wire, 0, "value").await, Ok(offset));
         }
         home.sleep(Duration::from_secs(1)).await;
-        // The copy is complete, and for a second there is no room for the record that makes it the replica.
+        // The copy is complete, but for one second the disk is too full for the metadata record that promotes it.
         home.machine.disk().inject(Fault::no_space(Call::Write).on_path("/metadata/"));
         assert_eq!(move_to(&mut wire, "/b", TOPIC, 0).await, ErrorCode::None);
         home.sleep(Duration::from_millis(300)).await;
@@ -524,7 +525,7 @@ fn a_moved_replica_remembers_what_a_producer_wrote_though_the_records_are_gone()
             };
             ends(node).await;
             let (node, mut wire) = home.start().await;
-            // The client has had no answer for the last four batches, and sends them again.
+            // The client got no response for the last four batches, and sends them again.
             for sequence in 1..5 {
                 assert_eq!(wire.produce(&request(sequence)).await, Ok(sequence.into()), "the same batch, once");
             }
@@ -546,7 +547,7 @@ fn a_move_that_waits_for_its_producers_can_be_called_off() {
         assert_eq!(wire.produce(&produce_request(TOPIC, 0, batch)).await, Ok(0));
         assert_eq!(produce(&mut wire, 0, "value").await, Ok(1));
         assert_eq!(delete_records(&mut wire, 0, 1).await, ErrorCode::None);
-        // The copy lacks only the state of the producer: there is no room for the checkpoint that has it.
+        // The copy lacks only the producer state, because the disk is too full for the checkpoint that contains it.
         home.machine.disk().inject(Fault::no_space(Call::Write).on_path("/b/checkpoint"));
         assert_eq!(move_to(&mut wire, "/b", TOPIC, 0).await, ErrorCode::None);
         home.sleep(Duration::from_millis(300)).await;
@@ -590,7 +591,7 @@ fn a_power_loss_before_the_controller_has_heard_where_a_moving_replica_is_leaves
             let (node, mut wire) = one_in_a(&home, &[]).await;
             assert_eq!(produce(&mut wire, 0, "value").await, Ok(0));
             assert_eq!(move_to(&mut wire, "/b", TOPIC, 0).await, ErrorCode::None);
-            // In this time the copy mostly reaches the journal, and the controller mostly does not hear of it.
+            // After this delay the copy is usually on disk, and the controller usually does not know of it yet.
             home.sleep(Duration::from_micros(100 * (seed % 30))).await;
             home.without_power(node).await;
             let (node, mut wire) = home.start().await;
@@ -611,7 +612,7 @@ fn a_power_loss_before_the_controller_has_heard_where_a_moving_replica_is_leaves
     assert!(both > 0, "every move was done before the power went");
 }
 
-/// Asks for a move to /b and writes from offset `end` on, until the power fails. Returns the end of the acknowledged records.
+/// Requests a move to /b, and produces from offset `end` on until the power fails. Returns the acknowledged end offset.
 async fn moving_until_the_power_goes(
     home: &BrokerHost,
     wire: &mut TestConnection,
@@ -626,7 +627,7 @@ async fn moving_until_the_power_goes(
         }
         std::future::pending::<()>().await;
     };
-    // A client does not notice that the machine is down.
+    // A client gets no error when the broker's host goes down, so the test also waits for that event.
     tokio::select! {
         biased;
         () = home.machine.down() => {}
@@ -649,7 +650,7 @@ fn a_move_that_power_losses_cut_short_goes_on_by_itself_with_everything_that_was
                 end += 1;
             }
             home.sleep(Duration::from_secs(1)).await;
-            // The power fails at some call of the disk during the move.
+            // The power fails at a seed-dependent disk operation during the move.
             home.machine.power_loss_in(1 + seed % 32);
             end = moving_until_the_power_goes(&home, &mut wire, end, |_| produce_request(TOPIC, 0, batch_of("more")))
                 .await;
@@ -672,7 +673,7 @@ fn a_move_that_power_losses_cut_short_goes_on_by_itself_with_everything_that_was
             assert!((0..=1).contains(&unanswered), "seed {seed}: {} records of {end}", left.len());
             end = left.len() as i64;
             assert_eq!(produce(&mut wire, 0, "behind").await, Ok(end));
-            // Nothing is left in the directories that would hinder another move.
+            // A move back must succeed, which shows that nothing was left behind in the directories.
             let to = if current[0] == "/a" { "/b" } else { "/a" };
             assert_eq!(move_to(&mut wire, to, TOPIC, 0).await, ErrorCode::None, "seed {seed}");
             moved(&home, &mut wire, 0, to).await;
@@ -691,8 +692,7 @@ fn a_move_that_power_losses_cut_short_goes_on_by_itself_with_everything_that_was
     assert!(before > 3 && after > resumed && resumed > 5);
 }
 
-/// A request that writes the record with this offset to a compacted topic. The keys take turns, and each record has a
-/// second of its own.
+/// Builds the Produce request for this offset of a compacted topic. Keys alternate, and timestamps are a second apart.
 fn keyed_request(offset: i64, value: &str) -> ProduceRequest {
     let mut batch = BatchBuilder::new(Compression::None);
     let key = format!("key-{}", offset % KEYS);
@@ -775,7 +775,7 @@ fn a_move_of_a_compacted_topic_goes_on_after_power_losses_that_follow_each_other
 fn a_move_ends_when_the_present_directory_is_named_or_the_other_one_fails() {
     scenario(|home| async move {
         let (node, mut wire) = one_in_a(&home, &[]).await;
-        // These records are enough for a move that takes a while.
+        // These records make the move take long enough to be interrupted.
         for offset in 0..10 {
             assert_eq!(produce(&mut wire, 0, &"v".repeat(900_000)).await, Ok(offset));
         }

@@ -1,10 +1,10 @@
-//! The integration tests of `node`. They are one program, so that what they share is compiled and linked once.
+//! The integration tests of `node`, in one program so that their shared code is compiled and linked only once.
 
-// Helpers.
+// The test harnesses.
 mod broker_host;
 mod test_client;
 
-// Tests.
+// The tests.
 mod api_versions;
 mod audit_log;
 mod authorizer;

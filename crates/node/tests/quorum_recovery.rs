@@ -15,7 +15,7 @@ fn config() -> Config {
     Config::for_tests_at("/a", "0.0.0.0", 9092)
 }
 
-/// Leaves a stopped node that has one topic with one record.
+/// Starts a node, writes one record to a new topic, and stops the node.
 async fn fill(home: &BrokerHost) {
     let node = Box::pin(home.start_with(&config())).await.expect("it starts");
     let mut wire = home.connect().await;
@@ -68,7 +68,7 @@ fn a_recovery_keeps_the_topics_and_skips_every_number_that_may_have_been_used() 
 #[test]
 fn a_power_loss_during_a_recovery_leaves_the_old_log_or_the_new_one() {
     let (outcomes, seen) = std::sync::mpsc::channel();
-    // The calls are counted back from the last one, since the renames at the end are what matters.
+    // The power loss is placed relative to the last disk operation, since the final renames are the critical part.
     for before_end in (0..12).chain([20, 30]) {
         let outcomes = outcomes.clone();
         scenario_with_seed(before_end, move |home| async move {

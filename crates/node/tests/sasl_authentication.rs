@@ -1,5 +1,5 @@
-//! A listener that asks for a login, and those who do not get through it: how long it waits for them, what they are told, and that nothing
-//! of what they ask is done. Also where the keys of tokens come from, and how a broker logs in to its controller.
+//! Tests how a SASL listener treats unauthenticated clients: timeouts, size limits, error responses, and that none of
+//! their requests is executed. Also tests where OAuth keys are fetched from, and authentication to the controller.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
@@ -29,13 +29,13 @@ const GUARDED_PORT: u16 = 9093;
 pub const PLAIN: &str = "sasl.enabled.mechanisms=PLAIN";
 pub const USERS: &str = "listener.name.clients.plain.sasl.jaas.config=\
     org.apache.kafka.common.security.plain.PlainLoginModule required user_alice=\"a-secret\";";
-/// `sasl.server.max.receive.size`
+/// The value of `sasl.server.max.receive.size`.
 const MESSAGE_BYTES_MAX: i32 = 524_288;
-/// `connection.failed.authentication.delay.ms`
+/// The value of `connection.failed.authentication.delay.ms`.
 const FAILURE_DELAY: Duration = Duration::from_millis(100);
 const SECOND: Duration = Duration::from_secs(1);
 
-/// Port 9092 is open to everybody.
+/// A configuration with a SASL listener, and a listener without authentication on port 9092.
 pub fn config(own: &[&str]) -> Config {
     let listeners = format!("listeners=PLAINTEXT://0.0.0.0:9092,CLIENTS://0.0.0.0:{GUARDED_PORT}");
     let common = [
@@ -81,14 +81,14 @@ pub async fn authenticate(wire: &mut TestConnection, message: &str) -> SaslAuthe
     wire.ask(&request, 2).await.expect("a response")
 }
 
-/// Alice with this password, as a frame.
+/// Builds the SaslAuthenticate request frame for the user alice with this password.
 fn password(password: &str) -> Vec<u8> {
     let auth_bytes = format!("\0alice\0{password}").into_bytes().into();
     let request = SaslAuthenticateRequest { auth_bytes, ..Default::default() };
     protocol::encode_request(&request, 2, 7, None).expect("a request that can be sent")
 }
 
-/// The error of the answer to a password.
+/// Reads the response to a SaslAuthenticate request, and returns its error code.
 async fn judged(wire: &mut TestConnection) -> i16 {
     let frame = wire.receive().await.expect("an answer");
     let (_, body) = protocol::decode_response_header(ApiKey::SaslAuthenticate, 2, &frame).expect("a header");
@@ -202,7 +202,7 @@ fn requests_behind_an_unfinished_authentication_are_not_executed() {
     });
 }
 
-/// A redirection could lead to any server that the broker can reach.
+/// The broker must not follow an HTTP redirect, which could lead to any server that it can reach.
 #[test]
 fn keys_of_tokens_come_from_the_address_that_is_configured_and_from_no_other() {
     broker_host::scenario(|home| async move {
@@ -255,7 +255,7 @@ fn keys_of_tokens_come_from_the_address_that_is_configured_and_from_no_other() {
     });
 }
 
-/// The controller itself could not: it would have to know the password before it has read any metadata.
+/// Only a broker can use SCRAM here: a controller would need the credentials before it has read any metadata.
 #[test]
 fn a_broker_only_node_authenticates_to_its_controller_by_scram() {
     broker_host::scenario(|home| async move {

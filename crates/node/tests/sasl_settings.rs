@@ -1,4 +1,4 @@
-//! What the settings of SASL, of delegation tokens and of the authorizer do.
+//! Tests the effect of the configs of SASL, of delegation tokens and of the authorizer.
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
 use std::sync::Arc;
@@ -26,7 +26,7 @@ const OAUTH: [&str; 3] = [
 ];
 const KEYS: &str = r#"{"keys":[{"kty":"RSA","n":"AQAB","e":"AQAB"}]}"#;
 
-/// A connection of alice, and the lifetime of its session.
+/// Authenticates as the user alice, and returns the connection and the lifetime of its SASL session.
 async fn as_alice(home: &BrokerHost) -> (TestConnection, i64) {
     let mut wire = connect_unauthenticated(home, &home.machine).await;
     handshake(&mut wire, "PLAIN").await;

@@ -1,4 +1,4 @@
-//! A SCRAM challenge does not show whether its user exists.
+//! Tests that a SCRAM challenge does not reveal whether the user exists.
 use std::collections::BTreeSet;
 
 use base64::Engine;
@@ -28,7 +28,7 @@ async fn add_user(home: &BrokerHost, name: &str, salt: &[u8], iterations: i32) {
     assert_eq!(home.connect().await.ask(&request, 0).await.expect("a response").results[0].error_code, 0);
 }
 
-/// The salt and the iterations that a client gets.
+/// Begins a SCRAM exchange, and returns the salt and the iteration count that the broker sends.
 async fn challenge(home: &BrokerHost, at: &Machine, bits: u16, user: &str, extension: &str) -> (Vec<u8>, u32) {
     let mut wire = connect_unauthenticated(home, at).await;
     handshake(&mut wire, &format!("SCRAM-SHA-{bits}")).await;
@@ -73,7 +73,7 @@ fn an_unknown_user_has_the_same_salt_on_every_broker_and_after_a_restart() {
         let first = home.start_with(&config).await.expect("its own disk");
         assert_eq!(challenge(&home, &home.machine, 512, "eve", "").await, decoy);
 
-        // A real user's salt differs in each of these cases, too.
+        // The fake salt must differ by user and by mechanism, as a real user's salt would.
         for (bits, user, extension) in [(512, "mallory", ""), (256, "eve", ""), (512, "eve", ",tokenauth=true")] {
             assert_ne!(challenge(&home, &home.machine, bits, user, extension).await, decoy, "{bits} {user}{extension}");
         }
@@ -123,7 +123,7 @@ fn no_client_reads_or_changes_the_decoy_secret() {
             let response = wire.ask(&IncrementalAlterConfigsRequest { resources, ..Default::default() }, 1).await;
             assert_eq!(response.expect("a response").responses[0].error_code, ErrorCode::InvalidConfig.code());
         }
-        // This request removes every config that it does not name.
+        // The legacy AlterConfigs request removes every config that it does not name.
         for (name, error) in [("min.insync.replicas", ErrorCode::None), (name, ErrorCode::InvalidConfig)] {
             let config = alter_configs_request::AlterableConfig {
                 name: name.into(),

@@ -1,4 +1,4 @@
-//! Fetches many records from a disk that takes seconds for each read. The client gets some of them before it gives up.
+//! Tests fetching from a disk that takes seconds for each read: the client must get some records before it times out.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -15,7 +15,7 @@ use crate::test_client::records::{batch_of, fetched};
 
 const PARTITIONS: i32 = 8;
 const READ: Duration = Duration::from_secs(3);
-/// Kafka's clients give up on a request after 30 seconds.
+/// The longest acceptable response time. Kafka's clients time out a request after 30 seconds.
 const ANSWER_MAX: Duration = Duration::from_secs(15);
 
 #[test]
@@ -29,8 +29,9 @@ fn a_slow_disk_is_waited_for_as_long_as_a_client_waits() {
         let node = home.start_with(&config).await.expect("it starts");
         let mut wire = home.connect().await;
         write(&mut wire).await;
-        node.stop().await; // All records are in segments, and nothing is left to recover.
-        home.machine.power_loss(); // The page cache is empty.
+        // After a clean shutdown all records are in their segments, and the restart needs no recovery.
+        node.stop().await;
+        home.machine.power_loss(); // A power loss empties the page cache, so that fetches must read from the disk.
         home.machine.down().await;
         let node = home.start_with(&config).await.expect("it starts");
         let mut wire = home.connect().await;
@@ -63,7 +64,7 @@ async fn write(wire: &mut TestConnection) {
     assert!(answer.responses[0].partition_responses.iter().all(|partition| partition.error_code == 0));
 }
 
-/// Fetches, and returns the partitions of which records came.
+/// Sends one Fetch request, and returns the partitions for which the response has records.
 async fn fetch(wire: &mut TestConnection, offsets: &BTreeMap<i32, i64>) -> Vec<i32> {
     let partition = |(&partition, &fetch_offset): (&i32, &i64)| FetchPartition {
         partition,

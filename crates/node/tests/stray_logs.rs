@@ -1,5 +1,5 @@
-//! Tests logs that the metadata does not know. With an older copy of the metadata log, or an empty one, no record is
-//! lost. Logs of deleted topics free their disk.
+//! Tests stray logs, that is, logs of partitions that are not in the metadata. An outdated or empty metadata log must
+//! not cause any record to be lost, while the logs of deleted topics must be removed.
 
 use std::io::IoSlice;
 use std::path::Path;
@@ -26,7 +26,7 @@ async fn start(home: &BrokerHost) -> (Node, TestConnection) {
     start_with_snapshots_after(home, 20 << 20).await
 }
 
-/// Starts a broker that takes a snapshot of the metadata after every so many bytes.
+/// Starts a broker that takes a metadata snapshot after every `bytes` bytes of metadata records.
 async fn start_with_snapshots_after(home: &BrokerHost, bytes: u64) -> (Node, TestConnection) {
     let mut config = Config::for_tests_at("/a", "0.0.0.0", 9092);
     config.cluster.quorum.snapshot_after_bytes = bytes;
@@ -69,7 +69,7 @@ fn logs(home: &BrokerHost) -> Vec<String> {
 
 type Files = Vec<(String, Vec<u8>)>;
 
-/// All files below this directory.
+/// Returns a backup of all files below this directory.
 fn saved(home: &BrokerHost, directory: &str) -> Files {
     let disk = home.machine.disk();
     let names =
@@ -135,7 +135,7 @@ fn an_older_metadata_log_costs_no_record() {
             assert!(before.iter().all(|log| logs(&home).contains(log)), "life {life}");
         }
 
-        // With the right metadata, the broker serves all its logs again.
+        // With the up-to-date metadata log restored, the broker serves all its logs again.
         restored(&home, METADATA, &newer);
         let (node, mut wire) = start(&home).await;
         for index in 0..PARTITIONS {
@@ -145,7 +145,7 @@ fn an_older_metadata_log_costs_no_record() {
         assert_eq!(strays(&node), 1, "the one that the older metadata had");
         node.stop().await;
 
-        // The operator allows that the stray log is deleted.
+        // Act as an operator who allows the stray log to be deleted.
         LOG_DIRS.iter().for_each(|directory| dropped(&home, directory));
         for _ in 0..2 {
             let (node, mut wire) = start(&home).await;
@@ -168,7 +168,7 @@ fn what_the_metadata_log_says_was_deleted_frees_its_disk_also_while_its_director
 #[test]
 fn a_snapshot_of_the_metadata_forgets_no_deletion() {
     deleted_while_away(1, |_| {});
-    // The snapshot itself names the deleted topics, for a node that has never seen their records.
+    // The snapshot itself lists the deleted topics, for a node that has never seen their deletion records.
     let forget = |home: &BrokerHost| {
         home.machine.disk().remove_file(Path::new("/a/metadata/removed-topics")).expect("it is there");
     };
@@ -190,7 +190,7 @@ fn deleted_while_away(snapshot_after_bytes: u64, meanwhile: fn(&BrokerHost)) {
         assert_eq!(node.directories().offline_count(), 1);
         delete(&mut wire, TOPIC).await;
         home.sleep(Duration::from_secs(1)).await;
-        // While a snapshot is written, no other is begun. This change leads to one that is taken after the deletion.
+        // Only one snapshot is written at a time. This change triggers another one, which includes the deletion.
         wire.create("later", 1, &[]).await;
         home.sleep(Duration::from_secs(1)).await;
         home.without_power(node).await;

@@ -1,4 +1,4 @@
-//! Configurations that refer to files and variables: config providers, JAAS files, and the variables of container images.
+//! Tests configurations that refer to external sources: config providers, JAAS files, and Docker image variables.
 use std::path::Path;
 
 use env::disk::{create_dir_all, replace_file};
@@ -147,7 +147,7 @@ fn a_variable_has_escapes_only_where_it_makes_no_sense_without_them() {
     assert!(has_note(&config, "KAFKA_SSL_PRINCIPAL_MAPPING_RULES: \\\\ stays two backslashes"));
 }
 
-/// The variables of a broker in the compose examples of Apache Kafka that use TLS.
+/// The environment variables of a broker in Apache Kafka's Docker Compose examples with TLS.
 const TLS_EXAMPLE: Pairs<'static> = &[
     ("CLUSTER_ID", "4L6g3nShT-eMCtK--X86sw"),
     ("KAFKA_NODE_ID", "4"),
@@ -176,7 +176,7 @@ const SECRETS: Pairs<'static> = &[
     ("/etc/kafka/secrets/trust.jks", ""),
 ];
 
-/// The path and the passwords of a store.
+/// Formats the path and the passwords of a keystore or truststore, for comparison.
 fn described(store: Option<&Store>) -> String {
     let Some(Store { source: StoreSource::File(path), password, key_password, .. }) = store else {
         return String::new();

@@ -1,4 +1,4 @@
-//! Secured listeners as users write them, and what each mistake is told.
+//! Tests the TLS and SASL configs of listeners, and the error message for each kind of mistake.
 use env::tls::{ClientAuth, StoreKind, StoreSource};
 use security::sasl::Mechanism;
 

@@ -1,4 +1,4 @@
-//! The configuration as a whole: who wins, what is refused, what is said.
+//! Tests loading whole configurations: the precedence of sources, errors, and warnings.
 use std::time::Duration;
 
 use crate::*;
@@ -67,7 +67,7 @@ fn later_sources_win_and_are_named() {
     assert_eq!(setting(&written), ("4".to_owned(), Source::Variable("KAFKA_NUM_PARTITIONS".to_owned()), 4));
     let written = written.overridden("num.partitions=5");
     assert_eq!(setting(&written), ("5".to_owned(), Source::Override, 5));
-    // One variable leaves the file's other lines as they are. In Kafka's image it does not.
+    // Setting a variable leaves the file's other keys in effect, unlike in Kafka's Docker image.
     let config = written.config();
     assert_eq!(config.settings.find("log.retention.hours").unwrap().value, Some("1"));
 }
@@ -194,7 +194,7 @@ fn settings_that_would_weaken_security_if_ignored_are_refused() {
     }
     let notes = server("super.users=User:admin").notes();
     assert!(notes.iter().any(|note| note.contains("authorizer.class.name")), "{notes:?}");
-    // The defaults of refused keys promise nothing, and are allowed.
+    // An unsupported key is accepted if it is set to its default.
     server("authorizer.class.name=\nremote.log.storage.system.enable=false\nsecurity.inter.broker.protocol=PLAINTEXT")
         .config();
 }

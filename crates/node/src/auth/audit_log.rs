@@ -1,5 +1,5 @@
-//! The audit log (`ottla.audit.log`) is a file with a JSON object on each line. Requests only queue their lines, and a
-//! thread writes them. Lines that find no room in the queue are counted, and the log says how many are lost.
+//! The audit log (`ottla.audit.log`): a file with one JSON object per line. Request handlers only queue their lines,
+//! and a thread writes them. If the queue is full, lines are dropped, and the log records how many.
 use std::io::{self, IoSlice};
 use std::net::IpAddr;
 use std::path::Path;
@@ -11,7 +11,7 @@ use security::Principal;
 use serde_json::{Value, json};
 use server::audit::{Audit, Event};
 
-/// Most bytes of lines that may wait for the disk.
+/// The maximum size of the queue of lines that wait to be written.
 const WAITING_BYTES_MAX: usize = 4 << 20;
 
 pub(crate) struct AuditLog {
@@ -23,17 +23,17 @@ pub(crate) struct AuditLog {
 #[derive(Default)]
 struct PendingLines {
     lines: Vec<u8>,
-    /// Lines that have found no room since the last write.
+    /// The number of lines that were dropped since the last write because the queue was full.
     lost: u64,
 }
 
 impl AuditLog {
-    /// Opens the file, or creates it.
+    /// Opens the audit log file, creating it if necessary, and starts the writer thread.
     pub fn open(env: &Env, path: &Path) -> io::Result<Arc<AuditLog>> {
         let file = open_or_make(&*env.disk, path)?;
         let log = Arc::new(AuditLog { clock: env.clock.clone(), waiting: Mutex::default(), writer: OnceLock::new() });
         let writer = AuditWriter { log: log.clone(), file, is_failing: false };
-        let _ = log.writer.set(env.spawn.worker("audit log", Box::new(writer))); // It is set once.
+        let _ = log.writer.set(env.spawn.worker("audit log", Box::new(writer)));
         Ok(log)
     }
 }
@@ -104,7 +104,7 @@ impl Worker for AuditWriter {
         if lines.is_empty() {
             return Next::Idle;
         }
-        // Somebody may have emptied the file meanwhile, as `logrotate` does with `copytruncate`.
+        // The length is read each time, because `logrotate` with `copytruncate` may have emptied the file.
         let written = self.file.len().and_then(|end| self.file.write_all_at(&[IoSlice::new(&lines)], end));
         match written {
             Ok(()) => self.is_failing = false,

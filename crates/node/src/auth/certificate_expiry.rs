@@ -1,19 +1,19 @@
-//! Finds the certificates of a listener that have expired or soon will, and describes them for the log and for health.
+//! Finds a listener's certificates that have expired or will soon, and describes them for the log and the health check.
 use env::tls::CertificateLifetime;
 
 const HOUR_MS: i64 = 60 * 60 * 1000;
 const DAY_MS: i64 = 24 * HOUR_MS;
-/// How long before its end a certificate is warned about, at most.
+/// The earliest that a certificate is warned about before it expires.
 const WARNING_MS_MAX: i64 = 30 * DAY_MS;
 
-/// The certificates of one store that have expired, or those that soon will.
+/// A warning about the certificates of one keystore or truststore that have expired, or that expire soon.
 pub(crate) struct ExpiryWarning {
     pub store: &'static str,
     pub has_expired: bool,
     pub text: String,
 }
 
-/// Returns at most two findings for each store. Each names the certificate that ends first, and counts the others.
+/// Returns at most two warnings per store. Each names the certificate that expires first, and counts the others.
 pub(crate) fn find(listener: &str, lifetimes: &[CertificateLifetime], now_ms: i64) -> Vec<ExpiryWarning> {
     let finding = |store: &'static str, has_expired: bool| {
         let found = lifetimes.iter().filter(|it| {
@@ -40,7 +40,8 @@ pub(crate) fn find(listener: &str, lifetimes: &[CertificateLifetime], now_ms: i6
         .collect()
 }
 
-/// Tools renew a short-lived certificate when a third of its lifetime is left, so only its last quarter is a reason to warn.
+/// The length of the warning period. Tools renew a short-lived certificate when a third of its lifetime is left, so
+/// only the last quarter is a reason to warn.
 fn warning_ms(lifetime: &CertificateLifetime) -> i64 {
     ((lifetime.expires_ms - lifetime.begins_ms) / 4).clamp(0, WARNING_MS_MAX)
 }

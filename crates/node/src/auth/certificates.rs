@@ -1,6 +1,6 @@
-//! The keystore and the truststore of each listener, for the connections that this node accepts and those that it opens.
-//! They are read again when the broker's configs are altered, even to the same values (`DynamicBrokerConfig`, `SslFactory`),
-//! and when the watcher finds a changed file. Open connections keep the old certificates.
+//! The keystore and truststore of each listener, for both inbound and outbound connections. They are reloaded when the
+//! broker's configs are altered, even to the same values (as in Kafka's `DynamicBrokerConfig` and `SslFactory`), and
+//! when a watcher thread finds that a file has changed. Open connections keep the old certificates.
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::{Arc, Once, Weak};
@@ -16,40 +16,40 @@ use crate::auth::certificate_expiry;
 use crate::auth::jwks::RenewalFailures;
 
 const NO_TLS: &str = "this program was built without TLS";
-/// The largest file that is read as a store.
+/// The maximum size of a keystore or truststore file.
 const FILE_BYTES_MAX: u64 = 16 << 20;
 
 pub(crate) struct Certificates {
-    /// The listeners by their names in lower case. The lock is never held while a file is read.
+    /// The stores of each listener, by lower-case listener name. The lock is never held while a file is read.
     listeners: Mutex<BTreeMap<String, ListenerStores>>,
     /// Held for every change of `listeners`, so that a reload cannot undo a newer change.
     changing: Mutex<()>,
-    /// The watcher starts with the first listener that uses TLS, which may be added at runtime.
+    /// Starts the file watcher when the first TLS listener is opened, which may happen at runtime.
     watcher: Once,
     this: Weak<Self>,
-    /// The keys of OAuth providers are renewed too, and health reports them with the certificates.
+    /// Failures to refresh OAuth signing keys, which the health check reports together with certificate problems.
     pub key_sets: RenewalFailures,
 }
 
 #[derive(Clone)]
 pub(crate) struct ListenerStores {
     disk: Arc<dyn Disk>,
-    /// The listener's server, this node's client for it, or both. They all have the same stores.
+    /// The listener's TLS server, this node's TLS client for that listener, or both. They use the same stores.
     sides: Vec<TlsEndpoint>,
-    /// The fingerprint of the files just before they were last read.
+    /// A hash of the store files, taken just before they were last loaded.
     pub read_fingerprint: u64,
-    /// Why the last reload has failed.
+    /// The error of the last reload, if it failed.
     pub problem: Option<String>,
 }
 
 #[derive(Clone)]
 struct TlsEndpoint {
-    /// The settings that should be in force. Only the stores in them can change.
+    /// The TLS settings to apply. Only their keystore and truststore can change at runtime.
     settings: TlsSettings,
     tls: Arc<dyn TlsStores>,
 }
 
-/// Returns the present value of a key for a listener.
+/// Looks up the current value of a config, given a listener name and a key.
 pub(crate) type ValueOf<'v> = &'v dyn Fn(&str, &str) -> Option<String>;
 
 impl Certificates {
@@ -63,7 +63,7 @@ impl Certificates {
         })
     }
 
-    /// Makes the TLS server of a listener.
+    /// Creates the TLS server of a listener.
     pub fn server(&self, env: &Env, listener: &str, settings: &TlsSettings) -> Result<Arc<dyn TlsServer>, String> {
         let fingerprint = fingerprint(&*env.disk, settings);
         let server = env.tls.as_ref().ok_or(NO_TLS)?.server(settings)?;
@@ -71,7 +71,7 @@ impl Certificates {
         Ok(server)
     }
 
-    /// Makes the TLS client with which this node connects to a listener of other nodes.
+    /// Creates the TLS client with which this node connects to the named listener of other nodes.
     pub fn client(&self, env: &Env, listener: &str, settings: &TlsSettings) -> Result<Arc<dyn TlsClient>, String> {
         let fingerprint = fingerprint(&*env.disk, settings);
         let client = env.tls.as_ref().ok_or(NO_TLS)?.client(settings)?;
@@ -96,14 +96,14 @@ impl Certificates {
         self.listeners.lock().clone()
     }
 
-    /// Checks new values for a listener, and returns what is wrong with them.
+    /// Validates a listener's new keystore and truststore configs without applying them.
     pub fn check(&self, name: &str, value_of: ValueOf<'_>) -> Result<(), String> {
         let Some(mut listener) = self.listeners().remove(name) else { return Ok(()) };
         let trigger = listener.configure(name, value_of)?;
         listener.prepare(trigger).map(drop)
     }
 
-    /// Reads the stores of all listeners again, after the broker's configs were altered.
+    /// Reloads the keystores and truststores of all listeners, after the broker's configs were altered.
     pub fn renew(&self, value_of: ValueOf<'_>) {
         let _changing = self.changing.lock();
         for (name, mut listener) in self.listeners() {
@@ -115,7 +115,7 @@ impl Certificates {
         }
     }
 
-    /// Reads the stores of one listener again, after a file has changed.
+    /// Reloads the keystore and truststore of one listener, after one of their files has changed.
     pub fn reload_files(&self, name: &str) {
         let _changing = self.changing.lock();
         let Some(mut listener) = self.listeners().remove(name) else { return };
@@ -127,8 +127,8 @@ impl Certificates {
         self.listeners.lock().insert(name.to_owned(), ListenerStores { problem: outcome.err(), ..listener });
     }
 
-    /// What health says about expired certificates and refused files. The node stays ready: its open connections and other
-    /// listeners work, and the certificates of a cluster tend to expire together.
+    /// Health check notices about expired certificates and rejected store files. The node stays ready, because its open
+    /// connections and other listeners still work, and the certificates of a cluster tend to expire together.
     pub fn notices(&self, now_ms: i64) -> Vec<String> {
         let mut notices = self.key_sets.notices();
         for (name, listener) in self.listeners() {
@@ -149,13 +149,13 @@ impl ListenerStores {
         self.sides[0].tls.lifetimes()
     }
 
-    /// The fingerprint of the files as they are now.
+    /// A hash of the current content of the keystore and truststore files.
     pub fn fingerprint(&self) -> u64 {
         fingerprint(&*self.disk, &self.sides[0].settings)
     }
 
-    /// Takes the stores that the configs name. If they are the same as before, only their files can have changed, and a
-    /// change of an unrelated config must not load a file that the watcher has refused.
+    /// Switches to the stores that the configs name. If the names are unchanged, the reload is treated as a file
+    /// change, so that altering an unrelated config cannot load a file that the watcher has rejected.
     fn configure(&mut self, name: &str, value_of: ValueOf<'_>) -> Result<ReloadTrigger, String> {
         let new = tls_settings(&|key| value_of(name, key));
         let new = new.map_err(|(key, rule, remedy)| format!("{key} {rule}; {remedy}"))?;
@@ -179,7 +179,8 @@ impl ListenerStores {
         self.sides.iter().map(|side| side.tls.prepare_reload(&side.settings, trigger)).collect()
     }
 
-    /// Reloads all sides or none, so that a node never shows a certificate to others that its own listener has refused.
+    /// Reloads the TLS server and client together or not at all, so that a node never presents a certificate to other
+    /// nodes that its own listener has rejected.
     fn reload(&mut self, trigger: ReloadTrigger) -> Result<(), String> {
         self.read_fingerprint = self.fingerprint();
         self.prepare(trigger)?.into_iter().for_each(|reload| reload());
@@ -187,7 +188,7 @@ impl ListenerStores {
     }
 }
 
-/// A hash of the content of the stores' files. Times of modification would miss a swapped symlink or a copy that keeps them.
+/// Hashes the content of the store files. Modification times would miss a swapped symlink or a copy that keeps them.
 fn fingerprint(disk: &dyn Disk, settings: &TlsSettings) -> u64 {
     let mut hasher = DefaultHasher::new();
     for store in settings.keystore.iter().chain(&settings.truststore) {
@@ -198,14 +199,15 @@ fn fingerprint(disk: &dyn Disk, settings: &TlsSettings) -> u64 {
     hasher.finish()
 }
 
-/// How often the files are read. A change is loaded once two readings agree, so not while a file is being written.
+/// How often the store files are read. A change is loaded only when two reads agree, to skip half-written files.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
-/// How often files that were refused are tried again. A certificate that is not valid yet becomes so without a change.
+/// How often rejected store files are retried: a certificate that is not yet valid becomes valid without a file change.
 const RETRY_INTERVAL: Duration = Duration::from_secs(60);
 const EXPIRES_SOON_LOG_INTERVAL: Duration = Duration::from_secs(24 * 60 * 60);
 const EXPIRED_LOG_INTERVAL: Duration = Duration::from_secs(60 * 60);
 
-/// Starts the worker that reloads changed stores and logs expiring certificates. It ends with `certificates`.
+/// Starts the thread that reloads changed stores and logs expiring certificates. It ends when `certificates` is
+/// dropped.
 fn start_watcher(env: &Env, certificates: Weak<Certificates>) {
     let watcher = CertificateWatcher { clock: env.clock.clone(), certificates, listeners: BTreeMap::new() };
     env.spawn.worker("certificates", Box::new(watcher));
@@ -219,10 +221,10 @@ struct CertificateWatcher {
 
 #[derive(Default)]
 struct WatchedListener {
-    /// The fingerprint of the files at the last poll.
+    /// The hash of the store files at the previous poll.
     fingerprint: Option<u64>,
     reloaded_at: Option<Instant>,
-    /// When a line was last logged, by store and by whether the certificate had expired.
+    /// When an expiry warning was last logged, keyed by store and by whether the certificate had already expired.
     logged_at: BTreeMap<(&'static str, bool), Instant>,
 }
 

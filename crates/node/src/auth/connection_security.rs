@@ -1,5 +1,5 @@
-//! Makes the TLS server and the login of each listener from its configuration. Files are read before any socket is
-//! bound, so that a mistake in them keeps the node from starting.
+//! Sets up TLS and SASL for each listener and for this node's connections to other nodes. The key files are read before
+//! any socket is bound, so that an error in them stops the startup.
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -46,7 +46,8 @@ impl ListenerSecurities {
         Ok(Self { env: env.clone(), by_listener })
     }
 
-    /// `image` gives the newest metadata, which has the passwords of SCRAM and the delegation tokens.
+    /// Builds a listener's TLS and SASL setup. `image` returns the latest metadata, for SCRAM credentials and
+    /// delegation tokens.
     pub fn of(&self, listener: &str, image: impl Fn() -> Arc<Image> + Send + Sync + 'static) -> Arc<Entrance> {
         let Some(LoadedSecurity { security, tls, tokens }) = self.by_listener.get(listener) else {
             return Arc::new(Entrance::open());
@@ -72,7 +73,7 @@ fn settings(sasl: &SaslConfig, tokens: Option<Arc<TokenRules>>) -> SaslSettings 
     }
 }
 
-/// The environments with which this node connects to other nodes. They have its certificates and logins.
+/// The I/O environments for connections to other nodes. Their networks apply this node's TLS and SASL credentials.
 pub(crate) struct OutboundEnvs {
     pub to_brokers: Env,
     pub to_controllers: Env,
@@ -82,7 +83,7 @@ impl OutboundEnvs {
     pub async fn open(env: &Env, config: &Config, certificates: &Certificates) -> Result<Self, StartError> {
         let (brokers, controllers) = (&config.to_brokers_security, &config.to_controllers_security);
         let to_brokers = credentials(env, config, brokers).await?;
-        // One token is enough for both, if it comes from the same source.
+        // Brokers and controllers share one OAuth token if both are configured to get it from the same source.
         let is_same = controllers.sasl == brokers.sasl;
         let to_controllers = if is_same { to_brokers.clone() } else { credentials(env, config, controllers).await? };
         let to_brokers = match outbound_env(env, brokers, to_brokers, certificates) {
@@ -107,8 +108,8 @@ async fn credentials(env: &Env, config: &Config, login: &OutboundSecurity) -> Re
         }
         Some(OutboundCredentials::Token(settings)) => {
             let token = OwnToken::start(env, settings.clone().with_proxies(&config.proxies));
-            // A mistake in the configuration keeps the node from starting, as in Kafka. A node that may stay alone
-            // does not depend on the provider.
+            // A bad OAuth configuration stops the startup, as in Kafka. A single-node cluster skips this check, because
+            // it does not need a token.
             if !config.cluster.is_alone(config.node_id) {
                 token.get().await.map_err(failed)?;
             }

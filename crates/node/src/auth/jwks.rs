@@ -1,5 +1,5 @@
-//! The keys that sign tokens, read from where their issuer publishes them: a URL of HTTP, or a file. They are read
-//! again at intervals, and when a token names an unknown key (`VerificationKeyResolver`, `RefreshingHttpsJwks`).
+//! Loads the JSON Web Key Set that verifies OAuth tokens, from an HTTP URL or a file. The keys are refreshed
+//! periodically, and when a token names an unknown key (Kafka's `VerificationKeyResolver`, `RefreshingHttpsJwks`).
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -13,12 +13,12 @@ use security::token::{KeySet, TokenRules};
 use server::log_limit::LogLimit;
 use tokio::sync::Notify;
 
-/// Tokens with unknown keys cause at most one read in this time, since strangers can make such tokens.
+/// Tokens with unknown keys trigger at most one refresh per interval, because unauthenticated clients can send them.
 const UNKNOWN_KEY_INTERVAL: Duration = Duration::from_secs(10);
-/// The least time between two reads after the start, whatever the configuration says.
+/// The minimum time between two refreshes of the key set, regardless of the configuration.
 const INTERVAL_MIN: Duration = Duration::from_millis(100);
 
-/// Why each key set could not be renewed the last time, for health. An entry ends with the task that renews its key set.
+/// The last refresh error of each key set, for the health check. An entry disappears when its refresh task ends.
 #[derive(Default)]
 pub(crate) struct RenewalFailures(Mutex<Vec<Weak<Failure>>>);
 
@@ -37,7 +37,7 @@ impl RenewalFailures {
     }
 }
 
-/// Reads the keys, and keeps them up to date for as long as a listener has the rules.
+/// Builds a listener's token validation rules, and refreshes their keys for as long as the rules are in use.
 pub(crate) async fn token_rules(
     env: &Env,
     config: &TokenConfig,
@@ -68,7 +68,7 @@ struct JwksSource {
 }
 
 impl JwksSource {
-    /// Retries a provider until `keys_retry_max` has passed, as Kafka's `Retry` does.
+    /// Fetches the key set, retrying with backoff until `keys_retry_max` has passed, as Kafka's `Retry` does.
     async fn read_at_start(&self) -> Result<KeySet, String> {
         let clock = &self.env.clock;
         let (mut backoff, deadline) = (self.config.keys_retry, clock.now() + self.config.keys_retry_max);

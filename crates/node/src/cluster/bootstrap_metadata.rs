@@ -1,5 +1,5 @@
-//! Reads what Kafka's `kafka-storage.sh format` has prepared for a new cluster: its voters, the levels of its features,
-//! and its users' passwords.
+//! Reads the bootstrap metadata that Kafka's `kafka-storage.sh format` has written for a new cluster: the initial
+//! voters, the feature levels and the SCRAM credentials.
 use std::path::Path;
 
 use env::Env;
@@ -12,13 +12,14 @@ use crate::start_error::StartError;
 
 #[derive(Default)]
 pub(crate) struct BootstrapMetadata {
-    /// The first voters. Empty if the configuration names them, or nobody does.
+    /// The initial voters of the quorum. Empty if the format tool was not given any.
     pub founders: Vec<Founder>,
     pub first_records: Vec<MetadataRecord>,
 }
 
 impl BootstrapMetadata {
-    /// `directory` is that of the metadata. The result is empty if the tool has prepared nothing, or the cluster has begun.
+    /// Reads the metadata directory. The result is empty if the tool has written nothing, or the cluster already
+    /// exists.
     pub fn read(env: &Env, config: &Config, directory: &Path) -> Result<BootstrapMetadata, StartError> {
         if !config.cluster.is_controller {
             return Ok(BootstrapMetadata::default());
@@ -44,7 +45,7 @@ impl BootstrapMetadata {
     }
 }
 
-/// Why a cluster cannot begin with this record.
+/// Returns an error message if the record sets a feature level that this build does not support.
 fn unknown(record: &MetadataRecord) -> Option<String> {
     let MetadataRecord::FeatureLevel(record) = record else { return None };
     let known = FEATURES.iter().find(|feature| feature.name == record.name);

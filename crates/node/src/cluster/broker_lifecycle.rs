@@ -1,5 +1,5 @@
-//! A broker's life in its cluster: it registers, sends heartbeats, is unfenced, and shuts down
-//! (`BrokerLifecycleManager`). Knows no partition: `publisher` says how far the metadata has been applied.
+//! The lifecycle of a broker, like Kafka's `BrokerLifecycleManager`: it registers, sends heartbeats, is unfenced, and
+//! does a controlled shutdown. The metadata publisher reports to it how far the metadata has been applied.
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
@@ -26,13 +26,13 @@ pub(crate) struct BrokerLifecycle {
     registration: BrokerRegistrationRequest,
     pub log_reports: Arc<LogReports>,
     times: LifecycleTimeouts,
-    /// The epoch of the registration; -1 before there is one.
+    /// The broker epoch, or -1 before the broker has registered.
     epoch: AtomicI64,
     state: Mutex<LifecycleState>,
     contact: Mutex<ControllerContact>,
-    /// Wakes the task that sends heartbeats, when the next one must not wait.
+    /// Wakes the heartbeat task, to send the next heartbeat immediately.
     wake: Notify,
-    /// Notified when the controller has answered a heartbeat, or the metadata has unfenced or fenced this broker.
+    /// Notified when the controller has responded to a heartbeat, or the metadata has fenced or unfenced this broker.
     state_changed: Notify,
 }
 
@@ -44,35 +44,35 @@ pub(crate) struct LifecycleTimeouts {
 }
 
 struct LifecycleState {
-    /// The last record of the metadata log that this node has applied.
+    /// The offset of the last metadata record that this node has applied.
     metadata_offset: i64,
-    /// Everything that the metadata wants of this node is in place, so it may lead.
+    /// Whether the broker has finished starting, so that its heartbeats ask to be unfenced.
     is_ready: bool,
-    /// The metadata has unfenced this process, and this node has applied it.
+    /// Whether this broker is unfenced in the metadata that it has applied.
     is_unfenced: bool,
     wants_shutdown: bool,
     offline_directories: Vec<Uuid>,
-    /// `None` while `metadata.version` has no cordoned directories: older controllers do not know the field.
+    /// `None` while `metadata.version` does not support cordoned directories: older controllers do not know the field.
     cordoned_directories: Option<Vec<Uuid>>,
-    /// Whether this broker was fenced in the controller's last answer.
+    /// Whether the last heartbeat response said that this broker is fenced.
     is_fenced: bool,
-    /// Whether this broker might stop, by the controller's last answer.
+    /// Whether the last heartbeat response allowed this broker to shut down.
     may_shut_down: bool,
-    /// How many of the offline directories the controller knows.
+    /// How many of the offline log directories have been reported to the controller.
     offline_reported: usize,
-    /// What the disk monitor has last measured.
+    /// The disk monitor's latest measurements, which are sent in each heartbeat.
     disk_reports: Option<TaggedField>,
-    /// The failing disks of the cluster, by the controller's last answer.
+    /// The failing disks of the whole cluster, according to the last heartbeat response.
     failing_disks: Vec<FailingDisk>,
 }
 
-/// The first pause after the controller could not be reached, or did not accept this broker. Each further pause is twice as long.
+/// The initial backoff after the controller was unreachable or rejected this broker. It doubles with each retry.
 const RETRY_MIN: Duration = Duration::from_millis(10);
 const RETRY_MAX: Duration = Duration::from_millis(500);
-/// As in Kafka, a heartbeat times out after `broker.heartbeat.interval.ms`. With a very short interval it gets this long,
-/// since its response may wait for a commit.
+/// The minimum heartbeat timeout. As in Kafka the timeout is `broker.heartbeat.interval.ms`, but a very short interval
+/// would be too little, because the response may wait for a metadata commit.
 const HEARTBEAT_TIMEOUT_MIN: Duration = Duration::from_secs(1);
-/// How often a broker that shuts down checks whether it still has a controller.
+/// How often a broker in controlled shutdown checks whether it can still reach a controller.
 const CONTACT_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 impl BrokerLifecycle {
@@ -108,7 +108,7 @@ impl BrokerLifecycle {
         })
     }
 
-    /// A random id, new at each start. By it the metadata names this very process.
+    /// The incarnation id: a random id, new at each start, that identifies this broker process in the metadata.
     pub fn incarnation(&self) -> Uuid {
         self.registration.incarnation_id
     }
@@ -117,7 +117,7 @@ impl BrokerLifecycle {
         self.epoch.load(Ordering::Acquire)
     }
 
-    /// Registers this broker. Tries again until the controller accepts it, for `registration_max` at most.
+    /// Registers this broker, retrying until the controller accepts it or `registration_max` has passed.
     pub async fn register(&self, controller: &ToController) -> Result<(), StartError> {
         let clock = &self.env.clock;
         let give_up_at = clock.now() + self.times.registration_max;
@@ -139,7 +139,7 @@ impl BrokerLifecycle {
         }
     }
 
-    /// An error has the controller's code, if it has responded, and the cause in words.
+    /// Sends one registration request. A failure has the controller's error code, if it responded, and a description.
     async fn register_once(&self, controller: &ToController) -> Result<(), (Option<ErrorCode>, String)> {
         self.contact.lock().sending(self.env.clock.now());
         let (error, cause) = match controller.call(Purpose::Heartbeat, &self.registration).await {
@@ -161,14 +161,15 @@ impl BrokerLifecycle {
         self.contact.lock().failed(cause, self.env.clock.now());
     }
 
-    /// Sends heartbeats until the controller lets this broker stop. A later one could only disturb the next process.
+    /// Sends heartbeats until the controller allows this broker to shut down. A later one could disturb the next
+    /// process.
     pub async fn run(self: Arc<Self>, controller: Arc<ToController>) {
         let mut backoff = RETRY_MIN;
         loop {
             let next = match self.send_heartbeat(&controller).await {
                 _ if self.state.lock().may_shut_down => return,
                 Some(answer) if answer.is_fenced && self.state.lock().is_ready => {
-                    // The controller waits until this broker has applied more of the metadata.
+                    // The controller unfences this broker only after it has applied more metadata, so retry soon.
                     backoff = (backoff * 2).min(self.times.heartbeat_interval);
                     backoff
                 }
@@ -208,7 +209,7 @@ impl BrokerLifecycle {
         self.contact.lock().sending(self.env.clock.now());
         let timeout = self.times.heartbeat_interval.max(HEARTBEAT_TIMEOUT_MIN);
         let mut answer = controller.call_within(Purpose::Heartbeat, &request, timeout).await;
-        // A controller that does not know the field cannot act on it either, and must get heartbeats all the same.
+        // An older controller does not know `cordoned_log_dirs`, so the heartbeat is sent again without that field.
         if matches!(answer, Err(CallError::Encode { .. })) && request.cordoned_log_dirs.take().is_some() {
             answer = controller.call_within(Purpose::Heartbeat, &request, timeout).await;
         }
@@ -237,13 +238,13 @@ impl BrokerLifecycle {
                 }
                 Some(answer)
             }
-            // The registration is gone: somebody has removed it, or another process has taken it.
+            // The registration is gone: the broker was unregistered, or another process has registered with its id.
             ErrorCode::StaleBrokerEpoch | ErrorCode::BrokerIdNotRegistered => {
                 // Without a registration the broker leads nothing, so it has nothing to hand over.
                 self.state.lock().may_shut_down = request.want_shut_down;
                 self.state_changed.notify_waiters();
                 if !request.want_shut_down {
-                    // A failure has been noted, and the next heartbeat leads to another attempt.
+                    // `register_once` records its own failure, and the next heartbeat triggers another attempt.
                     let _ = self.register_once(controller).await;
                 }
                 None
@@ -255,14 +256,14 @@ impl BrokerLifecycle {
         }
     }
 
-    /// Why this broker must not count as ready, as far as its place in the cluster goes.
+    /// Why this broker's membership in the cluster makes it not ready, if it does: for example, it is fenced.
     pub fn not_ready(&self, image: &Image) -> Option<String> {
         let (wants_shutdown, is_fenced) = {
             let state = self.state.lock();
             (state.wants_shutdown, state.is_fenced || !state.is_unfenced)
         };
         let registered = image.brokers.find(BrokerId(self.registration.broker_id));
-        // A broker that is cut off from the controllers is fenced after its session, and cannot learn of it.
+        // A broker that cannot reach the controllers is fenced when its session expires, and cannot learn of that.
         let is_cut_off = self.contact.lock().problem(self.env.clock.now(), self.times.session_max).is_some();
         let reason = if wants_shutdown {
             "the broker is stopping"
@@ -278,12 +279,12 @@ impl BrokerLifecycle {
         Some(self.contact_problem().map_or(reason.to_owned(), |problem| format!("{reason}; {problem}")))
     }
 
-    /// Why no controller accepts this broker, if that has lasted longer than an election does.
+    /// Describes why no controller accepts this broker, if that has lasted longer than a controller election takes.
     pub fn contact_problem(&self) -> Option<String> {
         self.contact.lock().problem(self.env.clock.now(), ELECTION_MAX.min(self.times.session_max))
     }
 
-    /// Notes that the metadata is applied up to this record, and whether this broker is unfenced there.
+    /// Records that the metadata is applied up to this offset, and whether this broker is unfenced at that point.
     pub fn applied(&self, offset: i64, is_unfenced: bool) {
         let mut state = self.state.lock();
         state.metadata_offset = offset;
@@ -297,19 +298,19 @@ impl BrokerLifecycle {
         }
     }
 
-    /// Tells the controller that this broker can lead, and waits until the metadata has unfenced it.
+    /// Asks the controller to unfence this broker, and waits until the applied metadata shows it as unfenced.
     pub async fn wait_until_unfenced(&self) {
         self.state.lock().is_ready = true;
         self.wake.notify_one();
         self.until(|state| !state.is_fenced && state.is_unfenced).await;
     }
 
-    /// Sends the next heartbeat without waiting for its time.
+    /// Sends the next heartbeat immediately.
     pub fn heartbeat_now(&self) {
         self.wake.notify_one();
     }
 
-    /// Tells the controller which log directories get no new replicas.
+    /// Reports to the controller which log directories are cordoned, that is, get no new replicas.
     pub fn cordon(&self, directories: Option<Vec<Uuid>>) {
         let mut state = self.state.lock();
         if state.cordoned_directories != directories {
@@ -319,7 +320,7 @@ impl BrokerLifecycle {
         }
     }
 
-    /// Sets what the heartbeats say about this broker's disks. If that is urgent, the next one is sent at once.
+    /// Sets the disk reports that heartbeats carry. If they are urgent, the next heartbeat is sent immediately.
     pub fn report_disks(&self, reports: TaggedField, is_urgent: bool) {
         self.state.lock().disk_reports = Some(reports);
         if is_urgent {
@@ -331,7 +332,7 @@ impl BrokerLifecycle {
         self.state.lock().failing_disks.clone()
     }
 
-    /// Reports a failed log directory. Waits until the controller knows, and so gives the leaderships there to others.
+    /// Reports a failed log directory, and waits until the controller has moved its leaderships to other brokers.
     pub async fn directory_failed(&self, directory: Uuid) {
         let told = {
             let mut state = self.state.lock();
@@ -342,8 +343,8 @@ impl BrokerLifecycle {
         self.until(|state| state.offline_reported >= told).await;
     }
 
-    /// Asks the controller to give this broker's leaderships to others. Waits until the broker may stop, for `timeout` at
-    /// most, and only as long as there is a controller to ask. An error says why the wait was given up.
+    /// Requests a controlled shutdown, and waits until the controller allows it. Gives up, and returns the reason, when
+    /// `timeout` has passed or no controller can be reached.
     pub async fn leave(&self, timeout: Duration) -> Result<(), String> {
         self.state.lock().wants_shutdown = true;
         self.wake.notify_one();
@@ -373,7 +374,7 @@ impl BrokerLifecycle {
     }
 }
 
-/// Errors that time alone can mend: an election, or the session of an earlier process.
+/// Whether a registration error goes away by itself, such as during an election or an earlier process's session.
 fn is_transient(error: ErrorCode) -> bool {
     matches!(
         error,

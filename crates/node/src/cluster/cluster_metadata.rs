@@ -1,5 +1,5 @@
-//! This node's part in the metadata of its cluster: it follows the log, decides while it leads the quorum, and serves the
-//! other controllers and brokers. It needs no log of any topic, and begins before those are opened.
+//! Starts this node's part of the KRaft quorum and its controller, which follows the metadata log and is the active
+//! controller while this node leads the quorum. This happens before the log directories of topics are opened.
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -31,18 +31,18 @@ pub(crate) struct ClusterMetadata {
     pub links: Links,
 }
 
-/// When a node that waits for its cluster first says so, and when that becomes a warning.
+/// How long a node waits for its cluster before it logs that at INFO. `WAIT_WARNING_AFTER` is the same for WARN.
 const WAIT_INFO_AFTER: Duration = Duration::from_secs(1);
 const WAIT_WARNING_AFTER: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
-/// The longest time for which a node that is alone listens for former peers.
+/// The longest that a node configured as a single-node cluster waits at startup to be contacted by former peers.
 const LISTEN_MAX: Duration = Duration::from_secs(10);
-/// How often a node checks whether the quorum has something to report, and how often it repeats the same report.
+/// How often a node checks whether the quorum has a problem to log.
 const NOTICE_CHECK_EVERY: Duration = Duration::from_millis(500);
 const NOTICE_REPEAT_EVERY: Duration = Duration::from_secs(60);
 
 impl ClusterMetadata {
-    /// `endpoints` says where others reach this node, if it is a controller.
+    /// Opens the metadata log and starts the controller. `endpoints` are this node's advertised controller listeners.
     pub async fn open(
         env: &Env,
         outbound: &OutboundEnvs,
@@ -88,7 +88,7 @@ impl ClusterMetadata {
         Ok(ClusterMetadata { quorum, controller, subscribers, removed_topics, doubts, links })
     }
 
-    /// Waits until the cluster has an id, for however long: the other nodes may be started hours later.
+    /// Waits until the cluster has an id. There is no timeout, because the other nodes may be started hours later.
     pub async fn cluster_id(&self, env: &Env) -> Result<String, StartError> {
         let (mut info_at, mut warn_at) =
             (Some(env.clock.now() + WAIT_INFO_AFTER), env.clock.now() + WAIT_WARNING_AFTER);
@@ -98,7 +98,7 @@ impl ClusterMetadata {
                 return Ok(id);
             }
             let now = env.clock.now();
-            // A notice of the quorum is logged by a task of its own.
+            // If the quorum reports a problem of its own, `log_notices` logs that instead.
             if now >= warn_at && self.quorum.notice().is_none() {
                 warn_at = now + NOTICE_REPEAT_EVERY;
                 tracing::warn!(
@@ -117,7 +117,7 @@ impl ClusterMetadata {
     }
 }
 
-/// A timeout of zero would allow no connection at all, so it stands for the default.
+/// The connection setup timeouts. Zero would allow no connection at all, so it means the default.
 fn setup_timeout(config: &Config) -> SetupTimeout {
     let ms = |name| Some(config.settings.ms(name)).filter(|timeout| !timeout.is_zero());
     let default = SetupTimeout::default();
@@ -127,17 +127,17 @@ fn setup_timeout(config: &Config) -> SetupTimeout {
     }
 }
 
-/// A node that is only a controller need not be able to reach brokers, as in Kafka, so its failures to do so are not reported.
+/// As in Kafka, a controller-only node need not be able to reach brokers, so its connection failures are not reported.
 pub(crate) fn links_to_brokers(config: &Config, links: &Links) -> Links {
     if config.cluster.is_broker { links.clone() } else { links.unreported() }
 }
 
-/// Why a start fails whose metadata log has ended.
+/// The startup error for a metadata log that has failed or closed.
 pub(crate) fn log_ended(quorum: &Quorum) -> StartError {
     StartError(quorum.failure().unwrap_or_else(|| "the metadata log has ended; see the node's log".to_owned()))
 }
 
-/// Logs why the node has no leader, whenever the reason changes and once a minute.
+/// Logs why the quorum has no leader, whenever the reason changes and otherwise once a minute.
 async fn log_notices(env: Env, quorum: Quorum, controller: Handle) {
     let mut ended = std::pin::pin!(controller.ended());
     let (mut logged, mut repeat_at) = (None, env.clock.now());
@@ -163,7 +163,7 @@ fn settings(config: &Config, directory: &MetadataDir, endpoints: Vec<metadata::E
         endpoints: endpoints.into_iter().map(endpoint).collect(),
         listener: cluster.controller_listener(),
         is_controller: cluster.is_controller,
-        // A node on the list of voters is meant to vote, even if its disk was replaced by an empty one.
+        // A node that is listed in `controller.quorum.voters` rejoins the quorum even if its disk was replaced.
         joins: cluster.quorum.joins || cluster.voters.iter().any(|voter| voter.id == config.node_id),
         members: members(config, directory),
         cluster_id: directory.cluster_id().map(str::to_owned),
@@ -182,7 +182,7 @@ fn members(config: &Config, directory: &MetadataDir) -> Members {
     let ClusterConfig { voters, bootstrap_servers, .. } = &config.cluster;
     let founder = |voter: &Voter| Founder { id: BrokerId(voter.id), address: voter.address.clone() };
     if config.cluster.is_alone(config.node_id) {
-        // A leader calls a silent voter twice within the fetch timeout, and followers ask for votes when it is over.
+        // A leader contacts an idle voter twice per fetch timeout, and followers request votes when that expires.
         let calls_within = (config.cluster.quorum.fetch_timeout * 3 / 2).min(LISTEN_MAX);
         let listen_for = if may_have_peers(config) { calls_within } else { Duration::ZERO };
         return Members::Alone(Alone { listen_for, has_configured_cluster_id: config.cluster_id.is_some() });
@@ -192,7 +192,8 @@ fn members(config: &Config, directory: &MetadataDir) -> Members {
         true if prepared.iter().any(|founder| founder.id.0 == config.node_id) => Members::Founders(prepared.clone()),
         true => Members::Known(bootstrap_servers.clone()),
         false if !config.cluster.is_controller => Members::Static(voters.iter().map(founder).collect()),
-        // This node has lost the metadata of its cluster. The other voters may have it, so this node must not found a new one.
+        // This node has lost its metadata log. The other voters may still have it, so it must not bootstrap a new
+        // cluster.
         false if directory.has_lost_its_log() => {
             Members::Known(voters.iter().map(|voter| voter.address.clone()).collect())
         }
@@ -200,8 +201,8 @@ fn members(config: &Config, directory: &MetadataDir) -> Members {
     }
 }
 
-/// Whether other nodes can have joined a node whose configuration names none. Kafka's examples of a single node have a
-/// controller listener, but name it as `localhost`: unless such a node is set up to grow, it starts without listening.
+/// Whether other nodes may have joined this node, although its configuration names none. Kafka's single-node examples
+/// list only `localhost` as a controller; unless auto-join is enabled, such a node starts without waiting for peers.
 fn may_have_peers(config: &Config) -> bool {
     let is_local = |address: &str| ["localhost:", "127.0.0.1:", "[::1]:"].iter().any(|host| address.starts_with(host));
     let listed =
@@ -218,7 +219,7 @@ fn refused(error: &OpenError) -> StartError {
     }
 }
 
-/// Says in words which nodes this one waits for, and why.
+/// Formats the nodes that this one is waiting for, each with the reason.
 pub(crate) struct AwaitedNodes(pub Vec<Waiting>);
 
 impl std::fmt::Display for AwaitedNodes {

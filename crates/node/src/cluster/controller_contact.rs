@@ -1,5 +1,5 @@
-//! Since when no controller has accepted this broker's heartbeats or its registration, why not, and what the operator can
-//! do. The log, `/health/ready` and the controlled shutdown all go by it.
+//! Tracks since when and why no controller has accepted this broker's heartbeats or registration, and what the operator
+//! can do about it. The log, `/health/ready` and the controlled shutdown all use this.
 use std::time::Duration;
 
 use client::CallError;
@@ -7,14 +7,14 @@ use env::Instant;
 use protocol::ErrorCode;
 use server::log_limit::LogLimit;
 
-/// A shorter loss of contact is not reported, since the election of another controller may take this long.
+/// A shorter loss of contact with the controller is not reported, because a controller election may take this long.
 pub(crate) const ELECTION_MAX: Duration = client::LASTING_AFTER;
 
 #[derive(Default)]
 pub(crate) struct ControllerContact {
     /// When the first request after the last accepted one was sent.
     lost_at: Option<Instant>,
-    /// The cause and the remedy of the last failure.
+    /// A description of the last failure, with advice for the operator.
     cause: Option<String>,
     warnings: LogLimit,
     has_warned: bool,
@@ -43,7 +43,7 @@ impl ControllerContact {
         }
     }
 
-    /// Describes the loss of contact, if it has lasted for `at_least`.
+    /// Describes the loss of contact with the controller, if it has lasted for `at_least`.
     pub fn problem(&self, now: Instant, at_least: Duration) -> Option<String> {
         let lost_for = self.lost_at.map(|at| now - at).filter(|lost_for| *lost_for >= at_least)?;
         let cause = self.cause.as_deref().unwrap_or("the active controller does not respond; see its log");
@@ -54,12 +54,12 @@ impl ControllerContact {
 const NO_ACTIVE_CONTROLLER: &str =
     "no controller is active; a majority of the controllers must run, and reach each other and this node";
 
-/// The cause and the remedy when a request got no response.
+/// Explains to the operator why a request to the controller got no response, and what to do.
 pub(crate) fn cause_of_failure(error: &CallError, knows_active: bool) -> String {
     if knows_active { client::remedy::of_failure(error) } else { NO_ACTIVE_CONTROLLER.to_owned() }
 }
 
-/// The cause and the remedy when the controller has responded with an error.
+/// Explains to the operator an error code that the controller has returned, and what to do.
 pub(crate) fn cause_of_refusal(error: ErrorCode) -> String {
     let cause = match error {
         ErrorCode::ClusterAuthorizationFailed => {

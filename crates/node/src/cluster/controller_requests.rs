@@ -1,4 +1,4 @@
-//! Sends the controller what the replicas of this node have to report.
+//! Sends the AlterPartition and AssignReplicasToDirs requests of this broker's replicas to the controller.
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -13,8 +13,8 @@ use server::to_controller::{Purpose, ToController};
 
 pub(crate) struct AlterPartitionSender {
     controller: Arc<ToController>,
-    /// Numbers the requests, so that a late copy of an earlier one has no effect: this node may have gone on as if the
-    /// controller had refused it.
+    /// Numbers the requests, so that the controller ignores a delayed earlier one, which this broker may have treated
+    /// as rejected.
     tries: AtomicU64,
 }
 
@@ -34,10 +34,10 @@ impl Controller for AlterPartitionSender {
     }
 }
 
-/// Kafka's `AssignmentsManager.MAX_ASSIGNMENTS_PER_REQUEST`.
+/// The most assignments in one request, as in Kafka's `AssignmentsManager.MAX_ASSIGNMENTS_PER_REQUEST`.
 pub(crate) const ASSIGNMENTS_MAX: usize = 2250;
 
-/// Reports in which log directories replicas are. Returns the assignments that must be reported again.
+/// Sends AssignReplicasToDirs to the controller. Returns the assignments that must be sent again.
 pub(crate) async fn assign(
     controller: &ToController,
     (broker_id, broker_epoch): (i32, i64),
@@ -68,7 +68,7 @@ pub(crate) async fn assign(
             return assignments;
         }
     };
-    // A topic that is gone needs no directory (KAFKA-17190).
+    // The assignment of a deleted topic is not retried (KAFKA-17190).
     let is_done = |code: i16| {
         let done = [ErrorCode::None, ErrorCode::UnknownTopicId, ErrorCode::UnknownTopicOrPartition];
         done.iter().any(|error| error.code() == code)

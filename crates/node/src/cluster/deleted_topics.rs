@@ -11,12 +11,12 @@ use metadata::{Image, RemovedTopics};
 pub(crate) struct DeletedTopicsFile {
     disk: Arc<dyn Disk>,
     path: PathBuf,
-    /// The topics that the file had at the start.
+    /// The deleted topics that were in the file at startup.
     found: RemovedTopics,
 }
 
 impl DeletedTopicsFile {
-    /// Reads the file. If it cannot be read the list is empty, and the logs of deleted topics are kept as strays.
+    /// Reads the file. If it is unreadable the list is empty, and the logs of deleted topics are kept as stray logs.
     pub fn open(disk: &Arc<dyn Disk>, metadata_log: &Path) -> Self {
         let path = metadata_log.join(RemovedTopics::FILE);
         let found = match read_file(&**disk, &path, RemovedTopics::FILE_BYTES_MAX) {
@@ -31,12 +31,12 @@ impl DeletedTopicsFile {
         Self { disk: disk.clone(), path, found }
     }
 
-    /// The image with the deleted topics that only the file knows.
+    /// Returns the metadata image with the deleted topics from the file added.
     pub fn complete(&self, image: &Image) -> Image {
         Image { removed: self.found.joined(&image.removed), ..image.clone() }
     }
 
-    /// Writes the file, and blocks. To be called before a snapshot replaces the records of these deletions.
+    /// Writes the file, blocking. Must be called before a snapshot replaces the records of these topic deletions.
     pub fn save(&self, removed: &RemovedTopics) {
         let all = self.found.joined(removed);
         if let Err(error) = replace_file(&*self.disk, &self.path, all.to_lines().as_bytes()) {

@@ -1,6 +1,6 @@
-//! Notices at once that the process of a broker is gone. Each node keeps a silent connection to every unfenced broker.
-//! When a connection ends and the broker's address refuses the next one, others may lead its partitions without waiting
-//! for the end of its session. A machine or a network that dies refuses nothing: there the session has to end.
+//! Detects a crashed broker process immediately. Each node keeps an idle connection to every unfenced broker. If it
+//! closes and the reconnect is refused, the controller can move the broker's leaderships without waiting for its
+//! session to expire. A dead host or network refuses nothing, so there the session timeout still applies.
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -18,25 +18,25 @@ use tokio::sync::oneshot;
 pub(crate) struct FailureDetector {
     env: Env,
     links: Links,
-    /// This node itself, to which no connection is kept.
+    /// This node's own id. It keeps no connection to itself.
     node_id: BrokerId,
-    /// `inter.broker.listener.name`
+    /// The value of `inter.broker.listener.name`.
     listener: String,
     controller: OnceLock<Handle>,
     doubts: Arc<Doubts>,
     connections: Mutex<BTreeMap<BrokerId, LivenessConnection>>,
 }
 
-/// The connection to one process of a broker.
+/// The idle connection to one broker process, which is identified by its broker epoch.
 struct LivenessConnection {
     epoch: i64,
-    /// The connection ends when this is dropped.
+    /// Dropping this sender closes the connection.
     _cancel: oneshot::Sender<()>,
 }
 
-/// A firewall may drop a silent connection without a word, so each one is replaced after this time.
+/// A firewall may silently drop an idle connection, so each one is replaced after this time.
 const CONNECTION_AGE_MAX: Duration = Duration::from_secs(240);
-/// The first pause after a connection that failed or soon ended. A process that dies may still accept one.
+/// The initial backoff after a connection failed or closed quickly. A dying process may still accept a connection.
 const BACKOFF_MIN: Duration = Duration::from_millis(20);
 const BACKOFF_MAX: Duration = Duration::from_secs(1);
 
@@ -46,12 +46,12 @@ impl FailureDetector {
         Arc::new(Self { env: env.clone(), links, node_id, listener, controller, doubts, connections })
     }
 
-    /// Sets the controller that hears of processes that are gone.
+    /// Sets the controller to which crashed brokers are reported.
     pub fn report_to(&self, controller: Handle) {
         drop(self.controller.set(controller));
     }
 
-    /// Keeps a connection to each unfenced broker of this image, and to no other.
+    /// Keeps a connection to each broker that is unfenced in this metadata image, and closes all others.
     pub fn follow(self: &Arc<Self>, image: &Image) {
         let mut connections = self.connections.lock();
         connections.retain(|id, connections| {
@@ -80,9 +80,9 @@ impl FailureDetector {
         }
     }
 
-    /// Keeps a connection to the broker, for as long as the broker is followed.
+    /// Keeps reconnecting to one broker, and reports it to the controller when a connection is refused.
     async fn monitor(&self, broker: BrokerId, epoch: i64, address: &Address) {
-        // If an address has never worked from here, its refusal says nothing about the broker.
+        // If this node has never reached the address, a refused connection does not show that the broker has crashed.
         let mut was_reached = false;
         let mut backoff = BACKOFF_MIN;
         loop {
@@ -101,7 +101,7 @@ impl FailureDetector {
                         () = self.env.clock.sleep_until(began + CONNECTION_AGE_MAX) => {}
                     }
                 }
-                // The report is repeated until a leader of the quorum can act on it.
+                // The report is repeated at each attempt, until an active controller can act on it.
                 Err(CallError::Connect { kind: ConnectFailure::Refused, .. }) if was_reached => {
                     if let Some(controller) = self.controller.get() {
                         controller.suspect(broker, epoch).await;

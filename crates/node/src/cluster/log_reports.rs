@@ -1,6 +1,6 @@
-//! What a broker tells the controller about its disks, so that elections look at the data: in its registration what it
-//! has found of its last run, and in its heartbeats the positions of its journals and its logs of partitions that have
-//! no leader.
+//! The reports about its logs that a broker sends to the controller, so that leader elections can pick the replica with
+//! the most data. The registration describes the previous run. Heartbeats carry the position of each journal
+//! (write-ahead log), and the log ends of leaderless partitions.
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ use record::Offset;
 use replication::Replicas;
 use storage::{BrokerEpoch, LogDir};
 
-/// How often the metadata gets the positions of the journals. A copy of a disk that is younger looks current.
+/// How often journal positions are reported. A disk restored from a copy younger than this is not detected as old.
 const POSITIONS_INTERVAL: Duration = Duration::from_secs(5);
 
 pub(crate) struct LogReports {
@@ -25,15 +25,15 @@ pub(crate) struct LogReports {
 }
 
 struct ReportProgress {
-    /// What every log directory has in its file `broker-epoch`.
+    /// The content of the file `broker-epoch`, if it is the same in every log directory.
     noted: Option<BrokerEpoch>,
     positions_due: Instant,
-    /// The last partition of a heartbeat that had no room for all reports.
+    /// The last partition reported, if the previous heartbeat could not hold all reports.
     cursor: Option<PartitionId>,
 }
 
 impl LogReports {
-    /// Reads the log directories, and adds what they say to the registration. Blocks.
+    /// Reads the state of the previous run from the log directories, blocking, and adds it to the registration.
     pub fn new(env: Env, replicas: Arc<Replicas>, registration: &mut BrokerRegistrationRequest) -> Arc<Self> {
         let directories = replicas.directories();
         let found: Vec<_> = directories.online().map(LogDir::read_broker_epoch).collect();
@@ -44,7 +44,7 @@ impl LogReports {
             has_crashed: !directories.online().all(|directory| directory.facts().was_clean),
             positions: positions(&replicas, LogDir::recovered_journal_position),
         };
-        // Kafka's field speaks for all topics at once.
+        // Kafka's `previous_broker_epoch` claims that no log lost data, which a crash with unsynced logs rules out.
         if !(last_run.has_crashed && noted.is_some_and(|noted| noted.has_relaxed_logs)) {
             registration.previous_broker_epoch = last_run.broker_epoch;
         }
@@ -59,8 +59,8 @@ impl LogReports {
         Arc::new(Self { env, replicas, sent: Mutex::new(sent) })
     }
 
-    /// Writes the epoch of a registration into every log directory, unless it is there. The write begins at once; the
-    /// future waits for it.
+    /// Writes the broker epoch into every log directory, unless it is already there. The write begins immediately, and
+    /// the returned future waits for it.
     pub fn note_epoch(&self, epoch: i64) -> Option<impl Future<Output = ()> + Send + use<>> {
         let wanted = BrokerEpoch { epoch, has_relaxed_logs: self.replicas.has_had_relaxed_logs() };
         if self.sent.lock().noted.replace(wanted) == Some(wanted) {
@@ -83,7 +83,7 @@ impl LogReports {
 
     /// Adds the reports to a heartbeat. Returns whether more are waiting for the next one.
     pub fn add_to(&self, request: &mut BrokerHeartbeatRequest) -> bool {
-        // A heartbeat never waits for a disk.
+        // The write runs in the background, because a heartbeat must never wait for a disk.
         if let Some(written) = self.note_epoch(request.broker_epoch) {
             self.env.spawn.task("broker epoch", Box::pin(written));
         }
@@ -104,7 +104,7 @@ fn positions(replicas: &Replicas, position: fn(&LogDir) -> u64) -> JournalPositi
     JournalPositions(replicas.directories().online().map(entry).collect())
 }
 
-/// Whether damage to the journal may have taken the newest records of a log, or a whole log.
+/// Whether damage to the journal may have destroyed the newest records of a log, or a whole log.
 fn may_have_lost_an_end(directory: &LogDir) -> bool {
     let is_open_ended = |log: &Arc<storage::Log>| log.faulty_ranges().iter().any(|range| range.end == Offset(i64::MAX));
     directory.may_lack_logs() || directory.has_accepted_loss() || directory.logs().iter().any(is_open_ended)

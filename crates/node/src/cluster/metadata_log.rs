@@ -1,4 +1,4 @@
-//! Gives the controller the quorum's log in the form that it needs. Committed events come through a bounded channel.
+//! Adapts the KRaft quorum to the controller's `MetadataLog` trait. Committed events go through a bounded channel.
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
@@ -12,10 +12,10 @@ use tokio::sync::mpsc;
 use crate::cluster::deleted_topics::DeletedTopicsFile;
 use crate::cluster::subscribers::Subscribers;
 
-/// Most events that wait for the controller. Further ones wait in the log.
+/// The capacity of the channel of events to the controller. Further events wait in the log.
 const EVENTS_AHEAD: usize = 64;
 
-/// The log and its events, with which a controller starts.
+/// Returns the metadata log and its event stream, with which the controller is started.
 pub(crate) fn open(
     env: &Env,
     quorum: &Quorum,
@@ -55,12 +55,12 @@ async fn forward_events(mut events: kraft::Events, sender: mpsc::Sender<log::Eve
             kraft::Event::Failed { reason } => return tracing::error!(reason, "the metadata log has failed"),
         };
         if sender.send(event).await.is_err() {
-            return; // The controller has ended.
+            return; // The controller has stopped.
         }
     }
 }
 
-/// Reads a snapshot into memory, where the image that is made of it must fit as well.
+/// Reads a whole snapshot into memory. That is acceptable, because the image built from it must fit as well.
 async fn read_snapshot(mut pieces: SnapshotPieces) -> std::io::Result<Vec<Vec<Bytes>>> {
     let mut batches = Vec::new();
     while let Some(batch) = pieces.next().await {
@@ -93,7 +93,7 @@ impl MetadataLog for QuorumLog {
 
     fn propose(&self, epoch: LeaderEpoch, expected: Offset, records: Vec<Bytes>) -> Result<(), log::ProposeError> {
         let refused = match self.quorum.propose(epoch, expected, records) {
-            Ok(_) => return Ok(()), // An event tells what becomes of the records.
+            Ok(_) => return Ok(()), // A later event reports whether the records were committed.
             Err(refused) => refused,
         };
         Err(match refused {
@@ -109,10 +109,10 @@ impl MetadataLog for QuorumLog {
     }
 
     fn take_snapshot(&self, at: OffsetAndEpoch, batches: Batches) {
-        // Before the whole log is read there is no image, and no snapshot is taken. A later one will be.
+        // There is no image until the log has been replayed, so this snapshot is skipped.
         let Some(image) = self.subscribers.newest() else { return };
         let file = self.removed_topics.clone();
-        // The deleted topics are saved before the records, on the thread that writes the snapshot.
+        // The thread that writes the snapshot first saves the list of deleted topics.
         let save = std::iter::once_with(move || file.save(&image.removed)).filter_map(|()| None);
         self.quorum.take_snapshot(at, Box::new(save.chain(batches.flatten())));
     }

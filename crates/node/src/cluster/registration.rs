@@ -1,5 +1,6 @@
-//! A controller tells the active one its addresses and the features that it supports (KIP-919). Tools ask for the addresses, and
-//! no feature gets a level that some controller does not support. Kafka's `ControllerRegistrationManager`.
+//! Builds the registration requests of brokers and controllers, and keeps a controller registered (KIP-919, Kafka's
+//! `ControllerRegistrationManager`). Tools look up controllers' addresses there, and a feature level is only accepted
+//! if every registered controller supports it.
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -18,7 +19,7 @@ use storage::LogDirs;
 
 use crate::disks::log_dirs;
 
-/// How long a controller waits before it looks again whether it is registered. The time doubles after each look.
+/// The initial backoff between checks of whether this controller is registered. It doubles after each check.
 const BACKOFF_MIN: Duration = Duration::from_millis(20);
 const BACKOFF_MAX: Duration = Duration::from_secs(2);
 
@@ -49,7 +50,7 @@ pub(crate) fn controller_request(
     }
 }
 
-/// Registers this controller whenever the metadata does not have the present process.
+/// Registers this controller whenever the metadata lacks a registration with its current incarnation id.
 pub(crate) async fn keep_controller_registered(
     env: Env,
     controller: Handle,
@@ -82,7 +83,7 @@ pub(crate) async fn keep_controller_registered(
     }
 }
 
-/// The request with which this process registers.
+/// Builds the BrokerRegistration request of this process, with a new incarnation id.
 pub(crate) fn broker_request(
     env: &Env,
     config: &Config,

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use metadata::{Delta, Image, Update};
 use parking_lot::Mutex;
 
-/// The listeners that get each new image, in the order in which they have joined. One that joins after the first image
-/// gets everything in the newest one.
+/// The callbacks that receive each new metadata image, in the order in which they subscribed. A late subscriber first
+/// receives the latest image as one complete delta.
 #[derive(Default)]
 pub(crate) struct Subscribers(Mutex<SubscriberList>);
 
@@ -24,7 +24,7 @@ impl Subscribers {
         listeners.iter_mut().for_each(|listener| listener(update));
     }
 
-    /// The newest image, or `None` before the first one.
+    /// The latest metadata image, or `None` before the first one is published.
     pub fn newest(&self) -> Option<Arc<Image>> {
         self.0.lock().newest.clone()
     }

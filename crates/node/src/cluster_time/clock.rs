@@ -1,5 +1,6 @@
-//! The clock of a node: the machine's wall clock while that agrees with the cluster time, and otherwise the cluster time,
-//! carried forward by the monotonic clock. So a jump of the machine's clock has no effect until other nodes confirm it.
+//! A node's clock. It shows the host's wall clock while that agrees with the cluster time (the time of a majority of
+//! the nodes), and otherwise the cluster time, advanced by the monotonic clock. So a jump of the host's clock has no
+//! effect until other nodes confirm it.
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
@@ -11,16 +12,16 @@ use super::majority_rule::{self, Response, TOLERANCE_MS, TimeVerdict};
 
 pub(crate) struct ClusterClock {
     machine: Arc<dyn Clock>,
-    /// The verdict, and when it last changed.
+    /// The result of the last comparison with other nodes' clocks, and when that result last changed.
     verdict: Mutex<(TimeVerdict, Instant)>,
-    /// The offset of timestamps by the verdict, or `NO_OFFSET`. Every Produce reads it, and takes no lock for that.
+    /// The cluster time minus the monotonic clock, or `NO_OFFSET`. It is atomic because every Produce request reads it.
     timestamp_offset: AtomicI64,
 }
 
 const NO_OFFSET: i64 = i64::MIN;
 
 impl ClusterClock {
-    /// Returns `env` with such a clock in the place of the machine's. The time is unknown until the first update.
+    /// Returns `env` with its clock replaced by a `ClusterClock`. The cluster time is unknown until the first update.
     pub fn install(env: Env) -> (Env, Arc<Self>) {
         let verdict = Mutex::new((TimeVerdict::Unknown, env.clock.now()));
         let clock = Arc::new(Self { machine: env.clock, verdict, timestamp_offset: AtomicI64::new(NO_OFFSET) });
@@ -82,7 +83,7 @@ impl Clock for ClusterClock {
     }
 }
 
-/// The offset of a clock that showed `wall_ms` at the instant `at`.
+/// How far a clock that showed `wall_ms` at the instant `at` is ahead of the monotonic clock.
 pub(super) fn offset_of(wall_ms: i64, at: Instant) -> i64 {
     wall_ms.saturating_sub(milliseconds(at))
 }
@@ -91,16 +92,16 @@ fn milliseconds(instant: Instant) -> i64 {
     (instant.0 / 1_000_000) as i64
 }
 
-/// The time is unknown at every start. That is only reported if it lasts this long.
+/// The cluster time is unknown at every startup. That is reported only if it lasts this long.
 const UNKNOWN_NOTICE_AFTER: Duration = Duration::from_secs(10);
 
-/// How far the machine's clock is ahead of the time that this node uses, or 0 if the two agree.
+/// How far the host's clock is ahead of the time that this node uses, or 0 if the two agree.
 pub(crate) fn skew_ms(clock: &dyn Clock) -> i64 {
     let skew_ms = clock.machine_ms().saturating_sub(clock.wall_ms());
     if skew_ms.unsigned_abs() > TOLERANCE_MS { skew_ms } else { 0 }
 }
 
-/// What an operator should know about this node's clock, if anything.
+/// Describes a problem with this node's clock for the operator, if there is one.
 pub(crate) fn notice(clock: &dyn Clock) -> Option<String> {
     match clock.cluster_time() {
         ClusterTime::Confirmed { .. } => {

@@ -1,5 +1,5 @@
-//! Keeps the cluster time of a node up to date: polls the clocks of the controllers and of some brokers, each over a
-//! connection of its own, and logs what is wrong with the time. `rule` decides what the responses mean.
+//! Keeps a node's view of the cluster time up to date. It polls the clocks of the controllers and of some brokers, each
+//! over its own connection, and logs clock problems. `majority_rule` evaluates the responses.
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -31,13 +31,13 @@ pub(crate) struct ClockSync {
     controller_listener: String,
     broker_listener: String,
     state: Mutex<PeerTable>,
-    /// Ends the backoff of all polls.
+    /// Wakes all polling tasks, so that they poll immediately.
     poll_now: Notify,
 }
 
 #[derive(Default)]
 struct PeerTable {
-    /// The newest metadata. Before the first, this node cannot know which other nodes there are.
+    /// The latest metadata image. Until the first one arrives, this node does not know which other nodes exist.
     image: Option<Arc<Image>>,
     peers: BTreeMap<BrokerId, Peer>,
     /// How many polling tasks have been started.
@@ -46,7 +46,7 @@ struct PeerTable {
 
 struct Peer {
     endpoint: Endpoint,
-    /// The number of the task that polls this peer. Any other task for it ends.
+    /// The id of the task that polls this peer. An older task for the same peer exits when it sees another id here.
     task: u64,
     response: Response,
 }
@@ -62,14 +62,14 @@ enum Endpoint {
     None,
 }
 
-/// A node polls all voters, and brokers until it has this many peers.
+/// A node polls the clocks of all voters, and adds brokers until it has this many peers.
 const PEERS_MAX: usize = 6;
-/// So many voters outvote one wrong clock without the help of brokers.
+/// With this many voters, one wrong clock is outvoted without polling any broker.
 const VOTERS_ENOUGH: usize = 3;
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 const BACKOFF_MIN: Duration = Duration::from_millis(50);
 const TIMEOUT: Duration = Duration::from_secs(5);
-/// A clock is taken to have been read in the middle of the round trip, so a slower response says too little.
+/// A peer's clock is assumed to be read halfway through the round trip, so a slower response is too imprecise.
 const ROUND_TRIP_MAX: Duration = Duration::from_secs(1);
 const START_WAIT_MAX: Duration = Duration::from_secs(3);
 const START_WAIT_STEP: Duration = Duration::from_millis(5);
@@ -109,15 +109,15 @@ impl ClockSync {
                 () = controller.ended() => {}
                 () = running.watch() => {}
             }
-            // The node has stopped. Without peers, the polling tasks end too.
+            // The node has stopped. Clearing the peers makes the polling tasks exit.
             running.state.lock().peers.clear();
         };
         sync.to_controllers.spawn.task("cluster time", Box::pin(run));
         sync
     }
 
-    /// Waits a little for the cluster time, so that a broker with a wrong clock stamps nothing by it. A broker calls this
-    /// once it has registered: then some other voter is running, unless this node is the only one.
+    /// Waits briefly until the cluster time is known, so that a broker with a wrong clock writes no wrong timestamps. A
+    /// broker calls this after registering: by then another voter is running, unless this node is the only one.
     pub async fn wait_for_time(self: &Arc<Self>) {
         self.refresh_peers();
         self.poll_now.notify_waiters();
@@ -130,7 +130,7 @@ impl ClockSync {
         }
     }
 
-    /// Follows changes of the voters, which no image announces, and logs a notice for as long as there is one.
+    /// Periodically picks up changes of the voter set, which are not in the metadata image, and logs clock problems.
     async fn watch(self: &Arc<Self>) {
         let (mut next_warning, mut has_warned) = (Instant(0), false);
         loop {
@@ -166,7 +166,8 @@ impl ClockSync {
         self.update_clock(&state);
     }
 
-    /// The voters as far as this node knows them. A broker of a static quorum of Kafka's may know only the leader.
+    /// The voters that this node knows. A broker in a static quorum of Apache Kafka controllers may know only the
+    /// leader.
     fn voters(&self) -> BTreeMap<BrokerId, Endpoint> {
         let (voters, role) = (self.quorum.voters(), self.quorum.role());
         let leader = role.leader_id.map(|id| (id, &role.leader_endpoints));
@@ -176,7 +177,7 @@ impl ClockSync {
     }
 
     fn choose_peers(&self, voters: BTreeMap<BrokerId, Endpoint>, image: &Image) -> BTreeMap<BrokerId, Endpoint> {
-        // A node that is only a controller may have no credentials for brokers, so it polls them only if it needs them.
+        // A controller-only node may have no credentials for brokers, so it polls them only if there are few voters.
         let polls_brokers = self.is_broker || voters.len() < VOTERS_ENOUGH;
         let mut peers = voters;
         peers.remove(&self.node_id);
@@ -224,7 +225,7 @@ impl ClockSync {
         }
     }
 
-    /// Uses the connection in `kept` if there is one, and leaves one there unless it has failed.
+    /// Requests a peer's clock. Reuses the connection in `kept`, and stores the connection there unless it has failed.
     async fn read_clock(
         &self,
         env: &Env,
@@ -263,7 +264,7 @@ impl ClockSync {
         Ok(Response::Clock { machine: offset(report.machine_ms), confirmed: report.confirmed_ms.map(offset) })
     }
 
-    /// Returns whether this task is still the one that polls the peer.
+    /// Stores a peer's response. Returns false if this task is no longer the one that polls the peer.
     fn record(&self, id: BrokerId, task: u64, response: Response) -> bool {
         let mut state = self.state.lock();
         let Some(peer) = state.peers.get_mut(&id).filter(|peer| peer.task == task) else { return false };

@@ -1,23 +1,23 @@
-//! Decides which time holds, from this node's clock and the responses of the others. It is pure.
+//! A pure function that decides on the cluster time, from this node's clock and the clocks that other nodes report.
 //!
-//! A time is given here as an offset: the milliseconds by which it is ahead of this node's monotonic clock. An offset
-//! stays true as time passes, whatever the machine's wall clock does.
+//! Each time is expressed as an offset: the milliseconds by which it is ahead of this node's monotonic clock. An offset
+//! stays valid as time passes, whatever the host's wall clock does.
 
-/// Clocks that differ by no more than this agree.
+/// Two clocks agree if they differ by no more than this.
 pub(super) const TOLERANCE_MS: u64 = 2000;
 
 /// The outcome of the last request for another node's clock.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(super) enum Response {
-    /// The offsets of the node's machine clock, and of the time that was last confirmed there.
+    /// The peer's wall clock, and the last time that a majority confirmed to the peer, both as offsets.
     Clock { machine: i64, confirmed: Option<i64> },
     /// The node has not responded.
     Missing,
-    /// The node does not report its clock: it is one of Kafka's, or an older Ottla.
+    /// The node does not report its clock, because it runs Apache Kafka or an older Ottla.
     Unsupported,
 }
 
-/// [`env::ClusterTime`] in offsets.
+/// The outcome of comparing the clocks: an [`env::ClusterTime`] whose times are offsets from the monotonic clock.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(super) enum TimeVerdict {
     Confirmed(i64),
@@ -26,7 +26,7 @@ pub(super) enum TimeVerdict {
     Unknown,
 }
 
-/// `own` is this machine's clock, and `responses` has an entry for each other node that counts.
+/// Decides on the cluster time. `own` is this host's clock, and `responses` has one entry for each polled peer.
 pub(super) fn decide(own: i64, before: TimeVerdict, responses: &[Response]) -> TimeVerdict {
     if responses.iter().all(|response| *response == Response::Unsupported) {
         return TimeVerdict::Unchecked;
@@ -44,7 +44,7 @@ pub(super) fn decide(own: i64, before: TimeVerdict, responses: &[Response]) -> T
     if agreeing >= 2 && agreeing > clocks.len() / 2 {
         return TimeVerdict::Confirmed(if agrees(own) { own } else { earliest });
     }
-    // Without a majority, times that were confirmed earlier are better than the clocks, one of which may have jumped since.
+    // Without a majority, prefer times that were confirmed earlier, because one of the clocks may have jumped since.
     let confirmed = match before {
         TimeVerdict::Confirmed(confirmed) => Some(confirmed),
         TimeVerdict::Disputed { confirmed, .. } => confirmed,
@@ -55,17 +55,17 @@ pub(super) fn decide(own: i64, before: TimeVerdict, responses: &[Response]) -> T
         Some((earliest, latest)) if earliest.abs_diff(latest) <= TOLERANCE_MS => {
             TimeVerdict::Confirmed(confirmed.filter(|own| own.abs_diff(earliest) <= TOLERANCE_MS).unwrap_or(earliest))
         }
-        // A monotonic clock has drifted, or has stopped while its virtual machine was suspended.
+        // The confirmed times differ: a monotonic clock has drifted, or stopped while its VM was suspended.
         Some((earliest, latest)) => TimeVerdict::Disputed { earliest, latest, confirmed },
         None if clocks.len() > 1 => TimeVerdict::Disputed { earliest, latest, confirmed },
-        // Expiry must not stop among nodes that will never report a clock, just because one of them is down.
+        // Some peers never report a clock, so one peer being down must not stop retention and other expiry.
         None if responses.contains(&Response::Unsupported) => TimeVerdict::Unchecked,
         None => TimeVerdict::Unknown,
     }
 }
 
-/// The lower and the upper median. If only one of the clocks is wrong, a right one is neither before the first nor after
-/// the second, or both lie between right ones.
+/// Returns the lower and the upper median. If only one clock is wrong, either a correct clock lies between the two, or
+/// both lie between correct clocks.
 fn medians(clocks: &mut [i64]) -> Option<(i64, i64)> {
     clocks.sort_unstable();
     Some((clocks[clocks.len().checked_sub(1)? / 2], clocks[clocks.len() / 2]))

@@ -1,6 +1,6 @@
-//! The cluster time: each node compares its wall clock with those of the others, so that one wrong clock deletes nothing.
-//! `sync` collects the other clocks, `rule` decides on them, and `clock` is the `env::Clock` that the whole node then uses.
-//! No node decides for another, so it does not matter which one is the active controller.
+//! The cluster time: each node compares its wall clock with those of other nodes, so that one wrong clock cannot make
+//! retention delete data. `clock_sync` polls the other clocks, `majority_rule` evaluates them, and `clock` is the
+//! `env::Clock` of the whole node. Each node decides for itself, independently of the active controller.
 pub(crate) mod clock;
 pub(crate) mod clock_sync;
 mod majority_rule;

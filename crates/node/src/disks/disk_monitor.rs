@@ -1,6 +1,6 @@
-//! Watches this node's disks from a task that never touches them, and so goes on when they are stuck. It reports them to the
-//! controller with the heartbeats, passes the controller's verdicts on to the replicas, and names a failing disk in the log,
-//! in health and in metrics. What follows for partitions is the controller's decision.
+//! Monitors this node's disks from a task that does no disk I/O, and so keeps running when they hang. It reports their
+//! state in heartbeats, passes the controller's list of failing disks to the replicas, and shows a failing disk in the
+//! log, the health check and the metrics. The controller decides whether leaderships move.
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,16 +20,16 @@ use storage::LogDir;
 use crate::cluster::broker_lifecycle::BrokerLifecycle;
 use crate::disks::stall_gauge::{CommitWindows, Commits, StallGauge};
 
-/// A disk is named as stuck after this time if `ottla.replica.stall.timeout.ms` switches demotions off.
+/// How long a disk must hang to be reported as stuck, if `ottla.replica.stall.timeout.ms` is disabled.
 const TIMEOUT_FOR_HEALTH: Duration = Duration::from_secs(2);
-/// How many readings are taken within the timeout. The only broker of a cluster takes one: nobody could take over.
+/// How many readings are taken per stall timeout. A single broker takes only one, because no other could take over.
 const READINGS: u32 = 8;
 /// Commit times are averaged over windows of this length.
 const WINDOW: Duration = Duration::from_secs(5);
-/// A problem that lasts is logged again after this time.
+/// A lasting disk problem is logged again after this time.
 const REMIND_EVERY: Duration = Duration::from_secs(60);
 
-/// The disks of a node as the monitor has last found them.
+/// The status of each of the node's disks at the monitor's last check.
 #[derive(Default)]
 pub(crate) struct DiskHealth(Mutex<Vec<DiskStatus>>);
 
@@ -41,7 +41,7 @@ pub(crate) struct DiskStatus {
     low_space: Option<Space>,
 }
 
-/// The parts of a broker that the monitor works with. A node that is only a controller has none.
+/// The broker components that the disk monitor reports to. A controller-only node has none.
 #[derive(Clone)]
 pub(crate) struct MonitoredBroker {
     pub lifecycle: Arc<BrokerLifecycle>,
@@ -54,32 +54,32 @@ struct DiskMonitor {
     controller: Handle,
     quorum: Quorum,
     broker: Option<MonitoredBroker>,
-    /// `ottla.replica.stall.timeout.ms`
+    /// The value of `ottla.replica.stall.timeout.ms`, or `None` if it is disabled.
     stall_timeout: Option<Duration>,
     disks: Vec<Disk>,
     window_ends_at: Instant,
 }
 
-/// One configured directory.
+/// The monitoring state of one configured log or metadata directory.
 struct Disk {
     path: PathBuf,
-    /// `None` if the directory holds only the metadata log, or could not be opened.
+    /// The topic logs here. `None` if the directory holds only the metadata log, or could not be opened.
     data: Option<Journal>,
-    /// The metadata log, if it is in this directory. It is written twice a second, so it also tells of an idle broker's disk.
+    /// The metadata log, if it is here. It is written twice a second, so it also probes the disk of an idle broker.
     metadata: Option<Journal>,
     windows: CommitWindows,
     /// The problem that was last logged, and when.
     logged: Option<(&'static str, Instant)>,
 }
 
-/// A directory of the log engine, with what was last read of it.
+/// An open storage directory, with its stall gauge and its commit counters at the last reading.
 struct Journal {
     directory: LogDir,
     gauge: StallGauge,
     commits: Commits,
 }
 
-/// Starts to watch the metadata log, and the log directories of a broker, until the node's controller has ended.
+/// Starts the task that monitors the metadata log and a broker's log directories. It ends when the controller stops.
 pub(crate) fn start(
     env: &Env,
     config: &Config,
@@ -119,7 +119,7 @@ impl DiskMonitor {
             let failing = self.broker.as_ref().map(|broker| broker.lifecycle.failing_disks()).unwrap_or_default();
             let statuses = self.statuses(&reports, &failing);
             if let Some(broker) = &self.broker {
-                // The controller demotes a disk only after a second report, so that one must not wait either.
+                // The controller moves leaderships off a disk only after a second report, so that one is urgent too.
                 let awaits_demotion = |(report, status): (&DiskReport, &DiskStatus)| {
                     report.may_demote
                         && matches!(report.state, DiskState::Stuck | DiskState::Full)
@@ -151,13 +151,13 @@ impl DiskMonitor {
         }
         let may_demote = self.stall_timeout.is_some();
         let reports = self.disks.iter_mut().map(|disk| disk.read(interval, timeout, may_demote)).collect();
-        // With a shorter timeout, voters on disks that are all slow would never tell their leader what they have synced.
+        // With a shorter timeout, voters that all have slow disks would never report their progress to the leader.
         let is_stuck = |log: &Journal| log.gauge.stuck_for() >= TIMEOUT_FOR_HEALTH;
         self.quorum.set_disk_stuck(may_demote && self.disks.iter().flat_map(|disk| &disk.metadata).any(is_stuck));
         reports
     }
 
-    /// Adds the controller's verdicts to what was measured here, and logs the problems.
+    /// Combines the local measurements with the controller's list of failing disks, and logs any problems.
     fn statuses(&mut self, reports: &[DiskReport], failing: &[FailingDisk]) -> Vec<DiskStatus> {
         let (node_id, now) = (self.node_id, self.env.clock.now());
         let status = |(disk, report): (&mut Disk, &DiskReport)| {
@@ -197,7 +197,7 @@ impl Disk {
         }
     }
 
-    /// Notes the mean time of the data's commits or, if there were none, of the metadata log's.
+    /// Ends a measurement window: records the mean commit time of the topic logs or, if idle, of the metadata log.
     fn end_window(&mut self) {
         let mean = |log: &mut Journal| {
             let earlier = std::mem::replace(&mut log.commits, commits(&log.directory));
@@ -235,7 +235,7 @@ fn commits(directory: &LogDir) -> Commits {
 }
 
 impl DiskStatus {
-    /// What is wrong with the disk: a word for its kind, and a sentence with the remedy.
+    /// Returns the kind of the disk's problem and a message with advice, or `None` if the disk is healthy.
     fn problem(&self) -> Option<(&'static str, String)> {
         let (kind, remedy) = match (self.state, self.low_space) {
             (DiskState::Offline, _) => ("offline", "repair or replace it, and restart the node".to_owned()),
@@ -265,12 +265,12 @@ impl DiskHealth {
         self.0.lock().clone()
     }
 
-    /// Names the disks that take no writes: the node is not ready then.
+    /// Describes the disks that are stuck or full, which make the node not ready.
     pub fn not_ready(&self) -> Option<String> {
         self.problems(true)
     }
 
-    /// Names the other problems of disks.
+    /// Describes the disk problems that leave the node ready, such as a slow disk.
     pub fn notice(&self) -> Option<String> {
         self.problems(false)
     }

@@ -1,6 +1,6 @@
-//! Watches for failures while the node runs. When a log directory fails, the controller is told, so that this broker
-//! leads nothing there any more. When the metadata log or the last log directory fails, the node must end. The rules
-//! are those of Kafka's `LogDirFailureHandler` and `LogManager`.
+//! Handles failures of log directories and of the metadata log, like Kafka's `LogDirFailureHandler` and `LogManager`. A
+//! failed directory is reported to the controller, which moves its leaderships. If the metadata log or the last
+//! directory fails, the node must exit. Also runs replica moves between directories, and reports assignments.
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -16,11 +16,11 @@ use tokio::sync::Semaphore;
 use crate::cluster::broker_lifecycle::BrokerLifecycle;
 use crate::cluster::controller_requests::{ASSIGNMENTS_MAX, assign};
 
-/// The reason why the node cannot go on. The first reason stays.
+/// Holds the reason why the node must exit, once there is one. Only the first reason is kept.
 #[derive(Clone)]
 pub(crate) struct FatalFailure {
     reason: Arc<OnceLock<String>>,
-    /// This semaphore is closed when there is a reason.
+    /// This semaphore is closed when the reason is set, which wakes all waiters.
     pending: Arc<Semaphore>,
 }
 
@@ -47,22 +47,22 @@ impl FatalFailure {
 #[derive(Clone)]
 pub(crate) struct FailureHandler {
     pub env: Env,
-    /// Gives the newest metadata, and ends when its log has failed.
+    /// The local controller, which provides the latest metadata and stops when the metadata log has failed.
     pub controller: Handle,
     pub to_controller: Arc<ToController>,
     pub lifecycle: Arc<BrokerLifecycle>,
     pub node_id: BrokerId,
     pub replicas: Arc<Replicas>,
-    /// `log.dir.failure.timeout.ms`
+    /// The value of `log.dir.failure.timeout.ms`.
     pub report_max: Duration,
     pub failure: FatalFailure,
 }
 
-/// The pause after the controller has not accepted a report.
+/// The backoff after the controller has not accepted an AssignReplicasToDirs request.
 const RETRY_BACKOFF: Duration = Duration::from_millis(500);
 
 impl FailureHandler {
-    /// Starts the tasks that watch, for as long as the node lives.
+    /// Starts the background tasks, which run for as long as the node does.
     pub fn spawn_tasks(&self) {
         let env = &self.env;
         for directory in self.replicas.directories().opened() {
@@ -122,31 +122,31 @@ impl FailureHandler {
         }
     }
 
-    /// Moves replicas to other directories, one after the other.
+    /// Moves replicas between this broker's log directories, one at a time.
     async fn run_replica_moves(&self) {
         loop {
             let partition = self.replicas.moves().next().await;
-            // The controller must first know the present directory: a late report of it would undo the move.
+            // The controller must first know the current directory, because a late report of it would undo the move.
             while !self.is_where_the_metadata_says(&partition) {
                 self.env.clock.sleep_until(self.env.clock.now() + RETRY_BACKOFF / 10).await;
             }
             let Some(directory) = partition.copy(&*self.env.clock).await else { continue };
             let assignment = ((partition.topic_id(), partition.name().partition), directory);
-            // The controller may have accepted the report even if no answer came. So it is repeated until there is one.
+            // The controller may have applied the assignment even if no response came, so retry until there is one.
             while !assign(&self.to_controller, self.broker(), vec![assignment]).await.is_empty() {
                 self.env.clock.sleep_until(self.env.clock.now() + RETRY_BACKOFF).await;
             }
-            // The copy has taken over already, unless the topic is gone.
+            // Cleans up if the topic was deleted. Otherwise the copy has already replaced the replica.
             partition.abandon_move();
         }
     }
 
-    /// This broker, and the epoch of its registration.
+    /// This broker's id and its broker epoch.
     fn broker(&self) -> (i32, i64) {
         (self.node_id.0, self.lifecycle.epoch())
     }
 
-    /// Whether the metadata has this replica in its present directory, or no longer has it at all.
+    /// Whether the metadata assigns this replica to its current directory, or no longer contains the partition.
     fn is_where_the_metadata_says(&self, partition: &Partition) -> bool {
         let image = self.controller.image();
         let topic = image.topics.by_id(partition.topic_id());

@@ -1,6 +1,6 @@
-//! Opens the directories of a node, by the rules of Kafka's `MetaPropertiesEnsemble` and `KafkaRaftServer`. The node
-//! starts without a directory that cannot be read, unless this is the last one or has the metadata log. It does not
-//! start with a directory that belongs to another node or cluster.
+//! Opens a node's log and metadata directories, by the rules of Kafka's `MetaPropertiesEnsemble` and `KafkaRaftServer`.
+//! An unreadable directory is taken offline, unless it is the last one or holds the metadata log. A directory that
+//! belongs to another node or cluster stops the startup.
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
@@ -19,11 +19,11 @@ use crate::start_error::StartError;
 
 pub(crate) struct OpenedLogDirs {
     pub logs: LogDirs,
-    /// The lock of the metadata's directory, if that is not in `log.dirs`. Log directories have locks of their own.
+    /// The lock on the metadata directory, if that is not in `log.dirs`. Log directories hold their own locks.
     _lock: Option<Box<dyn Lock>>,
 }
 
-/// The directory of the metadata log, as a start finds it.
+/// The directory of the metadata log, and what was found in it at startup.
 pub(crate) struct MetadataDir {
     path: PathBuf,
     /// The cluster's id, from `ottla.cluster.id` or from the directories.
@@ -35,7 +35,7 @@ pub(crate) struct MetadataDir {
 }
 
 impl MetadataDir {
-    /// Reads the directories, and creates none. Turns a metadata log of format 1 over.
+    /// Inspects the configured directories without creating any, and migrates a metadata log of the old format 1.
     pub async fn find(env: &Env, config: &Config) -> Result<MetadataDir, StartError> {
         let path = config.metadata_log_dir.as_ref().unwrap_or(&config.log_dirs[0]);
         let (cluster_id, is_formatted) = cluster_of(env, config, path)?;
@@ -92,7 +92,7 @@ async fn migrate(env: &Env, config: &Config, directory: &Path) -> Result<(), Sta
     Ok(())
 }
 
-/// The size of the smallest volume that a log directory is on, or will be. 0 if no volume says how large it is.
+/// The size of the smallest volume that holds, or will hold, a log directory. 0 if no volume reports its size.
 pub(crate) fn smallest_volume_bytes(env: &Env, config: &Config) -> u64 {
     let volume = |path: &PathBuf| path.ancestors().find_map(|path| env.disk.space(path).ok());
     let sizes = config.log_dirs.iter().filter_map(volume).map(|space| space.total_bytes);
@@ -108,7 +108,7 @@ pub(crate) async fn open(
     settings: storage::Settings,
 ) -> Result<OpenedLogDirs, StartError> {
     let directories = open_without_migration(env, config, metadata, cluster_id, settings).await?;
-    // A directory still has format 1 if it was offline when the metadata log was turned over, or if there was no such log.
+    // A directory still has format 1 if it was offline during the migration, or there was no metadata log to migrate.
     for directory in directories.logs.online() {
         if let Err(error) = directory.raise_format() {
             tracing::warn!(%error, "the log directory keeps its old format until the next start");
@@ -135,8 +135,8 @@ async fn open_without_migration(
     Ok(OpenedLogDirs { logs, _lock: lock })
 }
 
-/// Refuses to start a node that is alone and has logs, but no metadata log. With an empty one it would take every log
-/// for a stray, and no other node has the metadata.
+/// Refuses to start a single-node cluster that has topic logs but no metadata log. With empty metadata every log would
+/// be treated as a stray log, and no other node has a copy of the metadata.
 pub(crate) async fn check_without_metadata(
     env: &Env,
     config: &Config,
@@ -156,19 +156,19 @@ pub(crate) async fn check_without_metadata(
     }
 }
 
-/// Returns the cluster that all directories belong to, or else the configured one, and whether any directory is formatted.
+/// Returns the cluster id of the directories, or else the configured one, and whether any directory is formatted.
 fn cluster_of(env: &Env, config: &Config, metadata: &PathBuf) -> Result<(Option<String>, bool), StartError> {
     let mut identity = Identity { cluster_id: config.cluster_id.clone(), node_id: config.node_id };
     let mut known: BTreeMap<TopicId, &Path> = BTreeMap::new();
     let mut is_formatted = false;
-    // The directory of the metadata comes first: new directories get the cluster that it belongs to.
+    // The metadata directory is read first, because its cluster id is the one that new directories get.
     let others = config.log_dirs.iter().filter(|path| *path != metadata);
     for path in std::iter::once(metadata).chain(others) {
         let facts = match LogDir::identify(env, path, &identity) {
             Ok(Some(facts)) => facts,
             Ok(None) => continue,
             Err(error) if path == metadata || is_foreign(&error) => return Err(refused(&error.into())),
-            // The opening of this directory meets the error again, and reports it.
+            // The same error occurs again, and is reported, when this directory is opened.
             Err(_) => continue,
         };
         if let Some(other) = known.insert(facts.directory_id, path) {

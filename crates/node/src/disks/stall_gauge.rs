@@ -1,29 +1,28 @@
-//! Turns readings of a directory's counters into the state of its disk and its recent commit times. It has no clock and no
-//! directory of its own: the monitor brings both.
+//! Derives the state of a disk and its recent commit times from periodic readings of a log directory's counters.
 use std::time::Duration;
 
 use metadata::disks::DiskState;
 use storage::Activity;
 
-/// Commit times are judged over this many windows.
+/// The number of measurement windows over which commit times are evaluated.
 const WINDOWS: usize = 3;
-/// A commit may take as long as its bytes need at this rate before that says anything about the disk. So a broker that
-/// writes much more than its peers, as in a catch-up, is not slow.
+/// The time to write a commit's bytes at this rate is not counted against the disk. So a broker that writes much more
+/// than its peers, for example while catching up, is not reported as slow.
 const BYTES_PER_SECOND_MIN: f64 = (20 << 20) as f64;
 
-/// Measures for how long the commits of one directory have not advanced.
+/// Measures how long the commits of one log directory have made no progress.
 #[derive(Debug, Default)]
 pub struct StallGauge {
     last: Option<Activity>,
     stuck_for: Duration,
     full_for: Duration,
-    /// The disk counts as stalling for this much longer. So a stall of all disks is known until it has ended on each.
+    /// How much longer the disk is reported as stalling, so that a stall of all disks shows until each has recovered.
     stalling_for: Duration,
 }
 
 impl StallGauge {
-    /// Takes a reading. `interval` is the planned time between two readings and not the true one: a process that did not
-    /// run has learned nothing about its disk.
+    /// Takes a reading. `interval` is the planned time between readings, not the elapsed time, so that a pause of the
+    /// process is not mistaken for a disk stall.
     pub fn read(&mut self, activity: Activity, is_full: bool, interval: Duration, timeout: Duration) -> DiskState {
         let has_stalled = self.last.replace(activity) == Some(activity) && activity.has_work;
         self.stuck_for = if has_stalled { self.stuck_for + interval } else { Duration::ZERO };
@@ -33,7 +32,7 @@ impl StallGauge {
             false => self.stalling_for.saturating_sub(interval),
         };
         match () {
-            // A full disk is certain, but the other brokers need a moment to notice that theirs are full as well.
+            // Report a full disk only after a delay, so that other brokers can notice that theirs are full too.
             () if self.full_for > timeout / 2 => DiskState::Full,
             () if self.stuck_for >= timeout => DiskState::Stuck,
             () if !self.stalling_for.is_zero() => DiskState::Stalling,
@@ -46,7 +45,7 @@ impl StallGauge {
     }
 }
 
-/// The sums of a directory's commits since the start.
+/// The total count, duration and size of a log directory's commits since startup.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Commits {
     pub count: u64,
@@ -58,12 +57,12 @@ pub struct Commits {
 #[derive(Clone, Copy, Debug)]
 pub struct MeanCommitTime {
     total_ms: u32,
-    /// The part that the size of the commits does not explain.
+    /// The part of the mean commit time that the size of the commits does not explain.
     unexplained_ms: u32,
 }
 
 impl Commits {
-    /// `None` if nothing was committed since `earlier`.
+    /// The mean commit time since the reading `earlier`, or `None` if nothing was committed.
     pub fn mean_since(&self, earlier: &Commits) -> Option<MeanCommitTime> {
         let count = self.count.checked_sub(earlier.count).filter(|count| *count > 0)?;
         let time = self.time.saturating_sub(earlier.time);
@@ -83,7 +82,7 @@ impl CommitWindows {
         self.0[WINDOWS - 1] = mean;
     }
 
-    /// `None` unless every window had commits.
+    /// The lowest size-adjusted mean commit time of the windows, or `None` unless every window had commits.
     pub fn low_ms(&self) -> Option<u32> {
         self.0.iter().map(|mean| mean.map(|mean| mean.unexplained_ms)).min().flatten()
     }

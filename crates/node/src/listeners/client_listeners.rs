@@ -1,5 +1,5 @@
-//! Serves the broker's listeners for clients, and opens and closes those that its dynamic configs add, move and remove.
-//! A listener that cannot be opened is reported and tried again. `listener_checks` says which changes are accepted.
+//! Serves the broker's client listeners, and opens and closes listeners as dynamic configs add, move and remove them. A
+//! listener that cannot be opened is reported and retried.
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -27,7 +27,7 @@ use crate::start_error::StartError;
 /// The backoff after a listener could not be opened.
 const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 
-/// What metrics and health show of the listeners.
+/// The connection counters and the errors of the client listeners, for the metrics and the health check.
 #[derive(Default)]
 pub(crate) struct ListenerStatus {
     counts: Mutex<BTreeMap<String, Arc<ListenerCounts>>>,
@@ -35,7 +35,7 @@ pub(crate) struct ListenerStatus {
 }
 
 impl ListenerStatus {
-    /// The counts of each open listener, by name.
+    /// The connection counters of each open listener, by listener name.
     pub fn counts(&self) -> Vec<(String, Arc<ListenerCounts>)> {
         self.counts.lock().clone().into_iter().collect()
     }
@@ -51,16 +51,16 @@ pub(crate) struct ClientListeners {
     socket_server: Arc<SocketServer>,
     broker: Arc<Broker>,
     status: Arc<ListenerStatus>,
-    /// The listeners that should be open besides the advertised ones. Invalid dynamic configs leave them as they are.
+    /// The non-advertised listeners that should be open. An invalid dynamic config leaves this list unchanged.
     wanted: Vec<Listener>,
-    /// Those of `wanted` that are open.
+    /// The non-advertised listeners that are currently open.
     open: Vec<OpenListener>,
     log_limit: LogLimit,
 }
 
 struct OpenListener {
     listener: Listener,
-    /// The dynamic security configs with which it was opened.
+    /// The dynamic security configs with which the listener was opened.
     security: Overrides,
     addresses: Vec<(String, SocketAddr)>,
     acceptors: Acceptors,
@@ -74,7 +74,8 @@ struct DynamicConfigs {
 }
 
 impl ClientListeners {
-    /// The listeners that must be bound before the broker registers. The others depend on the metadata.
+    /// The advertised listeners, which must be bound before the broker registers. Dynamic configs can change the
+    /// others.
     pub fn advertised(config: &Config) -> Vec<Listener> {
         config.listeners.iter().filter(|listener| config.is_advertised(&listener.name)).cloned().collect()
     }
@@ -100,7 +101,7 @@ impl ClientListeners {
             open: Vec::new(),
             log_limit: LogLimit::default(),
         };
-        // An added listener with SASL may have to wait for an OAuth provider, which must not delay the start.
+        // A dynamically added SASL listener may have to wait for an OAuth provider, which must not delay the startup.
         let may_wait = |listener: &Listener| {
             config.listener(&listener.name).is_none()
                 && matches!(listener.protocol, SecurityProtocol::SaslPlaintext | SecurityProtocol::SaslSsl)
@@ -140,7 +141,7 @@ impl ClientListeners {
         }
     }
 
-    /// Closes and opens listeners until they are as the dynamic configs say. Returns those that could not be opened.
+    /// Closes and opens listeners to match the dynamic configs. Returns the listeners that could not be opened.
     async fn apply(
         &mut self,
         dynamic: &DynamicConfigs,
@@ -194,7 +195,7 @@ impl ClientListeners {
             }
         };
         let added = match config.listener(name) {
-            Some(configured) if configured == listener => None, // The start has warned of it.
+            Some(configured) if configured == listener => None, // Its warnings were logged at startup.
             Some(_) => {
                 config.security.get(name).inspect(|security| warn(security));
                 None
@@ -238,7 +239,7 @@ impl ClientListeners {
         );
     }
 
-    /// Shows the problems in health, and logs each when it is new and then once a minute.
+    /// Publishes the problems to the health check, and logs each one when it is new and then once a minute.
     fn report(&self, problems: Vec<String>) {
         let known = std::mem::replace(&mut *self.status.problems.lock(), problems.clone());
         let is_due = !problems.is_empty() && self.log_limit.allow(self.env.clock.now()).is_some();

@@ -1,5 +1,5 @@
-//! How many connections clients may have at present, and how fast they may open them: as configured, and as altered
-//! since. The names of hosts are looked up when a limit is set, as in Kafka (`ConnectionQuotas`).
+//! Keeps the limits on the number and the creation rate of client connections in line with the static and dynamic
+//! configs. Host names are resolved when a limit is set, as in Kafka's `ConnectionQuotas`.
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -15,13 +15,13 @@ use crate::settings::broker_configs::NodeConfigs;
 pub(crate) struct DynamicConnectionLimits {
     env: Env,
     configs: Arc<NodeConfigs>,
-    /// The open connections. Some of them are closed when a limit shrinks.
+    /// The open connections, of which the excess is closed when a limit is lowered.
     counts: Arc<ConnectionCounts>,
     state: Mutex<LimitsState>,
 }
 
 struct LimitsState {
-    /// The limits as they are set. `limits` follows once the hosts are looked up.
+    /// The limits as configured, with host names. `limits` is updated from them once the names are resolved.
     wanted: ConfiguredLimits,
     limits: Arc<ConnectionLimits>,
 }
@@ -36,14 +36,14 @@ struct ConfiguredLimits {
     created_by_host: BTreeMap<String, f64>,
 }
 
-/// The addresses of each host that was looked up.
+/// The IP addresses of each host name that was resolved.
 type ResolvedHosts = BTreeMap<String, Vec<IpAddr>>;
 
-/// Most hosts that are looked up. Further ones have no limits of their own.
+/// The maximum number of host names that are resolved. Overrides for further hosts are ignored.
 const HOSTS_MAX: usize = 100;
 
 impl DynamicConnectionLimits {
-    /// There are no limits until the first `refresh`.
+    /// Starts without any limits. The first `refresh` sets them.
     pub fn new(env: Env, configs: Arc<NodeConfigs>, counts: Arc<ConnectionCounts>) -> Arc<Self> {
         let wanted = ConfiguredLimits {
             of_broker: Limits::NONE,
@@ -61,14 +61,14 @@ impl DynamicConnectionLimits {
         self.state.lock().limits.clone()
     }
 
-    /// Applies the limits that are set in this image.
+    /// Applies the connection limits that are configured in this metadata image.
     pub fn refresh(self: &Arc<Self>, image: &Image) {
         let wanted = self.configured(image);
         let mut state = self.state.lock();
         if state.wanted == wanted {
             return;
         }
-        // Limits of addresses apply at once, and those of names once their addresses are found.
+        // Limits for IP addresses apply immediately, and limits for host names once the names are resolved.
         state.limits = Arc::new(self.limits(&wanted, &ResolvedHosts::new()));
         state.wanted = wanted.clone();
         self.counts.close_excess(&state.limits);

@@ -1,4 +1,5 @@
-//! What all connections of a node share, and which service answers on which listener.
+//! Starts the acceptors of the client and controller listeners, and holds what their connections share: the authorizer,
+//! the quotas and the limits. The counterpart of Kafka's `SocketServer`.
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -29,28 +30,28 @@ use crate::settings::component_settings;
 
 pub(crate) struct SocketServer {
     env: Env,
-    /// `None`: everybody may do everything.
+    /// `None` if no authorizer is configured, so that all requests are allowed.
     pub authorizer: Option<Arc<Authorizer>>,
     pub audit: Option<Arc<dyn Audit>>,
     pub connection_limits: Arc<DynamicConnectionLimits>,
-    /// The connections of clients. The controllers' listener counts its own: a crowd of clients must not keep
-    /// controllers and brokers out.
+    /// The counts of client connections. Controller listeners are counted separately, so that too many clients cannot
+    /// lock out controllers and brokers.
     pub counts: Arc<ConnectionCounts>,
     pub quotas: Arc<Quotas>,
     pub loggers: Arc<Loggers>,
     pub limits: Limits,
-    /// The limits on the controllers' listener. Its connections close later than the clients', since others need this
-    /// node until it has left.
+    /// The limits of the controller listeners. Their connections close after the clients', because other nodes need
+    /// this one until it has left the quorum.
     pub of_controllers: Limits,
     windows: Windows,
     securities: ListenerSecurities,
 }
 
-/// The tasks that accept the connections of one listener. Dropping this stops nothing.
+/// The tasks that accept the connections of one listener. Dropping this does not stop them.
 pub(crate) struct Acceptors {
     pub counts: Arc<ListenerCounts>,
     stop: Arc<Semaphore>,
-    /// Each task drops its sender once it has closed its socket.
+    /// Each acceptor task drops its sender once it has closed its socket.
     stopped: Vec<oneshot::Receiver<()>>,
 }
 
@@ -91,8 +92,8 @@ impl SocketServer {
         }
     }
 
-    /// Serves controllers and brokers from the beginning of a start: the founders of a cluster must reach each other
-    /// before it exists.
+    /// Serves the controller listeners. This happens early in the startup, because the initial voters must reach each
+    /// other to bootstrap the cluster.
     pub fn serve_controllers(
         &self,
         node_id: BrokerId,
@@ -132,7 +133,7 @@ impl SocketServer {
         node
     }
 
-    /// Serves clients on the sockets of one listener. `added` has its security if the configuration does not.
+    /// Serves clients on the sockets of one listener. `added` has the security setup of a dynamically added listener.
     pub fn serve_clients(
         &self,
         broker: &Arc<Broker>,

@@ -1,4 +1,4 @@
-//! Binds the sockets of the configured listeners, and makes the endpoints that clients are told.
+//! Binds the sockets of the configured listeners, and computes the endpoints to advertise.
 use std::net::SocketAddr;
 
 use env::{Env, Listener, Listening};
@@ -6,14 +6,14 @@ use node_config::{Config, Endpoint};
 
 use crate::start_error::StartError;
 
-/// Listeners by name, with their sockets.
+/// Bound sockets, each with the name of its listener.
 pub(crate) type Listeners = Vec<(String, Box<dyn Listener>)>;
 
 pub(crate) fn addresses(listeners: &Listeners) -> Vec<(String, SocketAddr)> {
     listeners.iter().map(|(name, listener)| (name.clone(), listener.local_address())).collect()
 }
 
-/// Binds every listener at every address that its host has, and listens at once.
+/// Binds each listener to every address of its host name, and starts accepting connections immediately.
 pub async fn listen(env: &Env, config: &Config, all: &[node_config::Listener]) -> Result<Listeners, StartError> {
     let mut listeners = bind(env, config, all).await?;
     open(&mut listeners)?;
@@ -36,8 +36,8 @@ fn cannot_listen(listener: &str, error: &std::io::Error) -> StartError {
     StartError(format!("cannot listen on {listener}: {error}; {remedy}"))
 }
 
-/// Binds every listener at every address that its host has. The sockets refuse connections until [`open`], so that
-/// clients turn to another broker instead of waiting for this one.
+/// Binds each listener to every address of its host name. The sockets refuse connections until [`open`] is called, so
+/// that clients try another broker instead of waiting for this one.
 pub async fn bind(env: &Env, config: &Config, all: &[node_config::Listener]) -> Result<Listeners, StartError> {
     let mut listeners = Vec::new();
     let listening = Listening {
@@ -59,7 +59,7 @@ pub async fn bind(env: &Env, config: &Config, all: &[node_config::Listener]) -> 
         for address in addresses {
             match env.net.listen(address, listening) {
                 Ok(listener) => listeners.push((wanted.name.clone(), listener)),
-                // A name may have addresses of other machines, too.
+                // A host name may also resolve to addresses of other hosts.
                 Err(error) if error.kind() == std::io::ErrorKind::AddrNotAvailable => elsewhere = Some(error),
                 Err(error) => return Err(failed(error)),
             }
@@ -71,8 +71,8 @@ pub async fn bind(env: &Env, config: &Config, all: &[node_config::Listener]) -> 
     Ok(listeners)
 }
 
-/// The addresses of `localhost`, of both families if the machine has IPv6: Node.js asks for [::1] first, other clients
-/// for 127.0.0.1. Port 0 is bound once, since each socket would get a port of its own.
+/// The addresses of `localhost`, including IPv6 if the host has it: Node.js tries [::1] first, other clients 127.0.0.1.
+/// Port 0 is bound only once, since each socket would get a different port.
 fn loopback(env: &Env, port: u16) -> Vec<SocketAddr> {
     let v4 = SocketAddr::from((std::net::Ipv4Addr::LOCALHOST, port));
     let v6 = SocketAddr::from((std::net::Ipv6Addr::LOCALHOST, port));
@@ -81,7 +81,7 @@ fn loopback(env: &Env, port: u16) -> Vec<SocketAddr> {
     if has_v6 && port != 0 { vec![v4, v6] } else { vec![v4] }
 }
 
-/// The wildcard address of IPv6, which takes IPv4 too, or that of IPv4 on a machine without IPv6.
+/// The IPv6 wildcard address, which accepts IPv4 too, or the IPv4 wildcard on a host without IPv6.
 fn every_interface(env: &Env, port: u16) -> SocketAddr {
     let v6 = SocketAddr::from((std::net::Ipv6Addr::UNSPECIFIED, 0));
     match env.net.listen(v6, Listening::with_backlog(1)) {
@@ -90,7 +90,7 @@ fn every_interface(env: &Env, port: u16) -> SocketAddr {
     }
 }
 
-/// The endpoints that clients are told. `all` are the configured listeners, and `listeners` their bound sockets.
+/// The endpoints to advertise. `all` are the configured listeners, and `listeners` their bound sockets.
 pub fn advertised(
     endpoints: &[Endpoint],
     all: &[node_config::Listener],
@@ -119,7 +119,7 @@ mod tests {
 
     use super::*;
 
-    /// Resolves `both` to an address of another machine and one of this machine. No machine has an address in
+    /// A network that resolves the name `both` to one foreign and one local address. No host has an address in
     /// 192.0.2.0/24 (RFC 5737).
     struct TwoAddresses(Arc<dyn Net>);
 

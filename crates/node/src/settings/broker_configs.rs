@@ -1,4 +1,4 @@
-//! Knows the present values of this broker's own keys: those of its configuration, and those that the cluster has set since.
+//! Looks up the effective values of this broker's configs, combining its static configuration with dynamic configs.
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -60,30 +60,30 @@ impl NodeConfigs {
         self.listeners.iter().any(|known| known == lower_case)
     }
 
-    /// The value that the broker was started with.
+    /// The value of a key in the static configuration.
     pub fn static_value(&self, name: &str) -> Option<&str> {
         self.fixed.value(name)
     }
 
-    /// The value that counts at present.
+    /// The effective value of a key: the per-broker dynamic value, else the cluster-wide one, else the static one.
     pub fn value(&self, image: &Image, name: &str) -> Option<String> {
         let layers = Layers::of_broker(&image.configs, self.node_id, &self.fixed);
         layers.broker_value(name).map(str::to_owned)
     }
 
-    /// The value that was set at runtime, for this broker or for all. A text that does not parse is passed over.
+    /// The per-broker or cluster-wide dynamic value of a key. A value that does not parse is skipped.
     pub fn dynamic_value(&self, image: &Image, name: &str) -> Option<Value> {
         let key = broker_key(name)?;
         let resources = [Resource::Broker(self.node_id), Resource::BrokerDefault];
         resources.iter().find_map(|resource| key.parse(image.configs.value(resource, name)?).ok())
     }
 
-    /// The value that counts for one listener: its own, or that of all.
+    /// The effective value of a key for one listener: the listener-prefixed value, or else the general one.
     pub fn value_of_listener(&self, image: &Image, listener: &str, name: &str) -> Option<String> {
         self.changed_value_of_listener(image, &[], listener, name)
     }
 
-    /// The value that would count for one listener after changes that are not in the image yet.
+    /// The value that a key would have for one listener after changes that are not yet in the metadata image.
     pub fn changed_value_of_listener(
         &self,
         image: &Image,

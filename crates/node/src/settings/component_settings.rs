@@ -1,4 +1,5 @@
-//! Turns the configuration into the settings of the lower crates: sizes of the log engine, defaults of topics, rules of groups.
+//! Translates the node's configuration into the settings of each component: storage, replication, coordinators,
+//! controller and metrics.
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -22,17 +23,17 @@ use server::share_partitions::{Bounded, DeadLetterSettings, ShareGroupSettings};
 
 use crate::settings::memory_budget::MemoryBudget;
 
-/// Most requests that may wait for a decision of the controller. Further callers wait.
+/// The capacity of the controller's request queue. Further callers wait.
 const CONTROLLER_REQUESTS_MAX: usize = 1024;
 
-/// Without a backoff the compactor would look for work all the time.
+/// The minimum `log.cleaner.backoff.ms`. Without a backoff the log cleaner would poll for work continuously.
 pub(crate) const CLEANER_BACKOFF_MIN: Duration = Duration::from_millis(100);
 const OPEN_SEGMENTS_MIN: u64 = 64;
-/// An open segment costs the kernel a kilobyte, and a checkpoint that syncs many of them takes long.
+/// The cap on open segment files: each costs the kernel a kilobyte, and a checkpoint that syncs many takes long.
 const OPEN_SEGMENTS_MAX: u64 = 20_000;
 
-/// Three quarters of the process's descriptors are for segments, whose indexes are seldom open as well; the rest is for
-/// sockets.
+/// The storage settings. Three quarters of the file descriptors are for segments, whose indexes are rarely open as
+/// well; the rest is for sockets.
 pub(crate) fn settings(config: &Config, memory: &MemoryBudget, open_files_max: u64) -> storage::Settings {
     let of_one_directory = open_files_max / 4 * 3 / config.log_dirs.len().max(1) as u64;
     storage::Settings {
@@ -51,12 +52,12 @@ pub(crate) fn settings(config: &Config, memory: &MemoryBudget, open_files_max: u
     }
 }
 
-/// The values that this broker's configuration sets, by its keys: topics fall back to them, and DescribeConfigs shows them.
+/// The broker's static configs by key. Topic configs fall back to them, and DescribeConfigs shows them.
 pub(crate) fn broker_configs(config: &Config) -> BrokerConfigs {
     let set = config.settings.iter().filter(|setting| *setting.source != Source::Default);
     let set = set.filter_map(|setting| Some((setting.key.name, setting.value?)));
     let of_listeners = config.settings.of_listeners().map(|(name, value, _)| (name, value));
-    // The node's id has two keys. Whichever was written, both are set.
+    // `node.id` and `broker.id` are synonyms, so both are set, whichever was configured.
     let id = config.node_id.to_string();
     set.chain(of_listeners).chain([("node.id", &*id), ("broker.id", &*id)]).collect()
 }
@@ -92,8 +93,8 @@ pub(crate) fn internal_topics(config: &Config) -> InternalTopics {
     }
 }
 
-/// Members that join within this time share a group's first generation, even if `group.initial.rebalance.delay.ms` is
-/// 0. Otherwise all but the first would wait for a heartbeat of the first one. In Kafka they share it by chance.
+/// The lower bound of `group.initial.rebalance.delay.ms`, so that members that join together share the first
+/// generation. Otherwise all but the first would wait for its next heartbeat. In Kafka they share it by luck of timing.
 const INITIAL_REBALANCE_DELAY_MIN: Duration = Duration::from_millis(5);
 
 pub(crate) fn group_config(config: &Config) -> GroupConfig {
@@ -187,7 +188,8 @@ pub(crate) fn transaction_config(config: &Config) -> TransactionConfig {
 
 pub(crate) fn controller(config: &Config, check_broker: Arc<CheckBroker>) -> Options {
     let quorum = &config.cluster.quorum;
-    let features = FEATURES.iter().filter(|feature| feature.name != "kraft.version"); // The quorum has this one.
+    // The quorum manages `kraft.version`.
+    let features = FEATURES.iter().filter(|feature| feature.name != "kraft.version");
     Options {
         node_id: BrokerId(config.node_id),
         may_lead: config.cluster.is_controller,

@@ -1,6 +1,5 @@
-//! Which configs of the broker may be altered while it runs, and to what: the rules and words of Kafka's
-//! `DynamicBrokerConfig` and `ConfigDef`. A key that Ottla reads only at the start is refused, since a change would
-//! have no effect.
+//! Validates changes of dynamic broker configs, with the rules and messages of Kafka's `DynamicBrokerConfig` and
+//! `ConfigDef`. A key that Ottla reads only at startup is rejected, since a change would have no effect.
 use std::collections::BTreeSet;
 
 use configs::{ConfigKey, ConfigType, Effect, UpdateMode, broker_key, of_listener};
@@ -14,7 +13,7 @@ use crate::settings::log_cleaner;
 
 type Refused = (ErrorCode, String);
 
-/// The sizes of thread pools. One change may at most double or halve a size, as in Kafka.
+/// The keys that size Kafka's thread pools. One change may at most double or halve a size, as in Kafka.
 const THREADS: [&str; 9] = [
     "background.threads",
     "num.io.threads",
@@ -26,7 +25,7 @@ const THREADS: [&str; 9] = [
     "remote.log.manager.follower.thread.pool.size",
     "remote.log.reader.threads",
 ];
-/// Keys that can change at runtime only for a single listener.
+/// The keys that can be altered at runtime only with a listener prefix.
 const PER_LISTENER: [&str; 10] = [
     "ssl.key.password",
     "ssl.keystore.certificate.chain",
@@ -39,14 +38,14 @@ const PER_LISTENER: [&str; 10] = [
     "ssl.truststore.password",
     "ssl.truststore.type",
 ];
-/// Configs of one listener that may be set for all brokers.
+/// The keys that may be set cluster-wide even with a listener prefix.
 const ALSO_FOR_ALL: [&str; 3] = ["max.connection.creation.rate", "max.connections", "num.network.threads"];
 /// Keys whose value must be positive, although their range begins with 0.
 const POSITIVE: [&str; 2] = ["max.connection.creation.rate", "max.connections"];
 
 impl NodeConfigs {
-    /// Checks whether these keys may get these values at runtime, for one broker or for all. `None` takes a value back.
-    /// The names are in Kafka's order.
+    /// Validates dynamic config changes for one broker or cluster-wide. A value of `None` deletes the config. The names
+    /// must be in the order in which Kafka lists them in errors.
     pub fn check(&self, image: &Image, changes: &[(&str, Option<&str>)], cluster_wide: bool) -> Result<(), Refused> {
         check_names(changes, &READ_ONLY)?;
         check_names(changes, &WITHOUT_LISTENER)?;
@@ -70,7 +69,7 @@ impl NodeConfigs {
     }
 }
 
-/// A reason for which keys may not be altered at all. The error lists every such key.
+/// A class of keys that may not be altered, with the error text that precedes the list of offending keys.
 struct Forbidden {
     is_of: fn(&str) -> bool,
     text: &'static str,
@@ -92,7 +91,7 @@ const OF_ONE_BROKER: Forbidden = Forbidden {
     text: "Cannot update these configs at default cluster level, broker id must be specified",
 };
 
-/// Refuses forbidden keys that are set. Any value may be taken back, since Kafka's broker does not check that.
+/// Rejects changes that set a forbidden key. Deleting one is allowed, since Kafka's broker does not check that.
 fn check_names(changes: &[(&str, Option<&str>)], forbidden: &Forbidden) -> Result<(), Refused> {
     let set = changes.iter().filter(|(_, value)| value.is_some()).map(|(name, _)| *name);
     let found: Vec<&str> = set.filter(|name| (forbidden.is_of)(name)).collect();
@@ -100,8 +99,8 @@ fn check_names(changes: &[(&str, Option<&str>)], forbidden: &Forbidden) -> Resul
     if found.is_empty() { Ok(()) } else { Err((ErrorCode::InvalidRequest, text)) }
 }
 
-/// Refuses config providers and their placeholders. Kafka resolves them at runtime too, and so lets whoever may alter configs
-/// read the broker's files and variables.
+/// Rejects config providers and their placeholders. Kafka resolves them at runtime too, which lets anybody who may
+/// alter configs read the broker's files and environment variables.
 fn check_no_providers(changes: &[(&str, Option<&str>)]) -> Result<(), Refused> {
     let uses_provider = |name: &str, value: &str| providers::is_provider_key(name) || providers::has_placeholder(value);
     let Some((name, _)) = changes.iter().find(|(name, value)| value.is_some_and(|value| uses_provider(name, value)))
@@ -114,19 +113,19 @@ fn check_no_providers(changes: &[(&str, Option<&str>)]) -> Result<(), Refused> {
     Err((ErrorCode::InvalidRequest, text))
 }
 
-/// Checks that the text is a value of the key's type, and keeps to the key's rule.
+/// Checks that the value has the key's type and lies in its valid range.
 fn check_value(name: &str, value: &str) -> Result<(), Refused> {
     let base = of_listener(name).map_or(name, |(_, base)| base);
     match broker_key(base) {
         Some(key) if key.update_mode != UpdateMode::ReadOnly => {
             parse(key, value).map_err(|text| (ErrorCode::InvalidRequest, text))
         }
-        _ => Ok(()), // Kafka keeps what it does not know, for plugins.
+        _ => Ok(()), // Kafka accepts unknown keys, for plugins.
     }
 }
 
-/// Checks one change by the rules of its key. `None` takes the value back. `check_names` and `check_value` have passed
-/// before.
+/// Checks one change against the specific rules of its key, after `check_names` and `check_value` have passed. A value
+/// of `None` deletes the config.
 fn check(
     configs: &NodeConfigs,
     image: &Image,
@@ -160,14 +159,13 @@ fn check(
     }
 }
 
-/// Checks a config of one listener. A config of an unknown listener is accepted, as Kafka keeps it for listeners to
-/// come.
+/// Checks a listener-prefixed config. As in Kafka, an unknown listener is accepted, because it may be added later.
 fn check_of_listener(configs: &NodeConfigs, name: &str, value: &str) -> Result<(), String> {
     let Some((listener, base)) = of_listener(name) else { return Ok(()) };
     if !configs.has_listener(listener) {
         return Ok(());
     }
-    // Only key stores and trust stores are read again. A new password that was accepted would leave the old one in force.
+    // Only keystores and truststores are reloaded. Accepting a new SASL password would leave the old one in force.
     let is_security = ["sasl.", "ssl.", "principal.", "connections.max.reauth"].iter().any(|part| base.contains(part));
     if is_security && !PER_LISTENER.contains(&base) && configs.static_value(name) != Some(value) {
         return Err(invalid_dynamic(&format!(
@@ -185,7 +183,7 @@ fn check_of_listener(configs: &NodeConfigs, name: &str, value: &str) -> Result<(
     }
 }
 
-/// Tries the new key stores and trust stores of a listener together, before any of the changes is written.
+/// Test-loads each affected listener's new keystore and truststore, before any of the changes is written.
 fn check_certificates(configs: &NodeConfigs, image: &Image, changes: &[(&str, Option<&str>)]) -> Result<(), String> {
     let of_stores =
         changes.iter().filter_map(|(name, _)| of_listener(name).filter(|(_, base)| PER_LISTENER.contains(base)));
@@ -199,7 +197,7 @@ fn check_certificates(configs: &NodeConfigs, image: &Image, changes: &[(&str, Op
     })
 }
 
-/// Parses a value by Kafka's rules, which know no suffixes such as `1GiB`: Kafka's nodes read the stored value too.
+/// Parses a value by Kafka's rules, without suffixes such as `1GiB`, because Apache Kafka nodes may read it too.
 fn parse(key: &ConfigKey, text: &str) -> Result<(), String> {
     let trimmed = text.trim();
     let mut seen = BTreeSet::new();
@@ -207,7 +205,7 @@ fn parse(key: &ConfigKey, text: &str) -> Result<(), String> {
         ConfigType::Class if !trimmed.is_empty() => {
             Err(key.invalid(text, format_args!("Class {trimmed} could not be found.")))
         }
-        // Kafka refuses repeated elements here. In a configuration file it removes them.
+        // Kafka rejects duplicate list elements in dynamic configs, although it removes them in a configuration file.
         ConfigType::List if !trimmed.split(',').all(|element| seen.insert(element.trim())) => {
             Err(format!("Configuration '{}' values must not be duplicated.", key.name))
         }
@@ -218,7 +216,7 @@ fn parse(key: &ConfigKey, text: &str) -> Result<(), String> {
 /// Checks a value against the rest of the configuration, as `KafkaConfig.validateValues` and Kafka's reconfigurable
 /// components do.
 fn check_against_other_keys(configs: &NodeConfigs, image: &Image, name: &str, value: &str) -> Result<(), String> {
-    let number = || value.parse::<i64>().unwrap_or_default(); // It was parsed before.
+    let number = || value.parse::<i64>().unwrap_or_default(); // `check_value` has validated it.
     let present = |name: &str| configs.value(image, name).unwrap_or_default();
     let present_number = |name: &str| present(name).parse::<i64>().unwrap_or_default();
     let required = |holds: bool, rule: String| if holds { Ok(()) } else { Err(format!("requirement failed: {rule}")) };

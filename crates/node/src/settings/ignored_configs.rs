@@ -1,5 +1,5 @@
-//! Warns about keys without effect that are set in the cluster's metadata, such as replication throttles. Kafka's tools set them,
-//! so they are accepted. The keys of the broker's own configuration are named at the start, by `config`.
+//! Warns about dynamic configs that have no effect in Ottla, such as replication throttles. They are accepted because
+//! Kafka's tools set them. `node-config` warns about such keys in the static configuration.
 use std::collections::BTreeSet;
 
 use configs::{
@@ -11,7 +11,7 @@ use record::BrokerId;
 
 pub(crate) struct IgnoredConfigWarnings {
     node_id: BrokerId,
-    /// The resource types and keys that were warned about. The key tables bound this set, and so the number of warnings.
+    /// The resource types and keys already warned about. The number of known keys bounds this set.
     reported: BTreeSet<(i8, &'static str)>,
     /// The unknown broker keys that were warned about, at most `UNKNOWN_MAX`.
     unknown: BTreeSet<String>,
@@ -24,7 +24,7 @@ impl IgnoredConfigWarnings {
         Self { node_id, reported: BTreeSet::new(), unknown: BTreeSet::new() }
     }
 
-    /// Warns once for each key, however many topics or groups have it.
+    /// Logs a warning for each key without effect, once per key, however many topics or groups set it.
     pub fn warn(&mut self, update: &Update) {
         let is_of_other_broker = |resource: &Resource| matches!(resource, Resource::Broker(id) if *id != self.node_id);
         for resource in update.delta.configs.iter().filter(|resource| !is_of_other_broker(resource)) {
@@ -55,7 +55,7 @@ fn is_unknown(resource: &Resource, name: &str) -> bool {
         && served_of_listener(name).is_none()
 }
 
-/// Returns the key with the reason, if setting it has no effect.
+/// Returns the key's definition and the reason, if setting this config has no effect.
 fn without_effect(resource: &Resource, name: &str) -> Option<(&'static ConfigKey, &'static str)> {
     let listener_key = of_listener(name).map(|(_, key)| key);
     let key = match resource {

@@ -1,5 +1,5 @@
-//! Applies the `log.cleaner.*` keys that are altered at runtime to the log directories. The keys that are defaults of topics
-//! reach the logs with the topics' configs instead.
+//! Applies dynamic changes of the `log.cleaner.*` configs to the log directories. Keys that are topic defaults reach
+//! the logs through the topic configs instead.
 use std::time::Duration;
 
 use configs::Value;
@@ -12,7 +12,7 @@ use crate::settings::component_settings::CLEANER_BACKOFF_MIN;
 const BUFFER: &str = "log.cleaner.dedupe.buffer.size";
 const THREADS: &str = "log.cleaner.threads";
 
-/// A key without a dynamic value has, or gets back, the value of the start.
+/// Reconfigures the log cleaner of each directory. A key without a dynamic value reverts to its static value.
 pub(crate) fn reconfigure(configs: &NodeConfigs, update: &Update, directories: &LogDirs, key_bytes_max: usize) {
     if !update.delta.configs.iter().any(|changed| matches!(changed, Resource::Broker(_) | Resource::BrokerDefault)) {
         return;
@@ -33,7 +33,8 @@ pub(crate) fn reconfigure(configs: &NodeConfigs, update: &Update, directories: &
     }
 }
 
-/// Kafka demands more than 1 MiB of the buffer for each thread (`KafkaConfig.validateValues`). Its brokers read what is set here.
+/// Enforces Kafka's rule of more than 1 MiB of dedupe buffer per cleaner thread (`KafkaConfig.validateValues`), because
+/// Apache Kafka brokers in the cluster read these configs too.
 pub(crate) fn check_buffer(
     configs: &NodeConfigs,
     image: &Image,

@@ -1,39 +1,38 @@
-//! Divides the memory that this process may have: the machine's, or what its control group allows. Everything that
-//! holds bytes for clients has a share. All shares together, with the process itself and what an allocator keeps, stay
-//! an eighth below the limit. Knows no client and no log.
+//! Divides the memory of this process (the host's, or its cgroup limit) among everything that buffers data for clients.
+//! All budgets together, plus the process itself and the allocator's overhead, stay an eighth below the limit.
 use node_config::Config;
 
-/// The shares. What one request or one answer may take follows from them, and may be less than is configured.
+/// The memory budgets. They also cap the size of one request or response, possibly below the configured limit.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(crate) struct MemoryBudget {
-    /// For batches that are not in their segments yet, in all log directories together.
+    /// The budget for record batches that are not yet written to their segments, across all log directories.
     pub tails_bytes: usize,
-    /// For one group of the journal. Each log directory has a buffer of this size.
+    /// The size of each log directory's buffer for one group commit to its journal (write-ahead log).
     pub commit_batch_bytes: usize,
-    /// For requests, until they are carried out. A single request may go beyond it.
+    /// The budget for requests that are not yet processed. A single request may exceed it.
     pub requests_bytes: usize,
     request_bytes_max: usize,
-    /// For records on their way to clients, unless they are sent from files.
+    /// The budget for records in responses, except those that are sent directly from files.
     pub responses_bytes: usize,
     response_bytes_max: usize,
-    /// For keys, while a log is compacted.
+    /// The maximum size of the log cleaner's deduplication buffer.
     pub keys_bytes_max: usize,
-    /// The kernel's buffers of each connection; `None` leaves their size to the kernel.
+    /// The size of each connection's socket buffers; `None` leaves it to the kernel.
     socket_bytes: Option<usize>,
 }
 
-/// The largest budget for requests and tails. More of them would only wait for the same disk.
+/// The cap on the default budget for requests and unwritten batches. More data would only wait for the same disk.
 const BUDGET_BYTES_MAX: u64 = 1 << 30;
 const BUDGET_BYTES_MIN: u64 = 8 << 20;
 const COMMIT_BATCH_BYTES: usize = 4 << 20;
-/// With less memory than this, the kernel's buffers count: without a limit it gives a connection up to 10 MiB.
+/// On hosts with less memory than this, socket buffers are limited: the kernel gives a connection up to 10 MiB.
 const SMALL_BYTES: u64 = 1 << 30;
-/// The limit of these buffers, for each direction. Kafka's default is 100 KiB.
+/// The size of the send and the receive buffer of a socket on a small host. Kafka's default is 100 KiB.
 const SOCKET_BYTES: usize = 128 << 10;
 
 impl MemoryBudget {
-    /// A quarter of the machine is for what is held for clients, or what `ottla.memory.bytes` says: half of that for tails,
-    /// a quarter for requests, a quarter for answers.
+    /// Budgets `ottla.memory.bytes`, or by default a quarter of the host's memory, for client data: half of that for
+    /// unwritten batches, a quarter for requests, and a quarter for responses.
     pub fn of(config: &Config, machine_bytes: u64) -> MemoryBudget {
         let of_clients = config.memory_bytes.unwrap_or(machine_bytes / 4).max(BUDGET_BYTES_MIN);
         let budget = of_clients.min(config.memory_bytes.map_or(BUDGET_BYTES_MAX, |_| of_clients));
@@ -49,7 +48,7 @@ impl MemoryBudget {
         }
     }
 
-    /// The configuration, with everything made smaller that is too large for this machine.
+    /// Returns the configuration with all size limits reduced to fit this host's memory.
     pub fn fit(&self, config: &Config) -> Config {
         let mut fitting = config.clone();
         let least = |size: &mut usize, bytes_max: usize| *size = bytes_max.min(*size);
@@ -85,7 +84,7 @@ mod tests {
         Config::load(&sources).unwrap_or_else(|errors| panic!("{errors}"))
     }
 
-    /// All that may be held at the same time, one largest request beyond the budget of requests included.
+    /// The most memory that may be in use at once, including one maximum-size request beyond the request budget.
     fn held_bytes(config: &Config, machine_bytes: u64) -> u64 {
         let memory = MemoryBudget::of(config, machine_bytes);
         let fitting = memory.fit(config);

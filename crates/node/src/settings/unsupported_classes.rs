@@ -1,5 +1,5 @@
-//! What a start does about Java classes that would take part in authentication. A new node does not start. A node that has
-//! data starts without them, so that an upgrade from a release that ignored them does not stop a cluster.
+//! Handles configured Java authentication classes, which Ottla cannot load. A new node refuses to start. A node that
+//! has data starts without them, so that upgrading from a release that ignored them does not stop a cluster.
 use node_config::Config;
 
 use crate::start_error::StartError;
@@ -15,7 +15,7 @@ pub(crate) fn check(config: &Config, is_new_node: bool) -> Result<(), StartError
     Ok(())
 }
 
-/// What the health of a node says for as long as it runs without such classes.
+/// The health check notice that is shown for as long as the node runs without the configured classes.
 pub(crate) fn notice(config: &Config) -> Option<String> {
     let subjects: Vec<&str> = config.unsupported_classes.iter().map(|problem| problem.subject.as_str()).collect();
     let error = "the configuration has an error: authentication runs without Java classes that Ottla cannot load";

@@ -1,4 +1,4 @@
-//! The machine of a simulated broker, for tests in which the broker ends and starts again several times.
+//! A simulated host for one broker, for tests in which the broker is stopped, killed and restarted.
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -31,7 +31,7 @@ pub fn scenario_with_seed<F: Future<Output = ()> + Send + 'static>(
 }
 
 impl BrokerHost {
-    /// Starts a broker, and boots its machine first if that is down. `config` must be for port 9092.
+    /// Starts a broker, and first boots its host if that is down. `config` must listen on port 9092.
     pub async fn start_with(&self, config: &Config) -> Result<Node, StartError> {
         let env = if self.machine.is_up() { self.machine.env() } else { self.machine.boot() };
         Node::start(env, config, RESOURCES).await

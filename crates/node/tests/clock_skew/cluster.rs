@@ -1,4 +1,4 @@
-//! Three nodes in the simulated world, and a client that finds the right one for a request by trying them all.
+//! A simulated three-node cluster, and a test client that tries each node in turn until one accepts its request.
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -33,9 +33,9 @@ const KEYS: &[&str] = &[
 
 pub struct Cluster {
     pub world: World,
-    /// The nodes up to this id are voters, and the others only brokers.
+    /// The nodes with ids up to this one are voters, and the others are broker-only.
     pub voters: i32,
-    /// Further configuration of all nodes.
+    /// Additional configs for all nodes, each as `key=value`.
     pub keys: Vec<&'static str>,
     pub running: BTreeMap<i32, Node>,
     pub machines: BTreeMap<i32, Machine>,
@@ -63,7 +63,7 @@ impl Cluster {
         self.client.wall_ms()
     }
 
-    /// Starts these nodes at the same time, and waits until they serve.
+    /// Starts these nodes concurrently, and waits until they are serving.
     pub async fn start(&mut self, ids: &[i32]) {
         let mut starting = Vec::new();
         for &id in ids {
@@ -110,7 +110,7 @@ impl Cluster {
             .await;
     }
 
-    /// Returns the first response without an error.
+    /// Sends the request to each node in turn, and returns the first response without an error.
     pub async fn ask<R: Request>(&self, request: &R, version: i16) -> R::Response {
         let has_no_error = |response: &R::Response| {
             let mut has_no_error = true;

@@ -1,5 +1,5 @@
-//! One of everything that expires, on each of the three nodes, and a check of what is left of it. All limits are an hour
-//! or more, except for the timeout of transactions, so nothing expires in the few minutes of a test.
+//! Writes every kind of data that can expire to each of the three nodes, and checks what is left of it. All limits but
+//! the transaction timeout are an hour or more, so nothing should expire in the few minutes of a test.
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -24,7 +24,7 @@ use crate::test_client::records::produce_request;
 
 const TABLE: &str = "table";
 const ALL_TOPICS: &[&str] = &["events-1", "events-2", TABLE, "__consumer_offsets", "__transaction_state"];
-/// Longer than the intervals of all checks for expiry, and than compaction takes.
+/// A wait that is long enough for every periodic expiry check, and for a compaction, to run.
 const CHECKS: Duration = Duration::from_secs(8);
 
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
@@ -38,8 +38,8 @@ pub enum Kind {
 }
 
 impl Cluster {
-    /// Starts all nodes and creates the topics. Each round has a topic of its own for retention, since a segment expires
-    /// only after those before it.
+    /// Starts all nodes and creates the topics. Each round of writes has its own topic for retention, since a segment
+    /// expires only after the earlier ones.
     pub async fn begin(&mut self) {
         self.start(&NODES).await;
         let stamped = ("message.timestamp.type", "LogAppendTime");
@@ -57,7 +57,7 @@ impl Cluster {
         self.until_balanced(ALL_TOPICS).await;
     }
 
-    /// Writes round 1 or 2 of the data. Names that differ in their last digit have different coordinators.
+    /// Writes round 1 or 2 of the test data. Ids that differ in their last digit map to different coordinators.
     pub async fn write(&self, round: i32) {
         let events = format!("events-{round}");
         for index in 0..3 {
@@ -100,7 +100,7 @@ impl Cluster {
         self.let_expire().await;
     }
 
-    /// Gives compaction something to do, and waits until every check for expiry has run.
+    /// Writes records for the log cleaner to compact, and waits until every expiry check has run.
     pub async fn let_expire(&self) {
         for index in [0, 1, 2, 0, 1, 2] {
             self.produce(TABLE, index, BatchBuilder::new(Compression::None), "filler", Some(b"value")).await;
@@ -108,7 +108,7 @@ impl Cluster {
         self.world.sleep(CHECKS).await;
     }
 
-    /// The kinds of which something that these rounds have written is gone, once every check for expiry has run.
+    /// Waits for the expiry checks, and returns the kinds of data from these rounds of which something is gone.
     pub async fn lost(&self, rounds: &[i32]) -> BTreeSet<Kind> {
         self.let_expire().await;
         let mut lost = BTreeSet::new();
@@ -132,7 +132,7 @@ impl Cluster {
         lost
     }
 
-    /// Whether the value before the tombstone of this round is gone, in every partition.
+    /// Whether compaction has removed the value that precedes this round's tombstone, in every partition.
     pub async fn is_compacted(&self, round: i32) -> bool {
         let mut is_compacted = true;
         for index in 0..3 {
@@ -141,7 +141,7 @@ impl Cluster {
         is_compacted
     }
 
-    /// The log start of each running replica of a partition.
+    /// The log start offset of each running replica of a partition.
     pub fn log_starts(&self, topic: &str, index: i32) -> Vec<Offset> {
         let replicas =
             self.running.values().map(|node| node.broker().replicas.partition(topic, index).expect("a replica"));
@@ -157,12 +157,13 @@ impl Cluster {
     }
 
     async fn produce(&self, topic: &str, index: i32, mut batch: BatchBuilder, key: &str, value: Option<&[u8]>) {
-        self.world.sleep(Duration::from_millis(5)).await; // Each record of the table gets a segment of its own.
+        // The pause gives each record of the compacted topic its own segment.
+        self.world.sleep(Duration::from_millis(5)).await;
         batch.append(Timestamp(self.true_time_ms()), Some(key.as_bytes()), value);
         self.ask(&produce_request(topic, index, batch), 9).await;
     }
 
-    /// The keys and values of a partition of the table, as its leader has them.
+    /// The keys and values in one partition of the compacted topic, as its leader has them.
     async fn table(&self, index: i32) -> Vec<(String, Option<Vec<u8>>)> {
         let (mut records, mut fetch_offset, mut decompressor) = (Vec::new(), 0, Decompressor::default());
         loop {
@@ -170,7 +171,7 @@ impl Cluster {
                 FetchPartition { partition: index, fetch_offset, partition_max_bytes: 1 << 20, ..Default::default() };
             let topics =
                 vec![FetchTopic { topic: TABLE.to_owned(), partitions: vec![partition], ..Default::default() }];
-            // Before version 11 only the leader serves a consumer.
+            // Before Fetch version 11, only the leader serves a consumer.
             let response = self.ask(&FetchRequest { topics, ..Default::default() }, 10).await;
             let bytes = match &response.responses[0].partitions[0].records {
                 Some(Records::Here(bytes)) if !bytes.is_empty() => bytes,
@@ -190,7 +191,7 @@ impl Cluster {
     }
 }
 
-/// A topic of which each node is the preferred leader of one partition, and a follower of the other two.
+/// A topic in which each node is the preferred leader of one partition, and a follower of the other two.
 fn topic(name: &str, configs: &[(&str, &str)]) -> CreatableTopic {
     let assignment = |partition_index: i32| CreatableReplicaAssignment {
         partition_index,

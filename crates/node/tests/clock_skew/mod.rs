@@ -1,5 +1,5 @@
-//! A wrong clock on one node deletes nothing. In each test that node is the leader of some partitions, a follower of
-//! others, and the coordinator of some groups and transactions.
+//! Tests that a wrong clock on one node deletes nothing. In each test that node is the leader of some partitions, a
+//! follower of others, and the coordinator of some groups and transactions.
 pub mod cluster;
 mod expiring_data;
 
@@ -25,7 +25,8 @@ impl Cluster {
         self.running[&id].broker().env.clock.cluster_time()
     }
 
-    /// Lets the others take over from the node with the wrong clock, and then that node from them with a right clock.
+    /// Fails over from the node with the wrong clock, then back to it with its clock fixed, and checks that nothing is
+    /// lost.
     async fn expect_no_loss_after_repair(&mut self, wrong: i32, skew_ms: i64) {
         self.kill(&[wrong]).await;
         assert_eq!(self.lost(&[1, 2]).await, NOTHING, "after the others have taken over from node {wrong}");
@@ -37,7 +38,7 @@ impl Cluster {
     }
 }
 
-/// Runs the story once for each node, so that the wrong clock is also that of the active controller.
+/// Runs the scenario once for each node, so that the wrong clock is also that of the active controller once.
 fn one_wrong_clock(skew_ms: i64, onset: Onset) {
     let was_controller = NODES.map(|wrong| {
         with_cluster(move |mut cluster| async move {
@@ -127,7 +128,7 @@ fn the_only_controller_deletes_nothing_while_it_is_alone_with_a_clock_that_is_ah
     });
 }
 
-/// This also shows that the other tests would notice a loss of each kind.
+/// This test also proves that the other tests would notice the loss of each kind of data.
 #[test]
 fn everything_expires_once_a_majority_of_the_clocks_has_moved_on() {
     with_cluster(|mut cluster| async move {
@@ -136,7 +137,7 @@ fn everything_expires_once_a_majority_of_the_clocks_has_moved_on() {
         cluster.shift_clock(1, MONTH_MS);
         cluster.shift_clock(2, MONTH_MS);
         cluster.let_expire().await;
-        // Producers expire by the monotonic clock.
+        // Producer state is not expected to be lost, because it expires by the monotonic clock.
         let expected = [Kind::Offsets, Kind::OpenTransactions, Kind::Records, Kind::Tombstones, Kind::TransactionalIds];
         assert_eq!(cluster.lost(&[1]).await, expected.into());
         for index in 0..3 {

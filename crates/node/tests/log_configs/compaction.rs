@@ -1,12 +1,12 @@
-//! The keys of compaction and of the cleaner.
+//! Tests the effect of the configs of log compaction and of the log cleaner.
 use record::{Batches, Decompressor};
 
 use super::*;
 
-/// Each record that [`write_keys`] writes gets a segment of its own.
+/// The configs of a compacted topic in which each record that [`write_keys`] writes gets its own segment.
 const COMPACTED: &[&str] = &["cleanup.policy=compact", "segment.ms=1"];
 const ALWAYS_COMPACTED: &[&str] = &["cleanup.policy=compact", "segment.ms=1", "min.cleanable.dirty.ratio=0"];
-/// The second record is the larger one, so the log is dirty enough even if the first was compacted alone.
+/// Two records of one key. The second is larger, so the dirty ratio suffices even if the first was compacted alone.
 const SUPERSEDED: &[(&str, Option<usize>)] = &[("a", Some(30_000)), ("a", Some(60_000)), ("b", Some(1))];
 const TOMBSTONE: Option<usize> = None;
 

@@ -1,4 +1,4 @@
-//! The keys of log directories.
+//! Tests the effect of the configs of log directories.
 use env::sim::disk::{Call, Fault};
 use node_config::{Config, Profile, Sources};
 

@@ -1,5 +1,5 @@
-//! Shows the effect of each topic key, and of the broker keys for logs. A test names the keys that have one effect, and says how
-//! to observe it. The effect must be there however one of the keys is set, and absent without them.
+//! The harness that tests the effect of each topic config and each broker log config. A test names the keys that cause
+//! one effect, and how to observe it. The effect must appear however a key is set, and be absent without the keys.
 mod compaction;
 mod directories;
 mod records;
@@ -29,20 +29,20 @@ use crate::test_client::records::{code, produce_request};
 const TOPIC: &str = "letters";
 const HOUR_MS: i64 = 3_600_000;
 
-/// Keys with the same effect, each as `key=value`.
+/// The topic and broker configs that cause one and the same effect, each as `key=value`.
 #[derive(Clone, Copy, Default)]
 struct Keys {
     topic: &'static [&'static str],
     broker: &'static [&'static str],
-    /// What the topic has in every run, also in the one without the effect.
+    /// The topic configs of every run, including the control run without the effect.
     topic_base: &'static [&'static str],
-    /// What the brokers are started with in every run.
+    /// The broker configs of every run, including the control run without the effect.
     broker_base: &'static [&'static str],
-    /// The topic has its replicas on brokers 2 and 3. Otherwise node 1, the controller, is alone.
+    /// Whether the topic has its replicas on brokers 2 and 3. Otherwise the cluster is only node 1.
     is_replicated: bool,
 }
 
-/// How one run sets one key.
+/// The way in which one test run sets the config under test.
 #[derive(Clone, Debug)]
 enum Setting {
     Nothing,
@@ -55,7 +55,8 @@ enum Setting {
 type Observe = dyn Fn(Cluster) -> Pin<Box<dyn Future<Output = bool> + Send>> + Send + Sync;
 
 impl Keys {
-    /// `observe` gets a cluster that has [`TOPIC`], and returns whether it has seen the effect.
+    /// Runs `observe` for each way of setting the keys. It gets a cluster with [`TOPIC`], and returns whether it saw
+    /// the effect.
     fn cause<F: Future<Output = bool> + Send + 'static>(self, observe: fn(Cluster) -> F) {
         let observe: Arc<Observe> = Arc::new(move |cluster| Box::pin(observe(cluster)));
         self.run_all(&observe);
@@ -70,7 +71,7 @@ impl Keys {
         }
     }
 
-    /// Every way in which the documentation lets one of the keys be set.
+    /// Every documented way of setting one of the keys.
     fn settings(self) -> Vec<Setting> {
         let mut settings = vec![Setting::Nothing];
         for &key in self.topic {
@@ -138,7 +139,7 @@ async fn create(cluster: &Cluster, name: &str, replicas: &[i32], keys: &[&str]) 
     sleep(cluster, 1).await;
 }
 
-/// Sets a key, or deletes it if there is no value.
+/// Sets a dynamic config, or deletes it if there is no value.
 async fn alter(cluster: &Cluster, resource: &Resource, name: &str, value: Option<&str>) {
     let config = AlterableConfig {
         name: name.to_owned(),
@@ -174,7 +175,7 @@ fn batch(compression: Compression, timestamp_ms: i64, size_bytes: usize) -> Batc
     batch
 }
 
-/// Writes one record for each of these ages.
+/// Produces one record for each age in `ages_ms`, with a timestamp that far in the past.
 async fn write(cluster: &Cluster, ages_ms: &[i64], size_bytes: usize) {
     let now_ms = cluster.true_time_ms();
     for age_ms in ages_ms {
@@ -182,7 +183,7 @@ async fn write(cluster: &Cluster, ages_ms: &[i64], size_bytes: usize) {
     }
 }
 
-/// The batches of one response, from this offset on.
+/// Fetches once from this offset, and returns the record batches of the response.
 async fn fetch(cluster: &Cluster, fetch_offset: i64) -> Result<Vec<u8>, ErrorCode> {
     let partitions = vec![FetchPartition { fetch_offset, partition_max_bytes: 1 << 20, ..Default::default() }];
     let topics = vec![FetchTopic { topic: TOPIC.to_owned(), partitions, ..Default::default() }];
@@ -195,7 +196,7 @@ async fn fetch(cluster: &Cluster, fetch_offset: i64) -> Result<Vec<u8>, ErrorCod
     }
 }
 
-/// The paths of the segment files on node 1 that begin like this.
+/// The paths of the segment files on node 1 that begin with `prefix`.
 async fn segment_files(cluster: &Cluster, prefix: &str) -> Vec<String> {
     sleep(cluster, 3).await;
     let paths = cluster.machines[&1].disk().files().into_iter().map(|(path, _)| path);

@@ -1,4 +1,4 @@
-//! The keys that decide which batches are accepted, how they are stored, and when they are acknowledged.
+//! Tests the configs that decide which batches are accepted, how they are stored, and when they are acknowledged.
 use env::sim::disk::{Call, Fault};
 use record::{BatchView, TimestampType};
 
@@ -10,7 +10,7 @@ async fn refuses(cluster: Cluster, compression: Compression, age_ms: i64, error:
     found == error
 }
 
-/// Records that compress better with more effort.
+/// Builds a batch of text records that compress better at a higher compression level.
 fn text(compression: Compression, cluster: &Cluster) -> BatchBuilder {
     let mut batch = BatchBuilder::new(compression);
     for number in 0..500_u64 {

@@ -1,4 +1,4 @@
-//! The keys of new and deleted topics, and those that weigh availability against durability.
+//! Tests the configs for creating and deleting topics, and those that trade availability against durability.
 use protocol::Uuid;
 use protocol::broker_heartbeat_request::BrokerHeartbeatRequest;
 use protocol::broker_registration_request::{BrokerRegistrationRequest, Feature, Listener};
@@ -9,7 +9,7 @@ use protocol::metadata_response::MetadataResponsePartition;
 use super::*;
 use crate::test_client::TestConnection;
 
-/// The partitions of a topic, which is created if it is missing and the broker allows that.
+/// Requests a topic's partitions with Metadata, which auto-creates the topic if the broker allows that.
 async fn partitions(cluster: &Cluster, topic: &str) -> Vec<MetadataResponsePartition> {
     let topics = Some(vec![MetadataRequestTopic { name: Some(topic.to_owned()), ..Default::default() }]);
     let request = MetadataRequest { topics, allow_auto_topic_creation: true, ..Default::default() };
@@ -18,7 +18,7 @@ async fn partitions(cluster: &Cluster, topic: &str) -> Vec<MetadataResponseParti
     cluster.ask_until(&request, 9, |_| true).await.topics.remove(0).partitions
 }
 
-/// Kills a broker, and waits until its session has ended.
+/// Kills a broker, and waits until its session has expired.
 async fn lose(cluster: &mut Cluster, id: i32) {
     cluster.kill(&[id]).await;
     sleep(cluster, 12).await;
@@ -76,7 +76,7 @@ fn a_replica_that_lacks_acknowledged_records_is_elected() {
     });
 }
 
-/// Registers broker 3 as one of Kafka's, which reports no logs, and sends its heartbeats. It never fetches.
+/// Registers broker 3 as an Apache Kafka broker would, without log reports, and sends its heartbeats. It never fetches.
 async fn add_broker_of_kafka(cluster: &Cluster) {
     let feature = |feature: &server::features::Feature| Feature {
         name: feature.name.to_owned(),
@@ -114,7 +114,7 @@ async fn add_broker_of_kafka(cluster: &Cluster) {
     sleep(cluster, 1).await;
 }
 
-/// The heartbeats of Ottla's own brokers cause such an election at once.
+/// This needs an Apache Kafka broker, because the heartbeats of an Ottla broker trigger an unclean election at once.
 #[test]
 fn a_broker_of_kafka_is_elected_uncleanly_at_the_interval() {
     let keys = Keys {

@@ -1,4 +1,4 @@
-//! The keys that decide when old records are deleted, and when idle producers are forgotten.
+//! Tests the configs that decide when old records are deleted, and when idle producer ids expire.
 use protocol::describe_producers_request::{DescribeProducersRequest, TopicRequest};
 use record::{ProducerEpoch, ProducerId, Sequence};
 

@@ -1,4 +1,4 @@
-//! The keys that decide when a log rolls a new segment.
+//! Tests the configs that decide when a log rolls a new segment.
 use super::*;
 
 async fn rolls(cluster: Cluster, ages_ms: &'static [i64], size_bytes: usize) -> bool {

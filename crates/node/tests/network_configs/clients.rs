@@ -1,4 +1,4 @@
-//! Keys that limit clients: their connections, requests, fetches, quotas and telemetry.
+//! Tests the configs that limit clients: their connections, requests, fetches, quotas and telemetry.
 use std::time::Duration;
 
 use env::sim::Machine;
@@ -25,7 +25,7 @@ enum ConnectionOutcome {
 use ConnectionOutcome::{Closed, Served, Waits};
 
 impl Cluster {
-    /// Opens connections one after the other, and says what becomes of a request on each while all are open.
+    /// Opens connections one after the other, and returns the outcome of a request on each while all are open.
     async fn outcomes(&self, client: &Machine, connections: usize) -> Vec<ConnectionOutcome> {
         let (mut open, mut outcomes) = (Vec::new(), Vec::new());
         for _ in 0..connections {
@@ -46,7 +46,7 @@ impl Cluster {
         self.world.sleep(seconds(1.0)).await;
     }
 
-    /// How long it takes to be served on this many connections, one after the other.
+    /// Measures the time to open this many connections one after the other, and get a response on each.
     async fn time_of_connections(&self, connections: usize) -> Duration {
         let began = self.world.now();
         for _ in 0..connections {
@@ -111,7 +111,7 @@ fn a_connection_beyond_the_limit_of_its_address_is_closed() {
 #[test]
 fn connections_that_come_too_fast_are_delayed() {
     with_nodes(1, &["max.connection.creation.rate=2"], |cluster| async move {
-        // The rate is measured over ten seconds, so the broker accepts ten times as many at once.
+        // The rate is measured over ten seconds, so the broker accepts a burst of ten times the per-second limit.
         assert_seconds(cluster.time_of_connections(20).await, 0.0..0.3);
         assert_seconds(cluster.time_of_connections(5).await, 2.0..6.0);
         cluster.alter_broker(&["max.connection.creation.rate=4"]).await;
@@ -154,7 +154,7 @@ fn a_request_waits_while_others_fill_the_memory_for_requests() {
 
 #[test]
 fn a_fetch_response_is_limited_by_its_key_and_by_the_memory() {
-    // One response may take a sixteenth of the memory.
+    // One fetch response may use a sixteenth of `ottla.memory.bytes`.
     for (key, records) in [("fetch.max.bytes=350000", 3), ("ottla.memory.bytes=12000000", 7)] {
         with_nodes(1, &[key], move |cluster| async move {
             cluster.create(&[1]).await;
@@ -197,7 +197,7 @@ fn a_byte_rate_is_measured_over_the_configured_windows() {
     with_nodes(1, &["quota.window.num=4", "quota.window.size.seconds=7"], |cluster| async move {
         cluster.create(&[1]).await;
         cluster.set_quota("producer_byte_rate", 1000.0).await;
-        // These bytes take 50 s at that rate, of which all windows but the last count as unused: 3 times 7 s.
+        // These bytes need 50 s at the quota. All windows but the last count as unused, which credits 3 times 7 s.
         let throttle_ms = produce(&mut cluster.connect(1).await, 50_000).await.unwrap();
         assert!((29_000..29_300).contains(&throttle_ms), "{throttle_ms}");
     });

@@ -1,4 +1,4 @@
-//! Up to three simulated nodes with the keys of one test, and a client.
+//! A simulated cluster of up to three nodes with the configs of one test, and a test client.
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::Path;
@@ -28,9 +28,9 @@ const RESOURCES: Resources = Resources { memory_bytes: 1 << 30, open_files_max: 
 
 pub struct Cluster {
     pub world: World,
-    /// The nodes up to this id are voters, and the others only brokers.
+    /// The nodes with ids up to this one are voters, and the others are broker-only.
     pub voters: i32,
-    /// The keys of the nodes that start from now on. `{ip}` stands for a node's address.
+    /// The configs of the nodes that start from now on. `{ip}` is replaced by a node's address.
     pub keys: Vec<String>,
     pub running: BTreeMap<i32, Node>,
     pub recorder: Recorder,
@@ -38,7 +38,7 @@ pub struct Cluster {
     machines: BTreeMap<i32, Machine>,
 }
 
-/// Runs `test` once the nodes with the ids up to `nodes` serve. Node 1 is the only voter.
+/// Starts the nodes with the ids up to `nodes`, and runs `test` once they are serving. Node 1 is the only voter.
 pub fn with_nodes<T: Send + 'static, F: Future<Output = T> + Send + 'static>(
     nodes: i32,
     keys: &[&str],
@@ -56,7 +56,7 @@ pub fn with_nodes<T: Send + 'static, F: Future<Output = T> + Send + 'static>(
 }
 
 impl Cluster {
-    /// Starts these nodes at the same time, and waits until they serve.
+    /// Starts these nodes concurrently, and waits until they are serving.
     pub async fn start(&mut self, ids: impl IntoIterator<Item = i32>) -> Result<(), StartError> {
         let mut starting = Vec::new();
         for id in ids {
@@ -78,7 +78,7 @@ impl Cluster {
         self.running.remove(&id);
     }
 
-    /// Stops a node cleanly. Its machine stays up.
+    /// Stops a node cleanly. Its host stays up.
     pub async fn stop(&mut self, id: i32) {
         Box::pin(self.running.remove(&id).expect("it runs").stop()).await;
     }
@@ -93,7 +93,7 @@ impl Cluster {
         self.world.now().since(began)
     }
 
-    /// The metadata as node 1 has it.
+    /// The current metadata image of node 1.
     pub fn image(&self) -> Arc<Image> {
         self.running[&1].broker().image()
     }
@@ -105,7 +105,7 @@ impl Cluster {
         metadata::Partition::clone(topic.partitions.find(0).expect("it has a partition"))
     }
 
-    /// The names in a directory of node 1.
+    /// The file names in a directory on node 1's disk.
     pub fn files(&self, directory: &str) -> Vec<String> {
         let entries = self.machines[&1].env().disk.read_dir(Path::new(directory)).unwrap_or_default();
         entries.into_iter().map(|entry| entry.name).collect()
@@ -180,7 +180,7 @@ impl Cluster {
     }
 }
 
-/// Asks for all topics. `None` means that the broker has closed the connection.
+/// Sends a Metadata request for all topics. `None` means that the broker has closed the connection.
 pub async fn metadata(wire: &mut TestConnection) -> Option<MetadataResponse> {
     wire.ask(&MetadataRequest { topics: None, ..Default::default() }, 9).await
 }

@@ -1,4 +1,4 @@
-//! Keys of brokers' sessions, of the quorum, and of the metadata log.
+//! Tests the configs of broker sessions, of the KRaft quorum, and of the metadata log.
 use std::time::Duration;
 
 use protocol::ApiKey;
@@ -28,7 +28,7 @@ impl Cluster {
         self.recorder.intervals(from, CONTROLLER_PORT, api)
     }
 
-    /// The newest snapshot of the metadata on node 1.
+    /// The file name of the latest metadata snapshot on node 1.
     fn snapshot(&self) -> Option<String> {
         self.files("/data/metadata").into_iter().filter(|name| name.ends_with(".checkpoint")).max()
     }
@@ -108,7 +108,7 @@ fn a_failed_quorum_request_is_repeated_after_the_backoff() {
         cluster.world.sleep(seconds(5.0)).await;
         cluster.recorder.inject(CONTROLLER_PORT, ApiKey::Fetch, Fault::Close);
         cluster.world.sleep(seconds(10.0)).await;
-        // An attempt on a used connection is repeated at once, so not every interval is a backoff.
+        // A request that fails on a reused connection is retried immediately, so not every interval is a backoff.
         let intervals = cluster.intervals(2, ApiKey::Fetch);
         for backoff in [0.9, 1.8, 3.6] {
             assert!(intervals.iter().any(|interval| (interval.as_secs_f64() - backoff).abs() < 0.05), "{intervals:?}");
@@ -132,7 +132,8 @@ fn a_candidate_waits_for_votes_between_once_and_twice_the_election_timeout() {
         let (_, follower) = cluster.start_quorum().await;
         cluster.lose(&[ApiKey::Fetch, ApiKey::Vote, ApiKey::BeginQuorumEpoch, ApiKey::EndQuorumEpoch]);
         cluster.world.sleep(seconds(40.0)).await;
-        // A candidate does not fetch until it gives up.
+        // A candidate sends no Fetch until its election times out, so the longest gap between fetches shows the
+        // timeout.
         assert_seconds(cluster.intervals(follower, ApiKey::Fetch).into_iter().max().unwrap(), 15.0..33.0);
     });
 }

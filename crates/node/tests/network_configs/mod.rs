@@ -1,5 +1,5 @@
-//! The effect of each key of connections, quotas, replication and controllers, on simulated nodes. A test observes the
-//! value that it has configured, which is far enough from the default to tell the two apart.
+//! Tests the effect of each config of connections, quotas, replication and controllers, on simulated nodes. Each test
+//! observes the value that it has configured, which is far enough from the default to tell the two apart.
 mod clients;
 mod cluster;
 mod controllers;

@@ -1,4 +1,4 @@
-//! Keys of followers, of the ISR, and of the placement and leadership of replicas.
+//! Tests the configs of followers, of the ISR, and of replica placement and leader election.
 use protocol::ApiKey;
 use protocol::create_topics_request::{CreatableTopic, CreateTopicsRequest};
 use protocol::fetch_request::FetchRequest;
@@ -69,7 +69,7 @@ fn a_follower_leaves_the_isr_after_the_lag_time() {
     with_nodes(2, &["replica.lag.time.max.ms=8000", NO_STALL_TIMEOUT], |cluster| async move {
         cluster.create_with_silent_follower().await;
         cluster.append(1, 1).await;
-        // The leader checks twice within the limit.
+        // The leader checks for lagging followers twice per `replica.lag.time.max.ms`.
         assert_seconds(cluster.until(|cluster| cluster.partition().isr.len() == 1).await, 6.0..12.0);
     });
 }
@@ -142,7 +142,7 @@ fn an_election_waits_for_an_absent_replica_as_long_as_configured() {
     });
 }
 
-/// Creates a topic whose replicas the controller places, and returns those of each partition.
+/// Creates a topic without a manual assignment, and returns the replicas that the controller chose for each partition.
 async fn placed(cluster: &Cluster, num_partitions: i32, replication_factor: i16) -> Vec<Vec<i32>> {
     let topic = CreatableTopic { name: TOPIC.to_owned(), num_partitions, replication_factor, ..Default::default() };
     let mut wire = cluster.connect(1).await;

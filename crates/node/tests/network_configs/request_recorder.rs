@@ -1,4 +1,4 @@
-//! A network that records the requests that nodes send to each other, and loses some of them on demand.
+//! A simulated network that records the requests that nodes send to each other, and drops some of them on demand.
 use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
@@ -46,12 +46,12 @@ struct Recording {
 }
 
 impl Recorder {
-    /// The environment of a node whose requests are recorded.
+    /// Wraps a node's environment so that the requests that it sends are recorded.
     pub fn around(&self, env: Env, node: i32) -> Env {
         Env { net: Arc::new(RecordedNet { recorder: self.clone(), env: env.clone(), node }), ..env }
     }
 
-    /// From now on the fault hits all such requests to this port. What was recorded so far is forgotten.
+    /// Applies the fault to all further requests of this API to this port, and clears the recorded requests.
     pub fn inject(&self, port: u16, api: ApiKey, fault: Fault) {
         let mut state = self.0.lock();
         state.sent.clear();

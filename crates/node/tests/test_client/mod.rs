@@ -1,4 +1,4 @@
-//! A broker in the simulated world and a raw connection to it, for tests of the protocol's edges.
+//! A simulated broker and a low-level test connection to it, for tests of protocol edge cases.
 pub mod records;
 
 use std::net::SocketAddr;
@@ -46,7 +46,7 @@ impl TestConnection {
         TestConnection { connection }
     }
 
-    /// Sends a request and gives the response, decoded; `None` if the broker has closed the connection.
+    /// Sends a request, and returns the decoded response, or `None` if the broker has closed the connection.
     pub async fn ask<R: Request>(&mut self, request: &R, version: i16) -> Option<R::Response> {
         let frame = protocol::encode_request(request, version, 7, Some("test")).expect("a request that can be sent");
         let body = self.exchange(&frame, R::KEY, version).await?;
@@ -54,7 +54,7 @@ impl TestConnection {
         Some(response.unwrap_or_else(|error| panic!("{:?} version {version}: {error}", R::KEY)))
     }
 
-    /// The body of the response to a frame.
+    /// Sends an encoded request frame, and returns the body of the response.
     pub async fn exchange(&mut self, frame: &[u8], key: ApiKey, version: i16) -> Option<Vec<u8>> {
         self.connection.sender.write_all(frame).await.ok()?;
         let response = self.receive().await?;
@@ -64,11 +64,11 @@ impl TestConnection {
     }
 
     pub async fn send(&mut self, bytes: &[u8]) {
-        // The broker may have closed the connection already. Then the next receive says so.
+        // The broker may have closed the connection already. In that case the next `receive` returns `None`.
         let _ = self.connection.sender.write_all(bytes).await;
     }
 
-    /// The next frame without its length.
+    /// Reads the next response frame, and returns it without its length prefix.
     pub async fn receive(&mut self) -> Option<Vec<u8>> {
         let length = self.connection.receiver.read_i32().await.ok()?;
         let mut frame = vec![0; length as usize];

@@ -1,4 +1,4 @@
-//! Creates topics, writes to them and reads them through a connection.
+//! Test helpers that create topics, produce records and fetch them through a test connection.
 use protocol::create_topics_request::{CreatableTopic, CreatableTopicConfig, CreateTopicsRequest};
 use protocol::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
 use protocol::fetch_response::PartitionData;
@@ -14,14 +14,14 @@ pub fn code(code: i16) -> ErrorCode {
     ErrorCode::from_code(code).expect("an error of Kafka's")
 }
 
-/// A batch of one record without a key.
+/// Builds a batch with one record that has this value and no key.
 pub fn batch_of(value: &str) -> BatchBuilder {
     let mut batch = BatchBuilder::new(Compression::None);
     batch.append(Timestamp(1), None, Some(value.as_bytes()));
     batch
 }
 
-/// A request that writes a batch to one partition with acks=all.
+/// Builds a Produce request that writes a batch to one partition with acks=all.
 pub fn produce_request(topic: &str, index: i32, batch: BatchBuilder) -> ProduceRequest {
     let records = Some(Records::Here(batch.build().into()));
     let partition = PartitionProduceData { index, records, ..Default::default() };
@@ -51,7 +51,7 @@ pub fn fetched(partition: &PartitionData) -> Result<Vec<(i64, String)>, ErrorCod
 }
 
 impl TestConnection {
-    /// Creates a topic with one replica of each partition.
+    /// Creates a topic with replication factor 1.
     pub async fn create(&mut self, name: &str, partitions: i32, configs: &[(&str, &str)]) {
         let config = |(name, value): &(&str, &str)| CreatableTopicConfig {
             name: (*name).to_owned(),
@@ -70,12 +70,12 @@ impl TestConnection {
         assert_eq!(response.topics[0].error_code, 0, "{:?}", response.topics[0].error_message);
     }
 
-    /// Sends a request for one partition, and returns the offset of its batch.
+    /// Sends a Produce request for one partition, and returns the base offset of its batch.
     pub async fn produce(&mut self, request: &ProduceRequest) -> Result<i64, ErrorCode> {
         self.produce_while_up(request).await.expect("an answer")
     }
 
-    /// Like [`Self::produce`], but returns `None` if the broker has gone.
+    /// Like [`Self::produce`], but returns `None` if the broker has closed the connection.
     pub async fn produce_while_up(&mut self, request: &ProduceRequest) -> Option<Result<i64, ErrorCode>> {
         let response = self.ask(request, 9).await?;
         let partition = &response.responses[0].partition_responses[0];
@@ -85,7 +85,7 @@ impl TestConnection {
         })
     }
 
-    /// Fetches as much of a partition as one answer holds, from the batch with this offset on.
+    /// Sends one Fetch request for a partition, and returns the records from the batch that contains this offset on.
     pub async fn fetch(&mut self, topic: &str, index: i32, from: i64) -> Result<Vec<(i64, String)>, ErrorCode> {
         let partition = FetchPartition {
             partition: index,
