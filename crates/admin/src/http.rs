@@ -141,7 +141,7 @@ impl axum::serve::Listener for AxumListener {
             match self.listener.accept().await {
                 Ok(connection) => return (tokio::io::join(connection.receiver, connection.sender), connection.peer),
                 Err(error) => {
-                    tracing::warn!(%error, "admin listener: a connection could not be accepted");
+                    tracing::warn!(%error, "HTTP listener: a connection could not be accepted");
                     self.clock.sleep_until(self.clock.now() + ACCEPT_RETRY).await;
                 }
             }

@@ -132,7 +132,7 @@ pub fn inspect(disk: &dyn Disk, directory: &Path) -> Result<Inspected, OpenError
             let LogId { term, index } = entry.id;
             return Err(damaged(
                 directory,
-                format!("entry {index} is of term {term}, behind one of term {}", last.term),
+                format!("entry {index} has term {term}, and follows one of term {}", last.term),
             ));
         }
         last = entry.id;
@@ -277,7 +277,7 @@ impl LogScan {
             let Some((header, entries)) = self.next_group(file, at)? else {
                 // If a next file exists, its header names this file's last commit group, so the caller checks the end.
                 if !has_next && file.has_later_group(at, self.end.group + 1)? {
-                    let what = format!("the group at byte {at} is damaged, and later ones are sound");
+                    let what = format!("the commit at byte {at} is damaged, and later ones are intact");
                     return Err(damaged(&file.path, what));
                 }
                 self.end.is_torn = !file.is_zero_from(at)?;
@@ -312,7 +312,7 @@ impl LogScan {
         }
         Err(damaged(
             &file.path,
-            format!("it has {} bytes and was longer: acknowledged entries may be cut off", file.bytes),
+            format!("it has {} bytes and was longer: acknowledged entries may have been truncated", file.bytes),
         ))
     }
 

@@ -102,8 +102,8 @@ impl Migration {
         let Some(term) = found.term else { return Ok(None) };
         if !self.is_controller {
             return Err(MigrationError::Other(format!(
-                "{} has the metadata of a node that was alone, in an old format. Start the node once with the role of a \
-                 controller, which brings the metadata into today's format, and then with its own process.roles",
+                "{} has the metadata of a single node, in an old format. Start the node once with the role of a \
+                 controller, which migrates the metadata to the current format, and then with its own process.roles",
                 path.display()
             )));
         }
@@ -232,5 +232,5 @@ fn exists(disk: &dyn Disk, directory: &Path) -> io::Result<bool> {
 }
 
 fn failed(path: &Path, error: &io::Error) -> MigrationError {
-    MigrationError::Other(format!("the metadata log cannot be turned over: {}: {error}", path.display()))
+    MigrationError::Other(format!("the metadata log cannot be migrated: {}: {error}", path.display()))
 }

@@ -55,7 +55,7 @@ fn read(reader: &mut Reader<'_>) -> Result<Record, DecodeError> {
     let record = read_fields(kind, &mut reader)?.ok_or(DecodeError::Newer { kind, version })?;
     match reader.is_empty() {
         true => Ok(record),
-        false => Err(DecodeError::Malformed("bytes behind the last field")),
+        false => Err(DecodeError::Malformed("bytes after the last field")),
     }
 }
 

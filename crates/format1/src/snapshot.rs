@@ -69,7 +69,7 @@ pub fn read(disk: &dyn Disk, path: &Path, named: LogId) -> Result<Snapshot, Read
     fields.version()?;
     let last = LogId { term: fields.u64(), index: fields.u64() };
     if last != named {
-        return Err(ReadError::Damaged("its name does not fit its content"));
+        return Err(ReadError::Damaged("its name does not match its content"));
     }
     let mut pieces = Vec::new();
     let mut at = HEADER_BYTES as u64;
@@ -83,11 +83,11 @@ pub fn read(disk: &dyn Disk, path: &Path, named: LogId) -> Result<Snapshot, Read
             let is_whole = count as usize == pieces.len() && position == at && len == at + END_BYTES as u64;
             return is_whole
                 .then_some(Snapshot { last, pieces })
-                .ok_or(ReadError::Damaged("its end does not fit its content"));
+                .ok_or(ReadError::Damaged("its trailer does not match its content"));
         }
         let piece = read(at + PIECE_HEADER_BYTES as u64, length as usize)?;
         if crc32c::crc32c(&piece) != crc {
-            return Err(ReadError::Damaged("the checksum of a piece is wrong"));
+            return Err(ReadError::Damaged("the checksum of a chunk is wrong"));
         }
         at += (PIECE_HEADER_BYTES + piece.len()) as u64;
         pieces.push(piece);

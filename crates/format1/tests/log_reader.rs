@@ -97,13 +97,13 @@ fn a_truncated_file_is_refused_or_has_lost_nothing() {
                 match read(&damaged) {
                     Err(OpenError::Damaged { .. }) => refused += 1,
                     Ok(texts) => {
-                        assert_eq!(texts, written(), "{how}, {name} cut to {length} of {}", bytes.len());
+                        assert_eq!(texts, written(), "{how}, {name} truncated to {length} of {}", bytes.len());
                         harmless += 1;
                     }
-                    Err(other) => panic!("{how}, {name} cut to {length}: {other}"),
+                    Err(other) => panic!("{how}, {name} truncated to {length}: {other}"),
                 }
             }
         }
-        assert!(refused > 20 && harmless > 5, "{how}: {refused} cuts refused, {harmless} harmless");
+        assert!(refused > 20 && harmless > 5, "{how}: {refused} truncations refused, {harmless} harmless");
     }
 }

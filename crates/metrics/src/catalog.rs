@@ -29,22 +29,17 @@ pub fn find(name: &str) -> &'static Family {
 }
 
 const CLUSTER: &[Family] = &[
-    own(Gauge, "ottla_build_info", &["version"], "1, of the version that runs"),
-    own(Gauge, "ottla_node_info", &["cluster_id", "node_id"], "1, of this node"),
+    own(Gauge, "ottla_build_info", &["version"], "Always 1; the label is the running version"),
+    own(Gauge, "ottla_node_info", &["cluster_id", "node_id"], "Always 1; the labels identify this node"),
     exporter("kafka_brokers", &[], "Brokers of the cluster"),
-    exporter("kafka_broker_info", &["id", "address"], "1, of each broker"),
+    exporter("kafka_broker_info", &["id", "address"], "Always 1, for each broker"),
     exporter(
         "kafka_exporter_build_info",
         &["branch", "goversion", "revision", "version"],
-        "1; dashboards find their clusters by it",
+        "Always 1; dashboards discover clusters by this metric",
     ),
     strimzi(Gauge, "kafka_server_kafkaserver_brokerstate", &[], "3 while the broker runs, 6 while it stops"),
-    strimzi(
-        Gauge,
-        "kafka_controller_kafkacontroller_activecontrollercount",
-        &[],
-        "1 on the node that is the controller",
-    ),
+    strimzi(Gauge, "kafka_controller_kafkacontroller_activecontrollercount", &[], "1 on the active controller"),
     strimzi(Gauge, "kafka_controller_kafkacontroller_activebrokercount", &[], "Brokers that are not fenced"),
     strimzi(Gauge, "kafka_controller_kafkacontroller_fencedbrokercount", &[], "Brokers that are fenced"),
     strimzi(Gauge, "kafka_controller_kafkacontroller_globaltopiccount", &[], "Topics of the cluster"),
@@ -60,7 +55,7 @@ const CLUSTER: &[Family] = &[
         Gauge,
         "kafka_controller_kafkacontroller_lastappliedrecordoffset",
         &[],
-        "The entry of the metadata log up to which it is applied",
+        "The offset of the last applied metadata record",
     ),
     strimzi(
         Counter,
@@ -73,71 +68,70 @@ const CLUSTER: &[Family] = &[
         Gauge,
         "kafka_server_raftmetrics_current_state",
         &["current_state"],
-        "1, with the node's role among the controllers",
+        "Always 1; the label is this node's role in the KRaft quorum",
     )
     .or("kafka_server_raft_metrics_current_state"),
-    strimzi(Gauge, "kafka_server_raftmetrics_current_leader", &[], "The node that is the controller")
+    strimzi(Gauge, "kafka_server_raftmetrics_current_leader", &[], "The id of the quorum leader")
         .or("kafka_server_raft_metrics_current_leader"),
     strimzi(Gauge, "kafka_server_raftmetrics_current_vote", &[], "The node that this one has voted for")
         .or("kafka_server_raft_metrics_current_vote"),
-    strimzi(Gauge, "kafka_server_raftmetrics_current_epoch", &[], "The term of the controller")
+    strimzi(Gauge, "kafka_server_raftmetrics_current_epoch", &[], "The current epoch of the quorum")
         .or("kafka_server_raft_metrics_current_epoch"),
-    strimzi(Gauge, "kafka_server_raftmetrics_high_watermark", &[], "Entries of the metadata log that are committed")
+    strimzi(Gauge, "kafka_server_raftmetrics_high_watermark", &[], "The high watermark of the metadata log")
         .or("kafka_server_raft_metrics_high_watermark"),
-    strimzi(Gauge, "kafka_server_raftmetrics_log_end_offset", &[], "Entries of the metadata log")
+    strimzi(Gauge, "kafka_server_raftmetrics_log_end_offset", &[], "The end offset of the metadata log")
         .or("kafka_server_raft_metrics_log_end_offset"),
     strimzi(
         Gauge,
         "kafka_server_raftmetrics_commit_latency_avg",
         &[],
-        "Milliseconds that a change of the cluster needed to be committed, on average of the last minutes",
+        "Average metadata commit latency in the last minutes, in milliseconds",
     )
     .or("kafka_server_raft_metrics_commit_latency_avg"),
     strimzi(
         Gauge,
         "kafka_server_raftmetrics_append_records_rate",
         &[],
-        "Records a second that were appended to the metadata log in the last minutes",
+        "Records per second appended to the metadata log in the last minutes",
     )
     .or("kafka_server_raft_metrics_append_records_rate"),
     strimzi(
         Gauge,
         "kafka_server_raftmetrics_fetch_records_rate",
         &[],
-        "Records a second that were fetched from the leader of the metadata log: none on the leader itself",
+        "Records per second fetched from the quorum leader; 0 on the leader itself",
     )
     .or("kafka_server_raft_metrics_fetch_records_rate"),
-    own(Histogram, "ottla_metadata_commit_seconds", &[], "From a change of the cluster until it is committed")
-        .in_unit("seconds"),
+    own(Histogram, "ottla_metadata_commit_seconds", &[], "Commit latency of the metadata log").in_unit("seconds"),
     strimzi(
         Gauge,
         "kafka_server_brokermetadatametrics_last_applied_record_offset",
         &[],
-        "The entry of the metadata log up to which the broker has applied it",
+        "The offset of the last metadata record that the broker has applied",
     )
     .or("kafka_server_broker_metadata_metrics_last_applied_record_offset"),
 ];
 
 const REPLICAS: &[Family] = &[
     strimzi(Gauge, "kafka_server_replicamanager_leadercount", &[], "Partitions that this broker leads"),
-    strimzi(Gauge, "kafka_server_replicamanager_partitioncount", &[], "Partitions that this broker has"),
+    strimzi(Gauge, "kafka_server_replicamanager_partitioncount", &[], "Replicas on this broker"),
     strimzi(
         Gauge,
         "kafka_server_replicamanager_underreplicatedpartitions",
         &[],
-        "Partitions led here of which a replica is out of sync",
+        "Partitions led here that have a replica outside the ISR",
     ),
     strimzi(
         Gauge,
         "kafka_server_replicamanager_underminisrpartitioncount",
         &[],
-        "Partitions led here with fewer replicas in sync than min.insync.replicas",
+        "Partitions led here whose ISR is smaller than min.insync.replicas",
     ),
     strimzi(
         Gauge,
         "kafka_server_replicamanager_atminisrpartitioncount",
         &[],
-        "Partitions led here with just as many replicas in sync as min.insync.replicas",
+        "Partitions led here whose ISR size equals min.insync.replicas",
     ),
     strimzi(
         Gauge,
@@ -145,31 +139,21 @@ const REPLICAS: &[Family] = &[
         &[],
         "Partitions in a log directory that is offline",
     ),
-    strimzi(
-        Counter,
-        "kafka_server_replicamanager_isrshrinks_total",
-        &[],
-        "How often the in-sync set of a partition led here lost replicas",
-    )
-    .or("kafka_server_replicamanager_isrshrinkspersec"),
-    strimzi(
-        Counter,
-        "kafka_server_replicamanager_isrexpands_total",
-        &[],
-        "How often the in-sync set of a partition led here gained replicas",
-    )
-    .or("kafka_server_replicamanager_isrexpandspersec"),
+    strimzi(Counter, "kafka_server_replicamanager_isrshrinks_total", &[], "ISR shrinks of partitions led here")
+        .or("kafka_server_replicamanager_isrshrinkspersec"),
+    strimzi(Counter, "kafka_server_replicamanager_isrexpands_total", &[], "ISR expansions of partitions led here")
+        .or("kafka_server_replicamanager_isrexpandspersec"),
     strimzi(
         Gauge,
         "kafka_server_replicafetchermanager_maxlag",
         &["clientId"],
-        "The greatest lag of all partitions that follow here, in records behind the leader's high watermark",
+        "The greatest lag of this broker's followers, in records behind the leader's high watermark",
     ),
     strimzi(
         Gauge,
         "kafka_server_fetcherlagmetrics_consumerlag",
         &["topic", "partition"],
-        "Records by which a partition that follows here lags behind its leader's high watermark",
+        "Records by which a follower on this broker lags behind its leader's high watermark",
     ),
 ];
 
@@ -208,47 +192,47 @@ const TRAFFIC: &[Family] = &[
         Counter,
         "kafka_server_brokertopicmetrics_totalproducerequests_total",
         &["topic"],
-        "Produces, counted for each partition",
+        "Produce requests, counted for each partition",
     )
     .or("kafka_server_brokertopicmetrics_totalproducerequestspersec"),
     strimzi(
         Counter,
         "kafka_server_brokertopicmetrics_totalfetchrequests_total",
         &["topic"],
-        "Fetches, counted for each partition",
+        "Fetch requests, counted for each partition",
     )
     .or("kafka_server_brokertopicmetrics_totalfetchrequestspersec"),
     strimzi(
         Counter,
         "kafka_server_brokertopicmetrics_failedproducerequests_total",
         &["topic"],
-        "Produces that failed with an error that a client does not expect",
+        "Produce requests that failed with an unexpected error",
     )
     .or("kafka_server_brokertopicmetrics_failedproducerequestspersec"),
     strimzi(
         Counter,
         "kafka_server_brokertopicmetrics_failedfetchrequests_total",
         &["topic"],
-        "Fetches that failed with an error that a client does not expect",
+        "Fetch requests that failed with an unexpected error",
     )
     .or("kafka_server_brokertopicmetrics_failedfetchrequestspersec"),
 ];
 
 const REQUESTS: &[Family] = &[
-    strimzi(Counter, "kafka_network_requestmetrics_requests_total", &["request"], "Requests answered")
+    strimzi(Counter, "kafka_network_requestmetrics_requests_total", &["request"], "Requests completed")
         .or("kafka_network_requestmetrics_requestspersec"),
     strimzi(
         Counter,
         "kafka_network_requestmetrics_errors_total",
         &["request", "error"],
-        "Error codes in the answers, counted for each partition and each topic; NONE counts, too",
+        "Error codes in responses, counted for each partition and each topic; NONE counts, too",
     )
     .or("kafka_network_requestmetrics_errorspersec"),
     strimzi(
         Summary,
         "kafka_network_requestmetrics_totaltimems",
         &["request"],
-        "Milliseconds from the whole request to the sent answer; quantiles of the last five minutes",
+        "Milliseconds from receiving a request to sending its response; quantiles of the last five minutes",
     ),
     strimzi(
         Summary,
@@ -260,7 +244,7 @@ const REQUESTS: &[Family] = &[
         Summary,
         "kafka_network_requestmetrics_localtimems",
         &["request"],
-        "Milliseconds until a request was done, or waited for the first time",
+        "Milliseconds of processing until a request completed or first had to wait",
     ),
     strimzi(
         Summary,
@@ -272,15 +256,15 @@ const REQUESTS: &[Family] = &[
         Summary,
         "kafka_network_requestmetrics_responsequeuetimems",
         &["request"],
-        "Milliseconds that an answer lay ready before it was sent: always 0, as each connection sends its own",
+        "Milliseconds that a response was queued: always 0, as each connection sends its own",
     ),
     strimzi(
         Summary,
         "kafka_network_requestmetrics_responsesendtimems",
         &["request"],
-        "Milliseconds until the answer was in the socket",
+        "Milliseconds to write a response to the socket",
     ),
-    own(Histogram, "ottla_request_seconds", &["request"], "From the whole request to the sent answer")
+    own(Histogram, "ottla_request_seconds", &["request"], "Time from receiving a request to sending its response")
         .in_unit("seconds"),
     own(
         Histogram,
@@ -293,20 +277,20 @@ const REQUESTS: &[Family] = &[
         Gauge,
         "kafka_network_requestchannel_requestqueuesize",
         &[],
-        "Requests that have come and may not begin yet",
+        "Requests that are received and wait to be processed",
     ),
     strimzi(
         Gauge,
         "kafka_network_socketserver_networkprocessoravgidle_percent",
         &[],
-        "The share of the last minutes, 0 to 1, in which the threads that serve requests had nothing to do",
+        "The idle ratio (0 to 1) of the request threads in the last minutes",
     )
     .or("kafka_network_socketserver_networkprocessoravgidlepercent"),
     strimzi(
         Gauge,
         "kafka_server_kafkarequesthandlerpool_requesthandleravgidle_percent",
         &[],
-        "The share of the last minutes, 0 to 1, in which the threads that serve requests had nothing to do",
+        "The idle ratio (0 to 1) of the request threads in the last minutes",
     )
     .or("kafka_server_kafkarequesthandlerpool_requesthandleravgidlepercent_oneminuterate"),
     strimzi(
@@ -319,13 +303,13 @@ const REQUESTS: &[Family] = &[
         Counter,
         "kafka_server_socket_server_metrics_successful_authentication_total",
         &["listener", "networkProcessor"],
-        "Clients that have logged in, on a listener that asks for it",
+        "Successful authentications",
     ),
     strimzi(
         Counter,
         "kafka_server_socket_server_metrics_failed_authentication_total",
         &["listener", "networkProcessor"],
-        "Clients that have connected and did not log in",
+        "Connections that did not authenticate successfully",
     ),
     own(Gauge, "ottla_connections", &["listener"], "Open connections of clients"),
     own(Counter, "ottla_connections_opened_total", &["listener"], "Connections that were accepted"),
@@ -339,22 +323,17 @@ const REQUESTS: &[Family] = &[
         Counter,
         "ottla_connections_excess_total",
         &["listener"],
-        "Connections closed because there were more than max.connections: those that were silent for longest",
+        "Connections closed because there were more than max.connections: those idle for longest",
     ),
-    own(
-        Counter,
-        "ottla_authorizations_total",
-        &["outcome"],
-        "How often the authorizer has allowed or denied something",
-    ),
+    own(Counter, "ottla_authorizations_total", &["outcome"], "Authorization decisions"),
     own(
         Counter,
         "ottla_throttles_total",
         &["quota"],
-        "How often a client was held back: connection (of an address), connection_creation, controller_mutation, fetch, produce, request",
+        "How often a client was throttled: connection (of an address), connection_creation, controller_mutation, fetch, produce, request",
     ),
-    own(Counter, "ottla_throttle_seconds_total", &["quota"], "For how long clients were held back").in_unit("seconds"),
-    own(Gauge, "ottla_answer_memory_bytes", &[], "Records on their way to clients that are not sent from files")
+    own(Counter, "ottla_throttle_seconds_total", &["quota"], "Total throttle time of clients").in_unit("seconds"),
+    own(Gauge, "ottla_answer_memory_bytes", &[], "Records in responses that are held in memory, not sent from files")
         .in_unit("bytes"),
     own(Gauge, "ottla_request_memory_bytes", &[], "Requests in memory that are larger than 16 KiB").in_unit("bytes"),
     strimzi(
@@ -368,7 +347,7 @@ const REQUESTS: &[Family] = &[
 const PARTITIONS: &[Family] = &[
     exporter("kafka_topic_partitions", &["topic"], "Partitions of the topic"),
     exporter("kafka_topic_partition_current_offset", &["topic", "partition"], "The high watermark"),
-    exporter("kafka_topic_partition_oldest_offset", &["topic", "partition"], "The log start"),
+    exporter("kafka_topic_partition_oldest_offset", &["topic", "partition"], "The log start offset"),
     exporter("kafka_topic_partition_leader", &["topic", "partition"], "The node that leads the partition"),
     exporter(
         "kafka_topic_partition_leader_is_preferred",
@@ -376,7 +355,7 @@ const PARTITIONS: &[Family] = &[
         "1 if the leader is the partition's first replica",
     ),
     exporter("kafka_topic_partition_replicas", &["topic", "partition"], "Replicas"),
-    exporter("kafka_topic_partition_in_sync_replica", &["topic", "partition"], "Replicas in sync"),
+    exporter("kafka_topic_partition_in_sync_replica", &["topic", "partition"], "Replicas in the ISR"),
     exporter(
         "kafka_topic_partition_under_replicated_partition",
         &["topic", "partition"],
@@ -387,25 +366,25 @@ const PARTITIONS: &[Family] = &[
     strimzi(Gauge, "kafka_log_log_logstartoffset", &["topic", "partition"], "The first offset of the log"),
     strimzi(Gauge, "kafka_log_log_logendoffset", &["topic", "partition"], "The offset of the next record"),
     strimzi(Gauge, "kafka_cluster_partition_replicascount", &["topic", "partition"], "Replicas"),
-    strimzi(Gauge, "kafka_cluster_partition_insyncreplicascount", &["topic", "partition"], "Replicas in sync"),
+    strimzi(Gauge, "kafka_cluster_partition_insyncreplicascount", &["topic", "partition"], "Replicas in the ISR"),
     strimzi(Gauge, "kafka_cluster_partition_underreplicated", &["topic", "partition"], "1 if a replica is out of sync"),
     strimzi(
         Gauge,
         "kafka_cluster_partition_underminisr",
         &["topic", "partition"],
-        "1 if fewer replicas are in sync than min.insync.replicas",
+        "1 if the ISR is smaller than min.insync.replicas",
     ),
     strimzi(
         Gauge,
         "kafka_cluster_partition_atminisr",
         &["topic", "partition"],
-        "1 if just as many replicas are in sync as min.insync.replicas",
+        "1 if the ISR size equals min.insync.replicas",
     ),
     own(
         Gauge,
         "ottla_metrics_hidden",
         &["level"],
-        "Topics, partitions, groups and their partitions that are not shown one by one: ottla.metrics.detail says why",
+        "Topics, partitions, groups and their partitions that are not exported individually; see ottla.metrics.detail",
     ),
 ];
 
@@ -422,19 +401,19 @@ const SHARE_GROUPS: &[Family] = &[
         Gauge,
         "kafka_server_sharepartitionmetrics_inflightmessagecount",
         &["group", "topic", "partition"],
-        "Records from the first one that is not done with to the last one that was given out",
+        "In-flight records: from the share-partition start offset to the last acquired record",
     ),
     strimzi(
         Gauge,
         "kafka_server_sharepartitionmetrics_inflightbatchcount",
         &["group", "topic", "partition"],
-        "Ranges of records that have a state",
+        "In-flight batches",
     ),
     strimzi(
         Counter,
         "kafka_server_sharepartitionmetrics_acquisitionlocktimeout_total",
         &["group", "topic", "partition"],
-        "Records whose lock has run out",
+        "Records whose acquisition lock has expired",
     ),
 ];
 
@@ -449,9 +428,14 @@ const TRANSACTIONS: &[Family] = &[
         Gauge,
         "ottla_transaction_longest_seconds",
         &[],
-        "How long the oldest transaction has taken that is coordinated here and not complete",
+        "The age of the oldest incomplete transaction coordinated here",
     ),
-    strimzi(Gauge, "kafka_server_replicamanager_produceridcount", &[], "Producers that the partitions here remember"),
+    strimzi(
+        Gauge,
+        "kafka_server_replicamanager_produceridcount",
+        &[],
+        "Producer ids that the replicas on this broker have state for",
+    ),
     strimzi(
         Gauge,
         "kafka_server_replicamanager_partitionswithlatetransactionscount",
@@ -474,7 +458,7 @@ const GROUPS: &[Family] = &[
         &[],
         "Groups that wait for their assignment",
     ),
-    strimzi(Gauge, "kafka_coordinator_group_groupmetadatamanager_numgroupsstable", &[], "Groups at work"),
+    strimzi(Gauge, "kafka_coordinator_group_groupmetadatamanager_numgroupsstable", &[], "Stable groups"),
     strimzi(Gauge, "kafka_coordinator_group_groupmetadatamanager_numgroupsempty", &[], "Groups without members"),
     strimzi(Gauge, "kafka_coordinator_group_groupmetadatamanager_numoffsets", &[], "Offsets committed"),
     exporter("kafka_consumergroup_members", &["consumergroup"], "Members of the group"),
@@ -491,7 +475,7 @@ const GROUPS: &[Family] = &[
     exporter("kafka_consumergroup_current_offset_sum", &["consumergroup", "topic"], "Committed offsets, added up"),
     exporter("kafka_consumergroup_lag_sum", &["consumergroup", "topic"], "Lags, added up"),
     lag_exporter("kafka_partition_latest_offset", &["cluster_name", "topic", "partition"], "The high watermark"),
-    lag_exporter("kafka_partition_earliest_offset", &["cluster_name", "topic", "partition"], "The log start"),
+    lag_exporter("kafka_partition_earliest_offset", &["cluster_name", "topic", "partition"], "The log start offset"),
     lag_exporter(
         "kafka_consumergroup_group_offset",
         &["cluster_name", "group", "topic", "partition"],
@@ -505,7 +489,7 @@ const GROUPS: &[Family] = &[
     lag_exporter(
         "kafka_consumergroup_group_lag_seconds",
         &["cluster_name", "group", "topic", "partition"],
-        "How long ago the first record was written that the group has not committed; 0 if there is none",
+        "The age of the first record that the group has not committed; 0 if there is none",
     ),
     lag_exporter(
         "kafka_consumergroup_group_max_lag",
@@ -536,13 +520,13 @@ const ENGINE: &[Family] = &[
         Summary,
         "kafka_log_logflushstats_logflushrateandtimems",
         &[],
-        "Milliseconds of the sync of a group of appends; quantiles of the last five minutes",
+        "Milliseconds of the fsync of a commit batch; quantiles of the last five minutes",
     ),
     own(
         Histogram,
         "ottla_commit_seconds",
         &["directory"],
-        "From the begin of a group of appends until it is on stable storage",
+        "Time from the start of a commit batch until it is on stable storage",
     )
     .in_unit("seconds"),
     own(
@@ -554,26 +538,31 @@ const ENGINE: &[Family] = &[
     .in_unit("seconds"),
     own(Counter, "ottla_log_appended_batches_total", &["directory"], "Batches appended to logs"),
     own(Counter, "ottla_log_appended_bytes_total", &["directory"], "Bytes appended to logs").in_unit("bytes"),
-    own(Counter, "ottla_log_groups_total", &["directory"], "Groups committed, each with one sync"),
+    own(Counter, "ottla_log_groups_total", &["directory"], "Commit batches (group commits), each with one fsync"),
     own(Counter, "ottla_log_lane_bytes_total", &["directory"], "Bytes written to the journal").in_unit("bytes"),
-    own(Counter, "ottla_log_pieces_total", &["directory"], "Pieces written from tails to segments"),
-    own(Counter, "ottla_log_piece_bytes_total", &["directory"], "Bytes written from tails to segments")
-        .in_unit("bytes"),
-    own(Counter, "ottla_log_direct_pieces_total", &["directory"], "Pieces written straight to segments"),
+    own(Counter, "ottla_log_pieces_total", &["directory"], "Writes from the in-memory log tails to segments"),
+    own(
+        Counter,
+        "ottla_log_piece_bytes_total",
+        &["directory"],
+        "Bytes written from the in-memory log tails to segments",
+    )
+    .in_unit("bytes"),
+    own(Counter, "ottla_log_direct_pieces_total", &["directory"], "Segment writes that bypassed the journal"),
     own(Counter, "ottla_log_segment_syncs_total", &["directory"], "Syncs of segments"),
     own(Counter, "ottla_log_checkpoints_total", &["directory"], "Checkpoints"),
-    own(Counter, "ottla_log_recycled_files_total", &["directory"], "Files of the journal used again"),
+    own(Counter, "ottla_log_recycled_files_total", &["directory"], "Journal files that were reused"),
     own(Counter, "ottla_log_compactions_total", &["directory"], "Compactions of a log"),
     own(Counter, "ottla_log_compaction_read_bytes_total", &["directory"], "Bytes that compactions have read")
         .in_unit("bytes"),
-    own(Counter, "ottla_log_compaction_kept_bytes_total", &["directory"], "Bytes that compactions have left")
+    own(Counter, "ottla_log_compaction_kept_bytes_total", &["directory"], "Bytes that compactions have retained")
         .in_unit("bytes"),
     own(Gauge, "ottla_log_tails_bytes", &["directory"], "Records not yet in a segment").in_unit("bytes"),
     own(
         Gauge,
         "ottla_log_tails_max_bytes",
         &["directory"],
-        "Most bytes of records not yet in a segment; beyond that producers wait",
+        "The limit on records not yet in a segment; beyond that producers wait",
     )
     .in_unit("bytes"),
     own(Gauge, "ottla_log_faulty_ranges", &["directory"], "Ranges of records that are damaged"),
@@ -583,8 +572,13 @@ const ENGINE: &[Family] = &[
         &["directory"],
         "Directories in set-aside with records that may have been acknowledged, until the operator removes them",
     ),
-    own(Gauge, "ottla_log_strays", &["directory"], "Logs of which the metadata knows nothing: kept, and not served"),
-    own(Gauge, "ottla_log_directory_full", &["directory"], "1 while the file system has no room for produces"),
+    own(
+        Gauge,
+        "ottla_log_strays",
+        &["directory"],
+        "Logs of partitions that are not in the metadata: kept, but not served",
+    ),
+    own(Gauge, "ottla_log_directory_full", &["directory"], "1 while the file system has no space for Produce requests"),
     own(Gauge, "ottla_disk_failing", &["directory", "problem"], "1 while the disk is slow, stuck, full or offline"),
     own(
         Gauge,

@@ -172,7 +172,7 @@ pub(crate) fn config(sources: &Sources<'_>, settings: Settings) -> Result<Config
     notes.extend(warnings(&settings, stays_alone));
     notes.extend(unknown_listener_warnings(&settings, &listeners, &cluster.controller_listeners));
     if !stays_alone && access.as_ref().is_some_and(|access| access.super_users.is_empty()) {
-        let why = "other nodes need it before any access control entry is known, and will be refused";
+        let why = "other nodes need it before any ACL is known, and will be refused";
         notes.push(format!("super.users is empty: {why}"));
     }
     if access.is_none() && settings.text("super.users").is_some_and(|users| !users.is_empty()) {

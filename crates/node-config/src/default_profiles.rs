@@ -33,10 +33,10 @@ const fn dev(name: &'static str, kafka: &'static str, dev: &'static str, why: &'
 pub const DEVIATIONS: &[Deviation] = &[
     always("controller.listener.names", "required", "", "a single node needs no controller listener"),
     always("log.durability", "as relaxed", "flush", "an acknowledged record survives a loss of power"),
-    always("node.id", "required", "1", "one node needs no number from you"),
+    always("node.id", "required", "1", "a single node needs no id"),
     always("process.roles", "required", "broker,controller", "a node has both roles unless you say otherwise"),
     dev("group.initial.rebalance.delay.ms", "3000", "0", "a consumer that you start reads at once"),
-    dev("listeners", "PLAINTEXT://:9092", "PLAINTEXT://localhost:9092", "nobody else on the network reaches it"),
+    dev("listeners", "PLAINTEXT://:9092", "PLAINTEXT://localhost:9092", "other hosts cannot reach it"),
     dev("log.dirs", "null (log.dir: /tmp/kafka-logs)", "./ottla-data", "the data is where you started it"),
     dev("offsets.topic.replication.factor", "3", "1", "there is one node"),
     dev("share.coordinator.state.topic.min.isr", "2", "1", "there is one node"),

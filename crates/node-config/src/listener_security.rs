@@ -149,7 +149,7 @@ impl<'s> ListenerValues<'s> {
             rule,
             remedy: format!("write {name}={} required username=\"...\" password=\"...\";", module_name(mechanism)),
         };
-        let login = Login::parse(text).map_err(|why| wrong(format!("is no login: {why}")))?;
+        let login = Login::parse(text).map_err(|why| wrong(format!("is not a valid JAAS entry: {why}")))?;
         match login.module == module(mechanism) {
             true => Ok(Some(login)),
             false => Err(wrong(format!("names a login module that is not for {mechanism}"))),
@@ -192,7 +192,7 @@ impl ListenerSecurity {
 fn served_tls(values: &ListenerValues<'_>, protocol: SecurityProtocol) -> Result<TlsSettings, WrongValue> {
     let settings = values.tls()?;
     if settings.keystore.is_none() {
-        let rule = "must be set, as the listener speaks TLS".to_owned();
+        let rule = "must be set, as the listener uses TLS".to_owned();
         return Err(("ssl.keystore.location", rule, "write the file with the key and its certificates".to_owned()));
     }
     // For SASL_SSL, Kafka honours only the listener-prefixed `ssl.client.auth`.
@@ -219,7 +219,7 @@ impl SaslConfig {
                 (Mechanism::Plain, None) => {
                     let name = format!("listener.name.{}.plain.sasl.jaas.config", values.listener);
                     return Err(Problem {
-                        rule: "must be set: it says whom PLAIN lets in".to_owned(),
+                        rule: "must be set: it lists the users of PLAIN".to_owned(),
                         remedy: format!("write {name}={} required user_alice=\"...\";", module_name(mechanism)),
                         subject: name,
                     });
@@ -253,7 +253,7 @@ fn mechanisms(values: &ListenerValues<'_>) -> Result<Vec<Mechanism>, Problem> {
         match name.parse() {
             Ok(mechanism) => mechanisms.push(mechanism),
             Err(()) => {
-                let why = if name == GSSAPI { "needs Kerberos, which Ottla does not speak" } else { "is not served" };
+                let why = if name == GSSAPI { "needs Kerberos, which Ottla does not support" } else { "is not served" };
                 let (rule, remedy) =
                     (format!("must be any of {served}; {name} {why}"), format!("write {key}=SCRAM-SHA-512"));
                 return Err(values.problem((key, rule, remedy)));
@@ -287,7 +287,7 @@ impl TokenConfig {
         let skew =
             values.of_mechanism(mechanism, "sasl.oauthbearer.clock.skew.seconds").and_then(|text| text.parse().ok());
         Ok(Self {
-            keys_url: required("sasl.oauthbearer.jwks.endpoint.url", "where the issuer shows its keys")?,
+            keys_url: required("sasl.oauthbearer.jwks.endpoint.url", "the URL of the issuer's JWKS")?,
             keys_tls: provider_tls(login)?,
             keys_refresh: millis("sasl.oauthbearer.jwks.endpoint.refresh.ms"),
             keys_retry: millis("sasl.oauthbearer.jwks.endpoint.retry.backoff.ms"),
@@ -336,7 +336,7 @@ impl OutboundSecurity {
                 "must not be SCRAM: its passwords are in the metadata, which nobody can read before the controllers have \
                  found each other"
                     .to_owned(),
-                format!("write {mechanism_key}=PLAIN, or let the controllers show certificates"),
+                format!("write {mechanism_key}=PLAIN, or use TLS client certificates between controllers"),
             ));
         }
         let key = format!("listener.name.{}.{}.sasl.jaas.config", values.listener, mechanism.name().to_lowercase());
@@ -353,7 +353,7 @@ impl OutboundSecurity {
                 |key: &str| broker_key(key).and_then(|_| values.of_mechanism(mechanism, key)).map(str::to_owned);
             OutboundCredentials::Token(TokenSettings::read(&value, &login).map_err(|wrong| values.problem(wrong))?)
         } else {
-            let rule = "must have a username and a password: with them this node logs in to others";
+            let rule = "must have a username and a password: with them this node authenticates to other nodes";
             let own = login.as_ref().and_then(Login::own);
             let (user, password) = own.ok_or_else(|| missing(rule, " username=\"...\" password=\"...\""))?;
             OutboundCredentials::Password { mechanism, user: user.to_owned(), password: password.clone() }

@@ -174,7 +174,7 @@ impl SourceFindings {
                 Effect::Refused(_) if setting.value == setting.key.default => {}
                 Effect::Refused(why) => self.problems.push(Problem {
                     subject: settings.subject(setting.key.name),
-                    rule: format!("cannot be kept: {why}"),
+                    rule: format!("is not supported: {why}"),
                     remedy: "take it out".to_owned(),
                 }),
             }

@@ -148,7 +148,7 @@ pub(crate) fn warnings(settings: &Settings, stays_alone: bool) -> Vec<String> {
     {
         notes.push(format!(
             "whoever reaches port {port} of {host} reads the names of all topics and groups at /metrics; \
-             ottla.http.login=NAME:PASSWORD asks for a login"
+             ottla.http.login=NAME:PASSWORD requires a password"
         ));
     }
     if settings.is_written("sasl.jaas.config") {

@@ -19,5 +19,5 @@ pub(crate) async fn on_worker<T: Send + 'static>(
     let (sender, result) = oneshot::channel();
     // Sending the result fails only if the caller has stopped waiting for it.
     env.spawn.worker(name, Box::new(Once(Some(Box::new(move || drop(sender.send(work())))))));
-    result.await.map_err(|_| StartError("the process ends".to_owned()))?
+    result.await.map_err(|_| StartError("the process is exiting".to_owned()))?
 }

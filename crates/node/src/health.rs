@@ -168,7 +168,7 @@ impl Status for ControllerStatus {
     fn health(&self) -> Health {
         let Monitors { clock, disks, certificates, .. } = &*self.monitors;
         let has_leader = self.metrics.quorum.role().leader_id.is_some();
-        let not_ready = (!has_leader).then(|| "nobody leads the controllers".to_owned());
+        let not_ready = (!has_leader).then(|| "the controller quorum has no leader".to_owned());
         let mut notices: Vec<String> = disks.notice().into_iter().chain(clock::notice(&**clock)).collect();
         notices.extend(certificates.notices(clock.wall_ms()));
         let notice = (!notices.is_empty()).then(|| notices.join("; "));

@@ -52,7 +52,7 @@ impl MetadataPublisher {
                 if is_replaced {
                     tracing::error!(
                         node_id = self.node_id.0,
-                        "another process has registered with this node's id: this one leads and follows nothing any more. \
+                        "another process has registered with this node's id: this one no longer leads or follows any partition. \
                          Stop one of the two, and give each broker an id of its own"
                     );
                 }

@@ -30,7 +30,7 @@ fn every_served_version_is_answered() {
     with_broker(|_, broker| async move {
         let mut wire = broker.connect().await;
         let id = create(&mut wire).await;
-        wire.ask(&produce(3, id), 3).await.expect("an answer");
+        wire.ask(&produce(3, id), 3).await.expect("a response");
         find_group(&mut wire).await;
         for served in SERVED {
             for version in served.versions.clone() {
@@ -51,7 +51,7 @@ fn members_that_come_together_share_the_first_generation() {
         // Before JoinGroup version 4, a new member need not rejoin with the member id that it was assigned.
         let join = join_group(3);
         let (first, second) = tokio::join!(one.ask(&join, 3), other.ask(&join, 3));
-        let (first, second) = (first.expect("an answer"), second.expect("an answer"));
+        let (first, second) = (first.expect("a response"), second.expect("a response"));
         assert_eq!((first.error_code, second.error_code), (0, 0));
         assert_eq!((first.generation_id, second.generation_id), (1, 1));
         assert_eq!(first.members.len() + second.members.len(), 2, "the leader is told of both");
@@ -67,11 +67,11 @@ fn a_topic_that_is_missing_is_created_if_that_is_allowed() {
             let topics = Some(vec![MetadataRequestTopic { name: Some("new".to_owned()), ..Default::default() }]);
             MetadataRequest { topics, allow_auto_topic_creation, ..Default::default() }
         };
-        let response = wire.ask(&metadata(false), 12).await.expect("an answer");
+        let response = wire.ask(&metadata(false), 12).await.expect("a response");
         assert_eq!(response.topics[0].error_code, ErrorCode::UnknownTopicOrPartition.code());
         assert!(response.topics[0].partitions.is_empty());
         for allowed in [true, false] {
-            let response = wire.ask(&metadata(allowed), 12).await.expect("an answer");
+            let response = wire.ask(&metadata(allowed), 12).await.expect("a response");
             assert_eq!(response.topics[0].error_code, 0);
             assert_eq!(response.topics[0].partitions[0].leader_id, 1);
         }
@@ -179,7 +179,7 @@ async fn ask_empty(wire: &mut TestConnection, key: ApiKey, version: i16, what: &
         ($($key:ident $module:ident $request:ident;)*) => {
             match key {
                 $(ApiKey::$key => drop(wire.ask(&$module::$request::default(), version).await.expect(what)),)*
-                _ => panic!("{what} is served and not asked"),
+                _ => panic!("{what} is served and not tested"),
             }
         };
     }
@@ -285,7 +285,7 @@ fn api_versions_of_the_future_is_answered_in_the_form_of_the_past() {
     with_broker(|_, broker| async move {
         let mut wire = broker.connect().await;
         let body = wire.exchange(&frame(ApiKey::ApiVersions.code(), 99), ApiKey::ApiVersions, 99).await;
-        let response = ApiVersionsResponse::decode(0, &body.expect("an answer")).expect("version 0");
+        let response = ApiVersionsResponse::decode(0, &body.expect("a response")).expect("version 0");
         assert_eq!(response.error_code, ErrorCode::UnsupportedVersion.code());
         let named: Vec<i16> = response.api_keys.iter().map(|key| key.api_key).collect();
         assert_eq!(named, [ApiKey::ApiVersions.code()]);
@@ -298,10 +298,10 @@ fn api_versions_of_the_future_is_answered_in_the_form_of_the_past() {
 fn produce_is_advertised_from_0_as_kafka_does() {
     with_broker(|_, broker| async move {
         let mut wire = broker.connect().await;
-        let response = wire.ask(&ApiVersionsRequest::default(), 0).await.expect("an answer");
+        let response = wire.ask(&ApiVersionsRequest::default(), 0).await.expect("a response");
         let produce = response.api_keys.iter().find(|key| key.api_key == 0).expect("Produce");
         assert_eq!((produce.min_version, produce.max_version), (0, 13));
-        let features = wire.ask(&api_versions(), 4).await.expect("an answer").finalized_features;
+        let features = wire.ask(&api_versions(), 4).await.expect("a response").finalized_features;
         let names: Vec<&str> = features.iter().map(|feature| feature.name.as_str()).collect();
         assert_eq!(
             names,
@@ -324,13 +324,13 @@ fn a_transaction_s_batch_is_refused_without_its_transaction() {
     with_broker(|_, broker| async move {
         let mut wire = broker.connect().await;
         let id = create(&mut wire).await;
-        wire.ask(&find_coordinator(4, 1), 4).await.expect("an answer");
+        wire.ask(&find_coordinator(4, 1), 4).await.expect("a response");
         let request = InitProducerIdRequest { transactional_id: Some(String::new()), ..Default::default() };
-        assert_eq!(wire.ask(&request, 4).await.expect("an answer").error_code, ErrorCode::InvalidRequest.code());
+        assert_eq!(wire.ask(&request, 4).await.expect("a response").error_code, ErrorCode::InvalidRequest.code());
         let transactional_id = Some("t".to_owned());
         let request = InitProducerIdRequest { transactional_id, transaction_timeout_ms: 1000, ..Default::default() };
         let producer = loop {
-            let answer = wire.ask(&request, 4).await.expect("an answer");
+            let answer = wire.ask(&request, 4).await.expect("a response");
             match ErrorCode::from_code(answer.error_code) {
                 Some(ErrorCode::None) => break answer,
                 // The coordinator is still loading its partition.
@@ -346,14 +346,14 @@ fn a_transaction_s_batch_is_refused_without_its_transaction() {
         let error = |response: protocol::produce_response::ProduceResponse| {
             ErrorCode::from_code(response.responses[0].partition_responses[0].error_code)
         };
-        let answer = wire.ask(&request, 9).await.expect("an answer");
+        let answer = wire.ask(&request, 9).await.expect("a response");
         assert_eq!(error(answer), Some(ErrorCode::TransactionalIdAuthorizationFailed));
         request.transactional_id = Some("t".to_owned());
-        let answer = wire.ask(&request, 9).await.expect("an answer");
+        let answer = wire.ask(&request, 9).await.expect("a response");
         assert_eq!(error(answer), Some(ErrorCode::InvalidTxnState), "the partition was not added");
-        let answer = wire.ask(&request, 11).await.expect("an answer");
+        let answer = wire.ask(&request, 11).await.expect("a response");
         assert_eq!(error(answer), Some(ErrorCode::TransactionAbortable));
-        let answer = wire.ask(&request, 12).await.expect("an answer");
+        let answer = wire.ask(&request, 12).await.expect("a response");
         assert_eq!(error(answer), Some(ErrorCode::None), "it is added with the batch");
     });
 }
@@ -375,7 +375,7 @@ fn a_compacted_topic_wants_keys() {
             ..Default::default()
         };
         let request = CreateTopicsRequest { topics: vec![topic], ..Default::default() };
-        let response = wire.ask(&request, 7).await.expect("an answer");
+        let response = wire.ask(&request, 7).await.expect("a response");
         assert_eq!(response.topics[0].error_code, ErrorCode::None.code());
         let id = response.topics[0].topic_id;
         for (key, expected) in [(None, ErrorCode::InvalidRecord), (Some(&b"k"[..]), ErrorCode::None)] {
@@ -383,7 +383,7 @@ fn a_compacted_topic_wants_keys() {
             batch.append(Timestamp(1), key, Some(b"v"));
             let mut request = produce(13, id);
             request.topic_data[0].partition_data[0].records = Some(Records::Here(batch.build().into()));
-            let response = wire.ask(&request, 13).await.expect("an answer");
+            let response = wire.ask(&request, 13).await.expect("a response");
             assert_eq!(response.responses[0].partition_responses[0].error_code, expected.code(), "{key:?}");
         }
     });
@@ -412,16 +412,16 @@ async fn create(wire: &mut TestConnection) -> Uuid {
     let topic =
         CreatableTopic { name: TOPIC.to_owned(), num_partitions: 2, replication_factor: 1, ..Default::default() };
     let request = CreateTopicsRequest { topics: vec![topic], ..Default::default() };
-    let response = wire.ask(&request, 7).await.expect("an answer");
+    let response = wire.ask(&request, 7).await.expect("a response");
     assert_eq!(response.topics[0].error_code, 0);
     response.topics[0].topic_id
 }
 
 /// Waits until the coordinator of the group has loaded.
 async fn find_group(wire: &mut TestConnection) {
-    wire.ask(&find_coordinator(6, 0), 6).await.expect("an answer");
+    wire.ask(&find_coordinator(6, 0), 6).await.expect("a response");
     loop {
-        let response = wire.ask(&offset_commit(9, Uuid::ZERO), 9).await.expect("an answer");
+        let response = wire.ask(&offset_commit(9, Uuid::ZERO), 9).await.expect("a response");
         match ErrorCode::from_code(response.topics[0].partitions[0].error_code) {
             Some(ErrorCode::None) => return,
             Some(ErrorCode::CoordinatorLoadInProgress | ErrorCode::NotCoordinator) => {}

@@ -50,7 +50,7 @@ async fn send<R: Request>(wire: &mut TestConnection, request: R, version: i16) {
 fn changes_that_a_broker_makes_itself_are_audited() {
     broker_host::scenario(|home| async move {
         let config = config(&["sasl.enabled.mechanisms=PLAIN", USERS, "ottla.audit.log=/own.json"]);
-        let node = home.start_with(&config).await.expect("an empty disk");
+        let node = home.start_with(&config).await.expect("the node starts");
         let wire = &mut home.connect().await;
         wire.create("t", 1, &[]).await;
         let (t, g) = (|| "t".to_owned(), || "g".to_owned());
@@ -123,7 +123,7 @@ fn a_failed_authentication_names_the_user_and_the_mechanism() {
     broker_host::scenario(|home| async move {
         let mechanisms = "sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256";
         let config = config(&[mechanisms, USERS, "ottla.audit.log=/own.json", "connections.max.reauth.ms=60000"]);
-        let node = home.start_with(&config).await.expect("an empty disk");
+        let node = home.start_with(&config).await.expect("the node starts");
         let forged = "eve\"}\n{\"event\":\"login\",\"principal\":\"User:admin\"}";
         let mut wire = connect_unauthenticated(&home, &home.machine).await;
         handshake(&mut wire, "PLAIN").await;

@@ -23,7 +23,7 @@ fn config(allows_without_acls: bool) -> Config {
 
 async fn metadata_of(wire: &mut TestConnection, name: &str) -> (i16, Uuid) {
     let topics = Some(vec![MetadataRequestTopic { name: Some(name.to_owned()), ..Default::default() }]);
-    let response = wire.ask(&MetadataRequest { topics, ..Default::default() }, 12).await.expect("an answer");
+    let response = wire.ask(&MetadataRequest { topics, ..Default::default() }, 12).await.expect("a response");
     (response.topics[0].error_code, response.topics[0].topic_id)
 }
 
@@ -35,13 +35,13 @@ fn create(name: &str) -> CreateTopicsRequest {
 #[test]
 fn a_broker_without_acls_denies_everybody_but_itself() {
     broker_host::scenario(|home| async move {
-        let node = home.start_with(&config(false)).await.expect("its own requests need no rights");
+        let node = home.start_with(&config(false)).await.expect("its own requests need no ACLs");
         let mut wire = home.connect().await;
         assert_eq!(metadata_of(&mut wire, "letters").await, (ErrorCode::TopicAuthorizationFailed.code(), Uuid::ZERO));
-        let response = wire.ask(&create("letters"), 7).await.expect("an answer");
+        let response = wire.ask(&create("letters"), 7).await.expect("a response");
         assert_eq!(response.topics[0].error_code, ErrorCode::TopicAuthorizationFailed.code());
         let find = FindCoordinatorRequest { coordinator_keys: vec!["readers".to_owned()], ..Default::default() };
-        let response = wire.ask(&find, 4).await.expect("an answer");
+        let response = wire.ask(&find, 4).await.expect("a response");
         assert_eq!(response.coordinators[0].error_code, ErrorCode::GroupAuthorizationFailed.code());
         node.stop().await;
 
@@ -57,7 +57,7 @@ fn a_broker_without_acls_denies_everybody_but_itself() {
 #[test]
 fn an_acl_applies_from_the_next_request_on() {
     broker_host::scenario(|home| async move {
-        let node = home.start_with(&config(true)).await.expect("an empty disk");
+        let node = home.start_with(&config(true)).await.expect("the node starts");
         let mut wire = home.connect().await;
         let entry = |resource_type, resource_name: &str, operation| AclCreation {
             resource_type,
@@ -69,17 +69,17 @@ fn an_acl_applies_from_the_next_request_on() {
             permission_type: 3,
             ..Default::default()
         };
-        wire.ask(&create("letters"), 7).await.expect("an answer");
-        assert_eq!(metadata_of(&mut wire, "letters").await.0, 0, "nobody has made an entry");
+        wire.ask(&create("letters"), 7).await.expect("a response");
+        assert_eq!(metadata_of(&mut wire, "letters").await.0, 0, "no ACL exists");
         let creations = vec![entry(4, "kafka-cluster", 8), entry(2, "*", 5), entry(3, "readers", 3)];
-        let response = wire.ask(&CreateAclsRequest { creations, ..Default::default() }, 3).await.expect("an answer");
+        let response = wire.ask(&CreateAclsRequest { creations, ..Default::default() }, 3).await.expect("a response");
         assert!(response.results.iter().all(|result| result.error_code == 0), "{response:?}");
         assert_eq!(metadata_of(&mut wire, "letters").await.0, ErrorCode::TopicAuthorizationFailed.code());
         let find = FindCoordinatorRequest { coordinator_keys: vec!["readers".to_owned()], ..Default::default() };
-        let response = wire.ask(&find, 4).await.expect("an answer");
+        let response = wire.ask(&find, 4).await.expect("a response");
         assert_eq!(response.coordinators[0].error_code, 0);
         let again = CreateAclsRequest { creations: vec![entry(2, "letters", 3)], ..Default::default() };
-        let response = wire.ask(&again, 3).await.expect("an answer");
+        let response = wire.ask(&again, 3).await.expect("a response");
         assert_eq!(response.results[0].error_code, ErrorCode::ClusterAuthorizationFailed.code());
         node.stop().await;
     });

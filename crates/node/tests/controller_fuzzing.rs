@@ -93,7 +93,7 @@ fn frame(api: ApiKey, version: i16, body: &[u8]) -> Vec<u8> {
 #[test]
 fn a_controller_survives_any_request() {
     broker_host::scenario(|home| async move {
-        let node = home.start_with(&config(&home)).await.expect("an empty disk");
+        let node = home.start_with(&config(&home)).await.expect("the node starts");
         let mut apis: Vec<ApiKey> = OF_CONTROLLERS.iter().chain(UNFORWARDED).map(|right| right.api).collect();
         apis.dedup();
         let (mut answered, mut closed, mut late) = (0, 0, 0);

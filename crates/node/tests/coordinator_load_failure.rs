@@ -21,11 +21,11 @@ const SERVED_MAX: Duration = Duration::from_secs(15);
 fn groups_are_served_once_their_log_can_be_read_again() {
     broker_host::scenario(|home| async move {
         let config = Config::for_tests_at("/data", "0.0.0.0", 9092);
-        let node = home.start_with(&config).await.expect("an empty disk");
+        let node = home.start_with(&config).await.expect("the node starts");
         let mut wire = home.connect().await;
         wire.create("topic", 1, &[]).await;
         // The first FindCoordinator request creates `__consumer_offsets`.
-        wire.ask(&FindCoordinatorRequest { key: GROUP.to_owned(), ..Default::default() }, 3).await.expect("an answer");
+        wire.ask(&FindCoordinatorRequest { key: GROUP.to_owned(), ..Default::default() }, 3).await.expect("a response");
         while commit(&mut wire).await != ErrorCode::None {
             home.sleep(Duration::from_millis(100)).await;
         }
@@ -61,14 +61,14 @@ async fn commit(wire: &mut TestConnection) -> ErrorCode {
         topics: vec![topic],
         ..Default::default()
     };
-    let answer = wire.ask(&request, 8).await.expect("an answer");
+    let answer = wire.ask(&request, 8).await.expect("a response");
     ErrorCode::from_code(answer.topics[0].partitions[0].error_code).expect("a known error")
 }
 
 async fn offset(wire: &mut TestConnection) -> Result<i64, ErrorCode> {
     let topic = OffsetFetchRequestTopic { name: "topic".to_owned(), partition_indexes: vec![0], ..Default::default() };
     let request = OffsetFetchRequest { group_id: GROUP.to_owned(), topics: Some(vec![topic]), ..Default::default() };
-    let answer = wire.ask(&request, 7).await.expect("an answer");
+    let answer = wire.ask(&request, 7).await.expect("a response");
     match ErrorCode::from_code(answer.error_code).expect("a known error") {
         ErrorCode::None => Ok(answer.topics[0].partitions[0].committed_offset),
         error => Err(error),

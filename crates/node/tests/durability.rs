@@ -180,7 +180,7 @@ fn an_idempotent_producer_s_repeated_batch_is_in_the_log_once_also_after_a_power
         home.without_power(node).await;
         let (node, mut wire) = home.again().await;
         let again = request_of(FLUSH, batch(3), ACKS_ALL, "value 3");
-        assert_eq!(wire.produce(&again).await, Ok(3), "answered with the first one's offset");
+        assert_eq!(wire.produce(&again).await, Ok(3), "the duplicate gets the first batch's offset");
         let next = request_of(FLUSH, batch(4), ACKS_ALL, "value 4");
         assert_eq!(wire.produce(&next).await, Ok(4));
         assert_eq!(read_all(&mut wire, FLUSH).await, values(0..5));
@@ -348,11 +348,11 @@ fn a_full_disk_refuses_produces_with_a_retriable_error_and_everything_else_goes_
         let partitions = vec![DeleteRecordsPartition { partition_index: 0, offset: 5, ..Default::default() }];
         let topics = vec![DeleteRecordsTopic { name: FLUSH.to_owned(), partitions, ..Default::default() }];
         let request = DeleteRecordsRequest { topics, timeout_ms: 5000, ..Default::default() };
-        let response = wire.ask(&request, 2).await.expect("an answer");
+        let response = wire.ask(&request, 2).await.expect("a response");
         assert_eq!(response.topics[0].partitions[0].error_code, 0, "records are deleted");
         let topics = vec![DeleteTopicState { name: Some("spare".to_owned()), ..Default::default() }];
         let request = DeleteTopicsRequest { topics, timeout_ms: 5000, ..Default::default() };
-        assert_eq!(wire.ask(&request, 6).await.expect("an answer").responses[0].error_code, 0, "topics are deleted");
+        assert_eq!(wire.ask(&request, 6).await.expect("a response").responses[0].error_code, 0, "topics are deleted");
 
         home.machine.disk().set_free_bytes(1 << 30);
         home.settle().await;

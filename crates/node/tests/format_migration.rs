@@ -100,7 +100,7 @@ fn of_format_1() -> Disk {
     let made = Arc::new(Mutex::new(None));
     let disk = made.clone();
     scenario(|home| async move {
-        let node = try_start(&home).await.expect("an empty disk");
+        let node = try_start(&home).await.expect("the node starts");
         let mut wire = home.connect().await;
         wire.create(KEPT, 2, &[]).await;
         wire.create(REMOVED, 2, &[]).await;
@@ -182,7 +182,7 @@ fn calls_of(base: &Disk) -> u64 {
         let disk = home.machine.disk();
         let first = disk.operations();
         disk.record_operations();
-        let node = try_start(&home).await.expect("it is turned over");
+        let node = try_start(&home).await.expect("the migration succeeds");
         let last = disk.recorded_operations().into_iter().rfind(|call| call.path.contains("metadata.next"));
         *counted.lock().unwrap() = last.expect("it was written").number - first + 2;
         check_whole(&home, &node, "uncut").await;
@@ -220,7 +220,7 @@ fn a_migration_that_is_interrupted_anywhere_is_completed_at_the_next_start() {
             home.machine.down().await;
             home.machine.replace_disk(disk);
             cut(&home, call).await;
-            let what = format!("cut in call {call}");
+            let what = format!("power lost in call {call}");
             let disk = home.machine.disk();
             let format = format_of(&disk, META[0]);
             if format == 1 {
@@ -237,7 +237,7 @@ fn a_migration_that_is_interrupted_anywhere_is_completed_at_the_next_start() {
         });
     }
     let [before, after] = *seen.lock().unwrap();
-    println!("{calls} calls: cut {before} times before the commit, {after} times after it");
+    println!("{calls} calls: interrupted {before} times before the commit, {after} times after it");
     assert!(before > 10 && after > 1);
 }
 

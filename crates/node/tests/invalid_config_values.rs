@@ -127,6 +127,6 @@ async fn alter(wire: &mut TestConnection, resource_name: &str, name: &str, value
     };
     let request =
         IncrementalAlterConfigsRequest { resources: vec![resource], validate_only: true, ..Default::default() };
-    let response = wire.ask(&request, 1).await.expect("an answer").responses.remove(0);
+    let response = wire.ask(&request, 1).await.expect("a response").responses.remove(0);
     (response.error_code, response.error_message.unwrap_or_default())
 }

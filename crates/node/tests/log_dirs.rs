@@ -93,27 +93,27 @@ async fn list_offset(wire: &mut TestConnection, index: i32) -> ErrorCode {
     let partition = ListOffsetsPartition { partition_index: index, timestamp: -1, ..Default::default() };
     let topic = ListOffsetsTopic { name: TOPIC.to_owned(), partitions: vec![partition], ..Default::default() };
     let request = ListOffsetsRequest { replica_id: -1, topics: vec![topic], ..Default::default() };
-    code(wire.ask(&request, 7).await.expect("an answer").topics[0].partitions[0].error_code)
+    code(wire.ask(&request, 7).await.expect("a response").topics[0].partitions[0].error_code)
 }
 
 async fn epoch_end(wire: &mut TestConnection, index: i32) -> ErrorCode {
     let partition = OffsetForLeaderPartition { partition: index, current_leader_epoch: -1, ..Default::default() };
     let topic = OffsetForLeaderTopic { topic: TOPIC.to_owned(), partitions: vec![partition], ..Default::default() };
     let request = OffsetForLeaderEpochRequest { replica_id: -1, topics: vec![topic], ..Default::default() };
-    code(wire.ask(&request, 4).await.expect("an answer").topics[0].partitions[0].error_code)
+    code(wire.ask(&request, 4).await.expect("a response").topics[0].partitions[0].error_code)
 }
 
 async fn delete_records(wire: &mut TestConnection, index: i32, offset: i64) -> ErrorCode {
     let partitions = vec![DeleteRecordsPartition { partition_index: index, offset, ..Default::default() }];
     let topics = vec![DeleteRecordsTopic { name: TOPIC.to_owned(), partitions, ..Default::default() }];
     let request = DeleteRecordsRequest { topics, timeout_ms: 5000, ..Default::default() };
-    code(wire.ask(&request, 2).await.expect("an answer").topics[0].partitions[0].error_code)
+    code(wire.ask(&request, 2).await.expect("a response").topics[0].partitions[0].error_code)
 }
 
 /// The error code, the leader, the ISR and the offline replicas of each partition, by index.
 async fn metadata(wire: &mut TestConnection) -> Vec<(ErrorCode, i32, Vec<i32>, Vec<i32>)> {
     let topics = Some(vec![MetadataRequestTopic { name: Some(TOPIC.to_owned()), ..Default::default() }]);
-    let response = wire.ask(&MetadataRequest { topics, ..Default::default() }, 9).await.expect("an answer");
+    let response = wire.ask(&MetadataRequest { topics, ..Default::default() }, 9).await.expect("a response");
     let mut partitions = response.topics[0].partitions.clone();
     partitions.sort_by_key(|partition| partition.partition_index);
     partitions
@@ -125,7 +125,7 @@ async fn metadata(wire: &mut TestConnection) -> Vec<(ErrorCode, i32, Vec<i32>, V
 /// Sends DescribeLogDirs, and returns each directory's partitions, or its error if it is offline.
 async fn described(wire: &mut TestConnection) -> BTreeMap<String, Result<Vec<(String, i32)>, ErrorCode>> {
     let response =
-        wire.ask(&DescribeLogDirsRequest { topics: None, ..Default::default() }, 4).await.expect("an answer");
+        wire.ask(&DescribeLogDirsRequest { topics: None, ..Default::default() }, 4).await.expect("a response");
     let described = response.results.into_iter().map(|result| {
         let partitions = result
             .topics
@@ -145,7 +145,7 @@ async fn indexes(wire: &mut TestConnection, directory: &str) -> Vec<i32> {
 }
 
 async fn move_to(wire: &mut TestConnection, directory: &str, topic: &str, index: i32) -> ErrorCode {
-    let response = wire.ask(&move_request(directory, topic, index), 2).await.expect("an answer");
+    let response = wire.ask(&move_request(directory, topic, index), 2).await.expect("a response");
     code(response.results[0].partitions[0].error_code)
 }
 
@@ -215,7 +215,7 @@ async fn assert_offline(wire: &mut TestConnection, offline: &[i32], serving: &[i
     }
     let topics = vec![TopicRequest { name: TOPIC.to_owned(), ..Default::default() }];
     let request = DescribeTopicPartitionsRequest { topics, response_partition_limit: 10, ..Default::default() };
-    let response = wire.ask(&request, 0).await.expect("an answer");
+    let response = wire.ask(&request, 0).await.expect("a response");
     for partition in &response.topics[0].partitions {
         let is_offline = offline.contains(&partition.partition_index);
         let (leader, in_sync, gone) = if is_offline { (-1, vec![], vec![1]) } else { (1, vec![1], vec![]) };
@@ -414,7 +414,7 @@ async fn one_in_a(home: &BrokerHost, configs: &[(&str, &str)]) -> (Node, TestCon
 /// The directories that hold the partition's current replica, and those that hold a future replica of it.
 async fn replica_location(wire: &mut TestConnection, index: i32) -> (Vec<String>, Vec<String>) {
     let response =
-        wire.ask(&DescribeLogDirsRequest { topics: None, ..Default::default() }, 4).await.expect("an answer");
+        wire.ask(&DescribeLogDirsRequest { topics: None, ..Default::default() }, 4).await.expect("a response");
     let (mut current, mut future) = (Vec::new(), Vec::new());
     for result in response.results {
         let topics = result.topics.iter().filter(|topic| topic.name == TOPIC);

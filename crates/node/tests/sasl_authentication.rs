@@ -73,7 +73,7 @@ async fn begin_authentication(home: &BrokerHost, at: &Machine) -> TestConnection
 
 pub async fn handshake(wire: &mut TestConnection, mechanism: &str) {
     let handshake = SaslHandshakeRequest { mechanism: mechanism.to_owned(), ..Default::default() };
-    assert_eq!(wire.ask(&handshake, 1).await.expect("an answer").error_code, 0);
+    assert_eq!(wire.ask(&handshake, 1).await.expect("a response").error_code, 0);
 }
 
 pub async fn authenticate(wire: &mut TestConnection, message: &str) -> SaslAuthenticateResponse {
@@ -90,15 +90,15 @@ fn password(password: &str) -> Vec<u8> {
 
 /// Reads the response to a SaslAuthenticate request, and returns its error code.
 async fn judged(wire: &mut TestConnection) -> i16 {
-    let frame = wire.receive().await.expect("an answer");
+    let frame = wire.receive().await.expect("a response");
     let (_, body) = protocol::decode_response_header(ApiKey::SaslAuthenticate, 2, &frame).expect("a header");
-    SaslAuthenticateResponse::decode(2, body).expect("an answer to a password").error_code
+    SaslAuthenticateResponse::decode(2, body).expect("a SaslAuthenticate response").error_code
 }
 
 #[test]
 fn an_unauthenticated_client_gets_half_a_minute_and_only_small_requests() {
     broker_host::scenario(|home| async move {
-        let node = home.start_with(&config(&[PLAIN, USERS])).await.expect("an empty disk");
+        let node = home.start_with(&config(&[PLAIN, USERS])).await.expect("the node starts");
         let longest = MESSAGE_BYTES_MAX.to_be_bytes();
         for (said, seconds) in [
             (&[][..], 30),
@@ -110,7 +110,7 @@ fn an_unauthenticated_client_gets_half_a_minute_and_only_small_requests() {
             let began = home.world.now();
             let mut wire = connect_unauthenticated(&home, &home.machine).await;
             wire.send(said).await;
-            assert!(wire.receive().await.is_none(), "{said:?} has an answer");
+            assert!(wire.receive().await.is_none(), "{said:?} got a response");
             assert_eq!((home.world.now() - began).as_secs(), seconds, "{said:?}");
         }
         node.stop().await;
@@ -120,7 +120,7 @@ fn an_unauthenticated_client_gets_half_a_minute_and_only_small_requests() {
 #[test]
 fn security_settings_that_would_stay_as_they_are_cannot_be_altered() {
     broker_host::scenario(|home| async move {
-        let node = home.start_with(&config(&[PLAIN, USERS])).await.expect("an empty disk");
+        let node = home.start_with(&config(&[PLAIN, USERS])).await.expect("the node starts");
         let mut wire =
             TestConnection::new(home.client.env().net.connect(SocketAddr::new(home.machine.ip(), 9092)).await.unwrap());
         let users = USERS.split_once('=').unwrap().1.replace("a-secret", "b-secret");
@@ -148,7 +148,7 @@ fn security_settings_that_would_stay_as_they_are_cannot_be_altered() {
 #[test]
 fn a_hundred_wrong_passwords_hold_up_nobody_else() {
     broker_host::scenario(|home| async move {
-        let node = home.start_with(&config(&[PLAIN, USERS])).await.expect("an empty disk");
+        let node = home.start_with(&config(&[PLAIN, USERS])).await.expect("the node starts");
         let mut guessing = Vec::new();
         for _ in 0..100 {
             guessing.push(begin_authentication(&home, &home.machine).await);
@@ -163,8 +163,8 @@ fn a_hundred_wrong_passwords_hold_up_nobody_else() {
         assert!(home.world.now() - began < FAILURE_DELAY, "the right password waits for the wrong ones");
         for wire in &mut guessing {
             assert_eq!(judged(wire).await, ErrorCode::SaslAuthenticationFailed.code());
-            assert!(home.world.now() - began >= FAILURE_DELAY, "who guesses is not held back");
-            assert!(wire.receive().await.is_none(), "who has guessed wrong may go on");
+            assert!(home.world.now() - began >= FAILURE_DELAY, "password guessing is not throttled");
+            assert!(wire.receive().await.is_none(), "the connection survives a wrong password");
         }
         node.stop().await;
 
@@ -182,7 +182,7 @@ fn a_hundred_wrong_passwords_hold_up_nobody_else() {
 #[test]
 fn requests_behind_an_unfinished_authentication_are_not_executed() {
     broker_host::scenario(|home| async move {
-        let node = home.start_with(&config(&[PLAIN, USERS])).await.expect("an empty disk");
+        let node = home.start_with(&config(&[PLAIN, USERS])).await.expect("the node starts");
         let topic =
             CreatableTopic { name: "early".into(), num_partitions: 1, replication_factor: 1, ..Default::default() };
         let create = CreateTopicsRequest { topics: vec![topic], timeout_ms: 9000, ..Default::default() };
@@ -191,12 +191,15 @@ fn requests_behind_an_unfinished_authentication_are_not_executed() {
             let mut wire = begin_authentication(&home, &home.machine).await;
             wire.send(&[password(secret), create.clone()].concat()).await;
             assert_eq!(judged(&mut wire).await, error);
-            assert!(wire.receive().await.is_none(), "{secret}: the request behind the login is answered");
+            assert!(
+                wire.receive().await.is_none(),
+                "{secret}: the request pipelined after the authentication got a response"
+            );
         }
         home.sleep(SECOND).await;
         let topics = Some(vec![MetadataRequestTopic { name: Some("early".to_owned()), ..Default::default() }]);
         let metadata = MetadataRequest { topics, allow_auto_topic_creation: false, ..Default::default() };
-        let response = home.connect().await.ask(&metadata, 12).await.expect("an answer");
+        let response = home.connect().await.ask(&metadata, 12).await.expect("a response");
         assert_eq!(response.topics[0].error_code, ErrorCode::UnknownTopicOrPartition.code());
         node.stop().await;
     });
@@ -228,7 +231,7 @@ fn keys_of_tokens_come_from_the_address_that_is_configured_and_from_no_other() {
             ("", "has not come in time"),
         ] {
             let answering = async {
-                let mut connection = asked.accept().await.expect("the broker asks");
+                let mut connection = asked.accept().await.expect("the broker requests the keys");
                 let mut request = vec![0; 1000];
                 let len = connection.receiver.read(&mut request).await.expect("a request");
                 assert!(request[..len].starts_with(b"GET /keys HTTP/1.1\r\n"));
@@ -244,7 +247,7 @@ fn keys_of_tokens_come_from_the_address_that_is_configured_and_from_no_other() {
                 connection
             };
             let (started, _connection) = tokio::join!(home.start_with(&config), answering);
-            let error = started.err().expect("without keys nobody could log in").to_string();
+            let error = started.err().expect("without keys nobody could authenticate").to_string();
             assert!(error.contains(reason), "{answer}: {error}");
         }
         tokio::select! {
@@ -279,7 +282,7 @@ fn a_broker_only_node_authenticates_to_its_controller_by_scram() {
         );
         let resources = Resources { memory_bytes: 1 << 30, open_files_max: 1 << 12 };
         let controller =
-            ControllerOnlyNode::start(machine.env(), &of_controller, resources).await.expect("an empty disk");
+            ControllerOnlyNode::start(machine.env(), &of_controller, resources).await.expect("the node starts");
         let mut alice = begin_authentication(&home, &machine).await;
         alice.send(&password("a-secret")).await;
         assert_eq!(judged(&mut alice).await, 0);
@@ -293,7 +296,7 @@ fn a_broker_only_node_authenticates_to_its_controller_by_scram() {
             ..Default::default()
         };
         let alter = AlterUserScramCredentialsRequest { upsertions: vec![upsertion], ..Default::default() };
-        let response = alice.ask(&alter, 0).await.expect("an answer");
+        let response = alice.ask(&alter, 0).await.expect("a response");
         assert_eq!(response.results[0].error_code, 0, "{response:?}");
 
         let scram = "listener.name.controller.scram-sha-512.sasl.jaas.config=\
@@ -312,7 +315,7 @@ fn a_broker_only_node_authenticates_to_its_controller_by_scram() {
             ]
             .concat(),
         );
-        let node = home.start_with(&of_broker).await.expect("the controller lets it in");
+        let node = home.start_with(&of_broker).await.expect("the controller authenticates the broker");
         node.stop().await;
         controller.stop().await;
     });

@@ -44,7 +44,7 @@ fn each_mechanism_has_its_own_limit_for_sessions() {
     ] {
         broker_host::scenario(move |home| async move {
             let config = config(&[&["sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256", USERS], more].concat());
-            let node = home.start_with(&config).await.expect("an empty disk");
+            let node = home.start_with(&config).await.expect("the node starts");
             let (mut wire, told_ms) = as_alice(&home).await;
             home.sleep(6 * SECOND).await;
             let is_served = wire.ask(&MetadataRequest::default(), 12).await.is_some();
@@ -59,7 +59,7 @@ fn a_listener_has_its_own_limit_for_messages_and_a_failure_is_delayed() {
     for limit in ["sasl.server.max.receive.size=200", "listener.name.clients.sasl.server.max.receive.size=200"] {
         broker_host::scenario(move |home| async move {
             let config = config(&[PLAIN, USERS, limit, "connection.failed.authentication.delay.ms=3000"]);
-            let node = home.start_with(&config).await.expect("an empty disk");
+            let node = home.start_with(&config).await.expect("the node starts");
             let began = home.world.now();
             let mut wire = connect_unauthenticated(&home, &home.machine).await;
             wire.send(&201_i32.to_be_bytes()).await;
@@ -83,7 +83,7 @@ fn without_acls_only_super_users_may_create_a_topic_unless_everyone_is_allowed()
     ] {
         broker_host::scenario(move |home| async move {
             let authorizer = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";
-            let node = home.start_with(&config(&[PLAIN, USERS, authorizer, setting])).await.expect("an empty disk");
+            let node = home.start_with(&config(&[PLAIN, USERS, authorizer, setting])).await.expect("the node starts");
             let wires = [("of-alice", as_alice(&home).await.0), ("of-anybody", home.connect().await)];
             for ((name, mut wire), error) in wires.into_iter().zip(errors) {
                 let topic = CreatableTopic {
@@ -111,7 +111,7 @@ fn a_delegation_token_lives_as_long_as_configured() {
             "delegation.token.max.lifetime.ms=50000",
             "delegation.token.expiry.check.interval.ms=1000",
         ]);
-        let node = home.start_with(&config).await.expect("an empty disk");
+        let node = home.start_with(&config).await.expect("the node starts");
         let (mut wire, _) = as_alice(&home).await;
         let create = CreateDelegationTokenRequest { max_lifetime_ms: -1, ..Default::default() };
         let token = wire.ask(&create, 2).await.expect("a response");

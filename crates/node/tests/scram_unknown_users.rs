@@ -56,7 +56,7 @@ fn an_unknown_user_has_the_same_salt_on_every_broker_and_after_a_restart() {
             ])
         };
         let config = of_node(1, &home.machine, "broker,controller", &format!(",C://{}:9094", home.machine.ip()));
-        let first = home.start_with(&config).await.expect("an empty disk");
+        let first = home.start_with(&config).await.expect("the node starts");
         assert_eq!(first.broker().image().scram.decoy_secret(), None, "a cluster without SCRAM users needs none");
         add_user(&home, "alice", SALT_OF_JAVA, 4096).await;
         let decoy = challenge(&home, &home.machine, 512, "eve", "").await;
@@ -84,7 +84,7 @@ fn an_unknown_user_has_the_same_salt_on_every_broker_and_after_a_restart() {
 #[test]
 fn unknown_users_have_the_iterations_and_the_kinds_of_salts_of_real_ones() {
     broker_host::scenario(|home| async move {
-        let node = home.start_with(&config(&[SCRAM])).await.expect("an empty disk");
+        let node = home.start_with(&config(&[SCRAM])).await.expect("the node starts");
         add_user(&home, "alice", SALT_OF_JAVA, 4096).await;
         add_user(&home, "alice", SALT_OF_JAVA, 8192).await;
         add_user(&home, "bob", &[200; 64], 16384).await;
@@ -104,7 +104,7 @@ fn unknown_users_have_the_iterations_and_the_kinds_of_salts_of_real_ones() {
 #[test]
 fn no_client_reads_or_changes_the_decoy_secret() {
     broker_host::scenario(|home| async move {
-        let node = home.start_with(&config(&[SCRAM])).await.expect("an empty disk");
+        let node = home.start_with(&config(&[SCRAM])).await.expect("the node starts");
         add_user(&home, "alice", SALT_OF_JAVA, 4096).await;
         let secret = node.broker().image().scram.decoy_secret().expect("the first user brings it").to_owned();
         let (mut wire, name) = (home.connect().await, ScramCredentials::DECOY_SECRET);

@@ -41,7 +41,7 @@ fn a_slow_disk_is_waited_for_as_long_as_a_client_waits() {
             let asked_at = home.client.env().clock.now();
             let read = fetch(&mut wire, &offsets).await;
             let took = home.client.env().clock.now() - asked_at;
-            assert!(took < ANSWER_MAX, "an answer after {took:?}");
+            assert!(took < ANSWER_MAX, "a response after {took:?}");
             assert!(!read.is_empty(), "each fetch brings something");
             read.iter().for_each(|index| assert!(offsets.remove(index).is_some(), "partition {index} twice"));
             fetches += 1;
@@ -60,7 +60,7 @@ async fn write(wire: &mut TestConnection) {
     let data = (0..PARTITIONS).map(partition).collect();
     let topic = TopicProduceData { name: "slow".to_owned(), partition_data: data, ..Default::default() };
     let request = ProduceRequest { acks: -1, timeout_ms: 10_000, topic_data: vec![topic], ..Default::default() };
-    let answer = wire.ask(&request, 9).await.expect("an answer");
+    let answer = wire.ask(&request, 9).await.expect("a response");
     assert!(answer.responses[0].partition_responses.iter().all(|partition| partition.error_code == 0));
 }
 
@@ -83,7 +83,7 @@ async fn fetch(wire: &mut TestConnection, offsets: &BTreeMap<i32, i64>) -> Vec<i
         session_epoch: -1,
         ..Default::default()
     };
-    let answer = wire.ask(&request, 11).await.expect("an answer");
+    let answer = wire.ask(&request, 11).await.expect("a response");
     let partitions = answer.responses.iter().flat_map(|topic| &topic.partitions);
     partitions
         .filter(|partition| !fetched(partition).expect("readable").is_empty())

@@ -40,7 +40,7 @@ async fn start_with_snapshots_after(home: &BrokerHost, bytes: u64) -> (Node, Tes
 async fn delete(wire: &mut TestConnection, name: &str) {
     let topics = vec![DeleteTopicState { name: Some(name.to_owned()), ..Default::default() }];
     let request = DeleteTopicsRequest { topics, timeout_ms: 5000, ..Default::default() };
-    assert_eq!(wire.ask(&request, 6).await.expect("an answer").responses[0].error_code, 0);
+    assert_eq!(wire.ask(&request, 6).await.expect("a response").responses[0].error_code, 0);
 }
 
 async fn produce(wire: &mut TestConnection, index: i32, value: &str) {
@@ -81,7 +81,7 @@ fn restored(home: &BrokerHost, directory: &str, files: &Files) {
     let disk = home.machine.disk();
     remove_dir_all(&disk, Path::new(directory)).expect("removed");
     for (name, content) in files {
-        let parent = Path::new(name).parent().expect("it lies somewhere");
+        let parent = Path::new(name).parent().expect("the stray log exists");
         create_dir_all(&disk, parent).expect("made");
         let file = disk.open(Path::new(name), OpenOptions::CREATE_NEW).expect("made");
         file.write_all_at(&[IoSlice::new(content)], 0).expect("written");

@@ -98,12 +98,12 @@ fn each_mistake_is_reported_with_its_remedy_and_without_a_secret() {
         (format!("{TLS}ssl.keystore.type=BKS\nssl.keystore.location=/k"), "one of JKS, PKCS12, PEM"),
         (format!("{TLS}ssl.enabled.protocols=TLSv1.1"), "TLSv1.1 is none of them"),
         (SASL.to_owned(), "GSSAPI needs Kerberos"),
-        (format!("{SASL}sasl.enabled.mechanisms=PLAIN"), "it says whom PLAIN lets in"),
+        (format!("{SASL}sasl.enabled.mechanisms=PLAIN"), "it lists the users of PLAIN"),
         (
             format!(
                 "{SASL}sasl.enabled.mechanisms=PLAIN\nlistener.name.clients.plain.sasl.jaas.config={PLAIN} required a=s3cret"
             ),
-            "is no login: it must end with a semicolon",
+            "is not a valid JAAS entry: it must end with a semicolon",
         ),
         (format!("{SASL}sasl.enabled.mechanisms=OAUTHBEARER"), "anybody could make tokens"),
         (

@@ -114,7 +114,7 @@ impl JwksSource {
                         tracing::warn!(
                             error,
                             suppressed,
-                            "the keys of tokens cannot be renewed; the old ones stay in use"
+                            "the OAuth signing keys cannot be refreshed; the old ones stay in use"
                         );
                     }
                     interval = backoff;
@@ -137,7 +137,7 @@ impl JwksSource {
         let answer = http::ask(&self.env, question).await?;
         match answer.status {
             200 => Ok(answer.body),
-            other => Err(format!("the answer has the status {other}")),
+            other => Err(format!("the response has the HTTP status {other}")),
         }
     }
 

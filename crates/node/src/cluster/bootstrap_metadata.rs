@@ -26,7 +26,9 @@ impl BootstrapMetadata {
         }
         let refused = |reason: String| {
             let directory = directory.display();
-            StartError(format!("{directory}: what kafka-storage.sh format has left cannot be used: {reason}"))
+            StartError(format!(
+                "{directory}: the bootstrap metadata of kafka-storage.sh format cannot be used: {reason}"
+            ))
         };
         let log = directory.join(quorum::DIRECTORY);
         let found = kraft::Prepared::read(&*env.disk, directory, &log).map_err(|error| refused(error.to_string()))?;

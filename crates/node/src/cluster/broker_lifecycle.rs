@@ -126,13 +126,15 @@ impl BrokerLifecycle {
             let reason = match self.register_once(controller).await {
                 Ok(()) => return Ok(()),
                 Err((Some(error), reason)) if !is_transient(error) => {
-                    return Err(StartError(format!("the controller does not take this broker: {reason}")));
+                    return Err(StartError(format!("the controller rejects this broker's registration: {reason}")));
                 }
                 Err((_, reason)) => reason,
             };
             if clock.now() >= give_up_at {
                 let seconds = self.times.registration_max.as_secs();
-                return Err(StartError(format!("no controller has taken this broker within {seconds} s: {reason}")));
+                return Err(StartError(format!(
+                    "no controller has registered this broker within {seconds} s: {reason}"
+                )));
             }
             clock.sleep_until(clock.now() + backoff).await;
             backoff = (backoff * 2).min(RETRY_MAX);
@@ -359,7 +361,7 @@ impl BrokerLifecycle {
                 return Err(problem);
             }
         }
-        Err(format!("the controller has not let it stop within {} s", timeout.as_secs()))
+        Err(format!("the controlled shutdown has not completed within {} s", timeout.as_secs()))
     }
 
     async fn until(&self, holds: impl Fn(&LifecycleState) -> bool) {

@@ -225,19 +225,19 @@ pub(crate) struct AwaitedNodes(pub Vec<Waiting>);
 impl std::fmt::Display for AwaitedNodes {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         if self.0.is_empty() {
-            return write!(f, "the controllers elect one of them");
+            return write!(f, "the controllers are electing a leader");
         }
         for (place, Waiting { address, reason }) in self.0.iter().enumerate() {
             let comma = if place == 0 { "" } else { ", " };
             write!(f, "{comma}{}:{} ", address.host, address.port)?;
             match reason {
-                Reason::NoAnswer => write!(f, "does not answer")?,
+                Reason::NoAnswer => write!(f, "does not respond")?,
                 Reason::OtherNode { answers } => write!(f, "is node {} and should be another one", answers.id)?,
                 Reason::OtherCluster { cluster_id } => write!(f, "belongs to the cluster {cluster_id}")?,
                 Reason::NoCluster => write!(f, "has no cluster either (a new cluster needs controller.quorum.voters)")?,
                 Reason::SeesOthers { seen } => {
                     let seen: Vec<String> = seen.iter().map(|ReplicaKey { id, .. }| id.to_string()).collect();
-                    write!(f, "sees only the nodes {} yet", seen.join(", "))?;
+                    write!(f, "has reached only the nodes {} so far", seen.join(", "))?;
                 }
             }
         }

@@ -60,11 +60,11 @@ pub(crate) async fn assign(
         Ok(answer) if answer.error_code == 0 => answer,
         Ok(answer) => {
             let error = ErrorCode::from_code(answer.error_code);
-            tracing::debug!(?error, "the controller does not take the directories of replicas");
+            tracing::debug!(?error, "the controller has rejected AssignReplicasToDirs");
             return assignments;
         }
         Err(error) => {
-            tracing::debug!(%error, "the controller could not be told of the directories of replicas");
+            tracing::debug!(%error, "AssignReplicasToDirs could not be sent to the controller");
             return assignments;
         }
     };

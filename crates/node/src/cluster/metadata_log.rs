@@ -98,7 +98,7 @@ impl MetadataLog for QuorumLog {
         };
         Err(match refused {
             ProposeError::BadRecord { index, reason } => {
-                tracing::error!(index, reason, "the controller has decided on a record that nobody could read");
+                tracing::error!(index, reason, "the controller has proposed a record that cannot be decoded");
                 log::ProposeError::NotLeader
             }
             ProposeError::Empty | ProposeError::NotLeader { .. } => log::ProposeError::NotLeader,

@@ -39,7 +39,7 @@ impl FatalFailure {
 
     pub async fn wait(&self) -> String {
         let closed = self.pending.acquire().await;
-        assert!(closed.is_err(), "nobody adds permits to this semaphore");
+        assert!(closed.is_err(), "this semaphore never gets permits");
         self.reason.get().cloned().expect("it is set before the semaphore is closed")
     }
 }
@@ -103,7 +103,9 @@ impl FailureHandler {
             () = self.env.clock.sleep_until(deadline) => false,
         };
         match reported {
-            true => tracing::warn!(directory = %path.display(), "the log directory is offline; the others go on"),
+            true => {
+                tracing::warn!(directory = %path.display(), "the log directory is offline; the other directories keep serving")
+            }
             false => {
                 self.failure.set(format!("the failure of {} could not be reported to the controller", path.display()))
             }

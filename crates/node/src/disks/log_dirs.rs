@@ -203,7 +203,7 @@ async fn open_all(
         .collect();
     let (mut all, mut fatal, mut last) = (Vec::new(), None, None);
     for (path, ticket) in opening {
-        let opened = ticket.await.map_err(|_| StartError("the process ends".to_owned()))?;
+        let opened = ticket.await.map_err(|_| StartError("the process is exiting".to_owned()))?;
         if let Err(error) = &opened {
             let is_fatal = match error {
                 OpenError::Locked { .. } => true,
@@ -236,7 +236,7 @@ pub(crate) async fn close(logs: &LogDirs) {
     for (directory, closed) in closing {
         if !matches!(closed.await, Ok(Ok(()))) {
             let path = directory.path().display();
-            tracing::error!(directory = %path, "the log directory could not be sealed; the next start recovers it");
+            tracing::error!(directory = %path, "the log directory could not be closed cleanly; the next start recovers it");
         }
     }
 }

@@ -122,7 +122,7 @@ impl DynamicConnectionLimits {
                     let addresses = addresses.iter().map(|found| found.ip().to_canonical()).collect();
                     found.insert(host, addresses);
                 }
-                Err(error) => tracing::error!(host, %error, "a host whose connections are limited was not found"),
+                Err(error) => tracing::error!(host, %error, "a host name with a connection limit cannot be resolved"),
             }
         }
         let mut state = self.state.lock();

@@ -67,7 +67,7 @@ fn without_effect(resource: &Resource, name: &str) -> Option<(&'static ConfigKey
     match key.effect {
         Effect::WithoutEffect(reason) => Some((key, reason)),
         _ if listener_key.is_some() && served_of_listener(name).is_none() => {
-            Some((key, "a listener has no value of its own for this key"))
+            Some((key, "this key cannot be set per listener"))
         }
         Effect::Served | Effect::Refused(_) => None,
     }

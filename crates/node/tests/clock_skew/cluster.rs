@@ -75,7 +75,7 @@ impl Cluster {
             starting.push((id, node));
         }
         for (id, node) in starting {
-            self.running.insert(id, node.await.expect("its machine is up").expect("it starts"));
+            self.running.insert(id, node.await.expect("its host is up").expect("it starts"));
         }
     }
 
@@ -94,7 +94,7 @@ impl Cluster {
             }
             self.world.sleep(STEP).await;
         }
-        panic!("waited in vain until {what}");
+        panic!("timed out waiting until {what}");
     }
 
     /// Waits until each node leads one partition of each of these topics.

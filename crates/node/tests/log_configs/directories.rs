@@ -22,7 +22,7 @@ fn the_old_key_names_the_log_directory_if_the_new_one_is_not_set() {
         let sources =
             Sources { profile: Profile::Server, file: None, variables: &[], overrides, strict: true, ephemeral: false };
         let config = Config::load(&sources).unwrap_or_else(|errors| panic!("{errors}"));
-        let node = home.start_with(&config).await.expect("an empty disk");
+        let node = home.start_with(&config).await.expect("the node starts");
         let mut wire = home.connect().await;
         wire.create(TOPIC, 1, &[]).await;
         assert_eq!(wire.produce(&produce_request(TOPIC, 0, batch_of("a"))).await, Ok(0));

@@ -67,7 +67,7 @@ impl Cluster {
             starting.push((id, node));
         }
         for (id, node) in starting {
-            self.running.insert(id, node.await.expect("its machine is up")?);
+            self.running.insert(id, node.await.expect("its host is up")?);
         }
         Ok(())
     }
@@ -87,7 +87,7 @@ impl Cluster {
     pub async fn until(&self, holds: impl Fn(&Cluster) -> bool) -> Duration {
         let began = self.world.now();
         while !holds(self) {
-            assert!(self.world.now().since(began) < seconds(120.0), "waited in vain");
+            assert!(self.world.now().since(began) < seconds(120.0), "the condition never held");
             self.world.sleep(seconds(0.05)).await;
         }
         self.world.now().since(began)

@@ -17,7 +17,7 @@ pub fn with_broker<F: Future<Output = ()> + Send + 'static>(test: impl FnOnce(Wo
     env::sim::simulate(Settings::seed(1), |world: World| async move {
         let machine = world.machine("broker");
         let config = Config::for_tests_at("/data", "0.0.0.0", 9092);
-        let node = Node::start(machine.env(), &config, RESOURCES).await.expect("an empty disk");
+        let node = Node::start(machine.env(), &config, RESOURCES).await.expect("the node starts");
         let address = SocketAddr::new(machine.ip(), 9092);
         let broker = Broker { client: world.machine("client").env(), address, _machine: machine };
         test(world, broker).await;

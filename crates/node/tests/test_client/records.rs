@@ -66,13 +66,13 @@ impl TestConnection {
             ..Default::default()
         };
         let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: 10_000, ..Default::default() };
-        let response = self.ask(&request, 7).await.expect("an answer");
+        let response = self.ask(&request, 7).await.expect("a response");
         assert_eq!(response.topics[0].error_code, 0, "{:?}", response.topics[0].error_message);
     }
 
     /// Sends a Produce request for one partition, and returns the base offset of its batch.
     pub async fn produce(&mut self, request: &ProduceRequest) -> Result<i64, ErrorCode> {
-        self.produce_while_up(request).await.expect("an answer")
+        self.produce_while_up(request).await.expect("a response")
     }
 
     /// Like [`Self::produce`], but returns `None` if the broker has closed the connection.
@@ -97,7 +97,7 @@ impl TestConnection {
         let topics = vec![topic];
         let request =
             FetchRequest { max_wait_ms: 100, min_bytes: 1, max_bytes: FETCH_BYTES, topics, ..Default::default() };
-        let response = self.ask(&request, 11).await.expect("an answer");
+        let response = self.ask(&request, 11).await.expect("a response");
         fetched(&response.responses[0].partitions[0])
     }
 }

@@ -85,7 +85,7 @@ fn the_broker_goes_on_without_a_directory_that_is_taken_away_and_starts_without_
         assert!(began.elapsed() < PATIENCE, "nobody notices");
         std::thread::sleep(std::time::Duration::from_millis(50));
     }
-    broker.err.wait_for("the others go on");
+    broker.err.wait_for("the other directories keep serving");
     assert_eq!(produce_to(&mut wire, "first"), 0);
     assert_eq!(described(&mut wire)[1], (KAFKA_STORAGE_ERROR, vec![]));
     broker.stop(Signal::TERM);
