@@ -2,34 +2,11 @@
 
 /// Returns a name and value pair for each value in the query string, in order.
 pub fn values(query: &str) -> Vec<(String, String)> {
-    let pairs = query.split('&').filter(|pair| !pair.is_empty());
-    pairs
-        .flat_map(|pair| {
-            let (name, values) = pair.split_once('=').unwrap_or((pair, ""));
-            let (name, values) = (decoded(name), decoded(values));
-            let values: Vec<String> = values.split(',').map(str::to_owned).collect();
-            values.into_iter().map(move |value| (name.clone(), value))
-        })
-        .collect()
-}
-
-fn decoded(text: &str) -> String {
-    let mut bytes = Vec::with_capacity(text.len());
-    let mut rest = text.as_bytes();
-    while let [byte, behind @ ..] = rest {
-        rest = behind;
-        let escaped = behind.get(..2).and_then(|digits| std::str::from_utf8(digits).ok());
-        let escaped = escaped.filter(|digits| digits.bytes().all(|digit| digit.is_ascii_hexdigit()));
-        match (byte, escaped.and_then(|digits| u8::from_str_radix(digits, 16).ok())) {
-            (b'%', Some(byte)) => {
-                bytes.push(byte);
-                rest = &behind[2..];
-            }
-            (b'+', _) => bytes.push(b' '),
-            (byte, _) => bytes.push(*byte),
-        }
+    let mut pairs = Vec::new();
+    for (name, values) in form_urlencoded::parse(query.as_bytes()) {
+        pairs.extend(values.split(',').map(|value| (name.to_string(), value.to_owned())));
     }
-    String::from_utf8_lossy(&bytes).into_owned()
+    pairs
 }
 
 #[cfg(test)]
