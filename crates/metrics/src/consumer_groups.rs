@@ -7,7 +7,7 @@ use server::broker::Broker;
 use server::together::breathe;
 
 use crate::lag_time::{LagTimes, PartitionOffset};
-use crate::writer::MetricsWriter;
+use crate::writer::{MetricsWriter, Number, Samples};
 
 /// A snapshot, for one scrape, of the groups that this broker coordinates.
 pub struct GroupMetrics {
@@ -180,33 +180,33 @@ impl GroupMetrics {
                 samples.add(&[("consumergroup", &group.id)], group.members);
             })
             .await?;
-        let of_topic = |row: &GroupTopicRow, value: i64, samples: &mut crate::writer::Samples<'_>| {
+        let of_topic = |row: &GroupTopicRow, value: i64, samples: &mut Samples<'_>| {
             samples.add(&[("consumergroup", &row.group), ("topic", &row.topic)], value);
         };
         report
             .rows("kafka_consumergroup_current_offset_sum", &self.topics, |samples, row| {
-                of_topic(row, row.offset_sum, samples);
+                of_topic(row, row.offset_sum, samples)
             })
             .await?;
         report
             .rows("kafka_consumergroup_lag_sum", &self.topics, |samples, row| {
-                of_topic(row, row.lag_sum as i64, samples);
+                of_topic(row, row.lag_sum as i64, samples)
             })
             .await?;
         let committed: Vec<&GroupRow> = self.groups_with_offsets().collect();
         let labels = |group: &'_ GroupRow| [("cluster_name", cluster_id.to_owned()), ("group", group.id.to_string())];
-        let add = |samples: &mut crate::writer::Samples<'_>, group: &GroupRow, value: crate::writer::Number| {
+        let add = |samples: &mut Samples<'_>, group: &GroupRow, value: Number| {
             let labels = labels(group);
             samples.add(&[(labels[0].0, &labels[0].1), (labels[1].0, &labels[1].1)], value);
         };
         report
             .rows("kafka_consumergroup_group_max_lag", &committed, |samples, group| {
-                add(samples, group, group.lag_max.into());
+                add(samples, group, group.lag_max.into())
             })
             .await?;
         report
             .rows("kafka_consumergroup_group_sum_lag", &committed, |samples, group| {
-                add(samples, group, group.lag_sum.into());
+                add(samples, group, group.lag_sum.into())
             })
             .await?;
         report
@@ -249,7 +249,7 @@ impl GroupMetrics {
                 samples.add(labels, row.lag.unwrap_or(0));
             })
             .await?;
-        let add = |samples: &mut crate::writer::Samples<'_>, row: &GroupPartitionRow, value: crate::writer::Number| {
+        let add = |samples: &mut Samples<'_>, row: &GroupPartitionRow, value: Number| {
             let labels = &[
                 ("cluster_name", cluster_id),
                 ("group", group(row)),
@@ -260,17 +260,17 @@ impl GroupMetrics {
         };
         report
             .rows("kafka_consumergroup_group_offset", &self.partitions, |samples, row| {
-                add(samples, row, row.offset.into());
+                add(samples, row, row.offset.into())
             })
             .await?;
         report
             .rows("kafka_consumergroup_group_lag", &lagging, |samples, row| {
-                add(samples, row, row.lag.unwrap_or(0).into());
+                add(samples, row, row.lag.unwrap_or(0).into())
             })
             .await?;
         report
             .rows("kafka_consumergroup_group_lag_seconds", &timed, |samples, row| {
-                add(samples, row, row.lag_seconds.unwrap_or(0.0).into());
+                add(samples, row, row.lag_seconds.unwrap_or(0.0).into())
             })
             .await
     }

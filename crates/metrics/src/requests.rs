@@ -3,13 +3,14 @@ use std::time::Duration;
 
 use admin::prometheus_format::ScraperGone;
 use protocol::ApiKey;
+use server::admission::ListenerCounts;
 use server::api::{FETCH_FOLLOWER, SERVED};
 use server::quotas::{KINDS, QuotaKind, Throttled};
 use server::request_times::{ApiDistributions, PARTS, RequestPhase};
 use tally::Distribution;
 
 use crate::source::{MetricsSource, Reading};
-use crate::writer::MetricsWriter;
+use crate::writer::{Column, MetricsWriter, Number};
 
 /// The latency distributions of one API, as of now and as of a few minutes ago.
 struct ApiTimes {
@@ -141,49 +142,29 @@ fn phase_of(part: RequestPhase) -> &'static str {
 
 async fn write_connections(report: &mut MetricsWriter, source: &MetricsSource) -> Result<(), ScraperGone> {
     let listeners = &source.node.listeners();
-    report
-        .rows("kafka_server_socket_server_metrics_connection_count", listeners, |samples, (listener, counts)| {
-            samples.add(&[("listener", listener), ("networkProcessor", "0")], counts.open.value());
-        })
-        .await?;
-    report
-        .rows(
-            "kafka_server_socket_server_metrics_successful_authentication_total",
-            listeners,
-            |samples, (listener, counts)| {
-                samples.add(&[("listener", listener), ("networkProcessor", "0")], counts.logged_in.value());
-            },
-        )
-        .await?;
-    report
-        .rows(
-            "kafka_server_socket_server_metrics_failed_authentication_total",
-            listeners,
-            |samples, (listener, counts)| {
-                samples.add(&[("listener", listener), ("networkProcessor", "0")], counts.turned_away.value());
-            },
-        )
-        .await?;
-    report
-        .rows("ottla_connections", listeners, |samples, (listener, counts)| {
-            samples.add(&[("listener", listener)], counts.open.value());
-        })
-        .await?;
-    report
-        .rows("ottla_connections_opened_total", listeners, |samples, (listener, counts)| {
-            samples.add(&[("listener", listener)], counts.opened.value());
-        })
-        .await?;
-    report
-        .rows("ottla_connections_refused_total", listeners, |samples, (listener, counts)| {
-            samples.add(&[("listener", listener)], counts.refused.value());
-        })
-        .await?;
-    report
-        .rows("ottla_connections_excess_total", listeners, |samples, (listener, counts)| {
-            samples.add(&[("listener", listener)], counts.excess.value());
-        })
-        .await?;
+    let kafka: &[Column<ListenerCounts, Number>] = &[
+        ("kafka_server_socket_server_metrics_connection_count", |counts| counts.open.value().into()),
+        ("kafka_server_socket_server_metrics_successful_authentication_total", |counts| {
+            counts.logged_in.value().into()
+        }),
+        ("kafka_server_socket_server_metrics_failed_authentication_total", |counts| counts.turned_away.value().into()),
+    ];
+    for (name, value) in kafka {
+        report
+            .rows(name, listeners, |samples, (listener, counts)| {
+                samples.add(&[("listener", listener), ("networkProcessor", "0")], value(counts));
+            })
+            .await?;
+    }
+    let own: &[Column<ListenerCounts, Number>] = &[
+        ("ottla_connections", |counts| counts.open.value().into()),
+        ("ottla_connections_opened_total", |counts| counts.opened.value().into()),
+        ("ottla_connections_refused_total", |counts| counts.refused.value().into()),
+        ("ottla_connections_excess_total", |counts| counts.excess.value().into()),
+    ];
+    for (name, value) in own {
+        report.rows(name, listeners, |samples, row| samples.add(&[("listener", &row.0)], value(&row.1))).await?;
+    }
     // Without an authorizer no ACLs are checked, so both counts are 0.
     let counts = source.broker.authorizer.as_ref().map(|authorizer| &authorizer.counts);
     let (allowed, denied) = counts.map_or((0, 0), |counts| (counts.allowed.value(), counts.denied.value()));

@@ -4,7 +4,7 @@ use admin::prometheus_format::ScraperGone;
 use server::broker::Broker;
 use server::share_partitions::Standing;
 
-use crate::writer::{MetricsWriter, Samples};
+use crate::writer::{Column, MetricsWriter, Samples};
 
 pub async fn write(report: &mut MetricsWriter, broker: &Broker) -> Result<(), ScraperGone> {
     let (sessions, partitions) = broker.share_sessions.counts();
@@ -26,19 +26,13 @@ pub async fn write(report: &mut MetricsWriter, broker: &Broker) -> Result<(), Sc
         let (topic, partition) = (&standing.partition.topic, standing.partition.partition.to_string());
         samples.add(&[("group", &standing.group_id), ("topic", topic), ("partition", &partition)], value);
     };
-    report
-        .rows("kafka_server_sharepartitionmetrics_inflightmessagecount", &standings, |samples, standing| {
-            add(samples, standing, standing.in_flight);
-        })
-        .await?;
-    report
-        .rows("kafka_server_sharepartitionmetrics_inflightbatchcount", &standings, |samples, standing| {
-            add(samples, standing, standing.batches);
-        })
-        .await?;
-    report
-        .rows("kafka_server_sharepartitionmetrics_acquisitionlocktimeout_total", &standings, |samples, standing| {
-            add(samples, standing, standing.expired);
-        })
-        .await
+    let columns: &[Column<Standing, u64>] = &[
+        ("kafka_server_sharepartitionmetrics_inflightmessagecount", |row| row.in_flight),
+        ("kafka_server_sharepartitionmetrics_inflightbatchcount", |row| row.batches),
+        ("kafka_server_sharepartitionmetrics_acquisitionlocktimeout_total", |row| row.expired),
+    ];
+    for (name, value) in columns {
+        report.rows(name, &standings, |samples, row| add(samples, row, value(row))).await?;
+    }
+    Ok(())
 }
