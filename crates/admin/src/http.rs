@@ -37,8 +37,7 @@ pub struct Health {
     pub not_ready: Option<String>,
     /// A problem that the operator should know about, although the node is ready.
     pub notice: Option<String>,
-    /// Describes the replicas that are not yet in their ISRs. The broker is ready, but no other broker should be
-    /// stopped.
+    /// Describes the replicas that are not yet in their ISRs. Meanwhile no other broker should be stopped.
     pub out_of_sync: Option<String>,
 }
 

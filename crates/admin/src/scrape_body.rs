@@ -1,5 +1,4 @@
-//! The streaming body of a `/metrics` response. Metrics are produced only as fast as the scraper reads them, one chunk
-//! ahead, and production stops if it disconnects.
+//! The streaming body of a `/metrics` response. Metrics are produced only as fast as the scraper reads them.
 use std::pin::Pin;
 use std::task::{Context, Poll};
 

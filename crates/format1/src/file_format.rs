@@ -34,8 +34,7 @@ pub struct FileHeader {
     pub previous_group: u64,
     pub previous_chain: u32,
     pub previous: LogId,
-    /// Whether the file always ends with a synced block of zeros, so that a missing block proves truncation. The
-    /// earliest builds did not set this flag.
+    /// Whether the file always ends with a synced block of zeros, so that a missing block proves truncation.
     pub has_spare: bool,
 }
 

@@ -175,8 +175,7 @@ struct OpenFile {
 }
 
 impl OpenFile {
-    /// Returns `None` for a last file whose creation was interrupted, that is, with no valid header and nothing after
-    /// it.
+    /// Returns `None` for a last file whose creation was interrupted: it has no valid header and no content.
     fn open(disk: &dyn Disk, path: PathBuf, number: u64, is_last: bool) -> Result<Option<OpenFile>, OpenError> {
         let io_error = |error| OpenError::Io { path: path.clone(), error };
         let file = disk.open(&path, OpenOptions::READ).map_err(io_error)?;

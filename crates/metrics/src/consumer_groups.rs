@@ -51,8 +51,7 @@ struct GroupPartitionRow {
 }
 
 impl GroupMetrics {
-    /// Reads the groups, one `__consumer_offsets` partition at a time. If there are too many committed offsets to
-    /// export individually, only their sums are kept.
+    /// Reads the groups that this broker coordinates. If there are too many offsets to export, only sums are kept.
     pub async fn read(broker: &Broker, report: &MetricsWriter, lag_times: &LagTimes) -> GroupMetrics {
         let mut groups = GroupMetrics { groups: vec![], topics: vec![], partitions: vec![], offsets: 0 };
         for shard in broker.groups.shards() {

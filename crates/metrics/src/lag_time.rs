@@ -31,7 +31,7 @@ pub struct Lookups<'t> {
     reads_left: usize,
 }
 
-/// The most batches that one scrape reads. Later scrapes read the rest, as long as the cached offsets do not change.
+/// The most batches that one scrape reads. Later scrapes read the rest, while the cached offsets stay valid.
 const READS_MAX: usize = 1000;
 
 impl LagTimes {
@@ -42,8 +42,7 @@ impl LagTimes {
 }
 
 impl Lookups<'_> {
-    /// The timestamp of the record at this offset, in milliseconds since 1970. `None` if it is unknown, or this scrape
-    /// has used up its reads.
+    /// The timestamp of the record at this offset. `None` if it is unknown, or this scrape has used up its reads.
     pub async fn written_ms(&mut self, broker: &Broker, place: PartitionOffset) -> Option<i64> {
         let written_ms = match self.before.get(&place).or_else(|| self.now.get(&place)) {
             Some(written_ms) => *written_ms,
@@ -62,8 +61,7 @@ impl Lookups<'_> {
     }
 }
 
-/// Estimates the timestamp of the first record at or after this offset, by interpolating between the base timestamp and
-/// the max timestamp in the batch header.
+/// Estimates the timestamp of the record at this offset, by interpolating between those in its batch header.
 async fn read(partition: &Arc<Partition>, offset: Offset) -> Option<i64> {
     // If retention has deleted the committed offset, the group continues at the log start offset.
     let from = offset.max(partition.ends(None).ok()?.log_start);

@@ -1,5 +1,4 @@
-//! Keeps one reading of the counters per minute for the last few minutes, so that quantiles and ratios describe recent
-//! activity instead of the node's whole uptime.
+//! Keeps a reading of the counters for each of the last few minutes, so that quantiles show recent activity.
 use std::collections::VecDeque;
 
 /// With five readings the oldest one is four to five minutes old.

@@ -1,5 +1,4 @@
-//! Writes the metrics of the transaction coordinator: transactional ids by state, and the age of the oldest
-//! transaction.
+//! Writes the transaction coordinator's metrics: transactional ids by state, and the oldest transaction's age.
 use admin::prometheus_format::ScraperGone;
 use coordinator::transaction::TransactionState;
 use server::broker::Broker;

@@ -57,8 +57,7 @@ pub struct QuorumConfig {
 }
 
 impl ClusterConfig {
-    /// The name of the listener at which brokers and controllers reach the controllers. If the configuration names none,
-    /// no other node connects, and any name will do.
+    /// The name of the listener at which nodes reach the controllers. A single node without one gets a placeholder.
     pub fn controller_listener(&self) -> String {
         self.controller_listeners.first().cloned().unwrap_or_else(|| "CONTROLLER".to_owned())
     }

@@ -75,8 +75,7 @@ pub struct NetworkConfig {
     pub backlog: u32,
     /// `connections.max.idle.ms`, or `None` if idle connections are never closed.
     pub connections_max_idle: Option<Duration>,
-    /// `socket.receive.buffer.bytes`, if it is set explicitly. Otherwise the kernel tunes the size, which Kafka's
-    /// default would prevent.
+    /// `socket.receive.buffer.bytes`, if set explicitly. Kafka's default would prevent the kernel's auto-tuning.
     pub receive_buffer_bytes: Option<usize>,
     pub request_bytes_max: usize,
     pub send_buffer_bytes: Option<usize>,

@@ -75,8 +75,7 @@ impl Config {
         Ok(listeners)
     }
 
-    /// Checks that a dynamic `listener.security.protocol.map` covers these listeners and changes none of their
-    /// protocols.
+    /// Checks that a dynamic `listener.security.protocol.map` covers these listeners and keeps their protocols.
     pub(crate) fn check_protocol_map(&self, dynamic: &Overrides, listeners: &[Listener]) -> Result<(), String> {
         if dynamic.value(PROTOCOL_MAP).is_none() {
             return Ok(());
@@ -110,8 +109,7 @@ impl Config {
         elements(text).map(|pair| entry(pair).ok_or_else(|| invalid(pair))).collect()
     }
 
-    /// The security settings of a dynamically added listener. A setting that would be ignored is an error, since the
-    /// listener would be less protected than intended.
+    /// The security settings of an added listener. One that would be ignored is an error, as it weakens security.
     pub fn added_security(&self, dynamic: &Overrides, listener: &Listener) -> Result<ListenerSecurity, String> {
         if listener.name.contains('.') {
             return Err("a name with a dot cannot have listener.name.* settings; choose another name".to_owned());
@@ -163,8 +161,7 @@ impl Config {
     }
 }
 
-/// The dynamic security configs that are read only when a listener opens. Keystores and truststores are not among them,
-/// since an open listener reloads those.
+/// The dynamic security configs that a listener reads only when it opens: all but its keystore and truststore.
 pub fn fixed_security_configs(dynamic: &Overrides, listener: &str) -> Overrides {
     let is_store = |name: &str| ["ssl.keystore.", "ssl.truststore.", "ssl.key."].iter().any(|part| name.contains(part));
     security_configs(dynamic, listener).filter(|(name, _)| !is_store(name)).collect()

@@ -5,8 +5,7 @@ use security::jaas::Login;
 
 use crate::docker_secrets;
 
-/// The variables of Kafka's Docker images (`docker/resources/common-scripts`, `KafkaDockerWrapper`) and of Ottla's
-/// commands that are not config keys.
+/// The variables of Kafka's Docker images (`KafkaDockerWrapper`) and of Ottla's commands that are not config keys.
 const NOT_KEYS: &[&str] = &[
     "KAFKA_BOOTSTRAP_SERVERS",
     "KAFKA_CLUSTER_ID",

@@ -77,8 +77,7 @@ pub(crate) fn refused(settings: &Settings) -> Option<Problem> {
     )
 }
 
-/// Finds the other custom classes that would take part in authentication. Earlier releases ignored them, so they stop
-/// only a new node.
+/// Finds the other custom authentication classes. Earlier releases ignored them, so they stop only a new node.
 pub(crate) fn unsupported(settings: &Settings) -> Vec<Problem> {
     let Ok(all) = Listeners::of(settings) else { return Vec::new() };
     let listeners: Vec<&Listener> = all.listeners.iter().chain(&all.controllers).collect();

@@ -15,8 +15,7 @@ impl Config {
         Config::load_from(sources, None)
     }
 
-    /// Loads the configuration, or returns all its errors. `disk` is used to read the files of config providers, the
-    /// JAAS file, and the secrets of Kafka's Docker images.
+    /// Loads the configuration, or returns all its errors. Files that it refers to are read from `disk`.
     pub fn load_from(sources: &Sources<'_>, disk: Option<&dyn Disk>) -> Result<Config, ConfigErrors> {
         let host = Host { disk, variables: sources.variables };
         let mut settings = Settings::defaults(sources.file.map_or("", |(name, _)| name));
@@ -49,8 +48,7 @@ impl Config {
         }
     }
 
-    /// The configuration of `ottla dev` for tests: one listener on 127.0.0.1, and no HTTP. With port 0 the system
-    /// chooses a free port.
+    /// A test configuration like `ottla dev`: one listener on 127.0.0.1, and no HTTP. Port 0 picks a free port.
     pub fn for_tests(log_dir: &str, port: u16) -> Config {
         Config::for_tests_at(log_dir, "127.0.0.1", port)
     }

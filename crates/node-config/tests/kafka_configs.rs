@@ -80,8 +80,7 @@ fn every_value_is_what_kafka_makes_of_it() {
     assert!(differences.is_empty(), "{}", differences.join("\n"));
 }
 
-/// Formats a key's rule as Kafka's validators print themselves. Kafka's list validators print little or nothing, and
-/// Ottla always does their checks.
+/// Formats a key's rule as Kafka's validators print themselves. Kafka's list validators print little or nothing.
 fn validator(key: &ConfigKey, kafka: &str) -> String {
     match &key.rule {
         Rule::Any | Rule::AlsoEmpty => match kafka {

@@ -27,8 +27,7 @@ use crate::cluster::controller_requests::AlterPartitionSender;
 use crate::settings::component_settings;
 use crate::shared_server::SharedServer;
 
-/// Overrides that only the simulator uses: small storage sizes, so that a short run covers everything, and a planted
-/// bug.
+/// Overrides for the simulator: small storage sizes, so that a short run covers everything, and a planted bug.
 #[derive(Default)]
 pub struct Tuning {
     pub storage: Option<storage::Settings>,

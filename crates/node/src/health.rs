@@ -22,8 +22,7 @@ use crate::disks::disk_monitor::{DiskHealth, DiskStatus};
 use crate::listeners::client_listeners::ListenerStatus;
 use crate::start_error::StartError;
 
-/// The HTTP endpoints, which are served from early in the startup, to show that the process is alive and what it
-/// awaits.
+/// The HTTP endpoints, served from early in the startup to show that the process is alive and what it awaits.
 pub(crate) struct HttpEndpoints {
     address: Option<SocketAddr>,
     status: Arc<StartingStatus>,
@@ -240,8 +239,7 @@ impl Status for BrokerStatus {
     }
 }
 
-/// Describes the broker's replicas that are not in their ISR. A replica that a reassignment adds does not count, since
-/// its partition is complete without it.
+/// Describes the broker's replicas that are not in their ISR, except those that a reassignment is adding.
 fn out_of_sync(image: &Image, broker: BrokerId) -> Option<String> {
     let mut behind = image.topics.iter().flat_map(|topic| {
         let partitions = topic.partitions.iter().filter(|(_, partition)| {

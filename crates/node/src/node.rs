@@ -164,8 +164,7 @@ impl Node {
         self.directories().opened().all(|directory| directory.facts().was_clean)
     }
 
-    /// Waits until the node cannot continue, and returns the reason: the metadata log or the last log directory has
-    /// failed. A Kafka broker halts in the same cases.
+    /// Waits until the metadata log or the last log directory has failed, and returns why. Kafka halts then too.
     pub async fn failed(&self) -> String {
         self.failure.wait().await
     }
@@ -185,8 +184,7 @@ impl Node {
         log_dirs::close(self.directories()).await;
     }
 
-    /// Controlled shutdown: waits until others lead this broker's partitions, or until that has taken too long. Only
-    /// the first call does anything.
+    /// Runs the controlled shutdown, at most once: waits, with a timeout, until others lead this broker's partitions.
     pub async fn leave(&self) {
         let node_id = self.broker.node_id;
         let brokers = &self.broker.image().brokers;

@@ -62,8 +62,7 @@ pub async fn recover(env: &Env, config: &Config, from: Option<&Path>, dry_run: b
     on_worker(env, "quorum recovery", move || node.recover(&source, dry_run)).await
 }
 
-/// Renames this node's metadata log, so that the next startup fetches the metadata from the quorum. Returns the new
-/// path of the old log, or `None` if there was none.
+/// Renames the metadata log, if there is one, so that the next startup fetches it again. Returns its new path.
 pub async fn rejoin(env: &Env, config: &Config) -> Result<Option<PathBuf>, StartError> {
     if config.cluster.is_alone(config.node_id) {
         return Err(StartError(

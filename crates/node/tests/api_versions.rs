@@ -318,7 +318,7 @@ fn produce_is_advertised_from_0_as_kafka_does() {
     });
 }
 
-/// A transactional batch is refused if the request names no transactional id, or its partition is not in the transaction.
+/// A transactional batch is rejected without a transactional id, or if its partition is not in the transaction.
 #[test]
 fn a_transaction_s_batch_is_refused_without_its_transaction() {
     with_broker(|_, broker| async move {

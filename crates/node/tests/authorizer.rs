@@ -1,5 +1,4 @@
-//! Tests a broker with an authorizer: its internal requests are allowed, new ACLs apply at once, and denials are
-//! audited.
+//! Tests the authorizer: a broker's own requests are allowed, new ACLs apply at once, and denials are audited.
 
 use std::path::Path;
 

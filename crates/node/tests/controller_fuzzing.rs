@@ -19,8 +19,7 @@ const TRIES_MAX: usize = 400;
 const BODY_BYTES_MAX: usize = 240;
 /// How long the test waits for a response. Some requests make the controller wait, for up to weeks.
 const ANSWER_WITHIN: Duration = Duration::from_millis(200);
-/// The fragments from which request bodies are built. A zero encodes an empty list or string, `false` and null. The
-/// names are those of the metadata topic.
+/// The fragments of request bodies. A zero encodes an empty list or string, `false` and null.
 const PIECES: [&[u8]; 16] = [
     &[0],
     &[0],

@@ -128,8 +128,7 @@ impl Cluster {
         self.partitions(TOPIC).iter().filter(|partition| partition.isr.contains(&victim)).count()
     }
 
-    /// Produces to each partition in turn for `span`, and returns the duration of the slowest round over all
-    /// partitions.
+    /// Produces to each partition in turn for `span`, and returns the duration of the slowest round.
     async fn write_for(&mut self, span: Duration) -> Duration {
         let (until, mut slowest) = (self.world.now() + span, Duration::ZERO);
         while self.world.now() < until {

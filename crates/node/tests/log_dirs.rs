@@ -612,7 +612,7 @@ fn a_power_loss_before_the_controller_has_heard_where_a_moving_replica_is_leaves
     assert!(both > 0, "every move was done before the power went");
 }
 
-/// Requests a move to /b, and produces from offset `end` on until the power fails. Returns the acknowledged end offset.
+/// Requests a move to /b, and produces from offset `end` until the power fails. Returns the acknowledged end.
 async fn moving_until_the_power_goes(
     home: &BrokerHost,
     wire: &mut TestConnection,
@@ -705,7 +705,7 @@ const COMPACTED: [(&str, &str); 3] =
 
 const KEYS: i64 = 5;
 
-/// Asserts that the newest record of each key is there, which compaction never removes, and that all records are in order.
+/// Asserts that the newest record of each key has survived compaction, and that all records are in order.
 async fn assert_holds_newest(wire: &mut TestConnection, acknowledged: i64, what: &str) -> i64 {
     let left = fetch(wire, 0).await.expect("readable");
     assert!(left.is_sorted(), "{what}: {left:?}");

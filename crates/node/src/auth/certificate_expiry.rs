@@ -40,8 +40,7 @@ pub(crate) fn find(listener: &str, lifetimes: &[CertificateLifetime], now_ms: i6
         .collect()
 }
 
-/// The length of the warning period. Tools renew a short-lived certificate when a third of its lifetime is left, so
-/// only the last quarter is a reason to warn.
+/// The warning period: at most the last quarter of the lifetime, since tools renew when a third is left.
 fn warning_ms(lifetime: &CertificateLifetime) -> i64 {
     ((lifetime.expires_ms - lifetime.begins_ms) / 4).clamp(0, WARNING_MS_MAX)
 }

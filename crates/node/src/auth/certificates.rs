@@ -179,8 +179,7 @@ impl ListenerStores {
         self.sides.iter().map(|side| side.tls.prepare_reload(&side.settings, trigger)).collect()
     }
 
-    /// Reloads the TLS server and client together or not at all, so that a node never presents a certificate to other
-    /// nodes that its own listener has rejected.
+    /// Reloads the TLS server and client atomically, so a node never presents a certificate its listener rejected.
     fn reload(&mut self, trigger: ReloadTrigger) -> Result<(), String> {
         self.read_fingerprint = self.fingerprint();
         self.prepare(trigger)?.into_iter().for_each(|reload| reload());
@@ -206,8 +205,7 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(60);
 const EXPIRES_SOON_LOG_INTERVAL: Duration = Duration::from_secs(24 * 60 * 60);
 const EXPIRED_LOG_INTERVAL: Duration = Duration::from_secs(60 * 60);
 
-/// Starts the thread that reloads changed stores and logs expiring certificates. It ends when `certificates` is
-/// dropped.
+/// Starts the thread that reloads changed stores and logs expiring certificates, until `certificates` is dropped.
 fn start_watcher(env: &Env, certificates: Weak<Certificates>) {
     let watcher = CertificateWatcher { clock: env.clock.clone(), certificates, listeners: BTreeMap::new() };
     env.spawn.worker("certificates", Box::new(watcher));

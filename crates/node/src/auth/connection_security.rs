@@ -46,8 +46,7 @@ impl ListenerSecurities {
         Ok(Self { env: env.clone(), by_listener })
     }
 
-    /// Builds a listener's TLS and SASL setup. `image` returns the latest metadata, for SCRAM credentials and
-    /// delegation tokens.
+    /// Builds a listener's TLS and SASL setup. `image` provides the SCRAM credentials and delegation tokens.
     pub fn of(&self, listener: &str, image: impl Fn() -> Arc<Image> + Send + Sync + 'static) -> Arc<Entrance> {
         let Some(LoadedSecurity { security, tls, tokens }) = self.by_listener.get(listener) else {
             return Arc::new(Entrance::open());
@@ -108,8 +107,7 @@ async fn credentials(env: &Env, config: &Config, login: &OutboundSecurity) -> Re
         }
         Some(OutboundCredentials::Token(settings)) => {
             let token = OwnToken::start(env, settings.clone().with_proxies(&config.proxies));
-            // A bad OAuth configuration stops the startup, as in Kafka. A single-node cluster skips this check, because
-            // it does not need a token.
+            // A bad OAuth configuration stops the startup, as in Kafka, except on a single node, which needs no token.
             if !config.cluster.is_alone(config.node_id) {
                 token.get().await.map_err(failed)?;
             }

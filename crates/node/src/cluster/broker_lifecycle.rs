@@ -163,8 +163,7 @@ impl BrokerLifecycle {
         self.contact.lock().failed(cause, self.env.clock.now());
     }
 
-    /// Sends heartbeats until the controller allows this broker to shut down. A later one could disturb the next
-    /// process.
+    /// Sends heartbeats until the controller allows the shutdown. A later one could disturb the next process.
     pub async fn run(self: Arc<Self>, controller: Arc<ToController>) {
         let mut backoff = RETRY_MIN;
         loop {

@@ -13,8 +13,7 @@ use server::to_controller::{Purpose, ToController};
 
 pub(crate) struct AlterPartitionSender {
     controller: Arc<ToController>,
-    /// Numbers the requests, so that the controller ignores a delayed earlier one, which this broker may have treated
-    /// as rejected.
+    /// Numbers the requests, so that the controller ignores a delayed one that this broker has given up on.
     tries: AtomicU64,
 }
 

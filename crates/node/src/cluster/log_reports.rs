@@ -59,8 +59,7 @@ impl LogReports {
         Arc::new(Self { env, replicas, sent: Mutex::new(sent) })
     }
 
-    /// Writes the broker epoch into every log directory, unless it is already there. The write begins immediately, and
-    /// the returned future waits for it.
+    /// Starts writing the broker epoch to every log directory, unless it is there. The future awaits the write.
     pub fn note_epoch(&self, epoch: i64) -> Option<impl Future<Output = ()> + Send + use<>> {
         let wanted = BrokerEpoch { epoch, has_relaxed_logs: self.replicas.has_had_relaxed_logs() };
         if self.sent.lock().noted.replace(wanted) == Some(wanted) {

@@ -4,8 +4,7 @@ use std::sync::Arc;
 use metadata::{Delta, Image, Update};
 use parking_lot::Mutex;
 
-/// The callbacks that receive each new metadata image, in the order in which they subscribed. A late subscriber first
-/// receives the latest image as one complete delta.
+/// The callbacks for metadata images, in order of subscription. A late one first gets the latest image in full.
 #[derive(Default)]
 pub(crate) struct Subscribers(Mutex<SubscriberList>);
 

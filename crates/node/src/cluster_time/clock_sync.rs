@@ -166,8 +166,7 @@ impl ClockSync {
         self.update_clock(&state);
     }
 
-    /// The voters that this node knows. A broker in a static quorum of Apache Kafka controllers may know only the
-    /// leader.
+    /// The known voters. A broker in a static quorum of Apache Kafka controllers may know only the leader.
     fn voters(&self) -> BTreeMap<BrokerId, Endpoint> {
         let (voters, role) = (self.quorum.voters(), self.quorum.role());
         let leader = role.leader_id.map(|id| (id, &role.leader_endpoints));

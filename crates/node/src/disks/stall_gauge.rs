@@ -21,8 +21,7 @@ pub struct StallGauge {
 }
 
 impl StallGauge {
-    /// Takes a reading. `interval` is the planned time between readings, not the elapsed time, so that a pause of the
-    /// process is not mistaken for a disk stall.
+    /// Takes a reading. `interval` is the planned time since the last one, so a process pause is no disk stall.
     pub fn read(&mut self, activity: Activity, is_full: bool, interval: Duration, timeout: Duration) -> DiskState {
         let has_stalled = self.last.replace(activity) == Some(activity) && activity.has_work;
         self.stuck_for = if has_stalled { self.stuck_for + interval } else { Duration::ZERO };

@@ -74,8 +74,7 @@ struct DynamicConfigs {
 }
 
 impl ClientListeners {
-    /// The advertised listeners, which must be bound before the broker registers. Dynamic configs can change the
-    /// others.
+    /// The advertised listeners, which must be bound before the broker registers and cannot change at runtime.
     pub fn advertised(config: &Config) -> Vec<Listener> {
         config.listeners.iter().filter(|listener| config.is_advertised(&listener.name)).cloned().collect()
     }

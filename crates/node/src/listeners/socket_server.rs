@@ -34,14 +34,12 @@ pub(crate) struct SocketServer {
     pub authorizer: Option<Arc<Authorizer>>,
     pub audit: Option<Arc<dyn Audit>>,
     pub connection_limits: Arc<DynamicConnectionLimits>,
-    /// The counts of client connections. Controller listeners are counted separately, so that too many clients cannot
-    /// lock out controllers and brokers.
+    /// The counts of client connections. Controller listeners have their own, so clients cannot lock out nodes.
     pub counts: Arc<ConnectionCounts>,
     pub quotas: Arc<Quotas>,
     pub loggers: Arc<Loggers>,
     pub limits: Limits,
-    /// The limits of the controller listeners. Their connections close after the clients', because other nodes need
-    /// this one until it has left the quorum.
+    /// The limits of the controller listeners, which stay open until this node has left the quorum.
     pub of_controllers: Limits,
     windows: Windows,
     securities: ListenerSecurities,
@@ -92,8 +90,7 @@ impl SocketServer {
         }
     }
 
-    /// Serves the controller listeners. This happens early in the startup, because the initial voters must reach each
-    /// other to bootstrap the cluster.
+    /// Serves the controller listeners, early in the startup: the initial voters need them to form the cluster.
     pub fn serve_controllers(
         &self,
         node_id: BrokerId,

@@ -119,8 +119,7 @@ mod tests {
 
     use super::*;
 
-    /// A network that resolves the name `both` to one foreign and one local address. No host has an address in
-    /// 192.0.2.0/24 (RFC 5737).
+    /// A network that resolves the name `both` to a local address and to an unassigned one (RFC 5737).
     struct TwoAddresses(Arc<dyn Net>);
 
     impl Net for TwoAddresses {

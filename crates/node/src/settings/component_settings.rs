@@ -1,5 +1,4 @@
-//! Translates the node's configuration into the settings of each component: storage, replication, coordinators,
-//! controller and metrics.
+//! Translates the node's configuration into the settings of storage, replication, coordinators and controller.
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -32,8 +31,7 @@ const OPEN_SEGMENTS_MIN: u64 = 64;
 /// The cap on open segment files: each costs the kernel a kilobyte, and a checkpoint that syncs many takes long.
 const OPEN_SEGMENTS_MAX: u64 = 20_000;
 
-/// The storage settings. Three quarters of the file descriptors are for segments, whose indexes are rarely open as
-/// well; the rest is for sockets.
+/// The storage settings. Three quarters of the file descriptors are for segments, and the rest for sockets.
 pub(crate) fn settings(config: &Config, memory: &MemoryBudget, open_files_max: u64) -> storage::Settings {
     let of_one_directory = open_files_max / 4 * 3 / config.log_dirs.len().max(1) as u64;
     storage::Settings {

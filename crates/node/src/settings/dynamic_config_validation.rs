@@ -124,8 +124,7 @@ fn check_value(name: &str, value: &str) -> Result<(), Refused> {
     }
 }
 
-/// Checks one change against the specific rules of its key, after `check_names` and `check_value` have passed. A value
-/// of `None` deletes the config.
+/// Checks one change against the specific rules of its key. A value of `None` deletes the config.
 fn check(
     configs: &NodeConfigs,
     image: &Image,
@@ -213,8 +212,7 @@ fn parse(key: &ConfigKey, text: &str) -> Result<(), String> {
     }
 }
 
-/// Checks a value against the rest of the configuration, as `KafkaConfig.validateValues` and Kafka's reconfigurable
-/// components do.
+/// Checks a value against the other configs, like `KafkaConfig.validateValues` and Kafka's reconfigurables.
 fn check_against_other_keys(configs: &NodeConfigs, image: &Image, name: &str, value: &str) -> Result<(), String> {
     let number = || value.parse::<i64>().unwrap_or_default(); // `check_value` has validated it.
     let present = |name: &str| configs.value(image, name).unwrap_or_default();

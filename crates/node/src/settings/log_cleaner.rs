@@ -1,5 +1,4 @@
-//! Applies dynamic changes of the `log.cleaner.*` configs to the log directories. Keys that are topic defaults reach
-//! the logs through the topic configs instead.
+//! Applies dynamic changes of the `log.cleaner.*` configs, other than topic defaults, to the log directories.
 use std::time::Duration;
 
 use configs::Value;

@@ -38,8 +38,7 @@ pub enum Kind {
 }
 
 impl Cluster {
-    /// Starts all nodes and creates the topics. Each round of writes has its own topic for retention, since a segment
-    /// expires only after the earlier ones.
+    /// Starts all nodes and creates the topics, with one retention topic per round, as segments expire in order.
     pub async fn begin(&mut self) {
         self.start(&NODES).await;
         let stamped = ("message.timestamp.type", "LogAppendTime");

@@ -25,8 +25,7 @@ impl Cluster {
         self.running[&id].broker().env.clock.cluster_time()
     }
 
-    /// Fails over from the node with the wrong clock, then back to it with its clock fixed, and checks that nothing is
-    /// lost.
+    /// Fails over from the node with the wrong clock, then back with its clock fixed, and checks that nothing is lost.
     async fn expect_no_loss_after_repair(&mut self, wrong: i32, skew_ms: i64) {
         self.kill(&[wrong]).await;
         assert_eq!(self.lost(&[1, 2]).await, NOTHING, "after the others have taken over from node {wrong}");

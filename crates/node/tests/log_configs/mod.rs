@@ -55,8 +55,7 @@ enum Setting {
 type Observe = dyn Fn(Cluster) -> Pin<Box<dyn Future<Output = bool> + Send>> + Send + Sync;
 
 impl Keys {
-    /// Runs `observe` for each way of setting the keys. It gets a cluster with [`TOPIC`], and returns whether it saw
-    /// the effect.
+    /// Runs `observe`, which returns whether it saw the effect in [`TOPIC`], for each way of setting the keys.
     fn cause<F: Future<Output = bool> + Send + 'static>(self, observe: fn(Cluster) -> F) {
         let observe: Arc<Observe> = Arc::new(move |cluster| Box::pin(observe(cluster)));
         self.run_all(&observe);
