@@ -14,10 +14,11 @@ const LAYERS: &[&[&str]] = &[
     &["storage", "machine", "client", "providers"],
     &["quorum", "oauth"],
     &["metadata"],
-    &["replication", "coordinator", "controller"],
+    &["replication", "coordinator", "controller", "format1", "node-config"],
     &["network", "admin"],
     &["broker"],
     &["handlers"],
+    &["metrics"],
     &["node", "cli"],
     &["ottla", "sim", "bench"],
 ];

@@ -1,4 +1,4 @@
-//! The routes of the HTTP server, and axum over the sockets of `env`.
+//! The routes of the HTTP server, and the adapter that lets axum use the sockets of `env`.
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -18,30 +18,30 @@ use env::{Clock, Listener};
 use subtle::ConstantTimeEq;
 use tokio::io::Join;
 
-use crate::query;
-use crate::scrape::{self, Writing};
-use crate::text::Format;
+use crate::prometheus_format::Format;
+use crate::query_string;
+use crate::scrape_body::{self, WriteMetrics};
 
-/// What the broker tells about itself.
+/// The source of a node's health and metrics.
 pub trait Status: std::marker::Send + Sync + 'static {
     fn health(&self) -> Health;
-    /// A function that writes the metrics that `query` asks for. An error says what is wrong with the query.
-    fn metrics(self: Arc<Self>, query: &[(String, String)]) -> Result<Writing, String>;
+    /// Returns a function that writes the metrics that `query` selects, or an error message if the query is invalid.
+    fn metrics(self: Arc<Self>, query: &[(String, String)]) -> Result<WriteMetrics, String>;
 }
 
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Health {
     /// False if the process should be restarted.
     pub live: bool,
-    /// Why clients should wait, if they should.
+    /// The reason why the node is not ready for clients, or `None` if it is ready.
     pub not_ready: Option<String>,
-    /// A problem that the operator should know, though the broker serves.
+    /// A problem that the operator should know about, although the node is ready.
     pub notice: Option<String>,
-    /// What the broker has yet to catch up with. It serves meanwhile, but no other broker should be stopped.
+    /// Describes the replicas that are not yet in their ISRs. Meanwhile no other broker should be stopped.
     pub out_of_sync: Option<String>,
 }
 
-/// Serves until the process ends. `login` is `name:password`, which all requests except those for the node's health need.
+/// Serves HTTP until the process ends. `login` is the `name:password` that all routes except the health checks require.
 pub async fn serve(
     listener: Box<dyn Listener>,
     clock: Arc<dyn Clock>,
@@ -50,7 +50,7 @@ pub async fn serve(
 ) -> io::Result<()> {
     let guarded = Router::new().route("/metrics", get(metrics));
     let guarded = match login {
-        Some(login) => guarded.route_layer(from_fn_with_state(Arc::new(Guard::new(&login)), Guard::check)),
+        Some(login) => guarded.route_layer(from_fn_with_state(Arc::new(BasicAuth::new(&login)), BasicAuth::check)),
         None => guarded,
     };
     let routes = Router::new()
@@ -58,20 +58,20 @@ pub async fn serve(
         .route("/health/ready", get(ready))
         .merge(guarded)
         .with_state(status);
-    axum::serve(Sockets { listener, clock }, routes).await
+    axum::serve(AxumListener { listener, clock }, routes).await
 }
 
-/// Lets requests through that have the right name and password (RFC 7617).
-struct Guard {
+/// Middleware for HTTP Basic authentication (RFC 7617).
+struct BasicAuth {
     expected: String,
 }
 
-impl Guard {
+impl BasicAuth {
     fn new(login: &Secret) -> Self {
         Self { expected: BASE64.encode(login.reveal()) }
     }
 
-    async fn check(State(guard): State<Arc<Guard>>, request: Request, next: Next) -> Response {
+    async fn check(State(guard): State<Arc<BasicAuth>>, request: Request, next: Next) -> Response {
         let given = request.headers().get(header::AUTHORIZATION).and_then(|value| value.to_str().ok());
         let given =
             given.and_then(|value| value.split_once(' ')).filter(|(scheme, _)| scheme.eq_ignore_ascii_case("basic"));
@@ -100,7 +100,7 @@ fn readiness(health: Health, query: &str) -> (StatusCode, String) {
     if !live {
         return (StatusCode::SERVICE_UNAVAILABLE, "not live\n".to_owned());
     }
-    let must_be_in_sync = query::values(query).iter().any(|(name, value)| name == "in-sync" && value != "false");
+    let must_be_in_sync = query_string::values(query).iter().any(|(name, value)| name == "in-sync" && value != "false");
     if let Some(why) = not_ready.or_else(|| out_of_sync.clone().filter(|_| must_be_in_sync)) {
         return (StatusCode::SERVICE_UNAVAILABLE, format!("not ready: {why}\n"));
     }
@@ -113,25 +113,25 @@ fn readiness(health: Health, query: &str) -> (StatusCode, String) {
 async fn metrics(State(status): State<Arc<dyn Status>>, RawQuery(query): RawQuery, headers: HeaderMap) -> Response {
     let accept: Vec<&str> = headers.get_all(header::ACCEPT).iter().filter_map(|value| value.to_str().ok()).collect();
     let format = Format::accepted(&accept.join(","));
-    match status.metrics(&query::values(&query.unwrap_or_default())) {
+    match status.metrics(&query_string::values(&query.unwrap_or_default())) {
         Ok(writing) => {
             let content_type = [(header::CONTENT_TYPE, format.content_type())];
-            (StatusCode::OK, content_type, scrape::body(format, writing)).into_response()
+            (StatusCode::OK, content_type, scrape_body::body(format, writing)).into_response()
         }
         Err(reason) => (StatusCode::BAD_REQUEST, format!("{reason}\n")).into_response(),
     }
 }
 
-/// axum's view of a listener.
-struct Sockets {
+/// Adapts a listener of `env` to axum's `Listener` trait.
+struct AxumListener {
     listener: Box<dyn Listener>,
     clock: Arc<dyn Clock>,
 }
 
-/// Pause after a connection could not be accepted, for example for want of descriptors.
+/// The backoff after a connection could not be accepted, for example for lack of file descriptors.
 const ACCEPT_RETRY: Duration = Duration::from_millis(100);
 
-impl axum::serve::Listener for Sockets {
+impl axum::serve::Listener for AxumListener {
     type Io = Join<Box<dyn Receive>, Box<dyn Send>>;
     type Addr = SocketAddr;
 
@@ -140,7 +140,7 @@ impl axum::serve::Listener for Sockets {
             match self.listener.accept().await {
                 Ok(connection) => return (tokio::io::join(connection.receiver, connection.sender), connection.peer),
                 Err(error) => {
-                    tracing::warn!(%error, "admin listener: a connection could not be accepted");
+                    tracing::warn!(%error, "HTTP listener: a connection could not be accepted");
                     self.clock.sleep_until(self.clock.now() + ACCEPT_RETRY).await;
                 }
             }

@@ -1,9 +1,9 @@
-//! HTTP for the operators of a broker: `/metrics`, `/health/live`, `/health/ready`, on a port of its own. Asks the broker and
-//! changes nothing; knows no partition and no file.
+//! A node's HTTP server for operators: `/metrics`, `/health/live` and `/health/ready`, on a port of its own. It is
+//! read-only, and gets all values from the node through the `Status` trait.
 pub mod http;
-mod query;
-mod scrape;
-pub mod text;
+pub mod prometheus_format;
+mod query_string;
+mod scrape_body;
 
 pub use http::{Health, Status, serve};
-pub use scrape::Writing;
+pub use scrape_body::WriteMetrics;

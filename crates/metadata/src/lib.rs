@@ -13,7 +13,6 @@ mod controllers;
 mod delta;
 pub mod disk_health;
 mod features;
-pub mod format1;
 mod image;
 mod loader;
 mod metadata_version;

@@ -1,21 +1,21 @@
-//! Fetches many records from a disk that takes seconds for each read. The client gets some of them before it gives up.
+//! Tests fetching from a disk that takes seconds for each read: the client must get some records before it times out.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use env::sim::{Settings, World};
-use node::config::Config;
+use node_config::Config;
 use protocol::Records;
 use protocol::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
 use protocol::produce_request::{PartitionProduceData, ProduceRequest, TopicProduceData};
 
-use crate::home::Home;
-use crate::wire::Wire;
-use crate::wire::records::{batch_of, fetched};
+use crate::broker_host::BrokerHost;
+use crate::test_client::TestConnection;
+use crate::test_client::records::{batch_of, fetched};
 
 const PARTITIONS: i32 = 8;
 const READ: Duration = Duration::from_secs(3);
-/// Kafka's clients give up on a request after 30 seconds.
+/// The longest acceptable response time. Kafka's clients time out a request after 30 seconds.
 const ANSWER_MAX: Duration = Duration::from_secs(15);
 
 #[test]
@@ -24,13 +24,14 @@ fn a_slow_disk_is_waited_for_as_long_as_a_client_waits() {
     let settings = Settings { cold_read_ns: read_ns..read_ns + 1, ..Settings::seed(5) };
     env::sim::simulate(settings, |world: World| async move {
         let machine = world.machine("broker");
-        let home = Home { client: world.machine("client"), machine, world };
+        let home = BrokerHost { client: world.machine("client"), machine, world };
         let config = Config::for_tests_at("/data", "0.0.0.0", 9092);
         let node = home.start_with(&config).await.expect("it starts");
         let mut wire = home.connect().await;
         write(&mut wire).await;
-        node.stop().await; // All records are in segments, and nothing is left to recover.
-        home.machine.power_loss(); // The page cache is empty.
+        // After a clean shutdown all records are in their segments, and the restart needs no recovery.
+        node.stop().await;
+        home.machine.power_loss(); // A power loss empties the page cache, so that fetches must read from the disk.
         home.machine.down().await;
         let node = home.start_with(&config).await.expect("it starts");
         let mut wire = home.connect().await;
@@ -40,7 +41,7 @@ fn a_slow_disk_is_waited_for_as_long_as_a_client_waits() {
             let asked_at = home.client.env().clock.now();
             let read = fetch(&mut wire, &offsets).await;
             let took = home.client.env().clock.now() - asked_at;
-            assert!(took < ANSWER_MAX, "an answer after {took:?}");
+            assert!(took < ANSWER_MAX, "a response after {took:?}");
             assert!(!read.is_empty(), "each fetch brings something");
             read.iter().for_each(|index| assert!(offsets.remove(index).is_some(), "partition {index} twice"));
             fetches += 1;
@@ -50,7 +51,7 @@ fn a_slow_disk_is_waited_for_as_long_as_a_client_waits() {
     });
 }
 
-async fn write(wire: &mut Wire) {
+async fn write(wire: &mut TestConnection) {
     wire.create("slow", PARTITIONS, &[]).await;
     let partition = |index| {
         let records = Some(Records::Here(batch_of("a value").build().into()));
@@ -59,12 +60,12 @@ async fn write(wire: &mut Wire) {
     let data = (0..PARTITIONS).map(partition).collect();
     let topic = TopicProduceData { name: "slow".to_owned(), partition_data: data, ..Default::default() };
     let request = ProduceRequest { acks: -1, timeout_ms: 10_000, topic_data: vec![topic], ..Default::default() };
-    let answer = wire.ask(&request, 9).await.expect("an answer");
+    let answer = wire.ask(&request, 9).await.expect("a response");
     assert!(answer.responses[0].partition_responses.iter().all(|partition| partition.error_code == 0));
 }
 
-/// Fetches, and returns the partitions of which records came.
-async fn fetch(wire: &mut Wire, offsets: &BTreeMap<i32, i64>) -> Vec<i32> {
+/// Sends one Fetch request, and returns the partitions for which the response has records.
+async fn fetch(wire: &mut TestConnection, offsets: &BTreeMap<i32, i64>) -> Vec<i32> {
     let partition = |(&partition, &fetch_offset): (&i32, &i64)| FetchPartition {
         partition,
         fetch_offset,
@@ -82,7 +83,7 @@ async fn fetch(wire: &mut Wire, offsets: &BTreeMap<i32, i64>) -> Vec<i32> {
         session_epoch: -1,
         ..Default::default()
     };
-    let answer = wire.ask(&request, 11).await.expect("an answer");
+    let answer = wire.ask(&request, 11).await.expect("a response");
     let partitions = answer.responses.iter().flat_map(|topic| &topic.partitions);
     partitions
         .filter(|partition| !fetched(partition).expect("readable").is_empty())

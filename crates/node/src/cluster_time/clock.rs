@@ -1,28 +1,29 @@
-//! The clock of a node: the machine's wall clock while that agrees with the cluster time, and otherwise the cluster time,
-//! carried forward by the monotonic clock. So a jump of the machine's clock has no effect until other nodes confirm it.
+//! A node's clock. It shows the host's wall clock while that agrees with the cluster time (the time of a majority of
+//! the nodes), and otherwise the cluster time, advanced by the monotonic clock. So a jump of the host's clock has no
+//! effect until other nodes confirm it.
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
+use std::time::Duration;
 
 use env::{BoxFuture, Clock, ClusterTime, Env, Instant};
 use parking_lot::Mutex;
 
-use super::TOLERANCE_MS;
-use super::rule::{self, Response, Verdict};
+use super::majority_rule::{self, Response, TOLERANCE_MS, TimeVerdict};
 
 pub(crate) struct ClusterClock {
     machine: Arc<dyn Clock>,
-    /// The verdict, and when it last changed.
-    verdict: Mutex<(Verdict, Instant)>,
-    /// The offset of timestamps by the verdict, or `NO_OFFSET`. Every Produce reads it, and takes no lock for that.
+    /// The result of the last comparison with other nodes' clocks, and when that result last changed.
+    verdict: Mutex<(TimeVerdict, Instant)>,
+    /// The cluster time minus the monotonic clock, or `NO_OFFSET`. It is atomic because every Produce request reads it.
     timestamp_offset: AtomicI64,
 }
 
 const NO_OFFSET: i64 = i64::MIN;
 
 impl ClusterClock {
-    /// Returns `env` with such a clock in the place of the machine's. The time is unknown until the first update.
+    /// Returns `env` with its clock replaced by a `ClusterClock`. The cluster time is unknown until the first update.
     pub fn install(env: Env) -> (Env, Arc<Self>) {
-        let verdict = Mutex::new((Verdict::Unknown, env.clock.now()));
+        let verdict = Mutex::new((TimeVerdict::Unknown, env.clock.now()));
         let clock = Arc::new(Self { machine: env.clock, verdict, timestamp_offset: AtomicI64::new(NO_OFFSET) });
         (Env { clock: clock.clone(), ..env }, clock)
     }
@@ -30,10 +31,10 @@ impl ClusterClock {
     pub(super) fn update(&self, responses: &[Response]) {
         let mut current = self.verdict.lock();
         let now = self.now();
-        let verdict = rule::decide(offset_of(self.machine_ms(), now), current.0, responses);
+        let verdict = majority_rule::decide(offset_of(self.machine_ms(), now), current.0, responses);
         let offset = match verdict {
-            Verdict::Confirmed(offset) | Verdict::Disputed { latest: offset, .. } => offset,
-            Verdict::Unchecked | Verdict::Unknown => NO_OFFSET,
+            TimeVerdict::Confirmed(offset) | TimeVerdict::Disputed { latest: offset, .. } => offset,
+            TimeVerdict::Unchecked | TimeVerdict::Unknown => NO_OFFSET,
         };
         self.timestamp_offset.store(offset, Ordering::Relaxed);
         if verdict != current.0 {
@@ -70,23 +71,62 @@ impl Clock for ClusterClock {
     fn cluster_time(&self) -> ClusterTime {
         let (verdict, since) = *self.verdict.lock();
         match verdict {
-            Verdict::Confirmed(offset) => ClusterTime::Confirmed { now_ms: self.time_of(offset) },
-            Verdict::Disputed { earliest, latest, confirmed } => ClusterTime::Disputed {
+            TimeVerdict::Confirmed(offset) => ClusterTime::Confirmed { now_ms: self.time_of(offset) },
+            TimeVerdict::Disputed { earliest, latest, confirmed } => ClusterTime::Disputed {
                 earliest_ms: self.time_of(earliest),
                 latest_ms: self.time_of(latest),
                 confirmed_ms: confirmed.map(|offset| self.time_of(offset)),
             },
-            Verdict::Unchecked => ClusterTime::Unchecked,
-            Verdict::Unknown => ClusterTime::Unknown { since },
+            TimeVerdict::Unchecked => ClusterTime::Unchecked,
+            TimeVerdict::Unknown => ClusterTime::Unknown { since },
         }
     }
 }
 
-/// The offset of a clock that showed `wall_ms` at the instant `at`.
+/// How far a clock that showed `wall_ms` at the instant `at` is ahead of the monotonic clock.
 pub(super) fn offset_of(wall_ms: i64, at: Instant) -> i64 {
     wall_ms.saturating_sub(milliseconds(at))
 }
 
 fn milliseconds(instant: Instant) -> i64 {
     (instant.0 / 1_000_000) as i64
+}
+
+/// The cluster time is unknown at every startup. That is reported only if it lasts this long.
+const UNKNOWN_NOTICE_AFTER: Duration = Duration::from_secs(10);
+
+/// How far the host's clock is ahead of the time that this node uses, or 0 if the two agree.
+pub(crate) fn skew_ms(clock: &dyn Clock) -> i64 {
+    let skew_ms = clock.machine_ms().saturating_sub(clock.wall_ms());
+    if skew_ms.unsigned_abs() > TOLERANCE_MS { skew_ms } else { 0 }
+}
+
+/// Describes a problem with this node's clock for the operator, if there is one.
+pub(crate) fn notice(clock: &dyn Clock) -> Option<String> {
+    match clock.cluster_time() {
+        ClusterTime::Confirmed { .. } => {
+            let skew_ms = Some(skew_ms(clock)).filter(|skew_ms| *skew_ms != 0)?;
+            let (seconds, side) = (rounded_seconds(skew_ms), if skew_ms > 0 { "ahead of" } else { "behind" });
+            Some(format!(
+                "the clock of this machine is {seconds} s {side} the cluster time, which this node uses instead; set the clock"
+            ))
+        }
+        ClusterTime::Disputed { earliest_ms, latest_ms, .. } => Some(match rounded_seconds(latest_ms.saturating_sub(earliest_ms)) {
+            0 => "no majority of the nodes' clocks agrees, so this node uses their median; set the clocks".to_owned(),
+            seconds => format!(
+                "the clocks of the nodes differ by {seconds} s and no majority agrees, so timestamps use the later clock and \
+                 expiry the earlier one; set the clocks"
+            ),
+        }),
+        ClusterTime::Unknown { since } if clock.now() - since >= UNKNOWN_NOTICE_AFTER => Some(
+            "no other node has confirmed the time, so nothing is compacted or deleted for its age; start another node, or \
+             unregister the brokers that are gone for good (kafka-cluster.sh unregister)"
+                .to_owned(),
+        ),
+        ClusterTime::Unchecked | ClusterTime::Unknown { .. } => None,
+    }
+}
+
+fn rounded_seconds(ms: i64) -> u64 {
+    (ms.unsigned_abs() + 500) / 1000
 }

@@ -1,0 +1,93 @@
+//! Writes the metrics of a broker, section by section.
+use std::sync::Arc;
+use std::time::Duration;
+
+use admin::WriteMetrics;
+use admin::prometheus_format::{MetricsPage, ScraperGone};
+use env::Env;
+use parking_lot::Mutex;
+
+use crate::consumer_groups::GroupMetrics;
+use crate::lag_time::LagTimes;
+use crate::recent_readings::RecentReadings;
+use crate::selection::Selection;
+use crate::source::{MetricsSource, Reading};
+use crate::writer::MetricsWriter;
+use crate::{certificates, cluster, partitions, requests, share_groups, storage_metrics, transactions};
+
+pub struct BrokerMetrics {
+    source: MetricsSource,
+    /// The metrics that a scrape without query parameters gets.
+    default_selection: Selection,
+    recent: Mutex<RecentReadings<Arc<Reading>>>,
+    lag_times: LagTimes,
+}
+
+const READING_INTERVAL: Duration = Duration::from_secs(60);
+
+impl BrokerMetrics {
+    /// Creates the broker's metrics, and starts the task that reads their counters each minute.
+    pub fn start(source: MetricsSource, default_selection: Selection) -> Arc<Self> {
+        let env = source.broker.env.clone();
+        let first = Arc::new(Reading::of(&source));
+        let metrics = Arc::new(Self {
+            source,
+            default_selection,
+            recent: Mutex::new(RecentReadings::new(first)),
+            lag_times: LagTimes::default(),
+        });
+        env.spawn.task("recent metrics", Box::pin(Self::keep_recent(Arc::downgrade(&metrics), env.clone())));
+        metrics
+    }
+
+    pub fn source(&self) -> &MetricsSource {
+        &self.source
+    }
+
+    /// Reads the counters each minute, for recent quantiles and rates, until the metrics are dropped.
+    async fn keep_recent(metrics: std::sync::Weak<Self>, env: Env) {
+        loop {
+            env.clock.sleep_until(env.clock.now() + READING_INTERVAL).await;
+            let Some(metrics) = metrics.upgrade() else { return };
+            let reading = Arc::new(Reading::of(&metrics.source));
+            metrics.recent.lock().push(reading);
+        }
+    }
+
+    pub fn writing(self: &Arc<Self>, query: &[(String, String)]) -> Result<WriteMetrics, String> {
+        let (metrics, selection) = (self.clone(), self.default_selection.with_query(query)?);
+        Ok(Box::new(move |page| Box::pin(async move { metrics.write(page, selection).await })))
+    }
+
+    async fn write(&self, page: MetricsPage, selection: Selection) -> Result<(), ScraperGone> {
+        let mut report = MetricsWriter::new(page, selection);
+        let (source, broker) = (&self.source, &*self.source.broker);
+        let (now, before) = (Reading::of(source), self.recent.lock().oldest().clone());
+        cluster::write(&mut report, source, &now, &before).await?;
+        certificates::write(&mut report, &*source.node).await?;
+        storage_metrics::write(&mut report, source, &now, &before).await?;
+        requests::write(&mut report, source, &now, &before).await?;
+        partitions::write_traffic(&mut report, broker).await?;
+        let rows = partitions::rows(broker).await;
+        partitions::write_sums(&mut report, &rows, broker.replicas.isr_changes()).await?;
+        partitions::write(&mut report, &rows, &broker.cluster_id).await?;
+        let hidden_partitions = if report.selection.shows_partitions(rows.len()) { 0 } else { rows.len() };
+        drop(rows);
+        let topics = broker.image().topics.len();
+        let hidden_topics = if report.selection.shows_topics(topics) { 0 } else { topics };
+        let groups = GroupMetrics::read(broker, &report, &self.lag_times).await;
+        groups.write(&mut report, &broker.cluster_id).await?;
+        share_groups::write(&mut report, broker).await?;
+        transactions::write(&mut report, broker).await?;
+        let [hidden_groups, hidden_group_partitions] = groups.hidden(&report);
+        report
+            .family("ottla_metrics_hidden", |samples| {
+                samples.add(&[("level", "topic")], hidden_topics);
+                samples.add(&[("level", "partition")], hidden_partitions);
+                samples.add(&[("level", "group")], hidden_groups);
+                samples.add(&[("level", "group_partition")], hidden_group_partitions);
+            })
+            .await?;
+        report.end().await
+    }
+}

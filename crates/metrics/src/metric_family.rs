@@ -1,0 +1,64 @@
+//! The description of a metric family: its names, type, labels and help text. `catalog` lists all families.
+pub use admin::prometheus_format::MetricKind;
+
+pub struct Family {
+    /// The name of the samples, with `_total` if this is a counter.
+    pub name: &'static str,
+    /// The name that Confluent's JMX exporter rules give to the same Kafka MBean, if it differs.
+    pub confluent: Option<&'static str>,
+    pub dialect: Dialect,
+    pub kind: MetricKind,
+    pub unit: Option<&'static str>,
+    /// The names of the labels, without `quantile` and `le`, which come with the type.
+    pub labels: &'static [&'static str],
+    pub help: &'static str,
+}
+
+/// The exporter whose naming a metric follows.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum Dialect {
+    /// The name is that of danielqsj/kafka_exporter.
+    KafkaExporter,
+    /// The name is that of seglo/kafka-lag-exporter.
+    KafkaLagExporter,
+    /// The name is Ottla's own, or a standard Prometheus process metric.
+    Ottla,
+    /// The name is derived from a Kafka MBean, by the JMX exporter rules of Strimzi and of the exporter's examples.
+    Strimzi,
+}
+
+type Text = &'static str;
+type Labels = &'static [&'static str];
+
+const fn family(dialect: Dialect, kind: MetricKind, name: Text, labels: Labels, help: Text) -> Family {
+    Family { name, confluent: None, dialect, kind, unit: None, labels, help }
+}
+
+pub const fn strimzi(kind: MetricKind, name: Text, labels: Labels, help: Text) -> Family {
+    family(Dialect::Strimzi, kind, name, labels, help)
+}
+
+pub const fn exporter(name: Text, labels: Labels, help: Text) -> Family {
+    family(Dialect::KafkaExporter, MetricKind::Gauge, name, labels, help)
+}
+
+pub const fn lag_exporter(name: Text, labels: Labels, help: Text) -> Family {
+    family(Dialect::KafkaLagExporter, MetricKind::Gauge, name, labels, help)
+}
+
+pub const fn own(kind: MetricKind, name: Text, labels: Labels, help: Text) -> Family {
+    family(Dialect::Ottla, kind, name, labels, help)
+}
+
+impl Family {
+    pub const fn or(mut self, confluent: Text) -> Family {
+        self.confluent = Some(confluent);
+        self
+    }
+
+    /// Sets the OpenMetrics unit. The metric's name must end with the unit, before any `_total`.
+    pub const fn in_unit(mut self, unit: Text) -> Family {
+        self.unit = Some(unit);
+        self
+    }
+}

@@ -1,0 +1,84 @@
+//! The parts of a node from which metrics are read, and a timed reading of their counters.
+use std::sync::Arc;
+
+use env::Instant;
+use env::spawn::Busy;
+use env::tls::CertificateLifetime;
+use metadata::disks::DiskState;
+use record::Offset;
+use server::admission::ListenerCounts;
+use server::api::FETCH_FOLLOWER;
+use server::broker::Broker;
+use server::memory::FrameMemory;
+use server::request_times::ApiDistributions;
+use storage::LogDir;
+use tally::Distribution;
+use tokio::sync::Semaphore;
+
+/// Provides the values that are kept in the `node` crate, which this crate cannot import.
+pub trait NodeProbe: Send + Sync {
+    /// The connection counters of each open client listener, by listener name.
+    fn listeners(&self) -> Vec<(String, Arc<ListenerCounts>)>;
+    /// The validity periods of each listener's certificates, by listener name.
+    fn certificates(&self) -> Vec<(String, Vec<CertificateLifetime>)>;
+    fn disks(&self) -> Vec<DiskSample>;
+    /// How far the host's clock is ahead of the time that the cluster's nodes agree on.
+    fn clock_skew_ms(&self) -> i64;
+}
+
+pub struct DiskSample {
+    pub path: String,
+    pub state: DiskState,
+    pub is_demoted: bool,
+}
+
+/// The components of a broker from which its metrics are read.
+pub struct MetricsSource {
+    pub broker: Arc<Broker>,
+    pub node: Arc<dyn NodeProbe>,
+    pub frame_memory: Arc<FrameMemory>,
+    /// This semaphore is closed when the node begins to stop.
+    pub closing: Arc<Semaphore>,
+    pub started_ms: i64,
+}
+
+impl MetricsSource {
+    /// The log directories that were opened at the start, even if they have failed since.
+    pub fn directories(&self) -> Vec<LogDir> {
+        self.broker.replicas.directories().opened().cloned().collect()
+    }
+}
+
+/// A snapshot of the cumulative counters from which recent quantiles, rates and ratios are computed.
+pub struct Reading {
+    pub at: Instant,
+    pub busy: Option<Busy>,
+    /// The latencies of each API, in the order of the table `SERVED`, followed by those of follower fetches.
+    pub requests: Vec<Option<ApiDistributions>>,
+    /// The fsync latencies of all log directories together.
+    pub syncs: Distribution,
+    /// The commit latencies of the metadata log.
+    pub commits: Distribution,
+    /// How many records this node has proposed to the metadata log.
+    pub records: u64,
+    /// The end offset of the metadata log.
+    pub log_end: Offset,
+}
+
+impl Reading {
+    pub fn of(source: &MetricsSource) -> Reading {
+        let mut syncs = Distribution::NONE;
+        source.directories().iter().for_each(|directory| syncs.add(&directory.commit_times().sync));
+        let env = &source.broker.env;
+        let controller = source.broker.controller.counts();
+        Reading {
+            at: env.clock.now(),
+            busy: env.spawn.busy(),
+            requests: (0..=FETCH_FOLLOWER).map(|api| source.broker.request_times.read(api)).collect(),
+            syncs,
+            commits: controller.commits.read(),
+            records: controller.records.value(),
+            log_end: source.broker.quorum.role().log_end,
+        }
+    }
+}

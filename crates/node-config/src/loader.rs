@@ -1,0 +1,73 @@
+//! Loads a [`Config`] from its sources, and collects all errors and warnings.
+use env::Disk;
+use providers::Host;
+
+use crate::config::{self, Config};
+use crate::default_profiles::Profile;
+use crate::errors::ConfigErrors;
+use crate::settings::Settings;
+use crate::sources::{SourceFindings, Sources};
+use crate::{docker_secrets, jaas_file, java_classes};
+
+impl Config {
+    /// Like [`Config::load_from`], but without a disk, so that no file that the configuration refers to can be read.
+    pub fn load(sources: &Sources<'_>) -> Result<Config, ConfigErrors> {
+        Config::load_from(sources, None)
+    }
+
+    /// Loads the configuration, or returns all its errors. Files that it refers to are read from `disk`.
+    pub fn load_from(sources: &Sources<'_>, disk: Option<&dyn Disk>) -> Result<Config, ConfigErrors> {
+        let host = Host { disk, variables: sources.variables };
+        let mut settings = Settings::defaults(sources.file.map_or("", |(name, _)| name));
+        let SourceFindings { mut problems, mut notes, .. } = SourceFindings::gather(sources, host, &mut settings);
+        problems.extend(java_classes::refused(&settings));
+        if !problems.is_empty() {
+            return Err(ConfigErrors { problems });
+        }
+        settings.jaas_file = jaas_file::read(host, &mut notes);
+        let unsupported_classes = java_classes::unsupported(&settings);
+        let completed = docker_secrets::add(host, &settings, &mut notes);
+        let loaded = completed.and_then(|completed| config::config(sources, completed)).or_else(|problems| {
+            // Earlier releases ignored the Docker secret variables, so a configuration that works without them must
+            // load.
+            let Ok(config) = config::config(sources, settings.clone()) else { return Err(problems) };
+            let ignored = "the variables that name files in /etc/kafka/secrets are ignored";
+            notes.extend(problems.iter().map(|problem| format!("{ignored}: {problem}")));
+            Ok(config)
+        });
+        match loaded {
+            Ok(mut config) => {
+                notes.append(&mut config.notes);
+                Ok(Config { notes, unsupported_classes, ..config })
+            }
+            Err(mut problems) => {
+                jaas_file::mention(&settings, &mut problems);
+                problems.extend(unsupported_classes);
+                Err(ConfigErrors { problems })
+            }
+        }
+    }
+
+    /// A test configuration like `ottla dev`: one listener on 127.0.0.1, and no HTTP. Port 0 picks a free port.
+    pub fn for_tests(log_dir: &str, port: u16) -> Config {
+        Config::for_tests_at(log_dir, "127.0.0.1", port)
+    }
+
+    /// Like [`Config::for_tests`], but with the listener on the given host.
+    pub fn for_tests_at(log_dir: &str, host: &str, port: u16) -> Config {
+        let overrides = [
+            format!("listeners=PLAINTEXT://{host}:{port}"),
+            format!("log.dirs={log_dir}"),
+            "ottla.http.listener=".to_owned(),
+        ];
+        let sources = Sources {
+            profile: Profile::Dev,
+            file: None,
+            variables: &[],
+            overrides: &overrides,
+            strict: true,
+            ephemeral: false,
+        };
+        Config::load(&sources).unwrap_or_else(|errors| panic!("{errors}"))
+    }
+}

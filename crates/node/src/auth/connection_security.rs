@@ -1,0 +1,131 @@
+//! Sets up TLS and SASL for each listener and for this node's connections to other nodes. The key files are read before
+//! any socket is bound, so that an error in them stops the startup.
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use client::{Credentials, Login};
+use env::{Env, TlsServer};
+use metadata::Image;
+use node_config::{Config, ListenerSecurity, OutboundCredentials, OutboundSecurity, SaslConfig};
+use oauth::OwnToken;
+use security::token::TokenRules;
+use server::login::{Entrance, SaslServer, SaslSettings};
+
+use crate::auth::certificates::Certificates;
+use crate::auth::jwks;
+use crate::start_error::StartError;
+
+pub(crate) struct ListenerSecurities {
+    env: Env,
+    by_listener: BTreeMap<String, LoadedSecurity>,
+}
+
+struct LoadedSecurity {
+    security: ListenerSecurity,
+    tls: Option<Arc<dyn TlsServer>>,
+    tokens: Option<Arc<TokenRules>>,
+}
+
+impl ListenerSecurities {
+    pub async fn open(env: &Env, config: &Config, certificates: &Certificates) -> Result<Self, StartError> {
+        let mut by_listener = BTreeMap::new();
+        for (name, security) in &config.security {
+            let failed = |error: String| StartError(format!("the listener {name} cannot be opened: {error}"));
+            let tls = match &security.tls {
+                Some(settings) => Some(certificates.server(env, name, settings).map_err(failed)?),
+                None => None,
+            };
+            let tokens = match security.sasl.as_ref().and_then(|sasl| sasl.tokens.as_ref()) {
+                Some(tokens) => Some(
+                    jwks::token_rules(env, tokens, &config.proxies, &certificates.key_sets).await.map_err(failed)?,
+                ),
+                None => None,
+            };
+            by_listener.insert(name.clone(), LoadedSecurity { security: security.clone(), tls, tokens });
+        }
+        Ok(Self { env: env.clone(), by_listener })
+    }
+
+    /// Builds a listener's TLS and SASL setup. `image` provides the SCRAM credentials and delegation tokens.
+    pub fn of(&self, listener: &str, image: impl Fn() -> Arc<Image> + Send + Sync + 'static) -> Arc<Entrance> {
+        let Some(LoadedSecurity { security, tls, tokens }) = self.by_listener.get(listener) else {
+            return Arc::new(Entrance::open());
+        };
+        let sasl = security.sasl.as_ref().map(|sasl| {
+            let settings = settings(sasl, tokens.clone());
+            Arc::new(SaslServer::new(self.env.clone(), settings, Box::new(image)))
+        });
+        let rules = security.principal_rules.clone();
+        Arc::new(Entrance { tls: tls.clone(), name_of: Box::new(move |subject| rules.map(subject)), sasl })
+    }
+}
+
+fn settings(sasl: &SaslConfig, tokens: Option<Arc<TokenRules>>) -> SaslSettings {
+    SaslSettings {
+        mechanisms: sasl.mechanisms.clone(),
+        plain_users: sasl.plain_users.clone(),
+        tokens,
+        token_key: sasl.token_key.clone(),
+        session_max: sasl.session_max.clone(),
+        message_bytes_max: sasl.message_bytes_max,
+        failure_delay: sasl.failure_delay,
+    }
+}
+
+/// The I/O environments for connections to other nodes. Their networks apply this node's TLS and SASL credentials.
+pub(crate) struct OutboundEnvs {
+    pub to_brokers: Env,
+    pub to_controllers: Env,
+}
+
+impl OutboundEnvs {
+    pub async fn open(env: &Env, config: &Config, certificates: &Certificates) -> Result<Self, StartError> {
+        let (brokers, controllers) = (&config.to_brokers_security, &config.to_controllers_security);
+        let to_brokers = credentials(env, config, brokers).await?;
+        // Brokers and controllers share one OAuth token if both are configured to get it from the same source.
+        let is_same = controllers.sasl == brokers.sasl;
+        let to_controllers = if is_same { to_brokers.clone() } else { credentials(env, config, controllers).await? };
+        let to_brokers = match outbound_env(env, brokers, to_brokers, certificates) {
+            Err(error) if config.cluster.is_alone(config.node_id) => {
+                tracing::warn!("{error}; that matters only once another broker joins");
+                env.clone()
+            }
+            opened => opened?,
+        };
+        Ok(Self { to_brokers, to_controllers: outbound_env(env, controllers, to_controllers, certificates)? })
+    }
+}
+
+fn failed(error: String) -> StartError {
+    StartError(format!("this node cannot connect to other nodes: {error}"))
+}
+
+async fn credentials(env: &Env, config: &Config, login: &OutboundSecurity) -> Result<Option<Credentials>, StartError> {
+    Ok(match &login.sasl {
+        Some(OutboundCredentials::Password { mechanism, user, password }) => {
+            Some(Credentials::Password { mechanism: *mechanism, user: user.clone(), password: password.clone() })
+        }
+        Some(OutboundCredentials::Token(settings)) => {
+            let token = OwnToken::start(env, settings.clone().with_proxies(&config.proxies));
+            // A bad OAuth configuration stops the startup, as in Kafka, except on a single node, which needs no token.
+            if !config.cluster.is_alone(config.node_id) {
+                token.get().await.map_err(failed)?;
+            }
+            Some(token.credentials())
+        }
+        None => None,
+    })
+}
+
+fn outbound_env(
+    env: &Env,
+    login: &OutboundSecurity,
+    sasl: Option<Credentials>,
+    certificates: &Certificates,
+) -> Result<Env, StartError> {
+    let tls = match &login.tls {
+        Some(settings) => Some(certificates.client(env, &login.listener, settings).map_err(failed)?),
+        None => None,
+    };
+    Ok(Login { tls, sasl }.secure(env))
+}

@@ -1,0 +1,121 @@
+//! Detects a crashed broker process immediately. Each node keeps an idle connection to every unfenced broker. If it
+//! closes and the reconnect is refused, the controller can move the broker's leaderships without waiting for its
+//! session to expire. A dead host or network refuses nothing, so there the session timeout still applies.
+use std::collections::BTreeMap;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use client::{Address, CallError, ConnectFailure, Links};
+use controller::Handle;
+use env::Env;
+use metadata::Image;
+use parking_lot::Mutex;
+use record::BrokerId;
+use server::doubts::Doubts;
+use tokio::io::AsyncReadExt;
+use tokio::sync::oneshot;
+
+pub(crate) struct FailureDetector {
+    env: Env,
+    links: Links,
+    /// This node's own id. It keeps no connection to itself.
+    node_id: BrokerId,
+    /// The value of `inter.broker.listener.name`.
+    listener: String,
+    controller: OnceLock<Handle>,
+    doubts: Arc<Doubts>,
+    connections: Mutex<BTreeMap<BrokerId, LivenessConnection>>,
+}
+
+/// The idle connection to one broker process, which is identified by its broker epoch.
+struct LivenessConnection {
+    epoch: i64,
+    /// Dropping this sender closes the connection.
+    _cancel: oneshot::Sender<()>,
+}
+
+/// A firewall may silently drop an idle connection, so each one is replaced after this time.
+const CONNECTION_AGE_MAX: Duration = Duration::from_secs(240);
+/// The initial backoff after a connection failed or closed quickly. A dying process may still accept a connection.
+const BACKOFF_MIN: Duration = Duration::from_millis(20);
+const BACKOFF_MAX: Duration = Duration::from_secs(1);
+
+impl FailureDetector {
+    pub fn new(env: &Env, links: Links, node_id: BrokerId, listener: &str, doubts: Arc<Doubts>) -> Arc<Self> {
+        let (listener, controller, connections) = (listener.to_owned(), OnceLock::new(), Mutex::default());
+        Arc::new(Self { env: env.clone(), links, node_id, listener, controller, doubts, connections })
+    }
+
+    /// Sets the controller to which crashed brokers are reported.
+    pub fn report_to(&self, controller: Handle) {
+        drop(self.controller.set(controller));
+    }
+
+    /// Keeps a connection to each broker that is unfenced in this metadata image, and closes all others.
+    pub fn follow(self: &Arc<Self>, image: &Image) {
+        let mut connections = self.connections.lock();
+        connections.retain(|id, connections| {
+            let serves = image.brokers.unfenced().any(|broker| (broker.id, broker.epoch) == (*id, connections.epoch));
+            if !serves {
+                self.doubts.end(*id);
+            }
+            serves
+        });
+        for broker in image.brokers.unfenced().filter(|broker| broker.id != self.node_id) {
+            let named = broker.endpoints.iter().find(|endpoint| *endpoint.listener == *self.listener);
+            let Some(endpoint) = named.or(broker.endpoints.first()) else { continue };
+            connections.entry(broker.id).or_insert_with(|| {
+                let address = Address { host: endpoint.host.to_string(), port: endpoint.port };
+                let (cancel, mut dropped) = oneshot::channel();
+                let (lines, id, epoch) = (self.clone(), broker.id, broker.epoch);
+                let monitor = async move {
+                    tokio::select! { biased;
+                        _ = &mut dropped => {}
+                        () = lines.monitor(id, epoch, &address) => {}
+                    }
+                };
+                self.env.spawn.task("lifeline", Box::pin(monitor));
+                LivenessConnection { epoch, _cancel: cancel }
+            });
+        }
+    }
+
+    /// Keeps reconnecting to one broker, and reports it to the controller when a connection is refused.
+    async fn monitor(&self, broker: BrokerId, epoch: i64, address: &Address) {
+        // If this node has never reached the address, a refused connection does not show that the broker has crashed.
+        let mut was_reached = false;
+        let mut backoff = BACKOFF_MIN;
+        loop {
+            let began = self.env.clock.now();
+            let attempt = self.links.attempt(&self.env, Some(broker.0), address, "liveness");
+            match attempt.reach(&self.env, address).await {
+                Ok(mut connection) => {
+                    attempt.succeeded();
+                    was_reached = true;
+                    self.doubts.end(broker);
+                    let mut nothing = [0; 64];
+                    let ended =
+                        async { while connection.receiver.read(&mut nothing).await.is_ok_and(|bytes| bytes > 0) {} };
+                    tokio::select! { biased;
+                        () = ended => self.doubts.begin(broker, epoch),
+                        () = self.env.clock.sleep_until(began + CONNECTION_AGE_MAX) => {}
+                    }
+                }
+                // The report is repeated at each attempt, until an active controller can act on it.
+                Err(CallError::Connect { kind: ConnectFailure::Refused, .. }) if was_reached => {
+                    if let Some(controller) = self.controller.get() {
+                        controller.suspect(broker, epoch).await;
+                    }
+                }
+                Err(_) => {}
+            }
+            let now = self.env.clock.now();
+            if now - began >= BACKOFF_MAX {
+                backoff = BACKOFF_MIN;
+                continue;
+            }
+            self.env.clock.sleep_until(now + backoff).await;
+            backoff = (backoff * 2).min(BACKOFF_MAX);
+        }
+    }
+}

@@ -1,0 +1,68 @@
+//! Applies each new metadata image to the broker's services, like Kafka's `BrokerMetadataPublisher`. Images from before
+//! this process registered are skipped: in them this broker may still be a leader, in an epoch of its earlier process.
+use std::sync::Arc;
+
+use metadata::{Delta, Update};
+use record::BrokerId;
+use replication::Replicas;
+use server::broker::Broker;
+
+use crate::cluster::broker_lifecycle::BrokerLifecycle;
+use crate::cluster::cluster_metadata::ClusterMetadata;
+use crate::cluster::deleted_topics::DeletedTopicsFile;
+use crate::services::Services;
+
+pub(crate) struct MetadataPublisher {
+    node_id: BrokerId,
+    replicas: Arc<Replicas>,
+    lifecycle: Arc<BrokerLifecycle>,
+    services: Arc<Services>,
+    removed_topics: Arc<DeletedTopicsFile>,
+    /// Whether this process's registration has appeared in a metadata image yet.
+    is_registered: bool,
+}
+
+impl MetadataPublisher {
+    pub fn subscribe(
+        metadata: &ClusterMetadata,
+        broker: &Broker,
+        lifecycle: &Arc<BrokerLifecycle>,
+        services: &Arc<Services>,
+    ) {
+        let mut publisher = Self {
+            node_id: broker.node_id,
+            replicas: broker.replicas.clone(),
+            lifecycle: lifecycle.clone(),
+            services: services.clone(),
+            removed_topics: metadata.removed_topics.clone(),
+            is_registered: false,
+        };
+        metadata.subscribers.subscribe(Box::new(move |update: &Update| publisher.publish(update)));
+    }
+
+    fn publish(&mut self, update: &Update) {
+        let image = &update.image;
+        let found = image.brokers.find(self.node_id);
+        let own = found.filter(|found| found.incarnation == self.lifecycle.incarnation());
+        if self.is_registered {
+            let is_replaced = found.is_some() && own.is_none();
+            let has_changed = self.replicas.set_replaced(is_replaced);
+            self.services.apply(update);
+            if has_changed {
+                if is_replaced {
+                    tracing::error!(
+                        node_id = self.node_id.0,
+                        "another process has registered with this node's id: this one no longer leads or follows any partition. \
+                         Stop one of the two, and give each broker an id of its own"
+                    );
+                }
+                self.services.apply(&Update { delta: Delta::of_all(image), image: image.clone() });
+            }
+        } else if own.is_some() {
+            self.is_registered = true;
+            self.replicas.settle_strays(&self.removed_topics.complete(image));
+            self.services.apply(&Update { delta: Delta::of_all(image), image: image.clone() });
+        }
+        self.lifecycle.applied(image.position.offset.value() - 1, own.is_some_and(|own| !own.fenced));
+    }
+}

@@ -1,0 +1,145 @@
+//! The components that brokers and controller-only nodes have in common, like Kafka's `SharedServer`: the HTTP
+//! endpoints, the controller listeners, the quorum and the metadata. They start before anything else.
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use env::Env;
+use metadata::Update;
+use node_config::Config;
+use record::BrokerId;
+use server::audit::Audit;
+use server::controller_api::ControllerNode;
+use server::to_controller::{FindActive, ToController};
+
+use crate::auth::audit_log::AuditLog;
+use crate::auth::connection_security::{ListenerSecurities, OutboundEnvs};
+use crate::cluster::cluster_metadata::ClusterMetadata;
+use crate::cluster::registration;
+use crate::cluster_time::clock::ClusterClock;
+use crate::cluster_time::clock_sync::ClockSync;
+use crate::disks::disk_monitor::DiskHealth;
+use crate::disks::log_dirs::MetadataDir;
+use crate::health::{self, HttpEndpoints, Monitors};
+use crate::listeners::client_listeners::ListenerStatus;
+use crate::listeners::socket_server::SocketServer;
+use crate::listeners::sockets::{addresses, advertised, listen};
+use crate::settings::broker_configs::NodeConfigs;
+use crate::settings::component_settings;
+use crate::settings::memory_budget::MemoryBudget;
+use crate::start_error::StartError;
+
+pub(crate) struct SharedServer {
+    pub env: Env,
+    pub memory: MemoryBudget,
+    pub configs: Arc<NodeConfigs>,
+    /// The I/O environment for connections to other brokers, with this node's TLS and SASL credentials.
+    pub to_brokers: Env,
+    pub socket_server: Arc<SocketServer>,
+    pub metadata: ClusterMetadata,
+    pub to_controller: Arc<ToController>,
+    pub http_endpoints: HttpEndpoints,
+    pub clock_sync: Arc<ClockSync>,
+    /// The status of the node's disks. It is empty until the disk monitor has started.
+    pub disks: Arc<DiskHealth>,
+    /// The name and the bound address of each controller listener.
+    pub addresses: Vec<(String, SocketAddr)>,
+}
+
+impl SharedServer {
+    /// Starts the shared components. `clock` must be the clock that is installed in `env`.
+    pub async fn start(
+        env: &Env,
+        clock: Arc<ClusterClock>,
+        config: &Config,
+        place: &MetadataDir,
+        memory: &MemoryBudget,
+    ) -> Result<SharedServer, StartError> {
+        crate::settings::unsupported_classes::check(config, place.is_new)?;
+        let configs = Arc::new(NodeConfigs::new(config));
+        let securities = ListenerSecurities::open(env, config, &configs.certificates).await?;
+        let audit = audit_log(env, config)?;
+        let socket_server = SocketServer::new(env, config, &configs, memory.requests_bytes, securities, audit);
+        let outbound = OutboundEnvs::open(env, config, &configs.certificates).await?;
+        let listeners = listen(env, config, &config.controller_listeners).await?;
+        let (endpoints, addresses) = (
+            advertised(&config.controller_advertised, &config.controller_listeners, &listeners),
+            addresses(&listeners),
+        );
+        let checking = configs.clone();
+        let mut options = component_settings::controller(
+            config,
+            Arc::new(move |image, changes, all| checking.check(image, changes, all)),
+        );
+        options.first_records.clone_from(&place.prepared.first_records);
+        let metadata = ClusterMetadata::open(env, &outbound, config, place, endpoints.clone(), options).await?;
+        let renewing = configs.clone();
+        metadata.subscribers.subscribe(Box::new(move |update: &Update| renewing.renew_certificates(update)));
+        let http_endpoints = match health::begin(env, config, &metadata).await {
+            Ok(http_endpoints) => http_endpoints,
+            Err(error) => {
+                metadata.controller.close().await;
+                return Err(error);
+            }
+        };
+        let node_id = BrokerId(config.node_id);
+        let here = socket_server.serve_controllers(node_id, &metadata, listeners);
+        let here = config.cluster.is_controller.then_some(here);
+        let to_controller = Arc::new(controller_channel(&outbound.to_controllers, config, &metadata, here));
+        // Even a single controller registers, so that tools can find it, unless it has no listener for them to reach.
+        if config.cluster.is_controller && !endpoints.is_empty() {
+            let registers = registration::keep_controller_registered(
+                env.clone(),
+                metadata.controller.clone(),
+                to_controller.clone(),
+                registration::controller_request(env, config, endpoints),
+            );
+            env.spawn.task("controller registration", Box::pin(registers));
+        }
+        let clock_sync = ClockSync::start(clock, &outbound, config, &metadata);
+        Ok(SharedServer {
+            env: env.clone(),
+            memory: *memory,
+            configs,
+            to_brokers: outbound.to_brokers,
+            socket_server: Arc::new(socket_server),
+            metadata,
+            to_controller,
+            http_endpoints,
+            clock_sync,
+            disks: Arc::default(),
+            addresses,
+        })
+    }
+
+    pub fn config(&self) -> &Config {
+        self.configs.config()
+    }
+
+    pub fn monitors(&self, listeners: Arc<ListenerStatus>) -> Arc<Monitors> {
+        let (clock, certificates) = (self.env.clock.clone(), self.configs.certificates.clone());
+        Arc::new(Monitors { clock, disks: self.disks.clone(), certificates, listeners })
+    }
+}
+
+fn audit_log(env: &Env, config: &Config) -> Result<Option<Arc<dyn Audit>>, StartError> {
+    let Some(path) = &config.audit_log else { return Ok(None) };
+    let log = AuditLog::open(env, path)
+        .map_err(|error| StartError(format!("the audit log {} cannot be opened: {error}", path.display())))?;
+    Ok(Some(log))
+}
+
+/// Creates the channel through which this node sends requests to the active controller.
+fn controller_channel(
+    env: &Env,
+    config: &Config,
+    metadata: &ClusterMetadata,
+    here: Option<Arc<ControllerNode>>,
+) -> ToController {
+    let (quorum, listener) = (metadata.quorum.clone(), config.cluster.controller_listener());
+    let find_active: Box<FindActive> = Box::new(move || {
+        let role = quorum.role();
+        Some((role.leader_id?, role.leader_endpoints.of(&listener).cloned()))
+    });
+    let (links, node_id) = (metadata.links.clone(), BrokerId(config.node_id));
+    ToController::new(env.clone(), links, node_id, here, find_active, config.cluster.request_timeout)
+}
