@@ -23,6 +23,7 @@ mod handle;
 pub mod log;
 mod machine;
 mod message;
+mod mutant;
 mod options;
 mod partitions;
 mod periodic;
@@ -42,6 +43,8 @@ pub use configs::at_broker::AskedBroker;
 pub use delegation_tokens::{TokenOptions, token_hmac};
 pub use follower::OnUpdate;
 pub use handle::{Counts, Handle};
+#[cfg(feature = "mutants")]
+pub use mutant::{Mutant, plant};
 pub use options::{CheckBroker, Options, Placement, Snapshots, Times, TopicDefaults};
 pub use partitions::{attempt, set_attempt};
 pub use run::start;

@@ -13,6 +13,7 @@ use smallvec::SmallVec;
 use self::stall::Stall;
 pub use self::stall::{STALL_CHECKS, StallCheck};
 use crate::brokers::LiveBrokers;
+use crate::mutant::{Mutant, has};
 
 mod stall;
 
@@ -177,7 +178,9 @@ impl Leader {
             return; // A late image.
         }
         self.partition_epoch = assignment.partition_epoch;
-        self.pending = None;
+        if !has(Mutant::KeepPendingIsr) {
+            self.pending = None;
+        }
         let before = std::mem::replace(&mut self.isr, assignment.isr.clone());
         self.back_off(|id| before.contains(&id) && !assignment.isr.contains(&id));
         self.replicas = assignment.replicas.clone();
@@ -232,6 +235,17 @@ impl Leader {
         alive.map(|follower| follower.log_start).fold(log_start, Offset::min)
     }
 
+    /// The replicas that the high watermark waits for, this one included.
+    #[cfg(feature = "mutants")]
+    pub fn awaited_replicas(&self) -> Vec<BrokerId> {
+        let followers = self.followers.iter().filter(|follower| self.counts(follower));
+        followers.map(|follower| follower.id).chain([self.node]).collect()
+    }
+
+    pub(crate) fn keep_followers(&mut self, before: &Leader) {
+        self.followers = before.followers.clone();
+    }
+
     pub fn has_replica(&self, broker: BrokerId) -> bool {
         self.replicas.contains(&broker)
     }
@@ -244,8 +258,12 @@ impl Leader {
 
     /// Time has passed, or other brokers live than before. Returns the high watermark if it moved.
     pub fn look(&mut self, brokers: Arc<LiveBrokers>, now: Instant) -> Option<Offset> {
-        (self.brokers, self.now) = (brokers, self.now.max(now));
+        self.update(brokers, now);
         self.advance_high_watermark()
+    }
+
+    pub(crate) fn update(&mut self, brokers: Arc<LiveBrokers>, now: Instant) {
+        (self.brokers, self.now) = (brokers, self.now.max(now));
     }
 
     /// A follower asks for what lies behind `from`: everything below is safe on it. Returns the high watermark if it moved.
@@ -270,7 +288,7 @@ impl Leader {
         (follower.fetched_at, follower.log_end_then) = (fetch.at, fetch.log_end);
         follower.log_start = fetch.log_start;
         // The end may be lower than before: a follower that has lost its disk is filled anew.
-        follower.safe_end = Some(fetch.from);
+        follower.safe_end = Some(fetch.from).max(follower.safe_end.filter(|_| has(Mutant::KeepHighestFetchOffset)));
         self.advance_high_watermark()
     }
 
@@ -281,11 +299,14 @@ impl Leader {
             return None;
         }
         let joins = |follower: &&Follower| {
-            let has_enough = follower.safe_end.is_some_and(|end| end >= self.high_watermark.max(self.epoch_start));
+            let has_reached = |offset| follower.safe_end.is_some_and(|end| end >= offset);
             !self.isr.contains(&follower.id)
-                && has_enough
-                && self.is_caught_up(follower)
-                && self.brokers.is_eligible(follower.id, follower.broker_epoch)
+                && has_reached(self.high_watermark)
+                && (has_reached(self.epoch_start) && self.is_caught_up(follower) || has(Mutant::JoinBeforeEpochStart))
+                && self.brokers.is_eligible(
+                    follower.id,
+                    if has(Mutant::JoinWithStaleBrokerEpoch) { -1 } else { follower.broker_epoch },
+                )
                 && !self.is_kept_out(follower)
         };
         let joined = self.followers.iter().find(joins).map(|follower| follower.id);
@@ -305,7 +326,7 @@ impl Leader {
         let with_epoch = |id: &BrokerId| {
             let follower = self.followers.iter().find(|follower| follower.id == *id);
             let epoch = follower.map_or_else(|| self.brokers.epoch_of(*id), |follower| follower.broker_epoch);
-            (*id, epoch)
+            (*id, if has(Mutant::JoinWithStaleBrokerEpoch) { -1 } else { epoch })
         };
         let change = IsrChange {
             leader_epoch: self.epoch,
@@ -367,10 +388,18 @@ impl Leader {
 
     /// Whether the high watermark waits for this follower.
     fn counts(&self, follower: &Follower) -> bool {
-        let is_member = self.isr.contains(&follower.id)
-            || self.pending.as_ref().is_some_and(|pending| pending.contains(&follower.id));
-        is_member
-            || self.brokers.is_eligible(follower.id, follower.broker_epoch)
+        let is_in_isr = self.isr.contains(&follower.id);
+        let is_proposed = self.pending.as_ref().map_or(is_in_isr, |pending| pending.contains(&follower.id));
+        if is_in_isr != is_proposed
+            && has(if is_in_isr { Mutant::IgnoreLeavingFollower } else { Mutant::IgnoreJoiningFollower })
+        {
+            return false;
+        }
+        is_in_isr
+            || is_proposed
+            || has(Mutant::WaitForAllReplicas)
+            || !has(Mutant::IgnoreCaughtUpFollower)
+                && self.brokers.is_eligible(follower.id, follower.broker_epoch)
                 && follower.safe_end.is_some()
                 && self.is_caught_up(follower)
                 && !self.is_kept_out(follower)
@@ -382,12 +411,12 @@ impl Leader {
     /// strict min ISR).
     pub(crate) fn advance_high_watermark(&mut self) -> Option<Offset> {
         assert!(self.high_watermark <= self.local_end, "what is committed is safe here");
-        if !self.is_enough_in_sync() || self.local_end <= self.high_watermark {
+        if !self.is_enough_in_sync() && !has(Mutant::IgnoreMinIsr) || self.local_end <= self.high_watermark {
             return None;
         }
         let mut least = self.local_end;
         for follower in self.followers.iter().filter(|follower| self.counts(follower)) {
-            least = least.min(follower.safe_end?);
+            least = least.min(follower.safe_end.or(has(Mutant::IgnoreFollowerWithoutFetch).then_some(least))?);
         }
         (least > self.high_watermark).then(|| {
             self.high_watermark = least;

@@ -10,6 +10,7 @@ pub mod leader;
 mod log_reports;
 mod mending;
 pub mod moving;
+mod mutant;
 pub mod partition;
 pub mod placement;
 pub mod replicas;
@@ -21,6 +22,8 @@ mod validating;
 pub mod watch;
 
 pub use fetcher::FetchSettings;
+#[cfg(feature = "mutants")]
+pub use mutant::{Mutant, plant};
 pub use partition::Partition;
 pub use placement::Placement;
 pub use replicas::{Replicas, ReplicationSettings};

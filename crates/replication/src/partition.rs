@@ -13,6 +13,7 @@ use storage::{Log, LogDir};
 use crate::brokers::LiveBrokers;
 use crate::leader::{LagMax, Leader};
 use crate::moving::FutureLog;
+use crate::mutant::{Mutant, has};
 use crate::traffic::Traffic;
 use crate::validating::Turns;
 use crate::watch::{Registration, Until, Waiting, Watch};
@@ -210,13 +211,16 @@ impl Partition {
                 follower.leads_after = Some(Box::new(leadership.clone()));
                 return;
             }
-            _ => {
+            before => {
                 let log = self.log();
                 let epoch_start = log.ends().log_end;
                 // The epoch is noted before any append: a follower that asks where it began must hear it (KIP-101).
                 log.assign_epoch(assignment.leader_epoch, epoch_start);
                 let (safe_end, learned) = (self.safe_end_of(&log), log.high_watermark_learned());
                 let mut leader = Leader::new(*node, assignment, epoch_start, safe_end, learned, brokers.clone(), *now);
+                if let (Role::Leader(before), true) = (before, has(Mutant::KeepFollowersOverEpochs)) {
+                    leader.keep_followers(before);
+                }
                 leader.configure(*in_sync_min, *lag_max);
                 leader.look(brokers.clone(), *now);
                 let high_watermark = leader.high_watermark();
@@ -245,7 +249,9 @@ impl Partition {
         let before =
             std::mem::replace(&mut *role, Role::Follower(Follower { is_cutting, ..Follower::of(leader, epoch) }));
         drop(role);
-        self.watch.abandon();
+        if !has(Mutant::LeaveRequestsWaiting) {
+            self.watch.abandon();
+        }
         if matches!(before, Role::Leader(_)) {
             self.location.load().directory.room().notify_waiters(); // A stuck disk would never wake those who wait for room.
         }
@@ -297,7 +303,7 @@ impl Partition {
         if self.watermark_over_received.load(std::sync::atomic::Ordering::Relaxed) {
             return log.ends().log_end;
         }
-        log.acknowledged_end()
+        if has(Mutant::IgnoreLeaderSync) { log.ends().log_end } else { log.acknowledged_end() }
     }
 
     fn committed(&self, high_watermark: Offset) {

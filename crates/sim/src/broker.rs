@@ -7,7 +7,7 @@ use node::{Node, Resources, Tuning};
 use storage::Settings;
 
 use crate::bugs::Bug;
-use crate::cluster::{PORT, Process, Seat, Software};
+use crate::cluster::{PORT, Process, Seat};
 
 /// The first log directory, which also has the metadata log.
 pub const DATA: &str = "/data";
@@ -35,8 +35,8 @@ pub struct Setup {
     pub may_be_refused: bool,
 }
 
-impl Software for Setup {
-    fn start(&self, machine: &Machine, seat: &Seat) -> Process {
+impl Setup {
+    pub fn start(&self, machine: &Machine, seat: &Seat) -> Process {
         let process = Process::default();
         let (env, machine, setup, ours) = (machine.env(), machine.clone(), self.clone(), process.clone());
         let id = seat.id;
@@ -68,9 +68,7 @@ impl Software for Setup {
         );
         process
     }
-}
 
-impl Setup {
     fn tuning(&self) -> Tuning {
         let mutant = self.bug.and_then(|bug| bug.mutant());
         Tuning {

@@ -70,3 +70,30 @@ impl Bug {
         }
     }
 }
+
+/// A bug that only a cluster can reveal.
+#[derive(Clone, Copy, Debug)]
+pub enum ClusterBug {
+    Controller(controller::Mutant),
+    Replication(replication::Mutant),
+}
+
+impl ClusterBug {
+    pub fn all() -> impl Iterator<Item = Self> {
+        let of_controller = controller::Mutant::ALL.iter().copied().map(Self::Controller);
+        of_controller.chain(replication::Mutant::ALL.iter().copied().map(Self::Replication))
+    }
+
+    pub fn name(self) -> String {
+        match self {
+            Self::Controller(mutant) => format!("{mutant:?}"),
+            Self::Replication(mutant) => format!("{mutant:?}"),
+        }
+    }
+
+    /// Plants the bug in all simulated nodes of this thread, in place of any earlier one.
+    pub fn plant(bug: Option<Self>) {
+        controller::plant(if let Some(Self::Controller(mutant)) = bug { Some(mutant) } else { None });
+        replication::plant(if let Some(Self::Replication(mutant)) = bug { Some(mutant) } else { None });
+    }
+}

@@ -7,7 +7,6 @@ mod sketch;
 mod transactions;
 
 use std::fmt;
-use std::time::Duration;
 
 use env::Instant;
 use record::{BrokerId, OffsetAndEpoch};
@@ -51,22 +50,6 @@ pub enum Fact<'a> {
     Image { broker: BrokerId, position: OffsetAndEpoch, digest: u64 },
 }
 
-/// Rules that differ from cluster to cluster.
-#[derive(Clone, Copy, Debug)]
-pub struct Rules {
-    /// How many of the last eligible replicas must be known once none is eligible: 1 in Kafka 4.4, which elects the
-    /// last leader. `None` stands for the least in-sync set, if elections compare replicas.
-    pub recovery_quorum: Option<usize>,
-    /// A transaction that is open for longer hangs. Covers its timeout, and the time for ending it.
-    pub transaction_max: Duration,
-}
-
-impl Default for Rules {
-    fn default() -> Self {
-        Self { recovery_quorum: Some(1), transaction_max: Duration::from_secs(90) }
-    }
-}
-
 /// Remembers what was seen, as far as any invariant needs it.
 #[derive(Default)]
 pub struct Judge {
@@ -76,25 +59,15 @@ pub struct Judge {
 }
 
 impl Judge {
-    pub fn new(rules: Rules) -> Self {
-        Self { partitions: Partitions::new(rules), transactions: Transactions::new(rules), ..Self::default() }
-    }
-
     pub fn see(&mut self, fact: &Fact<'_>) -> Result<(), Broken> {
         match fact {
             Fact::Partition(standings) => {
                 self.nodes.see_epochs(standings)?;
-                let committed = self.partitions.see(standings)?;
-                self.transactions.see(standings.place, standings.now, committed)
+                self.partitions.see(standings)
             }
             Fact::Log { place, now, log } => self.transactions.see(*place, *now, log),
             Fact::Image { broker, position, digest } => self.nodes.see_image(*broker, *position, *digest),
         }
-    }
-
-    /// The greatest committed end that was ever seen of a partition.
-    pub fn committed_end(&self, place: TopicIdPartition) -> i64 {
-        self.partitions.committed_end(place)
     }
 }
 

@@ -12,18 +12,11 @@ use record::BrokerId;
 use tokio::sync::Notify;
 
 use crate::ledger::{Ledger, MARK_PREFIX};
-use crate::observed::Observer;
+use crate::nodes::Nodes;
 use crate::shared::Shared;
 use crate::standing::Standing;
-use crate::witness::Witness;
 
 pub const PORT: u16 = 9092;
-
-/// What runs on the machines.
-pub trait Software: Send + Sync {
-    /// Starts a process on a machine that has just booted. It serves once it has recovered.
-    fn start(&self, machine: &Machine, seat: &Seat) -> Process;
-}
 
 /// The place of a node in its cluster.
 #[derive(Clone, Debug)]
@@ -31,12 +24,7 @@ pub struct Seat {
     pub id: BrokerId,
     /// The addresses of all brokers, this one included, in the order of their ids.
     pub addresses: Arc<[SocketAddr]>,
-    /// The addresses of controllers with machines of their own. Empty if brokers are the controllers.
-    pub controllers: Arc<[SocketAddr]>,
 }
-
-/// The first id of nodes that are controllers only.
-pub const CONTROLLER_IDS: i32 = 100;
 
 /// A broker, whether it runs or not.
 pub struct Broker {
@@ -46,22 +34,12 @@ pub struct Broker {
     pub process: Process,
 }
 
-/// Some brokers, the controllers beside them, and what is known of them all.
+/// The brokers of one simulated cluster.
 pub struct Cluster {
     pub world: World,
     pub shared: Shared,
-    pub observer: Observer,
-    pub witness: Arc<dyn Witness>,
-    software: Arc<dyn Software>,
+    pub nodes: Nodes,
     brokers: Vec<Broker>,
-    controllers: Vec<Broker>,
-}
-
-#[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub struct Size {
-    pub brokers: usize,
-    /// Controllers with machines of their own: 0 if brokers are the controllers.
-    pub controllers: usize,
 }
 
 /// A relaxed topic may lose the records of this long before a power loss, if it hits too many brokers.
@@ -91,41 +69,30 @@ pub fn addresses(machines: &[Machine]) -> Arc<[SocketAddr]> {
 impl Seat {
     /// The seat of a broker that is alone in its cluster.
     pub fn alone(machine: &Machine) -> Self {
-        Self { id: id_of(0), addresses: addresses(std::slice::from_ref(machine)), controllers: Arc::default() }
+        Self { id: id_of(0), addresses: addresses(std::slice::from_ref(machine)) }
     }
 
-    pub fn is_controller(&self) -> bool {
-        self.id.0 >= CONTROLLER_IDS
-    }
-
-    /// The place among the brokers or among the controllers, counted from 0.
+    /// The place among the brokers, counted from 0.
     pub fn place(&self) -> usize {
-        (if self.is_controller() { self.id.0 - CONTROLLER_IDS } else { self.id.0 - 1 }) as usize
+        (self.id.0 - 1) as usize
     }
 }
 
 impl Cluster {
-    pub fn start(world: &World, size: Size, software: Arc<dyn Software>, witness: Arc<dyn Witness>) -> Self {
-        let machines = |kind: &str, count: usize| -> Vec<Machine> {
-            (1..=count).map(|number| world.machine(&format!("{kind}-{number}"))).collect()
-        };
-        let (brokers, controllers) = (machines("broker", size.brokers), machines("controller", size.controllers));
-        let (addresses, controller_addresses) = (addresses(&brokers), addresses(&controllers));
-        let standing = Standing::new(size.brokers, MIN_IN_SYNC.min(size.brokers), Some(witness.clone()));
+    pub fn start(world: &World, brokers: usize, nodes: Nodes) -> Self {
+        let machines: Vec<Machine> = (1..=brokers).map(|number| world.machine(&format!("broker-{number}"))).collect();
+        let (addresses, inspected) = (addresses(&machines), nodes.clone());
+        let isr_of = Arc::new(move |place| Some(inspected.decided(place)?.in_sync));
+        let standing = Standing::new(brokers, MIN_IN_SYNC.min(brokers), Some(isr_of));
         let shared = Shared::new(world.env(), addresses.clone(), Ledger::new(standing, RELAXED_WINDOW));
-        let seat = |id| Seat { id, addresses: addresses.clone(), controllers: controller_addresses.clone() };
-        let node = |id, machine| Broker { seat: seat(id), machine, process: Process::default() };
-        let brokers = brokers.into_iter().enumerate().map(|(place, machine)| node(id_of(place), machine));
-        let controllers =
-            controllers.into_iter().zip(CONTROLLER_IDS..).map(|(machine, id)| node(BrokerId(id), machine));
-        let (brokers, controllers) = (brokers.collect(), controllers.collect());
-        let (world, observer) = (world.clone(), Observer::default());
-        let mut cluster = Self { world, shared, observer, witness, software, brokers, controllers };
-        for node in &mut cluster.controllers {
-            node.process = cluster.software.start(&node.machine, &node.seat);
-        }
+        let broker = |(place, machine)| {
+            let seat = Seat { id: id_of(place), addresses: addresses.clone() };
+            Broker { seat, machine, process: Process::default() }
+        };
+        let brokers = machines.into_iter().enumerate().map(broker).collect();
+        let mut cluster = Self { world: world.clone(), shared, nodes, brokers };
         for place in 0..cluster.brokers.len() {
-            cluster.watch(place);
+            cluster.brokers[place].machine.disk().watch_marks(MARK_PREFIX);
             cluster.begin(place);
         }
         cluster
@@ -143,16 +110,9 @@ impl Cluster {
         self.brokers.iter().find(|there| there.seat.id == broker).expect("a broker of this cluster")
     }
 
-    /// Begins to observe the new disk of a broker.
-    fn watch(&self, place: usize) {
-        let disk = self.brokers[place].machine.disk();
-        self.observer.watch(&disk);
-        disk.watch_marks(MARK_PREFIX);
-    }
-
     fn begin(&mut self, place: usize) {
         let broker = &mut self.brokers[place];
-        broker.process = self.software.start(&broker.machine, &broker.seat);
+        broker.process = self.nodes.start(&broker.machine, &broker.seat);
         self.shared.ledger().standing.booted(place, broker.machine.disk());
     }
 

@@ -1,16 +1,13 @@
 //! Runs seeds of whole clusters on all cores, and prints their results.
 use std::collections::BTreeMap;
 use std::ops::Range;
-use std::sync::Arc;
+
 use std::time::Duration;
 
 use clap::Args;
 use coordinator::Mutant;
-use env::sim::{Chance, Report, simulate};
-use sim::cluster::Size;
-use sim::model::{Model, bugs::Bug};
-use sim::nodes::Nodes;
-use sim::scenario;
+use env::sim::{Report, simulate};
+use sim::bugs::ClusterBug;
 use sim::storm::{self, Also, Done, Plan};
 use sim::{share_groups, streams_groups, transactions};
 
@@ -27,89 +24,56 @@ pub struct Options {
     #[arg(long, default_value_t = STRIKES)]
     strikes: usize,
     /// Some clients are members of share groups, too.
-    #[arg(long, conflicts_with = "model")]
+    #[arg(long)]
     share_groups: bool,
     /// Some clients are members of a streams group, too.
-    #[arg(long, conflicts_with = "model")]
+    #[arg(long)]
     streams_groups: bool,
     /// Some clients write in transactions, too.
-    #[arg(long, conflicts_with = "model")]
-    transactions: bool,
-    /// Runs the model of a broker instead of real brokers.
     #[arg(long)]
-    model: bool,
+    transactions: bool,
+
     /// Plants a bug of share groups or of streams groups.
-    #[arg(long, value_parser = crate::parse_group_bug, conflicts_with = "model")]
+    #[arg(long, value_parser = crate::parse_group_bug)]
     group_bug: Option<Mutant>,
-    /// Plants a bug in the model.
-    #[arg(long, value_parser = crate::parse_model_bug, requires = "model")]
-    bug: Option<Bug>,
+    /// Plants a bug in replication or in the controller.
+    #[arg(long, value_parser = crate::parse_cluster_bug)]
+    bug: Option<ClusterBug>,
 }
 
 type Outcome = Result<(Done, Report), String>;
 
 impl Options {
     fn command(&self, seed: u64) -> String {
-        let Options { brokers, strikes, share_groups, streams_groups, transactions, model, group_bug, bug } = self;
+        let Options { brokers, strikes, share_groups, streams_groups, transactions, group_bug, bug } = self;
         let mut options = format!("--brokers {brokers} --strikes {strikes}");
         for (is_set, option) in [
             (*share_groups, " --share-groups"),
             (*streams_groups, " --streams-groups"),
             (*transactions, " --transactions"),
-            (*model, " --model"),
         ] {
             options += if is_set { option } else { "" };
         }
         options += &group_bug.map(|bug| format!(" --group-bug {bug:?}")).unwrap_or_default();
-        options += &bug.map(|bug| format!(" --bug {bug:?}")).unwrap_or_default();
+        options += &bug.map(|bug| format!(" --bug {}", bug.name())).unwrap_or_default();
         format!("cargo run --profile sim -p sim -- cluster {seed} {options}")
     }
 
-    fn plan(&self, seed: u64) -> Plan {
-        let (brokers, strikes) = (self.brokers as usize, self.strikes);
-        if self.model {
-            let model = Arc::new(Model::with(self.bug));
-            let size = Size { brokers, controllers: 1 };
-            return Plan {
-                seed,
-                size,
-                strikes,
-                spared: None,
-                voters: Vec::new(),
-                software: model.clone(),
-                witness: model,
-                also: Also::default(),
-            };
-        }
-        let mut chance = Chance::new(seed ^ 0x5eed_0004);
-        // A single controller is spared by all faults. Of three any one may be away.
-        let controllers = if brokers >= 3 && seed.is_multiple_of(2) { 3 } else { 1 };
-        let nodes = Arc::new(Nodes::new(scenario::settings(&mut chance), controllers, &mut chance));
-        let size = Size { brokers, controllers: 0 };
-        let voters = nodes.voters();
-        let spared = if let [only] = voters[..] { Some(only) } else { None };
-        let (software, witness) = (nodes.clone(), nodes);
-        let also = Also {
-            share_groups: self.share_groups,
-            streams_groups: self.streams_groups,
-            transactions: self.transactions,
-        };
-        Plan { seed, size, strikes, spared, voters, software, witness, also }
+    fn outcome(&self, settings: env::sim::Settings) -> Outcome {
+        let Options { share_groups, streams_groups, transactions, strikes, .. } = *self;
+        let also = Also { share_groups, streams_groups, transactions };
+        let plan = Plan { seed: settings.seed, brokers: self.brokers as usize, strikes, also };
+        coordinator::plant(self.group_bug);
+        ClusterBug::plant(self.bug);
+        caught(|| simulate(settings, |world| storm::run(world, plan)))
     }
-}
-
-fn outcome(plan: &Plan, group_bug: Option<Mutant>, settings: env::sim::Settings) -> Outcome {
-    coordinator::plant(group_bug);
-    let outcome = caught(|| simulate(settings, |world| storm::run(world, plan.clone())));
-    coordinator::plant(None);
-    outcome
 }
 
 pub fn one(seed: u64, options: &Options, trace: bool, log: bool) -> bool {
     let mut settings = storm::world_settings(seed);
     show(&mut settings, trace, log);
     catch_what_panics_say();
-    let outcome = outcome(&options.plan(seed), options.group_bug, settings);
+    let outcome = options.outcome(settings);
     match &outcome {
         Ok((done, report)) => println!("seed {seed} passed: {report:?}\n{done:#?}"),
         Err(why) => println!("seed {seed} failed: {why}"),
@@ -122,8 +86,12 @@ const FAILURES_SHOWN_MAX: usize = 10;
 pub fn many(seeds: Range<u64>, options: &Options) -> bool {
     let env = env::real::Runtime::new(1).expect("threads").env();
     let began = env.clock.now();
-    let plans = seeds.clone().map(|seed| (options.plan(seed), options.group_bug)).collect();
-    let outcomes = on_all_cores(plans, |(plan, bug)| outcome(plan, *bug, storm::world_settings(plan.seed)));
+    let outcomes = on_all_cores(
+        seeds.map(|seed| (seed, options.clone())).collect(),
+        |(seed, options)| options.outcome(storm::world_settings(*seed)),
+        // The search for a planted bug ends with the first seed that finds it.
+        |(_, options), outcome| outcome.is_err() && (options.bug.is_some() || options.group_bug.is_some()),
+    );
     let took = env.clock.now() - began;
     let (mut failed, mut strikes) = (Vec::new(), BTreeMap::new());
     let (mut acknowledged, mut elections, mut events) = (0, 0, 0);
@@ -131,7 +99,7 @@ pub fn many(seeds: Range<u64>, options: &Options) -> bool {
     let mut streams_groups = streams_groups::Counts::default();
     let mut transactions = transactions::Counts::default();
     let (mut simulated, mut healed_in) = (Duration::ZERO, Duration::ZERO);
-    for ((plan, _), outcome) in &outcomes {
+    for ((seed, _), outcome) in &outcomes {
         match outcome {
             Ok((done, report)) => {
                 done.strikes.iter().for_each(|(strike, times)| *strikes.entry(*strike).or_insert(0) += times);
@@ -145,9 +113,9 @@ pub fn many(seeds: Range<u64>, options: &Options) -> bool {
                 healed_in = healed_in.max(done.healed_in);
             }
             Err(why) => {
-                failed.push(plan.seed);
+                failed.push(*seed);
                 if failed.len() <= FAILURES_SHOWN_MAX {
-                    println!("seed {} failed: {why}\n  again: {}", plan.seed, options.command(plan.seed));
+                    println!("seed {seed} failed: {why}\n  again: {}", options.command(*seed));
                 }
             }
         }

@@ -13,7 +13,7 @@ pub mod keyed;
 pub mod leaders;
 pub mod ledger;
 pub mod log_dirs;
-pub mod model;
+
 pub mod nodes;
 pub mod observed;
 pub mod operator;

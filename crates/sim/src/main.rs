@@ -8,8 +8,7 @@ use std::path::PathBuf;
 
 use clap::{Parser, Subcommand};
 use coordinator::Mutant;
-use sim::bugs::{self, Bug};
-use sim::model;
+use sim::bugs::{self, Bug, ClusterBug};
 use sim::scenario::Plan;
 
 /// Seeds allocate all the time, and this allocator is faster than the system's.
@@ -79,6 +78,8 @@ enum Command {
         count: u64,
         #[arg(long, default_value_t = 1)]
         from: u64,
+        #[arg(long, value_parser = parse_cluster_bug)]
+        bug: Option<ClusterBug>,
     },
     /// Runs one seed of a cluster with an operator again, and prints what the operator did.
     Operator {
@@ -89,6 +90,8 @@ enum Command {
         /// Prints what the nodes log.
         #[arg(long)]
         log: bool,
+        #[arg(long, value_parser = parse_cluster_bug)]
+        bug: Option<ClusterBug>,
     },
     /// Plants each bug in turn and counts the seeds that find it.
     Bugs {
@@ -104,9 +107,9 @@ fn parse_bug(name: &str) -> Result<Bug, String> {
     Bug::by_name(name).ok_or_else(|| format!("the bugs are {}", names()))
 }
 
-fn parse_model_bug(name: &str) -> Result<model::bugs::Bug, String> {
-    let names = || model::bugs::ALL.map(|bug| format!("{bug:?}")).join(", ");
-    model::bugs::Bug::by_name(name).ok_or_else(|| format!("the bugs of the model are {}", names()))
+fn parse_cluster_bug(name: &str) -> Result<ClusterBug, String> {
+    let names = || ClusterBug::all().map(ClusterBug::name).collect::<Vec<_>>().join(", ");
+    ClusterBug::all().find(|bug| bug.name() == name).ok_or_else(|| format!("the bugs of clusters are {}", names()))
 }
 
 fn parse_group_bug(name: &str) -> Result<Mutant, String> {
@@ -126,8 +129,8 @@ fn main() {
         }
         Command::Clusters { count, from, options } => clusters::many(from..from + count, &options),
         Command::Cluster { seed, trace, log, options } => clusters::one(seed, &options, trace, log),
-        Command::Operators { count, from } => operators::many(from..from + count),
-        Command::Operator { seed, trace, log } => operators::one(seed, trace, log),
+        Command::Operators { count, from, bug } => operators::many(from..from + count, bug),
+        Command::Operator { seed, trace, log, bug } => operators::one(seed, bug, trace, log),
         Command::Bugs { count, from } => runner::bugs(from..from + count, acknowledged),
     };
     env::process::exit(u8::from(!passed));

@@ -7,18 +7,19 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use controller::Handle;
 use env::sim::{Chance, Machine};
 use metadata::Image;
+use metadata::configs::Durability;
 use node::config::{Config, Profile, Sources};
 use node::{Node, Tuning};
-use record::{BrokerId, TopicId};
-use replication::Replicas;
-use storage::Settings;
+use record::{BrokerId, Offset, TopicId};
+use replication::{Partition, Replicas};
+use storage::{Log, Settings};
 
 use crate::admin::REPLICAS_MAX;
 use crate::broker::{DATA, RESOURCES};
-use crate::cluster::{MIN_IN_SYNC, PORT, Process, Seat, Software, id_of};
+use crate::cluster::{MIN_IN_SYNC, PORT, Process, Seat, id_of};
 use crate::streams_groups;
 use crate::transactions::INTERNAL_PARTITIONS;
-use crate::witness::{Decided, Standings, TopicIdPartition, Witness};
+use crate::witness::{Content, Decided, Replica, Stamp, Standings, TopicIdPartition};
 
 /// Where the controller listens for the other nodes.
 const CONTROLLER_PORT: u16 = 9093;
@@ -41,12 +42,16 @@ struct State {
     /// How each node's last process follows the metadata. The image stays when the process has ended.
     followers: BTreeMap<BrokerId, Handle>,
     /// The replicas of each broker's last process.
-    replicas: BTreeMap<BrokerId, Weak<Replicas>>,
+    replicas: BTreeMap<BrokerId, (Machine, Weak<Replicas>)>,
+    /// The newest metadata image seen so far. A restarted node may have an older one.
+    newest: Option<Arc<Image>>,
+    /// Each replica's log at the last inspection.
+    logs: BTreeMap<(BrokerId, TopicIdPartition), Vec<Stamp>>,
 }
 
 impl Nodes {
-    /// `settings` are those of each node's log engine.
-    pub fn new(settings: Settings, controllers: usize, chance: &mut Chance) -> Self {
+    pub fn new(controllers: usize, chance: &mut Chance) -> Self {
+        let settings = crate::scenario::settings(chance);
         let session_ms = *chance.pick(&[600, 2_000, 9_000]);
         let times = [
             ("broker.session.timeout.ms", session_ms),
@@ -65,7 +70,10 @@ impl Nodes {
 
     /// The newest image of the metadata that any node has.
     fn image(&self) -> Option<Arc<Image>> {
-        self.images().into_iter().map(|(_, image)| image).max_by_key(|image| image.position.offset)
+        let mut state = self.state();
+        let images = state.followers.values().map(Handle::image).chain(state.newest.clone());
+        state.newest = images.max_by_key(|image| image.position.offset);
+        state.newest.clone()
     }
 
     pub fn voters(&self) -> Vec<BrokerId> {
@@ -136,11 +144,13 @@ fn config(seat: &Seat, controllers: usize, times: &[String]) -> Config {
     Config::load(&sources).unwrap_or_else(|errors| panic!("{errors}"))
 }
 
-impl Software for Nodes {
-    fn start(&self, machine: &Machine, seat: &Seat) -> Process {
+impl Nodes {
+    pub fn start(&self, machine: &Machine, seat: &Seat) -> Process {
         let process = Process::default();
         let (env, machine, nodes, ours) = (machine.env(), machine.clone(), self.clone(), process.clone());
         let (config, id) = (self.config(seat), seat.id);
+        self.state().replicas.remove(&id);
+        self.state().logs.retain(|(broker, _), _| *broker != id);
         env.clone().spawn.task(
             "node",
             Box::pin(async move {
@@ -152,7 +162,7 @@ impl Software for Nodes {
                     Err(error) => panic!("broker {id} does not start: {error}"),
                 };
                 nodes.state().followers.insert(id, node.broker().controller.clone());
-                nodes.state().replicas.insert(id, Arc::downgrade(&node.broker().replicas));
+                nodes.state().replicas.insert(id, (machine, Arc::downgrade(&node.broker().replicas)));
                 ours.know(true);
                 ours.is_to_stop().await;
                 node.stop().await;
@@ -161,16 +171,16 @@ impl Software for Nodes {
         );
         process
     }
-}
 
-impl Witness for Nodes {
-    fn leader_epoch(&self, broker: BrokerId, (topic, partition): TopicIdPartition) -> Option<i32> {
-        let replicas = self.state().replicas.get(&broker)?.upgrade()?;
+    /// The leader epoch in which this broker leads or follows the partition, if that is known.
+    pub fn leader_epoch(&self, broker: BrokerId, (topic, partition): TopicIdPartition) -> Option<i32> {
+        let replicas = self.state().replicas.get(&broker)?.1.upgrade()?;
         let name = self.image()?.topics.by_id(TopicId(topic.0))?.name.clone();
         Some(replicas.partition(&name, partition as i32)?.leader_epoch().value())
     }
 
-    fn decided(&self, (topic, partition): TopicIdPartition) -> Option<Decided> {
+    /// The state of the partition in the newest metadata. `None` if the partition does not exist.
+    pub fn decided(&self, (topic, partition): TopicIdPartition) -> Option<Decided> {
         let image = self.image()?;
         let partition = image.topics.by_id(TopicId(topic.0))?.partitions.find(partition as i32)?;
         Some(Decided {
@@ -181,14 +191,61 @@ impl Witness for Nodes {
             in_sync: partition.isr.to_vec(),
             eligible: partition.elr.to_vec(),
             last_known_eligible: partition.last_known_elr.to_vec(),
-            min_in_sync: 0, // Only `look` would need it.
+            min_in_sync: MIN_IN_SYNC.min(partition.replicas.len()),
         })
     }
 
-    fn images(&self) -> Vec<(BrokerId, Arc<Image>)> {
+    pub fn images(&self) -> Vec<(BrokerId, Arc<Image>)> {
         self.state().followers.iter().map(|(broker, follower)| (*broker, follower.image())).collect()
     }
 
-    /// Shows nothing, since clients judge the logs of real brokers by reading them.
-    fn look(&self, _place: TopicIdPartition, _show: &mut dyn FnMut(&Standings<'_>)) {}
+    /// Calls `show` with the present state of the partition on all running brokers.
+    pub fn look(&self, place: TopicIdPartition, show: &mut dyn FnMut(&Standings<'_>)) {
+        let (Some(image), Some(decided)) = (self.image(), self.decided(place)) else { return };
+        let Some(topic) = image.topics.by_id(TopicId(place.0.0)) else { return };
+        let State { followers, replicas, logs, .. } = &mut *self.state();
+        let mut is_relaxed = false;
+        let mut running: Vec<(BrokerId, i64, Arc<Partition>, Vec<BrokerId>)> = Vec::new();
+        for (&broker, (_, replicas)) in replicas.iter().filter(|(_, (machine, _))| machine.is_up()) {
+            let Some(replicas) = replicas.upgrade() else { continue };
+            let partition = replicas.partition(&topic.name, place.1 as i32).filter(|partition| !partition.is_offline());
+            let epoch = followers[&broker].image().brokers.find(broker).map(|broker| broker.epoch);
+            let (Some(partition), Some(epoch)) = (partition, epoch) else { continue };
+            if running.is_empty() {
+                is_relaxed = image.topic_config(&topic.name, broker, replicas.broker_configs()).durability
+                    == Durability::Relaxed;
+            }
+            update_stamps(logs.entry((broker, place)).or_default(), &partition.log());
+            let awaited = partition.awaited_replicas();
+            running.push((broker, epoch, partition, awaited));
+        }
+        let replicas = running.iter().map(|(broker, broker_epoch, partition, awaited)| {
+            let (log, leader) = (partition.log(), partition.ends(None).ok());
+            Replica {
+                broker: *broker,
+                broker_epoch: *broker_epoch,
+                leads: leader.map(|ends| (ends.epoch.value(), &awaited[..])),
+                log_start: log.ends().log_start.0,
+                log: &logs[&(*broker, place)],
+                durable_end: log.ends().durable_end.0,
+                high_watermark: leader.map_or(log.high_watermark_learned(), |ends| ends.high_watermark).0,
+                last_stable: leader.map_or(0, |ends| ends.last_stable_offset.0),
+            }
+        });
+        show(&Standings { place, is_relaxed, decided: &decided, replicas: &replicas.collect::<Vec<_>>() });
+    }
+}
+
+/// Brings `stamps` up to date with one entry for each record of `log`. Offset and leader epoch identify a record, so the
+/// leader epoch cache is enough. Reading the log would warm the page cache and so change what the simulation tests.
+fn update_stamps(stamps: &mut Vec<Stamp>, log: &Log) {
+    let ends = log.ends();
+    let epoch_at = |offset| log.epoch_at(Offset(offset)).map_or(-1, |epoch| epoch.value());
+    let is_gone =
+        |stamp: &mut Stamp| stamp.offsets.end > ends.log_end.0 || stamp.leader_epoch != epoch_at(stamp.offsets.start);
+    while stamps.pop_if(is_gone).is_some() {}
+    for offset in stamps.last().map_or(ends.log_start.0, |stamp| stamp.offsets.end)..ends.log_end.0 {
+        let (offsets, leader_epoch) = (offset..offset + 1, epoch_at(offset));
+        stamps.push(Stamp { offsets, leader_epoch, crc: 0, key: None, content: Content::Plain });
+    }
 }

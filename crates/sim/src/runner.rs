@@ -221,6 +221,7 @@ pub fn bugs(seeds: Range<u64>, acknowledged_min: u64) -> bool {
 struct Runs<P, T> {
     plans: Arc<Vec<P>>,
     run: fn(&P) -> T,
+    is_last: fn(&P, &T) -> bool,
     next: Arc<AtomicU64>,
     outcomes: Arc<Mutex<Vec<(u64, T)>>>,
 }
@@ -230,17 +231,21 @@ impl<P: Send + Sync, T: Send> Worker for Runs<P, T> {
         let index = self.next.fetch_add(1, Ordering::Relaxed);
         let Some(plan) = self.plans.get(index as usize) else { return Next::Stop };
         let outcome = (self.run)(plan);
+        if (self.is_last)(plan, &outcome) {
+            self.next.store(self.plans.len() as u64, Ordering::Relaxed);
+        }
         self.outcomes.lock().unwrap_or_else(PoisonError::into_inner).push((index, outcome));
         Next::Again
     }
 }
 
 fn run_all(plans: Vec<Plan>) -> Vec<(Plan, Outcome)> {
-    on_all_cores(plans, |plan| outcome(*plan, world_settings(plan.seed)))
+    on_all_cores(plans, |plan| outcome(*plan, world_settings(plan.seed)), |_, _| false)
 }
 
-/// Runs all plans, one at a time on each core, and returns the results in the order of the plans.
-pub fn on_all_cores<P, T>(plans: Vec<P>, run: fn(&P) -> T) -> Vec<(P, T)>
+/// Runs all plans, one at a time on each core, and returns the results in the order of the plans. No further plan is
+/// started after a result for which `is_last` holds.
+pub fn on_all_cores<P, T>(plans: Vec<P>, run: fn(&P) -> T, is_last: fn(&P, &T) -> bool) -> Vec<(P, T)>
 where
     P: Send + Sync + 'static,
     T: Send + 'static,
@@ -252,7 +257,7 @@ where
     let env = runtime.env();
     let threads: Vec<_> = (0..env::real::cores())
         .map(|_| {
-            let runs = Runs { plans: plans.clone(), run, next: next.clone(), outcomes: outcomes.clone() };
+            let runs = Runs { plans: plans.clone(), run, is_last, next: next.clone(), outcomes: outcomes.clone() };
             env.spawn.worker("seeds", Box::new(runs))
         })
         .collect();

@@ -19,7 +19,7 @@ use self::faults::{FAULTS, FAULTS_OF_TWO, Fault};
 use crate::admin::{ACTS, Admin, TopicPlan};
 use crate::broker::{DATA, MORE, Setup};
 use crate::bugs::Bug;
-use crate::cluster::{Broker, Seat, Software};
+use crate::cluster::{Broker, Seat};
 use crate::group::{self, GROUPS, Group};
 use crate::leaders::Leaders;
 use crate::ledger::{Counts, Deletion, Ledger, MARK_PREFIX, Promise};

@@ -29,9 +29,10 @@ use crate::admin::{Admin, TopicPlan};
 use crate::calls::{Calls, GivenUp, Isolation, Whom, in_time};
 use crate::cluster::id_of;
 use crate::group_epochs::GroupEpochs;
+use crate::nodes::Nodes;
 use crate::shared::{Phase, Shared};
 use crate::transactions::INTERNAL_PARTITIONS;
-use crate::witness::{TopicIdPartition, Witness};
+use crate::witness::TopicIdPartition;
 
 const TOPIC: &str = "parcels";
 const PARTITIONS: usize = 3;
@@ -46,7 +47,7 @@ const DONE_MAX: Duration = Duration::from_secs(60);
 #[derive(Clone)]
 pub struct Scene {
     shared: Shared,
-    witness: Arc<dyn Witness>,
+    nodes: Nodes,
     topic: Uuid,
     state_topic: Uuid,
     book: Arc<Mutex<Book>>,
@@ -69,13 +70,7 @@ struct Summary {
 
 impl ShareGroups {
     /// Makes all topics that share groups need, and has the groups begin with the first record.
-    pub async fn prepare(
-        env: &Env,
-        shared: &Shared,
-        witness: Arc<dyn Witness>,
-        admin: &mut Admin,
-        mut chance: Chance,
-    ) -> Self {
+    pub async fn prepare(env: &Env, shared: &Shared, nodes: Nodes, admin: &mut Admin, mut chance: Chance) -> Self {
         let topic = admin.make(&TopicPlan::durable(TOPIC, PARTITIONS, shared.addresses.len())).await;
         let deliveries_max = GROUPS.map(|_| *chance.pick(&[2, 3, 5]));
         for (group, deliveries_max) in GROUPS.iter().zip(deliveries_max) {
@@ -93,7 +88,7 @@ impl ShareGroups {
         places.extend((0..INTERNAL_PARTITIONS).flat_map(|partition| [(state_topic, partition), (offsets, partition)]));
         let scene = Scene {
             shared: shared.clone(),
-            witness,
+            nodes,
             topic,
             state_topic,
             book: Arc::new(Mutex::new(Book::new(deliveries_max))),
@@ -175,12 +170,12 @@ impl Scene {
 
     /// Notes that a broker is asked now, with the leader epochs that it knows.
     fn asks(&self, broker: usize) -> Asking {
-        let epoch = |partition| self.witness.leader_epoch(id_of(broker), (self.topic, partition)).unwrap_or(i32::MIN);
+        let epoch = |partition| self.nodes.leader_epoch(id_of(broker), (self.topic, partition)).unwrap_or(i32::MIN);
         Asking { broker, sent: self.shared.now(), epochs: (0..PARTITIONS).map(epoch).collect() }
     }
 
     fn answered(&self, asking: &Asking, partition: usize) -> Exchange {
-        let epoch = self.witness.leader_epoch(id_of(asking.broker), (self.topic, partition));
+        let epoch = self.nodes.leader_epoch(id_of(asking.broker), (self.topic, partition));
         asking.answered(partition, self.shared.now(), epoch.unwrap_or(i32::MAX))
     }
 
@@ -208,7 +203,7 @@ impl Scene {
         };
         let whom = Whom::CoordinatorOfShares(key.to_string());
         let sent = self.shared.now();
-        let known = |broker: usize| self.witness.leader_epoch(id_of(broker), place);
+        let known = |broker: usize| self.nodes.leader_epoch(id_of(broker), place);
         let before: Vec<Option<i32>> = (0..self.shared.addresses.len()).map(known).collect();
         let asked = calls
             .insist(&whom, &request, SUMMARY_VERSION, u64::MAX, |answer| answer.results[0].partitions[0].error_code);

@@ -7,8 +7,12 @@ use std::time::Duration;
 use env::Instant;
 use env::sim::Disk;
 use protocol::Uuid;
+use record::BrokerId;
 
-use crate::witness::Witness;
+use crate::cluster::id_of;
+
+/// Returns the ISR of a partition, or `None` if the partition does not exist.
+pub type IsrLookup = Arc<dyn Fn((Uuid, usize)) -> Option<Vec<BrokerId>> + Send + Sync>;
 
 /// Power losses that are no further apart may together take records that each of them alone would leave.
 const TOGETHER_MAX: Duration = Duration::from_secs(5);
@@ -21,7 +25,7 @@ pub struct Standing {
     lost_last: Vec<Option<Instant>>,
     /// At least this many brokers have every acknowledged record.
     min_in_sync: usize,
-    witness: Option<Arc<dyn Witness>>,
+    isr_of: Option<IsrLookup>,
 }
 
 #[derive(Clone, Default)]
@@ -38,13 +42,13 @@ struct Life {
 
 impl Standing {
     /// Nobody has booted yet.
-    pub fn new(brokers: usize, min_in_sync: usize, witness: Option<Arc<dyn Witness>>) -> Self {
+    pub fn new(brokers: usize, min_in_sync: usize, isr_of: Option<IsrLookup>) -> Self {
         Self {
             brokers: vec![Life::default(); brokers],
             losses: Vec::new(),
             lost_last: vec![None; brokers],
             min_in_sync,
-            witness,
+            isr_of,
         }
     }
 
@@ -57,7 +61,7 @@ impl Standing {
     }
 
     pub fn booted(&mut self, broker: usize, disk: Disk) {
-        assert!(!self.are_several() || self.witness.is_some(), "who says which of several brokers are in sync?");
+        assert!(!self.are_several() || self.isr_of.is_some(), "who says which of several brokers are in sync?");
         let life = &mut self.brokers[broker];
         life.boots += 1;
         life.is_well = true;
@@ -124,12 +128,12 @@ impl Standing {
 
     /// A broker that is in sync with this partition, although this mark is not durable on its disk.
     pub fn lacks(&mut self, place: (Uuid, usize), mark: u64) -> Option<usize> {
-        let decided = match &self.witness {
-            Some(witness) => Some(witness.decided(place)?), // None, if the partition is gone.
+        let isr = match &self.isr_of {
+            Some(isr_of) => Some(isr_of(place)?),
             None => None,
         };
         for (broker, life) in self.brokers.iter_mut().enumerate() {
-            if decided.as_ref().is_some_and(|decided| !decided.is_in_sync(broker)) {
+            if isr.as_ref().is_some_and(|isr| !isr.contains(&id_of(broker))) {
                 if let Some(left) = &mut life.has_other_disk {
                     left.insert(place);
                 }

@@ -3,7 +3,7 @@
 mod strikes;
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+
 use std::time::Duration;
 
 use env::sim::{Chance, World};
@@ -12,10 +12,10 @@ use record::BrokerId;
 
 use self::strikes::{End, Strike};
 use crate::admin::{Admin, TopicPlan};
-use crate::checks::Rules;
-use crate::cluster::{Cluster, MIN_IN_SYNC, Size, Software};
+use crate::cluster::{Cluster, MIN_IN_SYNC};
 use crate::leaders::Leaders;
 use crate::ledger::{Counts, Promise};
+use crate::nodes::Nodes;
 use crate::producer::{self, ProducerPlan};
 use crate::reach::Reach;
 use crate::reader::{Consumer, Extent, verify_led};
@@ -24,20 +24,13 @@ use crate::shared::Phase;
 use crate::streams_groups::{self, StreamsGroups};
 use crate::transactions::{self, Transactions};
 use crate::watch::Watch;
-use crate::witness::{TopicIdPartition, Witness};
+use crate::witness::TopicIdPartition;
 
-#[derive(Clone)]
+#[derive(Clone, Copy)]
 pub struct Plan {
     pub seed: u64,
-    pub size: Size,
+    pub brokers: usize,
     pub strikes: usize,
-    /// The only controller, if there is just one. No fault strikes its machine.
-    pub spared: Option<BrokerId>,
-    /// The voters, whose disks are not replaced: somebody would have to admit a voter with a new disk.
-    pub voters: Vec<BrokerId>,
-    pub software: Arc<dyn Software>,
-    pub witness: Arc<dyn Witness>,
-    /// The clients beside the plain producers and consumers. The software must support them.
     pub also: Also,
 }
 
@@ -73,7 +66,9 @@ const HEALED_MAX: Duration = Duration::from_secs(30);
 
 struct Storm {
     cluster: Cluster,
+    /// The brokers that faults may hit. A single controller is spared.
     targets: Vec<BrokerId>,
+    /// The voters, whose disks are not replaced: a voter with a new disk would have to be added to the quorum again.
     voters: Vec<BrokerId>,
     chance: Chance,
     watch: Watch,
@@ -98,11 +93,13 @@ pub fn world_settings(seed: u64) -> env::sim::Settings {
 
 pub async fn run(world: World, plan: Plan) -> Done {
     let mut chance = Chance::new(plan.seed ^ 0x0057_0a51_b00c_0002);
-    let cluster = Cluster::start(&world, plan.size, plan.software, plan.witness.clone());
-    let watch = Watch::new(&cluster.shared, plan.witness, Rules::default());
+    let controllers = if plan.brokers >= 3 && plan.seed.is_multiple_of(2) { 3 } else { 1 };
+    let nodes = Nodes::new(controllers, &mut Chance::new(plan.seed ^ 0x5eed_0004));
+    let cluster = Cluster::start(&world, plan.brokers, nodes.clone());
+    let watch = Watch::new(&cluster.shared, nodes.clone());
     Reach::new(world.env(), cluster.shared.addresses.clone()).formed().await;
     let mut admin = Admin::new(world.env(), cluster.shared.clone(), chance.fork());
-    for topic in topics(plan.size.brokers) {
+    for topic in topics(plan.brokers) {
         admin.create(&topic).await;
     }
     let (env, shared, mut transactions) = (world.env(), cluster.shared.clone(), None);
@@ -111,16 +108,15 @@ pub async fn run(world: World, plan: Plan) -> Done {
     }
     let mut share_groups = None;
     if plan.also.share_groups {
-        let witness = cluster.witness.clone();
-        share_groups = Some(ShareGroups::prepare(&env, &shared, witness, &mut admin, chance.fork()).await);
+        share_groups = Some(ShareGroups::prepare(&env, &shared, nodes.clone(), &mut admin, chance.fork()).await);
     }
     let mut streams_groups = None;
     if plan.also.streams_groups {
         streams_groups = Some(StreamsGroups::prepare(&env, &shared, &mut admin, chance.fork()).await);
     }
     world.env().spawn.task("watch", Box::pin(watch.clone().run(LOOK)));
-    let targets = cluster.ids().into_iter().filter(|broker| Some(*broker) != plan.spared).collect();
-    let (voters, done, ends) = (plan.voters, Done::default(), Vec::new());
+    let targets = cluster.ids().into_iter().skip(usize::from(controllers == 1)).collect();
+    let (voters, done, ends) = (nodes.voters(), Done::default(), Vec::new());
     let mut storm =
         Storm { cluster, targets, voters, chance, watch, share_groups, streams_groups, transactions, done, ends };
     storm.load();
@@ -252,7 +248,7 @@ impl Storm {
     }
 
     fn is_in_sync(&self, place: TopicIdPartition) -> bool {
-        let decided = self.cluster.witness.decided(place);
+        let decided = self.cluster.nodes.decided(place);
         decided.is_some_and(|decided| decided.leader.is_some() && decided.in_sync.len() == decided.replicas.len())
     }
 
@@ -294,7 +290,7 @@ impl Storm {
     fn finish(mut self) -> Done {
         let shared = &self.cluster.shared;
         shared.set_phase(Phase::Over);
-        let decided = self.cluster.places().into_iter().filter_map(|place| self.cluster.witness.decided(place));
+        let decided = self.cluster.places().into_iter().filter_map(|place| self.cluster.nodes.decided(place));
         self.done.elections = decided.map(|decided| decided.leader_epoch as u64).sum();
         self.done.counts = shared.ledger().counts;
         self.done.share_groups = self.share_groups.as_ref().map(ShareGroups::counts).unwrap_or_default();

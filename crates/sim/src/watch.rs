@@ -8,9 +8,9 @@ use metadata::Image;
 use record::{BrokerId, OffsetAndEpoch};
 use rustc_hash::FxHasher;
 
-use crate::checks::{Fact, Judge, Rules};
+use crate::checks::{Fact, Judge};
+use crate::nodes::Nodes;
 use crate::shared::{Phase, Shared};
-use crate::witness::Witness;
 
 /// A hash of all that a snapshot of the image has.
 fn digest(image: &Image) -> u64 {
@@ -23,15 +23,15 @@ fn digest(image: &Image) -> u64 {
 #[derive(Clone)]
 pub struct Watch {
     shared: Shared,
-    witness: Arc<dyn Witness>,
+    nodes: Nodes,
     judge: Arc<Mutex<Judge>>,
     /// Up to where each node's image was judged.
     judged: Arc<Mutex<BTreeMap<BrokerId, OffsetAndEpoch>>>,
 }
 
 impl Watch {
-    pub fn new(shared: &Shared, witness: Arc<dyn Witness>, rules: Rules) -> Self {
-        Self { shared: shared.clone(), witness, judge: Arc::new(Mutex::new(Judge::new(rules))), judged: Arc::default() }
+    pub fn new(shared: &Shared, nodes: Nodes) -> Self {
+        Self { shared: shared.clone(), nodes, judge: Arc::default(), judged: Arc::default() }
     }
 
     /// Ends the run if an invariant does not hold.
@@ -39,14 +39,14 @@ impl Watch {
         let mut judge = self.judge.lock().unwrap_or_else(PoisonError::into_inner);
         let places = self.shared.ledger().places();
         for place in places {
-            self.witness.look(place, &mut |standings| {
+            self.nodes.look(place, &mut |standings| {
                 if let Err(broken) = judge.see(&Fact::Partition(standings)) {
                     panic!("{broken} (partition {} of {})", place.1, place.0);
                 }
             });
         }
         let mut judged = self.judged.lock().unwrap_or_else(PoisonError::into_inner);
-        for (broker, image) in self.witness.images() {
+        for (broker, image) in self.nodes.images() {
             if judged.insert(broker, image.position) != Some(image.position) {
                 let fact = Fact::Image { broker, position: image.position, digest: digest(&image) };
                 judge.see(&fact).unwrap_or_else(|broken| panic!("{broken}"));

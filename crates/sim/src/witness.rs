@@ -1,36 +1,14 @@
 //! A look into a cluster: what its controller has decided of a partition, and what each replica holds. Judges ask here,
 //! and do not know whether brokers, disks or a model answer.
 use std::ops::Range;
-use std::sync::Arc;
 
-use env::Instant;
-use metadata::Image;
 use protocol::Uuid;
 use record::{BatchView, BrokerId};
 
-use crate::cluster::id_of;
 use crate::ledger::BatchKey;
 
 /// The id of a topic, and the number of a partition.
 pub type TopicIdPartition = (Uuid, usize);
-
-pub trait Witness: Send + Sync {
-    /// The last decision on this partition. `None` if there is no such partition.
-    fn decided(&self, place: TopicIdPartition) -> Option<Decided>;
-
-    /// The epoch in which this broker leads or follows the partition. `None` if that is not known.
-    fn leader_epoch(&self, _broker: BrokerId, _place: TopicIdPartition) -> Option<i32> {
-        None
-    }
-
-    /// The image of the metadata that each node has. None if nodes have no images.
-    fn images(&self) -> Vec<(BrokerId, Arc<Image>)> {
-        Vec::new()
-    }
-
-    /// Shows how the partition stands at this moment.
-    fn look(&self, place: TopicIdPartition, show: &mut dyn FnMut(&Standings<'_>));
-}
 
 /// What the controller has decided of a partition.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
@@ -51,7 +29,6 @@ pub struct Decided {
 /// One partition with all its known replicas.
 #[derive(Clone, Copy, Debug)]
 pub struct Standings<'a> {
-    pub now: Instant,
     pub place: TopicIdPartition,
     /// Whether acknowledged records may be lost when too many brokers lose their power at once.
     pub is_relaxed: bool,
@@ -64,7 +41,7 @@ pub struct Standings<'a> {
 pub struct Replica<'a> {
     pub broker: BrokerId,
     pub broker_epoch: i64,
-    pub is_running: bool,
+
     /// The epoch in which the replica leads, and the replicas that it counts: those in sync or about to be.
     pub leads: Option<(i32, &'a [BrokerId])>,
     pub log_start: i64,
@@ -108,13 +85,6 @@ impl Stamp {
                 (false, false) => Content::Plain,
             },
         }
-    }
-}
-
-impl Decided {
-    /// `broker` is a place, counted from 0.
-    pub fn is_in_sync(&self, broker: usize) -> bool {
-        self.in_sync.contains(&id_of(broker))
     }
 }
 

@@ -12,6 +12,7 @@ use record::BrokerId;
 use crate::answer::ApiError;
 use crate::decision::{Decision, Draft, Note};
 use crate::machine::Machine;
+use crate::mutant::{Mutant, has};
 use crate::partitions::{Leaving, leave};
 
 /// What is known of the process that had the broker's id before.
@@ -43,7 +44,7 @@ pub fn register(
     let same = known.filter(|known| known.incarnation == request.incarnation_id);
     let mut draft = Draft::of(&machine.image);
     let mut has_lost_records = same.is_some_and(|same| same.has_lost_records);
-    if same.is_none() {
+    if same.is_none() && !has(Mutant::KeepLeadershipOverRestart) {
         let leaving = known.map_or(Leaving::Lossy, |known| judge_last_run(known, &LastRun::of(request)));
         let reports_logs = request.features.iter().any(|feature| feature.name == replica_log::FEATURE);
         has_lost_records = leaving == Leaving::Lossy && !machine.keeps_eligible() && reports_logs;
@@ -86,6 +87,9 @@ pub fn register(
 
 /// Whether a broker still has all that it had under its `known` registration.
 fn judge_last_run(known: &Broker, last_run: &LastRun) -> Leaving {
+    if has(Mutant::TrustRestoredDisk) {
+        return Leaving::Whole;
+    }
     if let Some(directory) = last_run.positions.rolled_back_from(&known.journal_positions) {
         tracing::warn!(
             broker = %known.id, %directory,

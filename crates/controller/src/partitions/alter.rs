@@ -11,6 +11,7 @@ use super::Changing;
 use super::demote::adds_demoted;
 use crate::decision::{Decision, Draft, Note};
 use crate::machine::Machine;
+use crate::mutant::{Mutant, has};
 
 /// The tag under which an Ottla broker sends the number of its attempt. Kafka's controllers skip it.
 const ATTEMPT_TAG: u32 = 0x0774_6c61;
@@ -43,7 +44,7 @@ pub fn alter(machine: &Machine, request: &AlterPartitionRequest) -> Decision<Alt
     }
     let number = attempt(request);
     let seen = machine.attempts.get(&broker).filter(|(seen_epoch, _)| *seen_epoch == epoch).map(|(_, number)| *number);
-    if number.is_some_and(|number| seen.is_some_and(|seen| number < seen)) {
+    if number.is_some_and(|number| seen.is_some_and(|seen| number < seen)) && !has(Mutant::AcceptLateAlterPartition) {
         return Decision::nothing(alter_refused(request, ErrorCode::OperationNotAttempted));
     }
     let mut draft = Draft::of(&machine.image);

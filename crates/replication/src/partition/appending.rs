@@ -8,6 +8,7 @@ use storage::AppendedBatch;
 use storage::validate::{self, Origin, ValidateError, Validated};
 
 use super::{Partition, Role};
+use crate::mutant::{Mutant, has};
 use crate::validating::{self, Checked};
 
 /// Kafka's `acks`.
@@ -199,7 +200,8 @@ impl Partition {
             return Err(AppendError::Log(storage::AppendError::Offline));
         }
         let Role::Leader(leader) = &*role else { return Err(AppendError::NotLeader) };
-        if leader.epoch() != epoch && Self::epoch_in(&location.log, end) != epoch {
+        if leader.epoch() != epoch && Self::epoch_in(&location.log, end) != epoch && !has(Mutant::AcknowledgeInAnyEpoch)
+        {
             // This node has led, followed and leads again: the record was cut, and another one may have its offset.
             return Err(AppendError::NotLeader);
         }

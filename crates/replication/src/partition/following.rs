@@ -7,6 +7,7 @@ use record::{LeaderEpoch, Offset, Timestamp};
 use storage::{Log, TruncateError};
 
 use super::{AppendError, Follower, Partition, Role};
+use crate::mutant::{Mutant, has};
 
 /// Where a follower goes on.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -41,7 +42,7 @@ impl Partition {
         }
         let log = self.log();
         let ends = log.ends();
-        let last_epoch = log.latest_epoch();
+        let last_epoch = log.latest_epoch().filter(|_| !has(Mutant::OmitLastFetchedEpoch));
         Some(Position { leader_epoch: epoch, from: ends.log_end, last_epoch, log_start: ends.log_start })
     }
 
@@ -114,7 +115,8 @@ impl Partition {
         self.note_match(asked.leader_epoch);
         let log = self.log();
         let ends = log.ends();
-        let high_watermark = high_watermark.min(ends.log_end);
+        let high_watermark =
+            if has(Mutant::LearnWatermarkAboveLogEnd) { high_watermark } else { high_watermark.min(ends.log_end) };
         if high_watermark > log.high_watermark_learned() {
             log.learn_high_watermark(high_watermark);
         }
@@ -133,12 +135,17 @@ impl Partition {
     ) -> Result<(), FollowError> {
         let log = self.begin_cut(asked)?;
         let to = match log.end_offset_for_epoch(epoch) {
+            _ if has(Mutant::TruncateToHighWatermark) => log.high_watermark_learned().min(end),
+            _ if has(Mutant::TruncateToLeaderEpochEnd) => end,
             // This log has no records of `epoch`: the next Fetch compares those of the epoch before.
             Some((own, own_end)) if own != epoch => own_end,
             Some((_, own_end)) => own_end.min(end),
             None => end,
         };
         let ends = log.ends();
+        if has(Mutant::KeepEmptyEpochs) && to >= ends.log_end {
+            return self.end_cut(Ok(to));
+        }
         tracing::info!(
             partition = %self.name, leader_epoch = asked.leader_epoch.0, from = to.0, log_end = ends.log_end.0,
             "records that the leader does not have are cut"
@@ -166,7 +173,10 @@ impl Partition {
     /// Whether everything below `end` is safe here, or can never be.
     pub(crate) fn is_safe_up_to(&self, end: Offset) -> bool {
         let location = self.location.load();
-        location.directory.is_offline() || self.safe_end_of(&location.log) >= end || location.log.ends().log_end < end
+        location.directory.is_offline()
+            || location.log.acknowledged_end() >= end
+            || location.log.ends().log_end < end
+            || has(Mutant::FetchBeforeSync)
     }
 
     /// Begins a cut. Until `end_cut` nobody may go on from the log's end.

@@ -49,13 +49,7 @@ impl Partition {
 
     /// Time has passed, or other brokers live than before.
     pub(crate) fn look(&self, brokers: &Arc<LiveBrokers>, now: Instant) {
-        let mut role = self.role.lock();
-        let Role::Leader(leader) = &mut *role else { return };
-        let advanced = leader.look(brokers.clone(), now);
-        drop(role);
-        if let Some(high_watermark) = advanced {
-            self.committed(high_watermark);
-        }
+        self.with_leader(|leader| leader.update(brokers.clone(), now));
     }
 
     /// The next change of the in-sync set that the controller is to decide on.
@@ -72,6 +66,15 @@ impl Partition {
                 leader.isr_change_answered(change.partition_epoch, outcome);
             }
         });
+    }
+
+    /// The replicas that the high watermark waits for, which the simulation checks. Empty on a follower.
+    #[cfg(feature = "mutants")]
+    pub fn awaited_replicas(&self) -> Vec<record::BrokerId> {
+        match &*self.role.lock() {
+            Role::Leader(leader) => leader.awaited_replicas(),
+            Role::Follower(_) => Vec::new(),
+        }
     }
 
     pub(crate) fn has_followers(&self) -> bool {

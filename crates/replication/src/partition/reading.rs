@@ -7,7 +7,8 @@ use storage::producer_state::AbortedTransaction;
 use storage::{FileSlice, Slice, TimestampOffset};
 
 use super::{Location, Partition, Role};
-use crate::leader::EpochError;
+use crate::leader::{EpochError, FollowerFetch};
+use crate::mutant::{Mutant, has};
 
 /// Why a read, of records or of offsets, is refused.
 #[derive(Debug)]
@@ -100,12 +101,16 @@ impl Partition {
             aborted: (fetch.visibility == Visibility::Committed).then(Vec::new),
             ..Fetched::default()
         };
-        if let Some(epoch) = fetch.last_fetched_epoch {
+        if let Some(epoch) = fetch.last_fetched_epoch.filter(|_| !has(Mutant::SkipDivergenceCheck)) {
             let (ours, end) = self.location.load().log.end_offset_for_epoch(epoch).ok_or(out_of_range(&ends))?;
             if fetch.from < ends.log_start {
                 return Err(out_of_range(&ends)); // Not diverging: a follower would cut for nothing.
             }
             if ours < epoch || end < fetch.from {
+                if let (true, Visibility::Replica(follower)) = (has(Mutant::CountDivergingFetch), fetch.visibility) {
+                    let (LeaderEnds { log_start, log_end, .. }, from, at) = (ends, fetch.from, env::Instant(0));
+                    self.follower_fetched(&FollowerFetch { follower, broker_epoch: -1, from, log_start, log_end, at });
+                }
                 fetched.diverging = Some((ours, end));
                 return Ok(fetched);
             }

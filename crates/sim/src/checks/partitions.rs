@@ -4,13 +4,12 @@ use std::collections::BTreeMap;
 
 use record::BrokerId;
 
-use super::{Broken, Invariant, Rules};
-use crate::ledger::sequence_after;
-use crate::witness::{Content, Replica, Stamp, Standings, TopicIdPartition};
+use super::{Broken, Invariant};
+
+use crate::witness::{Replica, Stamp, Standings, TopicIdPartition};
 
 #[derive(Default)]
 pub struct Partitions {
-    rules: Rules,
     known: BTreeMap<TopicIdPartition, Known>,
 }
 
@@ -22,8 +21,6 @@ struct Known {
     /// All batches that were ever below the high watermark of a leader.
     committed: Vec<Stamp>,
     replicas: BTreeMap<BrokerId, Seen>,
-    /// The next sequence of each producer id and producer epoch.
-    sequences: BTreeMap<(i64, i16), i32>,
 }
 
 /// A replica at the last look.
@@ -38,32 +35,22 @@ struct Seen {
 }
 
 impl Partitions {
-    pub fn new(rules: Rules) -> Self {
-        Self { rules, known: BTreeMap::new() }
-    }
-
-    pub fn committed_end(&self, place: TopicIdPartition) -> i64 {
-        self.known.get(&place).map_or(0, Known::committed_end)
-    }
-
-    /// Returns the newly committed batches.
-    pub fn see(&mut self, standings: &Standings<'_>) -> Result<&[Stamp], Broken> {
+    pub fn see(&mut self, standings: &Standings<'_>) -> Result<(), Broken> {
         let known = self.known.entry(standings.place).or_default();
         for replica in standings.replicas {
             known.note(replica);
         }
-        let before = known.committed.len();
+
         for replica in standings.replicas {
             if let Some((epoch, _)) = replica.leads {
                 known.leads(replica, epoch, standings)?;
             }
         }
         for replica in standings.replicas {
-            known.matches(replica, standings)?;
+            known.matches(replica)?;
         }
-        known.may_be_elected(standings, self.rules)?;
-        known.is_on_a_disk(standings)?;
-        Ok(&known.committed[before..])
+        known.may_be_elected(standings)?;
+        known.is_on_a_disk(standings)
     }
 }
 
@@ -142,17 +129,14 @@ impl Known {
         for seen in self.replicas.values_mut() {
             (seen.agrees_to, seen.has_lost) = (seen.agrees_to.min(end), false);
         }
-        self.sequences.clear();
-        for stamp in &self.committed {
-            self.sequences.extend(next_of(stamp));
-        }
     }
 
     /// Checks that all replicas that the leader counts have all committed records, and that it counts all candidates.
     fn counts(&self, replica: &Replica<'_>, standings: &Standings<'_>) -> Result<(), Broken> {
         let (decided, high_watermark) = (standings.decided, replica.high_watermark);
         let Some((epoch, counted)) = replica.leads else { return Ok(()) };
-        for other in standings.replicas {
+        // A leader with stale metadata may still count a broker that has come back with an empty disk.
+        for other in standings.replicas.iter().filter(|other| decided.in_sync.contains(&other.broker)) {
             let has_it = standings.is_relaxed || other.durable_end >= high_watermark;
             Invariant::Watermark.check(has_it || !counted.contains(&other.broker), || {
                 format!(
@@ -178,39 +162,24 @@ impl Known {
         let first = replica.log.partition_point(|stamp| stamp.offsets.end <= end);
         let new = replica.log[first..].iter().take_while(|stamp| stamp.offsets.end <= replica.high_watermark);
         for stamp in new {
-            self.follows(stamp)?;
+            let end = self.committed_end();
+            let is_next = self.committed.is_empty() || stamp.offsets.start == end;
+            Invariant::LogMatching.check(is_next, || format!("{stamp:?} is committed after offset {end}"))?;
             self.committed.push(stamp.clone());
         }
         Ok(())
     }
 
-    /// Checks that a committed batch has the next offset, and its producer's next sequence.
-    fn follows(&mut self, stamp: &Stamp) -> Result<(), Broken> {
-        let end = self.committed_end();
-        let is_next = self.committed.is_empty() || stamp.offsets.start == end;
-        Invariant::LogMatching.check(is_next, || format!("{stamp:?} is committed behind {end}"))?;
-        let (Some(key), Some((producer, next))) = (stamp.key, next_of(stamp)) else { return Ok(()) };
-        let expected = self.sequences.insert(producer, next);
-        Invariant::Producers.check(expected.is_none_or(|expected| expected == key.sequence), || {
-            format!("{key} is at {}, and the next sequence is {expected:?}", stamp.offsets.start)
-        })
-    }
-
     /// Checks that a replica equals all others below its own high watermark.
-    fn matches(&mut self, replica: &Replica<'_>, standings: &Standings<'_>) -> Result<(), Broken> {
-        if replica.is_running {
-            let matches = self.agree(replica, replica.high_watermark.min(replica.log_end()));
-            Invariant::LogMatching.check(matches.is_ok(), || {
-                format!("{}-{}: {}", standings.place.0, standings.place.1, matches.unwrap_err())
-            })?;
-        }
-        Ok(())
+    fn matches(&mut self, replica: &Replica<'_>) -> Result<(), Broken> {
+        let matches = self.agree(replica, replica.high_watermark.min(replica.log_end()));
+        Invariant::LogMatching.check(matches.is_ok(), || matches.unwrap_err())
     }
 
-    fn may_be_elected(&mut self, standings: &Standings<'_>, rules: Rules) -> Result<(), Broken> {
+    fn may_be_elected(&mut self, standings: &Standings<'_>) -> Result<(), Broken> {
         let decided = standings.decided;
         let is_candidate = |broker: BrokerId| decided.in_sync.contains(&broker) || decided.eligible.contains(&broker);
-        for replica in standings.replicas.iter().filter(|replica| replica.is_running && is_candidate(replica.broker)) {
+        for replica in standings.replicas.iter().filter(|replica| is_candidate(replica.broker)) {
             let end = self.committed_end();
             let holds = self.agree(replica, end);
             let has_lost = self.replicas[&replica.broker].has_lost;
@@ -224,9 +193,8 @@ impl Known {
             Invariant::CandidateCompleteness.check(holds.is_ok(), || holds.unwrap_err())?;
         }
         let nobody = decided.in_sync.is_empty() && decided.eligible.is_empty();
-        let (last, quorum) = (&decided.last_known_eligible, rules.recovery_quorum.unwrap_or(decided.min_in_sync));
-        Invariant::RecoveryQuorum.check(!nobody || last.len() >= quorum, || {
-            format!("no replica may be elected, and only {last:?} of the last eligible ones are known")
+        Invariant::RecoveryQuorum.check(!nobody || !decided.last_known_eligible.is_empty(), || {
+            "the ISR, the ELR and the last known ELR are all empty".to_owned()
         })
     }
 
@@ -240,12 +208,6 @@ impl Known {
         Invariant::NothingLost
             .check(durable >= end, || format!("all below {end} was committed, and no disk has more than {durable}"))
     }
-}
-
-fn next_of(stamp: &Stamp) -> Option<((i64, i16), i32)> {
-    let key = stamp.key.filter(|_| stamp.content != Content::Marker)?;
-    let records = (stamp.offsets.end - stamp.offsets.start) as i32;
-    Some(((key.producer_id, key.producer_epoch), sequence_after(key.sequence, records)))
 }
 
 #[cfg(test)]
@@ -351,14 +313,5 @@ mod tests {
         assert_eq!(seen([in_memory]), Some(Invariant::Watermark));
         let ahead = Sketch::new([leader(1, 1, "1abc").high_watermark(2).last_stable(3)]);
         assert_eq!(seen([ahead]), Some(Invariant::Watermark));
-    }
-
-    #[test]
-    fn a_batch_that_is_there_twice_or_too_early_is_noticed() {
-        let log = |letters| seen([Sketch::new([leader(1, 1, letters).of_producer()])]);
-        assert_eq!(log("1abc"), None);
-        assert_eq!(log("1abbc"), Some(Invariant::Producers), "doubled");
-        assert_eq!(log("1acb"), Some(Invariant::Producers), "reordered");
-        assert_eq!(log("1ac"), Some(Invariant::Producers), "one is missing");
     }
 }

@@ -1,11 +1,11 @@
 //! Small histories for tests. A log is a word: each letter is a batch of one record, and each digit the epoch of the
 //! letters behind it.
-use env::Instant;
+
 use protocol::Uuid;
 use record::BrokerId;
 
-use super::{Fact, Invariant, Judge, Rules};
-use crate::ledger::BatchKey;
+use super::{Fact, Invariant, Judge};
+
 use crate::witness::{Content, Decided, Replica, Stamp, Standings, TopicIdPartition};
 
 pub const PLACE: TopicIdPartition = (Uuid::ZERO, 0);
@@ -38,7 +38,7 @@ pub fn replica(broker: i32, word: &str) -> Replica<'static> {
     Replica {
         broker: BrokerId(broker),
         broker_epoch: 1,
-        is_running: true,
+
         leads: None,
         log_start: 0,
         log,
@@ -80,13 +80,6 @@ impl Replica<'static> {
     pub fn counts(self, counted: impl IntoIterator<Item = i32>) -> Self {
         let epoch = self.leads.expect("a leader").0;
         Self { leads: Some((epoch, ids(counted).leak())), ..self }
-    }
-
-    /// One producer has written the log, and the letters are its sequences.
-    pub fn of_producer(self) -> Self {
-        let key = |crc| BatchKey { producer_id: 7, producer_epoch: 0, sequence: crc as i32 - 'a' as i32 };
-        let log = self.log.iter().map(|stamp| Stamp { key: Some(key(stamp.crc)), ..stamp.clone() });
-        Self { log: log.collect::<Vec<_>>().leak(), ..self }
     }
 }
 
@@ -137,21 +130,21 @@ impl Sketch {
         self
     }
 
-    pub fn see_at(&self, judge: &mut Judge, now: Instant) -> Option<Invariant> {
+    fn check(&self, judge: &mut Judge) -> Option<Invariant> {
         let Sketch { replicas, decided, is_relaxed } = self;
-        let standings = Standings { now, place: PLACE, is_relaxed: *is_relaxed, decided, replicas };
+        let standings = Standings { place: PLACE, is_relaxed: *is_relaxed, decided, replicas };
         judge.see(&Fact::Partition(&standings)).err().map(|broken| broken.invariant)
     }
 }
 
 /// The first invariant that a history breaks.
 pub fn seen(history: impl IntoIterator<Item = Sketch>) -> Option<Invariant> {
-    let mut judge = Judge::new(Rules::default());
-    history.into_iter().find_map(|sketch| sketch.see_at(&mut judge, Instant(0)))
+    let mut judge = Judge::default();
+    history.into_iter().find_map(|sketch| sketch.check(&mut judge))
 }
 
 /// The first invariant that these facts break.
 pub fn told<'a>(facts: impl IntoIterator<Item = Fact<'a>>) -> Option<Invariant> {
-    let mut judge = Judge::new(Rules::default());
+    let mut judge = Judge::default();
     facts.into_iter().find_map(|fact| judge.see(&fact).err().map(|broken| broken.invariant))
 }

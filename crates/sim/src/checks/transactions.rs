@@ -1,15 +1,18 @@
 //! The invariant of transactions, judged by the committed part of each log: no transaction stays open for ever, and none
 //! of its records follow its marker.
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use env::Instant;
 
-use super::{Broken, Invariant, Rules};
+use super::{Broken, Invariant};
 use crate::witness::{Content, Stamp, TopicIdPartition};
+
+/// A transaction that stays open for longer than this is hanging. The limit covers its timeout and its abort.
+const TRANSACTION_MAX: Duration = Duration::from_secs(90);
 
 #[derive(Default)]
 pub struct Transactions {
-    rules: Rules,
     /// Since when a producer's transaction is open in a partition.
     open: BTreeMap<(TopicIdPartition, i64), Instant>,
     /// The producer epoch of a producer's last marker in a partition.
@@ -17,10 +20,6 @@ pub struct Transactions {
 }
 
 impl Transactions {
-    pub fn new(rules: Rules) -> Self {
-        Self { rules, ..Self::default() }
-    }
-
     pub fn see(&mut self, place: TopicIdPartition, now: Instant, committed: &[Stamp]) -> Result<(), Broken> {
         for stamp in committed.iter().filter(|stamp| stamp.content != Content::Plain) {
             self.take(place, now, stamp)?;
@@ -45,30 +44,31 @@ impl Transactions {
     }
 
     fn is_in_time(&self, now: Instant) -> Result<(), Broken> {
-        let hangs = self.open.iter().find(|(_, since)| **since + self.rules.transaction_max < now);
+        let hangs = self.open.iter().find(|(_, since)| **since + TRANSACTION_MAX < now);
         Invariant::Transactions.check(hangs.is_none(), || format!("{hangs:?} is still open at {now:?}"))
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
-    use super::super::Judge;
-    use super::super::sketch::{Sketch, leader};
+    use super::super::sketch::{self, PLACE};
     use super::*;
     use crate::ledger::BatchKey;
 
     /// A log of one producer, whose batches have these epochs and contents.
-    fn log(entries: &[(i16, Content)]) -> Sketch {
-        let mut replica = leader(1, 1, &"1abcdefgh"[..=entries.len()]);
-        let stamps = replica.log.iter().zip(entries).enumerate().map(|(at, (stamp, (producer_epoch, content)))| {
-            let data = entries[..at].iter().filter(|before| before.0 == *producer_epoch && before.1 != Content::Marker);
-            let key = BatchKey { producer_id: 7, producer_epoch: *producer_epoch, sequence: data.count() as i32 };
-            Stamp { key: Some(key), content: *content, ..stamp.clone() }
-        });
-        replica.log = stamps.collect::<Vec<_>>().leak();
-        Sketch::new([replica])
+    fn log(entries: &[(i16, Content)]) -> Vec<Stamp> {
+        let stamps =
+            sketch::log("1abcdefgh").iter().zip(entries).enumerate().map(|(at, (stamp, (producer_epoch, content)))| {
+                let data =
+                    entries[..at].iter().filter(|before| before.0 == *producer_epoch && before.1 != Content::Marker);
+                let key = BatchKey { producer_id: 7, producer_epoch: *producer_epoch, sequence: data.count() as i32 };
+                Stamp { key: Some(key), content: *content, ..stamp.clone() }
+            });
+        stamps.collect()
+    }
+
+    fn broken(checker: &mut Transactions, now: Instant, log: &[Stamp]) -> Option<Invariant> {
+        checker.see(PLACE, now, log).err().map(|broken| broken.invariant)
     }
 
     const DATA: Content = Content::Transactional;
@@ -76,19 +76,18 @@ mod tests {
 
     #[test]
     fn what_comes_behind_the_end_of_its_transaction_is_noticed() {
-        let see = |entries: &[(i16, Content)]| log(entries).see_at(&mut Judge::default(), Instant(0));
+        let see = |entries: &[(i16, Content)]| broken(&mut Transactions::default(), Instant(0), &log(entries));
         assert_eq!(see(&[(1, DATA), (1, DATA), (2, END), (2, DATA), (3, END)]), None);
         assert_eq!(see(&[(1, DATA), (2, END), (1, DATA)]), Some(Invariant::Transactions));
     }
 
     #[test]
     fn a_transaction_that_hangs_is_noticed() {
-        let mut judge = Judge::default();
+        let (checker, log) = (&mut Transactions::default(), log(&[(1, DATA), (2, END), (2, DATA)]));
         let late = Instant(0) + Duration::from_secs(91);
-        assert_eq!(log(&[(1, DATA)]).see_at(&mut judge, Instant(0)), None);
-        assert_eq!(log(&[(1, DATA), (2, END)]).see_at(&mut judge, late), None);
-        assert_eq!(log(&[(1, DATA), (2, END), (2, DATA)]).see_at(&mut judge, late), None);
-        let later = late + Duration::from_secs(91);
-        assert_eq!(log(&[(1, DATA), (2, END), (2, DATA)]).see_at(&mut judge, later), Some(Invariant::Transactions));
+        assert_eq!(broken(checker, Instant(0), &log[..1]), None);
+        assert_eq!(broken(checker, late, &log[1..2]), None);
+        assert_eq!(broken(checker, late, &log[2..]), None);
+        assert_eq!(broken(checker, late + Duration::from_secs(91), &[]), Some(Invariant::Transactions));
     }
 }

@@ -6,7 +6,8 @@ use std::time::Duration;
 use env::sim::{Disk, Machine};
 use record::BrokerId;
 
-use super::{Broker, Cluster, Process, Seat};
+use super::Cluster;
+use crate::ledger::MARK_PREFIX;
 
 /// A broker stops within this time after it was asked to.
 const STOP_MAX: Duration = Duration::from_secs(30);
@@ -75,8 +76,7 @@ impl Cluster {
     // The network between the nodes. Clients reach everybody.
 
     fn others(&self, broker: BrokerId) -> impl Iterator<Item = &Machine> {
-        let brokers = self.brokers.iter().filter(move |other| other.seat.id != broker);
-        brokers.chain(&self.controllers).map(|other| &other.machine)
+        self.brokers.iter().filter(move |other| other.seat.id != broker).map(|other| &other.machine)
     }
 
     pub fn isolate(&self, broker: BrokerId) {
@@ -92,22 +92,8 @@ impl Cluster {
         self.world.cut(self.machine(from), self.machine(to));
     }
 
-    pub fn part_from_controllers(&self, broker: BrokerId) {
-        self.controllers.iter().for_each(|other| self.world.part(self.machine(broker), &other.machine));
-    }
-
     pub fn slow_down(&self, one: BrokerId, other: BrokerId, by: Range<Duration>) {
         self.world.slow_down(self.machine(one), self.machine(other), by);
-    }
-
-    pub fn slow_down_to_controllers(&self, broker: BrokerId, by: &Range<Duration>) {
-        let controllers = self.controllers.iter();
-        controllers.for_each(|other| self.world.slow_down(self.machine(broker), &other.machine, by.clone()));
-    }
-
-    /// Breaks the connections to controllers. The bytes that the broker has sent still arrive.
-    pub fn lose_controllers(&self, broker: BrokerId) {
-        self.controllers.iter().for_each(|other| self.world.lose_connections(self.machine(broker), &other.machine));
     }
 
     /// Breaks all connections of a broker, those of clients too.
@@ -115,29 +101,8 @@ impl Cluster {
         self.world.reset_connections(self.machine(broker));
     }
 
-    /// A broker refuses new connections from other nodes, though it lives.
-    pub fn refuse(&self, broker: BrokerId) {
-        self.others(broker).for_each(|other| self.world.refuse(other, self.machine(broker)));
-    }
-
     pub fn heal(&self) {
         self.world.heal();
-    }
-
-    // Controllers that have machines of their own.
-
-    pub fn has_controllers_apart(&self) -> bool {
-        !self.controllers.is_empty()
-    }
-
-    /// No controller does anything until [`Cluster::regain_quorum`].
-    pub fn lose_quorum(&self) {
-        assert!(self.has_controllers_apart(), "the brokers are the controllers here");
-        self.controllers.iter().for_each(|controller| controller.machine.pause());
-    }
-
-    pub fn regain_quorum(&self) {
-        self.controllers.iter().for_each(|controller| controller.machine.resume());
     }
 
     // Disks.
@@ -146,34 +111,18 @@ impl Cluster {
         self.machine(broker).stall_disk(span);
     }
 
-    /// A copy of a running machine's disk, like a snapshot of its volume.
-    pub fn snapshot(&self, broker: BrokerId) -> Disk {
-        self.machine(broker).disk().fork().durable_image()
-    }
-
     /// The machine must be down.
     pub fn replace_disk(&self, broker: BrokerId, disk: Disk) {
         let place = self.of(broker).seat.place();
         self.machine(broker).replace_disk(disk);
-        self.watch(place);
+        self.machine(broker).disk().watch_marks(MARK_PREFIX);
         self.shared.ledger().standing.has_other_disk(place);
-    }
-
-    /// Starts a second machine with a copy of this broker's disk, which believes to be this broker. No client knows it.
-    pub fn start_double(&self, of: BrokerId) -> Broker {
-        let original = self.of(of);
-        let machine = self.world.machine_with("double", self.snapshot(of));
-        let mut addresses = original.seat.addresses.to_vec();
-        addresses[original.seat.place()].set_ip(machine.ip());
-        let seat = Seat { addresses: addresses.into(), ..original.seat.clone() };
-        let process: Process = self.software.start(&machine, &seat);
-        Broker { seat, machine, process }
     }
 
     /// Ends all faults: all brokers run and reach each other, and no disk stands still.
     pub fn recover(&mut self) {
         self.heal();
-        self.regain_quorum();
+
         let all = self.ids();
         self.resume(all.iter().copied());
         all.iter().for_each(|broker| self.machine(*broker).end_disk_stall());

@@ -6,7 +6,6 @@ use env::sim::{Chance, Disk};
 use record::{BatchMut, Offset};
 
 use super::*;
-use crate::witness::{Decided, Standings, TopicIdPartition, Witness};
 
 const TOPIC: Uuid = Uuid::ZERO;
 const START: Instant = Instant(0);
@@ -159,17 +158,6 @@ fn a_batch_that_nobody_has_sent_there_is_noticed() {
     assert!(said.contains("was never sent there"), "{said}");
 }
 
-/// Says that this many brokers are in sync, the first ones.
-struct InSync(usize);
-
-impl Witness for InSync {
-    fn decided(&self, _: TopicIdPartition) -> Option<Decided> {
-        Some(Decided { in_sync: (0..self.0).map(id_of).collect(), ..Decided::default() })
-    }
-
-    fn look(&self, _: TopicIdPartition, _: &mut dyn FnMut(&Standings<'_>)) {}
-}
-
 #[test]
 fn an_acknowledged_batch_must_be_durable_on_each_disk_that_is_in_sync() {
     use std::io::IoSlice;
@@ -178,8 +166,9 @@ fn an_acknowledged_batch_must_be_durable_on_each_disk_that_is_in_sync() {
     use env::{Disk as _, OpenOptions};
 
     // The third disk lacks the batch.
-    let said = |in_sync| {
-        let mut history = history(Standing::new(3, 1, Some(Arc::new(InSync(in_sync)))));
+    let said = |in_sync: usize| {
+        let mut history =
+            history(Standing::new(3, 1, Some(Arc::new(move |_| Some((0..in_sync).map(id_of).collect())))));
         history.send(4);
         let batch = history.sent.iter().position(|made| made.mark.is_some()).expect("not all are compressed");
         for broker in 0..3 {

@@ -7,7 +7,6 @@ use env::sim::disk::{self, Call};
 
 use super::{FREE_BYTES_MIN, Run, connect};
 use crate::broker::Setup;
-use crate::cluster::Software;
 
 /// How a process of the broker ends.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]

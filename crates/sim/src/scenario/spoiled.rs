@@ -17,7 +17,7 @@ use storage::inspect::{self, Finding, Remedy};
 use super::directories::partitions_of;
 use super::{Copy, Run, connect};
 use crate::broker::Setup;
-use crate::cluster::{PORT, Process, Software};
+use crate::cluster::{PORT, Process};
 use crate::ledger::Deletion;
 use crate::reader::{EARLIEST, LedgerOf, fetch, list_offset, show};
 use crate::wire::{Wire, WireError};

@@ -20,13 +20,13 @@ pub enum Strike {
     PowerLoss,
     PowerLossOfAll,
     PowerLossOfSome,
-    QuorumLoss,
+
     Reset,
     SlowWay,
     Stop,
 }
 
-const STRIKES: [Strike; 18] = [
+const STRIKES: [Strike; 17] = [
     Strike::ClockJump,
     Strike::Cut,
     Strike::DiskStall,
@@ -41,7 +41,6 @@ const STRIKES: [Strike; 18] = [
     Strike::PowerLoss,
     Strike::PowerLossOfAll,
     Strike::PowerLossOfSome,
-    Strike::QuorumLoss,
     Strike::Reset,
     Strike::SlowWay,
     Strike::Stop,
@@ -52,7 +51,7 @@ pub enum End {
     Boot(BrokerId),
     /// The network is whole again, all of it.
     Heal,
-    RegainQuorum,
+
     Resume(BrokerId),
 }
 
@@ -120,10 +119,7 @@ impl Storm {
                 self.cluster.replace_disk(one, disk);
                 self.boots_later([one]);
             }
-            Strike::QuorumLoss if self.cluster.has_controllers_apart() => {
-                self.cluster.lose_quorum();
-                self.ends_later(End::RegainQuorum);
-            }
+
             Strike::Cut if !is_alone => {
                 self.cluster.cut(one, peer);
                 self.ends_later(End::Heal);
@@ -167,7 +163,7 @@ impl Storm {
         match end {
             End::Boot(broker) => self.cluster.boot([broker]),
             End::Heal => self.cluster.heal(),
-            End::RegainQuorum => self.cluster.regain_quorum(),
+
             End::Resume(broker) => self.cluster.resume([broker]),
         }
     }

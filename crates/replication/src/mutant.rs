@@ -1,0 +1,98 @@
+//! Bugs that can be planted in replication on purpose, to show that the simulation finds them. Only builds with the
+//! feature `mutants` contain them.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum Mutant {
+    /// A waiting Produce request is acknowledged although the leader epoch of its records has ended.
+    AcknowledgeInAnyEpoch,
+    /// The leader counts the fetch offset of a follower whose log diverges from its own.
+    CountDivergingFetch,
+    /// A follower fetches again before it has synced its records, so the leader takes them for durable.
+    FetchBeforeSync,
+    /// The high watermark does not wait for a follower that has caught up and is about to join the ISR.
+    IgnoreCaughtUpFollower,
+    /// The high watermark does not wait for an ISR member that has not fetched in this leader epoch.
+    IgnoreFollowerWithoutFetch,
+    /// The high watermark does not wait for a follower that a pending AlterPartition request adds to the ISR.
+    IgnoreJoiningFollower,
+    /// The high watermark does not wait for the leader's own sync.
+    IgnoreLeaderSync,
+    /// The high watermark does not wait for a follower that a pending AlterPartition request removes from the ISR.
+    IgnoreLeavingFollower,
+    /// The high watermark advances although the ISR is smaller than `min.insync.replicas`.
+    IgnoreMinIsr,
+    /// A follower joins the ISR at the high watermark, without the records up to the start of the leader epoch.
+    JoinBeforeEpochStart,
+    /// A follower joins the ISR on the strength of fetches from before its restart (KIP-903).
+    JoinWithStaleBrokerEpoch,
+    /// A follower keeps a leader epoch without records when the leader reports divergence.
+    KeepEmptyEpochs,
+    /// A re-elected leader keeps the fetch offsets of the previous leader epoch.
+    KeepFollowersOverEpochs,
+    /// The leader keeps a follower's highest fetch offset, even if the follower has lost records since.
+    KeepHighestFetchOffset,
+    /// The leader never clears its pending ISR change.
+    KeepPendingIsr,
+    /// A follower adopts a high watermark above its own log end offset.
+    LearnWatermarkAboveLogEnd,
+    /// A former leader does not wake its delayed requests.
+    LeaveRequestsWaiting,
+    /// A follower sends no last fetched epoch, so the leader cannot detect divergence.
+    OmitLastFetchedEpoch,
+    /// The leader does not compare a follower's last fetched epoch with its own log.
+    SkipDivergenceCheck,
+    /// A diverging follower truncates to its high watermark (KIP-101).
+    TruncateToHighWatermark,
+    /// A diverging follower truncates to the leader's end offset of the epoch, and ignores its own (KIP-279).
+    TruncateToLeaderEpochEnd,
+    /// The high watermark also waits for lagging followers outside the ISR.
+    WaitForAllReplicas,
+}
+
+#[cfg(feature = "mutants")]
+impl Mutant {
+    pub const ALL: &[Mutant] = &[
+        Mutant::AcknowledgeInAnyEpoch,
+        Mutant::CountDivergingFetch,
+        Mutant::FetchBeforeSync,
+        Mutant::IgnoreCaughtUpFollower,
+        Mutant::IgnoreFollowerWithoutFetch,
+        Mutant::IgnoreJoiningFollower,
+        Mutant::IgnoreLeaderSync,
+        Mutant::IgnoreLeavingFollower,
+        Mutant::IgnoreMinIsr,
+        Mutant::JoinBeforeEpochStart,
+        Mutant::JoinWithStaleBrokerEpoch,
+        Mutant::KeepEmptyEpochs,
+        Mutant::KeepFollowersOverEpochs,
+        Mutant::KeepHighestFetchOffset,
+        Mutant::KeepPendingIsr,
+        Mutant::LearnWatermarkAboveLogEnd,
+        Mutant::LeaveRequestsWaiting,
+        Mutant::OmitLastFetchedEpoch,
+        Mutant::SkipDivergenceCheck,
+        Mutant::TruncateToHighWatermark,
+        Mutant::TruncateToLeaderEpochEnd,
+        Mutant::WaitForAllReplicas,
+    ];
+}
+
+#[cfg(feature = "mutants")]
+thread_local! {
+    static PLANTED: std::cell::Cell<Option<Mutant>> = const { std::cell::Cell::new(None) };
+}
+
+/// Plants a bug in all simulated nodes of this thread. `None` removes it.
+#[cfg(feature = "mutants")]
+pub fn plant(mutant: Option<Mutant>) {
+    PLANTED.set(mutant);
+}
+
+#[cfg(feature = "mutants")]
+pub(crate) fn has(mutant: Mutant) -> bool {
+    PLANTED.get() == Some(mutant)
+}
+
+#[cfg(not(feature = "mutants"))]
+pub(crate) const fn has(_mutant: Mutant) -> bool {
+    false
+}
