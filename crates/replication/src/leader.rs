@@ -10,12 +10,12 @@ use protocol::Uuid;
 use record::{BrokerId, LeaderEpoch, Offset};
 use smallvec::SmallVec;
 
-use self::stall::Stall;
-pub use self::stall::{STALL_CHECKS, StallCheck};
-use crate::brokers::LiveBrokers;
+use self::stall_detection::Stall;
+pub use self::stall_detection::{STALL_CHECKS, StallCheck};
+use crate::live_brokers::LiveBrokers;
 use crate::mutant::{Mutant, has};
 
-mod stall;
+mod stall_detection;
 
 /// A partition in the hands of its leader.
 #[derive(Debug)]

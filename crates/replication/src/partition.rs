@@ -10,27 +10,27 @@ use record::{BrokerId, LeaderEpoch, Offset, TopicId, TopicPartition};
 use storage::validate::Rules;
 use storage::{Log, LogDir};
 
-use crate::brokers::LiveBrokers;
+use crate::batch_validation::Turns;
 use crate::leader::{LagMax, Leader};
+use crate::live_brokers::LiveBrokers;
 use crate::moving::FutureLog;
 use crate::mutant::{Mutant, has};
 use crate::traffic::Traffic;
-use crate::validating::Turns;
 use crate::watch::{Registration, Until, Waiting, Watch};
 
-mod appending;
-mod at_risk;
-mod deleting;
-mod following;
-mod leading;
-mod reading;
+mod append;
+mod delete_records;
+mod follower_role;
+mod leader_role;
+mod read;
+mod truncation_safety;
 
-pub use appending::{Acks, AppendError};
-pub(crate) use at_risk::last_record_epoch;
-pub use deleting::DeleteRecordsError;
-pub(crate) use following::{FollowError, Position};
-pub use leading::FetchEffects;
-pub use reading::{Fetch, Fetched, LeaderEnds, ReadError, Visibility};
+pub use append::{Acks, AppendError};
+pub use delete_records::DeleteRecordsError;
+pub(crate) use follower_role::{FollowError, Position};
+pub use leader_role::FetchEffects;
+pub use read::{Fetch, Fetched, LeaderEnds, ReadError, Visibility};
+pub(crate) use truncation_safety::last_record_epoch;
 
 pub struct Partition {
     name: TopicPartition,
@@ -47,7 +47,7 @@ pub struct Partition {
     turns: Arc<Turns>,
     traffic: Arc<Traffic>,
     role: Mutex<Role>,
-    elections: at_risk::Elections,
+    elections: truncation_safety::Elections,
     /// Set while the replica is copied from its leader to a new disk.
     once_filled: Mutex<Option<Box<dyn FnOnce() + Send>>>,
     /// Told of every move of the high watermark: the group coordinator of an offsets partition.
@@ -114,7 +114,7 @@ impl Partition {
             turns,
             traffic,
             role: Mutex::new(Role::Follower(Follower::of(None, LeaderEpoch::NONE))),
-            elections: at_risk::Elections::default(),
+            elections: truncation_safety::Elections::default(),
             once_filled: Mutex::default(),
             committed_listener: RwLock::default(),
             #[cfg(feature = "mutants")]

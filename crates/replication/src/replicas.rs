@@ -14,19 +14,19 @@ use record::{BrokerId, TopicPartition};
 use rustc_hash::FxHashMap;
 use storage::{CreateError, Log, LogConfig, LogDir, LogDirs};
 
-use crate::brokers::LiveBrokers;
-use crate::config;
+use crate::batch_validation::Turns;
+use crate::damaged_replicas;
 use crate::fetcher::{Cluster, FetchSettings, Fetchers};
 use crate::in_sync::{self, Controller, Doubtful, IsrChanges};
 use crate::leader::{FollowerFetch, LagMax};
-use crate::mending;
+use crate::live_brokers::LiveBrokers;
 use crate::moving::{MoveError, Moves};
 use crate::partition::{FetchEffects, Leadership, Location, Partition};
 use crate::placement::{Missing, Placement, Replica, ReplicaPlace};
 use crate::stalled_followers;
 use crate::strays;
+use crate::topic_config;
 use crate::traffic::{TrafficByTopic, TrafficSums};
-use crate::validating::Turns;
 
 pub struct Replicas {
     env: Env,
@@ -118,7 +118,7 @@ impl Replicas {
         let (env, replicas) = (self.env.clone(), Arc::downgrade(self));
         let told = in_sync::tell_controller(env.clone(), replicas.clone(), controller, self.isr_changes.clone());
         env.clone().spawn.task("in-sync sets", Box::pin(told));
-        env.spawn.task("damaged replicas", Box::pin(mending::look(env.clone(), replicas.clone())));
+        env.spawn.task("damaged replicas", Box::pin(damaged_replicas::look(env.clone(), replicas.clone())));
         if let Some(timeout) = self.settings.lag_max.stall {
             let watch = stalled_followers::watch(env.clone(), replicas.clone(), self.waiting.clone(), timeout);
             env.spawn.task("stalled followers", Box::pin(watch));
@@ -416,19 +416,19 @@ impl Replicas {
         if let Some(partition) = self.partition(&topic.name, index)
             && partition.topic_id() == topic.id
         {
-            if mending::is_given_up(&partition, wanted, self.node_id) {
+            if damaged_replicas::is_given_up(&partition, wanted, self.node_id) {
                 self.remove_replica(topic, index, wanted);
                 return self.replica(topic, index, wanted, config);
             }
             if let Some(assigned) = wanted.directory_of(self.node_id)
                 && partition.take_over(assigned)
             {
-                partition.log().configure(config::of_log(partition.name(), config));
+                partition.log().configure(topic_config::of_log(partition.name(), config));
             }
             return Some(partition);
         }
         let name = TopicPartition::new(topic.name.clone(), index);
-        let log_config = config::of_log(&name, config);
+        let log_config = topic_config::of_log(&name, config);
         let is_first = self.expects_logs.load(Ordering::Relaxed);
         let was_there = is_first || self.not_found.lock().contains(&(topic.id, index));
         let missing = match (wanted.leader, was_there) {
@@ -458,8 +458,13 @@ impl Replicas {
                 return None;
             }
         };
-        let partition =
-            Partition::new(directory, log, config::of_rules(config), self.turns.clone(), self.traffic.of(&topic.name));
+        let partition = Partition::new(
+            directory,
+            log,
+            topic_config::of_rules(config),
+            self.turns.clone(),
+            self.traffic.of(&topic.name),
+        );
         if is_gone {
             tracing::warn!(
                 partition = %partition.name(), directory = %partition.directory().path().display(),
@@ -494,8 +499,8 @@ impl Replicas {
         let Some(topic) = image.topics.by_name(name) else { return };
         let config = image.topic_config(name, self.node_id, &self.broker_configs);
         for partition in self.partitions(name) {
-            partition.set_rules(config::of_rules(&config));
-            partition.log().configure(config::of_log(partition.name(), &config));
+            partition.set_rules(topic_config::of_rules(&config));
+            partition.log().configure(topic_config::of_log(partition.name(), &config));
             self.apply_partition(image, topic, partition.name().partition);
         }
     }

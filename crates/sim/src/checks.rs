@@ -1,9 +1,15 @@
 //! The invariants of a cluster, which hold whatever happens to it. Observers tell [`Fact`]s. A fact that contradicts itself
 //! or an earlier one is an error that names the invariant. Knows no broker, no request and no disk.
-mod nodes;
+pub mod broker_history;
+pub mod compaction;
+mod epochs_and_images;
+pub mod group_epochs;
+pub mod monitor;
+pub mod partition_state;
 mod partitions;
+pub mod records;
 #[cfg(test)]
-mod sketch;
+mod test_fixtures;
 mod transactions;
 
 use std::fmt;
@@ -11,10 +17,10 @@ use std::fmt;
 use env::Instant;
 use record::{BrokerId, OffsetAndEpoch};
 
-use self::nodes::Nodes;
+use self::epochs_and_images::Nodes;
 use self::partitions::Partitions;
 use self::transactions::Transactions;
-use crate::witness::{Stamp, Standings, TopicIdPartition};
+use crate::checks::partition_state::{Stamp, Standings, TopicIdPartition};
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Invariant {

@@ -1,6 +1,8 @@
 //! The brokers of a world: each has a machine of its own, with its disk and its process. Knows how they are started and,
 //! in `faults`, what may befall them; not what is right, nor who their clients are.
 mod faults;
+pub mod nodes;
+pub mod scenario;
 
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -11,10 +13,10 @@ use protocol::Uuid;
 use record::BrokerId;
 use tokio::sync::Notify;
 
-use crate::ledger::{Ledger, MARK_PREFIX};
-use crate::nodes::Nodes;
-use crate::shared::Shared;
-use crate::standing::Standing;
+use crate::checks::broker_history::Standing;
+use crate::checks::records::{Ledger, MARK_PREFIX};
+use crate::clients::context::Shared;
+use crate::cluster::nodes::Nodes;
 
 pub const PORT: u16 = 9092;
 

@@ -1,15 +1,15 @@
 //! Runs seeds: many of them on all cores, one with its trace, or the planted bugs. A seed that fails is printed with the
 //! command that repeats it.
-mod clusters;
-mod operators;
 mod runner;
 
 use std::path::PathBuf;
 
 use clap::{Parser, Subcommand};
 use coordinator::Mutant;
-use sim::bugs::{self, Bug, ClusterBug};
-use sim::scenario::Plan;
+use sim::planted_bugs::{self, Bug, ClusterBug};
+use sim::single::Plan;
+
+use self::runner::{clusters, operators};
 
 /// Seeds allocate all the time, and this allocator is faster than the system's.
 #[global_allocator]
@@ -103,7 +103,7 @@ enum Command {
 }
 
 fn parse_bug(name: &str) -> Result<Bug, String> {
-    let names = || bugs::ALL.map(Bug::name).join(", ");
+    let names = || planted_bugs::ALL.map(Bug::name).join(", ");
     Bug::by_name(name).ok_or_else(|| format!("the bugs are {}", names()))
 }
 

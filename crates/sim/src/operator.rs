@@ -6,22 +6,22 @@
 //!    command that gives it one.
 mod client;
 mod commands;
-mod history;
+mod event_log;
 mod hosts;
 mod incident;
-mod load;
-mod process;
-mod story;
+mod service_manager;
+mod workload;
+mod write_history;
 
 use std::time::Duration;
 
 use env::sim::{Chance, Disk, World};
 
 use self::client::Client;
-use self::history::{History, Place};
+pub use self::event_log::{Failure, Story};
 use self::hosts::{Hosts, Layout};
 use self::incident::{Absence, Backup, DiskFault, Incident, Outage, Return, Stop};
-pub use self::story::{Failure, Story};
+use self::write_history::{History, Place};
 
 /// The cluster forms, or becomes whole again, within this time once all nodes run and no fault is left.
 const WHOLE_MAX: Duration = Duration::from_secs(90);
@@ -76,7 +76,7 @@ impl Operator {
         self.hosts.all().into_iter().for_each(|node| self.hosts.start(node));
         within!(self, WHOLE_MAX, self.client.create_topics().await).map_err(|why| self.failure("no start", &why))?;
         self.until_whole().await?;
-        load::start(&self.world, &self.hosts, &self.history, &mut self.chance);
+        workload::start(&self.world, &self.hosts, &self.history, &mut self.chance);
         for _ in 0..INCIDENTS {
             self.pause(500..3_000).await;
             let incident = Incident::random(&self.hosts, &mut self.chance);
@@ -93,7 +93,7 @@ impl Operator {
         }
         // The idle partition gets its last record behind the backups, and then nothing moves its high watermark.
         if self.chance.happens(0.6) {
-            load::write(&mut self.client, &self.history, history::IDLE).await;
+            workload::write(&mut self.client, &self.history, write_history::IDLE).await;
         }
         if let Some((node, by_ms)) = incident.wrong_clock {
             let what = if by_ms > 0 { "fault: clock ahead" } else { "fault: clock behind" };
@@ -153,8 +153,8 @@ impl Operator {
     }
 
     async fn write_everywhere(&mut self) -> Result<(), String> {
-        for place in history::BUSY {
-            if !load::write(&mut self.client, &self.history, place).await {
+        for place in write_history::BUSY {
+            if !workload::write(&mut self.client, &self.history, place).await {
                 return Err(format!("{place} takes no record"));
             }
         }

@@ -1,4 +1,7 @@
 //! Runs seeds on all cores, and prints their results.
+pub mod clusters;
+pub mod operators;
+
 use std::cell::RefCell;
 use std::io::{ErrorKind, Write as _};
 use std::ops::Range;
@@ -9,10 +12,10 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use env::sim::{Report, Settings, simulate};
 use env::{Disk, Next, Worker};
-use sim::bugs::{self, Bug};
-use sim::progress::Progress;
-use sim::scenario::{Plan, world_settings};
-use sim::summary::Summary;
+use sim::planted_bugs::{self, Bug};
+use sim::single::progress::Progress;
+use sim::single::summary::Summary;
+use sim::single::{Plan, world_settings};
 use tracing_subscriber::filter::LevelFilter;
 use tracing_subscriber::fmt::format::Writer;
 use tracing_subscriber::fmt::time::FormatTime;
@@ -30,7 +33,7 @@ thread_local! {
 type Outcome = Result<(Summary, Report), String>;
 
 fn outcome(plan: Plan, settings: Settings) -> Outcome {
-    let (summary, report) = caught(|| simulate(settings, |world| sim::scenario::run(world, plan)))?;
+    let (summary, report) = caught(|| simulate(settings, |world| sim::single::run(world, plan)))?;
     if_enough(plan, summary, report)
 }
 
@@ -187,7 +190,7 @@ const SEEDS_PER_BUG_MAX: u64 = 120;
 /// finds the bug, more seeds look for it.
 pub fn bugs(seeds: Range<u64>, acknowledged_min: u64) -> bool {
     let mut passed = true;
-    for bug in bugs::ALL {
+    for bug in planted_bugs::ALL {
         if let Some((why, test)) = bug.out_of_reach() {
             println!("{:>30}: out of reach of one broker, {why}: crates/storage/tests/{test} finds it", bug.name());
             continue;

@@ -1,7 +1,7 @@
 //! Fetchers: one task for each leader that this node follows, which asks for all partitions of that leader in one
 //! request. The metadata says which partitions to follow, and `Partition` what an answer does to its log.
-mod answer;
-mod run;
+mod fetch_loop;
+mod response;
 mod session;
 
 use std::collections::BTreeMap;
@@ -17,7 +17,7 @@ use record::{BrokerId, LeaderEpoch, TopicId};
 use tokio::sync::Notify;
 
 use crate::Partition;
-use crate::brokers::LiveBrokers;
+use crate::live_brokers::LiveBrokers;
 
 /// How followers fetch: Kafka's `replica.fetch.*` and `replica.socket.timeout.ms`.
 #[derive(Clone, Debug)]
@@ -121,7 +121,7 @@ impl Fetchers {
                 followed: Mutex::default(),
                 changed: Notify::new(),
             });
-            self.common.env.spawn.task("fetcher", Box::pin(run::run(fetcher.clone())));
+            self.common.env.spawn.task("fetcher", Box::pin(fetch_loop::run(fetcher.clone())));
             fetcher
         });
         fetcher.follow(partition, epoch);

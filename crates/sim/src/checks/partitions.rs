@@ -6,7 +6,7 @@ use record::BrokerId;
 
 use super::{Broken, Invariant};
 
-use crate::witness::{Replica, Stamp, Standings, TopicIdPartition};
+use crate::checks::partition_state::{Replica, Stamp, Standings, TopicIdPartition};
 
 #[derive(Default)]
 pub struct Partitions {

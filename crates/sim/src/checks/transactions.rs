@@ -6,7 +6,7 @@ use std::time::Duration;
 use env::Instant;
 
 use super::{Broken, Invariant};
-use crate::witness::{Content, Stamp, TopicIdPartition};
+use crate::checks::partition_state::{Content, Stamp, TopicIdPartition};
 
 /// A transaction that stays open for longer than this is hanging. The limit covers its timeout and its abort.
 const TRANSACTION_MAX: Duration = Duration::from_secs(90);
@@ -53,7 +53,7 @@ impl Transactions {
 mod tests {
     use super::super::sketch::{self, PLACE};
     use super::*;
-    use crate::ledger::BatchKey;
+    use crate::checks::records::BatchKey;
 
     /// A log of one producer, whose batches have these epochs and contents.
     fn log(entries: &[(i16, Content)]) -> Vec<Stamp> {

@@ -7,7 +7,7 @@ use env::sim::{Disk, Machine};
 use record::BrokerId;
 
 use super::Cluster;
-use crate::ledger::MARK_PREFIX;
+use crate::checks::records::MARK_PREFIX;
 
 /// A broker stops within this time after it was asked to.
 const STOP_MAX: Duration = Duration::from_secs(30);

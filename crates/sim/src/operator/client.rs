@@ -17,10 +17,10 @@ use protocol::{ErrorCode, Records, Request};
 use record::control::{ControlKind, EndTxnMarker};
 use record::{Batches, Decompressor};
 
-use super::history::{COMPACTED, Ending, Found, Mark, OFFSETS, PLACES, Place};
 use super::hosts::Hosts;
-use crate::leaders::METADATA_VERSION;
-use crate::wire::Wire;
+use super::write_history::{COMPACTED, Ending, Found, Mark, OFFSETS, PLACES, Place};
+use crate::clients::connection::Wire;
+use crate::clients::leader_cache::METADATA_VERSION;
 
 const CREATE_TOPICS_VERSION: i16 = 7;
 const DESCRIBE_QUORUM_VERSION: i16 = 2;

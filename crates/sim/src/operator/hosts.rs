@@ -10,12 +10,12 @@ use env::sim::{Chance, Disk, Machine, World};
 use node::config::{Config, Profile, Sources};
 use storage::CompactionSettings;
 
-use super::history::MARK_PREFIX;
 use super::incident::{DiskFault, Return, Stop};
-use super::process::{Launch, Service};
+use super::service_manager::{Launch, Service};
+use super::write_history::MARK_PREFIX;
 use super::{Failure, Story};
-use crate::broker::DATA;
 use crate::cluster::PORT;
+use crate::single::broker::DATA;
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Layout {

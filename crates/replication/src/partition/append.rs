@@ -1,0 +1,226 @@
+//! Appending as the leader: back-pressure, the checks of a batch, and when an append is acknowledged.
+use std::pin::{Pin, pin};
+use std::sync::atomic::Ordering;
+
+use bytes::Bytes;
+use record::{Decompressor, LeaderEpoch, Offset, Timestamp};
+use storage::AppendedBatch;
+use storage::validate::{self, Origin, ValidateError, Validated};
+
+use super::{Partition, Role};
+use crate::batch_validation::{self, Checked};
+use crate::mutant::{Mutant, has};
+
+/// Kafka's `acks`.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum Acks {
+    None,
+    Leader,
+    All,
+}
+
+#[derive(Debug)]
+pub enum AppendError {
+    Invalid(ValidateError),
+    Log(storage::AppendError),
+    NotEnoughReplicas {
+        in_sync_min: usize,
+    },
+    /// The record is in the log, but on fewer replicas than were asked for.
+    NotEnoughReplicasAfterAppend,
+    NotLeader,
+    /// The file system is full: for now nothing is taken.
+    OutOfSpace,
+}
+
+/// An append that has begun: mostly it is done at once.
+enum Appending<'a> {
+    Done(AppendedBatch),
+    Waits(Pin<Box<dyn Future<Output = Result<AppendedBatch, AppendError>> + Send + 'a>>),
+}
+
+impl Partition {
+    /// Waits until the log directory takes this many bytes more: back-pressure, before an append.
+    pub async fn room_for(&self, bytes: usize) -> Result<(), AppendError> {
+        match self.has_room_for(bytes)? {
+            true => Ok(()),
+            // Boxed, since it is rare to wait: the future of an append stays small.
+            false => Box::pin(self.wait_for_room(bytes, || true)).await,
+        }
+    }
+
+    /// As [`Self::room_for`], but for a producer: if the disk is full or stuck and another replica leads, it is told so.
+    pub async fn room_to_produce(&self, bytes: usize) -> Result<(), AppendError> {
+        match self.has_room_for(bytes) {
+            Ok(true) => Ok(()),
+            _ => Box::pin(self.wait_for_room(bytes, || self.is_offline() || self.is_leader())).await,
+        }
+    }
+
+    fn has_room_for(&self, bytes: usize) -> Result<bool, AppendError> {
+        let location = self.location.load();
+        if location.directory.is_offline() {
+            return Err(AppendError::Log(storage::AppendError::Offline));
+        }
+        if location.directory.refuses_produce() {
+            return Err(AppendError::OutOfSpace);
+        }
+        Ok(location.directory.admits(bytes))
+    }
+
+    async fn wait_for_room(&self, bytes: usize, may_append: impl Fn() -> bool) -> Result<(), AppendError> {
+        loop {
+            let directory = self.directory();
+            let mut room = pin!(directory.room().notified());
+            room.as_mut().enable();
+            if !may_append() {
+                return Err(AppendError::NotLeader);
+            }
+            if self.has_room_for(bytes)? {
+                return Ok(());
+            }
+            room.await;
+        }
+    }
+
+    /// As [`Self::append`], but lets others run while a batch that inflates is checked, and waits while the log is being
+    /// truncated or changes its durability.
+    pub async fn append_when_open(
+        &self,
+        bytes: &Bytes,
+        origin: Origin,
+        acks: Acks,
+        now: Timestamp,
+        decompressor: &mut Decompressor,
+    ) -> Result<AppendedBatch, AppendError> {
+        let appended = match self.begin_append(bytes, origin, acks, now, decompressor) {
+            Ok(Appending::Done(appended)) => return Ok(appended),
+            Ok(Appending::Waits(appended)) => appended,
+            Err(error) => return Err(error),
+        };
+        appended.await
+    }
+
+    fn begin_append<'a>(
+        &'a self,
+        bytes: &'a Bytes,
+        origin: Origin,
+        acks: Acks,
+        now: Timestamp,
+        decompressor: &'a mut Decompressor,
+    ) -> Result<Appending<'a>, AppendError> {
+        self.traffic.produce_requests.add(1);
+        let checked = batch_validation::validated(&self.turns, bytes, &self.rules.load(), origin, now, decompressor);
+        Ok(match checked.map_err(AppendError::Invalid)? {
+            Checked::Now(batch) => match self.append_validated(&batch, bytes, acks, now) {
+                Err(AppendError::Log(storage::AppendError::Paused)) => {
+                    Appending::Waits(Box::pin(self.append_once_open(batch, bytes, acks, now)))
+                }
+                appended => Appending::Done(appended?),
+            },
+            Checked::Later(batch) => Appending::Waits(Box::pin(async move {
+                let batch = batch.await.map_err(AppendError::Invalid)?;
+                self.append_once_open(batch, bytes, acks, now).await
+            })),
+        })
+    }
+
+    async fn append_once_open(
+        &self,
+        batch: Validated,
+        bytes: &Bytes,
+        acks: Acks,
+        now: Timestamp,
+    ) -> Result<AppendedBatch, AppendError> {
+        loop {
+            let directory = self.directory();
+            let mut room = pin!(directory.room().notified());
+            room.as_mut().enable();
+            match self.append_validated(&batch, bytes, acks, now) {
+                Err(AppendError::Log(storage::AppendError::Paused)) => room.await,
+                appended => return appended,
+            }
+        }
+    }
+
+    /// Appends one batch as the leader. [`Self::is_acknowledged`] says when the client may be told.
+    pub fn append(
+        &self,
+        bytes: &Bytes,
+        origin: Origin,
+        acks: Acks,
+        now: Timestamp,
+        decompressor: &mut Decompressor,
+    ) -> Result<AppendedBatch, AppendError> {
+        let batch =
+            validate::validate(bytes, &self.rules.load(), origin, now, decompressor).map_err(AppendError::Invalid)?;
+        self.append_validated(&batch, bytes, acks, now)
+    }
+
+    fn append_validated(
+        &self,
+        batch: &Validated,
+        bytes: &Bytes,
+        acks: Acks,
+        now: Timestamp,
+    ) -> Result<AppendedBatch, AppendError> {
+        let mut role = self.role.lock();
+        let location = self.location.load();
+        if location.directory.is_offline() {
+            return Err(AppendError::Log(storage::AppendError::Offline));
+        }
+        let Role::Leader(leader) = &mut *role else { return Err(AppendError::NotLeader) };
+        if acks == Acks::All && !leader.is_enough_in_sync() {
+            return Err(AppendError::NotEnoughReplicas { in_sync_min: leader.in_sync_min() });
+        }
+        if self.is_paused.load(Ordering::Relaxed) {
+            return Err(AppendError::Log(storage::AppendError::Paused));
+        }
+        let appended = location.log.append(batch, bytes, leader.epoch(), now).map_err(|error| {
+            tracing::debug!(partition = %self.name, leader_epoch = leader.epoch().0, ?error, "an append is refused");
+            AppendError::Log(error)
+        })?;
+        let advanced = leader.local_advanced(self.safe_end_of(&location.log));
+        drop(role);
+        self.watch.appended(appended.end);
+        self.traffic.messages_in.add((appended.last_offset.next().0 - appended.base_offset.0) as u64);
+        self.traffic.bytes_in.add(bytes.len() as u64);
+        if let Some(high_watermark) = advanced {
+            self.committed(high_watermark);
+        }
+        Ok(appended)
+    }
+
+    /// Whether what `acks` asks for holds for everything below `end`, which was appended in `epoch`. An error if it may never
+    /// hold.
+    pub fn is_acknowledged(&self, acks: Acks, end: Offset, epoch: LeaderEpoch) -> Result<bool, AppendError> {
+        let role = self.role.lock();
+        let location = self.location.load();
+        if location.directory.is_offline() {
+            return Err(AppendError::Log(storage::AppendError::Offline));
+        }
+        let Role::Leader(leader) = &*role else { return Err(AppendError::NotLeader) };
+        if leader.epoch() != epoch && Self::epoch_in(&location.log, end) != epoch && !has(Mutant::AcknowledgeInAnyEpoch)
+        {
+            // This node has led, followed and leads again: the record was cut, and another one may have its offset.
+            return Err(AppendError::NotLeader);
+        }
+        match acks {
+            Acks::None => Ok(true),
+            Acks::Leader => Ok(self.safe_end_of(&location.log) >= end),
+            Acks::All if leader.high_watermark() < end => Ok(false),
+            Acks::All if leader.was_enough_in_sync() => Ok(true),
+            Acks::All => Err(AppendError::NotEnoughReplicasAfterAppend),
+        }
+    }
+
+    /// The epoch in which the record before `end` was appended, for [`Self::is_acknowledged`]. -1 if the record was
+    /// deleted since, which a producer may send once more.
+    pub fn epoch_before(&self, end: Offset) -> LeaderEpoch {
+        Self::epoch_in(&self.log(), end)
+    }
+
+    fn epoch_in(log: &storage::Log, end: Offset) -> LeaderEpoch {
+        log.epoch_at(end - 1).unwrap_or(LeaderEpoch::NONE)
+    }
+}

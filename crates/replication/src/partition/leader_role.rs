@@ -1,0 +1,91 @@
+//! What a leader hears of its followers, and what it asks of the controller for them.
+use std::sync::Arc;
+
+use env::Instant;
+use record::Offset;
+
+use super::{Partition, Role};
+use crate::leader::{FollowerFetch, IsrChange, IsrOutcome, Leader};
+use crate::live_brokers::LiveBrokers;
+
+/// What may follow from a follower's fetch.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct FetchEffects {
+    /// The follower is not in the ISR, and may have caught up.
+    pub may_join: bool,
+    /// The high watermark has begun to wait for other replicas, which must be checked for stalls.
+    pub awaits_others: bool,
+}
+
+impl Partition {
+    /// A follower has asked for what lies behind `fetch.from`, in this epoch and with a log that fits.
+    pub fn follower_fetched(&self, fetch: &FollowerFetch) -> FetchEffects {
+        let mut role = self.role.lock();
+        let Role::Leader(leader) = &mut *role else { return FetchEffects::default() };
+        let advanced = leader.follower_fetched(fetch);
+        let may_join = !leader.isr().contains(&fetch.follower);
+        let awaits_others = leader.begin_stall_checks(fetch);
+        let low_watermark = leader.low_watermark(fetch.log_start);
+        drop(role);
+        self.watch.deleted_advanced(low_watermark);
+        if let Some(high_watermark) = advanced {
+            self.committed(high_watermark);
+        }
+        FetchEffects { may_join, awaits_others }
+    }
+
+    /// Calls `change` if this replica leads, and then commits what no longer waits for any follower.
+    pub(crate) fn with_leader<T>(&self, change: impl FnOnce(&mut Leader) -> T) -> Option<T> {
+        let mut role = self.role.lock();
+        let Role::Leader(leader) = &mut *role else { return None };
+        let outcome = change(leader);
+        let advanced = leader.advance_high_watermark();
+        drop(role);
+        if let Some(high_watermark) = advanced {
+            self.committed(high_watermark);
+        }
+        Some(outcome)
+    }
+
+    /// Time has passed, or other brokers live than before.
+    pub(crate) fn look(&self, brokers: &Arc<LiveBrokers>, now: Instant) {
+        self.with_leader(|leader| leader.update(brokers.clone(), now));
+    }
+
+    /// The next change of the in-sync set that the controller is to decide on.
+    pub(crate) fn next_isr_change(&self) -> Option<IsrChange> {
+        match &mut *self.role.lock() {
+            Role::Leader(leader) => leader.next_isr_change(),
+            Role::Follower(_) => None,
+        }
+    }
+
+    pub(crate) fn isr_change_answered(&self, change: &IsrChange, outcome: IsrOutcome) {
+        self.with_leader(|leader| {
+            if leader.epoch() == change.leader_epoch {
+                leader.isr_change_answered(change.partition_epoch, outcome);
+            }
+        });
+    }
+
+    /// The replicas that the high watermark waits for, which the simulation checks. Empty on a follower.
+    #[cfg(feature = "mutants")]
+    pub fn awaited_replicas(&self) -> Vec<record::BrokerId> {
+        match &*self.role.lock() {
+            Role::Leader(leader) => leader.awaited_replicas(),
+            Role::Follower(_) => Vec::new(),
+        }
+    }
+
+    pub(crate) fn has_followers(&self) -> bool {
+        matches!(&*self.role.lock(), Role::Leader(leader) if leader.followers().next().is_some())
+    }
+
+    /// How far each follower is safe, as its Fetches have shown in this epoch.
+    pub fn followers(&self) -> Vec<(record::BrokerId, Option<Offset>)> {
+        match &*self.role.lock() {
+            Role::Leader(leader) => leader.followers().collect(),
+            Role::Follower(_) => Vec::new(),
+        }
+    }
+}

@@ -1,0 +1,642 @@
+//! What the clients of one run know: batches sent, answers, and batches read. The ledger judges that acknowledged
+//! batches are there, once, in order and unchanged, that promised batches are durable, that no offset ever means two
+//! things, and that nothing above the high watermark is read.
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use env::Instant;
+use protocol::Uuid;
+use record::BatchView;
+use rustc_hash::FxHashMap;
+
+use crate::checks::Invariant;
+use crate::checks::broker_history::Standing;
+use crate::checks::compaction::{Horizon, KeyedPartition};
+use crate::clients::admin::TopicPlan;
+use crate::clients::batches::Made;
+use crate::cluster::id_of;
+
+/// The first bytes of the marks that `Disk::watch_marks` finds. No filler contains the first of them.
+pub const MARK_PREFIX: [u8; 8] = *b"\xf1OTTLAsm";
+/// The first bytes of marks that nobody looks for on a disk: all but a batch's last, and all of a compressed batch.
+pub const UNASKED_PREFIX: [u8; 8] = *b"\xf2OTTLAsm";
+
+/// Names a batch by the producer, the epoch and the sequence in its header.
+#[derive(Clone, Copy, Debug, Eq, Hash, PartialEq)]
+pub struct BatchKey {
+    pub producer_id: i64,
+    pub producer_epoch: i16,
+    pub sequence: i32,
+}
+
+#[derive(Clone, Debug)]
+struct Sent {
+    crc: u32,
+    records: i32,
+    size_bytes: usize,
+    first_mark: u64,
+    /// The mark of its last record; none if the records are compressed.
+    mark: Option<u64>,
+    /// `None` until it is known.
+    offset: Option<i64>,
+}
+
+/// A batch whose offset is known.
+#[derive(Clone, Debug)]
+struct Held {
+    key: BatchKey,
+    end: i64,
+    heard: Heard,
+    /// Whether the batch must survive every power loss.
+    promised: bool,
+}
+
+/// When something was heard, and in which life of the broker it was said.
+#[derive(Clone, Copy, Debug)]
+pub struct Heard {
+    pub life: usize,
+    pub at: Instant,
+}
+
+/// Whether power losses may take acknowledged records from a topic.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum Promise {
+    Durable,
+    Relaxed,
+}
+
+#[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
+pub enum Deletion {
+    #[default]
+    No,
+    Asked,
+    Done,
+}
+
+#[derive(Clone, Debug)]
+pub struct TopicLedger {
+    pub name: Arc<str>,
+    pub promise: Promise,
+    /// Whether the topic is or was relaxed. A loss from that time may be noticed later.
+    pub was_relaxed: bool,
+    pub deletion: Deletion,
+    /// `retention.ms`, after which old segments are deleted.
+    pub retention: Option<Duration>,
+    /// `delete.retention.ms` of a compacted topic, whose records are in `keyed` one by one.
+    pub delete_retention: Option<Duration>,
+    /// Shared with the copies that judge other disks, until written.
+    pub partitions: Vec<Arc<PartitionLedger>>,
+    keyed: Vec<Arc<KeyedPartition>>,
+}
+
+#[derive(Clone, Debug, Default)]
+pub struct PartitionLedger {
+    sent: FxHashMap<BatchKey, Sent>,
+    held: BTreeMap<i64, Held>,
+    /// The greatest offset up to which DeleteRecords was acknowledged.
+    log_start_least: i64,
+    /// The greatest offset up to which DeleteRecords was asked for.
+    log_start_most: i64,
+}
+
+#[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
+pub struct Counts {
+    pub acknowledged: u64,
+    pub acknowledged_relaxed: u64,
+    /// The part of `acknowledged` that went to compacted topics.
+    pub acknowledged_keyed: u64,
+    pub commits: u64,
+    pub duplicates: u64,
+    pub lost_relaxed: u64,
+    pub read: u64,
+    pub verified: u64,
+}
+
+#[derive(Clone)]
+pub struct Ledger {
+    pub topics: BTreeMap<Uuid, TopicLedger>,
+    pub counts: Counts,
+    producer_ids: BTreeSet<i64>,
+    pub standing: Standing,
+    /// A power loss may take the relaxed records of this long before it.
+    window: Duration,
+    /// How far two wall clocks may be apart.
+    wall_ahead: Duration,
+    /// The offsets that groups have committed, by group and partition of one topic.
+    pub committed: BTreeMap<(String, i32), Committed>,
+    /// A copy judges another disk. It learns nothing, so that its content stays shared.
+    is_copy: bool,
+}
+
+/// An offset that a group commits, which only grows.
+#[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
+pub struct Committed {
+    pub acknowledged: i64,
+    pub sent: i64,
+}
+
+/// A batch as a broker gave it out.
+pub struct Seen<'a> {
+    pub batch: BatchView<'a>,
+    pub high_watermark: i64,
+}
+
+/// The log of a partition as it was read.
+#[derive(Clone, Debug)]
+pub struct Found {
+    pub log_start: i64,
+    /// The first offset that was read: the log start, or a known batch above it.
+    pub from: i64,
+    pub log_end: i64,
+    pub batches: Vec<(i64, BatchKey)>,
+    /// The offset and the mark of each record, if the topic is compacted.
+    pub records: Vec<(i64, u64)>,
+    pub now: Instant,
+}
+
+/// The name of a partition for messages. Costs nothing until it is printed.
+#[derive(Clone)]
+pub struct PartitionName {
+    name: Arc<str>,
+    topic: Uuid,
+    partition: usize,
+}
+
+impl fmt::Display for PartitionName {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "{}-{} ({})", self.name, self.partition, self.topic)
+    }
+}
+
+impl fmt::Display for BatchKey {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "{}/{}/{}", self.producer_id, self.producer_epoch, self.sequence)
+    }
+}
+
+impl TopicLedger {
+    fn partition(&mut self, index: usize) -> &mut PartitionLedger {
+        Arc::make_mut(&mut self.partitions[index])
+    }
+
+    fn keyed(&mut self, index: usize) -> &mut KeyedPartition {
+        Arc::make_mut(&mut self.keyed[index])
+    }
+}
+
+impl BatchKey {
+    pub fn of(batch: &BatchView<'_>) -> Self {
+        Self {
+            producer_id: batch.producer_id().value(),
+            producer_epoch: batch.producer_epoch().value(),
+            sequence: batch.base_sequence().value(),
+        }
+    }
+}
+
+/// The sequence after `records` more, which wraps at 2^31 - 1 (`DefaultRecordBatch.incrementSequence`).
+pub fn sequence_after(sequence: i32, records: i32) -> i32 {
+    ((i64::from(sequence) + i64::from(records)) % (1 << 31)) as i32
+}
+
+impl Ledger {
+    pub fn new(standing: Standing, window: Duration) -> Self {
+        Self {
+            topics: BTreeMap::new(),
+            counts: Counts::default(),
+            producer_ids: BTreeSet::new(),
+            standing,
+            window,
+            wall_ahead: Duration::ZERO,
+            committed: BTreeMap::new(),
+            is_copy: false,
+        }
+    }
+
+    /// A cheap copy that judges the disk which a power loss at this moment would leave.
+    pub fn as_if_power_was_lost(&self, now: Instant) -> Self {
+        let mut copy = self.clone();
+        copy.standing = self.standing.without_power(now);
+        copy.is_copy = true;
+        copy
+    }
+
+    pub fn topic_created(&mut self, id: Uuid, plan: &TopicPlan) {
+        let topic = TopicLedger {
+            name: plan.name.into(),
+            promise: plan.promise,
+            was_relaxed: plan.promise == Promise::Relaxed,
+            deletion: Deletion::No,
+            retention: plan.retention,
+            delete_retention: plan.delete_retention,
+            partitions: vec![Arc::default(); plan.partitions],
+            keyed: vec![Arc::default(); plan.partitions],
+        };
+        let before = self.topics.insert(id, topic);
+        assert!(before.is_none(), "the id {id} was used before");
+    }
+
+    /// The broker's wall clock jumps, so that two clocks may be further apart than before.
+    pub fn wall_jumps(&mut self, by_ms: i64) {
+        self.wall_ahead += Duration::from_millis(by_ms.unsigned_abs());
+    }
+
+    /// Whether the wall clock of a broker has jumped.
+    pub fn do_clocks_differ(&self) -> bool {
+        self.wall_ahead > Duration::ZERO
+    }
+
+    /// All partitions of topics that nobody has asked to delete.
+    pub fn places(&self) -> Vec<(Uuid, usize)> {
+        let there = self.topics.iter().filter(|(_, topic)| topic.deletion == Deletion::No);
+        there.flat_map(|(id, topic)| (0..topic.partitions.len()).map(|index| (*id, index))).collect()
+    }
+
+    pub fn topic(&mut self, id: Uuid) -> &mut TopicLedger {
+        self.topics.get_mut(&id).expect("a topic of ours")
+    }
+
+    /// From now on the records of a topic must survive, those acknowledged before included. Records that were last
+    /// heard of in an earlier life may be gone already.
+    pub fn promise_durable(&mut self, id: Uuid) {
+        let life = self.life();
+        let topic = self.topic(id);
+        topic.promise = Promise::Durable;
+        let partitions = topic.partitions.iter_mut().map(Arc::make_mut);
+        for held in partitions.flat_map(|partition| partition.held.values_mut()) {
+            held.promised |= held.heard.life == life;
+        }
+    }
+
+    pub fn promise_relaxed(&mut self, id: Uuid) {
+        let topic = self.topic(id);
+        topic.promise = Promise::Relaxed;
+        topic.was_relaxed = true;
+    }
+
+    pub fn producer_began(&mut self, id: i64) {
+        assert!(self.producer_ids.insert(id), "the producer id {id} was given out twice");
+    }
+
+    pub fn sent(&mut self, topic: Uuid, partition: usize, made: &Made, now: Instant) {
+        let batch = made.view();
+        let sent = Sent {
+            crc: batch.crc(),
+            records: batch.record_count(),
+            size_bytes: batch.size_bytes(),
+            first_mark: made.first_mark,
+            mark: made.mark,
+            offset: None,
+        };
+        let topic = self.topic(topic);
+        topic.keyed(partition).sent(&made.keyed, now);
+        let before = topic.partition(partition).sent.insert(made.key, sent);
+        assert!(before.is_none(), "the client used {} twice", made.key);
+    }
+
+    /// Answers on a connection belong to the life in which the client connected.
+    pub fn life(&self) -> usize {
+        self.standing.life()
+    }
+
+    pub fn acknowledged(&mut self, topic: Uuid, partition: usize, key: BatchKey, offset: i64, heard: Heard) {
+        let place = self.place(topic, partition);
+        if self.topic(topic).delete_retention.is_some() {
+            return self.acknowledged_keyed(topic, partition, key, offset);
+        }
+        let promised = self.topic(topic).promise == Promise::Durable;
+        if let Some(mark) = self.sent_mark(topic, partition, key)
+            && promised
+            && !self.may_be_gone(topic, partition, offset)
+        {
+            self.check_durable((topic, partition), mark, || format!("{place}: {key} was acknowledged at {offset}"));
+        }
+        match promised {
+            true => self.counts.acknowledged += 1,
+            false => self.counts.acknowledged_relaxed += 1,
+        }
+        self.put(topic, partition, key, offset, heard);
+    }
+
+    fn acknowledged_keyed(&mut self, topic: Uuid, partition: usize, key: BatchKey, offset: i64) {
+        let place = self.place(topic, partition);
+        let mark = self.sent_mark(topic, partition, key);
+        let Sent { first_mark, records, .. } = self.topic(topic).partitions[partition].sent[&key];
+        let may_be_gone = self.topic(topic).retention.is_some();
+        let keyed = self.topic(topic).keyed(partition);
+        let answer = keyed.acknowledged(first_mark..first_mark + records as u64, offset);
+        answer.unwrap_or_else(|why| panic!("{place}: {key} was acknowledged at {offset}: {why}"));
+        if let Some(mark) = mark.filter(|mark| keyed.is_newest(*mark) && !may_be_gone) {
+            self.check_durable((topic, partition), mark, || format!("{place}: {key} was acknowledged at {offset}"));
+        }
+        self.counts.acknowledged += 1;
+        self.counts.acknowledged_keyed += 1;
+    }
+
+    fn read_keyed(&mut self, topic: Uuid, partition: usize, seen: &Seen<'_>) -> Vec<(i64, u64)> {
+        let place = self.place(topic, partition);
+        let base = seen.batch.base_offset();
+        let is_copy = self.is_copy;
+        let topic = self.topic(topic);
+        let found = topic.keyed[partition].read(&seen.batch);
+        let found = found.and_then(|found| {
+            match is_copy {
+                true => topic.keyed[partition].may_be_at(&found)?,
+                false => topic.keyed(partition).are_at(&found)?,
+            }
+            Ok(found)
+        });
+        self.counts.read += 1;
+        found.unwrap_or_else(|why| panic!("{place}: the batch at {base} was read: {why}"))
+    }
+
+    /// A batch that was acknowledged before was sent again. It must have the same offset.
+    pub fn acknowledged_again(&mut self, topic: Uuid, partition: usize, key: BatchKey, offset: i64, heard: Heard) {
+        self.counts.duplicates += 1;
+        self.put(topic, partition, key, offset, heard);
+    }
+
+    /// Judges a batch that was read. Returns the offset and the mark of each record, if the topic is compacted.
+    pub fn read(&mut self, topic: Uuid, partition: usize, seen: &Seen<'_>, heard: Heard) -> Vec<(i64, u64)> {
+        let place = self.place(topic, partition);
+        let (base, key) = (seen.batch.base_offset().value(), BatchKey::of(&seen.batch));
+        // Kafka may answer with a high watermark that it took before it read.
+        assert!(
+            seen.batch.last_offset().value() < seen.high_watermark || !self.standing.sees_disks(),
+            "{place}: {key} at {base} was read, above the high watermark {}",
+            seen.high_watermark
+        );
+        assert!(seen.batch.crc_is_valid(), "{place}: {key} at {base} is damaged");
+        let ledger = &self.topics[&topic];
+        if ledger.delete_retention.is_some() {
+            return self.read_keyed(topic, partition, seen);
+        }
+        let promised = ledger.promise == Promise::Durable;
+        let Some(sent) = ledger.partitions[partition].sent.get(&key) else {
+            panic!("{place}: {key} at {base} was never sent there");
+        };
+        assert_eq!(
+            (seen.batch.crc(), seen.batch.record_count(), seen.batch.size_bytes()),
+            (sent.crc, sent.records, sent.size_bytes),
+            "{place}: {key} at {base} is not what was sent"
+        );
+        if let Some(mark) = sent.mark
+            && promised
+            && !self.may_be_gone(topic, partition, base)
+        {
+            self.check_durable((topic, partition), mark, || format!("{place}: {key} at {base} was read"));
+        }
+        self.counts.read += 1;
+        self.put(topic, partition, key, base, heard);
+        Vec::new()
+    }
+
+    fn sent_mark(&mut self, topic: Uuid, partition: usize, key: BatchKey) -> Option<u64> {
+        let place = self.place(topic, partition);
+        let sent = self.topic(topic).partitions[partition].sent.get(&key);
+        sent.unwrap_or_else(|| panic!("{place}: an answer for {key}, which was never sent")).mark
+    }
+
+    /// Whether the record may be gone when its answer comes, perhaps with its topic.
+    fn may_be_gone(&self, topic: Uuid, partition: usize, offset: i64) -> bool {
+        self.topics[&topic].deletion != Deletion::No || self.may_begin_above(topic, partition, offset)
+    }
+
+    /// Fails unless the mark is on the disks of all in-sync replicas.
+    fn check_durable(&mut self, place: (Uuid, usize), mark: u64, what: impl FnOnce() -> String) {
+        if let Some(broker) = self.standing.lacks(place, mark) {
+            panic!("{}: {}, and is not durable on broker {}", Invariant::DurableProof, what(), id_of(broker));
+        }
+    }
+
+    fn put(&mut self, topic: Uuid, partition: usize, key: BatchKey, base: i64, heard: Heard) {
+        let place = self.place(topic, partition);
+        let ledger = &self.topics[&topic];
+        let promised = ledger.promise == Promise::Durable;
+        let sent = ledger.partitions[partition].sent.get(&key).expect("looked for by the caller");
+        let (end, known) = (base + i64::from(sent.records), sent.offset);
+        if known == Some(base) && self.is_copy {
+            return; // No other batch is known at this offset.
+        }
+        if self.is_copy {
+            // If this batch was known elsewhere, or another batch was known here, that one is lost.
+            let elsewhere = known.filter(|known| *known != base);
+            let other = self.conflict(topic, partition, base..end).filter(|(_, held)| held.key != key);
+            for lost in elsewhere.into_iter().chain(other.map(|(other, _)| other)) {
+                let held = &ledger.partitions[partition].held[&lost];
+                self.may_be_lost(&place, lost, held, &format!("{key} is at {base}"));
+            }
+            return;
+        }
+        if known == Some(base) {
+            let held = &ledger.partitions[partition].held[&base];
+            let is_news = heard.life > held.heard.life; // The batch has survived the losses since then.
+            if is_news || promised && !held.promised {
+                let held = self.topic(topic).partition(partition).held.get_mut(&base).expect("as before");
+                held.heard = if is_news { heard } else { held.heard };
+                held.promised |= promised;
+            }
+            return;
+        }
+        if let Some(known) = known {
+            // The batch was read before a power loss, lost in it, and sent again because it had no acknowledgement.
+            let why = format!("{key} is at {base}, and at {known} too");
+            let is_moved = ledger.partitions[partition].held[&known].heard.life < heard.life;
+            assert!(is_moved, "{}: {place}: {why}", Invariant::Producers);
+            self.lose_from(topic, partition, known, heard.life, &why);
+        }
+        // A power loss must have been allowed to take every other batch that was known here or above.
+        while let Some((other, held)) = self.conflict(topic, partition, base..end) {
+            let why = format!("{key} is at {base}, and {} at {other}..{}", held.key, held.end);
+            assert!(held.heard.life < heard.life, "{}: {place}: {why}", Invariant::ConsistentRead);
+            self.lose_from(topic, partition, other, heard.life, &why);
+        }
+        let partition = self.topic(topic).partition(partition);
+        partition.sent.get_mut(&key).expect("as before").offset = Some(base);
+        partition.held.insert(base, Held { key, end, heard, promised });
+    }
+
+    /// A batch that is known to be at some of these offsets.
+    fn conflict(&self, topic: Uuid, partition: usize, offsets: Range<i64>) -> Option<(i64, Held)> {
+        let held = &self.topics[&topic].partitions[partition].held;
+        let before = held.range(..offsets.start).next_back().filter(|(_, held)| held.end > offsets.start);
+        let first = before.or_else(|| held.range(offsets).next());
+        first.map(|(base, held)| (*base, held.clone()))
+    }
+
+    /// Forgets the batch at this offset, and the batches above it that were last heard of no later, since others may
+    /// have been written after the loss. Fails if they may not be lost.
+    fn lose_from(&mut self, topic: Uuid, partition: usize, offset: i64, life: usize, why: &str) {
+        let place = self.place(topic, partition);
+        let above = self.topic(topic).partition(partition).held.split_off(&offset);
+        let last_seen = above[&offset].heard.life.min(life - 1);
+        let (lost, kept): (BTreeMap<i64, Held>, _) =
+            above.into_iter().partition(|(_, held)| held.heard.life <= last_seen);
+        self.topic(topic).partition(partition).held.extend(kept);
+        for (base, held) in lost {
+            self.may_be_lost(&place, base, &held, why);
+            self.counts.lost_relaxed += 1;
+            // The batch is no longer here. If its producer sent it again, it would get another offset.
+            self.topic(topic).partition(partition).sent.get_mut(&held.key).expect("was sent").offset = None;
+        }
+    }
+
+    fn may_be_lost(&self, place: &PartitionName, base: i64, held: &Held, why: &str) {
+        assert!(!held.promised, "{}: {place}: {} at {base} is gone: {why}", Invariant::NothingLost, held.key);
+        let Some(loss) = self.standing.loss(held.heard.life) else {
+            panic!("{place}: {} at {base} is gone without a power loss: {why}", held.key);
+        };
+        assert!(
+            held.heard.at + self.window >= loss,
+            "{place}: {} at {base} is gone, known {:?} before the power was lost: {why}",
+            held.key,
+            loss - held.heard.at
+        );
+    }
+
+    pub fn delete_records_asked(&mut self, topic: Uuid, partition: usize, offset: i64) {
+        let partition = self.topic(topic).partition(partition);
+        partition.log_start_most = partition.log_start_most.max(offset);
+    }
+
+    pub fn delete_records_done(&mut self, topic: Uuid, partition: usize, log_start: i64) {
+        let place = self.place(topic, partition);
+        let has_retention = self.topic(topic).retention.is_some();
+        let partition = self.topic(topic).partition(partition);
+        assert!(
+            log_start <= partition.log_start_most || has_retention,
+            "{place}: the log start {log_start} is above all that was asked for, {}",
+            partition.log_start_most
+        );
+        partition.log_start_least = partition.log_start_least.max(log_start);
+    }
+
+    pub fn log_start_seen(&mut self, topic: Uuid, partition: usize, log_start: i64) {
+        let place = self.place(topic, partition);
+        let least = self.topic(topic).partitions[partition].log_start_least;
+        assert!(log_start >= least, "{place}: the log start {log_start} is back below {least}");
+        self.log_start_is_allowed(topic, partition, log_start);
+    }
+
+    /// Fails if this log start is above all offsets that DeleteRecords was asked for.
+    pub fn log_start_is_allowed(&mut self, topic: Uuid, partition: usize, log_start: i64) {
+        let place = self.place(topic, partition);
+        let has_retention = self.topic(topic).retention.is_some();
+        let partition = &self.topic(topic).partitions[partition];
+        assert!(
+            log_start <= partition.log_start_most || has_retention,
+            "{place}: the log start {log_start} is above all that was asked for, {}",
+            partition.log_start_most
+        );
+    }
+
+    /// Whether the log may have lost everything up to this offset to DeleteRecords or retention.
+    pub fn may_begin_above(&self, topic: Uuid, partition: usize, offset: i64) -> bool {
+        let topic = &self.topics[&topic];
+        topic.retention.is_some() || offset < topic.partitions[partition].log_start_most
+    }
+
+    /// The greatest offset up to which DeleteRecords was acknowledged.
+    pub fn known_start(&self, topic: Uuid, partition: usize) -> i64 {
+        self.topics[&topic].partitions[partition].log_start_least
+    }
+
+    pub fn known_end(&self, topic: Uuid, partition: usize) -> i64 {
+        let topic = &self.topics[&topic];
+        let end = topic.partitions[partition].held.last_key_value().map_or(0, |(_, held)| held.end);
+        end.max(topic.keyed[partition].known_end())
+    }
+
+    /// The start of the last known batches of a partition that have `tail_bytes` at most.
+    pub fn tail_start(&self, topic: Uuid, partition: usize, tail_bytes: usize) -> i64 {
+        let partition = &self.topics[&topic].partitions[partition];
+        let mut bytes = 0;
+        let tail = partition.held.iter().rev().take_while(|(_, held)| {
+            bytes += partition.sent[&held.key].size_bytes;
+            bytes <= tail_bytes
+        });
+        tail.last().map_or(0, |(base, _)| *base)
+    }
+
+    pub fn next_known(&self, topic: Uuid, partition: usize, above: i64) -> Option<i64> {
+        let topic = &self.topics[&topic];
+        let held = topic.partitions[partition].held.range(above + 1..).next().map(|(base, _)| *base);
+        held.or_else(|| topic.keyed[partition].next_known(above))
+    }
+
+    /// The offsets of all records that must have survived every power loss.
+    pub fn must_be_there(&self, topic: Uuid, partition: usize, log_start: i64) -> Vec<i64> {
+        let of_topic = &self.topics[&topic];
+        let held = of_topic.partitions[partition].held.range(log_start..);
+        let held = held.filter(|(base, held)| held.promised && !self.may_begin_above(topic, partition, **base));
+        let newest = of_topic.keyed[partition].newest_values().filter(|_| of_topic.retention.is_none());
+        held.map(|(base, _)| *base).chain(newest).collect()
+    }
+
+    /// Judges a log that was read to its end by [`Ledger::read`], and from its start if it is compacted.
+    pub fn verify(&mut self, topic: Uuid, partition: usize, found: &Found) {
+        let place = self.place(topic, partition);
+        let life = self.life();
+        self.log_start_seen(topic, partition, found.log_start);
+        if let Some(delete_retention) = self.topic(topic).delete_retention {
+            let (retention, wall_ahead) = (self.topic(topic).retention, self.wall_ahead);
+            let horizon = Horizon { delete_retention, retention, now: found.now, wall_ahead };
+            let end = self.known_end(topic, partition);
+            assert!(found.log_end >= end, "{place}: the log ends at {}, and went up to {end}", found.log_end);
+            let judged = self.topic(topic).keyed[partition].verify(&found.records, horizon);
+            judged.unwrap_or_else(|why| panic!("{place}: {why}: the log is {}..{}", found.log_start, found.log_end));
+            self.counts.verified += found.batches.len() as u64;
+            return;
+        }
+        self.check_contiguous(&place, topic, partition, found);
+        loop {
+            let held = &self.topic(topic).partitions[partition].held;
+            let first = held.range(..found.from).next_back().filter(|(_, held)| held.end > found.from);
+            let mut there = found.batches.iter().map(|(base, _)| base).peekable();
+            let mut is_there = |base: &i64| {
+                while there.next_if(|found| *found < base).is_some() {}
+                there.peek() == Some(&base)
+            };
+            let missing = first.into_iter().chain(held.range(found.from..)).find(|(base, _)| !is_there(base));
+            let Some((base, held)) = missing.map(|(base, held)| (*base, held.clone())) else { break };
+            let why = format!("the log is {}..{}", found.log_start, found.log_end);
+            let may_be_gone = held.heard.life < life;
+            assert!(may_be_gone, "{}: {place}: {} at {base} is gone: {why}", Invariant::NothingLost, held.key);
+            self.lose_from(topic, partition, base, life, &why);
+        }
+        self.counts.verified += found.batches.len() as u64;
+    }
+
+    /// Fails if there is a gap in the offsets or in a producer's sequences.
+    fn check_contiguous(&mut self, place: &PartitionName, topic: Uuid, partition: usize, found: &Found) {
+        let partition = &self.topic(topic).partitions[partition];
+        let mut next = None;
+        let mut sequences = BTreeMap::new();
+        for (base, key) in &found.batches {
+            let records = partition.sent[key].records;
+            match next {
+                None => assert!(*base <= found.from, "{place}: nothing between {} and {base}", found.from),
+                Some(next) => assert_eq!(*base, next, "{place}: a gap, or a step back"),
+            }
+            next = Some(base + i64::from(records));
+            let expected =
+                sequences.insert((key.producer_id, key.producer_epoch), sequence_after(key.sequence, records));
+            if let Some(expected) = expected {
+                let place = || format!("{place}: {key} at {base}, and the next sequence is {expected}");
+                assert!(key.sequence == expected, "{}: {}", Invariant::Producers, place());
+            }
+        }
+        let end = next.unwrap_or(found.from);
+        assert_eq!(end, found.log_end, "{place}: the log ends elsewhere than its last batch");
+    }
+
+    pub fn place(&self, topic: Uuid, partition: usize) -> PartitionName {
+        PartitionName { name: self.topics[&topic].name.clone(), topic, partition }
+    }
+}

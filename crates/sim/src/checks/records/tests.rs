@@ -1,0 +1,196 @@
+//! Small histories of one producer and one reader. Some have a wrong answer of a broker: there the ledger must end the
+//! run, and say why.
+use std::panic::{AssertUnwindSafe, catch_unwind};
+
+use env::sim::{Chance, Disk};
+use record::{BatchMut, Offset};
+
+use super::*;
+
+const TOPIC: Uuid = Uuid::ZERO;
+const START: Instant = Instant(0);
+
+struct History {
+    ledger: Ledger,
+    sent: Vec<Made>,
+    marks: u64,
+    found: Found,
+}
+
+/// A topic of one partition on these disks.
+fn history(standing: Standing) -> History {
+    let mut ledger = Ledger::new(standing, Duration::from_secs(1));
+    let plan = TopicPlan {
+        name: "orders",
+        partitions: 1,
+        promise: Promise::Durable,
+        retention: None,
+        delete_retention: None,
+        configs: Vec::new(),
+    };
+    ledger.topic_created(TOPIC, &plan);
+    let found = Found { log_start: 0, from: 0, log_end: 0, batches: Vec::new(), records: Vec::new(), now: START };
+    History { ledger, sent: Vec::new(), marks: 0, found }
+}
+
+fn heard(ledger: &Ledger) -> Heard {
+    Heard { life: ledger.life(), at: START }
+}
+
+impl History {
+    fn send(&mut self, batches: usize) {
+        let mut chance = Chance::new(1);
+        for _ in 0..batches {
+            let sequence = self.sent.last().map_or(0, |made| sequence_after(made.key.sequence, made.records));
+            let key = BatchKey { producer_id: 7, producer_epoch: 0, sequence };
+            let marks = || {
+                self.marks += 1;
+                self.marks
+            };
+            let made = crate::clients::batches::make(&mut chance, key, 0, marks);
+            self.ledger.sent(TOPIC, 0, &made, START);
+            self.sent.push(made);
+        }
+    }
+
+    fn acknowledge(&mut self, batch: usize, offset: i64) {
+        let heard = heard(&self.ledger);
+        self.ledger.acknowledged(TOPIC, 0, self.sent[batch].key, offset, heard);
+    }
+
+    /// Reads a batch at the end of what was read before.
+    fn read(&mut self, batch: usize) {
+        let made = &self.sent[batch];
+        self.read_bytes(batch, made.bytes.to_vec());
+    }
+
+    fn read_bytes(&mut self, batch: usize, mut bytes: Vec<u8>) {
+        let (base, heard) = (self.found.log_end, heard(&self.ledger));
+        BatchMut::parse(&mut bytes).expect("a batch of ours").set_base_offset(Offset(base));
+        let batch_view = BatchView::parse(&bytes).expect("a batch of ours");
+        self.ledger.read(TOPIC, 0, &Seen { batch: batch_view, high_watermark: i64::MAX }, heard);
+        self.found.batches.push((base, self.sent[batch].key));
+        self.found.log_end += i64::from(self.sent[batch].records);
+    }
+
+    fn offset(&self, batch: usize) -> i64 {
+        self.sent[..batch].iter().map(|made| i64::from(made.records)).sum()
+    }
+
+    fn verify(&mut self) {
+        self.ledger.verify(TOPIC, 0, &self.found);
+    }
+}
+
+/// What the ledger says of a history: an empty text if all is well.
+fn said(tell: impl FnOnce(&mut History)) -> String {
+    let mut history = history(Standing::new(1, 1, None));
+    history.send(4);
+    let result = catch_unwind(AssertUnwindSafe(|| tell(&mut history)));
+    result.err().map_or_else(String::new, |panic| *panic.downcast::<String>().expect("a panic with a message"))
+}
+
+/// What the ledger says if all four batches are acknowledged, and these are read.
+fn said_of(read: &'static [usize]) -> String {
+    said(|history| {
+        (0..4).for_each(|batch| history.acknowledge(batch, history.offset(batch)));
+        read.iter().for_each(|batch| history.read(*batch));
+        history.verify();
+    })
+}
+
+#[test]
+fn a_log_with_all_that_was_acknowledged_is_sound() {
+    assert_eq!(said_of(&[0, 1, 2, 3]), "");
+}
+
+#[test]
+fn a_batch_that_is_lost_is_missed() {
+    let said = said_of(&[0, 1, 2]);
+    assert!(said.starts_with("all committed records") && said.contains("7/0/"), "{said}");
+}
+
+#[test]
+fn a_batch_that_is_there_twice_is_noticed() {
+    let said = said_of(&[0, 1, 2, 3, 3]);
+    assert!(said.starts_with("the batches of a producer"), "{said}");
+}
+
+#[test]
+fn batches_in_another_order_are_noticed() {
+    let unacknowledged = |read: &'static [usize]| {
+        said(|history| {
+            read.iter().for_each(|batch| history.read(*batch));
+            history.verify();
+        })
+    };
+    assert_eq!(unacknowledged(&[0, 1, 2]), "", "the last has no answer and may be gone");
+    let reordered = unacknowledged(&[0, 2, 1, 3]);
+    assert!(reordered.starts_with("the batches of a producer"), "{reordered}");
+}
+
+#[test]
+fn an_offset_that_means_two_things_is_noticed() {
+    let said = said(|history| {
+        history.acknowledge(0, 0);
+        history.found.log_end = 0;
+        history.read(1);
+    });
+    assert!(said.starts_with("an offset always"), "{said}");
+}
+
+#[test]
+fn a_batch_that_was_changed_on_its_way_is_noticed() {
+    let said = said(|history| {
+        let mut bytes = history.sent[0].bytes.to_vec();
+        *bytes.last_mut().expect("a batch has bytes") ^= 1;
+        history.read_bytes(0, bytes);
+    });
+    assert!(said.contains("is damaged"), "{said}");
+}
+
+#[test]
+fn a_batch_that_nobody_has_sent_there_is_noticed() {
+    let said = said(|history| {
+        history.ledger.topic(TOPIC).partitions[0] = Arc::default();
+        history.read(0);
+    });
+    assert!(said.contains("was never sent there"), "{said}");
+}
+
+#[test]
+fn an_acknowledged_batch_must_be_durable_on_each_disk_that_is_in_sync() {
+    use std::io::IoSlice;
+    use std::path::Path;
+
+    use env::{Disk as _, OpenOptions};
+
+    // The third disk lacks the batch.
+    let said = |in_sync: usize| {
+        let mut history =
+            history(Standing::new(3, 1, Some(Arc::new(move |_| Some((0..in_sync).map(id_of).collect())))));
+        history.send(4);
+        let batch = history.sent.iter().position(|made| made.mark.is_some()).expect("not all are compressed");
+        for broker in 0..3 {
+            let disk = Disk::new(1);
+            disk.watch_marks(MARK_PREFIX);
+            let file = disk.open(Path::new("/log"), OpenOptions::CREATE_NEW).expect("a disk that works");
+            file.write_all_at(&[IoSlice::new(&history.sent[batch].bytes)], 0).expect("a disk that works");
+            disk.sync_dir(Path::new("/")).expect("a disk that works");
+            if broker < 2 {
+                file.sync_data().expect("a disk that works");
+            }
+            history.ledger.standing.booted(broker, disk);
+        }
+        let acknowledged = catch_unwind(AssertUnwindSafe(|| history.acknowledge(batch, 0)));
+        acknowledged
+            .err()
+            .map_or_else(String::new, |panic| *panic.downcast::<String>().expect("a panic with a message"))
+    };
+    assert_eq!(said(2), "");
+    let lacking = said(3);
+    assert!(
+        lacking.starts_with("a record is acknowledged only") && lacking.ends_with("not durable on broker 3"),
+        "{lacking}"
+    );
+}

@@ -1,0 +1,150 @@
+//! Small histories for tests. A log is a word: each letter is a batch of one record, and each digit the epoch of the
+//! letters behind it.
+
+use protocol::Uuid;
+use record::BrokerId;
+
+use super::{Fact, Invariant, Judge};
+
+use crate::checks::partition_state::{Content, Decided, Replica, Stamp, Standings, TopicIdPartition};
+
+pub const PLACE: TopicIdPartition = (Uuid::ZERO, 0);
+
+pub struct Sketch {
+    replicas: Vec<Replica<'static>>,
+    decided: Decided,
+    is_relaxed: bool,
+}
+
+pub fn log(word: &str) -> &'static [Stamp] {
+    let mut epoch = 0;
+    let mut log: Vec<Stamp> = Vec::new();
+    for letter in word.chars() {
+        match letter.to_digit(10) {
+            Some(digit) => epoch = digit as i32,
+            None => {
+                let offset = log.len() as i64;
+                let (crc, content) = (u32::from(letter), Content::Plain);
+                log.push(Stamp { offsets: offset..offset + 1, leader_epoch: epoch, crc, key: None, content });
+            }
+        }
+    }
+    log.leak()
+}
+
+/// A follower whose log is durable. It has heard of no high watermark.
+pub fn replica(broker: i32, word: &str) -> Replica<'static> {
+    let log = log(word);
+    Replica {
+        broker: BrokerId(broker),
+        broker_epoch: 1,
+
+        leads: None,
+        log_start: 0,
+        log,
+        durable_end: log.len() as i64,
+        high_watermark: 0,
+        last_stable: 0,
+    }
+}
+
+/// A leader that counts all three brokers. Its whole log is committed.
+pub fn leader(broker: i32, epoch: i32, word: &str) -> Replica<'static> {
+    let end = log(word).len() as i64;
+    Replica { leads: Some((epoch, &ALL)), ..replica(broker, word) }.high_watermark(end)
+}
+
+const ALL: [BrokerId; 3] = [BrokerId(1), BrokerId(2), BrokerId(3)];
+
+fn ids(ids: impl IntoIterator<Item = i32>) -> Vec<BrokerId> {
+    ids.into_iter().map(BrokerId).collect()
+}
+
+impl Replica<'static> {
+    pub fn high_watermark(self, high_watermark: i64) -> Self {
+        Self { high_watermark, last_stable: high_watermark, ..self }
+    }
+
+    pub fn last_stable(self, last_stable: i64) -> Self {
+        Self { last_stable, ..self }
+    }
+
+    pub fn durable(self, durable_end: i64) -> Self {
+        Self { durable_end, ..self }
+    }
+
+    pub fn broker_epoch(self, broker_epoch: i64) -> Self {
+        Self { broker_epoch, ..self }
+    }
+
+    pub fn counts(self, counted: impl IntoIterator<Item = i32>) -> Self {
+        let epoch = self.leads.expect("a leader").0;
+        Self { leads: Some((epoch, ids(counted).leak())), ..self }
+    }
+}
+
+impl Sketch {
+    /// The controller has elected the first replica that leads, and all replicas are in sync.
+    pub fn new(replicas: impl IntoIterator<Item = Replica<'static>>) -> Self {
+        let replicas: Vec<Replica<'static>> = replicas.into_iter().collect();
+        let leader = replicas.iter().find_map(|replica| Some((replica.broker, replica.leads?.0)));
+        let decided = Decided {
+            leader: leader.map(|(broker, _)| broker),
+            leader_epoch: leader.map_or(1, |(_, epoch)| epoch),
+            partition_epoch: 1,
+            replicas: ALL.to_vec(),
+            in_sync: replicas.iter().map(|replica| replica.broker).collect(),
+            min_in_sync: 1,
+            ..Decided::default()
+        };
+        Self { replicas, decided, is_relaxed: false }
+    }
+
+    pub fn epoch(mut self, epoch: i32) -> Self {
+        self.decided.leader_epoch = epoch;
+        self
+    }
+
+    pub fn in_sync(mut self, in_sync: impl IntoIterator<Item = i32>) -> Self {
+        self.decided.in_sync = ids(in_sync);
+        self
+    }
+
+    pub fn eligible(mut self, eligible: impl IntoIterator<Item = i32>) -> Self {
+        self.decided.eligible = ids(eligible);
+        self
+    }
+
+    pub fn last_known(mut self, last_known: impl IntoIterator<Item = i32>) -> Self {
+        self.decided.last_known_eligible = ids(last_known);
+        self
+    }
+
+    pub fn min_in_sync(mut self, min_in_sync: usize) -> Self {
+        self.decided.min_in_sync = min_in_sync;
+        self
+    }
+
+    pub fn relaxed(mut self) -> Self {
+        self.is_relaxed = true;
+        self
+    }
+
+    fn check(&self, judge: &mut Judge) -> Option<Invariant> {
+        let Sketch { replicas, decided, is_relaxed } = self;
+        let standings = Standings { place: PLACE, is_relaxed: *is_relaxed, decided, replicas };
+        judge.see(&Fact::Partition(&standings)).err().map(|broken| broken.invariant)
+    }
+}
+
+/// The first invariant that a history breaks.
+pub fn seen(history: impl IntoIterator<Item = Sketch>) -> Option<Invariant> {
+    let mut judge = Judge::default();
+    history.into_iter().find_map(|sketch| sketch.check(&mut judge))
+}
+
+/// The first invariant that these facts break.
+pub fn told<'a>(facts: impl IntoIterator<Item = Fact<'a>>) -> Option<Invariant> {
+    let mut judge = Judge::default();
+    facts.into_iter().find_map(|fact| judge.see(&fact).err().map(|broken| broken.invariant))
+}

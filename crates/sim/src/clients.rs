@@ -1,0 +1,15 @@
+//! The simulated Kafka clients. They report every request and response to a checker.
+pub mod admin;
+pub mod batches;
+pub mod connection;
+pub mod connection_pool;
+pub mod consumer;
+pub mod context;
+pub mod leader_cache;
+pub mod log_dirs;
+pub mod offset_committer;
+pub mod producer;
+pub mod retrying_client;
+pub mod share_groups;
+pub mod streams_groups;
+pub mod transactions;

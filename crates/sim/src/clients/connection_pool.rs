@@ -1,0 +1,97 @@
+//! The connections of a client that asks one question after the other in a cluster: about a partition its leader, about
+//! anything else the next broker in turn.
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use env::Env;
+use protocol::metadata_request::{MetadataRequest, MetadataRequestTopic};
+use protocol::metadata_response::MetadataResponsePartition;
+
+use crate::checks::partition_state::TopicIdPartition;
+use crate::clients::connection::{Wire, WireError};
+use crate::clients::leader_cache::METADATA_VERSION;
+use crate::cluster::id_of;
+
+const PAUSE: Duration = Duration::from_millis(10);
+/// In a sound cluster each partition gets a leader within this time.
+const LEADER_MAX: Duration = Duration::from_secs(60);
+
+pub struct Reach {
+    env: Env,
+    addresses: Arc<[SocketAddr]>,
+    wires: Vec<Option<Wire>>,
+    /// The next broker to be asked what any broker knows.
+    next: usize,
+}
+
+impl Reach {
+    pub fn new(env: Env, addresses: Arc<[SocketAddr]>) -> Self {
+        let wires = addresses.iter().map(|_| None).collect();
+        Self { env, addresses, wires, next: 0 }
+    }
+
+    pub async fn to(&mut self, broker: usize) -> Result<&mut Wire, WireError> {
+        let wire = match self.wires[broker].take() {
+            Some(wire) => wire,
+            None => Wire::connect(&self.env, self.addresses[broker]).await?,
+        };
+        Ok(self.wires[broker].insert(wire))
+    }
+
+    /// The connection to this broker is of no use any more.
+    pub fn lost(&mut self, broker: usize) {
+        self.wires[broker] = None;
+    }
+
+    /// How many brokers the next broker in turn knows.
+    async fn brokers(&mut self) -> Result<usize, WireError> {
+        let broker = self.next;
+        self.next = (broker + 1) % self.addresses.len();
+        let request = MetadataRequest { topics: Some(Vec::new()), ..Default::default() };
+        let response = self.to(broker).await?.call(&request, METADATA_VERSION).await;
+        response.map(|response| response.brokers.len()).inspect_err(|_| self.lost(broker))
+    }
+
+    /// Waits until all brokers know each other.
+    pub async fn formed(&mut self) {
+        let mut in_a_row = 0;
+        while in_a_row < self.addresses.len() {
+            match self.brokers().await {
+                Ok(brokers) if brokers == self.addresses.len() => in_a_row += 1,
+                _ => {
+                    in_a_row = 0;
+                    self.env.clock.sleep_until(self.env.clock.now() + PAUSE).await;
+                }
+            }
+        }
+    }
+
+    /// The state of a partition, as the next broker in turn knows it. An error is that of the connection.
+    pub async fn partition(&mut self, place: TopicIdPartition) -> Result<Option<MetadataResponsePartition>, WireError> {
+        let broker = self.next;
+        self.next = (broker + 1) % self.addresses.len();
+        let (topic, partition) = place;
+        let asked = MetadataRequestTopic { topic_id: topic, name: None, ..Default::default() };
+        let request = MetadataRequest { topics: Some(vec![asked]), ..Default::default() };
+        let response = self.to(broker).await?.call(&request, METADATA_VERSION).await;
+        let response = response.inspect_err(|_| self.lost(broker))?;
+        let mut partitions = response.topics.into_iter().flat_map(|topic| topic.partitions);
+        Ok(partitions.find(|found| found.partition_index as usize == partition))
+    }
+
+    /// Waits until there is a leader.
+    pub async fn leader(&mut self, place: TopicIdPartition) -> usize {
+        let began = self.env.clock.now();
+        loop {
+            let partition = self.partition(place).await.ok().flatten();
+            let leader = partition.map(|partition| partition.leader_id);
+            if let Some(leader) = (0..self.addresses.len()).find(|broker| Some(id_of(*broker).0) == leader) {
+                return leader;
+            }
+            let waited = self.env.clock.now() - began;
+            assert!(waited < LEADER_MAX, "partition {} of {} has no leader for {waited:?}", place.1, place.0);
+            self.env.clock.sleep_until(self.env.clock.now() + PAUSE).await;
+        }
+    }
+}

@@ -1,0 +1,320 @@
+//! Reads partitions with Fetch, and shows every batch to the ledger. One reader follows all topics as a consumer does;
+//! another reads a partition from start to end.
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use env::Env;
+use env::sim::Chance;
+use protocol::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
+use protocol::fetch_response::FetchResponseView;
+use protocol::list_offsets_request::{ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic};
+use protocol::{ErrorCode, Uuid, View as _};
+use record::Batches;
+
+use crate::checks::records::{BatchKey, Deletion, Found, Ledger, Seen};
+use crate::clients::connection::{Wire, WireError};
+use crate::clients::connection_pool::Reach;
+use crate::clients::context::{Phase, Shared};
+use crate::clients::leader_cache::Leaders;
+
+pub const FETCH_VERSION: i16 = 16;
+pub const LIST_OFFSETS_VERSION: i16 = 8;
+pub const EARLIEST: i64 = -2;
+pub const LATEST: i64 = -1;
+
+/// The answer to a Fetch for one partition.
+pub struct Fetched {
+    pub error: ErrorCode,
+    pub high_watermark: i64,
+    pub log_start: i64,
+    pub records: bytes::Bytes,
+}
+
+/// Fetches from some partitions of one topic, in one request.
+pub async fn fetch(
+    wire: &mut Wire,
+    topic: Uuid,
+    from: &[(usize, i64)],
+    bytes_max: i32,
+    wait: Duration,
+) -> Result<BTreeMap<usize, Fetched>, WireError> {
+    let partition = |(partition, offset): &(usize, i64)| FetchPartition {
+        partition: *partition as i32,
+        fetch_offset: *offset,
+        partition_max_bytes: bytes_max,
+        ..Default::default()
+    };
+    let topic = FetchTopic { topic_id: topic, partitions: from.iter().map(partition).collect(), ..Default::default() };
+    let request = FetchRequest {
+        max_wait_ms: wait.as_millis() as i32,
+        min_bytes: 1,
+        max_bytes: bytes_max.saturating_mul(4),
+        topics: vec![topic],
+        ..Default::default()
+    };
+    wire.send(&request, FETCH_VERSION).await?;
+    let body = wire.receive_body::<FetchRequest>(FETCH_VERSION).await?;
+    let response = FetchResponseView::decode(FETCH_VERSION, &body).expect("an answer to a Fetch");
+    assert_eq!(response.error_code, 0, "a Fetch without a session");
+    let partitions = response.responses.iter().flat_map(|topic| topic.partitions.iter());
+    let fetched = partitions.map(|partition| {
+        let records = partition.records.map_or_else(bytes::Bytes::new, |records| body.slice_ref(records));
+        let fetched = Fetched {
+            error: ErrorCode::from_code(partition.error_code).expect("an error of Kafka"),
+            high_watermark: partition.high_watermark,
+            log_start: partition.log_start_offset,
+            records,
+        };
+        (partition.partition_index as usize, fetched)
+    });
+    Ok(fetched.collect())
+}
+
+pub async fn list_offset(
+    wire: &mut Wire,
+    name: &str,
+    partition: usize,
+    timestamp: i64,
+) -> Result<(ErrorCode, i64), WireError> {
+    let asked = ListOffsetsPartition { partition_index: partition as i32, timestamp, ..Default::default() };
+    let topic = ListOffsetsTopic { name: name.to_owned(), partitions: vec![asked], ..Default::default() };
+    let request = ListOffsetsRequest { replica_id: -1, topics: vec![topic], ..Default::default() };
+    let response = wire.call(&request, LIST_OFFSETS_VERSION).await?;
+    let answer = &response.topics[0].partitions[0];
+    Ok((ErrorCode::from_code(answer.error_code).expect("an error of Kafka"), answer.offset))
+}
+
+/// Shows the ledger fetched batches, of which the last may be cut off. Returns the next offset.
+pub fn show(
+    ledger: &mut Ledger,
+    (topic, partition): (Uuid, usize),
+    offset: i64,
+    fetched: &Fetched,
+    heard: crate::checks::records::Heard,
+    mut each: impl FnMut(i64, BatchKey, Vec<(i64, u64)>),
+) -> i64 {
+    let mut next = offset;
+    for batch in Batches::new(&fetched.records) {
+        let Ok(batch) = batch else { break };
+        let last = batch.last_offset().value();
+        assert!(last >= next, "{}: asked for {next}, got a batch that ends at {last}", ledger.place(topic, partition));
+        let seen = Seen { batch, high_watermark: fetched.high_watermark };
+        let records = ledger.read(topic, partition, &seen, heard);
+        each(batch.base_offset().value(), BatchKey::of(&batch), records);
+        next = last + 1;
+    }
+    next
+}
+
+/// Follows all topics, as far as one broker leads them, and now and then looks at old records again.
+pub struct Consumer {
+    pub env: Env,
+    pub shared: Shared,
+    pub chance: Chance,
+    pub leaders: Leaders,
+    pub broker: usize,
+}
+
+impl Consumer {
+    pub async fn run(mut self) {
+        while self.shared.phase() != Phase::Over {
+            let _ = self.connected().await;
+            self.leaders.doubt();
+            let pause = Duration::from_micros(self.chance.in_range(500..20_000));
+            self.env.clock.sleep_until(self.env.clock.now() + pause).await;
+        }
+    }
+
+    async fn connected(&mut self) -> Result<(), WireError> {
+        let mut wire = Wire::connect(&self.env, self.shared.addresses[self.broker]).await?;
+        let life = self.shared.ledger().life();
+        let mut offsets: BTreeMap<(Uuid, usize), i64> = BTreeMap::new();
+        while self.shared.phase() != Phase::Over {
+            self.shared.quiet().await;
+            if self.leaders.are_to_be_asked(self.shared.now()) {
+                self.leaders.ask(&mut wire, &self.shared).await?;
+            }
+            let Some((topic, from)) = self.choose(&offsets) else {
+                self.env.clock.sleep_until(self.env.clock.now() + Duration::from_millis(5)).await;
+                continue;
+            };
+            let bytes_max = *self.chance.pick(&[1 << 10, 16 << 10, 64 << 10, 256 << 10]);
+            let wait = Duration::from_millis(self.chance.in_range(0..20));
+            let fetched = fetch(&mut wire, topic, &from, bytes_max, wait).await?;
+            for (partition, asked) in from {
+                let fetched = fetched.get(&partition).expect("an answer for each partition");
+                let next = self.take((topic, partition), asked, fetched, life);
+                offsets.insert((topic, partition), next);
+            }
+        }
+        Ok(())
+    }
+
+    /// Chooses a topic and the next offsets in its partitions, which are random sometimes.
+    fn choose(&mut self, offsets: &BTreeMap<(Uuid, usize), i64>) -> Option<(Uuid, Vec<(usize, i64)>)> {
+        let ledger = self.shared.ledger();
+        let topics: Vec<Uuid> =
+            ledger.topics.iter().filter(|(_, topic)| topic.deletion == Deletion::No).map(|(id, _)| *id).collect();
+        if topics.is_empty() {
+            return None;
+        }
+        let topic = *self.chance.pick(&topics);
+        let partitions = ledger.topics[&topic].partitions.len();
+        let mut from = |partition: usize| {
+            let read_to = offsets.get(&(topic, partition));
+            // A former leader that does not know its successor yet lacks the successor's records.
+            let known = match self.shared.addresses.len() {
+                1 => ledger.known_end(topic, partition),
+                _ => *read_to.unwrap_or(&ledger.known_start(topic, partition)),
+            };
+            let offset = match read_to {
+                _ if self.chance.happens(0.03) => self.chance.in_range(0..known as u64 + 1) as i64,
+                Some(offset) => *offset,
+                None => known,
+            };
+            (partition, offset)
+        };
+        let is_led = |partition: &usize| self.leaders.of((topic, *partition)) == Some(self.broker);
+        let from: Vec<(usize, i64)> = (0..partitions).filter(is_led).map(&mut from).collect();
+        (!from.is_empty()).then_some((topic, from))
+    }
+
+    fn take(&mut self, place: (Uuid, usize), asked: i64, fetched: &Fetched, life: usize) -> i64 {
+        let (topic, partition) = place;
+        let heard = self.shared.heard_in(life);
+        let mut ledger = self.shared.ledger();
+        if ledger.topic(topic).deletion != Deletion::No {
+            return 0;
+        }
+        match fetched.error {
+            ErrorCode::None => show(&mut ledger, place, asked, fetched, heard, |_, _, _| {}),
+            ErrorCode::OffsetOutOfRange => {
+                self.shared.met("answer: offset out of range");
+                let relaxed = ledger.topic(topic).was_relaxed;
+                let may_be_gone = ledger.may_begin_above(topic, partition, asked);
+                assert!(relaxed || may_be_gone, "{}: {asked} is out of range", ledger.place(topic, partition));
+                // Goes on at a random known offset.
+                let known = ledger.known_start(topic, partition)..ledger.known_end(topic, partition) + 1;
+                if known.is_empty() { 0 } else { self.chance.in_range(known.start as u64..known.end as u64) as i64 }
+            }
+            error if error.is_retriable() => {
+                if error == ErrorCode::KafkaStorageError {
+                    self.shared.met("answer: kafka storage error to a fetch");
+                }
+                self.leaders.doubt();
+                asked
+            }
+            error => panic!("{}: Fetch got {error}", ledger.place(topic, partition)),
+        }
+    }
+}
+
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum Extent {
+    Whole,
+    /// This many of the partition's last bytes. A compacted partition is read whole.
+    Tail(usize),
+}
+
+/// Reads a partition, shows it to the ledger, and has it judged.
+pub async fn verify(
+    wire: &mut Wire,
+    ledger: &impl LedgerOf,
+    place: (Uuid, usize),
+    extent: Extent,
+) -> Result<(), WireError> {
+    let (topic, partition) = place;
+    let (name, heard) = ledger.with(|ledger| (ledger.topic(topic).name.clone(), ledger.life()));
+    let heard = crate::checks::records::Heard { life: heard, at: ledger.now() };
+    let log_start = settled(wire, ledger, &name, partition, EARLIEST).await?;
+    let log_end = settled(wire, ledger, &name, partition, LATEST).await?;
+    let now = ledger.now();
+    let tail_start = |ledger: &mut Ledger| match extent {
+        Extent::Tail(bytes) if ledger.topic(topic).delete_retention.is_none() => {
+            ledger.tail_start(topic, partition, bytes)
+        }
+        _ => log_start,
+    };
+    // The last known records may be lost, and then the log ends before them.
+    let tail_start = Some(ledger.with(tail_start)).filter(|start| *start <= log_end);
+    let from = tail_start.unwrap_or(log_start).max(log_start);
+    let mut found = Found { log_start, from, log_end, batches: Vec::new(), records: Vec::new(), now };
+    let mut next = from;
+    while next < log_end {
+        let mut fetched = fetch(wire, topic, &[(partition, next)], 1 << 20, Duration::from_millis(100)).await?;
+        let fetched = fetched.remove(&partition).expect("an answer for the partition");
+        match fetched.error {
+            ErrorCode::None => {}
+            // Retention has been at work meanwhile: begin again.
+            ErrorCode::OffsetOutOfRange if ledger.with(|ledger| ledger.topic(topic).retention.is_some()) => {
+                found.log_start = settled(wire, ledger, &name, partition, EARLIEST).await?;
+                found.from = found.log_start;
+                found.batches.clear();
+                found.records.clear();
+                next = found.log_start;
+                continue;
+            }
+            error if is_elsewhere(ledger, error) => return Err(WireError::Elsewhere),
+            error => panic!("{}: Fetch at {next} got {error}", ledger.with(|ledger| ledger.place(topic, partition))),
+        }
+        let (batches, records) = (&mut found.batches, &mut found.records);
+        let each = |base, key, of_batch| {
+            batches.push((base, key));
+            records.extend::<Vec<(i64, u64)>>(of_batch);
+        };
+        let after = ledger.with(|ledger| show(ledger, place, next, &fetched, heard, each));
+        assert!(
+            after > next,
+            "{}: nothing at {next}, below the end {log_end}",
+            ledger.with(|ledger| ledger.place(topic, partition))
+        );
+        next = after;
+    }
+    found.now = ledger.now();
+    ledger.with(|ledger| ledger.verify(topic, partition, &found));
+    Ok(())
+}
+
+/// Like [`verify`], but finds the leader of the partition first.
+pub async fn verify_led(reach: &mut Reach, ledger: &impl LedgerOf, place: (Uuid, usize), extent: Extent) {
+    loop {
+        let leader = reach.leader(place).await;
+        let Ok(wire) = reach.to(leader).await else { continue };
+        match verify(wire, ledger, place, extent).await {
+            Ok(()) => return,
+            Err(_) => reach.lost(leader),
+        }
+        ledger.pause(Duration::from_millis(10)).await;
+    }
+}
+
+/// Whether the error may mean that another broker of the cluster leads now.
+fn is_elsewhere(ledger: &impl LedgerOf, error: ErrorCode) -> bool {
+    error.is_retriable() && ledger.with(|ledger| ledger.standing.are_several())
+}
+
+/// Asks for an offset until the broker leads the partition.
+async fn settled(
+    wire: &mut Wire,
+    ledger: &impl LedgerOf,
+    name: &str,
+    partition: usize,
+    timestamp: i64,
+) -> Result<i64, WireError> {
+    for _ in 0..1000 {
+        match list_offset(wire, name, partition, timestamp).await? {
+            (ErrorCode::None, offset) => return Ok(offset),
+            (error, _) if is_elsewhere(ledger, error) => return Err(WireError::Elsewhere),
+            (error, _) if error.is_retriable() => ledger.pause(Duration::from_millis(5)).await,
+            (error, _) => panic!("{name}-{partition}: ListOffsets got {error}"),
+        }
+    }
+    panic!("{name}-{partition}: nobody leads it");
+}
+
+/// A ledger that is shared, or a copy of one.
+pub trait LedgerOf {
+    fn with<T>(&self, act: impl FnOnce(&mut Ledger) -> T) -> T;
+    fn now(&self) -> env::Instant;
+    fn pause(&self, span: Duration) -> impl Future<Output = ()> + Send;
+}

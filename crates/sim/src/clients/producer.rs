@@ -1,0 +1,352 @@
+//! An idempotent producer with several requests in flight, as Kafka's clients are: whatever goes wrong, it sends the
+//! same batches again, in the same order, until each has an answer. It has a pipeline to each broker, for the
+//! partitions that the broker leads. When a leader changes, unanswered batches go through another pipeline.
+mod accumulator;
+
+use std::collections::VecDeque;
+use std::ops::Range;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use env::Env;
+use env::sim::Chance;
+use protocol::init_producer_id_request::InitProducerIdRequest;
+use protocol::produce_request::{PartitionProduceData, ProduceRequest, TopicProduceData};
+use protocol::produce_response::ProduceResponse;
+use protocol::{ErrorCode, Records, Uuid};
+
+use self::accumulator::{Next, Streams};
+use crate::checks::partition_state::TopicIdPartition;
+use crate::checks::records::{BatchKey, Deletion};
+use crate::clients::connection::{Wire, WireError};
+use crate::clients::context::{Phase, Shared};
+use crate::clients::leader_cache::Leaders;
+
+pub const PRODUCE_VERSIONS: [i16; 2] = [12, 13];
+const INIT_PRODUCER_ID_VERSION: i16 = 4;
+/// How probably an answered batch is sent once more between two requests.
+const REPEAT_PROBABILITY: f64 = 0.03;
+/// The pause before a pipeline connects again, if there are several brokers: one of them may be away for long.
+const RECONNECT_MS: Range<u64> = 20..100;
+
+pub struct ProducerPlan {
+    pub topics: Vec<String>,
+    pub acks: i16,
+    /// Requests in flight, to each broker.
+    pub depth: usize,
+    /// How probably the producer pauses between two requests.
+    pub pause_probability: f64,
+    pub pause_max: Duration,
+    /// Version 12 of Produce has the names of topics, 13 their ids.
+    pub version: i16,
+    /// The keys in compacted topics that only this producer writes.
+    pub keys: Range<u64>,
+}
+
+/// The part of a producer that speaks to one broker.
+pub struct Pipeline {
+    env: Env,
+    shared: Shared,
+    plan: Arc<ProducerPlan>,
+    leaders: Leaders,
+    broker: usize,
+    streams: Arc<Mutex<Streams>>,
+    in_flight: VecDeque<Vec<(Uuid, usize, BatchKey)>>,
+}
+
+/// Makes a producer: a pipeline for each broker. They are to run side by side.
+pub fn pipelines(
+    env: &Env,
+    shared: &Shared,
+    chance: Chance,
+    plan: ProducerPlan,
+) -> impl Iterator<Item = Pipeline> + use<> {
+    let (env, shared, plan) = (env.clone(), shared.clone(), Arc::new(plan));
+    let brokers = shared.addresses.len();
+    let leaders = Leaders::new(brokers);
+    let streams =
+        Arc::new(Mutex::new(Streams::new(env.clone(), shared.clone(), leaders.clone(), plan.clone(), chance)));
+    (0..brokers).map(move |broker| Pipeline {
+        env: env.clone(),
+        shared: shared.clone(),
+        plan: plan.clone(),
+        leaders: leaders.clone(),
+        broker,
+        streams: streams.clone(),
+        in_flight: VecDeque::new(),
+    })
+}
+
+impl Pipeline {
+    fn streams(&self) -> MutexGuard<'_, Streams> {
+        self.streams.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub async fn run(mut self) {
+        self.shared.client_began();
+        while !self.is_done() {
+            // Whatever ends a connection, the next one sends the unanswered batches again.
+            let _ = self.connected().await;
+            self.leaders.doubt();
+            self.in_flight.clear();
+            self.streams().lost_connection(self.broker);
+            // Often connects at once, when the batches that were sent may not be durable yet.
+            let pause = {
+                let chance = &mut self.streams().chance;
+                Duration::from_micros(match chance.happens(0.7) {
+                    _ if self.shared.addresses.len() > 1 => chance.in_range(RECONNECT_MS) * 1_000,
+                    true => chance.in_range(0..50),
+                    false => chance.in_range(200..20_000),
+                })
+            };
+            self.sleep(pause).await;
+        }
+        self.shared.client_ended();
+    }
+
+    fn sleep(&self, span: Duration) -> impl Future<Output = ()> + Send + use<> {
+        self.env.clock.sleep_until(self.env.clock.now() + span)
+    }
+
+    fn is_done(&self) -> bool {
+        match self.shared.phase() {
+            Phase::Load => false,
+            Phase::Drain => self.streams().are_all_answered(),
+            Phase::Over => true,
+        }
+    }
+
+    async fn connected(&mut self) -> Result<(), WireError> {
+        let mut wire = Wire::connect(&self.env, self.shared.addresses[self.broker]).await?;
+        let life = self.shared.ledger().life();
+        if !self.streams().has_id() {
+            self.begin(&mut wire).await?;
+        }
+        let mut next = Next::GoOn;
+        while !self.is_done() {
+            if wire.in_flight() == 0 {
+                self.shared.quiet().await;
+                if self.leaders.are_to_be_asked(self.shared.now()) {
+                    self.leaders.ask(&mut wire, &self.shared).await?;
+                }
+                if next == Next::GoOn && self.streams().chance.happens(REPEAT_PROBABILITY) {
+                    self.repeat(&mut wire, life).await?;
+                }
+            }
+            match next {
+                Next::GoOn if self.may_send(&wire) && self.send(&mut wire).await? => {
+                    let pause = self.streams().pause();
+                    if let Some(pause) = pause {
+                        self.sleep(pause).await;
+                    }
+                    continue;
+                }
+                Next::SendAgain if wire.in_flight() == 0 => {
+                    let pause = self.streams().send_again(self.broker);
+                    self.sleep(pause).await;
+                    next = Next::GoOn;
+                    continue;
+                }
+                Next::BeginAnew if wire.in_flight() == 0 => {
+                    while !self.streams().forget_all() {
+                        self.sleep(Duration::from_millis(1)).await; // Until the other pipelines have their answers.
+                    }
+                    self.shared.met("producer: began anew");
+                    self.begin(&mut wire).await?;
+                    next = Next::GoOn;
+                    continue;
+                }
+                _ => {}
+            }
+            if wire.in_flight() == 0 {
+                // Nothing to send: there is no topic just now.
+                self.sleep(Duration::from_millis(5)).await;
+                continue;
+            }
+            let version = self.plan.version;
+            let response = wire.receive::<ProduceRequest>(version).await?;
+            let request = self.in_flight.pop_front().expect("one for each in flight");
+            next = next.max(self.answered(&request, &response, life));
+        }
+        Ok(())
+    }
+
+    /// A pipeline that has to ask for leaders waits for its answers first.
+    fn may_send(&self, wire: &Wire) -> bool {
+        wire.in_flight() < self.plan.depth && !self.leaders.are_to_be_asked(self.shared.now())
+    }
+
+    /// Asks for a producer id, unless another pipeline does.
+    async fn begin(&mut self, wire: &mut Wire) -> Result<(), WireError> {
+        if !self.streams().begins() {
+            return Ok(());
+        }
+        let id = self.ask_for_id(wire).await;
+        self.streams().has_begun(id.as_ref().ok().copied());
+        id.map(drop)
+    }
+
+    async fn ask_for_id(&mut self, wire: &mut Wire) -> Result<(i64, i16), WireError> {
+        loop {
+            let request = InitProducerIdRequest { transactional_id: None, ..Default::default() };
+            let response = wire.call(&request, INIT_PRODUCER_ID_VERSION).await?;
+            match ErrorCode::from_code(response.error_code) {
+                Some(ErrorCode::None) => {
+                    self.shared.ledger().producer_began(response.producer_id);
+                    return Ok((response.producer_id, response.producer_epoch));
+                }
+                Some(error) if error.is_retriable() => self.sleep(Duration::from_millis(5)).await,
+                other => panic!("InitProducerId: {other:?}"),
+            }
+        }
+    }
+
+    /// Sends an answered batch once more, like a network that has held it back. One of the last five must be answered
+    /// as before, and an older one must be refused.
+    async fn repeat(&mut self, wire: &mut Wire, life: usize) -> Result<(), WireError> {
+        let Some(((topic, partition), again)) = self.streams().pick_answered(self.broker) else { return Ok(()) };
+        let key = again.key;
+        let mut request = ProduceRequest { acks: self.plan.acks, timeout_ms: 2_000, ..Default::default() };
+        self.put_in(&mut request, (topic, partition), again.bytes);
+        let response = wire.call(&request, self.plan.version).await?;
+        let answer = &response.responses[0].partition_responses[0];
+        let error = ErrorCode::from_code(answer.error_code).expect("an error of Kafka");
+        let place = self.shared.ledger().place(topic, partition);
+        match error {
+            ErrorCode::None => {
+                assert!(again.is_remembered, "{place}: {key} came again, after more than five others, and was taken");
+                self.shared.met("answer: the offset of a batch that came again");
+                let heard = self.shared.heard_in(life);
+                self.shared.ledger().acknowledged_again(topic, partition, key, answer.base_offset, heard);
+            }
+            ErrorCode::OutOfOrderSequenceNumber => {
+                assert!(!again.is_remembered, "{place}: {key} came again, one of the last five, and was refused");
+                self.shared.met("answer: out of order, to a batch that came again late");
+            }
+            ErrorCode::UnknownTopicId | ErrorCode::InconsistentTopicId => {}
+            error if error.is_retriable() => {}
+            error => panic!("{place}: {key} came again, and got {error}"),
+        }
+        Ok(())
+    }
+
+    async fn send(&mut self, wire: &mut Wire) -> Result<bool, WireError> {
+        if self.shared.is_quiet() {
+            return Ok(false); // Only answers are awaited.
+        }
+        let mut request = ProduceRequest { acks: self.plan.acks, timeout_ms: 2_000, ..Default::default() };
+        let mut parts = Vec::new();
+        let chosen = self.streams().choose(self.broker);
+        for (topic, partition) in chosen {
+            let Some((key, bytes)) = self.streams().next_batch(self.broker, (topic, partition)) else { continue };
+            parts.push((topic, partition, key));
+            self.put_in(&mut request, (topic, partition), bytes);
+        }
+        if parts.is_empty() {
+            return Ok(false);
+        }
+        wire.send(&request, self.plan.version).await?;
+        self.in_flight.push_back(parts);
+        Ok(true)
+    }
+
+    fn put_in(&self, request: &mut ProduceRequest, (topic, partition): TopicIdPartition, bytes: bytes::Bytes) {
+        let records = Some(Records::Here(bytes));
+        let data = PartitionProduceData { index: partition as i32, records, ..Default::default() };
+        match request.topic_data.iter_mut().find(|data| data.topic_id == topic) {
+            Some(of_topic) => of_topic.partition_data.push(data),
+            None => {
+                let name = self.shared.ledger().topic(topic).name.to_string();
+                let partition_data = vec![data];
+                request.topic_data.push(TopicProduceData {
+                    name,
+                    topic_id: topic,
+                    partition_data,
+                    ..Default::default()
+                });
+            }
+        }
+    }
+
+    fn answered(&mut self, request: &[(Uuid, usize, BatchKey)], response: &ProduceResponse, life: usize) -> Next {
+        let mut next = Next::GoOn;
+        for (topic, partition, key) in request {
+            let name = self.shared.ledger().topic(*topic).name.clone();
+            let mut answers = response.responses.iter().filter(|answer| match self.plan.version {
+                13.. => answer.topic_id == *topic,
+                _ => *answer.name == *name,
+            });
+            let answer = answers
+                .find_map(|answer| answer.partition_responses.iter().find(|answer| answer.index == *partition as i32));
+            let answer = answer.unwrap_or_else(|| panic!("no answer for {name}-{partition}: {response:?}"));
+            let error = ErrorCode::from_code(answer.error_code).expect("an error of Kafka");
+            let leader = &answer.current_leader;
+            if error != ErrorCode::None {
+                tracing::debug!(%key, topic = %name, partition, broker = self.broker + 1, ?error, "a produce has failed");
+            }
+            match error {
+                ErrorCode::NotLeaderOrFollower if leader.leader_id >= 0 => {
+                    self.leaders.told((*topic, *partition), leader.leader_id, leader.leader_epoch);
+                }
+                error if error.is_retriable() => self.leaders.doubt(),
+                _ => {}
+            }
+            next = next.max(self.judge((*topic, *partition), *key, error, answer.base_offset, life));
+        }
+        next
+    }
+
+    fn judge(&mut self, place: TopicIdPartition, key: BatchKey, error: ErrorCode, offset: i64, life: usize) -> Next {
+        let (topic, partition) = place;
+        let mut streams = self.streams();
+        let Some(stream) = streams.of(place) else { return Next::GoOn }; // Its topic has been deleted.
+        if stream.is_given_up {
+            return Next::BeginAnew; // The broker may have remembered, and answered, a later batch.
+        }
+        let is_first = stream.is_first(key);
+        let was_relaxed = self.shared.ledger().topic(topic).was_relaxed;
+        match error {
+            ErrorCode::KafkaStorageError => self.shared.met("answer: kafka storage error to a produce"),
+            ErrorCode::OutOfOrderSequenceNumber => self.shared.met("answer: out of order sequence number"),
+            _ => {}
+        }
+        match error {
+            ErrorCode::None => {
+                assert!(
+                    stream.is_answered(self.broker, key),
+                    "{}: {key} was answered before an earlier one",
+                    self.shared.ledger().place(topic, partition)
+                );
+                let heard = self.shared.heard_in(life);
+                self.shared.ledger().acknowledged(topic, partition, key, offset, heard);
+                Next::GoOn
+            }
+            ErrorCode::UnknownTopicId | ErrorCode::InconsistentTopicId => {
+                let deleted = self.shared.ledger().topic(topic).deletion != Deletion::No;
+                if deleted {
+                    streams.drop_stream(place);
+                    Next::GoOn
+                } else {
+                    Next::SendAgain // A broker that has just started may not know it yet.
+                }
+            }
+            ErrorCode::OutOfOrderSequenceNumber | ErrorCode::UnknownProducerId if !is_first => {
+                stream.waits_for_first = true;
+                Next::SendAgain
+            }
+            ErrorCode::OutOfOrderSequenceNumber | ErrorCode::UnknownProducerId if was_relaxed => {
+                stream.is_given_up = true;
+                Next::BeginAnew
+            }
+            ErrorCode::NotEnoughReplicas => {
+                stream.is_refused(key);
+                Next::SendAgain
+            }
+            error if error.is_retriable() => {
+                stream.is_unsure(key);
+                Next::SendAgain
+            }
+            error => panic!("{}: {key} got {error}", self.shared.ledger().place(topic, partition)),
+        }
+    }
+}

@@ -1,0 +1,333 @@
+//! The batches of a producer for each partition: unsent, on their way through a pipeline, or answered. Decides which
+//! batch goes next, and knows no connection.
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use env::Env;
+use env::sim::Chance;
+use protocol::Uuid;
+
+use super::ProducerPlan;
+use crate::checks::partition_state::TopicIdPartition;
+use crate::checks::records::{BatchKey, Deletion, sequence_after};
+use crate::clients::batches::{Made, make, make_keyed};
+use crate::clients::context::{Phase, Shared};
+use crate::clients::leader_cache::Leaders;
+
+/// How many batches of a producer the broker remembers, as in Kafka.
+const BATCHES_IN_FLIGHT_MAX: usize = 5;
+
+#[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
+pub enum Next {
+    GoOn,
+    /// Wait for all answers, then send the unanswered batches again.
+    SendAgain,
+    /// The broker has forgotten relaxed batches, as it may: begin anew, as another producer.
+    BeginAnew,
+}
+
+pub struct Streams {
+    env: Env,
+    shared: Shared,
+    leaders: Leaders,
+    plan: Arc<ProducerPlan>,
+    pub chance: Chance,
+    producer_id: i64,
+    producer_epoch: i16,
+    /// Whether a pipeline is asking for a producer id.
+    begins: bool,
+    /// Whether nothing more is sent, because all batches are to be forgotten.
+    ends: bool,
+    streams: BTreeMap<TopicIdPartition, Stream>,
+}
+
+pub struct Stream {
+    next_sequence: i32,
+    /// The unanswered batches, oldest first.
+    pending: VecDeque<Pending>,
+    made: u64,
+    /// Batches that were sent, repetitions included.
+    sent: u64,
+    /// The last answered batches, oldest first: some more than the broker remembers.
+    answered: VecDeque<Made>,
+    /// The pipeline whose present connection has brought a good answer. Without one, only one batch goes at a time:
+    /// Kafka takes any sequence from an unknown producer, so a second batch could overtake a first one that was
+    /// refused.
+    known_to: Option<usize>,
+    /// A batch was refused because an earlier one is still on its way through another pipeline.
+    pub waits_for_first: bool,
+    /// The broker has forgotten batches of this partition, so the producer must begin anew.
+    pub is_given_up: bool,
+}
+
+struct Pending {
+    made: Made,
+    /// How many batches were made before this one.
+    number: u64,
+    /// The pipeline through which the batch is on its way.
+    pipeline: Option<usize>,
+    /// Orders the batches of one pipeline. After a change of the leader, an older batch may follow a newer one.
+    sent: u64,
+    /// The answer was an error that leaves open whether the batch is in the log.
+    is_unsure: bool,
+    /// The batch was sent before, and since then nobody can tell whether it is in the log.
+    may_be_in_log: bool,
+}
+
+pub struct Again {
+    pub key: BatchKey,
+    pub bytes: Bytes,
+    pub is_remembered: bool,
+}
+
+impl Streams {
+    pub fn new(env: Env, shared: Shared, leaders: Leaders, plan: Arc<ProducerPlan>, chance: Chance) -> Self {
+        let streams = BTreeMap::new();
+        let (begins, ends) = (false, false);
+        Self { env, shared, leaders, plan, chance, producer_id: -1, producer_epoch: -1, begins, ends, streams }
+    }
+
+    // The producer id.
+
+    pub fn has_id(&self) -> bool {
+        self.producer_id >= 0
+    }
+
+    /// False if there is a producer id, or another pipeline asks for it.
+    pub fn begins(&mut self) -> bool {
+        let is_first = !self.begins && !self.has_id();
+        self.begins |= is_first;
+        is_first
+    }
+
+    pub fn has_begun(&mut self, id: Option<(i64, i16)>) {
+        self.begins = false;
+        if let Some((producer_id, producer_epoch)) = id {
+            (self.producer_id, self.producer_epoch) = (producer_id, producer_epoch);
+        }
+    }
+
+    /// Forgets all batches and the producer id, once no batch is on its way any more. Returns false until then.
+    pub fn forget_all(&mut self) -> bool {
+        let is_on_its_way = |stream: &Stream| stream.pending.iter().any(|pending| pending.pipeline.is_some());
+        self.ends = self.shared.addresses.len() > 1 && self.streams.values().any(is_on_its_way);
+        if !self.ends {
+            self.streams.clear();
+            self.producer_id = -1;
+        }
+        !self.ends
+    }
+
+    // What was sent.
+
+    pub fn of(&mut self, place: TopicIdPartition) -> Option<&mut Stream> {
+        self.streams.get_mut(&place)
+    }
+
+    pub fn drop_stream(&mut self, place: TopicIdPartition) {
+        self.streams.remove(&place);
+    }
+
+    pub fn are_all_answered(&self) -> bool {
+        self.streams.values().all(|stream| stream.pending.is_empty())
+    }
+
+    /// No batch that was on its way through this pipeline will have an answer.
+    pub fn lost_connection(&mut self, pipeline: usize) {
+        for stream in self.streams.values_mut() {
+            let on_its_way = stream.pending.iter_mut().filter(|pending| pending.pipeline == Some(pipeline));
+            on_its_way.for_each(|pending| pending.may_be_in_log = true);
+            stream.return_from(pipeline);
+            stream.known_to.take_if(|known_to| *known_to == pipeline);
+        }
+    }
+
+    /// Batches without a good answer from this pipeline are sent again after the returned pause.
+    pub fn send_again(&mut self, pipeline: usize) -> Duration {
+        self.streams.values_mut().for_each(|stream| stream.return_from(pipeline));
+        Duration::from_micros(self.chance.in_range(100..5_000))
+    }
+
+    // What is sent next.
+
+    pub fn pause(&mut self) -> Option<Duration> {
+        let pause_max = self.plan.pause_max.as_nanos() as u64;
+        let pauses = self.chance.happens(self.plan.pause_probability);
+        pauses.then(|| Duration::from_nanos(self.chance.in_range(0..pause_max)))
+    }
+
+    /// Some partitions, mostly one, that this pipeline's broker leads. At the end of a run only partitions with unsent
+    /// batches.
+    pub fn choose(&mut self, pipeline: usize) -> Vec<TopicIdPartition> {
+        let is_led = |place: &TopicIdPartition| self.leaders.of(*place) == Some(pipeline);
+        let mut all: Vec<TopicIdPartition> = match self.shared.phase() {
+            Phase::Load => {
+                let ids = self.plan.topics.iter().filter_map(|name| self.shared.topic_id(name));
+                let ids: Vec<Uuid> = ids.collect();
+                let mut ledger = self.shared.ledger();
+                let places =
+                    ids.into_iter().flat_map(|id| (0..ledger.topic(id).partitions.len()).map(move |index| (id, index)));
+                places.filter(is_led).collect()
+            }
+            _ => {
+                let is_unsent = |stream: &Stream| stream.pending.iter().any(|pending| pending.pipeline.is_none());
+                let unsent = self.streams.iter().filter(|(_, stream)| is_unsent(stream));
+                unsent.map(|(place, _)| *place).filter(is_led).collect()
+            }
+        };
+        let mut chosen = Vec::new();
+        let wanted = 1 + if self.chance.happens(0.3) { self.chance.index(3) } else { 0 };
+        while chosen.len() < wanted && !all.is_empty() {
+            chosen.push(all.swap_remove(self.chance.index(all.len())));
+        }
+        chosen
+    }
+
+    /// The first batch that is not on its way, or a new one.
+    pub fn next_batch(&mut self, pipeline: usize, place: TopicIdPartition) -> Option<(BatchKey, Bytes)> {
+        if self.ends || !self.has_id() {
+            return None;
+        }
+        let stream = self.streams.entry(place).or_insert_with(|| Stream {
+            // Some sequences must wrap during the run.
+            next_sequence: if self.chance.happens(0.2) { i32::MAX - self.chance.index(200) as i32 } else { 0 },
+            pending: VecDeque::new(),
+            made: 0,
+            sent: 0,
+            answered: VecDeque::new(),
+            known_to: None,
+            waits_for_first: false,
+            is_given_up: false,
+        });
+        if !stream.may_send(pipeline) {
+            return None;
+        }
+        let unsent = stream.pending.iter().position(|pending| pending.pipeline.is_none());
+        if unsent.is_none() {
+            // With more batches behind the first one, the broker would no longer remember it when it comes again.
+            let behind_first = stream.pending.front().map_or(0, |first| stream.made - first.number);
+            if behind_first >= BATCHES_IN_FLIGHT_MAX as u64 || self.shared.phase() != Phase::Load {
+                return None;
+            }
+            let made = self.make(place);
+            let stream = self.streams.get_mut(&place)?;
+            let number = stream.made;
+            stream.made += 1;
+            stream.pending.push_back(Pending {
+                made,
+                number,
+                pipeline: None,
+                sent: 0,
+                is_unsure: false,
+                may_be_in_log: false,
+            });
+        }
+        let stream = self.streams.get_mut(&place)?;
+        let next = unsent.unwrap_or(stream.pending.len() - 1);
+        stream.sent += 1;
+        let pending = &mut stream.pending[next];
+        (pending.pipeline, pending.sent) = (Some(pipeline), stream.sent);
+        Some((pending.made.key, pending.made.bytes.clone()))
+    }
+
+    fn make(&mut self, place: TopicIdPartition) -> Made {
+        let (topic, partition) = place;
+        let stream = self.streams.get_mut(&place).expect("the caller has it");
+        let key = BatchKey {
+            producer_id: self.producer_id,
+            producer_epoch: self.producer_epoch,
+            sequence: stream.next_sequence,
+        };
+        let shared = &self.shared;
+        let is_keyed = shared.ledger().topic(topic).delete_retention.is_some();
+        let (now_ms, marks) = (self.env.clock.wall_ms(), || shared.next_mark());
+        let made = match is_keyed {
+            true => make_keyed(&mut self.chance, key, now_ms, self.plan.keys.clone(), marks),
+            false => make(&mut self.chance, key, now_ms, marks),
+        };
+        stream.next_sequence = sequence_after(key.sequence, made.records);
+        if stream.next_sequence < key.sequence {
+            shared.met("producer: sequence wrapped");
+        }
+        shared.ledger().sent(topic, partition, &made, shared.now());
+        made
+    }
+
+    /// An answered batch of a partition whose broker never forgets a producer. From an unknown producer the broker
+    /// would take any sequence.
+    pub fn pick_answered(&mut self, pipeline: usize) -> Option<(TopicIdPartition, Again)> {
+        let is_repeatable = |place: TopicIdPartition, stream: &Stream| {
+            let mut ledger = self.shared.ledger();
+            let topic = ledger.topic(place.0);
+            let is_sure = !topic.was_relaxed && topic.delete_retention.is_none() && topic.deletion == Deletion::No;
+            is_sure && stream.pending.is_empty() && !stream.answered.is_empty()
+        };
+        let streams = self.streams.iter().filter(|(place, stream)| is_repeatable(**place, stream));
+        let places = streams.map(|(place, _)| *place).filter(|place| self.leaders.of(*place) == Some(pipeline));
+        let places: Vec<TopicIdPartition> = places.collect();
+        if places.is_empty() {
+            return None;
+        }
+        let place = *self.chance.pick(&places);
+        let answered = &self.streams[&place].answered;
+        let again = self.chance.index(answered.len());
+        let Made { key, bytes, .. } = &answered[again];
+        let is_remembered = answered.len() - again <= BATCHES_IN_FLIGHT_MAX;
+        Some((place, Again { key: *key, bytes: bytes.clone(), is_remembered }))
+    }
+}
+
+impl Stream {
+    pub fn is_first(&self, key: BatchKey) -> bool {
+        self.pending.front().is_some_and(|pending| pending.made.key == key)
+    }
+
+    /// The batch had an answer that leaves open whether it is in the log. Later batches may have good answers.
+    pub fn is_unsure(&mut self, key: BatchKey) {
+        let pending = self.pending.iter_mut().find(|pending| pending.made.key == key);
+        pending.into_iter().for_each(|pending| (pending.is_unsure, pending.may_be_in_log) = (true, true));
+    }
+
+    /// The batch was refused before the broker looked at its log. If the log has it, later batches may have good
+    /// answers.
+    pub fn is_refused(&mut self, key: BatchKey) {
+        let pending = self.pending.iter_mut().find(|pending| pending.made.key == key);
+        pending.into_iter().for_each(|pending| pending.is_unsure = pending.may_be_in_log);
+    }
+
+    /// Notes that the batch has its answer. Returns false if an earlier batch of the same pipeline has none.
+    pub fn is_answered(&mut self, pipeline: usize, key: BatchKey) -> bool {
+        let waits = |place: &usize| self.pending[*place].pipeline == Some(pipeline) && !self.pending[*place].is_unsure;
+        let first = (0..self.pending.len()).filter(waits).min_by_key(|place| self.pending[*place].sent);
+        let Some(first) = first.filter(|first| self.pending[*first].made.key == key) else { return false };
+        self.known_to = Some(pipeline);
+        self.waits_for_first = false;
+        self.answered.extend(self.pending.remove(first).map(|pending| pending.made));
+        if self.answered.len() > 2 * BATCHES_IN_FLIGHT_MAX {
+            self.answered.pop_front();
+        }
+        true
+    }
+
+    fn return_from(&mut self, pipeline: usize) {
+        for pending in &mut self.pending {
+            if pending.pipeline.take_if(|on_its_way| *on_its_way == pipeline).is_some() {
+                pending.is_unsure = false;
+            }
+        }
+    }
+
+    fn may_send(&self, pipeline: usize) -> bool {
+        let mut pipelines = self.pending.iter().filter_map(|pending| pending.pipeline);
+        let is_elsewhere = |on_its_way: usize| on_its_way != pipeline;
+        if self.known_to == Some(pipeline) {
+            return !self.waits_for_first || !pipelines.any(is_elsewhere);
+        }
+        // A new leader knows the producer from its log once something was acknowledged. Then the next batch may come while
+        // earlier ones still wait for the old leader, as with Kafka's clients.
+        let is_in_log = !self.answered.is_empty() && !self.waits_for_first;
+        pipelines.all(|on_its_way| is_elsewhere(on_its_way) && is_in_log)
+    }
+}

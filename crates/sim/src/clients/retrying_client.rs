@@ -1,0 +1,208 @@
+//! Requests that are repeated until they succeed, as Kafka's clients do it: look for the broker, ask it, and try again
+//! after every error that may pass.
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use env::sim::Chance;
+use env::{Env, Instant};
+use protocol::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
+use protocol::fetch_response::PartitionData;
+use protocol::find_coordinator_request::FindCoordinatorRequest;
+use protocol::{ErrorCode, Request, Uuid};
+
+use crate::clients::connection::WireError;
+use crate::clients::connection_pool::Reach;
+use crate::clients::consumer::FETCH_VERSION;
+use crate::clients::context::{Phase, Shared};
+
+const FIND_COORDINATOR_VERSION: i16 = 6;
+/// A broken connection delivers nothing after this time. Only the epochs of the new protocol tell a late request from
+/// one for the next transaction.
+const STRAY_MAX: Duration = Duration::from_millis(250);
+const BACKOFF_MS: std::ops::Range<u64> = 20..100;
+
+/// Whom a request is for.
+#[derive(Clone, Debug, Eq, Ord, PartialEq, PartialOrd)]
+pub enum Whom {
+    CoordinatorOfGroup(String),
+    /// The coordinator of a share group's state in one partition.
+    CoordinatorOfShares(String),
+    CoordinatorOfTransactions(String),
+    Leader(usize),
+}
+
+/// There is no answer, and nobody waits for it any more.
+#[derive(Debug)]
+pub struct GivenUp;
+
+/// `isolation.level`
+#[derive(Clone, Copy)]
+pub enum Isolation {
+    ReadUncommitted = 0,
+    ReadCommitted = 1,
+}
+
+pub struct Calls {
+    env: Env,
+    shared: Shared,
+    reach: Reach,
+    chance: Chance,
+    /// The topic whose partitions [`Whom::Leader`] means.
+    topic: Uuid,
+    known: BTreeMap<Whom, usize>,
+    /// How many connections were lost with a request on them.
+    pub lost: u64,
+}
+
+impl Calls {
+    pub fn new(env: Env, shared: Shared, chance: Chance, topic: Uuid) -> Self {
+        let reach = Reach::new(env.clone(), shared.addresses.clone());
+        Self { env, shared, reach, chance, topic, known: BTreeMap::new(), lost: 0 }
+    }
+
+    pub fn now(&self) -> Instant {
+        self.env.clock.now()
+    }
+
+    pub fn known(&self, whom: &Whom) -> Option<usize> {
+        self.known.get(whom).copied()
+    }
+
+    /// Another broker may answer for `whom` now.
+    pub fn forget(&mut self, whom: &Whom) {
+        self.known.remove(whom);
+    }
+
+    pub fn pause(&self, span: Duration) -> impl Future<Output = ()> + Send + use<> {
+        self.env.clock.sleep_until(self.env.clock.now() + span)
+    }
+
+    /// Asks until the answer is good, or an error that does not pass. Gives up when the run is over, or after
+    /// `lost_max` lost connections.
+    pub async fn insist<R: Request + Sync>(
+        &mut self,
+        whom: &Whom,
+        request: &R,
+        version: i16,
+        lost_max: u64,
+        error_of: impl Fn(&R::Response) -> i16,
+    ) -> Result<(R::Response, ErrorCode), GivenUp> {
+        let lost_max = self.lost.saturating_add(lost_max);
+        while self.shared.phase() != Phase::Over {
+            match self.ask(whom, request, version).await {
+                Ok(response) => {
+                    let error = ErrorCode::from_code(error_of(&response)).expect("an error of Kafka");
+                    if !error.is_retriable() {
+                        return Ok((response, error));
+                    }
+                    tracing::debug!(?whom, api = ?R::KEY, %error, "a request is repeated");
+                    if error != ErrorCode::ConcurrentTransactions {
+                        self.known.remove(whom);
+                    }
+                    let pause = self.chance.in_range(BACKOFF_MS);
+                    self.pause(Duration::from_millis(pause)).await;
+                }
+                Err(_) if self.lost >= lost_max => return Err(GivenUp),
+                Err(_) => self.pause(STRAY_MAX).await,
+            }
+        }
+        Err(GivenUp)
+    }
+
+    async fn ask<R: Request + Sync>(
+        &mut self,
+        whom: &Whom,
+        request: &R,
+        version: i16,
+    ) -> Result<R::Response, WireError> {
+        let broker = match self.known.get(whom) {
+            Some(broker) => *broker,
+            None => self.find(whom).await,
+        };
+        self.known.insert(whom.clone(), broker);
+        let wire = match self.reach.to(broker).await {
+            Ok(wire) => wire,
+            Err(error) => {
+                self.known.remove(whom);
+                return Err(error);
+            }
+        };
+        let response = wire.call(request, version).await;
+        if response.is_err() {
+            self.known.remove(whom);
+            self.reach.lost(broker);
+            self.lost += 1;
+        }
+        response
+    }
+
+    /// Waits for a broker that answers for `whom`.
+    pub async fn find(&mut self, whom: &Whom) -> usize {
+        let (key_type, key) = match whom {
+            Whom::Leader(partition) => return self.reach.leader((self.topic, *partition)).await,
+            Whom::CoordinatorOfGroup(group) => (0, group),
+            Whom::CoordinatorOfTransactions(transactional_id) => (1, transactional_id),
+            Whom::CoordinatorOfShares(share) => (2, share),
+        };
+        let request = FindCoordinatorRequest { key_type, coordinator_keys: vec![key.clone()], ..Default::default() };
+        loop {
+            let broker = self.chance.index(self.shared.addresses.len());
+            let answer = match self.reach.to(broker).await {
+                Ok(wire) => wire.call(&request, FIND_COORDINATOR_VERSION).await,
+                Err(error) => Err(error),
+            };
+            match answer.as_ref().map(|response| &response.coordinators[0]) {
+                Ok(coordinator) if coordinator.error_code == 0 => return (coordinator.node_id - 1) as usize,
+                Ok(_) => {}
+                Err(_) => self.reach.lost(broker),
+            }
+            let pause = self.chance.in_range(BACKOFF_MS);
+            self.pause(Duration::from_millis(pause)).await;
+        }
+    }
+
+    /// Reads a part of a partition. Does not wait for records.
+    pub async fn fetch(
+        &mut self,
+        partition: usize,
+        from: i64,
+        bytes_max: i32,
+        isolation: Isolation,
+    ) -> Result<PartitionData, GivenUp> {
+        let asked = FetchPartition {
+            partition: partition as i32,
+            fetch_offset: from,
+            partition_max_bytes: bytes_max,
+            ..Default::default()
+        };
+        let request = FetchRequest {
+            max_wait_ms: 0,
+            min_bytes: 1,
+            max_bytes: bytes_max,
+            isolation_level: isolation as i8,
+            topics: vec![FetchTopic { topic_id: self.topic, partitions: vec![asked], ..Default::default() }],
+            ..Default::default()
+        };
+        let leader = Whom::Leader(partition);
+        loop {
+            let asked = self.insist(&leader, &request, FETCH_VERSION, u64::MAX, |answer| {
+                answer.responses[0].partitions[0].error_code
+            });
+            let (mut answer, error) = asked.await?;
+            match error {
+                ErrorCode::None => return Ok(answer.responses.remove(0).partitions.remove(0)),
+                // A former leader that does not know its successor yet lacks the successor's records.
+                ErrorCode::OffsetOutOfRange if self.shared.phase() == Phase::Load => self.forget(&leader),
+                error => panic!("partition {partition}: a Fetch at {from} got {error}"),
+            }
+        }
+    }
+}
+
+pub async fn in_time(env: &Env, limit: Duration, what: &str, act: impl Future<Output = Result<(), GivenUp>>) {
+    tokio::select! {
+        biased;
+        done = act => done.expect("the run is not over"),
+        () = env.clock.sleep_until(env.clock.now() + limit) => panic!("all is healed for {limit:?}, and {what}"),
+    }
+}

@@ -1,0 +1,257 @@
+//! Share groups in a storm: members fetch, acknowledge, release and die, while a reader follows the stored state of
+//! their groups. In the end each record must have been delivered until the group was done with it. The groups have a
+//! topic of their own, which the ledger does not know.
+mod checker;
+mod member;
+mod producer;
+mod session;
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use coordinator::partition_for;
+use coordinator::share_state::ShareKey;
+use env::Env;
+use env::sim::{Chance, World};
+use protocol::read_share_group_state_summary_request::{
+    PartitionData, ReadShareGroupStateSummaryRequest, ReadStateSummaryData,
+};
+use protocol::{ErrorCode, Uuid};
+
+pub use self::checker::Counts;
+use self::checker::{Book, Exchange, Share};
+use self::member::Member;
+use self::producer::Writer;
+use self::session::{Asking, values_of};
+use crate::checks::group_epochs::GroupEpochs;
+use crate::checks::partition_state::TopicIdPartition;
+use crate::clients::admin::{Admin, TopicPlan};
+use crate::clients::context::{Phase, Shared};
+use crate::clients::retrying_client::{Calls, GivenUp, Isolation, Whom, in_time};
+use crate::clients::transactions::INTERNAL_PARTITIONS;
+use crate::cluster::id_of;
+use crate::cluster::nodes::Nodes;
+
+const TOPIC: &str = "parcels";
+const PARTITIONS: usize = 3;
+const GROUPS: [&str; 2] = ["couriers", "customs"];
+const MEMBERS: usize = 3;
+const STATE_TOPIC: &str = "__share_group_state";
+const SUMMARY_VERSION: i16 = 1;
+/// In a sound cluster a group is done with all records within this time, which outlasts the locks of dead members.
+const DONE_MAX: Duration = Duration::from_secs(60);
+
+/// The state that all clients of share groups share. Clones refer to the same state.
+#[derive(Clone)]
+pub struct Scene {
+    shared: Shared,
+    nodes: Nodes,
+    topic: Uuid,
+    state_topic: Uuid,
+    book: Arc<Mutex<Book>>,
+    epochs: Arc<Mutex<GroupEpochs>>,
+    members: Arc<AtomicU64>,
+}
+
+pub struct ShareGroups {
+    scene: Scene,
+    chance: Chance,
+    places: Vec<TopicIdPartition>,
+}
+
+/// The progress of a share, as the share coordinator tells it.
+struct Summary {
+    start: i64,
+    /// The group is done with all records below this offset.
+    done_end: i64,
+}
+
+impl ShareGroups {
+    /// Makes all topics that share groups need, and has the groups begin with the first record.
+    pub async fn prepare(env: &Env, shared: &Shared, nodes: Nodes, admin: &mut Admin, mut chance: Chance) -> Self {
+        let topic = admin.make(&TopicPlan::durable(TOPIC, PARTITIONS, shared.addresses.len())).await;
+        let deliveries_max = GROUPS.map(|_| *chance.pick(&[2, 3, 5]));
+        for (group, deliveries_max) in GROUPS.iter().zip(deliveries_max) {
+            admin.set_group_config(group, "share.auto.offset.reset", "earliest").await;
+            admin.set_group_config(group, "share.delivery.count.limit", &deliveries_max.to_string()).await;
+            let locks_max = *chance.pick(&["100", "2000"]);
+            admin.set_group_config(group, "share.partition.max.record.locks", locks_max).await;
+        }
+        // The first question for a coordinator makes its topic.
+        let mut calls = Calls::new(env.clone(), shared.clone(), chance.fork(), topic);
+        calls.find(&Whom::CoordinatorOfGroup(GROUPS[0].to_owned())).await;
+        calls.find(&Whom::CoordinatorOfShares(share_key(topic, (0, 0)).to_string())).await;
+        let (state_topic, offsets) = (admin.find(STATE_TOPIC).await, admin.find("__consumer_offsets").await);
+        let mut places: Vec<TopicIdPartition> = (0..PARTITIONS).map(|partition| (topic, partition)).collect();
+        places.extend((0..INTERNAL_PARTITIONS).flat_map(|partition| [(state_topic, partition), (offsets, partition)]));
+        let scene = Scene {
+            shared: shared.clone(),
+            nodes,
+            topic,
+            state_topic,
+            book: Arc::new(Mutex::new(Book::new(deliveries_max))),
+            epochs: Arc::default(),
+            members: Arc::default(),
+        };
+        Self { scene, chance, places }
+    }
+
+    /// All partitions that hold something of share groups.
+    pub fn places(&self) -> &[TopicIdPartition] {
+        &self.places
+    }
+
+    pub fn counts(&self) -> Counts {
+        self.scene.book().counts
+    }
+
+    fn calls(&mut self, env: &Env) -> Calls {
+        Calls::new(env.clone(), self.scene.shared.clone(), self.chance.fork(), self.scene.topic)
+    }
+
+    pub fn load(&mut self, world: &World) {
+        let env = world.machine("writer of parcels").env();
+        let writer = Writer { scene: self.scene.clone(), calls: self.calls(&env), chance: self.chance.fork() };
+        env.spawn.task("writer of parcels", Box::pin(writer.run()));
+        for group in 0..GROUPS.len() {
+            for _ in 0..MEMBERS {
+                let env = world.machine("member of a share group").env();
+                let (calls, chance) = (self.calls(&env), self.chance.fork());
+                let member = Member::new(self.scene.clone(), env.clone(), calls, chance, group);
+                env.spawn.task("member of a share group", Box::pin(member.run()));
+            }
+        }
+        let env = world.machine("reader of share states").env();
+        let (scene, calls, chance) = (self.scene.clone(), self.calls(&env), self.chance.fork());
+        env.spawn.task("reader of share states", Box::pin(scene.follow(calls, chance)));
+    }
+
+    /// Waits until each group is done with all partitions. All writers and faults must have ended.
+    pub async fn settle(&mut self, env: &Env) {
+        let mut calls = self.calls(env);
+        let scene = self.scene.clone();
+        in_time(env, DONE_MAX, "a share group is not done with everything", scene.are_done(&mut calls)).await;
+    }
+
+    /// Judges each record, and checks that the groups are still done with everything.
+    pub async fn verify(&mut self, env: &Env) {
+        let mut calls = self.calls(env);
+        let scene = self.scene.clone();
+        in_time(env, DONE_MAX, "a share group is no longer done with everything", async {
+            scene.are_done(&mut calls).await?;
+            for partition in 0..PARTITIONS {
+                let log = scene.log(&mut calls, partition).await?;
+                (0..GROUPS.len()).for_each(|group| scene.book().judge((group, partition), &log));
+            }
+            Ok(())
+        })
+        .await;
+    }
+}
+
+fn share_key(topic_id: Uuid, (group, partition): Share) -> ShareKey {
+    ShareKey { group_id: GROUPS[group].into(), topic_id, partition: partition as i32 }
+}
+
+impl Scene {
+    fn book(&self) -> MutexGuard<'_, Book> {
+        self.book.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn epochs(&self) -> MutexGuard<'_, GroupEpochs> {
+        self.epochs.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn next_member(&self) -> String {
+        format!("member-{}", self.members.fetch_add(1, Ordering::Relaxed))
+    }
+
+    /// Notes that a broker is asked now, with the leader epochs that it knows.
+    fn asks(&self, broker: usize) -> Asking {
+        let epoch = |partition| self.nodes.leader_epoch(id_of(broker), (self.topic, partition)).unwrap_or(i32::MIN);
+        Asking { broker, sent: self.shared.now(), epochs: (0..PARTITIONS).map(epoch).collect() }
+    }
+
+    fn answered(&self, asking: &Asking, partition: usize) -> Exchange {
+        let epoch = self.nodes.leader_epoch(id_of(asking.broker), (self.topic, partition));
+        asking.answered(partition, self.shared.now(), epoch.unwrap_or(i32::MAX))
+    }
+
+    /// Asks the share coordinators, again and again.
+    async fn follow(self, mut calls: Calls, mut chance: Chance) {
+        while self.shared.phase() != Phase::Over {
+            let share = (chance.index(GROUPS.len()), chance.index(PARTITIONS));
+            if self.summary(&mut calls, share).await.is_err() {
+                return;
+            }
+            let span = Duration::from_millis(chance.in_range(5..200));
+            calls.pause(span).await;
+        }
+    }
+
+    async fn summary(&self, calls: &mut Calls, share: Share) -> Result<Summary, GivenUp> {
+        let key = share_key(self.topic, share);
+        let place = (self.state_topic, partition_for(&key.to_string(), INTERNAL_PARTITIONS as i32) as usize);
+        let asked = PartitionData { partition: key.partition, leader_epoch: -1, ..Default::default() };
+        let topic = ReadStateSummaryData { topic_id: self.topic, partitions: vec![asked], ..Default::default() };
+        let request = ReadShareGroupStateSummaryRequest {
+            group_id: key.group_id.to_string(),
+            topics: vec![topic],
+            ..Default::default()
+        };
+        let whom = Whom::CoordinatorOfShares(key.to_string());
+        let sent = self.shared.now();
+        let known = |broker: usize| self.nodes.leader_epoch(id_of(broker), place);
+        let before: Vec<Option<i32>> = (0..self.shared.addresses.len()).map(known).collect();
+        let asked = calls
+            .insist(&whom, &request, SUMMARY_VERSION, u64::MAX, |answer| answer.results[0].partitions[0].error_code);
+        let (answer, error) = asked.await?;
+        assert_eq!(error, ErrorCode::None, "the state of share {share:?} cannot be read");
+        let data = &answer.results[0].partitions[0];
+        let broker = calls.known(&whom).expect("it has answered");
+        let epochs =
+            checker::Epochs { least: before[broker].unwrap_or(i32::MIN), most: known(broker).unwrap_or(i32::MAX) };
+        let exchange = Exchange { broker, epochs, sent, received: self.shared.now() };
+        self.book().starts_at(share, data.start_offset, exchange);
+        let done = i64::from(data.delivery_complete_count.max(0));
+        Ok(Summary { start: data.start_offset, done_end: data.start_offset + done })
+    }
+
+    async fn are_done(&self, calls: &mut Calls) -> Result<(), GivenUp> {
+        for partition in 0..PARTITIONS {
+            let log = self.log(calls, partition).await?;
+            let end = log.last_key_value().map_or(0, |(offset, _)| offset + 1);
+            for group in 0..GROUPS.len() {
+                loop {
+                    let summary = self.summary(calls, (group, partition)).await?;
+                    assert!(
+                        summary.start <= end,
+                        "share {:?} starts at {}, behind the end",
+                        (group, partition),
+                        summary.start
+                    );
+                    if summary.done_end == end {
+                        break;
+                    }
+                    calls.pause(Duration::from_millis(50)).await;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    async fn log(&self, calls: &mut Calls, partition: usize) -> Result<BTreeMap<i64, u64>, GivenUp> {
+        let mut log = BTreeMap::new();
+        loop {
+            let next = log.last_key_value().map_or(0, |(offset, _)| offset + 1);
+            let found = calls.fetch(partition, next, 1 << 20, Isolation::ReadUncommitted).await?;
+            let read = found.records.as_ref().map(values_of).unwrap_or_default();
+            if read.is_empty() {
+                return Ok(log);
+            }
+            log.extend(read);
+        }
+    }
+}

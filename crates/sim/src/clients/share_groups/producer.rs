@@ -1,0 +1,60 @@
+//! Writes the records that share groups consume. Each record has a number of its own.
+use std::time::Duration;
+
+use env::sim::Chance;
+use protocol::produce_request::{PartitionProduceData, ProduceRequest, TopicProduceData};
+use protocol::{ErrorCode, Records};
+use record::{BatchBuilder, Compression, Timestamp};
+
+use super::{PARTITIONS, Scene, TOPIC};
+use crate::clients::context::Phase;
+use crate::clients::retrying_client::{Calls, Whom};
+
+const PRODUCE_VERSION: i16 = 9;
+const RECORDS_MAX: usize = 12;
+
+pub struct Writer {
+    pub scene: Scene,
+    pub calls: Calls,
+    pub chance: Chance,
+}
+
+impl Writer {
+    pub async fn run(mut self) {
+        self.scene.shared.client_began();
+        while self.scene.shared.phase() == Phase::Load {
+            self.write().await;
+            let span = Duration::from_millis(self.chance.in_range(1..80));
+            self.calls.pause(span).await;
+        }
+        self.scene.shared.client_ended();
+    }
+
+    /// Sends one batch until it is acknowledged. The log may have the batch several times then, and each copy counts as new records.
+    async fn write(&mut self) {
+        let partition = self.chance.index(PARTITIONS);
+        let mut batch = BatchBuilder::new(Compression::None);
+        for _ in 0..=self.chance.index(RECORDS_MAX) {
+            let now = Timestamp(self.scene.shared.env.clock.wall_ms());
+            let value = self.scene.shared.next_mark();
+            self.scene.book().is_written(value, self.scene.shared.now());
+            batch.append(now, None, Some(&value.to_be_bytes()));
+        }
+        let data = PartitionProduceData {
+            index: partition as i32,
+            records: Some(Records::Here(batch.build().into())),
+            ..Default::default()
+        };
+        let topic = TopicProduceData { name: TOPIC.to_owned(), partition_data: vec![data], ..Default::default() };
+        let request = ProduceRequest { acks: -1, timeout_ms: 2_000, topic_data: vec![topic], ..Default::default() };
+        let leader = Whom::Leader(partition);
+        let asked = self.calls.insist(&leader, &request, PRODUCE_VERSION, u64::MAX, |answer| {
+            answer.responses[0].partition_responses[0].error_code
+        });
+        match asked.await {
+            // The broker's clock has jumped.
+            Err(_) | Ok((_, ErrorCode::None | ErrorCode::InvalidTimestamp)) => {}
+            Ok((_, error)) => panic!("a Produce to partition {partition} got {error}"),
+        }
+    }
+}

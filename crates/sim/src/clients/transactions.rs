@@ -1,0 +1,206 @@
+//! Transactions in a storm: producers write in them, and readers read what is committed. In the end all parts of a
+//! transaction must have the same outcome. The transactions have a topic of their own, which the ledger does not know.
+mod checker;
+mod consumer;
+mod producer;
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use env::Env;
+use env::sim::{Chance, World};
+use protocol::offset_fetch_request::{OffsetFetchRequest, OffsetFetchRequestGroup, OffsetFetchRequestTopics};
+use protocol::{ErrorCode, Uuid};
+
+use self::checker::Book;
+pub use self::checker::Counts;
+use self::consumer::Reader;
+use self::producer::{Present, Producer, Protocol};
+use crate::checks::partition_state::TopicIdPartition;
+use crate::checks::{Fact, Judge};
+use crate::clients::admin::{Admin, TopicPlan};
+use crate::clients::context::Shared;
+use crate::clients::retrying_client::{Calls, GivenUp, Whom, in_time};
+
+const TOPIC: &str = "payments";
+const PARTITIONS: usize = 3;
+/// The protocols of the two producers of each transactional id. Of the last id one producer has been upgraded.
+const IDS: [[Protocol; 2]; 3] =
+    [[Protocol::Old, Protocol::Old], [Protocol::New, Protocol::New], [Protocol::Old, Protocol::New]];
+/// The topics in which the brokers keep transactions and offsets.
+const INTERNAL: [&str; 2] = ["__transaction_state", "__consumer_offsets"];
+pub const INTERNAL_PARTITIONS: usize = 3;
+const OFFSET_FETCH_VERSION: i16 = 8;
+const TIMEOUTS: [Duration; 3] = [Duration::from_millis(500), Duration::from_secs(3), Duration::from_secs(10)];
+/// The coordinator ends a forgotten transaction within this time after its timeout.
+const ENDED_MAX: Duration = Duration::from_secs(30);
+
+/// What all clients of transactions share. Cheap to clone; every clone is the same.
+#[derive(Clone)]
+pub struct Scene {
+    shared: Shared,
+    topic: Uuid,
+    book: Arc<Mutex<Book>>,
+}
+
+pub struct Transactions {
+    scene: Scene,
+    chance: Chance,
+    places: Vec<TopicIdPartition>,
+}
+
+fn transactional_id(id: usize) -> String {
+    format!("till-{id}")
+}
+
+fn group_of(id: usize) -> String {
+    format!("books-{id}")
+}
+
+impl Transactions {
+    pub async fn prepare(env: &Env, shared: &Shared, admin: &mut Admin, mut chance: Chance) -> Self {
+        let topic = admin.make(&TopicPlan::durable(TOPIC, PARTITIONS, shared.addresses.len())).await;
+        let scene = Scene { shared: shared.clone(), topic, book: Arc::default() };
+        // The first question for a coordinator makes its topic.
+        let mut calls = Calls::new(env.clone(), shared.clone(), chance.fork(), topic);
+        calls.find(&Whom::CoordinatorOfTransactions(transactional_id(0))).await;
+        calls.find(&Whom::CoordinatorOfGroup(group_of(0))).await;
+        let mut places: Vec<TopicIdPartition> = (0..PARTITIONS).map(|partition| (topic, partition)).collect();
+        for name in INTERNAL {
+            let id = admin.find(name).await;
+            places.extend((0..INTERNAL_PARTITIONS).map(|partition| (id, partition)));
+        }
+        Self { scene, chance, places }
+    }
+
+    /// All partitions that hold something of transactions.
+    pub fn places(&self) -> &[TopicIdPartition] {
+        &self.places
+    }
+
+    pub fn counts(&self) -> Counts {
+        self.scene.book().counts
+    }
+
+    pub fn load(&mut self, world: &World) {
+        for (id, protocols) in IDS.iter().enumerate() {
+            for protocol in protocols {
+                let env = world.machine("transactional producer").env();
+                let producer = self.producer(&env, id, *protocol);
+                env.spawn.task("transactional producer", Box::pin(producer.run()));
+            }
+        }
+        let env = world.machine("reader of committed data").env();
+        let reader = Reader { scene: self.scene.clone(), calls: self.calls(&env), chance: self.chance.fork() };
+        env.spawn.task("reader of committed data", Box::pin(reader.run()));
+    }
+
+    fn calls(&mut self, env: &Env) -> Calls {
+        Calls::new(env.clone(), self.scene.shared.clone(), self.chance.fork(), self.scene.topic)
+    }
+
+    fn producer(&mut self, env: &Env, id: usize, protocol: Protocol) -> Producer {
+        Producer {
+            scene: self.scene.clone(),
+            calls: self.calls(env),
+            chance: self.chance.fork(),
+            id,
+            protocol,
+            timeout: *self.chance.pick(&TIMEOUTS),
+            present: Present::default(),
+        }
+    }
+
+    /// Waits until all open transactions have ended. No producer may be left, and all faults must be over.
+    pub async fn settle(&mut self, env: &Env) {
+        if self.scene.do_clocks_differ() {
+            // By its coordinator's clock a transaction may begin hours from now, so a successor of its producer must
+            // end it.
+            for (id, [protocol, _]) in IDS.iter().enumerate() {
+                let mut producer = self.producer(env, id, *protocol);
+                in_time(env, ENDED_MAX, "a successor is not let in", producer.begin()).await;
+            }
+        }
+        let limit = TIMEOUTS.into_iter().max().unwrap_or_default() + ENDED_MAX;
+        let mut calls = self.calls(env);
+        let scene = self.scene.clone();
+        in_time(env, limit, "a transaction stays open", async {
+            for partition in 0..PARTITIONS {
+                scene.read_whole(&mut calls, partition).await?;
+            }
+            for id in 0..IDS.len() {
+                scene.offset(&mut calls, id).await?;
+            }
+            Ok(())
+        })
+        .await;
+    }
+
+    /// Reads everything once more, and judges that each transaction has one outcome.
+    pub async fn verify(&mut self, env: &Env) {
+        let mut calls = self.calls(env);
+        let scene = self.scene.clone();
+        in_time(env, ENDED_MAX, "what is committed cannot be read", async {
+            for partition in 0..PARTITIONS {
+                scene.read_whole(&mut calls, partition).await?;
+            }
+            for partition in 0..PARTITIONS {
+                let log = scene.log(&mut calls, partition).await?;
+                let seen = Fact::Log { place: (scene.topic, partition), now: calls.now(), log: &log };
+                Judge::default().see(&seen).unwrap_or_else(|broken| panic!("{broken} (partition {partition})"));
+            }
+            let expected = scene.book().judge(IDS.len());
+            for (id, expected) in expected.into_iter().enumerate() {
+                let offset = scene.offset(&mut calls, id).await?;
+                assert_eq!(offset, expected, "the offset of {}, and the last that was committed", group_of(id));
+            }
+            Ok(())
+        })
+        .await;
+    }
+}
+
+impl Scene {
+    fn book(&self) -> MutexGuard<'_, Book> {
+        self.book.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// After a jump of a wall clock, transactions may end too early or too late.
+    fn do_clocks_differ(&self) -> bool {
+        self.shared.ledger().do_clocks_differ()
+    }
+
+    /// Reads a partition from its beginning until nothing in it is open.
+    async fn read_whole(&self, calls: &mut Calls, partition: usize) -> Result<(), GivenUp> {
+        let mut next = 0;
+        loop {
+            let progress = self.read(calls, partition, next, 1 << 20).await?;
+            let is_whole = progress.next == progress.high_watermark && progress.next >= self.book().end(partition);
+            if is_whole && progress.last_stable == progress.high_watermark {
+                return Ok(());
+            }
+            if progress.next == next {
+                calls.pause(Duration::from_millis(100)).await;
+            }
+            next = progress.next;
+        }
+    }
+
+    /// The committed offset of a transactional id's group, once no open transaction may change it.
+    async fn offset(&self, calls: &mut Calls, id: usize) -> Result<Option<usize>, GivenUp> {
+        let topic =
+            OffsetFetchRequestTopics { name: TOPIC.to_owned(), partition_indexes: vec![0], ..Default::default() };
+        let group = OffsetFetchRequestGroup { group_id: group_of(id), topics: Some(vec![topic]), ..Default::default() };
+        let request = OffsetFetchRequest { groups: vec![group], require_stable: true, ..Default::default() };
+        let whom = Whom::CoordinatorOfGroup(group_of(id));
+        let asked = calls.insist(&whom, &request, OFFSET_FETCH_VERSION, u64::MAX, |answer| {
+            let group = &answer.groups[0];
+            let partition = group.topics.first().and_then(|topic| topic.partitions.first());
+            partition.map_or(group.error_code, |partition| partition.error_code.max(group.error_code))
+        });
+        let (answer, error) = asked.await?;
+        assert_eq!(error, ErrorCode::None, "OffsetFetch of {}", group_of(id));
+        let offset = answer.groups[0].topics[0].partitions[0].committed_offset;
+        Ok(usize::try_from(offset).ok())
+    }
+}

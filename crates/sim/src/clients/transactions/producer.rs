@@ -1,0 +1,342 @@
+//! A producer with a transactional id. It writes to several partitions, commits the offset of a group with them, and
+//! ends the transaction, or just stops. After a fatal error it begins anew, like an application that starts again. Now
+//! and then another producer with the same id takes its place.
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+use std::time::Duration;
+
+use env::Instant;
+use env::sim::Chance;
+use protocol::add_offsets_to_txn_request::AddOffsetsToTxnRequest;
+use protocol::add_partitions_to_txn_request::{AddPartitionsToTxnRequest, AddPartitionsToTxnTopic};
+use protocol::end_txn_request::EndTxnRequest;
+use protocol::init_producer_id_request::InitProducerIdRequest;
+use protocol::produce_request::{PartitionProduceData, ProduceRequest, TopicProduceData};
+use protocol::txn_offset_commit_request::{
+    TxnOffsetCommitRequest, TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
+};
+use protocol::{ErrorCode, Records, Request};
+use record::{BatchBuilder, Compression, ProducerEpoch, ProducerId, Sequence, Timestamp};
+
+use super::checker::Mark;
+use super::{PARTITIONS, Scene, TOPIC, group_of, transactional_id};
+use crate::clients::context::Phase;
+use crate::clients::retrying_client::{Calls, GivenUp, Whom};
+
+const INIT_PRODUCER_ID_VERSION: i16 = 4;
+const ADD_PARTITIONS_VERSION: i16 = 3;
+const ADD_OFFSETS_VERSION: i16 = 3;
+const RECORDS_MAX: usize = 3;
+const WRITES_MAX: usize = 5;
+
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum Protocol {
+    /// The client names the partitions beforehand, and its epoch stays from transaction to transaction.
+    Old,
+    /// Each transaction has an epoch of its own.
+    New,
+}
+
+pub struct Producer {
+    pub scene: Scene,
+    pub calls: Calls,
+    pub chance: Chance,
+    pub id: usize,
+    pub protocol: Protocol,
+    pub timeout: Duration,
+    pub present: Present,
+}
+
+/// The producer id and epoch in use.
+#[derive(Clone, Debug, Default)]
+pub struct Present {
+    producer_id: i64,
+    epoch: i16,
+    sequences: BTreeMap<usize, i32>,
+    /// How often the transactional id had been taken over when the producer got it.
+    takeovers: u64,
+}
+
+/// Why a transaction does not go on.
+enum Stop {
+    /// The transaction is to be aborted. Its producer goes on with the next one.
+    Abort,
+    /// Another producer has taken over, or the run is over.
+    Leave,
+}
+
+impl From<GivenUp> for Stop {
+    fn from(GivenUp: GivenUp) -> Self {
+        Stop::Leave
+    }
+}
+
+impl Producer {
+    pub async fn run(mut self) {
+        self.scene.shared.client_began();
+        while self.scene.shared.phase() == Phase::Load {
+            if self.begin().await.is_ok() {
+                while self.scene.shared.phase() == Phase::Load && self.transaction().await.is_ok() {}
+            }
+            let waits = if self.chance.happens(0.5) { 10..200 } else { 500..5_000 };
+            self.pause(waits).await;
+        }
+        self.scene.shared.client_ended();
+    }
+
+    async fn pause(&mut self, span_ms: Range<u64>) {
+        let span = Duration::from_millis(self.chance.in_range(span_ms));
+        self.calls.pause(span).await;
+    }
+
+    fn coordinator(&self) -> Whom {
+        Whom::CoordinatorOfTransactions(transactional_id(self.id))
+    }
+
+    /// Takes over the transactional id: whoever had it before is fenced, and what it left open is ended.
+    pub async fn begin(&mut self) -> Result<(), GivenUp> {
+        let request = InitProducerIdRequest {
+            transactional_id: Some(transactional_id(self.id)),
+            transaction_timeout_ms: self.timeout.as_millis() as i32,
+            ..Default::default()
+        };
+        let takeovers = self.scene.book().asks_for(self.id);
+        let lost = self.calls.lost;
+        let whom = self.coordinator();
+        let asked = self.calls.insist(&whom, &request, INIT_PRODUCER_ID_VERSION, u64::MAX, |answer| answer.error_code);
+        let (answer, error) = asked.await?;
+        assert_eq!(error, ErrorCode::None, "InitProducerId of id {}", self.id);
+        let (producer_id, epoch) = (answer.producer_id, answer.producer_epoch);
+        {
+            let mut book = self.scene.book();
+            book.answered_pair((producer_id, epoch), "InitProducerId".to_owned());
+            book.has_got(self.id);
+            if self.calls.lost > lost {
+                book.may_be_asked_for(self.id); // One of its own questions may still arrive, and fence it.
+            }
+        }
+        self.present = Present { producer_id, epoch, takeovers, sequences: BTreeMap::new() };
+        // An application would go on reading at this offset. A coordinator that was replaced and does not know it may
+        // tell an earlier one.
+        if let Some(offset) = self.scene.offset(&mut self.calls, self.id).await? {
+            self.scene.book().offset_is(self.id, offset);
+        }
+        Ok(())
+    }
+
+    /// One transaction, from its first write to its end. After an error the producer has to begin anew.
+    async fn transaction(&mut self) -> Result<(), GivenUp> {
+        let transaction = self.scene.book().begins(self.id);
+        let began = self.calls.now();
+        let written = self.write_all(transaction, began).await;
+        let commits = written.is_ok() && self.chance.happens(0.8);
+        if let Err(Stop::Leave) = written {
+            return Err(GivenUp);
+        }
+        if self.chance.happens(0.05) {
+            self.scene.book().counts.left += 1;
+            return Err(GivenUp);
+        }
+        self.end(transaction, commits, began).await?;
+        self.pause(1..60).await;
+        Ok(())
+    }
+
+    async fn write_all(&mut self, transaction: usize, began: Instant) -> Result<(), Stop> {
+        let mut added = BTreeSet::new();
+        for _ in 0..=self.chance.index(WRITES_MAX) {
+            let partition = self.chance.index(PARTITIONS);
+            if self.protocol == Protocol::Old && added.insert(partition) {
+                self.add_partition(partition, began).await?;
+            }
+            self.write(transaction, partition, began).await?;
+            if self.chance.happens(0.3) {
+                self.pause(1..40).await;
+            }
+        }
+        if self.chance.happens(0.5) {
+            self.write_offset(transaction, began).await?;
+        }
+        Ok(())
+    }
+
+    async fn add_partition(&mut self, partition: usize, began: Instant) -> Result<(), Stop> {
+        let topic = AddPartitionsToTxnTopic {
+            name: TOPIC.to_owned(),
+            partitions: vec![partition as i32],
+            ..Default::default()
+        };
+        let request = AddPartitionsToTxnRequest {
+            v3_and_below_transactional_id: transactional_id(self.id),
+            v3_and_below_producer_id: self.present.producer_id,
+            v3_and_below_producer_epoch: self.present.epoch,
+            v3_and_below_topics: vec![topic],
+            ..Default::default()
+        };
+        let whom = self.coordinator();
+        self.ask(&whom, &request, ADD_PARTITIONS_VERSION, began, |answer| {
+            answer.results_by_topic_v3_and_below[0].results_by_partition[0].partition_error_code
+        })
+        .await
+    }
+
+    async fn write(&mut self, transaction: usize, partition: usize, began: Instant) -> Result<(), Stop> {
+        let records = 1 + self.chance.index(RECORDS_MAX) as u32;
+        let first = self.scene.book().sends(transaction, partition, records);
+        let sequence = *self.present.sequences.entry(partition).or_default();
+        let mut batch = BatchBuilder::new(Compression::None).with_producer(
+            ProducerId(self.present.producer_id),
+            ProducerEpoch(self.present.epoch),
+            Sequence(sequence),
+            true,
+        );
+        for number in first..first + records {
+            let now = Timestamp(self.scene.shared.env.clock.wall_ms());
+            batch.append(now, None, Some(&Mark { transaction, number }.to_bytes()));
+        }
+        let data = PartitionProduceData {
+            index: partition as i32,
+            records: Some(Records::Here(batch.build().into())),
+            ..Default::default()
+        };
+        let topic = TopicProduceData { name: TOPIC.to_owned(), partition_data: vec![data], ..Default::default() };
+        let request = ProduceRequest {
+            transactional_id: Some(transactional_id(self.id)),
+            acks: -1,
+            timeout_ms: 2_000,
+            topic_data: vec![topic],
+            ..Default::default()
+        };
+        let version = match self.protocol {
+            Protocol::Old => *self.chance.pick(&[9, 10, 11]),
+            Protocol::New => 12,
+        };
+        self.ask(&Whom::Leader(partition), &request, version, began, |answer| {
+            answer.responses[0].partition_responses[0].error_code
+        })
+        .await?;
+        *self.present.sequences.entry(partition).or_default() += records as i32;
+        Ok(())
+    }
+
+    /// Commits the number of the transaction as the offset, so that the group tells which one was committed last.
+    async fn write_offset(&mut self, transaction: usize, began: Instant) -> Result<(), Stop> {
+        if self.protocol == Protocol::Old {
+            let request = AddOffsetsToTxnRequest {
+                transactional_id: transactional_id(self.id),
+                producer_id: self.present.producer_id,
+                producer_epoch: self.present.epoch,
+                group_id: group_of(self.id),
+                ..Default::default()
+            };
+            let whom = self.coordinator();
+            self.ask(&whom, &request, ADD_OFFSETS_VERSION, began, |answer| answer.error_code).await?;
+        }
+        let partition = TxnOffsetCommitRequestPartition {
+            partition_index: 0,
+            committed_offset: transaction as i64,
+            ..Default::default()
+        };
+        let topic =
+            TxnOffsetCommitRequestTopic { name: TOPIC.to_owned(), partitions: vec![partition], ..Default::default() };
+        let request = TxnOffsetCommitRequest {
+            transactional_id: transactional_id(self.id),
+            group_id: group_of(self.id),
+            producer_id: self.present.producer_id,
+            producer_epoch: self.present.epoch,
+            topics: vec![topic],
+            ..Default::default()
+        };
+        let version = match self.protocol {
+            Protocol::Old => *self.chance.pick(&[3, 4]),
+            Protocol::New => 5,
+        };
+        let whom = Whom::CoordinatorOfGroup(group_of(self.id));
+        self.ask(&whom, &request, version, began, |answer| answer.topics[0].partitions[0].error_code).await?;
+        self.scene.book().has_offsets(transaction);
+        Ok(())
+    }
+
+    async fn ask<R: Request + Sync>(
+        &mut self,
+        whom: &Whom,
+        request: &R,
+        version: i16,
+        began: Instant,
+        error_of: impl Fn(&R::Response) -> i16,
+    ) -> Result<(), Stop> {
+        let (_, error) = self.calls.insist(whom, request, version, u64::MAX, error_of).await?;
+        match error {
+            ErrorCode::None => return Ok(()),
+            // The broker's clock has jumped. An application ends the transaction, and goes on.
+            ErrorCode::InvalidTimestamp => return Err(Stop::Abort),
+            ErrorCode::InvalidProducerEpoch
+            | ErrorCode::InvalidTxnState
+            | ErrorCode::ProducerFenced
+            | ErrorCode::TransactionAbortable => {}
+            error => panic!("id {}, {:?}: {:?} got {error}", self.id, self.present, R::KEY),
+        }
+        self.may_be_fenced(began, error);
+        match error {
+            ErrorCode::InvalidProducerEpoch | ErrorCode::TransactionAbortable if self.protocol == Protocol::New => {
+                Err(Stop::Abort)
+            }
+            _ => Err(Stop::Leave),
+        }
+    }
+
+    async fn end(&mut self, transaction: usize, commits: bool, began: Instant) -> Result<(), GivenUp> {
+        let request = EndTxnRequest {
+            transactional_id: transactional_id(self.id),
+            producer_id: self.present.producer_id,
+            producer_epoch: self.present.epoch,
+            committed: commits,
+            ..Default::default()
+        };
+        if commits {
+            self.scene.book().asks_to_commit(transaction);
+        }
+        let version = if self.protocol == Protocol::Old { 4 } else { 5 };
+        // Some applications end with their connection.
+        let lost_max = if self.chance.happens(0.4) { 1 } else { u64::MAX };
+        let whom = self.coordinator();
+        let asked = self.calls.insist(&whom, &request, version, lost_max, |answer| answer.error_code);
+        let (answer, error) = asked.await?;
+        match error {
+            ErrorCode::None => {}
+            ErrorCode::InvalidProducerEpoch | ErrorCode::InvalidTxnState | ErrorCode::ProducerFenced => {
+                self.may_be_fenced(began, error);
+                if error == ErrorCode::InvalidTxnState {
+                    self.scene.book().is_refused(transaction);
+                }
+                return Err(GivenUp);
+            }
+            error => panic!("id {}, {:?}: EndTxn got {error}", self.id, self.present),
+        }
+        match commits {
+            true => self.scene.book().is_committed(transaction),
+            false => self.scene.book().counts.aborted += 1,
+        }
+        if self.protocol == Protocol::New {
+            let how = format!("EndTxn of {:?}, commits {commits}", self.present);
+            self.scene.book().answered_pair((answer.producer_id, answer.producer_epoch), how);
+            (self.present.producer_id, self.present.epoch) = (answer.producer_id, answer.producer_epoch);
+            self.present.sequences.clear();
+        }
+        Ok(())
+    }
+
+    /// Checks that the producer was fenced for a reason: another one has taken its id, or its transaction took too
+    /// long.
+    fn may_be_fenced(&self, began: Instant, error: ErrorCode) {
+        self.scene.book().counts.fenced += 1;
+        let is_taken_over = self.scene.book().takeovers(self.id) > self.present.takeovers;
+        let is_late = began + self.timeout <= self.calls.now();
+        assert!(
+            is_taken_over || is_late || self.scene.do_clocks_differ(),
+            "id {}, {:?} got {error}, and nobody has taken its place",
+            self.id,
+            self.present
+        );
+    }
+}

@@ -1,0 +1,251 @@
+//! The product as a cluster, whose first brokers are controllers, too. As a witness it tells decisions and leader
+//! epochs, and shows no logs.
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+
+use controller::Handle;
+use env::sim::{Chance, Machine};
+use metadata::Image;
+use metadata::configs::Durability;
+use node::config::{Config, Profile, Sources};
+use node::{Node, Tuning};
+use record::{BrokerId, Offset, TopicId};
+use replication::{Partition, Replicas};
+use storage::{Log, Settings};
+
+use crate::checks::partition_state::{Content, Decided, Replica, Stamp, Standings, TopicIdPartition};
+use crate::clients::admin::REPLICAS_MAX;
+use crate::clients::streams_groups;
+use crate::clients::transactions::INTERNAL_PARTITIONS;
+use crate::cluster::{MIN_IN_SYNC, PORT, Process, Seat, id_of};
+use crate::single::broker::{DATA, RESOURCES};
+
+/// Where the controller listens for the other nodes.
+const CONTROLLER_PORT: u16 = 9093;
+
+/// One cluster. Cheap to clone; every clone is the same.
+#[derive(Clone)]
+pub struct Nodes {
+    settings: Settings,
+    /// How many brokers are controllers, and vote.
+    controllers: usize,
+    /// Configurations of all nodes, as `KEY=VALUE`: how long they wait for each other.
+    times: Arc<[String]>,
+    state: Arc<Mutex<State>>,
+}
+
+#[derive(Default)]
+struct State {
+    /// Read only once, since reading takes longer than many a start.
+    configs: BTreeMap<BrokerId, Arc<Config>>,
+    /// How each node's last process follows the metadata. The image stays when the process has ended.
+    followers: BTreeMap<BrokerId, Handle>,
+    /// The replicas of each broker's last process.
+    replicas: BTreeMap<BrokerId, (Machine, Weak<Replicas>)>,
+    /// The newest metadata image seen so far. A restarted node may have an older one.
+    newest: Option<Arc<Image>>,
+    /// Each replica's log at the last inspection.
+    logs: BTreeMap<(BrokerId, TopicIdPartition), Vec<Stamp>>,
+}
+
+impl Nodes {
+    pub fn new(controllers: usize, chance: &mut Chance) -> Self {
+        let settings = crate::single::settings(chance);
+        let session_ms = *chance.pick(&[600, 2_000, 9_000]);
+        let times = [
+            ("broker.session.timeout.ms", session_ms),
+            ("broker.heartbeat.interval.ms", session_ms / 4),
+            ("replica.lag.time.max.ms", *chance.pick(&[500, 2_000, 30_000])),
+            ("replica.fetch.wait.max.ms", *chance.pick(&[20, 500])),
+            ("group.share.record.lock.duration.ms", *chance.pick(&[1_000, 3_000])),
+        ];
+        let times = times.iter().map(|(key, ms)| format!("{key}={ms}")).collect();
+        Self { settings, controllers, times, state: Arc::default() }
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The newest image of the metadata that any node has.
+    fn image(&self) -> Option<Arc<Image>> {
+        let mut state = self.state();
+        let images = state.followers.values().map(Handle::image).chain(state.newest.clone());
+        state.newest = images.max_by_key(|image| image.position.offset);
+        state.newest.clone()
+    }
+
+    pub fn voters(&self) -> Vec<BrokerId> {
+        (0..self.controllers).map(id_of).collect()
+    }
+
+    fn config(&self, seat: &Seat) -> Arc<Config> {
+        self.state()
+            .configs
+            .entry(seat.id)
+            .or_insert_with(|| Arc::new(config(seat, self.controllers, &self.times)))
+            .clone()
+    }
+}
+
+fn config(seat: &Seat, controllers: usize, times: &[String]) -> Config {
+    let is_controller = seat.place() < controllers;
+    let at = |address: SocketAddr, port| SocketAddr::new(address.ip(), port);
+    let own = seat.addresses[seat.place()];
+    let voter = |place: usize| format!("{}@{}", id_of(place), at(seat.addresses[place], CONTROLLER_PORT));
+    let voters: Vec<String> = (0..controllers).map(voter).collect();
+    let mut listeners = format!("PLAINTEXT://{}", at(own, PORT));
+    if is_controller {
+        listeners += &format!(",CONTROLLER://{}", at(own, CONTROLLER_PORT));
+    }
+    let replicas = seat.addresses.len().min(REPLICAS_MAX);
+    let keys = [
+        ("node.id", seat.id.to_string()),
+        ("process.roles", if is_controller { "broker,controller" } else { "broker" }.to_owned()),
+        ("controller.quorum.voters", voters.join(",")),
+        ("controller.listener.names", "CONTROLLER".to_owned()),
+        ("listener.security.protocol.map", "CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT".to_owned()),
+        ("listeners", listeners),
+        ("log.dirs", DATA.to_owned()),
+        ("offsets.topic.num.partitions", INTERNAL_PARTITIONS.to_string()),
+        ("offsets.topic.replication.factor", replicas.to_string()),
+        ("transaction.abort.timed.out.transaction.cleanup.interval.ms", "1000".to_owned()),
+        ("transaction.state.log.min.isr", MIN_IN_SYNC.min(replicas).to_string()),
+        ("transaction.state.log.num.partitions", INTERNAL_PARTITIONS.to_string()),
+        ("transaction.state.log.replication.factor", replicas.to_string()),
+        ("group.share.heartbeat.interval.ms", "500".to_owned()),
+        ("group.share.min.heartbeat.interval.ms", "1".to_owned()),
+        ("group.share.min.record.lock.duration.ms", "1000".to_owned()),
+        ("group.share.min.session.timeout.ms", "1".to_owned()),
+        ("group.share.session.timeout.ms", "3000".to_owned()),
+        ("group.streams.heartbeat.interval.ms", "500".to_owned()),
+        ("group.streams.initial.rebalance.delay.ms", "300".to_owned()),
+        ("group.streams.min.heartbeat.interval.ms", "1".to_owned()),
+        ("group.streams.min.session.timeout.ms", "1".to_owned()),
+        ("group.streams.session.timeout.ms", streams_groups::SESSION.as_millis().to_string()),
+        ("ottla.http.listener", String::new()),
+        ("share.coordinator.snapshot.update.records.per.snapshot", "20".to_owned()),
+        ("share.coordinator.state.topic.min.isr", MIN_IN_SYNC.min(replicas).to_string()),
+        ("share.coordinator.state.topic.num.partitions", INTERNAL_PARTITIONS.to_string()),
+        ("share.coordinator.state.topic.prune.interval.ms", "1000".to_owned()),
+        ("share.coordinator.state.topic.replication.factor", replicas.to_string()),
+    ];
+    let keys = keys.iter().map(|(key, value)| format!("{key}={value}"));
+    let overrides: Vec<String> = keys.chain(times.iter().cloned()).collect();
+    let sources = Sources {
+        profile: Profile::Server,
+        file: None,
+        variables: &[],
+        overrides: &overrides,
+        strict: true,
+        ephemeral: false,
+    };
+    Config::load(&sources).unwrap_or_else(|errors| panic!("{errors}"))
+}
+
+impl Nodes {
+    pub fn start(&self, machine: &Machine, seat: &Seat) -> Process {
+        let process = Process::default();
+        let (env, machine, nodes, ours) = (machine.env(), machine.clone(), self.clone(), process.clone());
+        let (config, id) = (self.config(seat), seat.id);
+        self.state().replicas.remove(&id);
+        self.state().logs.retain(|(broker, _), _| *broker != id);
+        env.clone().spawn.task(
+            "node",
+            Box::pin(async move {
+                let tuning = Tuning { storage: Some(nodes.settings.clone()), ..Tuning::default() };
+                let node = match Node::start_tuned(env, &config, RESOURCES, tuning).await {
+                    Ok(node) => node,
+                    // Power failed while it was starting: the machine goes down as soon as this step ends.
+                    Err(_) if machine.disk().is_off() => return,
+                    Err(error) => panic!("broker {id} does not start: {error}"),
+                };
+                nodes.state().followers.insert(id, node.broker().controller.clone());
+                nodes.state().replicas.insert(id, (machine, Arc::downgrade(&node.broker().replicas)));
+                ours.know(true);
+                ours.is_to_stop().await;
+                node.stop().await;
+                ours.has_stopped();
+            }),
+        );
+        process
+    }
+
+    /// The leader epoch in which this broker leads or follows the partition, if that is known.
+    pub fn leader_epoch(&self, broker: BrokerId, (topic, partition): TopicIdPartition) -> Option<i32> {
+        let replicas = self.state().replicas.get(&broker)?.1.upgrade()?;
+        let name = self.image()?.topics.by_id(TopicId(topic.0))?.name.clone();
+        Some(replicas.partition(&name, partition as i32)?.leader_epoch().value())
+    }
+
+    /// The state of the partition in the newest metadata. `None` if the partition does not exist.
+    pub fn decided(&self, (topic, partition): TopicIdPartition) -> Option<Decided> {
+        let image = self.image()?;
+        let partition = image.topics.by_id(TopicId(topic.0))?.partitions.find(partition as i32)?;
+        Some(Decided {
+            leader: partition.leader,
+            leader_epoch: partition.leader_epoch.value(),
+            partition_epoch: partition.partition_epoch,
+            replicas: partition.replicas.to_vec(),
+            in_sync: partition.isr.to_vec(),
+            eligible: partition.elr.to_vec(),
+            last_known_eligible: partition.last_known_elr.to_vec(),
+            min_in_sync: MIN_IN_SYNC.min(partition.replicas.len()),
+        })
+    }
+
+    pub fn images(&self) -> Vec<(BrokerId, Arc<Image>)> {
+        self.state().followers.iter().map(|(broker, follower)| (*broker, follower.image())).collect()
+    }
+
+    /// Calls `show` with the present state of the partition on all running brokers.
+    pub fn look(&self, place: TopicIdPartition, show: &mut dyn FnMut(&Standings<'_>)) {
+        let (Some(image), Some(decided)) = (self.image(), self.decided(place)) else { return };
+        let Some(topic) = image.topics.by_id(TopicId(place.0.0)) else { return };
+        let State { followers, replicas, logs, .. } = &mut *self.state();
+        let mut is_relaxed = false;
+        let mut running: Vec<(BrokerId, i64, Arc<Partition>, Vec<BrokerId>)> = Vec::new();
+        for (&broker, (_, replicas)) in replicas.iter().filter(|(_, (machine, _))| machine.is_up()) {
+            let Some(replicas) = replicas.upgrade() else { continue };
+            let partition = replicas.partition(&topic.name, place.1 as i32).filter(|partition| !partition.is_offline());
+            let epoch = followers[&broker].image().brokers.find(broker).map(|broker| broker.epoch);
+            let (Some(partition), Some(epoch)) = (partition, epoch) else { continue };
+            if running.is_empty() {
+                is_relaxed = image.topic_config(&topic.name, broker, replicas.broker_configs()).durability
+                    == Durability::Relaxed;
+            }
+            update_stamps(logs.entry((broker, place)).or_default(), &partition.log());
+            let awaited = partition.awaited_replicas();
+            running.push((broker, epoch, partition, awaited));
+        }
+        let replicas = running.iter().map(|(broker, broker_epoch, partition, awaited)| {
+            let (log, leader) = (partition.log(), partition.ends(None).ok());
+            Replica {
+                broker: *broker,
+                broker_epoch: *broker_epoch,
+                leads: leader.map(|ends| (ends.epoch.value(), &awaited[..])),
+                log_start: log.ends().log_start.0,
+                log: &logs[&(*broker, place)],
+                durable_end: log.ends().durable_end.0,
+                high_watermark: leader.map_or(log.high_watermark_learned(), |ends| ends.high_watermark).0,
+                last_stable: leader.map_or(0, |ends| ends.last_stable_offset.0),
+            }
+        });
+        show(&Standings { place, is_relaxed, decided: &decided, replicas: &replicas.collect::<Vec<_>>() });
+    }
+}
+
+/// Brings `stamps` up to date with one entry for each record of `log`. Offset and leader epoch identify a record, so the
+/// leader epoch cache is enough. Reading the log would warm the page cache and so change what the simulation tests.
+fn update_stamps(stamps: &mut Vec<Stamp>, log: &Log) {
+    let ends = log.ends();
+    let epoch_at = |offset| log.epoch_at(Offset(offset)).map_or(-1, |epoch| epoch.value());
+    let is_gone =
+        |stamp: &mut Stamp| stamp.offsets.end > ends.log_end.0 || stamp.leader_epoch != epoch_at(stamp.offsets.start);
+    while stamps.pop_if(is_gone).is_some() {}
+    for offset in stamps.last().map_or(ends.log_start.0, |stamp| stamp.offsets.end)..ends.log_end.0 {
+        let (offsets, leader_epoch) = (offset..offset + 1, epoch_at(offset));
+        stamps.push(Stamp { offsets, leader_epoch, crc: 0, key: None, content: Content::Plain });
+    }
+}

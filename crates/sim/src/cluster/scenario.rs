@@ -1,0 +1,302 @@
+//! A run of a whole cluster. In the first phase clients load it while faults strike, and no answer may be wrong. In the
+//! second phase all faults are over, and everything must come to its end in time.
+mod random_faults;
+
+use std::collections::BTreeMap;
+
+use std::time::Duration;
+
+use env::sim::{Chance, World};
+use env::{Env, Instant};
+use record::BrokerId;
+
+use self::random_faults::{End, Strike};
+use crate::checks::monitor::Watch;
+use crate::checks::partition_state::TopicIdPartition;
+use crate::checks::records::{Counts, Promise};
+use crate::clients::admin::{Admin, TopicPlan};
+use crate::clients::connection_pool::Reach;
+use crate::clients::consumer::{Consumer, Extent, verify_led};
+use crate::clients::context::Phase;
+use crate::clients::leader_cache::Leaders;
+use crate::clients::producer::{self, ProducerPlan};
+use crate::clients::share_groups::{self, ShareGroups};
+use crate::clients::streams_groups::{self, StreamsGroups};
+use crate::clients::transactions::{self, Transactions};
+use crate::cluster::nodes::Nodes;
+use crate::cluster::{Cluster, MIN_IN_SYNC};
+
+#[derive(Clone, Copy)]
+pub struct Plan {
+    pub seed: u64,
+    pub brokers: usize,
+    pub strikes: usize,
+    pub also: Also,
+}
+
+/// Which further clients a run has.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Also {
+    pub share_groups: bool,
+    pub streams_groups: bool,
+    pub transactions: bool,
+}
+
+#[derive(Clone, Debug, Default)]
+pub struct Done {
+    pub counts: Counts,
+    pub share_groups: share_groups::Counts,
+    pub streams_groups: streams_groups::Counts,
+    pub transactions: transactions::Counts,
+    pub strikes: BTreeMap<Strike, u64>,
+    /// The number of leader epochs of all partitions.
+    pub elections: u64,
+    /// How long it took from the healing until all replicas were in sync.
+    pub healed_in: Duration,
+    pub simulated: Duration,
+}
+
+/// The pause between two looks of the watch.
+const LOOK: Duration = Duration::from_millis(5);
+/// The pause between two strikes.
+const PAUSE_MS: std::ops::Range<u64> = 20..1_500;
+/// Within this time after the healing all replicas are in sync, all partitions take new records, and all requests are
+/// answered.
+const HEALED_MAX: Duration = Duration::from_secs(30);
+
+struct Storm {
+    cluster: Cluster,
+    /// The brokers that faults may hit. A single controller is spared.
+    targets: Vec<BrokerId>,
+    /// The voters, whose disks are not replaced: a voter with a new disk would have to be added to the quorum again.
+    voters: Vec<BrokerId>,
+    chance: Chance,
+    watch: Watch,
+    share_groups: Option<ShareGroups>,
+    streams_groups: Option<StreamsGroups>,
+    transactions: Option<Transactions>,
+    done: Done,
+    /// The ends of the present faults, with their times.
+    ends: Vec<(Instant, End)>,
+}
+
+/// How fast the disks and the network of a seed are.
+pub fn world_settings(seed: u64) -> env::sim::Settings {
+    let mut chance = Chance::new(seed ^ 0x5eed_0003);
+    env::sim::Settings {
+        network_hiccup_probability: *chance.pick(&[0.0005, 0.002, 0.01]),
+        slow_sync_probability: *chance.pick(&[0.003, 0.01, 0.05]),
+        events_max: 20_000_000,
+        ..env::sim::Settings::seed(seed)
+    }
+}
+
+pub async fn run(world: World, plan: Plan) -> Done {
+    let mut chance = Chance::new(plan.seed ^ 0x0057_0a51_b00c_0002);
+    let controllers = if plan.brokers >= 3 && plan.seed.is_multiple_of(2) { 3 } else { 1 };
+    let nodes = Nodes::new(controllers, &mut Chance::new(plan.seed ^ 0x5eed_0004));
+    let cluster = Cluster::start(&world, plan.brokers, nodes.clone());
+    let watch = Watch::new(&cluster.shared, nodes.clone());
+    Reach::new(world.env(), cluster.shared.addresses.clone()).formed().await;
+    let mut admin = Admin::new(world.env(), cluster.shared.clone(), chance.fork());
+    for topic in topics(plan.brokers) {
+        admin.create(&topic).await;
+    }
+    let (env, shared, mut transactions) = (world.env(), cluster.shared.clone(), None);
+    if plan.also.transactions {
+        transactions = Some(Transactions::prepare(&env, &shared, &mut admin, chance.fork()).await);
+    }
+    let mut share_groups = None;
+    if plan.also.share_groups {
+        share_groups = Some(ShareGroups::prepare(&env, &shared, nodes.clone(), &mut admin, chance.fork()).await);
+    }
+    let mut streams_groups = None;
+    if plan.also.streams_groups {
+        streams_groups = Some(StreamsGroups::prepare(&env, &shared, &mut admin, chance.fork()).await);
+    }
+    world.env().spawn.task("watch", Box::pin(watch.clone().run(LOOK)));
+    let targets = cluster.ids().into_iter().skip(usize::from(controllers == 1)).collect();
+    let (voters, done, ends) = (nodes.voters(), Done::default(), Vec::new());
+    let mut storm =
+        Storm { cluster, targets, voters, chance, watch, share_groups, streams_groups, transactions, done, ends };
+    storm.load();
+    for _ in 0..plan.strikes {
+        let pause = Duration::from_millis(storm.chance.in_range(PAUSE_MS));
+        storm.go_on(pause).await;
+        storm.strike().await;
+    }
+    storm.go_on(Duration::from_secs(1)).await;
+    storm.heal().await;
+    storm.verify().await;
+    // The content of the disks alone must be enough.
+    let all = storm.cluster.ids();
+    storm.cluster.power_loss(all.iter().copied());
+    storm.cluster.boot(all);
+    storm.verify().await;
+    storm.finish()
+}
+
+fn topics(brokers: usize) -> Vec<TopicPlan> {
+    let min_in_sync = ("min.insync.replicas", MIN_IN_SYNC.min(brokers).to_string());
+    let plan = |name, partitions, promise, configs| TopicPlan {
+        name,
+        partitions,
+        promise,
+        retention: None,
+        delete_retention: None,
+        configs,
+    };
+    vec![
+        plan("orders", 3, Promise::Durable, vec![min_in_sync.clone()]),
+        plan("events", 2, Promise::Relaxed, vec![min_in_sync, ("durability", "relaxed".to_owned())]),
+    ]
+}
+
+fn producers(chance: &mut Chance) -> Vec<ProducerPlan> {
+    let mut plan = |topics: &[&str], version| ProducerPlan {
+        topics: topics.iter().map(|topic| (*topic).to_owned()).collect(),
+        acks: -1,
+        depth: 1 + chance.index(5),
+        pause_probability: *chance.pick(&[0.3, 0.9]),
+        pause_max: Duration::from_millis(chance.in_range(2..40)),
+        version,
+        keys: 0..1,
+    };
+    vec![plan(&["orders"], 13), plan(&["orders"], 12), plan(&["orders", "events"], 13)]
+}
+
+impl Storm {
+    fn load(&mut self) {
+        let (world, shared) = (&self.cluster.world, &self.cluster.shared);
+        for plan in producers(&mut self.chance) {
+            let env = world.machine("producer").env();
+            for pipeline in producer::pipelines(&env, shared, self.chance.fork(), plan) {
+                env.spawn.task("producer", Box::pin(pipeline.run()));
+            }
+        }
+        let (env, leaders) = (world.machine("consumer").env(), Leaders::new(shared.addresses.len()));
+        for broker in 0..shared.addresses.len() {
+            let (chance, leaders) = (self.chance.fork(), leaders.clone());
+            let consumer = Consumer { env: env.clone(), shared: shared.clone(), chance, leaders, broker };
+            env.spawn.task("consumer", Box::pin(consumer.run()));
+        }
+        if let Some(transactions) = &mut self.transactions {
+            transactions.load(world);
+        }
+        if let Some(share_groups) = &mut self.share_groups {
+            share_groups.load(world);
+        }
+        if let Some(streams_groups) = &mut self.streams_groups {
+            streams_groups.load(world);
+        }
+    }
+
+    fn now(&self) -> Instant {
+        self.cluster.world.now()
+    }
+
+    /// Lets time go by, and ends the faults that are due meanwhile.
+    async fn go_on(&mut self, span: Duration) {
+        let until = self.now() + span;
+        loop {
+            let next = (0..self.ends.len()).min_by_key(|at| self.ends[*at].0);
+            match next.filter(|at| self.ends[*at].0 <= until) {
+                Some(at) => {
+                    let (at, end) = self.ends.swap_remove(at);
+                    self.cluster.world.sleep(at - self.now()).await;
+                    self.end(end);
+                }
+                None => return self.cluster.world.sleep(until - self.now()).await,
+            }
+        }
+    }
+
+    /// The second phase: ends all faults, and waits until everything has come to its end.
+    async fn heal(&mut self) {
+        self.ends.clear();
+        self.cluster.recover();
+        let (began, places) = (self.now(), self.cluster.places());
+        let ends: Vec<i64> = places.iter().map(|place| self.known_end(*place)).collect();
+        while !self.are_all_in_sync() {
+            self.wait(began, "somebody is still not in sync").await;
+        }
+        self.done.healed_in = self.now() - began;
+        while places.iter().zip(&ends).any(|(place, end)| self.known_end(*place) <= *end) {
+            self.wait(began, "a partition takes nothing new").await;
+        }
+        self.cluster.shared.set_phase(Phase::Drain);
+        while self.cluster.shared.clients_at_work() > 0 {
+            self.wait(began, "some batches never get an answer").await;
+        }
+        let env = self.env();
+        if let Some(transactions) = &mut self.transactions {
+            transactions.settle(&env).await;
+        }
+        if let Some(share_groups) = &mut self.share_groups {
+            share_groups.settle(&env).await;
+        }
+    }
+
+    async fn wait(&self, since: Instant, for_what: &str) {
+        let waited = self.now() - since;
+        assert!(waited < HEALED_MAX, "all is healed for {waited:?}, and {for_what}");
+        self.cluster.world.sleep(Duration::from_millis(5)).await;
+    }
+
+    fn known_end(&self, (topic, partition): TopicIdPartition) -> i64 {
+        self.cluster.shared.ledger().known_end(topic, partition)
+    }
+
+    fn is_in_sync(&self, place: TopicIdPartition) -> bool {
+        let decided = self.cluster.nodes.decided(place);
+        decided.is_some_and(|decided| decided.leader.is_some() && decided.in_sync.len() == decided.replicas.len())
+    }
+
+    /// Whether all replicas of all partitions are in sync, those unknown to the ledger included.
+    fn are_all_in_sync(&self) -> bool {
+        let places = [
+            self.share_groups.as_ref().map(ShareGroups::places),
+            self.streams_groups.as_ref().map(StreamsGroups::places),
+            self.transactions.as_ref().map(Transactions::places),
+        ];
+        let others = places.into_iter().flatten().flatten().copied();
+        self.cluster.places().into_iter().chain(others).all(|place| self.is_in_sync(place))
+    }
+
+    /// Reads every log from its leader, and has it judged.
+    async fn verify(&mut self) {
+        let shared = self.cluster.shared.clone();
+        let mut reach = Reach::new(self.env(), shared.addresses.clone());
+        for place in self.cluster.places() {
+            verify_led(&mut reach, &shared, place, Extent::Whole).await;
+        }
+        let env = self.env();
+        if let Some(transactions) = &mut self.transactions {
+            transactions.verify(&env).await;
+        }
+        if let Some(share_groups) = &mut self.share_groups {
+            share_groups.verify(&env).await;
+        }
+        if let Some(streams_groups) = &mut self.streams_groups {
+            streams_groups.verify(&env).await;
+        }
+        self.watch.look();
+    }
+
+    fn env(&self) -> Env {
+        self.cluster.world.env()
+    }
+
+    fn finish(mut self) -> Done {
+        let shared = &self.cluster.shared;
+        shared.set_phase(Phase::Over);
+        let decided = self.cluster.places().into_iter().filter_map(|place| self.cluster.nodes.decided(place));
+        self.done.elections = decided.map(|decided| decided.leader_epoch as u64).sum();
+        self.done.counts = shared.ledger().counts;
+        self.done.share_groups = self.share_groups.as_ref().map(ShareGroups::counts).unwrap_or_default();
+        self.done.streams_groups = self.streams_groups.as_ref().map(StreamsGroups::counts).unwrap_or_default();
+        self.done.transactions = self.transactions.as_ref().map(Transactions::counts).unwrap_or_default();
+        self.done.simulated = self.now() - Instant(0);
+        self.done
+    }
+}

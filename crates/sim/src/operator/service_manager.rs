@@ -1,0 +1,174 @@
+//! A node as a service manager runs it: started, stopped by a signal or by force, and started again whenever it ends by
+//! itself, after `ottla quorum rejoin` if its log names that. The process does what `ottla server` does around a node.
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use controller::Handle;
+use env::Env;
+use env::sim::{Machine, World};
+use node::config::Config;
+use node::{MereController, Node, StartError, Tuning, quorum_recovery};
+use tokio::sync::{Notify, oneshot};
+
+use super::Story;
+use super::incident::Stop;
+use crate::single::broker::RESOURCES;
+
+const RESTART_BACKOFF: Duration = Duration::from_secs(3);
+/// `ottla server` ends after this time even if its stop is not done.
+const STOP_MAX: Duration = Duration::from_millis(1_900);
+/// The service manager kills a process this long after SIGTERM.
+const KILL_AFTER: Duration = Duration::from_secs(30);
+
+/// The service of one node, through all its processes. Cheap to clone; every clone is the same.
+#[derive(Clone, Default)]
+pub struct Service {
+    state: Arc<Mutex<State>>,
+    stop_requested: Arc<Notify>,
+}
+
+#[derive(Default)]
+pub struct State {
+    /// Whether a process runs, or is about to be started again.
+    pub is_active: bool,
+    /// The present process's view of the metadata, once its start has succeeded. A controller has none to show.
+    pub metadata: Option<Handle>,
+    pub has_started: bool,
+    /// The cluster of each process that has started.
+    pub cluster_ids: Vec<String>,
+    /// Why the last process has ended by itself, unless another one has started since.
+    pub last_error: Option<String>,
+    stop: Option<Stop>,
+}
+
+/// All that a process is started with.
+#[derive(Clone)]
+pub struct Launch {
+    pub machine: Machine,
+    pub config: Arc<Config>,
+    pub storage: storage::Settings,
+}
+
+impl Launch {
+    /// Runs `ottla quorum rejoin`. The node must be stopped.
+    pub async fn rejoin(&self) -> Result<(), StartError> {
+        quorum_recovery::rejoin(&self.new_process(), &self.config).await.map(drop)
+    }
+
+    /// Runs `ottla quorum recover`. The node must be stopped.
+    pub async fn recover(&self) -> Result<(), StartError> {
+        quorum_recovery::recover(&self.new_process(), &self.config, None, false).await.map(drop)
+    }
+
+    fn new_process(&self) -> Env {
+        self.machine.kill();
+        self.machine.boot()
+    }
+}
+
+impl Service {
+    pub fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub fn start(&self, world: &World, story: &Story, launch: Launch) {
+        let mut state = self.state();
+        assert!(!state.is_active, "the node runs already");
+        (state.is_active, state.stop) = (true, None);
+        world.env().spawn.task("service", Box::pin(self.clone().supervise(world.clone(), story.clone(), launch)));
+    }
+
+    pub fn stop(&self, how: Stop) {
+        self.state().stop = Some(how);
+        self.stop_requested.notify_one();
+    }
+
+    async fn until_stop_requested(&self) -> Stop {
+        loop {
+            let stop = self.state().stop;
+            match stop {
+                Some(stop) => return stop,
+                None => self.stop_requested.notified().await,
+            }
+        }
+    }
+
+    async fn supervise(self, world: World, story: Story, launch: Launch) {
+        let machine = &launch.machine;
+        loop {
+            let (env, lines_before) = (launch.new_process(), story.len());
+            let (sigterm, (report, mut ended)) = (Arc::new(Notify::new()), oneshot::channel());
+            let process = Box::pin(self.clone().serve(env.clone(), launch.clone(), sigterm.clone()));
+            env.spawn.task("node", Box::pin(async move { drop(report.send(process.await)) }));
+            let stop = tokio::select! { biased;
+                stop = self.until_stop_requested() => Some(stop),
+                error = &mut ended => {
+                    let error = error.ok().and_then(Result::err).expect("only an error ends a node without a signal");
+                    story.note(&world, "a node ends by itself", &format!("node {}: {error}", launch.config.node_id));
+                    self.state().last_error = Some(error);
+                    None
+                }
+            };
+            let had_started = std::mem::take(&mut self.state().has_started);
+            if stop == Some(Stop::Sigterm) && had_started {
+                sigterm.notify_one();
+                tokio::select! { biased;
+                    _ = ended => {}
+                    () = world.sleep(KILL_AFTER) => story.note(&world, "killed after SIGTERM", ""),
+                }
+            }
+            self.state().metadata = None;
+            if stop == Some(Stop::PowerLoss) {
+                machine.power_loss();
+            } else {
+                // The kernel lives on, and refuses connections.
+                launch.new_process();
+            }
+            if stop.is_none() && story.mentions("`ottla quorum rejoin", lines_before) {
+                let outcome = launch.rejoin().await.map_or_else(|error| error.0, |()| "done".to_owned());
+                let details = format!("node {}: {outcome}", launch.config.node_id);
+                story.note(&world, "command: quorum rejoin, as a log has advised", &details);
+            }
+            tokio::select! { biased;
+                _ = self.until_stop_requested() => break,
+                () = world.sleep(RESTART_BACKOFF) => {}
+            }
+        }
+        self.state().is_active = false;
+    }
+
+    async fn serve(self, env: Env, launch: Launch, sigterm: Arc<Notify>) -> Result<(), String> {
+        let Launch { config, storage, .. } = launch;
+        if !config.cluster.is_broker {
+            let node = MereController::start(env.clone(), &config, RESOURCES).await.map_err(|error| error.0)?;
+            self.has_started(node.cluster_id(), None);
+            tokio::select! { biased;
+                () = sigterm.notified() => {}
+                () = node.failed() => return Err("the metadata log has failed".to_owned()),
+            }
+            return stop_in_time(&env, node.stop()).await;
+        }
+        let tuning = Tuning { storage: Some(storage), ..Tuning::default() };
+        let node = Node::start_tuned(env.clone(), &config, RESOURCES, tuning).await.map_err(|error| error.0)?;
+        self.has_started(&node.broker().cluster_id, Some(node.broker().controller.clone()));
+        tokio::select! { biased;
+            () = sigterm.notified() => {}
+            reason = node.failed() => return Err(reason),
+        }
+        node.leave().await;
+        stop_in_time(&env, node.stop()).await
+    }
+
+    fn has_started(&self, cluster_id: &str, metadata: Option<Handle>) {
+        let mut state = self.state();
+        state.cluster_ids.push(cluster_id.to_owned());
+        (state.has_started, state.metadata, state.last_error) = (true, metadata, None);
+    }
+}
+
+async fn stop_in_time(env: &Env, stop: impl Future<Output = ()>) -> Result<(), String> {
+    tokio::select! { biased;
+        () = stop => Ok(()),
+        () = env.clock.sleep_until(env.clock.now() + STOP_MAX) => Err("stopping took too long".to_owned()),
+    }
+}

@@ -1,0 +1,493 @@
+//! One run: a broker, clients, faults, and at the end every log judged. All of it follows from the seed.
+pub mod broker;
+pub mod coverage;
+pub mod disk_activity;
+mod disk_corruption;
+mod faults;
+mod log_dir_failures;
+pub mod progress;
+mod replica_moves;
+pub mod summary;
+
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
+use std::ops::Range;
+use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
+
+use env::sim::{Chance, Disk, Machine, World, simulate};
+use env::{Env, Instant};
+use protocol::Uuid;
+use storage::{CompactionSettings, Rare, Reached, Settings};
+
+use self::faults::{FAULTS, FAULTS_OF_TWO, Fault};
+use crate::checks::broker_history::Standing;
+use crate::checks::records::{Counts, Deletion, Ledger, MARK_PREFIX, Promise};
+use crate::clients::admin::{ACTS, Admin, TopicPlan};
+use crate::clients::connection::{Wire, WireError};
+use crate::clients::consumer::{Consumer, Extent, LedgerOf, verify};
+use crate::clients::context::{Phase, Shared};
+use crate::clients::leader_cache::Leaders;
+use crate::clients::offset_committer::{self, GROUPS, Group};
+use crate::clients::producer::{self, ProducerPlan};
+use crate::cluster::{Broker, Seat};
+use crate::planted_bugs::Bug;
+use crate::single::broker::{DATA, MORE, Setup};
+use crate::single::disk_activity::Observer;
+use crate::single::summary::Summary;
+
+#[derive(Clone, Copy, Debug)]
+pub struct Plan {
+    pub seed: u64,
+    /// The load goes on until this many batches were acknowledged.
+    pub acknowledged_min: u64,
+    pub bug: Option<Bug>,
+}
+
+/// Images judged between two faults. An image is the disk that a power loss would leave.
+const IMAGES_PER_FAULT: u64 = 1;
+/// How many images are judged in all right after a file of the journal was recycled.
+const IMAGES_AFTER_RECYCLING_MAX: u64 = 8;
+/// Most images are judged by this much of each log's end, which a busy log writes in two checkpoints: a power loss
+/// takes nothing before that. Some images are read whole, and so are the logs themselves at the end.
+const TAIL_BYTES: usize = 512 << 10;
+const WHOLE_PROBABILITY: f64 = 0.25;
+/// How probably an image with nothing but the synced data has also lost a checkpoint.
+const ROTTEN_CHECKPOINT_PROBABILITY: f64 = 0.3;
+const SPOILED_IMAGES: u64 = 2;
+const TWO_DIRECTORIES_PROBABILITY: f64 = 0.3;
+/// A relaxed topic may lose records from this long before a power loss. That covers the sync of a group, and the time
+/// until the ledger hears of it.
+const RELAXED_WINDOW: Duration = Duration::from_millis(400);
+/// A seed with more events goes round in circles. Most take up to 600,000, and few more than a million.
+const EVENTS_MAX: u64 = 4_000_000;
+/// With less free space the broker refuses produces.
+const FREE_BYTES_MIN: u64 = 1 << 20;
+/// A broker that is up and acknowledges nothing for this long hangs.
+const STALL_MAX: Duration = Duration::from_secs(60);
+
+/// The least time that a run simulates.
+pub const SIMULATED_MIN: Duration = Duration::from_secs(60);
+const REST_PROBABILITY: f64 = 0.4;
+const REST_MS: Range<u64> = 300..10_000;
+
+struct Run {
+    world: World,
+    broker: Broker,
+    shared: Shared,
+    setup: Setup,
+    observer: Observer,
+    chance: Chance,
+    summary: Summary,
+    /// Whether the last process has ended by a loss of power.
+    lost_power: bool,
+    /// Partitions that were sent to another log directory since the last time that nothing was on its way.
+    may_be_moving: BTreeSet<(String, usize)>,
+}
+
+/// How fast the disk and the network of a seed are, and how evenly.
+pub fn world_settings(seed: u64) -> env::sim::Settings {
+    let mut chance = Chance::new(seed ^ 0x5eed_0002);
+    env::sim::Settings {
+        hiccup_probability: *chance.pick(&[0.0005, 0.002, 0.01]),
+        network_hiccup_probability: *chance.pick(&[0.0005, 0.002, 0.01]),
+        slow_sync_probability: *chance.pick(&[0.003, 0.01, 0.05]),
+        // A flusher that comes late causes slow checkpoints, full tails and a full journal.
+        starved: chance.happens(0.3).then_some(("flusher", 0.1, 1_000_000..20_000_000)),
+        events_max: EVENTS_MAX,
+        ..env::sim::Settings::seed(seed)
+    }
+}
+
+pub async fn run(world: World, plan: Plan) -> Summary {
+    let mut chance = Chance::new(plan.seed ^ 0x0077_1a51_b00c_0001);
+    let machine = world.machine("broker");
+    let observer = Observer::default();
+    observer.watch(&machine.disk());
+    machine.disk().watch_marks(MARK_PREFIX);
+    machine.disk().set_cold_probability(*chance.pick(&[0.0, 0.02, 0.3]));
+    let ledger = Ledger::new(Standing::new(1, 1, None), RELAXED_WINDOW);
+    let seat = Seat::alone(&machine);
+    let shared = Shared::new(world.env(), seat.addresses.clone(), ledger);
+    let log_dirs = if chance.happens(TWO_DIRECTORIES_PROBABILITY) { &[DATA, MORE][..] } else { &[DATA] };
+    let setup = Setup { settings: settings(&mut chance), log_dirs, bug: plan.bug, may_be_refused: false };
+    let process = setup.start(&machine, &seat);
+    shared.ledger().standing.booted(0, machine.disk());
+    let broker = Broker { seat, machine, process };
+    let summary = Summary::default();
+    let (lost_power, may_be_moving) = (false, BTreeSet::new());
+    let mut run = Run { world, broker, shared, setup, observer, chance, summary, lost_power, may_be_moving };
+    run.load(plan.acknowledged_min).await;
+    run.settle().await;
+    run.move_in_peace().await;
+    run.judge_all().await;
+    for _ in 0..SPOILED_IMAGES {
+        run.judge_spoiled().await;
+    }
+    for fault in [Fault::CleanStop, Fault::PowerLoss] {
+        run.strike(fault).await;
+        run.start_again().await;
+        run.judge_all().await;
+    }
+    let mut summary = run.summary;
+    summary.counts = run.shared.ledger().counts;
+    summary.observed = run.observer.observed();
+    summary.met = run.shared.all_met();
+    let reached = &run.setup.settings.reached;
+    summary.met.note_engine(reached);
+    // Some reads have failed, but no file was damaged.
+    assert_eq!(reached.times(Rare::DamageFound), 0, "damage was found where nothing rots");
+    let deleted = |ledger: &Ledger| ledger.topics.values().filter(|topic| topic.deletion == Deletion::Done).count();
+    summary.simulated = run.world.now() - Instant(0);
+    summary.topics_recreated = deleted(&run.shared.ledger()) as u64;
+    summary
+}
+
+/// Small enough that a short run sees everything: checkpoints, recycled files, direct pieces, flushes by age and by size.
+pub fn settings(chance: &mut Chance) -> Settings {
+    let lane_file_bytes = *chance.pick(&[256 << 10, 512 << 10, 1 << 20]);
+    Settings {
+        lane_file_bytes,
+        lane_bytes_max: *chance.pick(&[5, 16, 16]) * lane_file_bytes,
+        checkpoint_bytes: 2 * lane_file_bytes,
+        group_bytes_max: 200 << 10,
+        direct_bytes: *chance.pick(&[16 << 10, 64 << 10]),
+        syncers: *chance.pick(&[0, 1, 3]),
+        memory_bytes_max: *chance.pick(&[1 << 20, 8 << 20]),
+        piece_bytes: *chance.pick(&[8 << 10, 64 << 10]),
+        piece_age: Duration::from_millis(chance.in_range(5..100)),
+        compaction: CompactionSettings {
+            backoff: Duration::from_millis(chance.in_range(10..300)),
+            key_bytes_max: *chance.pick(&[1 << 10, 1 << 20]),
+            ..CompactionSettings::default()
+        },
+        retention_check: Duration::from_millis(50),
+        producer_expiration_check: Duration::from_millis(50),
+        free_bytes_min: FREE_BYTES_MIN,
+        ..Settings::default()
+    }
+}
+
+fn topics(chance: &mut Chance) -> Vec<TopicPlan> {
+    let mut segment_ms = chance.fork();
+    let mut segment = || ("segment.ms", segment_ms.in_range(40..400).to_string());
+    let plan = |name, partitions, promise, configs| TopicPlan {
+        name,
+        partitions,
+        promise,
+        retention: None,
+        delete_retention: None,
+        configs,
+    };
+    let delete_retention_ms = *chance.pick(&[1_000, 5_000, 3_600_000]);
+    let mut compacted = |policy: &str| {
+        vec![
+            segment(),
+            ("cleanup.policy", policy.to_owned()),
+            ("delete.retention.ms", delete_retention_ms.to_string()),
+            ("min.cleanable.dirty.ratio", (*chance.pick(&["0.01", "0.3", "0.5"])).to_owned()),
+        ]
+    };
+    let (latest, mut fading) = (compacted("compact"), compacted("compact,delete"));
+    let fades_after_ms = *chance.pick(&[400, 2_000, 20_000]);
+    fading.push(("retention.ms", fades_after_ms.to_string()));
+    // The broker compresses the records anew, into other batches.
+    fading.push(("compression.type", (*chance.pick(&["uncompressed", "gzip", "snappy", "lz4", "zstd"])).to_owned()));
+    let relaxed = ("durability", "relaxed".to_owned());
+    vec![
+        plan(offset_committer::TOPIC, offset_committer::PARTITIONS, Promise::Durable, vec![segment()]),
+        plan("events", 2, Promise::Relaxed, vec![segment(), relaxed.clone()]),
+        plan("switching", 1, Promise::Relaxed, vec![segment(), relaxed]),
+        plan("reborn", 2, Promise::Durable, vec![segment()]),
+        TopicPlan {
+            delete_retention: Some(Duration::from_millis(delete_retention_ms)),
+            ..plan("latest", 2, Promise::Durable, latest)
+        },
+        TopicPlan {
+            delete_retention: Some(Duration::from_millis(delete_retention_ms)),
+            retention: Some(Duration::from_millis(fades_after_ms)),
+            ..plan("fading", 1, Promise::Durable, fading)
+        },
+        TopicPlan {
+            retention: Some(Duration::from_millis(300)),
+            ..plan("short", 2, Promise::Durable, vec![segment(), ("retention.ms", "300".to_owned())])
+        },
+    ]
+}
+
+fn producers(chance: &mut Chance) -> Vec<ProducerPlan> {
+    let mut keys = 0..0;
+    // Producers whose topics need their share pause seldom, since fast producers leave little to the others.
+    let mut plan = |topics: &[&str], version, pauses: &[f64]| ProducerPlan {
+        topics: topics.iter().map(|topic| (*topic).to_owned()).collect(),
+        acks: if chance.happens(0.25) { 1 } else { -1 },
+        depth: 1 + chance.index(5),
+        pause_probability: *chance.pick(pauses),
+        pause_max: Duration::from_micros(chance.in_range(100..8_000)),
+        version,
+        keys: {
+            keys = keys.end..keys.end + 1 + chance.in_range(0..40);
+            keys.clone()
+        },
+    };
+    vec![
+        plan(&["orders", "short"], 12, &[0.0, 0.05, 0.5]),
+        plan(&["orders", "latest", "fading"], 13, &[0.0, 0.05, 0.5]),
+        plan(&["orders", "reborn", "short"], 13, &[0.05, 0.5]),
+        plan(&["latest", "fading"], 12, &[0.0, 0.02]),
+        plan(&["events", "switching"], 12, &[0.0, 0.02]),
+        plan(&["switching"], 13, &[0.0, 0.05, 0.5]),
+    ]
+}
+
+impl Run {
+    /// Lets the clients work while one fault strikes after the other.
+    async fn load(&mut self, acknowledged_min: u64) {
+        let plans = topics(&mut self.chance);
+        let mut admin = self.admin();
+        for plan in &plans {
+            admin.create(plan).await;
+        }
+        for acts in ACTS {
+            let env = self.world.machine("admin").env();
+            let admin = Admin::new(env.clone(), self.shared.clone(), self.chance.fork());
+            let plans = plans.clone();
+            env.spawn.task("admin", Box::pin(async move { admin.run(plans, acts).await }));
+        }
+        for plan in producers(&mut self.chance) {
+            let env = self.world.machine("producer").env();
+            for pipeline in producer::pipelines(&env, &self.shared, self.chance.fork(), plan) {
+                env.spawn.task("producer", Box::pin(pipeline.run()));
+            }
+        }
+        for _ in 0..2 {
+            let env = self.world.machine("consumer").env();
+            let (shared, chance, leaders) = (self.shared.clone(), self.chance.fork(), Leaders::new(1));
+            let consumer = Consumer { env: env.clone(), shared, chance, leaders, broker: 0 };
+            env.spawn.task("consumer", Box::pin(consumer.run()));
+        }
+        let hastening = self.admin().hasten_offsets();
+        self.world.env().spawn.task("admin", Box::pin(hastening));
+        for id in GROUPS {
+            let env = self.world.machine("group").env();
+            let (shared, chance) = (self.shared.clone(), self.chance.fork());
+            let group = Group { env: env.clone(), shared, chance, id, broker: 0 };
+            env.spawn.task("group", Box::pin(group.run()));
+        }
+        let disturbance =
+            disturb(self.world.clone(), self.broker.machine.clone(), self.shared.clone(), self.chance.fork());
+        self.world.env().spawn.task("disturbance", Box::pin(disturbance));
+        let mut faults = FAULTS.to_vec();
+        if self.setup.log_dirs.len() > 1 {
+            faults.extend(FAULTS_OF_TWO);
+        }
+        let steps = (faults.len() as u64 + 1) * (1 + IMAGES_PER_FAULT);
+        for step in 1..=steps {
+            if step == steps {
+                self.rest_until(Instant(SIMULATED_MIN.as_nanos() as u64)).await;
+            }
+            self.until_acknowledged(acknowledged_min * step / steps).await;
+            if !step.is_multiple_of(1 + IMAGES_PER_FAULT) {
+                self.judge_image().await;
+            } else if !faults.is_empty() {
+                self.rest_by_chance().await;
+                let fault = faults.swap_remove(self.chance.index(faults.len()));
+                self.strike(fault).await;
+                self.start_again().await;
+                if self.chance.happens(0.6) {
+                    // Records that recovery has kept must be durable by the time that they are served.
+                    let soon = Duration::from_micros(self.chance.in_range(1_000..40_000));
+                    self.world.sleep(soon).await;
+                    self.judge_image().await;
+                }
+            }
+        }
+    }
+
+    /// Now and then lets the clients rest, so that time brings seals, rolls, retention and expired tombstones.
+    async fn rest_by_chance(&mut self) {
+        if self.chance.happens(REST_PROBABILITY) {
+            let span = self.chance.in_range(REST_MS);
+            self.shared.rest(Duration::from_millis(span)).await;
+        }
+    }
+
+    async fn rest_until(&mut self, at: Instant) {
+        self.shared.rest(at - self.world.now()).await;
+    }
+
+    fn admin(&mut self) -> Admin {
+        Admin::new(self.world.env(), self.shared.clone(), self.chance.fork())
+    }
+
+    async fn until_acknowledged(&mut self, wanted: u64) {
+        let mut recycled = self.observer.observed().journal_files_recycled;
+        let mut last = (0, self.world.now());
+        loop {
+            let Counts { acknowledged, acknowledged_relaxed, .. } = self.shared.ledger().counts;
+            let count = acknowledged + acknowledged_relaxed;
+            if count >= wanted {
+                return;
+            }
+            if count > last.0 {
+                last = (count, self.world.now());
+            }
+            let waited = self.world.now() - last.1;
+            assert!(waited < STALL_MAX, "nothing was acknowledged for {waited:?}, at {count} of {wanted}");
+            let recycled_now = self.observer.observed().journal_files_recycled;
+            if recycled_now > recycled
+                && self.summary.images_after_recycling < IMAGES_AFTER_RECYCLING_MAX
+                && self.chance.happens(0.2)
+            {
+                self.summary.images_after_recycling += 1;
+                self.judge_image().await;
+            }
+            recycled = recycled_now;
+            self.world.sleep(Duration::from_micros(500)).await;
+        }
+    }
+
+    /// Waits until the producers have all their answers and the admins have finished, and then ends all clients.
+    async fn settle(&mut self) {
+        self.shared.set_phase(Phase::Drain);
+        let began = self.world.now();
+        while self.shared.clients_at_work() > 0 {
+            assert!(self.world.now() - began < STALL_MAX, "some batches never get an answer");
+            self.world.sleep(Duration::from_millis(1)).await;
+        }
+        self.shared.set_phase(Phase::Over);
+        self.world.sleep(Duration::from_millis(300)).await;
+    }
+
+    fn address(&self) -> SocketAddr {
+        self.shared.addresses[0]
+    }
+
+    async fn judge_all(&mut self) {
+        self.admin().check_topics().await;
+        judge(&self.world.env(), self.address(), &self.shared, Extent::Whole).await;
+    }
+
+    /// Judges what a power loss now would leave. A broker recovers it in a world of its own, while this one stands
+    /// still.
+    async fn judge_image(&mut self) {
+        let copy = self.broker.machine.disk().fork();
+        copy.unwatch();
+        let is_least = self.chance.happens(0.5);
+        let image = match is_least {
+            true => copy.durable_image(),
+            false => copy.power_loss(&mut self.chance),
+        };
+        let mut setup = self.setup.clone();
+        let is_rotten = is_least && self.chance.happens(ROTTEN_CHECKPOINT_PROBABILITY) && self.rot_checkpoint(&image);
+        if is_rotten {
+            // The engine must find this damage, so its rare states are counted apart.
+            setup.settings.reached = Reached::default();
+            self.shared.met("image: without one of two checkpoints");
+        }
+        self.summary.images_judged += 1;
+        let now = self.shared.now();
+        let ledger = self.shared.ledger().as_if_power_was_lost(now);
+        let world = env::sim::Settings {
+            begins_ns: self.world.now().0,
+            events_max: EVENTS_MAX,
+            ..env::sim::Settings::seed(self.chance.next_u64())
+        };
+        let extent = if self.chance.happens(WHOLE_PROBABILITY) { Extent::Whole } else { Extent::Tail(TAIL_BYTES) };
+        let apart = is_rotten.then(|| setup.settings.reached.clone());
+        let (_, report) = simulate(world, |world| judge_disk(world, image, setup, ledger, now, extent));
+        apart.iter().for_each(|reached| self.shared.met_in_engine(reached));
+        self.world.note(&format!("an image is sound: {:x}", report.digest));
+    }
+}
+
+/// Breaks connections now and then, so that clients send again what may have arrived.
+async fn disturb(world: World, broker: Machine, shared: Shared, mut chance: Chance) {
+    let pause_max_us = chance.in_range(8_000..100_000);
+    while shared.phase() == Phase::Load {
+        let pause = Duration::from_micros(chance.in_range(500..pause_max_us));
+        world.sleep(pause).await;
+        shared.quiet().await;
+        world.reset_connections(&broker);
+    }
+}
+
+async fn judge_disk(world: World, image: Disk, setup: Setup, ledger: Ledger, now: Instant, extent: Extent) {
+    let machine = world.machine_with("judge", image);
+    let seat = Seat::alone(&machine);
+    let _process = setup.start(&machine, &seat);
+    let copy = Copy::new(&world, ledger, now);
+    judge(&world.env(), seat.addresses[0], &copy, extent).await;
+}
+
+/// Judges the logs of all topics that must be there, and the offsets of all groups.
+async fn judge(env: &Env, address: SocketAddr, ledger: &impl LedgerOf, extent: Extent) {
+    let topics: Vec<(Uuid, usize)> = ledger.with(|ledger| {
+        let there = ledger.topics.iter().filter(|(_, topic)| topic.deletion == Deletion::No);
+        there.map(|(id, topic)| (*id, topic.partitions.len())).collect()
+    });
+    let mut wire = connect(env, address).await.expect("a broker that serves");
+    for (id, partitions) in topics {
+        for partition in 0..partitions {
+            verify(&mut wire, ledger, (id, partition), extent).await.expect("a broker that answers");
+        }
+    }
+    for id in GROUPS {
+        offset_committer::verify(&mut wire, ledger, id).await.expect("a broker that answers");
+    }
+}
+
+async fn connect(env: &Env, address: SocketAddr) -> Result<Wire, WireError> {
+    let mut attempts = 0;
+    loop {
+        match Wire::connect(env, address).await {
+            Ok(wire) => return Ok(wire),
+            Err(error) if attempts == 2_000 => return Err(error),
+            Err(_) => attempts += 1,
+        }
+        env.clock.sleep_until(env.clock.now() + Duration::from_millis(5)).await;
+    }
+}
+
+impl LedgerOf for Shared {
+    fn with<T>(&self, act: impl FnOnce(&mut Ledger) -> T) -> T {
+        act(&mut self.ledger())
+    }
+
+    fn now(&self) -> Instant {
+        self.now()
+    }
+
+    fn pause(&self, span: Duration) -> impl Future<Output = ()> + Send {
+        self.env.clock.sleep_until(self.now() + span)
+    }
+}
+
+/// A copy of the ledger that judges another disk.
+struct Copy {
+    world: World,
+    ledger: Mutex<Ledger>,
+    /// The ledger's time and the world's time when the ledger was copied.
+    copied_at: (Instant, Instant),
+}
+
+impl Copy {
+    fn new(world: &World, ledger: Ledger, now: Instant) -> Self {
+        Self { world: world.clone(), ledger: Mutex::new(ledger), copied_at: (now, world.now()) }
+    }
+}
+
+impl LedgerOf for Copy {
+    fn with<T>(&self, act: impl FnOnce(&mut Ledger) -> T) -> T {
+        act(&mut self.ledger.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    fn now(&self) -> Instant {
+        let (ledger_s, world_s) = self.copied_at;
+        ledger_s + (self.world.now() - world_s)
+    }
+
+    fn pause(&self, span: Duration) -> impl Future<Output = ()> + Send {
+        self.world.sleep(span)
+    }
+}

@@ -1,0 +1,240 @@
+//! Damages a disk after a clean stop: a bit flips, a sector is gone, a file has another length, a page has landed
+//! elsewhere. The broker must start again and serve the right records. For each acknowledged record that it cannot
+//! serve, it must say so. This happens on a copy of the running machine, which knows the truth.
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use env::Disk as _;
+use env::sim::disk::SECTOR;
+use env::sim::{Disk, Machine};
+use protocol::{ErrorCode, Uuid};
+use storage::Reached;
+use storage::inspect::{self, Finding, Remedy};
+
+use super::log_dir_failures::partitions_of;
+use super::{Copy, Run, connect};
+use crate::checks::records::Deletion;
+use crate::clients::connection::{Wire, WireError};
+use crate::clients::consumer::{EARLIEST, LedgerOf, fetch, list_offset, show};
+use crate::cluster::{PORT, Process};
+use crate::single::broker::Setup;
+
+/// Parts of the paths of damaged files. Segments and the journal take up most of a disk.
+const PARTS: [&str; 9] = [".log", ".log", ".log", "/lane/", "/lane/", "/lane/", "checkpoint-", "index", "/metadata/"];
+/// A broker may refuse to start only if such a file is damaged.
+const MAY_REFUSE: &str = "/metadata/";
+/// A flipped bit in this header spoils the whole checkpoint.
+const CHECKPOINT_HEADER_BYTES: u64 = 64;
+const MISDIRECTED_PROBABILITY: f64 = 0.25;
+/// If the broker still names no leader after this many tries, it will name none.
+const TRIES: usize = 40;
+
+impl Run {
+    pub(super) async fn judge_spoiled(&mut self) {
+        let machine = self.world.machine_with("spoiled", self.broker.machine.disk().fork().kill());
+        let mut setup = Setup { may_be_refused: true, ..self.setup.clone() };
+        // The engine must find this damage, so its rare states are counted apart.
+        setup.settings.reached = Reached::default();
+        let process = setup.start(&machine, &self.broker.seat);
+        assert!(process.starts().await, "a sound disk was refused");
+        let is_misdirected = self.chance.happens(MISDIRECTED_PROBABILITY);
+        let mut struck = if is_misdirected { self.misdirect(&machine.disk()) } else { None };
+        self.stop(&process).await;
+        if let (true, Some(from)) = (is_misdirected, machine.disk().misdirected_from()) {
+            struck = struck.map(|onto| format!("a page of {from} landed on {onto}"));
+        }
+        machine.power_loss();
+        if !is_misdirected {
+            struck = self.spoil(&machine.disk());
+        }
+        let Some(struck) = struck else { return self.world.discard(&machine) };
+        self.world.note(&struck);
+        self.summary.spoiled += 1;
+        machine.boot();
+        let process = setup.start(&machine, &self.broker.seat);
+        if process.starts().await {
+            if !struck.contains(MAY_REFUSE) {
+                for directory in self.setup.log_dirs {
+                    let address = SocketAddr::new(machine.ip(), PORT);
+                    let there = partitions_of(&self.world.env(), address, directory).await;
+                    assert!(there.is_ok(), "{directory} is offline for {struck}");
+                }
+            }
+            let silent = self.judge_served(&machine).await;
+            self.shared.met(if silent { "spoiled: nothing was lost" } else { "spoiled: a range is lost, and said so" });
+        } else {
+            assert!(struck.contains(MAY_REFUSE), "the start was refused for {struck}");
+            self.shared.met("spoiled: the start was refused");
+        }
+        self.shared.met_in_engine(&setup.settings.reached);
+        self.world.discard(&machine);
+    }
+
+    /// Damages one of two checkpoints, unless another file is damaged that cannot be made anew. The other checkpoint
+    /// and the journal have everything.
+    pub(super) fn rot_checkpoint(&mut self, image: &Disk) -> bool {
+        let directory = Path::new(*self.chance.pick(self.setup.log_dirs));
+        let disk: Arc<dyn env::Disk> = Arc::new(image.fork());
+        let harms = |finding: &Finding| {
+            let is_made_anew = finding.remedy == Remedy::MadeAnew && !is_checkpoint(&finding.path);
+            finding.is_damage() && !is_made_anew
+        };
+        let is_sound = inspect::hold(&*disk, directory)
+            .and_then(|held| inspect::verify(&disk, directory, &held))
+            .is_ok_and(|report| !report.findings.iter().any(harms));
+        if !is_sound {
+            return false;
+        }
+        let path = directory.join(*self.chance.pick(&["checkpoint-0", "checkpoint-1"]));
+        let place = self.chance.in_range(0..CHECKPOINT_HEADER_BYTES);
+        image.rot(&path, place, 1 << self.chance.index(8));
+        self.world.note(&format!("{} has a flipped bit at {place}", path.display()));
+        true
+    }
+
+    async fn stop(&self, process: &Process) {
+        let patience = self.world.sleep(Duration::from_secs(5));
+        tokio::select! {
+            biased;
+            () = process.stop() => {}
+            () = patience => panic!("the broker does not stop"),
+        }
+    }
+
+    /// Lets one of the pages that the clean stop syncs land elsewhere.
+    fn misdirect(&mut self, disk: &Disk) -> Option<String> {
+        let onto = *self.chance.pick(&[".log", "/lane/"]);
+        let (path, len) = self.pick_file(disk, onto)?;
+        let from = *self.chance.pick(&[".log", "/lane/", "checkpoint-"]);
+        let page = self.chance.in_range(0..len.div_ceil(4096));
+        disk.misdirect(from, &path, page);
+        Some(format!("page {page} of {path}"))
+    }
+
+    fn spoil(&mut self, disk: &Disk) -> Option<String> {
+        let part = *self.chance.pick(&PARTS);
+        let (path, len) = self.pick_file(disk, part)?;
+        match self.chance.index(6) {
+            0 | 1 => {
+                let (at, flip) = (self.chance.in_range(0..len), 1 << self.chance.index(8));
+                disk.rot(&path, at, flip);
+                Some(format!("{path} has a flipped bit at {at}"))
+            }
+            2 => {
+                let at = self.chance.in_range(0..len) / SECTOR as u64 * SECTOR as u64;
+                let bytes = disk.visible(&path).expect("it was found");
+                for (place, byte) in bytes.iter().enumerate().skip(at as usize).take(SECTOR) {
+                    disk.rot(&path, place as u64, *byte); // Zeros are read.
+                }
+                Some(format!("{path} has lost the sector at {at}"))
+            }
+            4 => {
+                let shorter = self.chance.in_range(0..len);
+                disk.lie_about_len(&path, shorter);
+                Some(format!("{path} is {shorter} bytes long, and was {len}"))
+            }
+            3 => {
+                // The directory is of no log that there ever was: the broker puts it out of the way.
+                let directory = Path::new(*self.chance.pick(self.setup.log_dirs)).join("stranger-0.ffffffffff");
+                disk.create_dir(&directory).expect("a disk that works");
+                Some(format!("{} is there", directory.display()))
+            }
+            _ => {
+                let longer = len + 1 + self.chance.in_range(0..3 * 4096);
+                disk.lie_about_len(&path, longer);
+                Some(format!("{path} is {longer} bytes long, and was {len}"))
+            }
+        }
+    }
+
+    /// A random file that is not empty, with its length.
+    fn pick_file(&mut self, disk: &Disk, part: &str) -> Option<(String, u64)> {
+        let is_there = |(path, len): &(String, u64)| path.contains(part) && *len > 0;
+        let files: Vec<(String, u64)> = disk.files().into_iter().filter(is_there).collect();
+        (!files.is_empty()).then(|| self.chance.pick(&files).clone())
+    }
+
+    /// Returns whether all records are there that must be.
+    async fn judge_served(&mut self, machine: &Machine) -> bool {
+        let now = self.shared.now();
+        let ledger = self.shared.ledger().as_if_power_was_lost(now);
+        let partitions: Vec<(Uuid, usize)> = {
+            let there = ledger.topics.iter().filter(|(_, topic)| topic.deletion == Deletion::No);
+            there.flat_map(|(id, topic)| (0..topic.partitions.len()).map(move |index| (*id, index))).collect()
+        };
+        let copy = Copy::new(&self.world, ledger, now);
+        let address = SocketAddr::new(machine.ip(), PORT);
+        let mut wire = connect(&self.world.env(), address).await.expect("a broker that serves");
+        let mut is_all_there = true;
+        for place in partitions {
+            is_all_there &= verify(&mut wire, &copy, place).await.expect("a broker that answers");
+        }
+        is_all_there
+    }
+}
+
+/// Reads all records that the broker serves. Fetches each missing one, for which the broker must answer with damage.
+async fn verify(wire: &mut Wire, ledger: &impl LedgerOf, place: (Uuid, usize)) -> Result<bool, WireError> {
+    let (topic, partition) = place;
+    let (name, heard) = ledger.with(|ledger| (ledger.topic(topic).name.clone(), ledger.life()));
+    let heard = crate::checks::records::Heard { life: heard, at: ledger.now() };
+    let Some(log_start) = offset_of(wire, ledger, &name, partition, EARLIEST).await? else { return Ok(false) };
+    ledger.with(|ledger| ledger.log_start_is_allowed(topic, partition, log_start));
+    let mut seen = BTreeSet::new();
+    let mut next = log_start;
+    loop {
+        let mut fetched = fetch(wire, topic, &[(partition, next)], 1 << 20, Duration::ZERO).await?;
+        let fetched = fetched.remove(&partition).expect("an answer for the partition");
+        let after = match fetched.error {
+            ErrorCode::None => {
+                let each = |base, _, records: Vec<(i64, u64)>| {
+                    seen.insert(base);
+                    seen.extend(records.iter().map(|(offset, _)| *offset));
+                };
+                let after = ledger.with(|ledger| show(ledger, place, next, &fetched, heard, each));
+                (after > next).then_some(after)
+            }
+            _ => ledger.with(|ledger| ledger.next_known(topic, partition, next)),
+        };
+        match after {
+            Some(after) => next = after,
+            None => break,
+        }
+    }
+    let must_be_there = ledger.with(|ledger| ledger.must_be_there(topic, partition, log_start));
+    let mut is_all_there = true;
+    for offset in must_be_there.into_iter().filter(|offset| !seen.contains(offset)) {
+        is_all_there = false;
+        let fetched = fetch(wire, topic, &[(partition, offset)], 1 << 10, Duration::ZERO).await?;
+        let error = fetched[&partition].error;
+        let is_said = matches!(error, ErrorCode::CorruptMessage | ErrorCode::KafkaStorageError);
+        assert!(is_said, "{name}-{partition}: {offset} is gone, and Fetch says {error}");
+    }
+    Ok(is_all_there)
+}
+
+/// `None` if nobody leads the partition, and nobody will.
+async fn offset_of(
+    wire: &mut Wire,
+    ledger: &impl LedgerOf,
+    name: &str,
+    partition: usize,
+    timestamp: i64,
+) -> Result<Option<i64>, WireError> {
+    for _ in 0..TRIES {
+        match list_offset(wire, name, partition, timestamp).await? {
+            (ErrorCode::None, offset) => return Ok(Some(offset)),
+            (error, _) if error.is_retriable() => ledger.pause(Duration::from_millis(5)).await,
+            (error, _) => panic!("{name}-{partition}: ListOffsets got {error}"),
+        }
+    }
+    Ok(None)
+}
+
+/// Of two checkpoints only one may be lost.
+fn is_checkpoint(path: &Path) -> bool {
+    path.file_name().is_some_and(|name| name.to_string_lossy().starts_with("checkpoint-"))
+}
