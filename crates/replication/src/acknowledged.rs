@@ -29,7 +29,7 @@ pub enum Outcome {
 /// Returns when no outcome is [`Outcome::Waits`] any more, or at the deadline.
 pub async fn acknowledged(appended: &mut [PendingAppend], acks: Acks, clock: &dyn Clock, deadline: Instant) {
     loop {
-        look(appended, acks);
+        update_outcomes(appended, acks);
         let missing = appended.iter().filter(|one| matches!(one.outcome, Outcome::Waits)).count();
         if missing == 0 {
             return;
@@ -38,12 +38,12 @@ pub async fn acknowledged(appended: &mut [PendingAppend], acks: Acks, clock: &dy
         let _registrations: SmallVec<[Registration; 1]> =
             appended.iter_mut().filter_map(|one| register(one, acks, &waiting)).collect();
         if !waiting.until(clock, deadline).await {
-            return look(appended, acks);
+            return update_outcomes(appended, acks);
         }
     }
 }
 
-fn look(appended: &mut [PendingAppend], acks: Acks) {
+fn update_outcomes(appended: &mut [PendingAppend], acks: Acks) {
     for one in appended.iter_mut().filter(|one| matches!(one.outcome, Outcome::Waits)) {
         one.outcome = match one.partition.is_acknowledged(acks, one.end, one.epoch) {
             Ok(true) => Outcome::Acknowledged,

@@ -10,42 +10,42 @@ use storage::validate::{Origin, Rules, Step, ValidateError, Validated, Validatio
 use tokio::sync::Semaphore;
 
 /// The turns of this node's batches that inflate.
-pub(crate) struct Turns(Semaphore);
+pub(crate) struct DecompressionPermits(Semaphore);
 
 /// Few batches inflate at a time: zstd may ask for a window of 128 MiB.
-const TURNS: usize = 2;
+const PERMITS: usize = 2;
 
-impl Default for Turns {
+impl Default for DecompressionPermits {
     fn default() -> Self {
-        Self(Semaphore::new(TURNS))
+        Self(Semaphore::new(PERMITS))
     }
 }
 
-pub(crate) enum Checked<'a> {
+pub(crate) enum ValidationProgress<'a> {
     Now(Validated),
     Later(Pin<Box<dyn Future<Output = Result<Validated, ValidateError>> + Send + 'a>>),
 }
 
 /// Checks a batch. A small one is done when this returns, and was neither boxed nor counted.
 pub(crate) fn validated<'a>(
-    turns: &'a Turns,
+    permits: &'a DecompressionPermits,
     bytes: &'a [u8],
     rules: &Rules,
     origin: Origin,
     now: Timestamp,
     decompressor: &'a mut Decompressor,
-) -> Result<Checked<'a>, ValidateError> {
+) -> Result<ValidationProgress<'a>, ValidateError> {
     let mut validation = Validation::new(bytes, rules, origin, now, decompressor)?;
     if let Step::Done(batch) = validation.step()? {
-        return Ok(Checked::Now(batch));
+        return Ok(ValidationProgress::Now(batch));
     }
     let rules = *rules;
-    Ok(Checked::Later(Box::pin(async move {
-        let Ok(turn) = turns.0.try_acquire() else {
+    Ok(ValidationProgress::Later(Box::pin(async move {
+        let Ok(turn) = permits.0.try_acquire() else {
             // A batch that waits for its turn holds no window, and begins anew.
             let decompressor = validation.into_decompressor();
             *decompressor = Decompressor::new();
-            let _turn = turns.0.acquire().await.expect("the turns are never closed");
+            let _turn = permits.0.acquire().await.expect("the turns are never closed");
             return rest(Validation::new(bytes, &rules, origin, now, decompressor)?).await;
         };
         let batch = rest(validation).await;
@@ -56,14 +56,14 @@ pub(crate) fn validated<'a>(
 
 async fn rest(mut validation: Validation<'_>) -> Result<Validated, ValidateError> {
     loop {
-        let_others_run().await;
+        yield_now().await;
         if let Step::Done(batch) = validation.step()? {
             return Ok(batch);
         }
     }
 }
 
-async fn let_others_run() {
+async fn yield_now() {
     let mut has_let = false;
     poll_fn(|context| {
         if has_let {

@@ -12,13 +12,13 @@ use record::BrokerId;
 use crate::partition::Partition;
 use crate::replicas::Replicas;
 
-const LOOK_EVERY: Duration = Duration::from_secs(10);
+const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 /// How many replicas one look gives up: a bad disk may have damaged all of them, and each is copied whole.
 const GIVEN_UP_MAX: usize = 8;
 
-pub(crate) async fn look(env: Env, replicas: Weak<Replicas>) {
+pub(crate) async fn check_periodically(env: Env, replicas: Weak<Replicas>) {
     loop {
-        env.clock.sleep_until(env.clock.now() + LOOK_EVERY).await;
+        env.clock.sleep_until(env.clock.now() + CHECK_INTERVAL).await;
         let Some(replicas) = replicas.upgrade() else { return };
         replicas.give_up_damaged();
     }

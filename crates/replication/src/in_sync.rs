@@ -23,7 +23,7 @@ pub trait Controller: Send + Sync {
 }
 
 /// The pause after the controller could not be asked, or has refused the whole request.
-const PAUSE: Duration = Duration::from_millis(50);
+const BACKOFF: Duration = Duration::from_millis(50);
 /// Most partitions of one request.
 const PARTITIONS_MAX: usize = 10_000;
 
@@ -36,12 +36,12 @@ pub struct IsrChanges {
 
 /// Partitions whose in-sync set may have to change.
 #[derive(Default)]
-pub(crate) struct Doubtful {
+pub(crate) struct PartitionQueue {
     partitions: Mutex<BTreeMap<(TopicId, i32), Weak<Partition>>>,
     wake: Notify,
 }
 
-impl Doubtful {
+impl PartitionQueue {
     pub fn push(&self, partition: &Arc<Partition>) {
         let key = (partition.topic_id(), partition.name().partition);
         self.partitions.lock().insert(key, Arc::downgrade(partition));
@@ -73,12 +73,12 @@ pub(crate) async fn watch_followers(env: Env, replicas: Weak<Replicas>, lag_max:
     loop {
         env.clock.sleep_until(env.clock.now() + lag_max / 2).await;
         let Some(replicas) = replicas.upgrade() else { return };
-        replicas.look_at_followers();
+        replicas.check_followers();
     }
 }
 
 /// Brings the changes to the controller, for as long as the replicas live.
-pub(crate) async fn tell_controller(
+pub(crate) async fn send_alter_partition(
     env: Env,
     replicas: Weak<Replicas>,
     controller: Arc<dyn Controller>,
@@ -86,11 +86,11 @@ pub(crate) async fn tell_controller(
 ) {
     let mut changes: Vec<(Arc<Partition>, IsrChange)> = Vec::new();
     loop {
-        let Some(doubtful) = replicas.upgrade().map(|replicas| replicas.doubtful()) else { return };
-        let new = doubtful.take().into_iter();
+        let Some(isr_checks) = replicas.upgrade().map(|replicas| replicas.isr_checks()) else { return };
+        let new = isr_checks.take().into_iter();
         changes.extend(new.filter_map(|partition| partition.next_isr_change().map(|change| (partition, change))));
         if changes.is_empty() {
-            doubtful.wake.notified().await;
+            isr_checks.wake.notified().await;
             continue;
         }
         let Some((node, broker_epoch)) = replicas.upgrade().map(|replicas| replicas.node_and_epoch()) else { return };
@@ -108,7 +108,7 @@ pub(crate) async fn tell_controller(
             if replicas.upgrade().is_none_or(|replicas| replicas.node_and_epoch().1 != broker_epoch) {
                 break None; // Another registration has begun, and with it other epochs.
             }
-            env.clock.sleep_until(env.clock.now() + PAUSE).await;
+            env.clock.sleep_until(env.clock.now() + BACKOFF).await;
         };
         let Some(answer) = answer else {
             changes.clear();
@@ -125,7 +125,7 @@ pub(crate) async fn tell_controller(
             None => true,
         });
         if !changes.is_empty() {
-            env.clock.sleep_until(env.clock.now() + PAUSE).await;
+            env.clock.sleep_until(env.clock.now() + BACKOFF).await;
         }
     }
 }

@@ -257,7 +257,7 @@ impl Leader {
     }
 
     /// Time has passed, or other brokers live than before. Returns the high watermark if it moved.
-    pub fn look(&mut self, brokers: Arc<LiveBrokers>, now: Instant) -> Option<Offset> {
+    pub fn refresh(&mut self, brokers: Arc<LiveBrokers>, now: Instant) -> Option<Offset> {
         self.update(brokers, now);
         self.advance_high_watermark()
     }

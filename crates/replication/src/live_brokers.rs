@@ -10,10 +10,10 @@ use record::BrokerId;
 use crate::failing_disks::FailingDisks;
 
 #[derive(Clone, Debug, Default)]
-pub struct LiveBrokers(BTreeMap<BrokerId, Live>, Arc<FailingDisks>);
+pub struct LiveBrokers(BTreeMap<BrokerId, LiveBroker>, Arc<FailingDisks>);
 
 #[derive(Clone, Debug)]
-struct Live {
+struct LiveBroker {
     epoch: i64,
     /// The broker is neither fenced nor about to stop.
     is_active: bool,
@@ -25,7 +25,7 @@ impl LiveBrokers {
     pub fn of(image: &Image, inter_broker_listener: &str) -> Self {
         let live = |broker: &Arc<metadata::Broker>| {
             let endpoint = broker.endpoint(inter_broker_listener).cloned();
-            (broker.id, Live { epoch: broker.epoch, is_active: broker.is_active(), endpoint })
+            (broker.id, LiveBroker { epoch: broker.epoch, is_active: broker.is_active(), endpoint })
         };
         Self(image.brokers.iter().map(live).collect(), Arc::default())
     }

@@ -19,7 +19,7 @@ use crate::partition::{Location, Partition};
 
 /// The pause between two looks whether a journal has what it was given: a copy's creation, or the source's last
 /// records.
-const LOOK_PAUSE: Duration = Duration::from_millis(1);
+const POLL_INTERVAL: Duration = Duration::from_millis(1);
 /// Most bytes of one read of the source.
 const COPY_BYTES_MAX: usize = 1 << 20;
 /// A copy uses at most this share of its directory's memory. If it wanted more at once, it would wait for ever beside
@@ -30,7 +30,7 @@ const COPY_MEMORY_SHARE: usize = 16;
 pub(crate) struct FutureLog {
     pub location: Arc<Location>,
     /// Notified when more of the copy is durable.
-    arrival: Arc<Arrival>,
+    arrival: Arc<DurabilityNotifier>,
     /// How often the source had been cut or compacted when the copy began. A copy of two versions could have records
     /// that were cut, or lack a tombstone.
     replacements: u64,
@@ -44,16 +44,16 @@ pub(crate) struct FutureLog {
 }
 
 impl FutureLog {
-    fn new(location: Location, arrival: Arc<Arrival>, replacements: u64) -> Self {
+    fn new(location: Location, arrival: Arc<DurabilityNotifier>, replacements: u64) -> Self {
         let location = Arc::new(location);
         Self { location, arrival, replacements, is_marked: false, replaces: None, is_committing: false }
     }
 }
 
 #[derive(Default)]
-struct Arrival(Notify);
+struct DurabilityNotifier(Notify);
 
-impl LogListener for Arrival {
+impl LogListener for DurabilityNotifier {
     fn acknowledged_end_advanced(&self, _acknowledged_end: Offset) {
         self.0.notify_waiters();
     }
@@ -74,7 +74,7 @@ pub enum MoveError {
 
 /// Why a copy has not become the replica.
 #[derive(Debug)]
-enum Ended {
+enum MoveAborted {
     Cancelled,
     Failed(String),
 }
@@ -145,7 +145,7 @@ impl Partition {
     pub(crate) fn resume_move(&self, found: Location) -> Result<bool, MoveError> {
         let mut future = self.future.lock();
         let source = self.log();
-        let arrival = Arc::new(Arrival::default());
+        let arrival = Arc::new(DurabilityNotifier::default());
         // If the directory has two copies, the older one only tells that there is a move.
         let newest = found.directory.log(found.log.topic_id(), found.log.name().partition);
         let is_newest = newest.is_some_and(|newest| Arc::ptr_eq(&newest, &found.log));
@@ -177,7 +177,7 @@ impl Partition {
     fn begin_copy(&self, wanted: &LogDir, start: Offset) -> Result<FutureLog, CreateError> {
         let source = self.log();
         let replacements = source.begin_copy();
-        let arrival = Arc::new(Arrival::default());
+        let arrival = Arc::new(DurabilityNotifier::default());
         let log = match wanted.create_copy(&source, start, arrival.clone()) {
             Ok(log) => log,
             Err(error) => {
@@ -209,8 +209,8 @@ impl Partition {
     pub async fn copy(self: &Arc<Self>, clock: &dyn Clock) -> Option<Uuid> {
         match self.fill(clock).await {
             Ok(directory) => Some(directory),
-            Err(Ended::Cancelled) => None,
-            Err(Ended::Failed(reason)) => {
+            Err(MoveAborted::Cancelled) => None,
+            Err(MoveAborted::Failed(reason)) => {
                 tracing::error!(partition = %self.name(), reason, "the replica stays in its log directory");
                 self.abandon_move();
                 None
@@ -218,12 +218,12 @@ impl Partition {
         }
     }
 
-    async fn fill(self: &Arc<Self>, clock: &dyn Clock) -> Result<Uuid, Ended> {
-        let offline = || Ended::Failed("a log directory is offline".to_owned());
+    async fn fill(self: &Arc<Self>, clock: &dyn Clock) -> Result<Uuid, MoveAborted> {
+        let offline = || MoveAborted::Failed("a log directory is offline".to_owned());
         loop {
             let (copy, arrival, replacements, is_marked) = {
                 let future = self.future.lock();
-                let future = future.as_ref().ok_or(Ended::Cancelled)?;
+                let future = future.as_ref().ok_or(MoveAborted::Cancelled)?;
                 (future.location.clone(), future.arrival.clone(), future.replacements, future.is_marked)
             };
             let source = self.location();
@@ -232,7 +232,7 @@ impl Partition {
             }
             if !copy.log.is_recorded() {
                 // No start would find the log yet, so a mark would be in vain.
-                clock.sleep_until(clock.now() + LOOK_PAUSE).await;
+                clock.sleep_until(clock.now() + POLL_INTERVAL).await;
                 continue;
             }
             if !is_marked {
@@ -251,7 +251,7 @@ impl Partition {
             }
             let (ends, end) = (source.log.ends(), copy.log.ends().log_end);
             if end < ends.log_start || source.log.rewrites() != replacements {
-                self.begin_anew(&copy, ends.log_start)?;
+                self.restart_copy(&copy, ends.log_start)?;
                 continue;
             }
             // Only durable records are copied: a power loss may take others from the source, and give their offsets to
@@ -267,7 +267,7 @@ impl Partition {
                 continue;
             }
             if end < ends.log_end {
-                clock.sleep_until(clock.now() + LOOK_PAUSE).await;
+                clock.sleep_until(clock.now() + POLL_INTERVAL).await;
                 continue;
             }
             if copy.log.ends().log_start < ends.log_start {
@@ -289,7 +289,7 @@ impl Partition {
                     return Err(offline());
                 }
                 self.with_copy(&copy, |_| ())?; // No checkpoint will ever have a copy that was deleted.
-                clock.sleep_until(clock.now() + LOOK_PAUSE).await;
+                clock.sleep_until(clock.now() + POLL_INTERVAL).await;
             }
             if source.log.rewrites() != replacements {
                 continue;
@@ -300,22 +300,22 @@ impl Partition {
     }
 
     /// Changes the copy, if it still is the one of this partition.
-    fn with_copy<T>(&self, copy: &Arc<Location>, change: impl FnOnce(&mut FutureLog) -> T) -> Result<T, Ended> {
+    fn with_copy<T>(&self, copy: &Arc<Location>, change: impl FnOnce(&mut FutureLog) -> T) -> Result<T, MoveAborted> {
         let mut future = self.future.lock();
         let future = future.as_mut().filter(|future| Arc::ptr_eq(&future.location, copy));
-        future.map(change).ok_or(Ended::Cancelled)
+        future.map(change).ok_or(MoveAborted::Cancelled)
     }
 
     /// Begins the copy anew from `start` on, since it no longer matches the source.
-    fn begin_anew(&self, copy: &Arc<Location>, start: Offset) -> Result<Arc<Location>, Ended> {
+    fn restart_copy(&self, copy: &Arc<Location>, start: Offset) -> Result<Arc<Location>, MoveAborted> {
         let mut future = self.future.lock();
         if !future.as_ref().is_some_and(|future| Arc::ptr_eq(&future.location, copy)) {
-            return Err(Ended::Cancelled);
+            return Err(MoveAborted::Cancelled);
         }
         *future = None;
         self.log().end_copy();
         self.resume();
-        let anew = self.begin_copy_instead(copy, start).map_err(|error| Ended::Failed(error.to_string()))?;
+        let anew = self.begin_copy_instead(copy, start).map_err(|error| MoveAborted::Failed(error.to_string()))?;
         let location = anew.location.clone();
         *future = Some(anew);
         Ok(location)
@@ -328,7 +328,7 @@ impl Partition {
         Range { start: from, end: up_to }: Range<Offset>,
         replacements: u64,
         clock: &dyn Clock,
-    ) -> Result<(), Ended> {
+    ) -> Result<(), MoveAborted> {
         let mut room = pin!(copy.directory.room().notified());
         room.as_mut().enable();
         let bytes_max = COPY_BYTES_MAX.min(copy.directory.memory_bytes_max() / COPY_MEMORY_SHARE);
@@ -339,10 +339,10 @@ impl Partition {
         let read = source.directory.read_cold(&source.log, from, bytes_max, up_to, true).await;
         let read = match read.unwrap_or(Err(ReadError::Offline)) {
             Err(ReadError::OutOfRange { .. }) => return Ok(()), // Retention has deleted them: the caller sees that.
-            read => read.map_err(|error| Ended::Failed(error.to_string()))?,
+            read => read.map_err(|error| MoveAborted::Failed(error.to_string()))?,
         };
         if read.slices.is_empty() {
-            return Err(Ended::Failed(format!("nothing can be read at offset {from}")));
+            return Err(MoveAborted::Failed(format!("nothing can be read at offset {from}")));
         }
         let now = Timestamp(clock.wall_ms());
         let memory = |slice| match slice {
@@ -355,13 +355,13 @@ impl Partition {
         if let Some(first) = first.filter(|first| *first < from && copy.log.ends().log_start == from) {
             // The source begins inside a batch (DeleteRecords), so the copy begins with that batch, as in
             // `Partition.appendRecordsToFollowerOrFutureReplica`.
-            copy = self.begin_anew(&copy, first)?;
+            copy = self.restart_copy(&copy, first)?;
             if self.with_copy(&copy, |future| future.replacements)? != replacements {
                 return Ok(()); // The source has changed since the read, so it is read again.
             }
         }
         for bytes in read {
-            copy.log.append_as_follower(&bytes, now).map_err(|error| Ended::Failed(error.to_string()))?;
+            copy.log.append_as_follower(&bytes, now).map_err(|error| MoveAborted::Failed(error.to_string()))?;
         }
         Ok(())
     }

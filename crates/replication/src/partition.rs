@@ -10,7 +10,7 @@ use record::{BrokerId, LeaderEpoch, Offset, TopicId, TopicPartition};
 use storage::validate::Rules;
 use storage::{Log, LogDir};
 
-use crate::batch_validation::Turns;
+use crate::batch_validation::DecompressionPermits;
 use crate::leader::{LagMax, Leader};
 use crate::live_brokers::LiveBrokers;
 use crate::moving::FutureLog;
@@ -27,7 +27,7 @@ mod truncation_safety;
 
 pub use append::{Acks, AppendError};
 pub use delete_records::DeleteRecordsError;
-pub(crate) use follower_role::{FollowError, Position};
+pub(crate) use follower_role::{FetchPosition, FollowerError};
 pub use leader_role::FetchEffects;
 pub use read::{Fetch, Fetched, LeaderEnds, ReadError, Visibility};
 pub(crate) use truncation_safety::last_record_epoch;
@@ -44,7 +44,7 @@ pub struct Partition {
     was_in_isr: AtomicBool,
     watch: Arc<Watch>,
     rules: ArcSwap<Rules>,
-    turns: Arc<Turns>,
+    permits: Arc<DecompressionPermits>,
     traffic: Arc<Traffic>,
     role: Mutex<Role>,
     elections: truncation_safety::Elections,
@@ -78,7 +78,7 @@ struct Follower {
     /// The high watermark in the leader's last answer.
     leader_high_watermark: Offset,
     /// The log is being cut to match the leader's, so nobody may lead from its present end.
-    is_cutting: bool,
+    is_truncating: bool,
     /// The leadership to begin after the cut, if the metadata has brought one meanwhile.
     leads_after: Option<Box<Leadership>>,
 }
@@ -99,7 +99,7 @@ impl Partition {
         directory: LogDir,
         log: Arc<Log>,
         rules: Rules,
-        turns: Arc<Turns>,
+        permits: Arc<DecompressionPermits>,
         traffic: Arc<Traffic>,
     ) -> Arc<Self> {
         let partition = Arc::new(Self {
@@ -111,7 +111,7 @@ impl Partition {
             was_in_isr: AtomicBool::new(false),
             watch: Arc::default(),
             rules: ArcSwap::from_pointee(rules),
-            turns,
+            permits,
             traffic,
             role: Mutex::new(Role::Follower(Follower::of(None, LeaderEpoch::NONE))),
             elections: truncation_safety::Elections::default(),
@@ -205,9 +205,9 @@ impl Partition {
             Role::Leader(leader) if leader.epoch() == assignment.leader_epoch => {
                 leader.configure(*in_sync_min, *lag_max);
                 leader.assign(assignment);
-                leader.look(brokers.clone(), *now)
+                leader.refresh(brokers.clone(), *now)
             }
-            Role::Follower(follower) if follower.is_cutting => {
+            Role::Follower(follower) if follower.is_truncating => {
                 follower.leads_after = Some(Box::new(leadership.clone()));
                 return;
             }
@@ -222,7 +222,7 @@ impl Partition {
                     leader.keep_followers(before);
                 }
                 leader.configure(*in_sync_min, *lag_max);
-                leader.look(brokers.clone(), *now);
+                leader.refresh(brokers.clone(), *now);
                 let high_watermark = leader.high_watermark();
                 tracing::debug!(
                     partition = %self.name, leader_epoch = leader.epoch().0, log_end = epoch_start.0,
@@ -241,13 +241,13 @@ impl Partition {
     /// Another node leads in this epoch, or nobody does. All who wait are woken, and find that out.
     pub(crate) fn follow(&self, leader: Option<BrokerId>, epoch: LeaderEpoch) {
         let mut role = self.role.lock();
-        let is_cutting = match &*role {
+        let is_truncating = match &*role {
             Role::Follower(follower) if (follower.leader, follower.epoch) == (leader, epoch) => return,
-            Role::Follower(follower) => follower.is_cutting,
+            Role::Follower(follower) => follower.is_truncating,
             Role::Leader(_) => false,
         };
         let before =
-            std::mem::replace(&mut *role, Role::Follower(Follower { is_cutting, ..Follower::of(leader, epoch) }));
+            std::mem::replace(&mut *role, Role::Follower(Follower { is_truncating, ..Follower::of(leader, epoch) }));
         drop(role);
         if !has(Mutant::LeaveRequestsWaiting) {
             self.watch.abandon();
@@ -333,7 +333,7 @@ impl Partition {
 
 impl Follower {
     fn of(leader: Option<BrokerId>, epoch: LeaderEpoch) -> Self {
-        Self { leader, epoch, leader_high_watermark: Offset(0), is_cutting: false, leads_after: None }
+        Self { leader, epoch, leader_high_watermark: Offset(0), is_truncating: false, leads_after: None }
     }
 }
 

@@ -14,10 +14,10 @@ use record::{BrokerId, TopicPartition};
 use rustc_hash::FxHashMap;
 use storage::{CreateError, Log, LogConfig, LogDir, LogDirs};
 
-use crate::batch_validation::Turns;
+use crate::batch_validation::DecompressionPermits;
 use crate::damaged_replicas;
-use crate::fetcher::{Cluster, FetchSettings, Fetchers};
-use crate::in_sync::{self, Controller, Doubtful, IsrChanges};
+use crate::fetcher::{ClusterView, FetchSettings, Fetchers};
+use crate::in_sync::{self, Controller, IsrChanges, PartitionQueue};
 use crate::leader::{FollowerFetch, LagMax};
 use crate::live_brokers::LiveBrokers;
 use crate::moving::{MoveError, Moves};
@@ -37,17 +37,17 @@ pub struct Replicas {
     /// The newest image that was applied.
     image: ArcSwap<Image>,
     brokers: ArcSwap<LiveBrokers>,
-    doubtful: Arc<Doubtful>,
+    isr_checks: Arc<PartitionQueue>,
     /// Partitions whose high watermark waits for a follower.
-    waiting: Arc<Doubtful>,
+    waiting: Arc<PartitionQueue>,
     isr_changes: Arc<IsrChanges>,
     broker_configs: BrokerConfigs,
     topics: RwLock<FxHashMap<Arc<str>, ByIndex>>,
-    turns: Arc<Turns>,
+    permits: Arc<DecompressionPermits>,
     traffic: TrafficByTopic,
     moves: Moves,
     /// Copies of moves that were under way when the last process ended.
-    cut_short: Mutex<Vec<Location>>,
+    interrupted_moves: Mutex<Vec<Location>>,
     /// True until the image of a start was seen: a log that is missing by then should be there.
     expects_logs: AtomicBool,
     /// Replicas of that image whose logs were not found, and that nobody led: they may lie in a directory that is offline.
@@ -94,18 +94,18 @@ impl Replicas {
             settings,
             image: ArcSwap::default(),
             brokers: ArcSwap::default(),
-            doubtful: Arc::default(),
+            isr_checks: Arc::default(),
             waiting: Arc::default(),
             isr_changes: Arc::default(),
             placement: Placement::new(directories),
             broker_configs,
             topics: RwLock::default(),
-            turns: Arc::default(),
+            permits: Arc::default(),
             traffic: TrafficByTopic::default(),
             is_replaced: AtomicBool::new(false),
             has_had_relaxed_logs: AtomicBool::new(false),
             moves: Moves::default(),
-            cut_short: Mutex::default(),
+            interrupted_moves: Mutex::default(),
             expects_logs: AtomicBool::new(true),
             not_found: Mutex::default(),
             #[cfg(feature = "mutants")]
@@ -116,9 +116,10 @@ impl Replicas {
     /// From now on changes of in-sync sets are brought to the controller.
     pub fn start(self: &Arc<Self>, controller: Arc<dyn Controller>) {
         let (env, replicas) = (self.env.clone(), Arc::downgrade(self));
-        let told = in_sync::tell_controller(env.clone(), replicas.clone(), controller, self.isr_changes.clone());
+        let told = in_sync::send_alter_partition(env.clone(), replicas.clone(), controller, self.isr_changes.clone());
         env.clone().spawn.task("in-sync sets", Box::pin(told));
-        env.spawn.task("damaged replicas", Box::pin(damaged_replicas::look(env.clone(), replicas.clone())));
+        env.spawn
+            .task("damaged replicas", Box::pin(damaged_replicas::check_periodically(env.clone(), replicas.clone())));
         if let Some(timeout) = self.settings.lag_max.stall {
             let watch = stalled_followers::watch(env.clone(), replicas.clone(), self.waiting.clone(), timeout);
             env.spawn.task("stalled followers", Box::pin(watch));
@@ -128,8 +129,8 @@ impl Replicas {
             .task("followers", Box::pin(in_sync::watch_followers(env, replicas, self.settings.lag_max.time)));
     }
 
-    pub(crate) fn doubtful(&self) -> Arc<Doubtful> {
-        self.doubtful.clone()
+    pub(crate) fn isr_checks(&self) -> Arc<PartitionQueue> {
+        self.isr_checks.clone()
     }
 
     /// This node, and the epoch of its registration.
@@ -147,7 +148,7 @@ impl Replicas {
     pub fn follower_fetched(&self, partition: &Arc<Partition>, fetch: &FollowerFetch) {
         let FetchEffects { may_join, awaits_others } = partition.follower_fetched(fetch);
         if may_join {
-            self.doubtful.push(partition);
+            self.isr_checks.push(partition);
         }
         if awaits_others {
             self.waiting.push(partition);
@@ -155,11 +156,11 @@ impl Replicas {
     }
 
     /// Time has passed: some followers may be late.
-    pub(crate) fn look_at_followers(&self) {
+    pub(crate) fn check_followers(&self) {
         let (brokers, now) = (self.brokers.load_full(), self.env.clock.now());
         for partition in self.all().into_iter().filter(|partition| partition.has_followers()) {
-            partition.look(&brokers, now);
-            self.doubtful.push(&partition);
+            partition.refresh(&brokers, now);
+            self.isr_checks.push(&partition);
         }
     }
 
@@ -234,8 +235,8 @@ impl Replicas {
 
     /// Takes the first image after a start, and decides what becomes of logs that are no replicas.
     pub fn settle_strays(&self, image: &Image) {
-        let cut_short = strays::settle(image, self.node_id, self.directories());
-        self.cut_short.lock().extend(cut_short);
+        let interrupted_moves = strays::settle(image, self.node_id, self.directories());
+        self.interrupted_moves.lock().extend(interrupted_moves);
         let lost = self.lost_with_directories(image);
         if lost > 0 {
             tracing::error!(
@@ -247,7 +248,7 @@ impl Replicas {
     }
 
     fn resume_moves(&self, image: &Image) {
-        for copy in std::mem::take(&mut *self.cut_short.lock()) {
+        for copy in std::mem::take(&mut *self.interrupted_moves.lock()) {
             let topic = image.topics.by_id(copy.log.topic_id());
             let partition = topic.and_then(|topic| self.partition(&topic.name, copy.log.name().partition));
             let Some(partition) = partition else {
@@ -313,8 +314,8 @@ impl Replicas {
         let disks = self.placement.failing_disks().clone();
         let brokers = Arc::new(LiveBrokers::of(image, &self.settings.inter_broker_listener).with_disks(disks));
         self.brokers.store(brokers.clone());
-        self.fetchers.cluster_changed(Cluster { brokers, metadata_version: image.metadata_version() });
-        self.look_at_followers();
+        self.fetchers.cluster_changed(ClusterView { brokers, metadata_version: image.metadata_version() });
+        self.check_followers();
     }
 
     /// The cluster no longer counts on this replica: the partition has moved to other brokers, or the replica is damaged.
@@ -423,12 +424,12 @@ impl Replicas {
             if let Some(assigned) = wanted.directory_of(self.node_id)
                 && partition.take_over(assigned)
             {
-                partition.log().configure(topic_config::of_log(partition.name(), config));
+                partition.log().configure(topic_config::log_config_of(partition.name(), config));
             }
             return Some(partition);
         }
         let name = TopicPartition::new(topic.name.clone(), index);
-        let log_config = topic_config::of_log(&name, config);
+        let log_config = topic_config::log_config_of(&name, config);
         let is_first = self.expects_logs.load(Ordering::Relaxed);
         let was_there = is_first || self.not_found.lock().contains(&(topic.id, index));
         let missing = match (wanted.leader, was_there) {
@@ -461,8 +462,8 @@ impl Replicas {
         let partition = Partition::new(
             directory,
             log,
-            topic_config::of_rules(config),
-            self.turns.clone(),
+            topic_config::validation_rules_of(config),
+            self.permits.clone(),
             self.traffic.of(&topic.name),
         );
         if is_gone {
@@ -499,8 +500,8 @@ impl Replicas {
         let Some(topic) = image.topics.by_name(name) else { return };
         let config = image.topic_config(name, self.node_id, &self.broker_configs);
         for partition in self.partitions(name) {
-            partition.set_rules(topic_config::of_rules(&config));
-            partition.log().configure(topic_config::of_log(partition.name(), &config));
+            partition.set_rules(topic_config::validation_rules_of(&config));
+            partition.log().configure(topic_config::log_config_of(partition.name(), &config));
             self.apply_partition(image, topic, partition.name().partition);
         }
     }

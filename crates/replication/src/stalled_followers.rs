@@ -8,7 +8,7 @@ use env::Env;
 use protocol::Uuid;
 use record::BrokerId;
 
-use crate::in_sync::Doubtful;
+use crate::in_sync::PartitionQueue;
 use crate::leader::STALL_CHECKS;
 use crate::{Partition, Replicas};
 
@@ -16,13 +16,13 @@ use crate::{Partition, Replicas};
 const LOG_EVERY: Duration = Duration::from_secs(10);
 
 /// Checks the partitions that are put into `waiting`, for as long as the replicas live.
-pub(crate) async fn watch(env: Env, replicas: Weak<Replicas>, waiting: Arc<Doubtful>, timeout: Duration) {
+pub(crate) async fn watch(env: Env, replicas: Weak<Replicas>, waiting: Arc<PartitionQueue>, timeout: Duration) {
     let mut logged_at = BTreeMap::new();
     loop {
         waiting.pushed().await;
         env.clock.sleep_until(env.clock.now() + timeout / STALL_CHECKS).await;
         let Some(replicas) = replicas.upgrade() else { return };
-        let (now, doubtful) = (env.clock.now(), replicas.doubtful());
+        let (now, isr_checks) = (env.clock.now(), replicas.isr_checks());
         let mut stalled = BTreeSet::new();
         for partition in waiting.take_all() {
             let is_stalling = is_stalling_here(&replicas, &partition);
@@ -31,7 +31,7 @@ pub(crate) async fn watch(env: Env, replicas: Weak<Replicas>, waiting: Arc<Doubt
                 waiting.push(&partition);
             }
             if check.has_stalled_member {
-                doubtful.push(&partition);
+                isr_checks.push(&partition);
             }
             stalled.extend(check.stalled);
         }
@@ -51,14 +51,14 @@ pub(crate) async fn watch(env: Env, replicas: Weak<Replicas>, waiting: Arc<Doubt
 /// If the follower has fetched no partition at all, it also leaves the ISRs of those in which no record waits yet.
 /// Otherwise a producer would wait for the whole timeout again in each of them.
 fn remove_everywhere(env: &Env, replicas: &Replicas, follower: BrokerId, timeout: Duration) {
-    let (all, now, doubtful) = (replicas.all(), env.clock.now(), replicas.doubtful());
+    let (all, now, isr_checks) = (replicas.all(), env.clock.now(), replicas.isr_checks());
     let fetched_at = all.iter().filter_map(|partition| partition.with_leader(|leader| leader.fetched_at(follower))?);
     if fetched_at.max().is_none_or(|at| now.since(at) < timeout) {
         return;
     }
     for partition in all.iter().filter(|partition| !is_stalling_here(replicas, partition)) {
         if partition.with_leader(|leader| leader.mark_stalled(follower)) == Some(true) {
-            doubtful.push(partition);
+            isr_checks.push(partition);
         }
     }
 }

@@ -117,7 +117,7 @@ pub(crate) fn settle(image: &Image, node_id: BrokerId, directories: &LogDirs) ->
         all.push((directory, logs.into_iter().map(with_facts).collect::<Vec<_>>()));
     }
     let judge = Judge::new(image, node_id, all.iter().flat_map(|(_, logs)| logs.iter().map(|(found, _)| *found)));
-    let mut cut_short = Vec::new();
+    let mut interrupted_moves = Vec::new();
     for (directory, logs) in all {
         let drops = directory.is_to_drop_strays();
         for (found, log) in logs {
@@ -132,7 +132,7 @@ pub(crate) fn settle(image: &Image, node_id: BrokerId, directories: &LogDirs) ->
             let reason = match fate {
                 None => continue,
                 Some(Fate::Copy) => {
-                    cut_short.push(Location { directory: directory.clone(), log });
+                    interrupted_moves.push(Location { directory: directory.clone(), log });
                     continue;
                 }
                 Some(Fate::Kept(reason)) if !drops => {
@@ -149,7 +149,7 @@ pub(crate) fn settle(image: &Image, node_id: BrokerId, directories: &LogDirs) ->
             directory.has_dropped_strays();
         }
     }
-    cut_short
+    interrupted_moves
 }
 
 /// Makes the log a stray, and tells the operator.

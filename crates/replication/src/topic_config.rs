@@ -6,7 +6,7 @@ use storage::validate::{CompressionPolicy, Rules};
 
 const UNLIMITED: i64 = -1;
 
-pub(crate) fn of_log(name: &TopicPartition, config: &TopicConfig) -> LogConfig {
+pub(crate) fn log_config_of(name: &TopicPartition, config: &TopicConfig) -> LogConfig {
     let limit = |limit: Option<i64>| limit.unwrap_or(UNLIMITED);
     LogConfig {
         durability: match config.durability {
@@ -50,7 +50,7 @@ fn target(compression: Compression, level: Option<i32>) -> CompressionPolicy {
     CompressionPolicy::Codec { compression, level }
 }
 
-pub(crate) fn of_rules(config: &TopicConfig) -> Rules {
+pub(crate) fn validation_rules_of(config: &TopicConfig) -> Rules {
     Rules {
         compacted: config.cleanup.compact,
         compression: match config.compression {

@@ -12,13 +12,13 @@ use tokio::sync::Notify;
 /// The waiters of one partition, ordered by the offset each waits for.
 #[derive(Default)]
 pub struct Watch {
-    state: Mutex<State>,
+    state: Mutex<WaitQueues>,
     /// How many wait for an append. Mostly nobody does, and then an append takes no lock.
     wait_for_append: AtomicUsize,
 }
 
 #[derive(Default)]
-struct State {
+struct WaitQueues {
     next_id: u64,
     appended: Queue,
     durable: Queue,
@@ -75,7 +75,7 @@ impl Watch {
         }
     }
 
-    fn count(&self, state: &State) {
+    fn count(&self, state: &WaitQueues) {
         self.wait_for_append.store(state.appended.len(), Ordering::SeqCst);
     }
 
@@ -94,14 +94,14 @@ impl Watch {
     /// Wakes everyone: what they waited for may never come.
     pub fn abandon(&self) {
         let mut state = self.state.lock();
-        let State { appended, durable, committed, deleted, next_id: _ } = &mut *state;
+        let WaitQueues { appended, durable, committed, deleted, next_id: _ } = &mut *state;
         [appended, durable, committed, deleted].into_iter().for_each(|queue| Self::fire(queue, Offset(i64::MAX)));
         self.count(&state);
     }
 
     pub fn is_empty(&self) -> bool {
         let state = self.state.lock();
-        let State { appended, durable, committed, deleted, next_id: _ } = &*state;
+        let WaitQueues { appended, durable, committed, deleted, next_id: _ } = &*state;
         [appended, durable, committed, deleted].into_iter().all(Queue::is_empty)
     }
 
@@ -115,7 +115,7 @@ impl Watch {
     }
 }
 
-impl State {
+impl WaitQueues {
     fn queue(&mut self, until: Until) -> (&mut Queue, Offset) {
         match until {
             Until::Appended(offset) => (&mut self.appended, offset),
@@ -230,7 +230,7 @@ mod tests {
     }
 
     #[test]
-    fn who_gives_up_leaves_the_queue() {
+    fn a_dropped_registration_leaves_the_queue() {
         let watch = watch();
         let waiting = Waiting::new(1);
         drop(watch.register(Until::Committed(Offset(1)), &waiting));

@@ -31,7 +31,7 @@ fn apply(replicas: &Replicas, image: &mut Image, directory: Uuid, isr: &[BrokerI
 }
 
 #[test]
-fn a_damaged_replica_gives_way_where_others_have_everything_and_begins_anew() {
+fn a_damaged_replica_is_recreated_if_the_others_are_in_sync() {
     simulate(Settings::seed(1), |world| async move {
         let env = world.machine("broker").env();
         let identity = Identity { cluster_id: None, node_id: NODE.0 };

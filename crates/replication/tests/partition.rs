@@ -174,7 +174,7 @@ fn a_duplicate_waits_for_what_its_original_waits_for() {
 }
 
 #[test]
-fn who_waits_hears_at_once_that_leadership_is_lost() {
+fn a_delayed_produce_fails_at_once_when_leadership_is_lost() {
     simulate(|world| async move {
         let mut replica = Replica::start(&world, &[]);
         let partition = replica.partition();
@@ -192,7 +192,7 @@ fn who_waits_hears_at_once_that_leadership_is_lost() {
 }
 
 #[test]
-fn who_waits_is_told_of_no_other_record_when_the_node_leads_again() {
+fn a_truncated_record_is_not_acknowledged_when_the_node_leads_again() {
     simulate(|world| async move {
         let mut replica = Replica::start(&world, &[]);
         let partition = replica.partition();

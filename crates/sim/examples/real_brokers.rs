@@ -7,20 +7,20 @@ use std::time::Duration;
 
 use env::Instant;
 use env::sim::Chance;
-use sim::checks::broker_history::Standing;
-use sim::checks::records::{Ledger, Promise};
-use sim::clients::admin::{ACTS, Act, Admin, TopicPlan};
-use sim::clients::connection_pool::Reach;
-use sim::clients::consumer::{Consumer, Extent, LedgerOf, verify_led};
-use sim::clients::context::{Phase, Shared};
-use sim::clients::leader_cache::Leaders;
+use sim::checks::broker_history::BrokerHistory;
+use sim::checks::records::{Guarantee, RecordChecker};
+use sim::clients::admin::{ADMIN_ACTIONS, Admin, AdminAction, TopicPlan};
+use sim::clients::connection_pool::ConnectionPool;
+use sim::clients::consumer::{CheckerAccess, Consumer, Extent, verify_on_leader};
+use sim::clients::context::{ClientContext, Phase};
+use sim::clients::leader_cache::LeaderCache;
 use sim::clients::producer::{ProducerPlan, pipelines};
 
-struct Real(Shared);
+struct Real(ClientContext);
 
-impl LedgerOf for Real {
-    fn with<T>(&self, act: impl FnOnce(&mut Ledger) -> T) -> T {
-        act(&mut self.0.ledger())
+impl CheckerAccess for Real {
+    fn with<T>(&self, act: impl FnOnce(&mut RecordChecker) -> T) -> T {
+        act(&mut self.0.checker())
     }
 
     fn now(&self) -> Instant {
@@ -46,8 +46,8 @@ fn main() {
     let runtime = env::real::Runtime::new(2).expect("threads");
     let env = runtime.env();
     let shared = {
-        let standing = Standing::new(brokers, 1, None);
-        Shared::new(env.clone(), addresses.clone(), Ledger::new(standing, Duration::ZERO))
+        let broker_history = BrokerHistory::new(brokers, 1, None);
+        ClientContext::new(env.clone(), addresses.clone(), RecordChecker::new(broker_history, Duration::ZERO))
     };
     let mut chance = Chance::new(1);
     runtime.block_on(async {
@@ -56,7 +56,7 @@ fn main() {
             .map(|name| TopicPlan {
                 name,
                 partitions: 2,
-                promise: Promise::Durable,
+                promise: Guarantee::Durable,
                 retention: None,
                 delete_retention: None,
                 configs: vec![("segment.ms", "500".to_owned())],
@@ -65,7 +65,8 @@ fn main() {
         for plan in &plans {
             admin.create(plan).await;
         }
-        let acts: Vec<Act> = ACTS.concat().into_iter().filter(|act| !matches!(act, Act::Switch(_))).collect();
+        let acts: Vec<AdminAction> =
+            ADMIN_ACTIONS.concat().into_iter().filter(|act| !matches!(act, AdminAction::Switch(_))).collect();
         let busy = Admin::new(env.clone(), shared.clone(), chance.fork());
         env.spawn.task("admin", Box::pin(async move { busy.run(plans, &acts).await }));
         for (topics, version) in
@@ -85,13 +86,13 @@ fn main() {
                 env.spawn.task("producer", Box::pin(pipeline.run()));
             }
         }
-        let leaders = Leaders::new(brokers);
+        let leaders = LeaderCache::new(brokers);
         for broker in 0..brokers {
             let (leaders, chance) = (leaders.clone(), chance.fork());
             let consumer = Consumer { env: env.clone(), shared: shared.clone(), chance, leaders, broker };
             env.spawn.task("consumer", Box::pin(consumer.run()));
         }
-        while shared.ledger().counts.acknowledged < wanted {
+        while shared.checker().counts.acknowledged < wanted {
             env.clock.sleep_until(env.clock.now() + Duration::from_millis(10)).await;
         }
         shared.set_phase(Phase::Drain);
@@ -101,16 +102,16 @@ fn main() {
         shared.set_phase(Phase::Over);
         env.clock.sleep_until(env.clock.now() + Duration::from_millis(500)).await;
         admin.check_topics().await;
-        let mut reach = Reach::new(env.clone(), addresses);
+        let mut reach = ConnectionPool::new(env.clone(), addresses);
         let topics: Vec<_> =
-            shared.ledger().topics.iter().map(|(id, topic)| (*id, topic.deletion, topic.partitions.len())).collect();
+            shared.checker().topics.iter().map(|(id, topic)| (*id, topic.deletion, topic.partitions.len())).collect();
         for (id, deletion, partitions) in topics {
             for partition in 0..partitions {
                 if deletion == sim::checks::records::Deletion::No {
-                    verify_led(&mut reach, &Real(shared.clone()), (id, partition), Extent::Whole).await;
+                    verify_on_leader(&mut reach, &Real(shared.clone()), (id, partition), Extent::Whole).await;
                 }
             }
         }
-        println!("{:?}", shared.ledger().counts);
+        println!("{:?}", shared.checker().counts);
     });
 }

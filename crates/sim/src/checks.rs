@@ -1,4 +1,4 @@
-//! The invariants of a cluster, which hold whatever happens to it. Observers tell [`Fact`]s. A fact that contradicts itself
+//! The invariants of a cluster, which hold whatever happens to it. Observers tell [`Observation`]s. A fact that contradicts itself
 //! or an earlier one is an error that names the invariant. Knows no broker, no request and no disk.
 pub mod broker_history;
 pub mod compaction;
@@ -17,10 +17,10 @@ use std::fmt;
 use env::Instant;
 use record::{BrokerId, OffsetAndEpoch};
 
-use self::epochs_and_images::Nodes;
-use self::partitions::Partitions;
-use self::transactions::Transactions;
-use crate::checks::partition_state::{Stamp, Standings, TopicIdPartition};
+use self::epochs_and_images::EpochChecker;
+use self::partitions::PartitionChecker;
+use self::transactions::MarkerChecker;
+use crate::checks::partition_state::{BatchSummary, PartitionSnapshot, TopicIdPartition};
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Invariant {
@@ -41,44 +41,44 @@ pub enum Invariant {
 }
 
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub struct Broken {
+pub struct Violation {
     pub invariant: Invariant,
     pub why: String,
 }
 
 #[derive(Clone, Copy, Debug)]
-pub enum Fact<'a> {
+pub enum Observation<'a> {
     /// How one partition stands at one moment, with all its replicas.
-    Partition(&'a Standings<'a>),
+    Partition(&'a PartitionSnapshot<'a>),
     /// The committed part of a log, or only its new end.
-    Log { place: TopicIdPartition, now: Instant, log: &'a [Stamp] },
+    Log { place: TopicIdPartition, now: Instant, log: &'a [BatchSummary] },
     /// The metadata up to a position, as a node has it.
     Image { broker: BrokerId, position: OffsetAndEpoch, digest: u64 },
 }
 
 /// Remembers what was seen, as far as any invariant needs it.
 #[derive(Default)]
-pub struct Judge {
-    partitions: Partitions,
-    transactions: Transactions,
-    nodes: Nodes,
+pub struct InvariantChecker {
+    partitions: PartitionChecker,
+    transactions: MarkerChecker,
+    nodes: EpochChecker,
 }
 
-impl Judge {
-    pub fn see(&mut self, fact: &Fact<'_>) -> Result<(), Broken> {
+impl InvariantChecker {
+    pub fn see(&mut self, fact: &Observation<'_>) -> Result<(), Violation> {
         match fact {
-            Fact::Partition(standings) => {
-                self.nodes.see_epochs(standings)?;
-                self.partitions.see(standings)
+            Observation::Partition(snapshot) => {
+                self.nodes.check_epochs(snapshot)?;
+                self.partitions.see(snapshot)
             }
-            Fact::Log { place, now, log } => self.transactions.see(*place, *now, log),
-            Fact::Image { broker, position, digest } => self.nodes.see_image(*broker, *position, *digest),
+            Observation::Log { place, now, log } => self.transactions.see(*place, *now, log),
+            Observation::Image { broker, position, digest } => self.nodes.check_image(*broker, *position, *digest),
         }
     }
 }
 
 impl Invariant {
-    pub fn says(self) -> &'static str {
+    pub fn description(self) -> &'static str {
         match self {
             Invariant::OneLeader => "an epoch has one leader, and no epoch goes back",
             Invariant::LeaderCompleteness => "a leader holds all that is committed",
@@ -97,18 +97,18 @@ impl Invariant {
         }
     }
 
-    pub fn check(self, holds: bool, why: impl FnOnce() -> String) -> Result<(), Broken> {
-        if holds { Ok(()) } else { Err(Broken { invariant: self, why: why() }) }
+    pub fn check(self, holds: bool, why: impl FnOnce() -> String) -> Result<(), Violation> {
+        if holds { Ok(()) } else { Err(Violation { invariant: self, why: why() }) }
     }
 }
 
 impl fmt::Display for Invariant {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.write_str(self.says())
+        formatter.write_str(self.description())
     }
 }
 
-impl fmt::Display for Broken {
+impl fmt::Display for Violation {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(formatter, "{}: {}", self.invariant, self.why)
     }

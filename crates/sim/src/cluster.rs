@@ -13,16 +13,16 @@ use protocol::Uuid;
 use record::BrokerId;
 use tokio::sync::Notify;
 
-use crate::checks::broker_history::Standing;
-use crate::checks::records::{Ledger, MARK_PREFIX};
-use crate::clients::context::Shared;
+use crate::checks::broker_history::BrokerHistory;
+use crate::checks::records::{MARK_PREFIX, RecordChecker};
+use crate::clients::context::ClientContext;
 use crate::cluster::nodes::Nodes;
 
 pub const PORT: u16 = 9092;
 
 /// The place of a node in its cluster.
 #[derive(Clone, Debug)]
-pub struct Seat {
+pub struct NodeIdentity {
     pub id: BrokerId,
     /// The addresses of all brokers, this one included, in the order of their ids.
     pub addresses: Arc<[SocketAddr]>,
@@ -30,7 +30,7 @@ pub struct Seat {
 
 /// A broker, whether it runs or not.
 pub struct Broker {
-    pub seat: Seat,
+    pub seat: NodeIdentity,
     pub machine: Machine,
     /// The present process, or the last one.
     pub process: Process,
@@ -39,7 +39,7 @@ pub struct Broker {
 /// The brokers of one simulated cluster.
 pub struct Cluster {
     pub world: World,
-    pub shared: Shared,
+    pub shared: ClientContext,
     pub nodes: Nodes,
     brokers: Vec<Broker>,
 }
@@ -68,7 +68,7 @@ pub fn addresses(machines: &[Machine]) -> Arc<[SocketAddr]> {
     machines.iter().map(|machine| SocketAddr::new(machine.ip(), PORT)).collect()
 }
 
-impl Seat {
+impl NodeIdentity {
     /// The seat of a broker that is alone in its cluster.
     pub fn alone(machine: &Machine) -> Self {
         Self { id: id_of(0), addresses: addresses(std::slice::from_ref(machine)) }
@@ -84,11 +84,12 @@ impl Cluster {
     pub fn start(world: &World, brokers: usize, nodes: Nodes) -> Self {
         let machines: Vec<Machine> = (1..=brokers).map(|number| world.machine(&format!("broker-{number}"))).collect();
         let (addresses, inspected) = (addresses(&machines), nodes.clone());
-        let isr_of = Arc::new(move |place| Some(inspected.decided(place)?.in_sync));
-        let standing = Standing::new(brokers, MIN_IN_SYNC.min(brokers), Some(isr_of));
-        let shared = Shared::new(world.env(), addresses.clone(), Ledger::new(standing, RELAXED_WINDOW));
+        let isr_of = Arc::new(move |place| Some(inspected.partition_metadata(place)?.in_sync));
+        let broker_history = BrokerHistory::new(brokers, MIN_IN_SYNC.min(brokers), Some(isr_of));
+        let shared =
+            ClientContext::new(world.env(), addresses.clone(), RecordChecker::new(broker_history, RELAXED_WINDOW));
         let broker = |(place, machine)| {
-            let seat = Seat { id: id_of(place), addresses: addresses.clone() };
+            let seat = NodeIdentity { id: id_of(place), addresses: addresses.clone() };
             Broker { seat, machine, process: Process::default() }
         };
         let brokers = machines.into_iter().enumerate().map(broker).collect();
@@ -115,18 +116,18 @@ impl Cluster {
     fn begin(&mut self, place: usize) {
         let broker = &mut self.brokers[place];
         broker.process = self.nodes.start(&broker.machine, &broker.seat);
-        self.shared.ledger().standing.booted(place, broker.machine.disk());
+        self.shared.checker().broker_history.booted(place, broker.machine.disk());
     }
 
     /// The partitions of the ledger that must be there.
     pub fn places(&self) -> Vec<(Uuid, usize)> {
-        self.shared.ledger().places()
+        self.shared.checker().places()
     }
 }
 
 impl Process {
     /// The process says whether its start has succeeded.
-    pub fn know(&self, starts: bool) {
+    pub fn set_started(&self, starts: bool) {
         *self.starts.lock().unwrap_or_else(PoisonError::into_inner) = Some(starts);
         self.is_known.notify_one();
     }

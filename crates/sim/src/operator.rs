@@ -18,13 +18,13 @@ use std::time::Duration;
 use env::sim::{Chance, Disk, World};
 
 use self::client::Client;
-pub use self::event_log::{Failure, Story};
+pub use self::event_log::{EventLog, Failure};
 use self::hosts::{Hosts, Layout};
-use self::incident::{Absence, Backup, DiskFault, Incident, Outage, Return, Stop};
-use self::write_history::{History, Place};
+use self::incident::{Backup, DiskFault, Incident, NodeOutage, Outage, ReturnDisk, StopMethod};
+use self::write_history::{PartitionName, WriteHistory};
 
 /// The cluster forms, or becomes whole again, within this time once all nodes run and no fault is left.
-const WHOLE_MAX: Duration = Duration::from_secs(90);
+const HEALTHY_MAX: Duration = Duration::from_secs(90);
 /// An election that needs no command is over after this time: the controllers wait 10 s for each other, a broker's
 /// session lasts 9 s, and the controller waits 15 s for absent replicas.
 const ELECTION_MAX: Duration = Duration::from_secs(45);
@@ -54,18 +54,18 @@ struct Operator {
     chance: Chance,
     hosts: Hosts,
     client: Client,
-    history: History,
-    story: Story,
+    history: WriteHistory,
+    event_log: EventLog,
 }
 
-/// Runs one seed, and writes what happens into `story`.
-pub async fn run(world: World, seed: u64, story: Story) -> Result<(), Failure> {
+/// Runs one seed, and writes what happens into `event_log`.
+pub async fn run(world: World, seed: u64, event_log: EventLog) -> Result<(), Failure> {
     let mut chance = Chance::new(seed ^ 0x5eed_0005);
     let layout = *chance.pick(&[Layout::Combined, Layout::Combined, Layout::Grown, Layout::Separate]);
-    story.note(&world, format!("layout: {layout:?}"), "");
-    let hosts = Hosts::new(&world, layout, &story, &mut chance);
+    event_log.note(&world, format!("layout: {layout:?}"), "");
+    let hosts = Hosts::new(&world, layout, &event_log, &mut chance);
     let client = Client::new(&world, &hosts, chance.fork());
-    let mut operator = Operator { world, chance, hosts, client, history: History::default(), story };
+    let mut operator = Operator { world, chance, hosts, client, history: WriteHistory::default(), event_log };
     let result = operator.run().await;
     // A second cluster explains whatever else has gone wrong.
     operator.hosts.check_cluster_ids().and(result)
@@ -74,20 +74,20 @@ pub async fn run(world: World, seed: u64, story: Story) -> Result<(), Failure> {
 impl Operator {
     async fn run(&mut self) -> Result<(), Failure> {
         self.hosts.all().into_iter().for_each(|node| self.hosts.start(node));
-        within!(self, WHOLE_MAX, self.client.create_topics().await).map_err(|why| self.failure("no start", &why))?;
-        self.until_whole().await?;
+        within!(self, HEALTHY_MAX, self.client.create_topics().await).map_err(|why| self.failure("no start", &why))?;
+        self.until_healthy().await?;
         workload::start(&self.world, &self.hosts, &self.history, &mut self.chance);
         for _ in 0..INCIDENTS {
             self.pause(500..3_000).await;
             let incident = Incident::random(&self.hosts, &mut self.chance);
-            self.go_through(&incident).await?;
-            self.until_whole().await?;
+            self.run_incident(&incident).await?;
+            self.until_healthy().await?;
             self.check_data().await?;
         }
         Ok(())
     }
 
-    async fn go_through(&mut self, incident: &Incident) -> Result<(), Failure> {
+    async fn run_incident(&mut self, incident: &Incident) -> Result<(), Failure> {
         for absence in incident.outage.iter().flat_map(|outage| &outage.absences) {
             self.back_up(absence).await?;
         }
@@ -102,7 +102,7 @@ impl Operator {
             self.pause(1_000..8_000).await;
         }
         if let Some((node, fault)) = incident.disk_fault {
-            self.spoil_disk(node, fault, incident.outage.is_none()).await?;
+            self.break_disk(node, fault, incident.outage.is_none()).await?;
         }
         self.pause(0..3_000).await;
         if let Some(outage) = &incident.outage {
@@ -123,27 +123,27 @@ impl Operator {
     }
 
     /// Takes the copy with which the node is to come back.
-    async fn back_up(&mut self, absence: &Absence) -> Result<(), Failure> {
+    async fn back_up(&mut self, absence: &NodeOutage) -> Result<(), Failure> {
         let node = absence.node;
         match absence.disk {
-            Return::Copy(Backup::Running) => self.hosts.back_up(node, self.chance.happens(0.5)),
-            Return::Copy(Backup::Stopped) => {
+            ReturnDisk::Copy(Backup::Running) => self.hosts.back_up(node, self.chance.happens(0.5)),
+            ReturnDisk::Copy(Backup::Stopped) => {
                 self.note("maintenance for a backup", format!("node {node}"));
-                self.hosts.stop(node, Stop::Sigterm);
+                self.hosts.stop(node, StopMethod::Sigterm);
                 self.hosts.until_stopped(node).await;
                 self.hosts.back_up(node, false);
                 self.hosts.start(node);
-                self.until_whole().await?;
+                self.until_healthy().await?;
             }
-            Return::Copy(Backup::Earlier) | Return::Empty | Return::Own => {}
+            ReturnDisk::Copy(Backup::Earlier) | ReturnDisk::Empty | ReturnDisk::Own => {}
         }
         Ok(())
     }
 
     /// If the fault is the only one, the other brokers must go on without this disk.
-    async fn spoil_disk(&mut self, node: i32, fault: DiskFault, is_alone: bool) -> Result<(), Failure> {
+    async fn break_disk(&mut self, node: i32, fault: DiskFault, is_alone: bool) -> Result<(), Failure> {
         self.note(format!("fault: disk {fault:?}"), format!("node {node}"));
-        self.hosts.spoil_disk(node, fault);
+        self.hosts.break_disk(node, fault);
         self.pause(1_000..8_000).await;
         if is_alone {
             within!(self, TAKEOVER_MAX, self.write_everywhere().await)
@@ -176,10 +176,10 @@ impl Operator {
 
     async fn bring_back(&mut self, outage: &Outage) -> Result<(), Failure> {
         self.change_hardware(outage);
-        let (late, prompt): (Vec<&Absence>, Vec<&Absence>) = outage.absences.iter().partition(|one| one.is_late);
+        let (late, prompt): (Vec<&NodeOutage>, Vec<&NodeOutage>) = outage.absences.iter().partition(|one| one.is_late);
         let is_late = |node: &i32| late.iter().any(|absence| absence.node == *node);
-        let has_own_disk = |node: &&i32| outage.disk_of(**node) == Return::Own;
-        let is_voter_still = |node: &&i32| outage.disk_of(**node) != Return::Empty;
+        let has_own_disk = |node: &&i32| outage.disk_of(**node) == ReturnDisk::Own;
+        let is_voter_still = |node: &&i32| outage.disk_of(**node) != ReturnDisk::Empty;
         let (mut brokers, mut voters) = (self.hosts.brokers(), self.hosts.voters());
 
         let is_majority_lost = voters.iter().filter(is_voter_still).count() < 2;
@@ -197,7 +197,7 @@ impl Operator {
         // Any two brokers include a member of the ISR or ELR, and any two voters have all committed metadata.
         let is_intact = [&brokers, &voters].iter().all(|nodes| nodes.iter().filter(has_own_disk).count() > 1);
         let disks: Vec<(i32, Disk)> = self.hosts.brokers().into_iter().map(|id| (id, self.hosts.disk(id))).collect();
-        self.history.take_stock(&disks, &brokers, is_intact);
+        self.history.note_holders(&disks, &brokers, is_intact);
 
         self.start_nodes(&prompt).await;
         if wait_runs_out {
@@ -216,11 +216,11 @@ impl Operator {
     /// voter's place only at its second start.
     async fn admit_replacements(&mut self, outage: &Outage) -> Result<(), Failure> {
         for node in self.hosts.voters() {
-            if outage.moved.contains(&node) && outage.disk_of(node) == Return::Empty {
-                within!(self, WHOLE_MAX, self.hosts.has_started(node).then_some(()).ok_or(()))
+            if outage.moved.contains(&node) && outage.disk_of(node) == ReturnDisk::Empty {
+                within!(self, HEALTHY_MAX, self.hosts.has_started(node).then_some(()).ok_or(()))
                     .map_err(|()| self.failure("not whole again", &format!("node {node} has not started")))?;
                 self.note("second start of a controller with a new disk and address", format!("node {node}"));
-                self.hosts.stop(node, Stop::Sigterm);
+                self.hosts.stop(node, StopMethod::Sigterm);
                 self.hosts.until_stopped(node).await;
                 self.hosts.start(node);
             }
@@ -233,14 +233,14 @@ impl Operator {
     async fn recover_quorum(&mut self, survivor: i32, outage: &Outage) -> Result<(), Failure> {
         let mut running = self.hosts.all();
         running.retain(|node| outage.absences.iter().all(|absence| absence.node != *node));
-        running.iter().for_each(|node| self.hosts.stop(*node, Stop::Sigterm));
+        running.iter().for_each(|node| self.hosts.stop(*node, StopMethod::Sigterm));
         for node in &running {
             self.hosts.until_stopped(*node).await;
         }
         self.note("command: quorum recover", format!("node {survivor}"));
         self.hosts.launch(survivor).recover().await.map_err(|error| self.failure("a command fails", &error.0))?;
         for node in self.hosts.brokers() {
-            if node != survivor && outage.disk_of(node) != Return::Empty && self.chance.happens(0.8) {
+            if node != survivor && outage.disk_of(node) != ReturnDisk::Empty && self.chance.happens(0.8) {
                 self.note("command: quorum rejoin", format!("node {node}"));
                 self.hosts.launch(node).rejoin().await.map_err(|error| self.failure("a command fails", &error.0))?;
             }
@@ -250,7 +250,7 @@ impl Operator {
     }
 
     fn change_hardware(&mut self, outage: &Outage) {
-        for Absence { node, disk, is_late, .. } in &outage.absences {
+        for NodeOutage { node, disk, is_late, .. } in &outage.absences {
             let when = if *is_late { "late" } else { "in time" };
             self.note(format!("return {when}: {disk:?}"), format!("node {node}"));
             self.hosts.change_disk(*node, *disk);
@@ -262,7 +262,7 @@ impl Operator {
         }
     }
 
-    async fn start_nodes(&mut self, absences: &[&Absence]) {
+    async fn start_nodes(&mut self, absences: &[&NodeOutage]) {
         let (mut absences, began) = (absences.to_vec(), self.world.now());
         absences.sort_by_key(|absence| absence.starts_after);
         for absence in absences {
@@ -275,7 +275,8 @@ impl Operator {
     /// The second promise. If the cluster `is_intact`, it must keep it without a command.
     async fn check_leaders(&mut self, is_intact: bool) -> Result<(), Failure> {
         let Err(leaderless) = within!(self, ELECTION_MAX, self.client.check_leaders().await) else { return Ok(()) };
-        let names = |places: &[Place]| places.iter().map(Place::to_string).collect::<Vec<_>>().join(", ");
+        let names =
+            |places: &[PartitionName]| places.iter().map(PartitionName::to_string).collect::<Vec<_>>().join(", ");
         if self.hosts.serving().is_empty() {
             return Err(self.failure("no broker serves", "a majority of the controllers runs"));
         }
@@ -291,8 +292,8 @@ impl Operator {
     }
 
     /// Waits until all nodes serve, all replicas are in the ISR, and all controllers vote with their present disks.
-    async fn until_whole(&mut self) -> Result<(), Failure> {
-        within!(self, WHOLE_MAX, self.client.check_whole().await)
+    async fn until_healthy(&mut self) -> Result<(), Failure> {
+        within!(self, HEALTHY_MAX, self.client.check_healthy().await)
             .map_err(|why| self.failure("not whole again", &why))?;
         self.note("whole", "");
         Ok(())
@@ -305,11 +306,11 @@ impl Operator {
             self,
             EFFECT_MAX,
             match self.client.read_all(&expected.groups()).await {
-                Ok(found) => self.history.judge(&expected, &found, &|node| self.hosts.disk(node)),
+                Ok(found) => self.history.verify(&expected, &found, &|node| self.hosts.disk(node)),
                 Err(why) => Err(self.failure("unreadable", &why)),
             }
         )?;
-        self.history.settle(verdict, &self.story);
+        self.history.settle(verdict, &self.event_log);
         Ok(())
     }
 
@@ -318,7 +319,7 @@ impl Operator {
     }
 
     fn note(&self, what: impl Into<String>, details: impl AsRef<str>) {
-        self.story.note(&self.world, what, details.as_ref());
+        self.event_log.note(&self.world, what, details.as_ref());
     }
 
     fn failure(&self, kind: &'static str, why: &str) -> Failure {

@@ -24,9 +24,9 @@ use tracing_subscriber::{Layer, Registry};
 
 thread_local! {
     /// The message of the last panic of this thread.
-    static SAID: RefCell<String> = const { RefCell::new(String::new()) };
+    static PANIC_MESSAGE: RefCell<String> = const { RefCell::new(String::new()) };
     /// The event that is under way in this thread's world.
-    static HAPPENS: RefCell<String> = const { RefCell::new(String::new()) };
+    static CURRENT_EVENT: RefCell<String> = const { RefCell::new(String::new()) };
 }
 
 /// The summary of a seed, or why it has failed.
@@ -34,20 +34,20 @@ type Outcome = Result<(Summary, Report), String>;
 
 fn outcome(plan: Plan, settings: Settings) -> Outcome {
     let (summary, report) = caught(|| simulate(settings, |world| sim::single::run(world, plan)))?;
-    if_enough(plan, summary, report)
+    check_minimums(plan, summary, report)
 }
 
 /// A run that did too little has failed, whatever it found.
-fn if_enough(plan: Plan, summary: Summary, report: Report) -> Outcome {
-    match &summary.shortcomings(&plan)[..] {
+fn check_minimums(plan: Plan, summary: Summary, report: Report) -> Outcome {
+    match &summary.missed_minimums(&plan)[..] {
         [] => Ok((summary, report)),
         short => Err(format!("too little was done: {}\n{summary:#?}", short.join("; "))),
     }
 }
 
 /// Keeps the message of a panic instead of printing it.
-pub fn catch_what_panics_say() {
-    std::panic::set_hook(Box::new(|panic| SAID.with(|said| *said.borrow_mut() = panic.to_string())));
+pub fn capture_panic_messages() {
+    std::panic::set_hook(Box::new(|panic| PANIC_MESSAGE.with(|said| *said.borrow_mut() = panic.to_string())));
 }
 
 fn command(plan: Plan) -> String {
@@ -70,30 +70,30 @@ pub fn show(settings: &mut Settings, trace: bool, log: bool) {
             if trace {
                 writeln!(out, "{line}").expect("somebody reads the trace");
             }
-            HAPPENS.with(|happens| line.clone_into(&mut happens.borrow_mut()));
+            CURRENT_EVENT.with(|happens| line.clone_into(&mut happens.borrow_mut()));
         }));
     }
 }
 
 /// Prints what the nodes log.
 pub fn log_layer() -> impl Layer<Registry> {
-    let format = tracing_subscriber::fmt::layer().with_timer(Happening).with_writer(std::io::stderr);
+    let format = tracing_subscriber::fmt::layer().with_timer(EventTimestamp).with_writer(std::io::stderr);
     format.with_filter(LevelFilter::DEBUG)
 }
 
 /// Puts the present event before each line of a log: its time, and the thread and the machine.
-struct Happening;
+struct EventTimestamp;
 
-impl FormatTime for Happening {
+impl FormatTime for EventTimestamp {
     fn format_time(&self, writer: &mut Writer<'_>) -> std::fmt::Result {
-        HAPPENS.with(|happens| writer.write_str(&happens.borrow()))
+        CURRENT_EVENT.with(|happens| writer.write_str(&happens.borrow()))
     }
 }
 
 pub fn one(plan: Plan, trace: bool, log: bool) -> bool {
     let mut settings = world_settings(plan.seed);
     show(&mut settings, trace, log);
-    catch_what_panics_say();
+    capture_panic_messages();
     match outcome(plan, settings) {
         Ok((summary, report)) => {
             println!("seed {} passed: {report:?}\n{summary:#?}", plan.seed);
@@ -221,7 +221,7 @@ pub fn bugs(seeds: Range<u64>, acknowledged_min: u64) -> bool {
     passed
 }
 
-struct Runs<P, T> {
+struct SeedWorker<P, T> {
     plans: Arc<Vec<P>>,
     run: fn(&P) -> T,
     is_last: fn(&P, &T) -> bool,
@@ -229,7 +229,7 @@ struct Runs<P, T> {
     outcomes: Arc<Mutex<Vec<(u64, T)>>>,
 }
 
-impl<P: Send + Sync, T: Send> Worker for Runs<P, T> {
+impl<P: Send + Sync, T: Send> Worker for SeedWorker<P, T> {
     fn step(&mut self) -> Next {
         let index = self.next.fetch_add(1, Ordering::Relaxed);
         let Some(plan) = self.plans.get(index as usize) else { return Next::Stop };
@@ -253,14 +253,15 @@ where
     P: Send + Sync + 'static,
     T: Send + 'static,
 {
-    catch_what_panics_say();
+    capture_panic_messages();
     let plans = Arc::new(plans);
     let (next, outcomes) = (Arc::<AtomicU64>::default(), Arc::<Mutex<Vec<(u64, T)>>>::default());
     let runtime = env::real::Runtime::new(1).expect("threads");
     let env = runtime.env();
     let threads: Vec<_> = (0..env::real::cores())
         .map(|_| {
-            let runs = Runs { plans: plans.clone(), run, is_last, next: next.clone(), outcomes: outcomes.clone() };
+            let runs =
+                SeedWorker { plans: plans.clone(), run, is_last, next: next.clone(), outcomes: outcomes.clone() };
             env.spawn.worker("seeds", Box::new(runs))
         })
         .collect();
@@ -277,7 +278,7 @@ where
 
 /// Calls `run`. If it panics, returns the message.
 pub fn caught<T>(run: impl FnOnce() -> T) -> Result<T, String> {
-    catch_unwind(AssertUnwindSafe(run)).map_err(|_| SAID.with(RefCell::take))
+    catch_unwind(AssertUnwindSafe(run)).map_err(|_| PANIC_MESSAGE.with(RefCell::take))
 }
 
 #[cfg(test)]
@@ -285,10 +286,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_seed_below_a_floor_fails() {
+    fn a_seed_below_a_minimum_fails() {
         let plan = Plan { seed: 1, acknowledged_min: 20_000, bug: None };
         let report = Report { events: 1, now: env::Instant(0), digest: 0 };
-        let why = if_enough(plan, Summary::default(), report).expect_err("it did nothing");
+        let why = check_minimums(plan, Summary::default(), report).expect_err("it did nothing");
         assert!(why.starts_with("too little was done: acknowledged batches: 0, fewer than 20000"), "{why}");
     }
 }

@@ -20,20 +20,20 @@ use env::{Env, Instant};
 use protocol::Uuid;
 use storage::{CompactionSettings, Rare, Reached, Settings};
 
-use self::faults::{FAULTS, FAULTS_OF_TWO, Fault};
-use crate::checks::broker_history::Standing;
-use crate::checks::records::{Counts, Deletion, Ledger, MARK_PREFIX, Promise};
-use crate::clients::admin::{ACTS, Admin, TopicPlan};
-use crate::clients::connection::{Wire, WireError};
-use crate::clients::consumer::{Consumer, Extent, LedgerOf, verify};
-use crate::clients::context::{Phase, Shared};
-use crate::clients::leader_cache::Leaders;
-use crate::clients::offset_committer::{self, GROUPS, Group};
+use self::faults::{FAULTS, Fault, LOG_DIR_FAULTS};
+use crate::checks::broker_history::BrokerHistory;
+use crate::checks::records::{Deletion, Guarantee, MARK_PREFIX, RecordChecker, RecordCounts};
+use crate::clients::admin::{ADMIN_ACTIONS, Admin, TopicPlan};
+use crate::clients::connection::{BrokerConnection, ConnectionError};
+use crate::clients::consumer::{CheckerAccess, Consumer, Extent, verify};
+use crate::clients::context::{ClientContext, Phase};
+use crate::clients::leader_cache::LeaderCache;
+use crate::clients::offset_committer::{self, GROUPS, OffsetCommitter};
 use crate::clients::producer::{self, ProducerPlan};
-use crate::cluster::{Broker, Seat};
+use crate::cluster::{Broker, NodeIdentity};
 use crate::planted_bugs::Bug;
-use crate::single::broker::{DATA, MORE, Setup};
-use crate::single::disk_activity::Observer;
+use crate::single::broker::{BrokerSetup, DATA, MORE};
+use crate::single::disk_activity::DiskObserver;
 use crate::single::summary::Summary;
 
 #[derive(Clone, Copy, Debug)]
@@ -53,8 +53,8 @@ const IMAGES_AFTER_RECYCLING_MAX: u64 = 8;
 const TAIL_BYTES: usize = 512 << 10;
 const WHOLE_PROBABILITY: f64 = 0.25;
 /// How probably an image with nothing but the synced data has also lost a checkpoint.
-const ROTTEN_CHECKPOINT_PROBABILITY: f64 = 0.3;
-const SPOILED_IMAGES: u64 = 2;
+const CORRUPT_CHECKPOINT_PROBABILITY: f64 = 0.3;
+const CORRUPTED_IMAGES: u64 = 2;
 const TWO_DIRECTORIES_PROBABILITY: f64 = 0.3;
 /// A relaxed topic may lose records from this long before a power loss. That covers the sync of a group, and the time
 /// until the ledger hears of it.
@@ -68,15 +68,15 @@ const STALL_MAX: Duration = Duration::from_secs(60);
 
 /// The least time that a run simulates.
 pub const SIMULATED_MIN: Duration = Duration::from_secs(60);
-const REST_PROBABILITY: f64 = 0.4;
-const REST_MS: Range<u64> = 300..10_000;
+const IDLE_PROBABILITY: f64 = 0.4;
+const IDLE_MS: Range<u64> = 300..10_000;
 
-struct Run {
+struct SingleBrokerRun {
     world: World,
     broker: Broker,
-    shared: Shared,
-    setup: Setup,
-    observer: Observer,
+    shared: ClientContext,
+    setup: BrokerSetup,
+    observer: DiskObserver,
     chance: Chance,
     summary: Summary,
     /// Whether the last process has ended by a loss of power.
@@ -102,44 +102,46 @@ pub fn world_settings(seed: u64) -> env::sim::Settings {
 pub async fn run(world: World, plan: Plan) -> Summary {
     let mut chance = Chance::new(plan.seed ^ 0x0077_1a51_b00c_0001);
     let machine = world.machine("broker");
-    let observer = Observer::default();
+    let observer = DiskObserver::default();
     observer.watch(&machine.disk());
     machine.disk().watch_marks(MARK_PREFIX);
     machine.disk().set_cold_probability(*chance.pick(&[0.0, 0.02, 0.3]));
-    let ledger = Ledger::new(Standing::new(1, 1, None), RELAXED_WINDOW);
-    let seat = Seat::alone(&machine);
-    let shared = Shared::new(world.env(), seat.addresses.clone(), ledger);
+    let checker = RecordChecker::new(BrokerHistory::new(1, 1, None), RELAXED_WINDOW);
+    let seat = NodeIdentity::alone(&machine);
+    let shared = ClientContext::new(world.env(), seat.addresses.clone(), checker);
     let log_dirs = if chance.happens(TWO_DIRECTORIES_PROBABILITY) { &[DATA, MORE][..] } else { &[DATA] };
-    let setup = Setup { settings: settings(&mut chance), log_dirs, bug: plan.bug, may_be_refused: false };
+    let setup = BrokerSetup { settings: settings(&mut chance), log_dirs, bug: plan.bug, may_be_refused: false };
     let process = setup.start(&machine, &seat);
-    shared.ledger().standing.booted(0, machine.disk());
+    shared.checker().broker_history.booted(0, machine.disk());
     let broker = Broker { seat, machine, process };
     let summary = Summary::default();
     let (lost_power, may_be_moving) = (false, BTreeSet::new());
-    let mut run = Run { world, broker, shared, setup, observer, chance, summary, lost_power, may_be_moving };
+    let mut run =
+        SingleBrokerRun { world, broker, shared, setup, observer, chance, summary, lost_power, may_be_moving };
     run.load(plan.acknowledged_min).await;
     run.settle().await;
-    run.move_in_peace().await;
-    run.judge_all().await;
-    for _ in 0..SPOILED_IMAGES {
-        run.judge_spoiled().await;
+    run.move_without_load().await;
+    run.verify_all().await;
+    for _ in 0..CORRUPTED_IMAGES {
+        run.verify_corrupted_disk().await;
     }
     for fault in [Fault::CleanStop, Fault::PowerLoss] {
-        run.strike(fault).await;
+        run.inject(fault).await;
         run.start_again().await;
-        run.judge_all().await;
+        run.verify_all().await;
     }
     let mut summary = run.summary;
-    summary.counts = run.shared.ledger().counts;
+    summary.counts = run.shared.checker().counts;
     summary.observed = run.observer.observed();
-    summary.met = run.shared.all_met();
+    summary.met = run.shared.coverage();
     let reached = &run.setup.settings.reached;
     summary.met.note_engine(reached);
     // Some reads have failed, but no file was damaged.
     assert_eq!(reached.times(Rare::DamageFound), 0, "damage was found where nothing rots");
-    let deleted = |ledger: &Ledger| ledger.topics.values().filter(|topic| topic.deletion == Deletion::Done).count();
+    let deleted =
+        |checker: &RecordChecker| checker.topics.values().filter(|topic| topic.deletion == Deletion::Done).count();
     summary.simulated = run.world.now() - Instant(0);
-    summary.topics_recreated = deleted(&run.shared.ledger()) as u64;
+    summary.topics_recreated = deleted(&run.shared.checker()) as u64;
     summary
 }
 
@@ -195,22 +197,22 @@ fn topics(chance: &mut Chance) -> Vec<TopicPlan> {
     fading.push(("compression.type", (*chance.pick(&["uncompressed", "gzip", "snappy", "lz4", "zstd"])).to_owned()));
     let relaxed = ("durability", "relaxed".to_owned());
     vec![
-        plan(offset_committer::TOPIC, offset_committer::PARTITIONS, Promise::Durable, vec![segment()]),
-        plan("events", 2, Promise::Relaxed, vec![segment(), relaxed.clone()]),
-        plan("switching", 1, Promise::Relaxed, vec![segment(), relaxed]),
-        plan("reborn", 2, Promise::Durable, vec![segment()]),
+        plan(offset_committer::TOPIC, offset_committer::PARTITIONS, Guarantee::Durable, vec![segment()]),
+        plan("events", 2, Guarantee::Relaxed, vec![segment(), relaxed.clone()]),
+        plan("switching", 1, Guarantee::Relaxed, vec![segment(), relaxed]),
+        plan("reborn", 2, Guarantee::Durable, vec![segment()]),
         TopicPlan {
             delete_retention: Some(Duration::from_millis(delete_retention_ms)),
-            ..plan("latest", 2, Promise::Durable, latest)
+            ..plan("latest", 2, Guarantee::Durable, latest)
         },
         TopicPlan {
             delete_retention: Some(Duration::from_millis(delete_retention_ms)),
             retention: Some(Duration::from_millis(fades_after_ms)),
-            ..plan("fading", 1, Promise::Durable, fading)
+            ..plan("fading", 1, Guarantee::Durable, fading)
         },
         TopicPlan {
             retention: Some(Duration::from_millis(300)),
-            ..plan("short", 2, Promise::Durable, vec![segment(), ("retention.ms", "300".to_owned())])
+            ..plan("short", 2, Guarantee::Durable, vec![segment(), ("retention.ms", "300".to_owned())])
         },
     ]
 }
@@ -240,7 +242,7 @@ fn producers(chance: &mut Chance) -> Vec<ProducerPlan> {
     ]
 }
 
-impl Run {
+impl SingleBrokerRun {
     /// Lets the clients work while one fault strikes after the other.
     async fn load(&mut self, acknowledged_min: u64) {
         let plans = topics(&mut self.chance);
@@ -248,7 +250,7 @@ impl Run {
         for plan in &plans {
             admin.create(plan).await;
         }
-        for acts in ACTS {
+        for acts in ADMIN_ACTIONS {
             let env = self.world.machine("admin").env();
             let admin = Admin::new(env.clone(), self.shared.clone(), self.chance.fork());
             let plans = plans.clone();
@@ -262,16 +264,16 @@ impl Run {
         }
         for _ in 0..2 {
             let env = self.world.machine("consumer").env();
-            let (shared, chance, leaders) = (self.shared.clone(), self.chance.fork(), Leaders::new(1));
+            let (shared, chance, leaders) = (self.shared.clone(), self.chance.fork(), LeaderCache::new(1));
             let consumer = Consumer { env: env.clone(), shared, chance, leaders, broker: 0 };
             env.spawn.task("consumer", Box::pin(consumer.run()));
         }
-        let hastening = self.admin().hasten_offsets();
+        let hastening = self.admin().shorten_offsets_segments();
         self.world.env().spawn.task("admin", Box::pin(hastening));
         for id in GROUPS {
             let env = self.world.machine("group").env();
             let (shared, chance) = (self.shared.clone(), self.chance.fork());
-            let group = Group { env: env.clone(), shared, chance, id, broker: 0 };
+            let group = OffsetCommitter { env: env.clone(), shared, chance, id, broker: 0 };
             env.spawn.task("group", Box::pin(group.run()));
         }
         let disturbance =
@@ -279,41 +281,41 @@ impl Run {
         self.world.env().spawn.task("disturbance", Box::pin(disturbance));
         let mut faults = FAULTS.to_vec();
         if self.setup.log_dirs.len() > 1 {
-            faults.extend(FAULTS_OF_TWO);
+            faults.extend(LOG_DIR_FAULTS);
         }
         let steps = (faults.len() as u64 + 1) * (1 + IMAGES_PER_FAULT);
         for step in 1..=steps {
             if step == steps {
-                self.rest_until(Instant(SIMULATED_MIN.as_nanos() as u64)).await;
+                self.idle_until(Instant(SIMULATED_MIN.as_nanos() as u64)).await;
             }
             self.until_acknowledged(acknowledged_min * step / steps).await;
             if !step.is_multiple_of(1 + IMAGES_PER_FAULT) {
-                self.judge_image().await;
+                self.verify_crash_image().await;
             } else if !faults.is_empty() {
-                self.rest_by_chance().await;
+                self.maybe_idle().await;
                 let fault = faults.swap_remove(self.chance.index(faults.len()));
-                self.strike(fault).await;
+                self.inject(fault).await;
                 self.start_again().await;
                 if self.chance.happens(0.6) {
                     // Records that recovery has kept must be durable by the time that they are served.
                     let soon = Duration::from_micros(self.chance.in_range(1_000..40_000));
                     self.world.sleep(soon).await;
-                    self.judge_image().await;
+                    self.verify_crash_image().await;
                 }
             }
         }
     }
 
     /// Now and then lets the clients rest, so that time brings seals, rolls, retention and expired tombstones.
-    async fn rest_by_chance(&mut self) {
-        if self.chance.happens(REST_PROBABILITY) {
-            let span = self.chance.in_range(REST_MS);
-            self.shared.rest(Duration::from_millis(span)).await;
+    async fn maybe_idle(&mut self) {
+        if self.chance.happens(IDLE_PROBABILITY) {
+            let span = self.chance.in_range(IDLE_MS);
+            self.shared.idle(Duration::from_millis(span)).await;
         }
     }
 
-    async fn rest_until(&mut self, at: Instant) {
-        self.shared.rest(at - self.world.now()).await;
+    async fn idle_until(&mut self, at: Instant) {
+        self.shared.idle(at - self.world.now()).await;
     }
 
     fn admin(&mut self) -> Admin {
@@ -324,7 +326,7 @@ impl Run {
         let mut recycled = self.observer.observed().journal_files_recycled;
         let mut last = (0, self.world.now());
         loop {
-            let Counts { acknowledged, acknowledged_relaxed, .. } = self.shared.ledger().counts;
+            let RecordCounts { acknowledged, acknowledged_relaxed, .. } = self.shared.checker().counts;
             let count = acknowledged + acknowledged_relaxed;
             if count >= wanted {
                 return;
@@ -340,7 +342,7 @@ impl Run {
                 && self.chance.happens(0.2)
             {
                 self.summary.images_after_recycling += 1;
-                self.judge_image().await;
+                self.verify_crash_image().await;
             }
             recycled = recycled_now;
             self.world.sleep(Duration::from_micros(500)).await;
@@ -363,14 +365,14 @@ impl Run {
         self.shared.addresses[0]
     }
 
-    async fn judge_all(&mut self) {
+    async fn verify_all(&mut self) {
         self.admin().check_topics().await;
-        judge(&self.world.env(), self.address(), &self.shared, Extent::Whole).await;
+        verify_broker(&self.world.env(), self.address(), &self.shared, Extent::Whole).await;
     }
 
     /// Judges what a power loss now would leave. A broker recovers it in a world of its own, while this one stands
     /// still.
-    async fn judge_image(&mut self) {
+    async fn verify_crash_image(&mut self) {
         let copy = self.broker.machine.disk().fork();
         copy.unwatch();
         let is_least = self.chance.happens(0.5);
@@ -379,15 +381,16 @@ impl Run {
             false => copy.power_loss(&mut self.chance),
         };
         let mut setup = self.setup.clone();
-        let is_rotten = is_least && self.chance.happens(ROTTEN_CHECKPOINT_PROBABILITY) && self.rot_checkpoint(&image);
+        let is_rotten =
+            is_least && self.chance.happens(CORRUPT_CHECKPOINT_PROBABILITY) && self.corrupt_checkpoint(&image);
         if is_rotten {
             // The engine must find this damage, so its rare states are counted apart.
             setup.settings.reached = Reached::default();
             self.shared.met("image: without one of two checkpoints");
         }
-        self.summary.images_judged += 1;
+        self.summary.images_verified += 1;
         let now = self.shared.now();
-        let ledger = self.shared.ledger().as_if_power_was_lost(now);
+        let checker = self.shared.checker().as_if_power_was_lost(now);
         let world = env::sim::Settings {
             begins_ns: self.world.now().0,
             events_max: EVENTS_MAX,
@@ -395,14 +398,14 @@ impl Run {
         };
         let extent = if self.chance.happens(WHOLE_PROBABILITY) { Extent::Whole } else { Extent::Tail(TAIL_BYTES) };
         let apart = is_rotten.then(|| setup.settings.reached.clone());
-        let (_, report) = simulate(world, |world| judge_disk(world, image, setup, ledger, now, extent));
-        apart.iter().for_each(|reached| self.shared.met_in_engine(reached));
+        let (_, report) = simulate(world, |world| verify_disk(world, image, setup, checker, now, extent));
+        apart.iter().for_each(|reached| self.shared.cover_storage(reached));
         self.world.note(&format!("an image is sound: {:x}", report.digest));
     }
 }
 
 /// Breaks connections now and then, so that clients send again what may have arrived.
-async fn disturb(world: World, broker: Machine, shared: Shared, mut chance: Chance) {
+async fn disturb(world: World, broker: Machine, shared: ClientContext, mut chance: Chance) {
     let pause_max_us = chance.in_range(8_000..100_000);
     while shared.phase() == Phase::Load {
         let pause = Duration::from_micros(chance.in_range(500..pause_max_us));
@@ -412,35 +415,42 @@ async fn disturb(world: World, broker: Machine, shared: Shared, mut chance: Chan
     }
 }
 
-async fn judge_disk(world: World, image: Disk, setup: Setup, ledger: Ledger, now: Instant, extent: Extent) {
+async fn verify_disk(
+    world: World,
+    image: Disk,
+    setup: BrokerSetup,
+    checker: RecordChecker,
+    now: Instant,
+    extent: Extent,
+) {
     let machine = world.machine_with("judge", image);
-    let seat = Seat::alone(&machine);
+    let seat = NodeIdentity::alone(&machine);
     let _process = setup.start(&machine, &seat);
-    let copy = Copy::new(&world, ledger, now);
-    judge(&world.env(), seat.addresses[0], &copy, extent).await;
+    let copy = CheckerCopy::new(&world, checker, now);
+    verify_broker(&world.env(), seat.addresses[0], &copy, extent).await;
 }
 
 /// Judges the logs of all topics that must be there, and the offsets of all groups.
-async fn judge(env: &Env, address: SocketAddr, ledger: &impl LedgerOf, extent: Extent) {
-    let topics: Vec<(Uuid, usize)> = ledger.with(|ledger| {
-        let there = ledger.topics.iter().filter(|(_, topic)| topic.deletion == Deletion::No);
+async fn verify_broker(env: &Env, address: SocketAddr, checker: &impl CheckerAccess, extent: Extent) {
+    let topics: Vec<(Uuid, usize)> = checker.with(|checker| {
+        let there = checker.topics.iter().filter(|(_, topic)| topic.deletion == Deletion::No);
         there.map(|(id, topic)| (*id, topic.partitions.len())).collect()
     });
     let mut wire = connect(env, address).await.expect("a broker that serves");
     for (id, partitions) in topics {
         for partition in 0..partitions {
-            verify(&mut wire, ledger, (id, partition), extent).await.expect("a broker that answers");
+            verify(&mut wire, checker, (id, partition), extent).await.expect("a broker that answers");
         }
     }
     for id in GROUPS {
-        offset_committer::verify(&mut wire, ledger, id).await.expect("a broker that answers");
+        offset_committer::verify(&mut wire, checker, id).await.expect("a broker that answers");
     }
 }
 
-async fn connect(env: &Env, address: SocketAddr) -> Result<Wire, WireError> {
+async fn connect(env: &Env, address: SocketAddr) -> Result<BrokerConnection, ConnectionError> {
     let mut attempts = 0;
     loop {
-        match Wire::connect(env, address).await {
+        match BrokerConnection::connect(env, address).await {
             Ok(wire) => return Ok(wire),
             Err(error) if attempts == 2_000 => return Err(error),
             Err(_) => attempts += 1,
@@ -449,9 +459,9 @@ async fn connect(env: &Env, address: SocketAddr) -> Result<Wire, WireError> {
     }
 }
 
-impl LedgerOf for Shared {
-    fn with<T>(&self, act: impl FnOnce(&mut Ledger) -> T) -> T {
-        act(&mut self.ledger())
+impl CheckerAccess for ClientContext {
+    fn with<T>(&self, act: impl FnOnce(&mut RecordChecker) -> T) -> T {
+        act(&mut self.checker())
     }
 
     fn now(&self) -> Instant {
@@ -464,22 +474,22 @@ impl LedgerOf for Shared {
 }
 
 /// A copy of the ledger that judges another disk.
-struct Copy {
+struct CheckerCopy {
     world: World,
-    ledger: Mutex<Ledger>,
+    checker: Mutex<RecordChecker>,
     /// The ledger's time and the world's time when the ledger was copied.
     copied_at: (Instant, Instant),
 }
 
-impl Copy {
-    fn new(world: &World, ledger: Ledger, now: Instant) -> Self {
-        Self { world: world.clone(), ledger: Mutex::new(ledger), copied_at: (now, world.now()) }
+impl CheckerCopy {
+    fn new(world: &World, checker: RecordChecker, now: Instant) -> Self {
+        Self { world: world.clone(), checker: Mutex::new(checker), copied_at: (now, world.now()) }
     }
 }
 
-impl LedgerOf for Copy {
-    fn with<T>(&self, act: impl FnOnce(&mut Ledger) -> T) -> T {
-        act(&mut self.ledger.lock().unwrap_or_else(PoisonError::into_inner))
+impl CheckerAccess for CheckerCopy {
+    fn with<T>(&self, act: impl FnOnce(&mut RecordChecker) -> T) -> T {
+        act(&mut self.checker.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
     fn now(&self) -> Instant {

@@ -8,19 +8,19 @@ use env::Instant;
 use protocol::fetch_request::{FetchRequest, ReplicaState};
 use record::{BrokerId, Offset};
 
-use super::session::Session;
-use super::{FetchSettings, Fetcher, Key};
+use super::session::FetchSessionHandler;
+use super::{FetchSettings, Fetcher, PartitionKey};
 use crate::Partition;
-use crate::partition::Position;
+use crate::partition::FetchPosition;
 use crate::watch::{Registration, Until, Waiting};
 
 const PURPOSE: &str = "replica-fetcher";
 
 pub(super) async fn run(fetcher: Arc<Fetcher>) {
-    let mut session = Session::default();
+    let mut session = FetchSessionHandler::default();
     let mut connection: Option<(Address, Connection)> = None;
     loop {
-        let Wanted { positions: wanted, unsafe_ends, next_due } = fetcher.wanted();
+        let FetchPlan { positions: wanted, unsafe_ends, next_due } = fetcher.wanted();
         if !unsafe_ends.is_empty() {
             until_safe(&unsafe_ends).await;
             continue;
@@ -62,8 +62,8 @@ pub(super) async fn run(fetcher: Arc<Fetcher>) {
 }
 
 /// What the next fetch asks for.
-struct Wanted {
-    positions: BTreeMap<Key, Position>,
+struct FetchPlan {
+    positions: BTreeMap<PartitionKey, FetchPosition>,
     /// Logs whose last records are not safe yet: fetched last, or appended while this node led.
     unsafe_ends: Vec<(Arc<Partition>, Offset)>,
     /// When the next partition has rested long enough.
@@ -88,9 +88,9 @@ async fn until_safe(appended: &[(Arc<Partition>, Offset)]) {
 }
 
 impl Fetcher {
-    fn wanted(&self) -> Wanted {
+    fn wanted(&self) -> FetchPlan {
         let now = self.common.env.clock.now();
-        let mut wanted = Wanted { positions: BTreeMap::new(), unsafe_ends: Vec::new(), next_due: Instant::NEVER };
+        let mut wanted = FetchPlan { positions: BTreeMap::new(), unsafe_ends: Vec::new(), next_due: Instant::NEVER };
         for (key, followed) in self.followed.lock().iter() {
             if followed.due > now {
                 wanted.next_due = wanted.next_due.min(followed.due);
@@ -146,17 +146,17 @@ impl Fetcher {
         &self,
         connection: &Connection,
         attempt: &Attempt,
-        session: &mut Session,
-        wanted: &BTreeMap<Key, Position>,
+        session: &mut FetchSessionHandler,
+        wanted: &BTreeMap<PartitionKey, FetchPosition>,
     ) -> Result<(), client::CallError> {
         let (common, settings) = (&self.common, &self.common.settings);
         let cluster = common.cluster.load_full();
         let version = cluster.metadata_version.fetch_version();
         let mut request = empty_request(settings, common.node, cluster.brokers.epoch_of(common.node), version);
-        session.ask(wanted, settings.partition_bytes_max, &mut request);
+        session.build_request(wanted, settings.partition_bytes_max, &mut request);
         let version = connection.version_of(protocol::ApiKey::Fetch, version..=version)?;
         let response = connection.send(&request, version, settings.request_timeout).await?.response().await?;
-        self.take(connection, attempt, session, wanted, &response).await
+        self.handle_response(connection, attempt, session, wanted, &response).await
     }
 }
 
@@ -184,21 +184,21 @@ mod tests {
     use protocol::Message;
     use record::{LeaderEpoch, TopicId};
 
-    use super::super::answer::offset_request;
+    use super::super::response::offset_request;
     use super::*;
 
     /// The versions of these two requests follow `metadata.version`, and not what the leader offers.
     #[test]
     fn the_requests_of_a_follower_can_be_encoded_at_every_metadata_version() {
         let (leader_epoch, last_epoch) = (LeaderEpoch(3), Some(LeaderEpoch(2)));
-        let position = Position { leader_epoch, from: Offset(9), last_epoch, log_start: Offset(4) };
+        let position = FetchPosition { leader_epoch, from: Offset(9), last_epoch, log_start: Offset(4) };
         for level in MetadataVersion::OLDEST.level()..=MetadataVersion::NEWEST.level() {
             let metadata_version = MetadataVersion::of_level(level).unwrap();
-            let (mut session, version) = (Session::default(), metadata_version.fetch_version());
+            let (mut session, version) = (FetchSessionHandler::default(), metadata_version.fetch_version());
             // The second request of the session forgets the partition of the first.
             for partition in [0, 1] {
                 let mut request = empty_request(&FetchSettings::default(), BrokerId(1), 7, version);
-                session.ask(&BTreeMap::from([((TopicId([1; 16]), partition), position)]), 100, &mut request);
+                session.build_request(&BTreeMap::from([((TopicId([1; 16]), partition), position)]), 100, &mut request);
                 session.answered(5);
                 assert_eq!(request.encode(version, &mut Vec::new()), Ok(()), "Fetch at level {level}");
             }

@@ -53,59 +53,59 @@ impl Default for FetchSettings {
 }
 
 pub(crate) struct Fetchers {
-    common: Arc<Common>,
+    common: Arc<FetcherContext>,
     by_leader: Mutex<BTreeMap<BrokerId, Arc<Fetcher>>>,
 }
 
 /// What all fetchers of a node share.
-struct Common {
+struct FetcherContext {
     env: Env,
     node: BrokerId,
     settings: FetchSettings,
-    cluster: ArcSwap<Cluster>,
+    cluster: ArcSwap<ClusterView>,
 }
 
 /// What fetchers need to know of the cluster.
 #[derive(Clone)]
-pub(crate) struct Cluster {
+pub(crate) struct ClusterView {
     pub brokers: Arc<LiveBrokers>,
     pub metadata_version: MetadataVersion,
 }
 
-type Key = (TopicId, i32);
+type PartitionKey = (TopicId, i32);
 
 /// Fetches the partitions that one leader leads.
 struct Fetcher {
-    common: Arc<Common>,
+    common: Arc<FetcherContext>,
     leader: BrokerId,
-    followed: Mutex<BTreeMap<Key, Followed>>,
+    followed: Mutex<BTreeMap<PartitionKey, FollowedPartition>>,
     /// Notified when `followed` or the cluster has changed.
     changed: Notify,
 }
 
 /// A partition that this node follows, in one leader epoch.
 #[derive(Clone)]
-struct Followed {
+struct FollowedPartition {
     partition: Arc<Partition>,
     epoch: LeaderEpoch,
     /// The partition is not fetched before this time. An error sets it.
     due: Instant,
     /// The next pause after an error.
-    pause: Duration,
+    backoff: Duration,
 }
 
 /// The first pause after an error. Each further error doubles the pause.
-const PAUSE_MIN: Duration = Duration::from_millis(10);
+const BACKOFF_MIN: Duration = Duration::from_millis(10);
 
 impl Fetchers {
     pub fn new(env: Env, node: BrokerId, settings: FetchSettings) -> Self {
-        let cluster = Cluster { brokers: Arc::default(), metadata_version: MetadataVersion::OLDEST };
-        let common = Common { env, node, settings, cluster: ArcSwap::from_pointee(cluster) };
+        let cluster = ClusterView { brokers: Arc::default(), metadata_version: MetadataVersion::OLDEST };
+        let common = FetcherContext { env, node, settings, cluster: ArcSwap::from_pointee(cluster) };
         Self { common: Arc::new(common), by_leader: Mutex::default() }
     }
 
     /// Takes in a change of the cluster: brokers have come, gone or moved.
-    pub fn cluster_changed(&self, cluster: Cluster) {
+    pub fn cluster_changed(&self, cluster: ClusterView) {
         self.common.cluster.store(Arc::new(cluster));
         self.by_leader.lock().values().for_each(|fetcher| fetcher.changed.notify_one());
     }
@@ -149,41 +149,42 @@ impl Fetcher {
         if known.is_some_and(|known| known.epoch == epoch && Arc::ptr_eq(&known.partition, partition)) {
             return;
         }
-        let new = Followed { partition: partition.clone(), epoch, due: Instant(0), pause: PAUSE_MIN };
+        let new = FollowedPartition { partition: partition.clone(), epoch, due: Instant(0), backoff: BACKOFF_MIN };
         followed.insert(key_of(partition), new);
         drop(followed);
         self.changed.notify_one();
     }
 
     /// After an error the partition rests, and longer each time.
-    fn delay(&self, key: Key, epoch: LeaderEpoch) {
+    fn delay(&self, key: PartitionKey, epoch: LeaderEpoch) {
         let now = self.common.env.clock.now();
         if let Some(followed) = self.followed.lock().get_mut(&key).filter(|followed| followed.epoch == epoch) {
-            followed.due = now + followed.pause;
-            followed.pause = (followed.pause * 2).min(self.common.settings.backoff_max).max(PAUSE_MIN);
+            followed.due = now + followed.backoff;
+            followed.backoff = (followed.backoff * 2).min(self.common.settings.backoff_max).max(BACKOFF_MIN);
         }
     }
 
     fn delay_all(&self) {
-        let all: Vec<(Key, LeaderEpoch)> = self.followed.lock().iter().map(|(key, one)| (*key, one.epoch)).collect();
+        let all: Vec<(PartitionKey, LeaderEpoch)> =
+            self.followed.lock().iter().map(|(key, one)| (*key, one.epoch)).collect();
         all.into_iter().for_each(|(key, epoch)| self.delay(key, epoch));
     }
 
     /// After a success the next pause is a short one again.
-    fn hasten(&self, key: Key) {
+    fn reset_backoff(&self, key: PartitionKey) {
         if let Some(followed) = self.followed.lock().get_mut(&key) {
-            followed.pause = PAUSE_MIN;
+            followed.backoff = BACKOFF_MIN;
         }
     }
 
     /// The leader answers nothing more in this epoch. The metadata will bring another one.
-    fn give_up(&self, key: Key, epoch: LeaderEpoch) {
+    fn give_up(&self, key: PartitionKey, epoch: LeaderEpoch) {
         if let Some(followed) = self.followed.lock().get_mut(&key).filter(|followed| followed.epoch == epoch) {
             followed.due = Instant::NEVER;
         }
     }
 }
 
-fn key_of(partition: &Partition) -> Key {
+fn key_of(partition: &Partition) -> PartitionKey {
     (partition.topic_id(), partition.name().partition)
 }

@@ -10,22 +10,22 @@ use protocol::fetch_response::PartitionDataView;
 use protocol::list_offsets_request::{ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic};
 use record::{BrokerId, LeaderEpoch, Offset, Timestamp, TopicId};
 
-use super::session::Session;
-use super::{Fetcher, Key};
+use super::session::FetchSessionHandler;
+use super::{Fetcher, PartitionKey};
 use crate::Partition;
-use crate::partition::{FollowError, Position};
+use crate::partition::{FetchPosition, FollowerError};
 
 /// `ListOffsetsRequest.LATEST_TIMESTAMP` and `EARLIEST_TIMESTAMP`: the leader's log end, for a follower, and its log start.
 const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;
 
 impl Fetcher {
-    pub(super) async fn take(
+    pub(super) async fn handle_response(
         &self,
         connection: &Connection,
         attempt: &Attempt,
-        session: &mut Session,
-        wanted: &BTreeMap<Key, Position>,
+        session: &mut FetchSessionHandler,
+        wanted: &BTreeMap<PartitionKey, FetchPosition>,
         response: &Response<FetchRequest>,
     ) -> Result<(), CallError> {
         let answer = response.view()?;
@@ -55,7 +55,7 @@ impl Fetcher {
                         diverging.push((key, partition, *asked, end));
                     }
                     Some(ErrorCode::None) => match self.append(&partition, asked, &data, response).await {
-                        Ok(()) => self.hasten(key),
+                        Ok(()) => self.reset_backoff(key),
                         Err(error) => self.failed(key, &partition, asked, &error),
                     },
                     Some(ErrorCode::OffsetOutOfRange) => out_of_range.push((key, partition, *asked)),
@@ -80,14 +80,14 @@ impl Fetcher {
             }
         }
         for (key, partition, asked) in out_of_range {
-            if !self.find_range(connection, &partition, &asked).await? {
+            if !self.handle_out_of_range(connection, &partition, &asked).await? {
                 self.delay(key, asked.leader_epoch);
             }
         }
         Ok(())
     }
 
-    fn followed_in(&self, key: Key, epoch: LeaderEpoch) -> Option<Arc<Partition>> {
+    fn followed_in(&self, key: PartitionKey, epoch: LeaderEpoch) -> Option<Arc<Partition>> {
         let followed = self.followed.lock();
         followed.get(&key).filter(|followed| followed.epoch == epoch).map(|followed| followed.partition.clone())
     }
@@ -95,12 +95,12 @@ impl Fetcher {
     async fn append(
         &self,
         partition: &Partition,
-        asked: &Position,
+        asked: &FetchPosition,
         data: &PartitionDataView<'_>,
         response: &Response<FetchRequest>,
-    ) -> Result<(), FollowError> {
+    ) -> Result<(), FollowerError> {
         if let Some(records) = data.records.filter(|records| !records.is_empty()) {
-            partition.room_for(records.len()).await.map_err(FollowError::of_room)?;
+            partition.room_for(records.len()).await.map_err(FollowerError::of_no_space)?;
             let now = Timestamp(self.common.env.clock.wall_ms());
             let records = response.body().slice_ref(records);
             partition.append_fetched(asked, &records, now).await?;
@@ -109,17 +109,17 @@ impl Fetcher {
         Ok(())
     }
 
-    fn failed(&self, key: Key, partition: &Partition, asked: &Position, error: &FollowError) {
+    fn failed(&self, key: PartitionKey, partition: &Partition, asked: &FetchPosition, error: &FollowerError) {
         match error {
-            FollowError::Moved => {}
-            FollowError::Append(storage::AppendError::Paused)
-            | FollowError::OutOfSpace
-            | FollowError::Truncate(storage::TruncateError::Paused) => {
+            FollowerError::StaleResponse => {}
+            FollowerError::Append(storage::AppendError::Paused)
+            | FollowerError::OutOfSpace
+            | FollowerError::Truncate(storage::TruncateError::Paused) => {
                 self.delay(key, asked.leader_epoch);
             }
             // The directory closes because the broker stops, or it has failed and has logged that itself.
-            FollowError::Append(storage::AppendError::Offline)
-            | FollowError::Truncate(storage::TruncateError::Offline) => {
+            FollowerError::Append(storage::AppendError::Offline)
+            | FollowerError::Truncate(storage::TruncateError::Offline) => {
                 self.delay(key, asked.leader_epoch);
             }
             error => {
@@ -134,11 +134,11 @@ impl Fetcher {
 
     /// The leader's log does not have the offset that was asked for: this log ends behind the leader's end, or before
     /// its start. Cuts this log or begins it anew, and returns whether the partition can go on at once.
-    async fn find_range(
+    async fn handle_out_of_range(
         &self,
         connection: &Connection,
         partition: &Partition,
-        asked: &Position,
+        asked: &FetchPosition,
     ) -> Result<bool, CallError> {
         let Some(leader_end) = self.offset_at(connection, partition, asked, LATEST).await? else { return Ok(false) };
         // After a rollback of the metadata this log may have epochs that the leader has not reached. The leader refuses
@@ -164,7 +164,7 @@ impl Fetcher {
         &self,
         connection: &Connection,
         partition: &Partition,
-        asked: &Position,
+        asked: &FetchPosition,
         timestamp: i64,
     ) -> Result<Option<Offset>, CallError> {
         let name = partition.name();

@@ -5,24 +5,30 @@ use std::collections::BTreeMap;
 use protocol::Uuid;
 use protocol::fetch_request::{FetchPartition, FetchRequest, FetchTopic, ForgottenTopic};
 
-use super::Key;
-use crate::partition::Position;
+use super::PartitionKey;
+use crate::partition::FetchPosition;
 
 #[derive(Debug, Default)]
-pub(super) struct Session {
+pub(super) struct FetchSessionHandler {
     /// 0 before the leader has given one.
     id: i32,
     /// 0 asks for a new session; each request of a session has the next number.
     epoch: i32,
     /// The partitions that the leader remembers, and their positions.
-    told: BTreeMap<Key, Position>,
+    sent: BTreeMap<PartitionKey, FetchPosition>,
 }
 
-impl Session {
+impl FetchSessionHandler {
     /// Fills in the session and the partitions of a request for all of `wanted`.
-    pub fn ask(&mut self, wanted: &BTreeMap<Key, Position>, partition_bytes_max: i32, request: &mut FetchRequest) {
+    pub fn build_request(
+        &mut self,
+        wanted: &BTreeMap<PartitionKey, FetchPosition>,
+        partition_bytes_max: i32,
+        request: &mut FetchRequest,
+    ) {
         (request.session_id, request.session_epoch) = (self.id, self.epoch);
-        let is_new = |key: &Key, position: &Position| self.epoch == 0 || self.told.get(key) != Some(position);
+        let is_new =
+            |key: &PartitionKey, position: &FetchPosition| self.epoch == 0 || self.sent.get(key) != Some(position);
         for ((topic, partition), position) in wanted.iter().filter(|(key, position)| is_new(key, position)) {
             let topic_id = Uuid(topic.0);
             if request.topics.last().is_none_or(|last| last.topic_id != topic_id) {
@@ -39,7 +45,7 @@ impl Session {
                 ..Default::default()
             });
         }
-        for (topic, partition) in self.told.keys().filter(|key| self.epoch > 0 && !wanted.contains_key(key)) {
+        for (topic, partition) in self.sent.keys().filter(|key| self.epoch > 0 && !wanted.contains_key(key)) {
             let topic_id = Uuid(topic.0);
             match request.forgotten_topics_data.last_mut() {
                 Some(last) if last.topic_id == topic_id => last.partitions.push(*partition),
@@ -50,7 +56,7 @@ impl Session {
                 }),
             }
         }
-        self.told = wanted.clone();
+        self.sent = wanted.clone();
     }
 
     /// The leader has answered without an error of the whole request.
@@ -76,8 +82,8 @@ mod tests {
 
     use super::*;
 
-    fn wanted(partitions: &[(u8, i32, i64)]) -> BTreeMap<Key, Position> {
-        let position = |from| Position {
+    fn wanted(partitions: &[(u8, i32, i64)]) -> BTreeMap<PartitionKey, FetchPosition> {
+        let position = |from| FetchPosition {
             leader_epoch: LeaderEpoch(1),
             from: Offset(from),
             last_epoch: None,
@@ -87,11 +93,11 @@ mod tests {
     }
 
     /// Session id, epoch, what is asked for and what is forgotten.
-    type Asked = (i32, i32, Vec<(u8, i32, i64)>, Vec<(u8, i32)>);
+    type RequestSummary = (i32, i32, Vec<(u8, i32, i64)>, Vec<(u8, i32)>);
 
-    fn ask(session: &mut Session, partitions: &[(u8, i32, i64)]) -> Asked {
+    fn build_request(session: &mut FetchSessionHandler, partitions: &[(u8, i32, i64)]) -> RequestSummary {
         let mut request = FetchRequest::default();
-        session.ask(&wanted(partitions), 1, &mut request);
+        session.build_request(&wanted(partitions), 1, &mut request);
         let asked = request.topics.iter().flat_map(|topic| {
             topic.partitions.iter().map(|partition| (topic.topic_id.0[0], partition.partition, partition.fetch_offset))
         });
@@ -102,28 +108,31 @@ mod tests {
 
     #[test]
     fn only_what_has_changed_is_said_again() {
-        let mut session = Session::default();
-        assert_eq!(ask(&mut session, &[(1, 0, 0), (1, 1, 0), (2, 0, 0)]).2.len(), 3);
+        let mut session = FetchSessionHandler::default();
+        assert_eq!(build_request(&mut session, &[(1, 0, 0), (1, 1, 0), (2, 0, 0)]).2.len(), 3);
         session.answered(77);
-        assert_eq!(ask(&mut session, &[(1, 0, 0), (1, 1, 5), (2, 0, 0)]), (77, 1, vec![(1, 1, 5)], vec![]));
+        assert_eq!(build_request(&mut session, &[(1, 0, 0), (1, 1, 5), (2, 0, 0)]), (77, 1, vec![(1, 1, 5)], vec![]));
         session.answered(77);
-        assert_eq!(ask(&mut session, &[(1, 1, 5), (3, 0, 0)]), (77, 2, vec![(3, 0, 0)], vec![(1, 0), (2, 0)]));
+        assert_eq!(
+            build_request(&mut session, &[(1, 1, 5), (3, 0, 0)]),
+            (77, 2, vec![(3, 0, 0)], vec![(1, 0), (2, 0)])
+        );
     }
 
     #[test]
     fn after_a_lost_connection_everything_is_said_again() {
-        let mut session = Session::default();
-        ask(&mut session, &[(1, 0, 0)]);
+        let mut session = FetchSessionHandler::default();
+        build_request(&mut session, &[(1, 0, 0)]);
         session.answered(77);
         session.forget();
-        assert_eq!(ask(&mut session, &[(1, 0, 0)]), (0, 0, vec![(1, 0, 0)], vec![]));
+        assert_eq!(build_request(&mut session, &[(1, 0, 0)]), (0, 0, vec![(1, 0, 0)], vec![]));
     }
 
     #[test]
-    fn a_leader_without_room_for_a_session_hears_everything_each_time() {
-        let mut session = Session::default();
+    fn without_a_session_every_request_is_a_full_fetch() {
+        let mut session = FetchSessionHandler::default();
         for _ in 0..3 {
-            assert_eq!(ask(&mut session, &[(1, 0, 0)]), (0, 0, vec![(1, 0, 0)], vec![]));
+            assert_eq!(build_request(&mut session, &[(1, 0, 0)]), (0, 0, vec![(1, 0, 0)], vec![]));
             session.answered(0);
         }
     }

@@ -90,7 +90,7 @@ fn what_the_leader_itself_has_not_synced_is_not_committed() {
 }
 
 #[test]
-fn high_watermark_stands_still_below_the_minimum_and_goes_on_when_a_follower_is_back() {
+fn high_watermark_stops_below_min_isr_and_advances_when_a_follower_is_back() {
     let mut leader = leader(&[LEADER]);
     assert!(!leader.is_enough_in_sync());
     assert_eq!(leader.local_advanced(Offset(20)), None);
@@ -100,7 +100,7 @@ fn high_watermark_stands_still_below_the_minimum_and_goes_on_when_a_follower_is_
     assert_eq!(change.isr[1].1, 2, "the epoch that it fetches with");
     assert_eq!(leader.next_isr_change(), None, "one at a time");
     leader.assign(&assignment(&[LEADER, FIRST], 1));
-    assert_eq!(leader.look(brokers(&[]), at(102)), Some(Offset(20)));
+    assert_eq!(leader.refresh(brokers(&[]), at(102)), Some(Offset(20)));
 }
 
 #[test]
@@ -113,14 +113,14 @@ fn a_newcomer_counts_from_the_moment_in_which_it_is_proposed_and_a_leaver_until_
     leader.local_advanced(Offset(30));
     assert_eq!(fetch(&mut leader, FIRST, 30, 30, 102), None, "SECOND may be in sync already");
     leader.isr_change_answered(0, IsrOutcome::Awaited);
-    assert_eq!(leader.look(brokers(&[]), at(103)), None, "nobody has said that it is not");
+    assert_eq!(leader.refresh(brokers(&[]), at(103)), None, "nobody has said that it is not");
     leader.isr_change_answered(0, IsrOutcome::Refused);
-    assert_eq!(leader.look(brokers(&[SECOND]), at(103)), Some(Offset(30)), "SECOND is fenced");
+    assert_eq!(leader.refresh(brokers(&[SECOND]), at(103)), Some(Offset(30)), "SECOND is fenced");
     // FIRST falls silent.
     leader.local_advanced(Offset(40));
-    leader.look(brokers(&[SECOND]), at(140));
+    leader.refresh(brokers(&[SECOND]), at(140));
     assert_eq!(members(&leader.next_isr_change().expect("FIRST is late")), [LEADER]);
-    assert_eq!(leader.look(brokers(&[SECOND]), at(141)), None, "FIRST counts until the metadata says otherwise");
+    assert_eq!(leader.refresh(brokers(&[SECOND]), at(141)), None, "FIRST counts until the metadata says otherwise");
 }
 
 #[test]
@@ -171,7 +171,7 @@ fn a_follower_under_steady_load_is_in_sync_though_it_never_reaches_the_end() {
 }
 
 #[test]
-fn who_stands_still_leaves_after_the_limit_although_it_goes_on_fetching() {
+fn a_follower_without_progress_leaves_the_isr_although_it_keeps_fetching() {
     let mut leader = leader(&[LEADER, FIRST]);
     leader.local_advanced(Offset(20));
     for second in 101..131 {
@@ -215,7 +215,7 @@ fn what_is_deleted_is_gone_once_no_living_replica_has_it() {
     assert_eq!(leader.low_watermark(Offset(5)), Offset::ZERO, "the second has not shown where it begins");
     begins(&mut leader, SECOND, 3);
     assert_eq!(leader.low_watermark(Offset(5)), Offset(3));
-    leader.look(brokers(&[SECOND]), at(102));
+    leader.refresh(brokers(&[SECOND]), at(102));
     assert_eq!(leader.low_watermark(Offset(5)), Offset(5), "one that is away deletes when it is back");
 }
 
@@ -251,9 +251,9 @@ fn a_silent_follower_leaves_early_and_rejoins_after_a_backoff() {
     let mut leader = leader_with_silent_follower(&[LEADER, FIRST, SECOND], 2);
     assert_eq!(stalled(&mut leader, false, 102), [SECOND]);
     assert_eq!(members(&leader.next_isr_change().expect("it leaves")), [LEADER, FIRST]);
-    assert_eq!(leader.look(brokers(&[]), at(102)), None, "it counts until the metadata says otherwise");
+    assert_eq!(leader.refresh(brokers(&[]), at(102)), None, "it counts until the metadata says otherwise");
     leader.assign(&assignment(&[LEADER, FIRST], 1));
-    assert_eq!(leader.look(brokers(&[]), at(110)), Some(Offset(20)));
+    assert_eq!(leader.refresh(brokers(&[]), at(110)), Some(Offset(20)));
     fetch(&mut leader, SECOND, 20, 20, 110);
     assert_eq!(leader.next_isr_change(), None);
     fetch(&mut leader, SECOND, 20, 20, 112);
@@ -286,5 +286,5 @@ fn a_silent_follower_outside_the_isr_stops_holding_back_the_high_watermark() {
     let mut leader = leader_with_silent_follower(&[LEADER, FIRST], 2);
     assert_eq!(leader.high_watermark(), Offset(10), "SECOND had caught up");
     assert_eq!(stalled(&mut leader, false, 102), [SECOND]);
-    assert_eq!(leader.look(brokers(&[]), at(102)), Some(Offset(20)));
+    assert_eq!(leader.refresh(brokers(&[]), at(102)), Some(Offset(20)));
 }

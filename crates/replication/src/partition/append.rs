@@ -8,7 +8,7 @@ use storage::AppendedBatch;
 use storage::validate::{self, Origin, ValidateError, Validated};
 
 use super::{Partition, Role};
-use crate::batch_validation::{self, Checked};
+use crate::batch_validation::{self, ValidationProgress};
 use crate::mutant::{Mutant, has};
 
 /// Kafka's `acks`.
@@ -34,7 +34,7 @@ pub enum AppendError {
 }
 
 /// An append that has begun: mostly it is done at once.
-enum Appending<'a> {
+enum AppendProgress<'a> {
     Done(AppendedBatch),
     Waits(Pin<Box<dyn Future<Output = Result<AppendedBatch, AppendError>> + Send + 'a>>),
 }
@@ -42,22 +42,22 @@ enum Appending<'a> {
 impl Partition {
     /// Waits until the log directory takes this many bytes more: back-pressure, before an append.
     pub async fn room_for(&self, bytes: usize) -> Result<(), AppendError> {
-        match self.has_room_for(bytes)? {
+        match self.has_capacity_for(bytes)? {
             true => Ok(()),
             // Boxed, since it is rare to wait: the future of an append stays small.
-            false => Box::pin(self.wait_for_room(bytes, || true)).await,
+            false => Box::pin(self.wait_for_capacity(bytes, || true)).await,
         }
     }
 
     /// As [`Self::room_for`], but for a producer: if the disk is full or stuck and another replica leads, it is told so.
     pub async fn room_to_produce(&self, bytes: usize) -> Result<(), AppendError> {
-        match self.has_room_for(bytes) {
+        match self.has_capacity_for(bytes) {
             Ok(true) => Ok(()),
-            _ => Box::pin(self.wait_for_room(bytes, || self.is_offline() || self.is_leader())).await,
+            _ => Box::pin(self.wait_for_capacity(bytes, || self.is_offline() || self.is_leader())).await,
         }
     }
 
-    fn has_room_for(&self, bytes: usize) -> Result<bool, AppendError> {
+    fn has_capacity_for(&self, bytes: usize) -> Result<bool, AppendError> {
         let location = self.location.load();
         if location.directory.is_offline() {
             return Err(AppendError::Log(storage::AppendError::Offline));
@@ -68,7 +68,7 @@ impl Partition {
         Ok(location.directory.admits(bytes))
     }
 
-    async fn wait_for_room(&self, bytes: usize, may_append: impl Fn() -> bool) -> Result<(), AppendError> {
+    async fn wait_for_capacity(&self, bytes: usize, may_append: impl Fn() -> bool) -> Result<(), AppendError> {
         loop {
             let directory = self.directory();
             let mut room = pin!(directory.room().notified());
@@ -76,7 +76,7 @@ impl Partition {
             if !may_append() {
                 return Err(AppendError::NotLeader);
             }
-            if self.has_room_for(bytes)? {
+            if self.has_capacity_for(bytes)? {
                 return Ok(());
             }
             room.await;
@@ -94,8 +94,8 @@ impl Partition {
         decompressor: &mut Decompressor,
     ) -> Result<AppendedBatch, AppendError> {
         let appended = match self.begin_append(bytes, origin, acks, now, decompressor) {
-            Ok(Appending::Done(appended)) => return Ok(appended),
-            Ok(Appending::Waits(appended)) => appended,
+            Ok(AppendProgress::Done(appended)) => return Ok(appended),
+            Ok(AppendProgress::Waits(appended)) => appended,
             Err(error) => return Err(error),
         };
         appended.await
@@ -108,17 +108,17 @@ impl Partition {
         acks: Acks,
         now: Timestamp,
         decompressor: &'a mut Decompressor,
-    ) -> Result<Appending<'a>, AppendError> {
+    ) -> Result<AppendProgress<'a>, AppendError> {
         self.traffic.produce_requests.add(1);
-        let checked = batch_validation::validated(&self.turns, bytes, &self.rules.load(), origin, now, decompressor);
+        let checked = batch_validation::validated(&self.permits, bytes, &self.rules.load(), origin, now, decompressor);
         Ok(match checked.map_err(AppendError::Invalid)? {
-            Checked::Now(batch) => match self.append_validated(&batch, bytes, acks, now) {
+            ValidationProgress::Now(batch) => match self.append_validated(&batch, bytes, acks, now) {
                 Err(AppendError::Log(storage::AppendError::Paused)) => {
-                    Appending::Waits(Box::pin(self.append_once_open(batch, bytes, acks, now)))
+                    AppendProgress::Waits(Box::pin(self.append_once_open(batch, bytes, acks, now)))
                 }
-                appended => Appending::Done(appended?),
+                appended => AppendProgress::Done(appended?),
             },
-            Checked::Later(batch) => Appending::Waits(Box::pin(async move {
+            ValidationProgress::Later(batch) => AppendProgress::Waits(Box::pin(async move {
                 let batch = batch.await.map_err(AppendError::Invalid)?;
                 self.append_once_open(batch, bytes, acks, now).await
             })),

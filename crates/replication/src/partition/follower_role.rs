@@ -11,7 +11,7 @@ use crate::mutant::{Mutant, has};
 
 /// Where a follower goes on.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(crate) struct Position {
+pub(crate) struct FetchPosition {
     pub leader_epoch: LeaderEpoch,
     pub from: Offset,
     /// The epoch of the follower's last record.
@@ -20,10 +20,10 @@ pub(crate) struct Position {
 }
 
 #[derive(Debug)]
-pub(crate) enum FollowError {
+pub(crate) enum FollowerError {
     Append(storage::AppendError),
     /// The metadata or the log has changed since the request, so the answer does not count.
-    Moved,
+    StaleResponse,
     OutOfSpace,
     Truncate(TruncateError),
 }
@@ -31,50 +31,52 @@ pub(crate) enum FollowError {
 impl Partition {
     /// Where to fetch from in this epoch. `None` if this replica does not follow in it, is being cut, or is offline:
     /// its position would tell the leader what is safe here.
-    pub(crate) fn position(&self, epoch: LeaderEpoch) -> Option<Position> {
+    pub(crate) fn position(&self, epoch: LeaderEpoch) -> Option<FetchPosition> {
         if self.is_offline() {
             return None;
         }
         let role = self.role.lock();
         match &*role {
-            Role::Follower(follower) if follower.epoch == epoch && !follower.is_cutting => {}
+            Role::Follower(follower) if follower.epoch == epoch && !follower.is_truncating => {}
             _ => return None,
         }
         let log = self.log();
         let ends = log.ends();
         let last_epoch = log.latest_epoch().filter(|_| !has(Mutant::OmitLastFetchedEpoch));
-        Some(Position { leader_epoch: epoch, from: ends.log_end, last_epoch, log_start: ends.log_start })
+        Some(FetchPosition { leader_epoch: epoch, from: ends.log_end, last_epoch, log_start: ends.log_start })
     }
 
     /// Appends the batches that the leader had behind `asked`. Returns the new log end.
     pub(crate) async fn append_fetched(
         &self,
-        asked: &Position,
+        asked: &FetchPosition,
         batches: &Bytes,
         now: Timestamp,
-    ) -> Result<Offset, FollowError> {
+    ) -> Result<Offset, FollowerError> {
         match self.append_behind(asked, batches, now) {
             // The leader's log begins within a batch (DeleteRecords). This log is empty, and begins with that batch
             // (`Partition.appendRecordsToFollowerOrFutureReplica`). The next answer brings the log start again.
-            Err(FollowError::Append(storage::AppendError::NotNext { found, .. })) if asked.log_start == asked.from => {
+            Err(FollowerError::Append(storage::AppendError::NotNext { found, .. }))
+                if asked.log_start == asked.from =>
+            {
                 self.begin_at_leader_start(asked, found).await?;
-                self.append_behind(&Position { from: found, log_start: found, ..*asked }, batches, now)
+                self.append_behind(&FetchPosition { from: found, log_start: found, ..*asked }, batches, now)
             }
             appended => appended,
         }
     }
 
-    fn append_behind(&self, asked: &Position, batches: &Bytes, now: Timestamp) -> Result<Offset, FollowError> {
+    fn append_behind(&self, asked: &FetchPosition, batches: &Bytes, now: Timestamp) -> Result<Offset, FollowerError> {
         let role = self.role.lock();
-        let Role::Follower(follower) = &*role else { return Err(FollowError::Moved) };
+        let Role::Follower(follower) = &*role else { return Err(FollowerError::StaleResponse) };
         let location = self.location.load();
         if follower.epoch != asked.leader_epoch || location.log.ends().log_end != asked.from {
-            return Err(FollowError::Moved);
+            return Err(FollowerError::StaleResponse);
         }
         if self.is_paused() {
-            return Err(FollowError::Append(storage::AppendError::Paused));
+            return Err(FollowerError::Append(storage::AppendError::Paused));
         }
-        let appended = location.log.append_as_follower(batches, now).map_err(FollowError::Append)?;
+        let appended = location.log.append_as_follower(batches, now).map_err(FollowerError::Append)?;
         self.traffic.replication_bytes_in.add(batches.len() as u64);
         Ok(appended.end)
     }
@@ -105,7 +107,7 @@ impl Partition {
     }
 
     /// Takes note of what the leader has committed, and of where its log begins.
-    pub(crate) fn learn_from_leader(&self, asked: &Position, high_watermark: Offset, log_start: Offset) {
+    pub(crate) fn learn_from_leader(&self, asked: &FetchPosition, high_watermark: Offset, log_start: Offset) {
         let mut role = self.role.lock();
         let Role::Follower(follower) = &mut *role else { return };
         if follower.epoch != asked.leader_epoch {
@@ -129,11 +131,11 @@ impl Partition {
     /// epochs tell. Other differences show with the next Fetch.
     pub(crate) async fn truncate_to_leader(
         &self,
-        asked: &Position,
+        asked: &FetchPosition,
         epoch: LeaderEpoch,
         end: Offset,
-    ) -> Result<(), FollowError> {
-        let log = self.begin_cut(asked)?;
+    ) -> Result<(), FollowerError> {
+        let log = self.begin_truncation(asked)?;
         let to = match log.end_offset_for_epoch(epoch) {
             _ if has(Mutant::TruncateToHighWatermark) => log.high_watermark_learned().min(end),
             _ if has(Mutant::TruncateToLeaderEpochEnd) => end,
@@ -144,7 +146,7 @@ impl Partition {
         };
         let ends = log.ends();
         if has(Mutant::KeepEmptyEpochs) && to >= ends.log_end {
-            return self.end_cut(Ok(to));
+            return self.end_truncation(Ok(to));
         }
         tracing::info!(
             partition = %self.name, leader_epoch = asked.leader_epoch.0, from = to.0, log_end = ends.log_end.0,
@@ -161,13 +163,17 @@ impl Partition {
             Ok(Err(TruncateError::OnlyReset)) => log.reset_and_set_aside(to.min(ends.log_start)).await,
             cut => cut,
         };
-        self.end_cut(cut.unwrap_or(Err(TruncateError::Offline)))
+        self.end_truncation(cut.unwrap_or(Err(TruncateError::Offline)))
     }
 
     /// All records of this log are older than the leader's first one: it begins anew there.
-    pub(crate) async fn begin_at_leader_start(&self, asked: &Position, start: Offset) -> Result<(), FollowError> {
-        let reset = self.begin_cut(asked)?.reset_to(start).await;
-        self.end_cut(reset.unwrap_or(Err(TruncateError::Offline)))
+    pub(crate) async fn begin_at_leader_start(
+        &self,
+        asked: &FetchPosition,
+        start: Offset,
+    ) -> Result<(), FollowerError> {
+        let reset = self.begin_truncation(asked)?.reset_to(start).await;
+        self.end_truncation(reset.unwrap_or(Err(TruncateError::Offline)))
     }
 
     /// Whether everything below `end` is safe here, or can never be.
@@ -179,36 +185,36 @@ impl Partition {
             || has(Mutant::FetchBeforeSync)
     }
 
-    /// Begins a cut. Until `end_cut` nobody may go on from the log's end.
-    fn begin_cut(&self, asked: &Position) -> Result<Arc<Log>, FollowError> {
+    /// Begins a cut. Until `end_truncation` nobody may go on from the log's end.
+    fn begin_truncation(&self, asked: &FetchPosition) -> Result<Arc<Log>, FollowerError> {
         let mut role = self.role.lock();
-        let Role::Follower(follower) = &mut *role else { return Err(FollowError::Moved) };
+        let Role::Follower(follower) = &mut *role else { return Err(FollowerError::StaleResponse) };
         let log = self.log();
-        if follower.epoch != asked.leader_epoch || follower.is_cutting || log.ends().log_end != asked.from {
-            return Err(FollowError::Moved);
+        if follower.epoch != asked.leader_epoch || follower.is_truncating || log.ends().log_end != asked.from {
+            return Err(FollowerError::StaleResponse);
         }
-        follower.is_cutting = true;
+        follower.is_truncating = true;
         Ok(log)
     }
 
     /// Ends a cut: this replica goes on from the log's new end, in the role that the metadata gives it by now.
-    fn end_cut(&self, cut: Result<Offset, TruncateError>) -> Result<(), FollowError> {
+    fn end_truncation(&self, cut: Result<Offset, TruncateError>) -> Result<(), FollowerError> {
         let mut role = self.role.lock();
         let Role::Follower(follower) = &mut *role else { unreachable!("nobody leads while the log is being cut") };
-        assert!(follower.is_cutting, "only a cut that was begun ends");
-        follower.is_cutting = false;
+        assert!(follower.is_truncating, "only a cut that was begun ends");
+        follower.is_truncating = false;
         let leads = follower.leads_after.take();
         drop(role);
         if let Some(leadership) = leads {
             self.lead(&leadership);
         }
-        cut.map(drop).map_err(FollowError::Truncate)
+        cut.map(drop).map_err(FollowerError::Truncate)
     }
 }
 
-impl FollowError {
+impl FollowerError {
     /// The error of a directory that has no room.
-    pub fn of_room(error: AppendError) -> Self {
+    pub fn of_no_space(error: AppendError) -> Self {
         match error {
             AppendError::Log(error) => Self::Append(error),
             _ => Self::OutOfSpace,
@@ -216,11 +222,11 @@ impl FollowError {
     }
 }
 
-impl std::fmt::Display for FollowError {
+impl std::fmt::Display for FollowerError {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Self::Append(error) => error.fmt(f),
-            Self::Moved => f.write_str("the metadata has moved on"),
+            Self::StaleResponse => f.write_str("the metadata has moved on"),
             Self::OutOfSpace => f.write_str("the file system is full"),
             Self::Truncate(error) => error.fmt(f),
         }

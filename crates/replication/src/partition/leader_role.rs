@@ -48,7 +48,7 @@ impl Partition {
     }
 
     /// Time has passed, or other brokers live than before.
-    pub(crate) fn look(&self, brokers: &Arc<LiveBrokers>, now: Instant) {
+    pub(crate) fn refresh(&self, brokers: &Arc<LiveBrokers>, now: Instant) {
         self.with_leader(|leader| leader.update(brokers.clone(), now));
     }
 

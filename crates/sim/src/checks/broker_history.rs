@@ -18,8 +18,8 @@ pub type IsrLookup = Arc<dyn Fn((Uuid, usize)) -> Option<Vec<BrokerId>> + Send +
 const TOGETHER_MAX: Duration = Duration::from_secs(5);
 
 #[derive(Clone)]
-pub struct Standing {
-    brokers: Vec<Life>,
+pub struct BrokerHistory {
+    brokers: Vec<BrokerState>,
     /// When so many brokers had lost their power or a log directory that relaxed records may be lost everywhere.
     losses: Vec<Instant>,
     lost_last: Vec<Option<Instant>>,
@@ -29,7 +29,7 @@ pub struct Standing {
 }
 
 #[derive(Clone, Default)]
-struct Life {
+struct BrokerState {
     /// `None` before the first boot, and in a copy that judges other disks.
     disk: Option<Disk>,
     boots: u64,
@@ -40,11 +40,11 @@ struct Life {
     has_other_disk: Option<BTreeSet<(Uuid, usize)>>,
 }
 
-impl Standing {
+impl BrokerHistory {
     /// Nobody has booted yet.
     pub fn new(brokers: usize, min_in_sync: usize, isr_of: Option<IsrLookup>) -> Self {
         Self {
-            brokers: vec![Life::default(); brokers],
+            brokers: vec![BrokerState::default(); brokers],
             losses: Vec::new(),
             lost_last: vec![None; brokers],
             min_in_sync,
@@ -55,17 +55,17 @@ impl Standing {
     /// A copy that judges other disks, as if all brokers lost their power now.
     pub fn without_power(&self, now: Instant) -> Self {
         let mut copy = self.clone();
-        copy.brokers.iter_mut().for_each(|life| life.disk = None);
+        copy.brokers.iter_mut().for_each(|generation| generation.disk = None);
         copy.losses.push(now);
         copy
     }
 
     pub fn booted(&mut self, broker: usize, disk: Disk) {
         assert!(!self.are_several() || self.isr_of.is_some(), "who says which of several brokers are in sync?");
-        let life = &mut self.brokers[broker];
-        life.boots += 1;
-        life.is_well = true;
-        life.disk = Some(disk);
+        let generation = &mut self.brokers[broker];
+        generation.boots += 1;
+        generation.is_well = true;
+        generation.disk = Some(disk);
     }
 
     pub fn went_down(&mut self, broker: usize, power_lost_at: Option<Instant>) {
@@ -76,7 +76,7 @@ impl Standing {
     }
 
     /// A log directory is offline. Its relaxed logs may lose their last records when the process ends.
-    pub fn lost_sight(&mut self, broker: usize, now: Instant) {
+    pub fn log_dir_failed(&mut self, broker: usize, now: Instant) {
         self.brokers[broker].is_well = false;
         self.lost(broker, now);
     }
@@ -99,22 +99,22 @@ impl Standing {
     }
 
     /// The number of losses so far.
-    pub fn life(&self) -> usize {
+    pub fn generation(&self) -> usize {
         self.losses.len()
     }
 
     /// When this life ended by a loss. `None` for the present life.
-    pub fn loss(&self, life: usize) -> Option<Instant> {
-        self.losses.get(life).copied()
+    pub fn loss(&self, generation: usize) -> Option<Instant> {
+        self.losses.get(generation).copied()
     }
 
     /// Changes whenever any broker begins anew.
     pub fn boots(&self) -> u64 {
-        self.brokers.iter().map(|life| life.boots).sum()
+        self.brokers.iter().map(|generation| generation.boots).sum()
     }
 
     pub fn are_all_well(&self) -> bool {
-        self.brokers.iter().all(|life| life.is_well)
+        self.brokers.iter().all(|generation| generation.is_well)
     }
 
     pub fn are_several(&self) -> bool {
@@ -123,7 +123,7 @@ impl Standing {
 
     /// Whether there are disks to ask. A copy that judges other disks has none.
     pub fn sees_disks(&self) -> bool {
-        self.brokers.iter().any(|life| life.disk.is_some())
+        self.brokers.iter().any(|generation| generation.disk.is_some())
     }
 
     /// A broker that is in sync with this partition, although this mark is not durable on its disk.
@@ -132,15 +132,15 @@ impl Standing {
             Some(isr_of) => Some(isr_of(place)?),
             None => None,
         };
-        for (broker, life) in self.brokers.iter_mut().enumerate() {
+        for (broker, generation) in self.brokers.iter_mut().enumerate() {
             if isr.as_ref().is_some_and(|isr| !isr.contains(&id_of(broker))) {
-                if let Some(left) = &mut life.has_other_disk {
+                if let Some(left) = &mut generation.has_other_disk {
                     left.insert(place);
                 }
                 continue;
             }
-            let is_asked = life.has_other_disk.as_ref().is_none_or(|left| left.contains(&place));
-            if is_asked && life.disk.as_ref().is_some_and(|disk| !disk.is_mark_durable(mark)) {
+            let is_asked = generation.has_other_disk.as_ref().is_none_or(|left| left.contains(&place));
+            if is_asked && generation.disk.as_ref().is_some_and(|disk| !disk.is_mark_durable(mark)) {
                 return Some(broker);
             }
         }

@@ -11,7 +11,7 @@ use env::Instant;
 use record::{BatchView, Decompressor, Record, Records};
 use rustc_hash::FxHashMap;
 
-use crate::checks::records::{MARK_PREFIX, UNASKED_PREFIX};
+use crate::checks::records::{MARK_PREFIX, UNTRACKED_PREFIX};
 
 thread_local! {
     static DECOMPRESSOR: RefCell<Decompressor> = RefCell::default();
@@ -19,7 +19,7 @@ thread_local! {
 
 /// A record as it was sent.
 #[derive(Clone, Debug)]
-pub struct Keyed {
+pub struct KeyedRecord {
     pub mark: u64,
     pub key: u64,
     /// The size of the value. `None` is a tombstone.
@@ -27,7 +27,7 @@ pub struct Keyed {
 }
 
 #[derive(Clone, Debug)]
-struct Sent {
+struct SentRecord {
     key: u64,
     value_bytes: Option<usize>,
     at: Instant,
@@ -36,16 +36,16 @@ struct Sent {
 }
 
 #[derive(Clone, Debug, Default)]
-pub struct KeyedPartition {
+pub struct CompactedPartition {
     /// The records that were sent, by mark.
-    sent: FxHashMap<u64, Sent>,
+    sent: FxHashMap<u64, SentRecord>,
     /// The mark at each known offset.
     known: BTreeMap<i64, u64>,
-    keys: BTreeMap<u64, OfKey>,
+    keys: BTreeMap<u64, KeyHistory>,
 }
 
 #[derive(Clone, Debug, Default)]
-struct OfKey {
+struct KeyHistory {
     /// The marks of all records that were sent, oldest first.
     marks: Vec<u64>,
     /// The newest mark whose offset is known.
@@ -53,7 +53,7 @@ struct OfKey {
 }
 
 #[derive(Clone, Copy, Debug)]
-pub struct Horizon {
+pub struct RetentionLimits {
     /// `delete.retention.ms`, for tombstones.
     pub delete_retention: Duration,
     /// `retention.ms`, if old segments are deleted whatever they hold: `cleanup.policy=compact,delete`.
@@ -63,10 +63,10 @@ pub struct Horizon {
     pub wall_ahead: Duration,
 }
 
-impl KeyedPartition {
-    pub fn sent(&mut self, records: &[Keyed], at: Instant) {
-        for Keyed { mark, key, value_bytes } in records {
-            self.sent.insert(*mark, Sent { key: *key, value_bytes: *value_bytes, at, offset: None });
+impl CompactedPartition {
+    pub fn sent(&mut self, records: &[KeyedRecord], at: Instant) {
+        for KeyedRecord { mark, key, value_bytes } in records {
+            self.sent.insert(*mark, SentRecord { key: *key, value_bytes: *value_bytes, at, offset: None });
             self.keys.entry(*key).or_default().marks.push(*mark);
         }
     }
@@ -163,8 +163,8 @@ impl KeyedPartition {
         newest.filter(|sent| sent.value_bytes.is_some()).filter_map(|sent| sent.offset)
     }
 
-    /// Judges a whole log. `found` has its records in their order, as [`KeyedPartition::read`] returns them.
-    pub fn verify(&self, found: &[(i64, u64)], horizon: Horizon) -> Result<(), String> {
+    /// Judges a whole log. `found` has its records in their order, as [`CompactedPartition::read`] returns them.
+    pub fn verify(&self, found: &[(i64, u64)], horizon: RetentionLimits) -> Result<(), String> {
         if let Some(pair) = found.windows(2).find(|pair| pair[1].0 <= pair[0].0) {
             return Err(format!("a step back, from {} to {}", pair[0].0, pair[1].0));
         }
@@ -183,7 +183,7 @@ impl KeyedPartition {
             let marks = &of_key.marks[of_key.marks.partition_point(|mark| *mark < known)..];
             let and_newer = marks.iter().map(|mark| (mark, &self.sent[mark]));
             let mut and_newer = and_newer.filter(|(mark, sent)| **mark == known || sent.offset.is_none());
-            let expired = |sent: &Sent| horizon.has_passed(sent.at, sent.value_bytes.is_none());
+            let expired = |sent: &SentRecord| horizon.has_passed(sent.at, sent.value_bytes.is_none());
             let what = if sent.value_bytes.is_some() { "value" } else { "tombstone" };
             match last.get(key) {
                 Some(last) if *last >= known => {} // A newer record may have had no answer.
@@ -198,7 +198,7 @@ impl KeyedPartition {
     }
 }
 
-impl Horizon {
+impl RetentionLimits {
     fn has_passed(&self, at: Instant, is_tombstone: bool) -> bool {
         let limits = is_tombstone.then_some(self.delete_retention).into_iter().chain(self.retention);
         limits.min().is_some_and(|limit| at + limit <= self.now + self.wall_ahead)
@@ -209,24 +209,24 @@ impl Horizon {
 fn mark_of(record: &Record<'_>) -> Option<u64> {
     let header = || record.headers.iter().next().and_then(|(_, value)| value);
     let (rest, number) = record.value.or_else(header)?.split_last_chunk()?;
-    (rest.ends_with(&MARK_PREFIX) || rest.ends_with(&UNASKED_PREFIX)).then(|| u64::from_be_bytes(*number))
+    (rest.ends_with(&MARK_PREFIX) || rest.ends_with(&UNTRACKED_PREFIX)).then(|| u64::from_be_bytes(*number))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    const HORIZON: Horizon = Horizon {
+    const LIMITS: RetentionLimits = RetentionLimits {
         delete_retention: Duration::from_secs(1),
         retention: None,
         now: Instant(0),
         wall_ahead: Duration::from_millis(100),
     };
 
-    fn partition(records: &[(u64, u64, Option<usize>)]) -> KeyedPartition {
-        let mut partition = KeyedPartition::default();
-        let records: Vec<Keyed> =
-            records.iter().map(|&(mark, key, value_bytes)| Keyed { mark, key, value_bytes }).collect();
+    fn partition(records: &[(u64, u64, Option<usize>)]) -> CompactedPartition {
+        let mut partition = CompactedPartition::default();
+        let records: Vec<KeyedRecord> =
+            records.iter().map(|&(mark, key, value_bytes)| KeyedRecord { mark, key, value_bytes }).collect();
         partition.sent(&records, Instant(0));
         partition
     }
@@ -235,22 +235,22 @@ mod tests {
     fn the_newest_known_record_of_each_key_must_be_there() {
         let mut partition = partition(&[(1, 7, Some(9)), (2, 7, Some(9)), (3, 8, Some(9))]);
         partition.acknowledged(1..3, 0).unwrap();
-        assert_eq!(partition.verify(&[(0, 1), (1, 2)], HORIZON), Ok(()));
-        assert_eq!(partition.verify(&[(1, 2)], HORIZON), Ok(()), "the older one may go");
+        assert_eq!(partition.verify(&[(0, 1), (1, 2)], LIMITS), Ok(()));
+        assert_eq!(partition.verify(&[(1, 2)], LIMITS), Ok(()), "the older one may go");
         assert_eq!(
-            partition.verify(&[(0, 1)], HORIZON),
+            partition.verify(&[(0, 1)], LIMITS),
             Err("key 7 ends with 1, and the value 2 at 1 is gone".to_owned())
         );
-        assert_eq!(partition.verify(&[], HORIZON), Err("key 7 is gone, with the value 2 at 1".to_owned()));
-        assert_eq!(partition.verify(&[(1, 2), (0, 1)], HORIZON), Err("a step back, from 1 to 0".to_owned()));
+        assert_eq!(partition.verify(&[], LIMITS), Err("key 7 is gone, with the value 2 at 1".to_owned()));
+        assert_eq!(partition.verify(&[(1, 2), (0, 1)], LIMITS), Err("a step back, from 1 to 0".to_owned()));
     }
 
     #[test]
     fn a_tombstone_may_go_once_its_time_is_over_and_then_nothing_older_comes_back() {
         let mut partition = partition(&[(1, 7, Some(9)), (2, 7, None)]);
         partition.acknowledged(1..3, 0).unwrap();
-        assert_eq!(partition.verify(&[], HORIZON), Err("key 7 is gone, with the tombstone 2 at 1".to_owned()));
-        let later = Horizon { now: Instant(900_000_000), ..HORIZON };
+        assert_eq!(partition.verify(&[], LIMITS), Err("key 7 is gone, with the tombstone 2 at 1".to_owned()));
+        let later = RetentionLimits { now: Instant(900_000_000), ..LIMITS };
         assert_eq!(partition.verify(&[], later), Ok(()));
         assert_eq!(
             partition.verify(&[(0, 1)], later),
@@ -262,9 +262,9 @@ mod tests {
     fn with_retention_a_value_may_go_once_its_time_is_over_but_not_behind_an_older_one() {
         let mut partition = partition(&[(1, 7, Some(9)), (2, 7, Some(9))]);
         partition.acknowledged(1..3, 0).unwrap();
-        let early = Horizon { retention: Some(Duration::from_millis(500)), ..HORIZON };
+        let early = RetentionLimits { retention: Some(Duration::from_millis(500)), ..LIMITS };
         assert_eq!(partition.verify(&[], early), Err("key 7 is gone, with the value 2 at 1".to_owned()));
-        let later = Horizon { now: Instant(400_000_000), ..early };
+        let later = RetentionLimits { now: Instant(400_000_000), ..early };
         assert_eq!(partition.verify(&[], later), Ok(()));
         assert_eq!(
             partition.verify(&[(0, 1)], later),
@@ -276,8 +276,8 @@ mod tests {
     fn a_tombstone_without_an_answer_takes_what_is_older_with_it() {
         let mut partition = partition(&[(1, 7, Some(9)), (2, 7, None), (3, 8, None)]);
         partition.acknowledged(1..2, 0).unwrap();
-        assert_eq!(partition.verify(&[], HORIZON), Err("key 7 is gone, with the value 1 at 0".to_owned()));
-        let later = Horizon { now: Instant(900_000_000), ..HORIZON };
+        assert_eq!(partition.verify(&[], LIMITS), Err("key 7 is gone, with the value 1 at 0".to_owned()));
+        let later = RetentionLimits { now: Instant(900_000_000), ..LIMITS };
         assert_eq!(partition.verify(&[], later), Ok(()));
     }
 

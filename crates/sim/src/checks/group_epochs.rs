@@ -13,7 +13,7 @@ impl GroupEpochs {
     }
 
     /// `least` is the member's epoch before, or that of the group when the member joined.
-    pub fn is_told(&mut self, group: &str, member: &str, epoch: i32, least: i32) {
+    pub fn check_epoch(&mut self, group: &str, member: &str, epoch: i32, least: i32) {
         assert!(epoch >= least.max(1), "{member} of {group} is told epoch {epoch}, and there was {least} before");
         let highest = self.highest.entry(group.to_owned()).or_default();
         *highest = epoch.max(*highest);
@@ -27,9 +27,9 @@ mod tests {
     #[test]
     fn who_joins_comes_into_the_latest_epoch() {
         let mut epochs = GroupEpochs::default();
-        epochs.is_told("g", "a", 2, epochs.of("g"));
-        epochs.is_told("g", "b", 5, epochs.of("g"));
-        epochs.is_told("g", "a", 3, 2);
+        epochs.check_epoch("g", "a", 2, epochs.of("g"));
+        epochs.check_epoch("g", "b", 5, epochs.of("g"));
+        epochs.check_epoch("g", "a", 3, 2);
         assert_eq!((epochs.of("g"), epochs.of("h")), (5, 0));
     }
 
@@ -37,7 +37,7 @@ mod tests {
     #[should_panic(expected = "b of g is told epoch 1, and there was 2 before")]
     fn an_epoch_that_goes_back_is_noticed() {
         let mut epochs = GroupEpochs::default();
-        epochs.is_told("g", "a", 2, epochs.of("g"));
-        epochs.is_told("g", "b", 1, epochs.of("g"));
+        epochs.check_epoch("g", "a", 2, epochs.of("g"));
+        epochs.check_epoch("g", "b", 1, epochs.of("g"));
     }
 }

@@ -8,8 +8,8 @@ use metadata::Image;
 use record::{BrokerId, OffsetAndEpoch};
 use rustc_hash::FxHasher;
 
-use crate::checks::{Fact, Judge};
-use crate::clients::context::{Phase, Shared};
+use crate::checks::{InvariantChecker, Observation};
+use crate::clients::context::{ClientContext, Phase};
 use crate::cluster::nodes::Nodes;
 
 /// A hash of all that a snapshot of the image has.
@@ -21,26 +21,26 @@ fn digest(image: &Image) -> u64 {
 
 /// Cheap to clone; every clone remembers the same.
 #[derive(Clone)]
-pub struct Watch {
-    shared: Shared,
+pub struct InvariantMonitor {
+    shared: ClientContext,
     nodes: Nodes,
-    judge: Arc<Mutex<Judge>>,
+    invariants: Arc<Mutex<InvariantChecker>>,
     /// Up to where each node's image was judged.
     judged: Arc<Mutex<BTreeMap<BrokerId, OffsetAndEpoch>>>,
 }
 
-impl Watch {
-    pub fn new(shared: &Shared, nodes: Nodes) -> Self {
-        Self { shared: shared.clone(), nodes, judge: Arc::default(), judged: Arc::default() }
+impl InvariantMonitor {
+    pub fn new(shared: &ClientContext, nodes: Nodes) -> Self {
+        Self { shared: shared.clone(), nodes, invariants: Arc::default(), judged: Arc::default() }
     }
 
     /// Ends the run if an invariant does not hold.
-    pub fn look(&self) {
-        let mut judge = self.judge.lock().unwrap_or_else(PoisonError::into_inner);
-        let places = self.shared.ledger().places();
+    pub fn inspect(&self) {
+        let mut invariants = self.invariants.lock().unwrap_or_else(PoisonError::into_inner);
+        let places = self.shared.checker().places();
         for place in places {
-            self.nodes.look(place, &mut |standings| {
-                if let Err(broken) = judge.see(&Fact::Partition(standings)) {
+            self.nodes.inspect(place, &mut |snapshot| {
+                if let Err(broken) = invariants.see(&Observation::Partition(snapshot)) {
                     panic!("{broken} (partition {} of {})", place.1, place.0);
                 }
             });
@@ -48,8 +48,8 @@ impl Watch {
         let mut judged = self.judged.lock().unwrap_or_else(PoisonError::into_inner);
         for (broker, image) in self.nodes.images() {
             if judged.insert(broker, image.position) != Some(image.position) {
-                let fact = Fact::Image { broker, position: image.position, digest: digest(&image) };
-                judge.see(&fact).unwrap_or_else(|broken| panic!("{broken}"));
+                let fact = Observation::Image { broker, position: image.position, digest: digest(&image) };
+                invariants.see(&fact).unwrap_or_else(|broken| panic!("{broken}"));
             }
         }
     }
@@ -57,7 +57,7 @@ impl Watch {
     /// Looks again after each `pause`, until the run is over.
     pub async fn run(self, pause: Duration) {
         while self.shared.phase() != Phase::Over {
-            self.look();
+            self.inspect();
             self.shared.env.clock.sleep_until(self.shared.now() + pause).await;
         }
     }

@@ -12,7 +12,7 @@ pub type TopicIdPartition = (Uuid, usize);
 
 /// What the controller has decided of a partition.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
-pub struct Decided {
+pub struct PartitionMetadata {
     pub leader: Option<BrokerId>,
     pub leader_epoch: i32,
     pub partition_epoch: i32,
@@ -28,11 +28,11 @@ pub struct Decided {
 
 /// One partition with all its known replicas.
 #[derive(Clone, Copy, Debug)]
-pub struct Standings<'a> {
+pub struct PartitionSnapshot<'a> {
     pub place: TopicIdPartition,
     /// Whether acknowledged records may be lost when too many brokers lose their power at once.
     pub is_relaxed: bool,
-    pub decided: &'a Decided,
+    pub partition_metadata: &'a PartitionMetadata,
     pub replicas: &'a [Replica<'a>],
 }
 
@@ -45,7 +45,7 @@ pub struct Replica<'a> {
     /// The epoch in which the replica leads, and the replicas that it counts: those in sync or about to be.
     pub leads: Option<(i32, &'a [BrokerId])>,
     pub log_start: i64,
-    pub log: &'a [Stamp],
+    pub log: &'a [BatchSummary],
     /// All records below this offset survive a loss of power.
     pub durable_end: i64,
     pub high_watermark: i64,
@@ -54,17 +54,17 @@ pub struct Replica<'a> {
 
 /// A batch as a log holds it.
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub struct Stamp {
+pub struct BatchSummary {
     pub offsets: Range<i64>,
     pub leader_epoch: i32,
     pub crc: u32,
     /// `None` if the producer is not idempotent.
     pub key: Option<BatchKey>,
-    pub content: Content,
+    pub content: BatchKind,
 }
 
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
-pub enum Content {
+pub enum BatchKind {
     #[default]
     Plain,
     Transactional,
@@ -72,7 +72,7 @@ pub enum Content {
     Marker,
 }
 
-impl Stamp {
+impl BatchSummary {
     pub fn of(batch: &BatchView<'_>) -> Self {
         Self {
             offsets: batch.base_offset().value()..batch.next_offset().value(),
@@ -80,9 +80,9 @@ impl Stamp {
             crc: batch.crc(),
             key: batch.has_producer_id().then(|| BatchKey::of(batch)),
             content: match (batch.is_control(), batch.is_transactional()) {
-                (true, _) => Content::Marker,
-                (false, true) => Content::Transactional,
-                (false, false) => Content::Plain,
+                (true, _) => BatchKind::Marker,
+                (false, true) => BatchKind::Transactional,
+                (false, false) => BatchKind::Plain,
             },
         }
     }

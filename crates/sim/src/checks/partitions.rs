@@ -4,28 +4,28 @@ use std::collections::BTreeMap;
 
 use record::BrokerId;
 
-use super::{Broken, Invariant};
+use super::{Invariant, Violation};
 
-use crate::checks::partition_state::{Replica, Stamp, Standings, TopicIdPartition};
+use crate::checks::partition_state::{BatchSummary, PartitionSnapshot, Replica, TopicIdPartition};
 
 #[derive(Default)]
-pub struct Partitions {
-    known: BTreeMap<TopicIdPartition, Known>,
+pub struct PartitionChecker {
+    known: BTreeMap<TopicIdPartition, PartitionHistory>,
 }
 
 #[derive(Default)]
-struct Known {
+struct PartitionHistory {
     leaders: BTreeMap<i32, BrokerId>,
     /// The high watermark of each leader epoch.
     high_watermarks: BTreeMap<i32, i64>,
     /// All batches that were ever below the high watermark of a leader.
-    committed: Vec<Stamp>,
-    replicas: BTreeMap<BrokerId, Seen>,
+    committed: Vec<BatchSummary>,
+    replicas: BTreeMap<BrokerId, ReplicaHistory>,
 }
 
 /// A replica at the last look.
 #[derive(Clone, Copy, Default)]
-struct Seen {
+struct ReplicaHistory {
     broker_epoch: i64,
     log_end: i64,
     /// Below this offset the log agrees with the committed batches.
@@ -34,27 +34,27 @@ struct Seen {
     has_lost: bool,
 }
 
-impl Partitions {
-    pub fn see(&mut self, standings: &Standings<'_>) -> Result<(), Broken> {
-        let known = self.known.entry(standings.place).or_default();
-        for replica in standings.replicas {
+impl PartitionChecker {
+    pub fn see(&mut self, snapshot: &PartitionSnapshot<'_>) -> Result<(), Violation> {
+        let known = self.known.entry(snapshot.place).or_default();
+        for replica in snapshot.replicas {
             known.note(replica);
         }
 
-        for replica in standings.replicas {
+        for replica in snapshot.replicas {
             if let Some((epoch, _)) = replica.leads {
-                known.leads(replica, epoch, standings)?;
+                known.leads(replica, epoch, snapshot)?;
             }
         }
-        for replica in standings.replicas {
+        for replica in snapshot.replicas {
             known.matches(replica)?;
         }
-        known.may_be_elected(standings)?;
-        known.is_on_a_disk(standings)
+        known.may_be_elected(snapshot)?;
+        known.is_on_a_disk(snapshot)
     }
 }
 
-impl Known {
+impl PartitionHistory {
     fn committed_end(&self) -> i64 {
         self.committed.last().map_or(0, |stamp| stamp.offsets.end)
     }
@@ -67,7 +67,7 @@ impl Known {
             seen.agrees_to = 0;
         }
         // A log that was cut and has grown again has another batch at `agrees_to`.
-        let last = |log: &[Stamp]| {
+        let last = |log: &[BatchSummary]| {
             let at = log.partition_point(|stamp| stamp.offsets.end < seen.agrees_to);
             log.get(at).cloned()
         };
@@ -95,7 +95,7 @@ impl Known {
         Ok(())
     }
 
-    fn leads(&mut self, replica: &Replica<'_>, epoch: i32, standings: &Standings<'_>) -> Result<(), Broken> {
+    fn leads(&mut self, replica: &Replica<'_>, epoch: i32, snapshot: &PartitionSnapshot<'_>) -> Result<(), Violation> {
         let Replica { broker, high_watermark, last_stable, .. } = *replica;
         let leader = *self.leaders.entry(epoch).or_insert(broker);
         Invariant::OneLeader.check(leader == broker, || format!("{leader} and {broker} lead in epoch {epoch}"))?;
@@ -107,13 +107,13 @@ impl Known {
         Invariant::Watermark.check(last_stable <= high_watermark, || {
             format!("the last stable offset {last_stable} is above the high watermark {high_watermark}")
         })?;
-        self.counts(replica, standings)?;
+        self.counts(replica, snapshot)?;
 
-        let decided = standings.decided;
-        if (decided.leader, decided.leader_epoch) == (Some(broker), epoch) {
+        let partition_metadata = snapshot.partition_metadata;
+        if (partition_metadata.leader, partition_metadata.leader_epoch) == (Some(broker), epoch) {
             let end = self.committed_end();
             let mut holds = self.agree(replica, end);
-            if holds.is_err() && standings.is_relaxed {
+            if holds.is_err() && snapshot.is_relaxed {
                 self.forget_behind(replica.broker);
                 holds = Ok(());
             }
@@ -132,12 +132,12 @@ impl Known {
     }
 
     /// Checks that all replicas that the leader counts have all committed records, and that it counts all candidates.
-    fn counts(&self, replica: &Replica<'_>, standings: &Standings<'_>) -> Result<(), Broken> {
-        let (decided, high_watermark) = (standings.decided, replica.high_watermark);
+    fn counts(&self, replica: &Replica<'_>, snapshot: &PartitionSnapshot<'_>) -> Result<(), Violation> {
+        let (partition_metadata, high_watermark) = (snapshot.partition_metadata, replica.high_watermark);
         let Some((epoch, counted)) = replica.leads else { return Ok(()) };
         // A leader with stale metadata may still count a broker that has come back with an empty disk.
-        for other in standings.replicas.iter().filter(|other| decided.in_sync.contains(&other.broker)) {
-            let has_it = standings.is_relaxed || other.durable_end >= high_watermark;
+        for other in snapshot.replicas.iter().filter(|other| partition_metadata.in_sync.contains(&other.broker)) {
+            let has_it = snapshot.is_relaxed || other.durable_end >= high_watermark;
             Invariant::Watermark.check(has_it || !counted.contains(&other.broker), || {
                 format!(
                     "it is {high_watermark}, and broker {} has only {} on its disk",
@@ -145,9 +145,9 @@ impl Known {
                 )
             })?;
         }
-        let is_enough = decided.in_sync.len() >= decided.min_in_sync;
-        if is_enough && decided.leader_epoch == epoch {
-            let mut candidates = decided.in_sync.iter().chain(&decided.eligible);
+        let is_enough = partition_metadata.in_sync.len() >= partition_metadata.min_in_sync;
+        if is_enough && partition_metadata.leader_epoch == epoch {
+            let mut candidates = partition_metadata.in_sync.iter().chain(&partition_metadata.eligible);
             let uncounted = candidates.find(|broker| !counted.contains(broker));
             Invariant::QuorumSuperset.check(uncounted.is_none(), || {
                 format!("{uncounted:?} may be elected, and the leader {} counts only {counted:?}", replica.broker)
@@ -157,7 +157,7 @@ impl Known {
     }
 
     /// Notes the batches below this leader's high watermark as committed.
-    fn commit(&mut self, replica: &Replica<'_>) -> Result<(), Broken> {
+    fn commit(&mut self, replica: &Replica<'_>) -> Result<(), Violation> {
         let end = self.committed_end();
         let first = replica.log.partition_point(|stamp| stamp.offsets.end <= end);
         let new = replica.log[first..].iter().take_while(|stamp| stamp.offsets.end <= replica.high_watermark);
@@ -171,15 +171,17 @@ impl Known {
     }
 
     /// Checks that a replica equals all others below its own high watermark.
-    fn matches(&mut self, replica: &Replica<'_>) -> Result<(), Broken> {
+    fn matches(&mut self, replica: &Replica<'_>) -> Result<(), Violation> {
         let matches = self.agree(replica, replica.high_watermark.min(replica.log_end()));
         Invariant::LogMatching.check(matches.is_ok(), || matches.unwrap_err())
     }
 
-    fn may_be_elected(&mut self, standings: &Standings<'_>) -> Result<(), Broken> {
-        let decided = standings.decided;
-        let is_candidate = |broker: BrokerId| decided.in_sync.contains(&broker) || decided.eligible.contains(&broker);
-        for replica in standings.replicas.iter().filter(|replica| is_candidate(replica.broker)) {
+    fn may_be_elected(&mut self, snapshot: &PartitionSnapshot<'_>) -> Result<(), Violation> {
+        let partition_metadata = snapshot.partition_metadata;
+        let is_candidate = |broker: BrokerId| {
+            partition_metadata.in_sync.contains(&broker) || partition_metadata.eligible.contains(&broker)
+        };
+        for replica in snapshot.replicas.iter().filter(|replica| is_candidate(replica.broker)) {
             let end = self.committed_end();
             let holds = self.agree(replica, end);
             let has_lost = self.replicas[&replica.broker].has_lost;
@@ -192,19 +194,19 @@ impl Known {
             })?;
             Invariant::CandidateCompleteness.check(holds.is_ok(), || holds.unwrap_err())?;
         }
-        let nobody = decided.in_sync.is_empty() && decided.eligible.is_empty();
-        Invariant::RecoveryQuorum.check(!nobody || !decided.last_known_eligible.is_empty(), || {
+        let nobody = partition_metadata.in_sync.is_empty() && partition_metadata.eligible.is_empty();
+        Invariant::RecoveryQuorum.check(!nobody || !partition_metadata.last_known_eligible.is_empty(), || {
             "the ISR, the ELR and the last known ELR are all empty".to_owned()
         })
     }
 
     /// Checks that some disk has all committed records, unless the topic is relaxed or a replica is missing here.
-    fn is_on_a_disk(&self, standings: &Standings<'_>) -> Result<(), Broken> {
-        if standings.is_relaxed || standings.replicas.len() < standings.decided.replicas.len() {
+    fn is_on_a_disk(&self, snapshot: &PartitionSnapshot<'_>) -> Result<(), Violation> {
+        if snapshot.is_relaxed || snapshot.replicas.len() < snapshot.partition_metadata.replicas.len() {
             return Ok(());
         }
         let durable = |replica: &Replica<'_>| replica.durable_end.min(self.replicas[&replica.broker].agrees_to);
-        let (end, durable) = (self.committed_end(), standings.replicas.iter().map(durable).max().unwrap_or(0));
+        let (end, durable) = (self.committed_end(), snapshot.replicas.iter().map(durable).max().unwrap_or(0));
         Invariant::NothingLost
             .check(durable >= end, || format!("all below {end} was committed, and no disk has more than {durable}"))
     }
@@ -212,16 +214,20 @@ impl Known {
 
 #[cfg(test)]
 mod tests {
-    use super::super::sketch::{Sketch, leader, replica, seen};
+    use super::super::test_fixtures::{SnapshotBuilder, leader, replica, seen};
     use super::*;
 
-    fn sound() -> Sketch {
-        Sketch::new([leader(1, 1, "1abcd").high_watermark(3), replica(2, "1abc").high_watermark(2), replica(3, "1abc")])
+    fn sound() -> SnapshotBuilder {
+        SnapshotBuilder::new([
+            leader(1, 1, "1abcd").high_watermark(3),
+            replica(2, "1abc").high_watermark(2),
+            replica(3, "1abc"),
+        ])
     }
 
     #[test]
     fn a_cluster_in_which_all_is_well_breaks_nothing() {
-        let grown = Sketch::new([
+        let grown = SnapshotBuilder::new([
             leader(1, 1, "1abcde").high_watermark(5),
             replica(2, "1abcde").high_watermark(4),
             replica(3, "1abcde").high_watermark(3),
@@ -231,46 +237,50 @@ mod tests {
 
     #[test]
     fn two_leaders_of_one_epoch_are_noticed_also_one_after_the_other() {
-        let other = Sketch::new([replica(1, "1abcd"), leader(2, 1, "1abcd")]);
+        let other = SnapshotBuilder::new([replica(1, "1abcd"), leader(2, 1, "1abcd")]);
         assert_eq!(seen([sound(), other]), Some(Invariant::OneLeader));
-        let next = Sketch::new([replica(1, "1abcd"), leader(2, 2, "1abcd")]).epoch(2);
+        let next = SnapshotBuilder::new([replica(1, "1abcd"), leader(2, 2, "1abcd")]).epoch(2);
         assert_eq!(seen([sound(), next]), None);
     }
 
     #[test]
     fn a_new_leader_without_a_committed_record_is_noticed() {
-        let without = Sketch::new([leader(2, 2, "1ab")]).epoch(2).in_sync([]).eligible([2]);
+        let without = SnapshotBuilder::new([leader(2, 2, "1ab")]).epoch(2).in_sync([]).eligible([2]);
         assert_eq!(seen([sound(), without]), Some(Invariant::LeaderCompleteness));
-        let with_another = Sketch::new([leader(2, 2, "1ab2x")]).epoch(2);
+        let with_another = SnapshotBuilder::new([leader(2, 2, "1ab2x")]).epoch(2);
         assert_eq!(seen([sound(), with_another]), Some(Invariant::LeaderCompleteness));
-        let with_more = Sketch::new([leader(2, 2, "1abc2x")]).epoch(2);
+        let with_more = SnapshotBuilder::new([leader(2, 2, "1abc2x")]).epoch(2);
         assert_eq!(seen([sound(), with_more]), None, "what was not committed may be replaced");
-        let relaxed = |sketch: Sketch| sketch.relaxed();
-        let without = Sketch::new([leader(2, 2, "1ab2x"), replica(3, "1ab2x")]).epoch(2);
+        let relaxed = |sketch: SnapshotBuilder| sketch.relaxed();
+        let without = SnapshotBuilder::new([leader(2, 2, "1ab2x"), replica(3, "1ab2x")]).epoch(2);
         assert_eq!(seen([relaxed(sound()), relaxed(without)]), None, "a power loss has taken it");
     }
 
     #[test]
     fn a_candidate_without_a_committed_record_is_noticed() {
         let behind = || [leader(1, 1, "1abcd").high_watermark(3).counts([1, 2]), replica(2, "1abc"), replica(3, "1ab")];
-        assert_eq!(seen([Sketch::new(behind()).in_sync([1, 2])]), None, "who is not in sync may be behind");
-        let eligible = Sketch::new(behind()).in_sync([1]).eligible([3]).min_in_sync(2);
+        assert_eq!(seen([SnapshotBuilder::new(behind()).in_sync([1, 2])]), None, "who is not in sync may be behind");
+        let eligible = SnapshotBuilder::new(behind()).in_sync([1]).eligible([3]).min_in_sync(2);
         assert_eq!(seen([eligible]), Some(Invariant::CandidateCompleteness));
     }
 
     #[test]
     fn replicas_that_differ_below_the_high_watermark_are_noticed() {
-        let changed =
-            |log| Sketch::new([leader(1, 1, "1abcd").high_watermark(3).counts([1]), replica(2, log)]).in_sync([1]);
+        let changed = |log| {
+            SnapshotBuilder::new([leader(1, 1, "1abcd").high_watermark(3).counts([1]), replica(2, log)]).in_sync([1])
+        };
         assert_eq!(seen([changed("1axc")]), None, "it has learned of no high watermark yet");
-        let learned =
-            Sketch::new([leader(1, 1, "1abcd").high_watermark(3).counts([1]), replica(2, "1axc").high_watermark(2)]);
+        let learned = SnapshotBuilder::new([
+            leader(1, 1, "1abcd").high_watermark(3).counts([1]),
+            replica(2, "1axc").high_watermark(2),
+        ]);
         assert_eq!(seen([learned.in_sync([1])]), Some(Invariant::LogMatching));
     }
 
     #[test]
     fn a_leader_that_does_not_count_a_candidate_is_noticed() {
-        let uncounted = || Sketch::new([leader(1, 1, "1abc").counts([1, 2]), replica(2, "1abc"), replica(3, "1abc")]);
+        let uncounted =
+            || SnapshotBuilder::new([leader(1, 1, "1abc").counts([1, 2]), replica(2, "1abc"), replica(3, "1abc")]);
         assert_eq!(seen([uncounted().in_sync([1, 2, 3])]), Some(Invariant::QuorumSuperset));
         assert_eq!(seen([uncounted().in_sync([1, 2])]), None);
     }
@@ -279,10 +289,11 @@ mod tests {
     fn who_comes_back_with_less_may_not_be_elected_before_it_has_all() {
         let back = |log: &'static str, in_sync: &[i32]| {
             let leader = leader(1, 1, "1abcd").high_watermark(3).counts([1, 3]);
-            Sketch::new([leader, replica(2, log).broker_epoch(2), replica(3, "1abc")]).in_sync(in_sync.iter().copied())
+            SnapshotBuilder::new([leader, replica(2, log).broker_epoch(2), replica(3, "1abc")])
+                .in_sync(in_sync.iter().copied())
         };
         assert_eq!(seen([sound(), back("1a", &[1, 2, 3])]), Some(Invariant::QuorumSuperset));
-        let counted = Sketch::new([leader(1, 1, "1abcd").high_watermark(3), replica(2, "1a").broker_epoch(2)]);
+        let counted = SnapshotBuilder::new([leader(1, 1, "1abcd").high_watermark(3), replica(2, "1a").broker_epoch(2)]);
         assert_eq!(seen([sound(), counted.relaxed()]), Some(Invariant::UncleanExclusion));
         assert_eq!(seen([sound(), back("1a", &[1, 3]), back("1abc", &[1, 3])]), None);
     }
@@ -291,7 +302,7 @@ mod tests {
     fn what_is_on_no_disk_any_more_is_noticed() {
         let sketch = |durable| {
             let leader = leader(1, 1, "1abcd").high_watermark(3).counts([]).durable(durable);
-            Sketch::new([leader, replica(2, "1ab"), replica(3, "1")]).in_sync([1]).min_in_sync(2)
+            SnapshotBuilder::new([leader, replica(2, "1ab"), replica(3, "1")]).in_sync([1]).min_in_sync(2)
         };
         assert_eq!(seen([sketch(3)]), None);
         assert_eq!(seen([sketch(2)]), Some(Invariant::NothingLost));
@@ -300,18 +311,19 @@ mod tests {
 
     #[test]
     fn nobody_left_to_be_elected_and_nobody_known_who_could_is_noticed() {
-        let nobody = || Sketch::new([replica(1, "1abc")]).in_sync([]);
+        let nobody = || SnapshotBuilder::new([replica(1, "1abc")]).in_sync([]);
         assert_eq!(seen([nobody()]), Some(Invariant::RecoveryQuorum));
         assert_eq!(seen([nobody().last_known([2])]), None);
     }
 
     #[test]
     fn a_high_watermark_that_falls_or_runs_ahead_of_the_disks_is_noticed() {
-        let fallen = Sketch::new([leader(1, 1, "1abcd").high_watermark(2), replica(2, "1abc"), replica(3, "1abc")]);
+        let fallen =
+            SnapshotBuilder::new([leader(1, 1, "1abcd").high_watermark(2), replica(2, "1abc"), replica(3, "1abc")]);
         assert_eq!(seen([sound(), fallen]), Some(Invariant::Watermark));
-        let in_memory = Sketch::new([leader(1, 1, "1abc").high_watermark(3), replica(2, "1abc").durable(2)]);
+        let in_memory = SnapshotBuilder::new([leader(1, 1, "1abc").high_watermark(3), replica(2, "1abc").durable(2)]);
         assert_eq!(seen([in_memory]), Some(Invariant::Watermark));
-        let ahead = Sketch::new([leader(1, 1, "1abc").high_watermark(2).last_stable(3)]);
+        let ahead = SnapshotBuilder::new([leader(1, 1, "1abc").high_watermark(2).last_stable(3)]);
         assert_eq!(seen([ahead]), Some(Invariant::Watermark));
     }
 }

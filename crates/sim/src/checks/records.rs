@@ -16,16 +16,16 @@ use record::BatchView;
 use rustc_hash::FxHashMap;
 
 use crate::checks::Invariant;
-use crate::checks::broker_history::Standing;
-use crate::checks::compaction::{Horizon, KeyedPartition};
+use crate::checks::broker_history::BrokerHistory;
+use crate::checks::compaction::{CompactedPartition, RetentionLimits};
 use crate::clients::admin::TopicPlan;
-use crate::clients::batches::Made;
+use crate::clients::batches::BuiltBatch;
 use crate::cluster::id_of;
 
 /// The first bytes of the marks that `Disk::watch_marks` finds. No filler contains the first of them.
 pub const MARK_PREFIX: [u8; 8] = *b"\xf1OTTLAsm";
 /// The first bytes of marks that nobody looks for on a disk: all but a batch's last, and all of a compressed batch.
-pub const UNASKED_PREFIX: [u8; 8] = *b"\xf2OTTLAsm";
+pub const UNTRACKED_PREFIX: [u8; 8] = *b"\xf2OTTLAsm";
 
 /// Names a batch by the producer, the epoch and the sequence in its header.
 #[derive(Clone, Copy, Debug, Eq, Hash, PartialEq)]
@@ -36,7 +36,7 @@ pub struct BatchKey {
 }
 
 #[derive(Clone, Debug)]
-struct Sent {
+struct SentBatch {
     crc: u32,
     records: i32,
     size_bytes: usize,
@@ -49,24 +49,24 @@ struct Sent {
 
 /// A batch whose offset is known.
 #[derive(Clone, Debug)]
-struct Held {
+struct LocatedBatch {
     key: BatchKey,
     end: i64,
-    heard: Heard,
+    heard: Receipt,
     /// Whether the batch must survive every power loss.
     promised: bool,
 }
 
 /// When something was heard, and in which life of the broker it was said.
 #[derive(Clone, Copy, Debug)]
-pub struct Heard {
-    pub life: usize,
+pub struct Receipt {
+    pub generation: usize,
     pub at: Instant,
 }
 
 /// Whether power losses may take acknowledged records from a topic.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum Promise {
+pub enum Guarantee {
     Durable,
     Relaxed,
 }
@@ -80,9 +80,9 @@ pub enum Deletion {
 }
 
 #[derive(Clone, Debug)]
-pub struct TopicLedger {
+pub struct TopicRecords {
     pub name: Arc<str>,
-    pub promise: Promise,
+    pub promise: Guarantee,
     /// Whether the topic is or was relaxed. A loss from that time may be noticed later.
     pub was_relaxed: bool,
     pub deletion: Deletion,
@@ -91,14 +91,14 @@ pub struct TopicLedger {
     /// `delete.retention.ms` of a compacted topic, whose records are in `keyed` one by one.
     pub delete_retention: Option<Duration>,
     /// Shared with the copies that judge other disks, until written.
-    pub partitions: Vec<Arc<PartitionLedger>>,
-    keyed: Vec<Arc<KeyedPartition>>,
+    pub partitions: Vec<Arc<PartitionRecords>>,
+    keyed: Vec<Arc<CompactedPartition>>,
 }
 
 #[derive(Clone, Debug, Default)]
-pub struct PartitionLedger {
-    sent: FxHashMap<BatchKey, Sent>,
-    held: BTreeMap<i64, Held>,
+pub struct PartitionRecords {
+    sent: FxHashMap<BatchKey, SentBatch>,
+    held: BTreeMap<i64, LocatedBatch>,
     /// The greatest offset up to which DeleteRecords was acknowledged.
     log_start_least: i64,
     /// The greatest offset up to which DeleteRecords was asked for.
@@ -106,7 +106,7 @@ pub struct PartitionLedger {
 }
 
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
-pub struct Counts {
+pub struct RecordCounts {
     pub acknowledged: u64,
     pub acknowledged_relaxed: u64,
     /// The part of `acknowledged` that went to compacted topics.
@@ -119,37 +119,37 @@ pub struct Counts {
 }
 
 #[derive(Clone)]
-pub struct Ledger {
-    pub topics: BTreeMap<Uuid, TopicLedger>,
-    pub counts: Counts,
+pub struct RecordChecker {
+    pub topics: BTreeMap<Uuid, TopicRecords>,
+    pub counts: RecordCounts,
     producer_ids: BTreeSet<i64>,
-    pub standing: Standing,
+    pub broker_history: BrokerHistory,
     /// A power loss may take the relaxed records of this long before it.
     window: Duration,
     /// How far two wall clocks may be apart.
     wall_ahead: Duration,
     /// The offsets that groups have committed, by group and partition of one topic.
-    pub committed: BTreeMap<(String, i32), Committed>,
+    pub committed: BTreeMap<(String, i32), CommittedOffset>,
     /// A copy judges another disk. It learns nothing, so that its content stays shared.
     is_copy: bool,
 }
 
 /// An offset that a group commits, which only grows.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
-pub struct Committed {
+pub struct CommittedOffset {
     pub acknowledged: i64,
     pub sent: i64,
 }
 
 /// A batch as a broker gave it out.
-pub struct Seen<'a> {
+pub struct FetchedBatch<'a> {
     pub batch: BatchView<'a>,
     pub high_watermark: i64,
 }
 
 /// The log of a partition as it was read.
 #[derive(Clone, Debug)]
-pub struct Found {
+pub struct FetchedLog {
     pub log_start: i64,
     /// The first offset that was read: the log start, or a known batch above it.
     pub from: i64,
@@ -180,12 +180,12 @@ impl fmt::Display for BatchKey {
     }
 }
 
-impl TopicLedger {
-    fn partition(&mut self, index: usize) -> &mut PartitionLedger {
+impl TopicRecords {
+    fn partition(&mut self, index: usize) -> &mut PartitionRecords {
         Arc::make_mut(&mut self.partitions[index])
     }
 
-    fn keyed(&mut self, index: usize) -> &mut KeyedPartition {
+    fn keyed(&mut self, index: usize) -> &mut CompactedPartition {
         Arc::make_mut(&mut self.keyed[index])
     }
 }
@@ -205,13 +205,13 @@ pub fn sequence_after(sequence: i32, records: i32) -> i32 {
     ((i64::from(sequence) + i64::from(records)) % (1 << 31)) as i32
 }
 
-impl Ledger {
-    pub fn new(standing: Standing, window: Duration) -> Self {
+impl RecordChecker {
+    pub fn new(broker_history: BrokerHistory, window: Duration) -> Self {
         Self {
             topics: BTreeMap::new(),
-            counts: Counts::default(),
+            counts: RecordCounts::default(),
             producer_ids: BTreeSet::new(),
-            standing,
+            broker_history,
             window,
             wall_ahead: Duration::ZERO,
             committed: BTreeMap::new(),
@@ -222,16 +222,16 @@ impl Ledger {
     /// A cheap copy that judges the disk which a power loss at this moment would leave.
     pub fn as_if_power_was_lost(&self, now: Instant) -> Self {
         let mut copy = self.clone();
-        copy.standing = self.standing.without_power(now);
+        copy.broker_history = self.broker_history.without_power(now);
         copy.is_copy = true;
         copy
     }
 
     pub fn topic_created(&mut self, id: Uuid, plan: &TopicPlan) {
-        let topic = TopicLedger {
+        let topic = TopicRecords {
             name: plan.name.into(),
             promise: plan.promise,
-            was_relaxed: plan.promise == Promise::Relaxed,
+            was_relaxed: plan.promise == Guarantee::Relaxed,
             deletion: Deletion::No,
             retention: plan.retention,
             delete_retention: plan.delete_retention,
@@ -258,25 +258,25 @@ impl Ledger {
         there.flat_map(|(id, topic)| (0..topic.partitions.len()).map(|index| (*id, index))).collect()
     }
 
-    pub fn topic(&mut self, id: Uuid) -> &mut TopicLedger {
+    pub fn topic(&mut self, id: Uuid) -> &mut TopicRecords {
         self.topics.get_mut(&id).expect("a topic of ours")
     }
 
     /// From now on the records of a topic must survive, those acknowledged before included. Records that were last
     /// heard of in an earlier life may be gone already.
     pub fn promise_durable(&mut self, id: Uuid) {
-        let life = self.life();
+        let generation = self.generation();
         let topic = self.topic(id);
-        topic.promise = Promise::Durable;
+        topic.promise = Guarantee::Durable;
         let partitions = topic.partitions.iter_mut().map(Arc::make_mut);
         for held in partitions.flat_map(|partition| partition.held.values_mut()) {
-            held.promised |= held.heard.life == life;
+            held.promised |= held.heard.generation == generation;
         }
     }
 
     pub fn promise_relaxed(&mut self, id: Uuid) {
         let topic = self.topic(id);
-        topic.promise = Promise::Relaxed;
+        topic.promise = Guarantee::Relaxed;
         topic.was_relaxed = true;
     }
 
@@ -284,9 +284,9 @@ impl Ledger {
         assert!(self.producer_ids.insert(id), "the producer id {id} was given out twice");
     }
 
-    pub fn sent(&mut self, topic: Uuid, partition: usize, made: &Made, now: Instant) {
+    pub fn sent(&mut self, topic: Uuid, partition: usize, made: &BuiltBatch, now: Instant) {
         let batch = made.view();
-        let sent = Sent {
+        let sent = SentBatch {
             crc: batch.crc(),
             records: batch.record_count(),
             size_bytes: batch.size_bytes(),
@@ -301,16 +301,16 @@ impl Ledger {
     }
 
     /// Answers on a connection belong to the life in which the client connected.
-    pub fn life(&self) -> usize {
-        self.standing.life()
+    pub fn generation(&self) -> usize {
+        self.broker_history.generation()
     }
 
-    pub fn acknowledged(&mut self, topic: Uuid, partition: usize, key: BatchKey, offset: i64, heard: Heard) {
+    pub fn acknowledged(&mut self, topic: Uuid, partition: usize, key: BatchKey, offset: i64, heard: Receipt) {
         let place = self.place(topic, partition);
         if self.topic(topic).delete_retention.is_some() {
             return self.acknowledged_keyed(topic, partition, key, offset);
         }
-        let promised = self.topic(topic).promise == Promise::Durable;
+        let promised = self.topic(topic).promise == Guarantee::Durable;
         if let Some(mark) = self.sent_mark(topic, partition, key)
             && promised
             && !self.may_be_gone(topic, partition, offset)
@@ -327,7 +327,7 @@ impl Ledger {
     fn acknowledged_keyed(&mut self, topic: Uuid, partition: usize, key: BatchKey, offset: i64) {
         let place = self.place(topic, partition);
         let mark = self.sent_mark(topic, partition, key);
-        let Sent { first_mark, records, .. } = self.topic(topic).partitions[partition].sent[&key];
+        let SentBatch { first_mark, records, .. } = self.topic(topic).partitions[partition].sent[&key];
         let may_be_gone = self.topic(topic).retention.is_some();
         let keyed = self.topic(topic).keyed(partition);
         let answer = keyed.acknowledged(first_mark..first_mark + records as u64, offset);
@@ -339,7 +339,7 @@ impl Ledger {
         self.counts.acknowledged_keyed += 1;
     }
 
-    fn read_keyed(&mut self, topic: Uuid, partition: usize, seen: &Seen<'_>) -> Vec<(i64, u64)> {
+    fn read_keyed(&mut self, topic: Uuid, partition: usize, seen: &FetchedBatch<'_>) -> Vec<(i64, u64)> {
         let place = self.place(topic, partition);
         let base = seen.batch.base_offset();
         let is_copy = self.is_copy;
@@ -357,28 +357,28 @@ impl Ledger {
     }
 
     /// A batch that was acknowledged before was sent again. It must have the same offset.
-    pub fn acknowledged_again(&mut self, topic: Uuid, partition: usize, key: BatchKey, offset: i64, heard: Heard) {
+    pub fn acknowledged_again(&mut self, topic: Uuid, partition: usize, key: BatchKey, offset: i64, heard: Receipt) {
         self.counts.duplicates += 1;
         self.put(topic, partition, key, offset, heard);
     }
 
     /// Judges a batch that was read. Returns the offset and the mark of each record, if the topic is compacted.
-    pub fn read(&mut self, topic: Uuid, partition: usize, seen: &Seen<'_>, heard: Heard) -> Vec<(i64, u64)> {
+    pub fn read(&mut self, topic: Uuid, partition: usize, seen: &FetchedBatch<'_>, heard: Receipt) -> Vec<(i64, u64)> {
         let place = self.place(topic, partition);
         let (base, key) = (seen.batch.base_offset().value(), BatchKey::of(&seen.batch));
         // Kafka may answer with a high watermark that it took before it read.
         assert!(
-            seen.batch.last_offset().value() < seen.high_watermark || !self.standing.sees_disks(),
+            seen.batch.last_offset().value() < seen.high_watermark || !self.broker_history.sees_disks(),
             "{place}: {key} at {base} was read, above the high watermark {}",
             seen.high_watermark
         );
         assert!(seen.batch.crc_is_valid(), "{place}: {key} at {base} is damaged");
-        let ledger = &self.topics[&topic];
-        if ledger.delete_retention.is_some() {
+        let checker = &self.topics[&topic];
+        if checker.delete_retention.is_some() {
             return self.read_keyed(topic, partition, seen);
         }
-        let promised = ledger.promise == Promise::Durable;
-        let Some(sent) = ledger.partitions[partition].sent.get(&key) else {
+        let promised = checker.promise == Guarantee::Durable;
+        let Some(sent) = checker.partitions[partition].sent.get(&key) else {
             panic!("{place}: {key} at {base} was never sent there");
         };
         assert_eq!(
@@ -410,16 +410,16 @@ impl Ledger {
 
     /// Fails unless the mark is on the disks of all in-sync replicas.
     fn check_durable(&mut self, place: (Uuid, usize), mark: u64, what: impl FnOnce() -> String) {
-        if let Some(broker) = self.standing.lacks(place, mark) {
+        if let Some(broker) = self.broker_history.lacks(place, mark) {
             panic!("{}: {}, and is not durable on broker {}", Invariant::DurableProof, what(), id_of(broker));
         }
     }
 
-    fn put(&mut self, topic: Uuid, partition: usize, key: BatchKey, base: i64, heard: Heard) {
+    fn put(&mut self, topic: Uuid, partition: usize, key: BatchKey, base: i64, heard: Receipt) {
         let place = self.place(topic, partition);
-        let ledger = &self.topics[&topic];
-        let promised = ledger.promise == Promise::Durable;
-        let sent = ledger.partitions[partition].sent.get(&key).expect("looked for by the caller");
+        let checker = &self.topics[&topic];
+        let promised = checker.promise == Guarantee::Durable;
+        let sent = checker.partitions[partition].sent.get(&key).expect("looked for by the caller");
         let (end, known) = (base + i64::from(sent.records), sent.offset);
         if known == Some(base) && self.is_copy {
             return; // No other batch is known at this offset.
@@ -429,14 +429,14 @@ impl Ledger {
             let elsewhere = known.filter(|known| *known != base);
             let other = self.conflict(topic, partition, base..end).filter(|(_, held)| held.key != key);
             for lost in elsewhere.into_iter().chain(other.map(|(other, _)| other)) {
-                let held = &ledger.partitions[partition].held[&lost];
+                let held = &checker.partitions[partition].held[&lost];
                 self.may_be_lost(&place, lost, held, &format!("{key} is at {base}"));
             }
             return;
         }
         if known == Some(base) {
-            let held = &ledger.partitions[partition].held[&base];
-            let is_news = heard.life > held.heard.life; // The batch has survived the losses since then.
+            let held = &checker.partitions[partition].held[&base];
+            let is_news = heard.generation > held.heard.generation; // The batch has survived the losses since then.
             if is_news || promised && !held.promised {
                 let held = self.topic(topic).partition(partition).held.get_mut(&base).expect("as before");
                 held.heard = if is_news { heard } else { held.heard };
@@ -447,23 +447,23 @@ impl Ledger {
         if let Some(known) = known {
             // The batch was read before a power loss, lost in it, and sent again because it had no acknowledgement.
             let why = format!("{key} is at {base}, and at {known} too");
-            let is_moved = ledger.partitions[partition].held[&known].heard.life < heard.life;
+            let is_moved = checker.partitions[partition].held[&known].heard.generation < heard.generation;
             assert!(is_moved, "{}: {place}: {why}", Invariant::Producers);
-            self.lose_from(topic, partition, known, heard.life, &why);
+            self.lose_from(topic, partition, known, heard.generation, &why);
         }
         // A power loss must have been allowed to take every other batch that was known here or above.
         while let Some((other, held)) = self.conflict(topic, partition, base..end) {
             let why = format!("{key} is at {base}, and {} at {other}..{}", held.key, held.end);
-            assert!(held.heard.life < heard.life, "{}: {place}: {why}", Invariant::ConsistentRead);
-            self.lose_from(topic, partition, other, heard.life, &why);
+            assert!(held.heard.generation < heard.generation, "{}: {place}: {why}", Invariant::ConsistentRead);
+            self.lose_from(topic, partition, other, heard.generation, &why);
         }
         let partition = self.topic(topic).partition(partition);
         partition.sent.get_mut(&key).expect("as before").offset = Some(base);
-        partition.held.insert(base, Held { key, end, heard, promised });
+        partition.held.insert(base, LocatedBatch { key, end, heard, promised });
     }
 
     /// A batch that is known to be at some of these offsets.
-    fn conflict(&self, topic: Uuid, partition: usize, offsets: Range<i64>) -> Option<(i64, Held)> {
+    fn conflict(&self, topic: Uuid, partition: usize, offsets: Range<i64>) -> Option<(i64, LocatedBatch)> {
         let held = &self.topics[&topic].partitions[partition].held;
         let before = held.range(..offsets.start).next_back().filter(|(_, held)| held.end > offsets.start);
         let first = before.or_else(|| held.range(offsets).next());
@@ -472,12 +472,12 @@ impl Ledger {
 
     /// Forgets the batch at this offset, and the batches above it that were last heard of no later, since others may
     /// have been written after the loss. Fails if they may not be lost.
-    fn lose_from(&mut self, topic: Uuid, partition: usize, offset: i64, life: usize, why: &str) {
+    fn lose_from(&mut self, topic: Uuid, partition: usize, offset: i64, generation: usize, why: &str) {
         let place = self.place(topic, partition);
         let above = self.topic(topic).partition(partition).held.split_off(&offset);
-        let last_seen = above[&offset].heard.life.min(life - 1);
-        let (lost, kept): (BTreeMap<i64, Held>, _) =
-            above.into_iter().partition(|(_, held)| held.heard.life <= last_seen);
+        let last_seen = above[&offset].heard.generation.min(generation - 1);
+        let (lost, kept): (BTreeMap<i64, LocatedBatch>, _) =
+            above.into_iter().partition(|(_, held)| held.heard.generation <= last_seen);
         self.topic(topic).partition(partition).held.extend(kept);
         for (base, held) in lost {
             self.may_be_lost(&place, base, &held, why);
@@ -487,9 +487,9 @@ impl Ledger {
         }
     }
 
-    fn may_be_lost(&self, place: &PartitionName, base: i64, held: &Held, why: &str) {
+    fn may_be_lost(&self, place: &PartitionName, base: i64, held: &LocatedBatch, why: &str) {
         assert!(!held.promised, "{}: {place}: {} at {base} is gone: {why}", Invariant::NothingLost, held.key);
-        let Some(loss) = self.standing.loss(held.heard.life) else {
+        let Some(loss) = self.broker_history.loss(held.heard.generation) else {
             panic!("{place}: {} at {base} is gone without a power loss: {why}", held.key);
         };
         assert!(
@@ -579,14 +579,14 @@ impl Ledger {
         held.map(|(base, _)| *base).chain(newest).collect()
     }
 
-    /// Judges a log that was read to its end by [`Ledger::read`], and from its start if it is compacted.
-    pub fn verify(&mut self, topic: Uuid, partition: usize, found: &Found) {
+    /// Judges a log that was read to its end by [`RecordChecker::read`], and from its start if it is compacted.
+    pub fn verify(&mut self, topic: Uuid, partition: usize, found: &FetchedLog) {
         let place = self.place(topic, partition);
-        let life = self.life();
+        let generation = self.generation();
         self.log_start_seen(topic, partition, found.log_start);
         if let Some(delete_retention) = self.topic(topic).delete_retention {
             let (retention, wall_ahead) = (self.topic(topic).retention, self.wall_ahead);
-            let horizon = Horizon { delete_retention, retention, now: found.now, wall_ahead };
+            let horizon = RetentionLimits { delete_retention, retention, now: found.now, wall_ahead };
             let end = self.known_end(topic, partition);
             assert!(found.log_end >= end, "{place}: the log ends at {}, and went up to {end}", found.log_end);
             let judged = self.topic(topic).keyed[partition].verify(&found.records, horizon);
@@ -606,15 +606,15 @@ impl Ledger {
             let missing = first.into_iter().chain(held.range(found.from..)).find(|(base, _)| !is_there(base));
             let Some((base, held)) = missing.map(|(base, held)| (*base, held.clone())) else { break };
             let why = format!("the log is {}..{}", found.log_start, found.log_end);
-            let may_be_gone = held.heard.life < life;
+            let may_be_gone = held.heard.generation < generation;
             assert!(may_be_gone, "{}: {place}: {} at {base} is gone: {why}", Invariant::NothingLost, held.key);
-            self.lose_from(topic, partition, base, life, &why);
+            self.lose_from(topic, partition, base, generation, &why);
         }
         self.counts.verified += found.batches.len() as u64;
     }
 
     /// Fails if there is a gap in the offsets or in a producer's sequences.
-    fn check_contiguous(&mut self, place: &PartitionName, topic: Uuid, partition: usize, found: &Found) {
+    fn check_contiguous(&mut self, place: &PartitionName, topic: Uuid, partition: usize, found: &FetchedLog) {
         let partition = &self.topic(topic).partitions[partition];
         let mut next = None;
         let mut sequences = BTreeMap::new();

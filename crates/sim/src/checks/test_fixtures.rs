@@ -4,28 +4,30 @@
 use protocol::Uuid;
 use record::BrokerId;
 
-use super::{Fact, Invariant, Judge};
+use super::{Invariant, InvariantChecker, Observation};
 
-use crate::checks::partition_state::{Content, Decided, Replica, Stamp, Standings, TopicIdPartition};
+use crate::checks::partition_state::{
+    BatchKind, BatchSummary, PartitionMetadata, PartitionSnapshot, Replica, TopicIdPartition,
+};
 
 pub const PLACE: TopicIdPartition = (Uuid::ZERO, 0);
 
-pub struct Sketch {
+pub struct SnapshotBuilder {
     replicas: Vec<Replica<'static>>,
-    decided: Decided,
+    partition_metadata: PartitionMetadata,
     is_relaxed: bool,
 }
 
-pub fn log(word: &str) -> &'static [Stamp] {
+pub fn log(word: &str) -> &'static [BatchSummary] {
     let mut epoch = 0;
-    let mut log: Vec<Stamp> = Vec::new();
+    let mut log: Vec<BatchSummary> = Vec::new();
     for letter in word.chars() {
         match letter.to_digit(10) {
             Some(digit) => epoch = digit as i32,
             None => {
                 let offset = log.len() as i64;
-                let (crc, content) = (u32::from(letter), Content::Plain);
-                log.push(Stamp { offsets: offset..offset + 1, leader_epoch: epoch, crc, key: None, content });
+                let (crc, content) = (u32::from(letter), BatchKind::Plain);
+                log.push(BatchSummary { offsets: offset..offset + 1, leader_epoch: epoch, crc, key: None, content });
             }
         }
     }
@@ -83,45 +85,45 @@ impl Replica<'static> {
     }
 }
 
-impl Sketch {
+impl SnapshotBuilder {
     /// The controller has elected the first replica that leads, and all replicas are in sync.
     pub fn new(replicas: impl IntoIterator<Item = Replica<'static>>) -> Self {
         let replicas: Vec<Replica<'static>> = replicas.into_iter().collect();
         let leader = replicas.iter().find_map(|replica| Some((replica.broker, replica.leads?.0)));
-        let decided = Decided {
+        let partition_metadata = PartitionMetadata {
             leader: leader.map(|(broker, _)| broker),
             leader_epoch: leader.map_or(1, |(_, epoch)| epoch),
             partition_epoch: 1,
             replicas: ALL.to_vec(),
             in_sync: replicas.iter().map(|replica| replica.broker).collect(),
             min_in_sync: 1,
-            ..Decided::default()
+            ..PartitionMetadata::default()
         };
-        Self { replicas, decided, is_relaxed: false }
+        Self { replicas, partition_metadata, is_relaxed: false }
     }
 
     pub fn epoch(mut self, epoch: i32) -> Self {
-        self.decided.leader_epoch = epoch;
+        self.partition_metadata.leader_epoch = epoch;
         self
     }
 
     pub fn in_sync(mut self, in_sync: impl IntoIterator<Item = i32>) -> Self {
-        self.decided.in_sync = ids(in_sync);
+        self.partition_metadata.in_sync = ids(in_sync);
         self
     }
 
     pub fn eligible(mut self, eligible: impl IntoIterator<Item = i32>) -> Self {
-        self.decided.eligible = ids(eligible);
+        self.partition_metadata.eligible = ids(eligible);
         self
     }
 
     pub fn last_known(mut self, last_known: impl IntoIterator<Item = i32>) -> Self {
-        self.decided.last_known_eligible = ids(last_known);
+        self.partition_metadata.last_known_eligible = ids(last_known);
         self
     }
 
     pub fn min_in_sync(mut self, min_in_sync: usize) -> Self {
-        self.decided.min_in_sync = min_in_sync;
+        self.partition_metadata.min_in_sync = min_in_sync;
         self
     }
 
@@ -130,21 +132,21 @@ impl Sketch {
         self
     }
 
-    fn check(&self, judge: &mut Judge) -> Option<Invariant> {
-        let Sketch { replicas, decided, is_relaxed } = self;
-        let standings = Standings { place: PLACE, is_relaxed: *is_relaxed, decided, replicas };
-        judge.see(&Fact::Partition(&standings)).err().map(|broken| broken.invariant)
+    fn check(&self, invariants: &mut InvariantChecker) -> Option<Invariant> {
+        let SnapshotBuilder { replicas, partition_metadata, is_relaxed } = self;
+        let snapshot = PartitionSnapshot { place: PLACE, is_relaxed: *is_relaxed, partition_metadata, replicas };
+        invariants.see(&Observation::Partition(&snapshot)).err().map(|broken| broken.invariant)
     }
 }
 
 /// The first invariant that a history breaks.
-pub fn seen(history: impl IntoIterator<Item = Sketch>) -> Option<Invariant> {
-    let mut judge = Judge::default();
-    history.into_iter().find_map(|sketch| sketch.check(&mut judge))
+pub fn seen(history: impl IntoIterator<Item = SnapshotBuilder>) -> Option<Invariant> {
+    let mut invariants = InvariantChecker::default();
+    history.into_iter().find_map(|sketch| sketch.check(&mut invariants))
 }
 
 /// The first invariant that these facts break.
-pub fn told<'a>(facts: impl IntoIterator<Item = Fact<'a>>) -> Option<Invariant> {
-    let mut judge = Judge::default();
-    facts.into_iter().find_map(|fact| judge.see(&fact).err().map(|broken| broken.invariant))
+pub fn first_violation_of<'a>(facts: impl IntoIterator<Item = Observation<'a>>) -> Option<Invariant> {
+    let mut invariants = InvariantChecker::default();
+    facts.into_iter().find_map(|fact| invariants.see(&fact).err().map(|broken| broken.invariant))
 }

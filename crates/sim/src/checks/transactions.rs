@@ -5,32 +5,32 @@ use std::time::Duration;
 
 use env::Instant;
 
-use super::{Broken, Invariant};
-use crate::checks::partition_state::{Content, Stamp, TopicIdPartition};
+use super::{Invariant, Violation};
+use crate::checks::partition_state::{BatchKind, BatchSummary, TopicIdPartition};
 
 /// A transaction that stays open for longer than this is hanging. The limit covers its timeout and its abort.
 const TRANSACTION_MAX: Duration = Duration::from_secs(90);
 
 #[derive(Default)]
-pub struct Transactions {
+pub struct MarkerChecker {
     /// Since when a producer's transaction is open in a partition.
     open: BTreeMap<(TopicIdPartition, i64), Instant>,
     /// The producer epoch of a producer's last marker in a partition.
     ended: BTreeMap<(TopicIdPartition, i64), i16>,
 }
 
-impl Transactions {
-    pub fn see(&mut self, place: TopicIdPartition, now: Instant, committed: &[Stamp]) -> Result<(), Broken> {
-        for stamp in committed.iter().filter(|stamp| stamp.content != Content::Plain) {
+impl MarkerChecker {
+    pub fn see(&mut self, place: TopicIdPartition, now: Instant, committed: &[BatchSummary]) -> Result<(), Violation> {
+        for stamp in committed.iter().filter(|stamp| stamp.content != BatchKind::Plain) {
             self.take(place, now, stamp)?;
         }
         self.is_in_time(now)
     }
 
-    fn take(&mut self, place: TopicIdPartition, now: Instant, stamp: &Stamp) -> Result<(), Broken> {
+    fn take(&mut self, place: TopicIdPartition, now: Instant, stamp: &BatchSummary) -> Result<(), Violation> {
         let Some(key) = stamp.key else { return Ok(()) };
         let transaction = (place, key.producer_id);
-        if stamp.content == Content::Marker {
+        if stamp.content == BatchKind::Marker {
             self.open.remove(&transaction);
             self.ended.insert(transaction, key.producer_epoch);
             return Ok(());
@@ -43,7 +43,7 @@ impl Transactions {
         Ok(())
     }
 
-    fn is_in_time(&self, now: Instant) -> Result<(), Broken> {
+    fn is_in_time(&self, now: Instant) -> Result<(), Violation> {
         let hangs = self.open.iter().find(|(_, since)| **since + TRANSACTION_MAX < now);
         Invariant::Transactions.check(hangs.is_none(), || format!("{hangs:?} is still open at {now:?}"))
     }
@@ -51,39 +51,39 @@ impl Transactions {
 
 #[cfg(test)]
 mod tests {
-    use super::super::sketch::{self, PLACE};
+    use super::super::test_fixtures::{self, PLACE};
     use super::*;
     use crate::checks::records::BatchKey;
 
     /// A log of one producer, whose batches have these epochs and contents.
-    fn log(entries: &[(i16, Content)]) -> Vec<Stamp> {
+    fn log(entries: &[(i16, BatchKind)]) -> Vec<BatchSummary> {
         let stamps =
             sketch::log("1abcdefgh").iter().zip(entries).enumerate().map(|(at, (stamp, (producer_epoch, content)))| {
                 let data =
-                    entries[..at].iter().filter(|before| before.0 == *producer_epoch && before.1 != Content::Marker);
+                    entries[..at].iter().filter(|before| before.0 == *producer_epoch && before.1 != BatchKind::Marker);
                 let key = BatchKey { producer_id: 7, producer_epoch: *producer_epoch, sequence: data.count() as i32 };
-                Stamp { key: Some(key), content: *content, ..stamp.clone() }
+                BatchSummary { key: Some(key), content: *content, ..stamp.clone() }
             });
         stamps.collect()
     }
 
-    fn broken(checker: &mut Transactions, now: Instant, log: &[Stamp]) -> Option<Invariant> {
+    fn broken(checker: &mut MarkerChecker, now: Instant, log: &[BatchSummary]) -> Option<Invariant> {
         checker.see(PLACE, now, log).err().map(|broken| broken.invariant)
     }
 
-    const DATA: Content = Content::Transactional;
-    const END: Content = Content::Marker;
+    const DATA: BatchKind = BatchKind::Transactional;
+    const END: BatchKind = BatchKind::Marker;
 
     #[test]
     fn what_comes_behind_the_end_of_its_transaction_is_noticed() {
-        let see = |entries: &[(i16, Content)]| broken(&mut Transactions::default(), Instant(0), &log(entries));
+        let see = |entries: &[(i16, BatchKind)]| broken(&mut MarkerChecker::default(), Instant(0), &log(entries));
         assert_eq!(see(&[(1, DATA), (1, DATA), (2, END), (2, DATA), (3, END)]), None);
         assert_eq!(see(&[(1, DATA), (2, END), (1, DATA)]), Some(Invariant::Transactions));
     }
 
     #[test]
     fn a_transaction_that_hangs_is_noticed() {
-        let (checker, log) = (&mut Transactions::default(), log(&[(1, DATA), (2, END), (2, DATA)]));
+        let (checker, log) = (&mut MarkerChecker::default(), log(&[(1, DATA), (2, END), (2, DATA)]));
         let late = Instant(0) + Duration::from_secs(91);
         assert_eq!(broken(checker, Instant(0), &log[..1]), None);
         assert_eq!(broken(checker, late, &log[1..2]), None);

@@ -14,9 +14,9 @@ use protocol::metadata_request::{MetadataRequest, MetadataRequestTopic};
 use protocol::metadata_response::MetadataResponse;
 use protocol::{ErrorCode, Request, Uuid};
 
-use crate::checks::records::{Deletion, Promise};
-use crate::clients::connection::Wire;
-use crate::clients::context::{Phase, Shared};
+use crate::checks::records::{Deletion, Guarantee};
+use crate::clients::connection::BrokerConnection;
+use crate::clients::context::{ClientContext, Phase};
 use crate::clients::leader_cache::METADATA_VERSION;
 use crate::cluster::MIN_IN_SYNC;
 
@@ -35,7 +35,7 @@ const SWITCH_TIME: Duration = Duration::from_millis(400);
 pub struct TopicPlan {
     pub name: &'static str,
     pub partitions: usize,
-    pub promise: Promise,
+    pub promise: Guarantee,
     /// `retention.ms`
     pub retention: Option<Duration>,
     /// `delete.retention.ms` of a compacted topic.
@@ -47,51 +47,51 @@ impl TopicPlan {
     /// A topic whose acknowledged records are on the disks of `MIN_IN_SYNC` brokers, or of all if there are fewer.
     pub fn durable(name: &'static str, partitions: usize, brokers: usize) -> Self {
         let configs = vec![("min.insync.replicas", MIN_IN_SYNC.min(brokers).to_string())];
-        Self { name, partitions, promise: Promise::Durable, retention: None, delete_retention: None, configs }
+        Self { name, partitions, promise: Guarantee::Durable, retention: None, delete_retention: None, configs }
     }
 }
 
 pub struct Admin {
     env: Env,
-    shared: Shared,
+    shared: ClientContext,
     chance: Chance,
-    wire: Option<Wire>,
+    wire: Option<BrokerConnection>,
     broker: usize,
 }
 
 /// What an admin does while the producers produce.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum Act {
+pub enum AdminAction {
     DeleteRecords(&'static str),
     Recreate(&'static str),
     Switch(&'static str),
 }
 
 /// The acts of each admin. Apache Kafka has no durability to switch.
-pub const ACTS: [&[Act]; 2] = [
-    &[Act::DeleteRecords("orders"), Act::Recreate("reborn")],
-    &[Act::DeleteRecords("switching"), Act::Switch("switching"), Act::Switch("switching")],
+pub const ADMIN_ACTIONS: [&[AdminAction]; 2] = [
+    &[AdminAction::DeleteRecords("orders"), AdminAction::Recreate("reborn")],
+    &[AdminAction::DeleteRecords("switching"), AdminAction::Switch("switching"), AdminAction::Switch("switching")],
 ];
 
 impl Admin {
-    pub fn new(env: Env, shared: Shared, chance: Chance) -> Self {
+    pub fn new(env: Env, shared: ClientContext, chance: Chance) -> Self {
         Self { env, shared, chance, wire: None, broker: 0 }
     }
 
-    pub async fn run(mut self, plans: Vec<TopicPlan>, acts: &[Act]) {
+    pub async fn run(mut self, plans: Vec<TopicPlan>, acts: &[AdminAction]) {
         self.shared.client_began();
         while self.shared.phase() == Phase::Load {
             let pause = Duration::from_millis(self.chance.in_range(20..120));
             self.pause(pause).await;
             self.shared.quiet().await;
             match *self.chance.pick(acts) {
-                Act::DeleteRecords(name) => self.delete_records(name).await,
-                Act::Recreate(name) => {
+                AdminAction::DeleteRecords(name) => self.delete_records(name).await,
+                AdminAction::Recreate(name) => {
                     let plan = plans.iter().find(|plan| plan.name == name).expect("a topic of ours");
                     self.delete(name).await;
                     self.create(plan).await;
                 }
-                Act::Switch(name) => self.switch(name).await,
+                AdminAction::Switch(name) => self.switch(name).await,
             }
         }
         self.shared.client_ended();
@@ -102,7 +102,7 @@ impl Admin {
     }
 
     /// Asks the brokers in turn until `read` accepts an answer.
-    async fn insist<R: Request + Sync, T>(
+    async fn retry<R: Request + Sync, T>(
         &mut self,
         request: &R,
         version: i16,
@@ -110,7 +110,7 @@ impl Admin {
     ) -> T {
         loop {
             if self.wire.is_none() {
-                self.wire = Wire::connect(&self.env, self.shared.addresses[self.broker]).await.ok();
+                self.wire = BrokerConnection::connect(&self.env, self.shared.addresses[self.broker]).await.ok();
             }
             if let Some(wire) = &mut self.wire {
                 match wire.call(request, version).await {
@@ -134,7 +134,7 @@ impl Admin {
     /// Makes a topic, which the ledger judges from then on.
     pub async fn create(&mut self, plan: &TopicPlan) {
         let id = self.make(plan).await;
-        self.shared.ledger().topic_created(id, plan);
+        self.shared.checker().topic_created(id, plan);
     }
 
     /// Makes a topic. If an attempt without an answer has made it already, looks it up.
@@ -153,7 +153,7 @@ impl Admin {
         };
         let request = CreateTopicsRequest { topics: vec![topic], ..Default::default() };
         let made = self
-            .insist(&request, CREATE_TOPICS_VERSION, |response| {
+            .retry(&request, CREATE_TOPICS_VERSION, |response| {
                 let answer = &response.topics[0];
                 match error_of(answer.error_code) {
                     ErrorCode::None => Some(Some(answer.topic_id)),
@@ -176,40 +176,40 @@ impl Admin {
             let topic = &response.topics[0];
             (topic.error_code == 0).then_some(topic.topic_id)
         };
-        self.insist(&request, METADATA_VERSION, found).await
+        self.retry(&request, METADATA_VERSION, found).await
     }
 
     async fn delete(&mut self, name: &str) {
         let Some(id) = self.shared.topic_id(name) else { return };
-        self.shared.ledger().topic(id).deletion = Deletion::Asked;
+        self.shared.checker().topic(id).deletion = Deletion::Asked;
         let topic = DeleteTopicState { name: None, topic_id: id, ..Default::default() };
         let request = DeleteTopicsRequest { topics: vec![topic], timeout_ms: 5_000, ..Default::default() };
-        self.insist(&request, DELETE_TOPICS_VERSION, |response| match error_of(response.responses[0].error_code) {
+        self.retry(&request, DELETE_TOPICS_VERSION, |response| match error_of(response.responses[0].error_code) {
             // An earlier attempt, which got no answer, has deleted the topic.
             ErrorCode::None | ErrorCode::UnknownTopicId => Some(()),
             error if error.is_retriable() => None,
             error => panic!("DeleteTopics {id}: {error}"),
         })
         .await;
-        self.shared.ledger().topic(id).deletion = Deletion::Done;
+        self.shared.checker().topic(id).deletion = Deletion::Done;
     }
 
     async fn delete_records(&mut self, name: &str) {
         let Some(id) = self.shared.topic_id(name) else { return };
-        let partitions = self.shared.ledger().topic(id).partitions.len();
+        let partitions = self.shared.checker().topic(id).partitions.len();
         let partition = self.chance.index(partitions);
-        let start = self.shared.ledger().known_start(id, partition);
-        let known = self.shared.ledger().known_end(id, partition).max(start) - start;
+        let start = self.shared.checker().known_start(id, partition);
+        let known = self.shared.checker().known_end(id, partition).max(start) - start;
         // Seldom deletes all known records.
         let most = if self.chance.happens(0.1) { known } else { self.chance.in_range(0..known as u64 / 3 + 1) as i64 };
         let offset = start + most;
-        self.shared.ledger().delete_records_asked(id, partition, offset);
+        self.shared.checker().delete_records_asked(id, partition, offset);
         let asked = DeleteRecordsPartition { partition_index: partition as i32, offset, ..Default::default() };
         let topic = DeleteRecordsTopic { name: name.to_owned(), partitions: vec![asked], ..Default::default() };
         let request = DeleteRecordsRequest { topics: vec![topic], timeout_ms: 5_000, ..Default::default() };
-        let relaxed = self.shared.ledger().topic(id).was_relaxed;
+        let relaxed = self.shared.checker().topic(id).was_relaxed;
         let log_start = self
-            .insist(&request, DELETE_RECORDS_VERSION, |response| {
+            .retry(&request, DELETE_RECORDS_VERSION, |response| {
                 let answer = &response.topics[0].partitions[0];
                 match error_of(answer.error_code) {
                     ErrorCode::None => Some(answer.low_watermark),
@@ -220,7 +220,7 @@ impl Admin {
                 }
             })
             .await;
-        self.shared.ledger().delete_records_done(id, partition, log_start);
+        self.shared.checker().delete_records_done(id, partition, log_start);
     }
 
     /// Changes one config of a group, which need not be there yet.
@@ -247,7 +247,7 @@ impl Admin {
             ..Default::default()
         };
         let request = IncrementalAlterConfigsRequest { resources: vec![resource], ..Default::default() };
-        self.insist(&request, ALTER_CONFIGS_VERSION, |response| match error_of(response.responses[0].error_code) {
+        self.retry(&request, ALTER_CONFIGS_VERSION, |response| match error_of(response.responses[0].error_code) {
             ErrorCode::None => Some(()),
             error if error.is_retriable() => None,
             error => panic!("IncrementalAlterConfigs {whose}: {error}"),
@@ -256,7 +256,7 @@ impl Admin {
     }
 
     /// Makes `__consumer_offsets` roll often enough to be compacted. Waits until a group has made the topic.
-    pub async fn hasten_offsets(mut self) {
+    pub async fn shorten_offsets_segments(mut self) {
         let segment_ms = self.chance.in_range(40..400).to_string();
         self.set_topic_config("__consumer_offsets", "segment.ms", &segment_ms).await;
     }
@@ -265,28 +265,28 @@ impl Admin {
     /// effect.
     async fn switch(&mut self, name: &str) {
         let Some(id) = self.shared.topic_id(name) else { return };
-        let to = match self.shared.ledger().topic(id).promise {
-            Promise::Durable => Promise::Relaxed,
-            Promise::Relaxed => Promise::Durable,
+        let to = match self.shared.checker().topic(id).promise {
+            Guarantee::Durable => Guarantee::Relaxed,
+            Guarantee::Relaxed => Guarantee::Durable,
         };
         let value = match to {
-            Promise::Durable => "flush",
-            Promise::Relaxed => {
-                self.shared.ledger().promise_relaxed(id);
+            Guarantee::Durable => "flush",
+            Guarantee::Relaxed => {
+                self.shared.checker().promise_relaxed(id);
                 "relaxed"
             }
         };
         self.set_topic_config(name, "durability", value).await;
-        if to == Promise::Relaxed {
+        if to == Guarantee::Relaxed {
             return;
         }
         // The broker switches after its answer. If it crashes before that, its next process switches.
         while self.shared.phase() == Phase::Load {
-            let boots = self.shared.ledger().standing.boots();
+            let boots = self.shared.checker().broker_history.boots();
             self.pause(SWITCH_TIME).await;
-            let mut ledger = self.shared.ledger();
-            if ledger.standing.boots() == boots && ledger.standing.are_all_well() {
-                ledger.promise_durable(id);
+            let mut checker = self.shared.checker();
+            if checker.broker_history.boots() == boots && checker.broker_history.are_all_well() {
+                checker.promise_durable(id);
                 return;
             }
         }
@@ -295,14 +295,14 @@ impl Admin {
     /// Checks that topics are gone if their deletion was acknowledged, and that all others are there.
     pub async fn check_topics(&mut self) {
         let topics: Vec<(Uuid, Deletion, Arc<str>)> = {
-            let ledger = self.shared.ledger();
-            ledger.topics.iter().map(|(id, topic)| (*id, topic.deletion, topic.name.clone())).collect()
+            let checker = self.shared.checker();
+            checker.topics.iter().map(|(id, topic)| (*id, topic.deletion, topic.name.clone())).collect()
         };
         for (id, deletion, name) in topics {
             let asked = MetadataRequestTopic { topic_id: id, name: None, ..Default::default() };
             let request = MetadataRequest { topics: Some(vec![asked]), ..Default::default() };
             let error =
-                self.insist(&request, METADATA_VERSION, |response| Some(error_of(response.topics[0].error_code))).await;
+                self.retry(&request, METADATA_VERSION, |response| Some(error_of(response.topics[0].error_code))).await;
             match deletion {
                 Deletion::No => assert_eq!(error, ErrorCode::None, "{name} ({id}) is gone"),
                 Deletion::Done => assert_eq!(error, ErrorCode::UnknownTopicId, "{name} ({id}) is back"),

@@ -6,10 +6,10 @@ use bytes::Bytes;
 use env::sim::Chance;
 use record::{BatchBuilder, BatchView, Compression, ProducerEpoch, ProducerId, Sequence, Timestamp};
 
-use crate::checks::compaction::Keyed;
-use crate::checks::records::{BatchKey, MARK_PREFIX, UNASKED_PREFIX};
+use crate::checks::compaction::KeyedRecord;
+use crate::checks::records::{BatchKey, MARK_PREFIX, UNTRACKED_PREFIX};
 
-pub struct Made {
+pub struct BuiltBatch {
     pub bytes: Bytes,
     pub key: BatchKey,
     pub records: i32,
@@ -18,10 +18,10 @@ pub struct Made {
     /// The mark of the last record, unless compression hides it.
     pub mark: Option<u64>,
     /// The records one by one, if the batch is for a compacted topic.
-    pub keyed: Vec<Keyed>,
+    pub keyed: Vec<KeyedRecord>,
 }
 
-impl Made {
+impl BuiltBatch {
     pub fn view(&self) -> BatchView<'_> {
         BatchView::parse(&self.bytes).expect("a batch of ours")
     }
@@ -36,7 +36,7 @@ static FILLER: LazyLock<Vec<u8>> = LazyLock::new(|| {
 const VALUE_BYTES_MAX: usize = 120_000;
 
 /// Makes one batch. `marks` gives each record its number.
-pub fn make(chance: &mut Chance, key: BatchKey, now_ms: i64, mut marks: impl FnMut() -> u64) -> Made {
+pub fn make(chance: &mut Chance, key: BatchKey, now_ms: i64, mut marks: impl FnMut() -> u64) -> BuiltBatch {
     let (mut batch, compression) = begin(chance, key);
     // Most batches are small. Some are large enough for the direct path, alone or together.
     let (records, value_bytes) = match chance.in_range(0..100) {
@@ -61,7 +61,7 @@ pub fn make(chance: &mut Chance, key: BatchKey, now_ms: i64, mut marks: impl FnM
     }
     let first_mark = first_mark.expect("a batch has records");
     let mark = (compression == Compression::None).then_some(mark);
-    Made { bytes: batch.build().into(), key, records: records as i32, first_mark, mark, keyed: Vec::new() }
+    BuiltBatch { bytes: batch.build().into(), key, records: records as i32, first_mark, mark, keyed: Vec::new() }
 }
 
 /// Makes one batch for a compacted topic: values and some tombstones, with keys that only this producer writes.
@@ -71,7 +71,7 @@ pub fn make_keyed(
     now_ms: i64,
     keys: Range<u64>,
     mut marks: impl FnMut() -> u64,
-) -> Made {
+) -> BuiltBatch {
     let (mut batch, compression) = begin(chance, key);
     let records = 1 + chance.index(8);
     let mut keyed = Vec::with_capacity(records);
@@ -89,16 +89,16 @@ pub fn make_keyed(
         let header: [(&[u8], Option<&[u8]>); 1] = [(b"mark", Some(&value))];
         let (value_bytes, headers) = if is_tombstone { (None, &header[..]) } else { (Some(&value[..]), &[][..]) };
         batch.append_with_headers(Timestamp(now_ms), Some(&key_bytes), value_bytes, headers);
-        keyed.push(Keyed { mark, key: record_key, value_bytes: value_bytes.map(<[u8]>::len) });
+        keyed.push(KeyedRecord { mark, key: record_key, value_bytes: value_bytes.map(<[u8]>::len) });
     }
     let (first_mark, last_mark) = (keyed[0].mark, keyed[records - 1].mark);
     let mark = (compression == Compression::None).then_some(last_mark);
-    Made { bytes: batch.build().into(), key, records: records as i32, first_mark, mark, keyed }
+    BuiltBatch { bytes: batch.build().into(), key, records: records as i32, first_mark, mark, keyed }
 }
 
 /// The prefix of a record's mark, if `left` records follow in the batch.
 fn prefix(left: usize, compression: Compression) -> &'static [u8; 8] {
-    if left == 0 && compression == Compression::None { &MARK_PREFIX } else { &UNASKED_PREFIX }
+    if left == 0 && compression == Compression::None { &MARK_PREFIX } else { &UNTRACKED_PREFIX }
 }
 
 fn begin(chance: &mut Chance, key: BatchKey) -> (BatchBuilder, Compression) {

@@ -17,9 +17,9 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 /// No request allows a larger answer, so that would be a bug of the broker.
 const FRAME_BYTES_MAX: usize = 64 << 20;
 /// A broker that is silent for this long is given up, since it may have lost its power.
-const PATIENCE: Duration = Duration::from_secs(3);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 
-pub struct Wire {
+pub struct BrokerConnection {
     env: Env,
     connection: Connection,
     next_correlation: i32,
@@ -29,32 +29,32 @@ pub struct Wire {
 
 /// The connection is of no use any more.
 #[derive(Debug)]
-pub enum WireError {
+pub enum ConnectionError {
     /// Another broker is to be asked.
-    Elsewhere,
+    WrongBroker,
     Io(io::Error),
-    Silent,
+    Timeout,
 }
 
-impl fmt::Display for WireError {
+impl fmt::Display for ConnectionError {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            WireError::Elsewhere => write!(formatter, "another broker is to be asked"),
-            WireError::Io(error) => error.fmt(formatter),
-            WireError::Silent => write!(formatter, "no answer in {PATIENCE:?}"),
+            ConnectionError::WrongBroker => write!(formatter, "another broker is to be asked"),
+            ConnectionError::Io(error) => error.fmt(formatter),
+            ConnectionError::Timeout => write!(formatter, "no answer in {REQUEST_TIMEOUT:?}"),
         }
     }
 }
 
-impl From<io::Error> for WireError {
+impl From<io::Error> for ConnectionError {
     fn from(error: io::Error) -> Self {
-        WireError::Io(error)
+        ConnectionError::Io(error)
     }
 }
 
-impl Wire {
-    pub async fn connect(env: &Env, address: SocketAddr) -> Result<Self, WireError> {
-        let connection = patiently(env, env.net.connect(address)).await??;
+impl BrokerConnection {
+    pub async fn connect(env: &Env, address: SocketAddr) -> Result<Self, ConnectionError> {
+        let connection = with_timeout(env, env.net.connect(address)).await??;
         Ok(Self { env: env.clone(), connection, next_correlation: 0, expected: VecDeque::new() })
     }
 
@@ -62,31 +62,31 @@ impl Wire {
         self.expected.len()
     }
 
-    pub async fn send<R: Request>(&mut self, request: &R, version: i16) -> Result<(), WireError> {
+    pub async fn send<R: Request>(&mut self, request: &R, version: i16) -> Result<(), ConnectionError> {
         let correlation = self.next_correlation;
         self.next_correlation += 1;
         let frame = encode_request(request, version, correlation, Some("sim")).expect("a request of this version");
-        patiently(&self.env, self.connection.sender.write_all(&frame)).await??;
+        with_timeout(&self.env, self.connection.sender.write_all(&frame)).await??;
         self.expected.push_back(correlation);
         Ok(())
     }
 
     /// The answer to the oldest request without one, which was an `R` of this version.
-    pub async fn receive<R: Request>(&mut self, version: i16) -> Result<R::Response, WireError> {
+    pub async fn receive<R: Request>(&mut self, version: i16) -> Result<R::Response, ConnectionError> {
         let body = self.receive_body::<R>(version).await?;
         Ok(R::Response::decode(version, &body).unwrap_or_else(|error| panic!("an answer to {:?}: {error:?}", R::KEY)))
     }
 
     /// Returns the body of the answer as it came.
-    pub async fn receive_body<R: Request>(&mut self, version: i16) -> Result<Bytes, WireError> {
+    pub async fn receive_body<R: Request>(&mut self, version: i16) -> Result<Bytes, ConnectionError> {
         let expected = self.expected.pop_front().expect("a request is in flight");
-        let frame: Bytes = patiently(&self.env, read_frame(&mut self.connection)).await??.into();
+        let frame: Bytes = with_timeout(&self.env, read_frame(&mut self.connection)).await??.into();
         let (correlation, body) = decode_response_header(R::KEY, version, &frame).expect("a response header");
         assert_eq!(correlation, expected, "answers come in the order of their requests");
         Ok(frame.slice_ref(body))
     }
 
-    pub async fn call<R: Request>(&mut self, request: &R, version: i16) -> Result<R::Response, WireError> {
+    pub async fn call<R: Request>(&mut self, request: &R, version: i16) -> Result<R::Response, ConnectionError> {
         self.send(request, version).await?;
         self.receive::<R>(version).await
     }
@@ -100,8 +100,8 @@ async fn read_frame(connection: &mut Connection) -> io::Result<Vec<u8>> {
     if frame.len() < length { Err(io::ErrorKind::UnexpectedEof.into()) } else { Ok(frame) }
 }
 
-async fn patiently<T>(env: &Env, future: impl Future<Output = T>) -> Result<T, WireError> {
-    let ends = env.clock.now() + PATIENCE;
+async fn with_timeout<T>(env: &Env, future: impl Future<Output = T>) -> Result<T, ConnectionError> {
+    let ends = env.clock.now() + REQUEST_TIMEOUT;
     let mut future = pin!(future);
     let mut limit = None; // Most answers need no timer.
     poll_fn(|context| {
@@ -109,7 +109,7 @@ async fn patiently<T>(env: &Env, future: impl Future<Output = T>) -> Result<T, W
             return Poll::Ready(Ok(value));
         }
         let limit = limit.get_or_insert_with(|| env.clock.sleep_until(ends));
-        limit.as_mut().poll(context).map(|()| Err(WireError::Silent))
+        limit.as_mut().poll(context).map(|()| Err(ConnectionError::Timeout))
     })
     .await
 }

@@ -9,7 +9,7 @@ use protocol::metadata_request::{MetadataRequest, MetadataRequestTopic};
 use protocol::metadata_response::MetadataResponsePartition;
 
 use crate::checks::partition_state::TopicIdPartition;
-use crate::clients::connection::{Wire, WireError};
+use crate::clients::connection::{BrokerConnection, ConnectionError};
 use crate::clients::leader_cache::METADATA_VERSION;
 use crate::cluster::id_of;
 
@@ -17,24 +17,24 @@ const PAUSE: Duration = Duration::from_millis(10);
 /// In a sound cluster each partition gets a leader within this time.
 const LEADER_MAX: Duration = Duration::from_secs(60);
 
-pub struct Reach {
+pub struct ConnectionPool {
     env: Env,
     addresses: Arc<[SocketAddr]>,
-    wires: Vec<Option<Wire>>,
+    wires: Vec<Option<BrokerConnection>>,
     /// The next broker to be asked what any broker knows.
     next: usize,
 }
 
-impl Reach {
+impl ConnectionPool {
     pub fn new(env: Env, addresses: Arc<[SocketAddr]>) -> Self {
         let wires = addresses.iter().map(|_| None).collect();
         Self { env, addresses, wires, next: 0 }
     }
 
-    pub async fn to(&mut self, broker: usize) -> Result<&mut Wire, WireError> {
+    pub async fn to(&mut self, broker: usize) -> Result<&mut BrokerConnection, ConnectionError> {
         let wire = match self.wires[broker].take() {
             Some(wire) => wire,
-            None => Wire::connect(&self.env, self.addresses[broker]).await?,
+            None => BrokerConnection::connect(&self.env, self.addresses[broker]).await?,
         };
         Ok(self.wires[broker].insert(wire))
     }
@@ -45,7 +45,7 @@ impl Reach {
     }
 
     /// How many brokers the next broker in turn knows.
-    async fn brokers(&mut self) -> Result<usize, WireError> {
+    async fn brokers(&mut self) -> Result<usize, ConnectionError> {
         let broker = self.next;
         self.next = (broker + 1) % self.addresses.len();
         let request = MetadataRequest { topics: Some(Vec::new()), ..Default::default() };
@@ -68,7 +68,10 @@ impl Reach {
     }
 
     /// The state of a partition, as the next broker in turn knows it. An error is that of the connection.
-    pub async fn partition(&mut self, place: TopicIdPartition) -> Result<Option<MetadataResponsePartition>, WireError> {
+    pub async fn partition(
+        &mut self,
+        place: TopicIdPartition,
+    ) -> Result<Option<MetadataResponsePartition>, ConnectionError> {
         let broker = self.next;
         self.next = (broker + 1) % self.addresses.len();
         let (topic, partition) = place;

@@ -11,11 +11,11 @@ use protocol::list_offsets_request::{ListOffsetsPartition, ListOffsetsRequest, L
 use protocol::{ErrorCode, Uuid, View as _};
 use record::Batches;
 
-use crate::checks::records::{BatchKey, Deletion, Found, Ledger, Seen};
-use crate::clients::connection::{Wire, WireError};
-use crate::clients::connection_pool::Reach;
-use crate::clients::context::{Phase, Shared};
-use crate::clients::leader_cache::Leaders;
+use crate::checks::records::{BatchKey, Deletion, FetchedBatch, FetchedLog, RecordChecker};
+use crate::clients::connection::{BrokerConnection, ConnectionError};
+use crate::clients::connection_pool::ConnectionPool;
+use crate::clients::context::{ClientContext, Phase};
+use crate::clients::leader_cache::LeaderCache;
 
 pub const FETCH_VERSION: i16 = 16;
 pub const LIST_OFFSETS_VERSION: i16 = 8;
@@ -32,12 +32,12 @@ pub struct Fetched {
 
 /// Fetches from some partitions of one topic, in one request.
 pub async fn fetch(
-    wire: &mut Wire,
+    wire: &mut BrokerConnection,
     topic: Uuid,
     from: &[(usize, i64)],
     bytes_max: i32,
     wait: Duration,
-) -> Result<BTreeMap<usize, Fetched>, WireError> {
+) -> Result<BTreeMap<usize, Fetched>, ConnectionError> {
     let partition = |(partition, offset): &(usize, i64)| FetchPartition {
         partition: *partition as i32,
         fetch_offset: *offset,
@@ -71,11 +71,11 @@ pub async fn fetch(
 }
 
 pub async fn list_offset(
-    wire: &mut Wire,
+    wire: &mut BrokerConnection,
     name: &str,
     partition: usize,
     timestamp: i64,
-) -> Result<(ErrorCode, i64), WireError> {
+) -> Result<(ErrorCode, i64), ConnectionError> {
     let asked = ListOffsetsPartition { partition_index: partition as i32, timestamp, ..Default::default() };
     let topic = ListOffsetsTopic { name: name.to_owned(), partitions: vec![asked], ..Default::default() };
     let request = ListOffsetsRequest { replica_id: -1, topics: vec![topic], ..Default::default() };
@@ -86,20 +86,20 @@ pub async fn list_offset(
 
 /// Shows the ledger fetched batches, of which the last may be cut off. Returns the next offset.
 pub fn show(
-    ledger: &mut Ledger,
+    checker: &mut RecordChecker,
     (topic, partition): (Uuid, usize),
     offset: i64,
     fetched: &Fetched,
-    heard: crate::checks::records::Heard,
+    heard: crate::checks::records::Receipt,
     mut each: impl FnMut(i64, BatchKey, Vec<(i64, u64)>),
 ) -> i64 {
     let mut next = offset;
     for batch in Batches::new(&fetched.records) {
         let Ok(batch) = batch else { break };
         let last = batch.last_offset().value();
-        assert!(last >= next, "{}: asked for {next}, got a batch that ends at {last}", ledger.place(topic, partition));
-        let seen = Seen { batch, high_watermark: fetched.high_watermark };
-        let records = ledger.read(topic, partition, &seen, heard);
+        assert!(last >= next, "{}: asked for {next}, got a batch that ends at {last}", checker.place(topic, partition));
+        let seen = FetchedBatch { batch, high_watermark: fetched.high_watermark };
+        let records = checker.read(topic, partition, &seen, heard);
         each(batch.base_offset().value(), BatchKey::of(&batch), records);
         next = last + 1;
     }
@@ -109,9 +109,9 @@ pub fn show(
 /// Follows all topics, as far as one broker leads them, and now and then looks at old records again.
 pub struct Consumer {
     pub env: Env,
-    pub shared: Shared,
+    pub shared: ClientContext,
     pub chance: Chance,
-    pub leaders: Leaders,
+    pub leaders: LeaderCache,
     pub broker: usize,
 }
 
@@ -119,19 +119,19 @@ impl Consumer {
     pub async fn run(mut self) {
         while self.shared.phase() != Phase::Over {
             let _ = self.connected().await;
-            self.leaders.doubt();
+            self.leaders.mark_stale();
             let pause = Duration::from_micros(self.chance.in_range(500..20_000));
             self.env.clock.sleep_until(self.env.clock.now() + pause).await;
         }
     }
 
-    async fn connected(&mut self) -> Result<(), WireError> {
-        let mut wire = Wire::connect(&self.env, self.shared.addresses[self.broker]).await?;
-        let life = self.shared.ledger().life();
+    async fn connected(&mut self) -> Result<(), ConnectionError> {
+        let mut wire = BrokerConnection::connect(&self.env, self.shared.addresses[self.broker]).await?;
+        let generation = self.shared.checker().generation();
         let mut offsets: BTreeMap<(Uuid, usize), i64> = BTreeMap::new();
         while self.shared.phase() != Phase::Over {
             self.shared.quiet().await;
-            if self.leaders.are_to_be_asked(self.shared.now()) {
+            if self.leaders.needs_refresh(self.shared.now()) {
                 self.leaders.ask(&mut wire, &self.shared).await?;
             }
             let Some((topic, from)) = self.choose(&offsets) else {
@@ -143,7 +143,7 @@ impl Consumer {
             let fetched = fetch(&mut wire, topic, &from, bytes_max, wait).await?;
             for (partition, asked) in from {
                 let fetched = fetched.get(&partition).expect("an answer for each partition");
-                let next = self.take((topic, partition), asked, fetched, life);
+                let next = self.take((topic, partition), asked, fetched, generation);
                 offsets.insert((topic, partition), next);
             }
         }
@@ -152,20 +152,20 @@ impl Consumer {
 
     /// Chooses a topic and the next offsets in its partitions, which are random sometimes.
     fn choose(&mut self, offsets: &BTreeMap<(Uuid, usize), i64>) -> Option<(Uuid, Vec<(usize, i64)>)> {
-        let ledger = self.shared.ledger();
+        let checker = self.shared.checker();
         let topics: Vec<Uuid> =
-            ledger.topics.iter().filter(|(_, topic)| topic.deletion == Deletion::No).map(|(id, _)| *id).collect();
+            checker.topics.iter().filter(|(_, topic)| topic.deletion == Deletion::No).map(|(id, _)| *id).collect();
         if topics.is_empty() {
             return None;
         }
         let topic = *self.chance.pick(&topics);
-        let partitions = ledger.topics[&topic].partitions.len();
+        let partitions = checker.topics[&topic].partitions.len();
         let mut from = |partition: usize| {
             let read_to = offsets.get(&(topic, partition));
             // A former leader that does not know its successor yet lacks the successor's records.
             let known = match self.shared.addresses.len() {
-                1 => ledger.known_end(topic, partition),
-                _ => *read_to.unwrap_or(&ledger.known_start(topic, partition)),
+                1 => checker.known_end(topic, partition),
+                _ => *read_to.unwrap_or(&checker.known_start(topic, partition)),
             };
             let offset = match read_to {
                 _ if self.chance.happens(0.03) => self.chance.in_range(0..known as u64 + 1) as i64,
@@ -179,32 +179,32 @@ impl Consumer {
         (!from.is_empty()).then_some((topic, from))
     }
 
-    fn take(&mut self, place: (Uuid, usize), asked: i64, fetched: &Fetched, life: usize) -> i64 {
+    fn take(&mut self, place: (Uuid, usize), asked: i64, fetched: &Fetched, generation: usize) -> i64 {
         let (topic, partition) = place;
-        let heard = self.shared.heard_in(life);
-        let mut ledger = self.shared.ledger();
-        if ledger.topic(topic).deletion != Deletion::No {
+        let heard = self.shared.receipt(generation);
+        let mut checker = self.shared.checker();
+        if checker.topic(topic).deletion != Deletion::No {
             return 0;
         }
         match fetched.error {
-            ErrorCode::None => show(&mut ledger, place, asked, fetched, heard, |_, _, _| {}),
+            ErrorCode::None => show(&mut checker, place, asked, fetched, heard, |_, _, _| {}),
             ErrorCode::OffsetOutOfRange => {
                 self.shared.met("answer: offset out of range");
-                let relaxed = ledger.topic(topic).was_relaxed;
-                let may_be_gone = ledger.may_begin_above(topic, partition, asked);
-                assert!(relaxed || may_be_gone, "{}: {asked} is out of range", ledger.place(topic, partition));
+                let relaxed = checker.topic(topic).was_relaxed;
+                let may_be_gone = checker.may_begin_above(topic, partition, asked);
+                assert!(relaxed || may_be_gone, "{}: {asked} is out of range", checker.place(topic, partition));
                 // Goes on at a random known offset.
-                let known = ledger.known_start(topic, partition)..ledger.known_end(topic, partition) + 1;
+                let known = checker.known_start(topic, partition)..checker.known_end(topic, partition) + 1;
                 if known.is_empty() { 0 } else { self.chance.in_range(known.start as u64..known.end as u64) as i64 }
             }
             error if error.is_retriable() => {
                 if error == ErrorCode::KafkaStorageError {
                     self.shared.met("answer: kafka storage error to a fetch");
                 }
-                self.leaders.doubt();
+                self.leaders.mark_stale();
                 asked
             }
-            error => panic!("{}: Fetch got {error}", ledger.place(topic, partition)),
+            error => panic!("{}: Fetch got {error}", checker.place(topic, partition)),
         }
     }
 }
@@ -218,27 +218,27 @@ pub enum Extent {
 
 /// Reads a partition, shows it to the ledger, and has it judged.
 pub async fn verify(
-    wire: &mut Wire,
-    ledger: &impl LedgerOf,
+    wire: &mut BrokerConnection,
+    checker: &impl CheckerAccess,
     place: (Uuid, usize),
     extent: Extent,
-) -> Result<(), WireError> {
+) -> Result<(), ConnectionError> {
     let (topic, partition) = place;
-    let (name, heard) = ledger.with(|ledger| (ledger.topic(topic).name.clone(), ledger.life()));
-    let heard = crate::checks::records::Heard { life: heard, at: ledger.now() };
-    let log_start = settled(wire, ledger, &name, partition, EARLIEST).await?;
-    let log_end = settled(wire, ledger, &name, partition, LATEST).await?;
-    let now = ledger.now();
-    let tail_start = |ledger: &mut Ledger| match extent {
-        Extent::Tail(bytes) if ledger.topic(topic).delete_retention.is_none() => {
-            ledger.tail_start(topic, partition, bytes)
+    let (name, heard) = checker.with(|checker| (checker.topic(topic).name.clone(), checker.generation()));
+    let heard = crate::checks::records::Receipt { generation: heard, at: checker.now() };
+    let log_start = settled(wire, checker, &name, partition, EARLIEST).await?;
+    let log_end = settled(wire, checker, &name, partition, LATEST).await?;
+    let now = checker.now();
+    let tail_start = |checker: &mut RecordChecker| match extent {
+        Extent::Tail(bytes) if checker.topic(topic).delete_retention.is_none() => {
+            checker.tail_start(topic, partition, bytes)
         }
         _ => log_start,
     };
     // The last known records may be lost, and then the log ends before them.
-    let tail_start = Some(ledger.with(tail_start)).filter(|start| *start <= log_end);
+    let tail_start = Some(checker.with(tail_start)).filter(|start| *start <= log_end);
     let from = tail_start.unwrap_or(log_start).max(log_start);
-    let mut found = Found { log_start, from, log_end, batches: Vec::new(), records: Vec::new(), now };
+    let mut found = FetchedLog { log_start, from, log_end, batches: Vec::new(), records: Vec::new(), now };
     let mut next = from;
     while next < log_end {
         let mut fetched = fetch(wire, topic, &[(partition, next)], 1 << 20, Duration::from_millis(100)).await?;
@@ -246,66 +246,71 @@ pub async fn verify(
         match fetched.error {
             ErrorCode::None => {}
             // Retention has been at work meanwhile: begin again.
-            ErrorCode::OffsetOutOfRange if ledger.with(|ledger| ledger.topic(topic).retention.is_some()) => {
-                found.log_start = settled(wire, ledger, &name, partition, EARLIEST).await?;
+            ErrorCode::OffsetOutOfRange if checker.with(|checker| checker.topic(topic).retention.is_some()) => {
+                found.log_start = settled(wire, checker, &name, partition, EARLIEST).await?;
                 found.from = found.log_start;
                 found.batches.clear();
                 found.records.clear();
                 next = found.log_start;
                 continue;
             }
-            error if is_elsewhere(ledger, error) => return Err(WireError::Elsewhere),
-            error => panic!("{}: Fetch at {next} got {error}", ledger.with(|ledger| ledger.place(topic, partition))),
+            error if is_elsewhere(checker, error) => return Err(ConnectionError::WrongBroker),
+            error => panic!("{}: Fetch at {next} got {error}", checker.with(|checker| checker.place(topic, partition))),
         }
         let (batches, records) = (&mut found.batches, &mut found.records);
         let each = |base, key, of_batch| {
             batches.push((base, key));
             records.extend::<Vec<(i64, u64)>>(of_batch);
         };
-        let after = ledger.with(|ledger| show(ledger, place, next, &fetched, heard, each));
+        let after = checker.with(|checker| show(checker, place, next, &fetched, heard, each));
         assert!(
             after > next,
             "{}: nothing at {next}, below the end {log_end}",
-            ledger.with(|ledger| ledger.place(topic, partition))
+            checker.with(|checker| checker.place(topic, partition))
         );
         next = after;
     }
-    found.now = ledger.now();
-    ledger.with(|ledger| ledger.verify(topic, partition, &found));
+    found.now = checker.now();
+    checker.with(|checker| checker.verify(topic, partition, &found));
     Ok(())
 }
 
 /// Like [`verify`], but finds the leader of the partition first.
-pub async fn verify_led(reach: &mut Reach, ledger: &impl LedgerOf, place: (Uuid, usize), extent: Extent) {
+pub async fn verify_on_leader(
+    reach: &mut ConnectionPool,
+    checker: &impl CheckerAccess,
+    place: (Uuid, usize),
+    extent: Extent,
+) {
     loop {
         let leader = reach.leader(place).await;
         let Ok(wire) = reach.to(leader).await else { continue };
-        match verify(wire, ledger, place, extent).await {
+        match verify(wire, checker, place, extent).await {
             Ok(()) => return,
             Err(_) => reach.lost(leader),
         }
-        ledger.pause(Duration::from_millis(10)).await;
+        checker.pause(Duration::from_millis(10)).await;
     }
 }
 
 /// Whether the error may mean that another broker of the cluster leads now.
-fn is_elsewhere(ledger: &impl LedgerOf, error: ErrorCode) -> bool {
-    error.is_retriable() && ledger.with(|ledger| ledger.standing.are_several())
+fn is_elsewhere(checker: &impl CheckerAccess, error: ErrorCode) -> bool {
+    error.is_retriable() && checker.with(|checker| checker.broker_history.are_several())
 }
 
 /// Asks for an offset until the broker leads the partition.
 async fn settled(
-    wire: &mut Wire,
-    ledger: &impl LedgerOf,
+    wire: &mut BrokerConnection,
+    checker: &impl CheckerAccess,
     name: &str,
     partition: usize,
     timestamp: i64,
-) -> Result<i64, WireError> {
+) -> Result<i64, ConnectionError> {
     for _ in 0..1000 {
         match list_offset(wire, name, partition, timestamp).await? {
             (ErrorCode::None, offset) => return Ok(offset),
-            (error, _) if is_elsewhere(ledger, error) => return Err(WireError::Elsewhere),
-            (error, _) if error.is_retriable() => ledger.pause(Duration::from_millis(5)).await,
+            (error, _) if is_elsewhere(checker, error) => return Err(ConnectionError::WrongBroker),
+            (error, _) if error.is_retriable() => checker.pause(Duration::from_millis(5)).await,
             (error, _) => panic!("{name}-{partition}: ListOffsets got {error}"),
         }
     }
@@ -313,8 +318,8 @@ async fn settled(
 }
 
 /// A ledger that is shared, or a copy of one.
-pub trait LedgerOf {
-    fn with<T>(&self, act: impl FnOnce(&mut Ledger) -> T) -> T;
+pub trait CheckerAccess {
+    fn with<T>(&self, act: impl FnOnce(&mut RecordChecker) -> T) -> T;
     fn now(&self) -> env::Instant;
     fn pause(&self, span: Duration) -> impl Future<Output = ()> + Send;
 }

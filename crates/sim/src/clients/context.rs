@@ -7,26 +7,26 @@ use env::{Env, Instant};
 use protocol::Uuid;
 use storage::Reached;
 
-use crate::checks::records::{Heard, Ledger};
-use crate::single::coverage::Met;
+use crate::checks::records::{Receipt, RecordChecker};
+use crate::single::coverage::Coverage;
 
 /// Cheap to clone; every clone is the same.
 #[derive(Clone)]
-pub struct Shared {
+pub struct ClientContext {
     /// All clients go by its clock.
     pub env: Env,
     pub addresses: Arc<[SocketAddr]>,
-    ledger: Arc<Mutex<Ledger>>,
-    state: Arc<Mutex<State>>,
+    checker: Arc<Mutex<RecordChecker>>,
+    state: Arc<Mutex<RunState>>,
 }
 
-struct State {
+struct RunState {
     phase: Phase,
     /// Until then the clients rest.
     quiet_until: Instant,
     next_mark: u64,
     clients_at_work: usize,
-    met: Met,
+    met: Coverage,
 }
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -39,24 +39,24 @@ pub enum Phase {
     Over,
 }
 
-impl Shared {
-    pub fn new(env: Env, addresses: Arc<[SocketAddr]>, ledger: Ledger) -> Self {
-        let state = State {
+impl ClientContext {
+    pub fn new(env: Env, addresses: Arc<[SocketAddr]>, checker: RecordChecker) -> Self {
+        let state = RunState {
             phase: Phase::Load,
             quiet_until: Instant(0),
             next_mark: 0,
             clients_at_work: 0,
-            met: Met::default(),
+            met: Coverage::default(),
         };
-        Self { env, addresses, ledger: Arc::new(Mutex::new(ledger)), state: Arc::new(Mutex::new(state)) }
+        Self { env, addresses, checker: Arc::new(Mutex::new(checker)), state: Arc::new(Mutex::new(state)) }
     }
 
     /// Nobody may hold the ledger for longer than a statement.
-    pub fn ledger(&self) -> MutexGuard<'_, Ledger> {
-        self.ledger.lock().unwrap_or_else(PoisonError::into_inner)
+    pub fn checker(&self) -> MutexGuard<'_, RecordChecker> {
+        self.checker.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
+    fn state(&self) -> MutexGuard<'_, RunState> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -65,8 +65,8 @@ impl Shared {
         self.env.clock.now()
     }
 
-    pub fn heard_in(&self, life: usize) -> Heard {
-        Heard { life, at: self.now() }
+    pub fn receipt(&self, generation: usize) -> Receipt {
+        Receipt { generation, at: self.now() }
     }
 
     pub fn phase(&self) -> Phase {
@@ -77,7 +77,7 @@ impl Shared {
         self.state().phase = phase;
     }
 
-    pub fn rest(&self, span: Duration) -> impl Future<Output = ()> + Send + use<> {
+    pub fn idle(&self, span: Duration) -> impl Future<Output = ()> + Send + use<> {
         let until = self.now() + span;
         self.state().quiet_until = until;
         self.env.clock.sleep_until(until)
@@ -113,11 +113,11 @@ impl Shared {
         self.state().met.note(scene);
     }
 
-    pub fn met_in_engine(&self, reached: &Reached) {
+    pub fn cover_storage(&self, reached: &Reached) {
         self.state().met.note_engine(reached);
     }
 
-    pub fn all_met(&self) -> Met {
+    pub fn coverage(&self) -> Coverage {
         self.state().met.clone()
     }
 
@@ -128,8 +128,8 @@ impl Shared {
     /// The present topic of this name, if it is not being deleted.
     pub fn topic_id(&self, name: &str) -> Option<Uuid> {
         use crate::checks::records::Deletion;
-        let ledger = self.ledger();
-        let mut ids = ledger.topics.iter().filter(|(_, topic)| *topic.name == *name && topic.deletion == Deletion::No);
+        let checker = self.checker();
+        let mut ids = checker.topics.iter().filter(|(_, topic)| *topic.name == *name && topic.deletion == Deletion::No);
         ids.next().map(|(id, _)| *id)
     }
 }

@@ -10,8 +10,8 @@ use protocol::metadata_response::MetadataResponse;
 
 use crate::checks::partition_state::TopicIdPartition;
 use crate::checks::records::Deletion;
-use crate::clients::connection::{Wire, WireError};
-use crate::clients::context::Shared;
+use crate::clients::connection::{BrokerConnection, ConnectionError};
+use crate::clients::context::ClientContext;
 use crate::cluster::id_of;
 
 pub const METADATA_VERSION: i16 = 12;
@@ -22,15 +22,15 @@ const AGE_MAX: Duration = Duration::from_secs(5);
 
 /// Cheap to clone; every clone is the same.
 #[derive(Clone)]
-pub struct Leaders {
+pub struct LeaderCache {
     brokers: usize,
-    state: Arc<Mutex<State>>,
+    state: Arc<Mutex<CacheState>>,
 }
 
 #[derive(Default)]
-struct State {
+struct CacheState {
     known: BTreeMap<TopicIdPartition, Leader>,
-    is_doubted: bool,
+    is_stale: bool,
     asked_at: Option<Instant>,
 }
 
@@ -41,12 +41,12 @@ struct Leader {
     epoch: i32,
 }
 
-impl Leaders {
+impl LeaderCache {
     pub fn new(brokers: usize) -> Self {
         Self { brokers, state: Arc::default() }
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
+    fn state(&self) -> MutexGuard<'_, CacheState> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -59,26 +59,26 @@ impl Leaders {
     }
 
     /// Notes a failure that another leader would explain.
-    pub fn doubt(&self) {
-        self.state().is_doubted = true;
+    pub fn mark_stale(&self) {
+        self.state().is_stale = true;
     }
 
-    pub fn are_to_be_asked(&self, now: Instant) -> bool {
+    pub fn needs_refresh(&self, now: Instant) -> bool {
         let state = self.state();
         let is_due = state.asked_at.is_none_or(|at| {
-            let pause = if state.is_doubted { BACKOFF } else { AGE_MAX };
+            let pause = if state.is_stale { BACKOFF } else { AGE_MAX };
             at + pause <= now
         });
         self.brokers > 1 && is_due
     }
 
     /// Asks the connected broker for the leaders of all topics.
-    pub async fn ask(&self, wire: &mut Wire, shared: &Shared) -> Result<(), WireError> {
+    pub async fn ask(&self, wire: &mut BrokerConnection, shared: &ClientContext) -> Result<(), ConnectionError> {
         self.state().asked_at = Some(shared.now());
         let asked = |id| MetadataRequestTopic { topic_id: id, name: None, ..Default::default() };
         let topics: Vec<MetadataRequestTopic> = {
-            let ledger = shared.ledger();
-            let there = ledger.topics.iter().filter(|(_, topic)| topic.deletion == Deletion::No);
+            let checker = shared.checker();
+            let there = checker.topics.iter().filter(|(_, topic)| topic.deletion == Deletion::No);
             there.map(|(id, _)| asked(*id)).collect()
         };
         let request = MetadataRequest { topics: Some(topics), ..Default::default() };
@@ -89,26 +89,26 @@ impl Leaders {
 
     fn learn(&self, response: &MetadataResponse) {
         let mut state = self.state();
-        state.is_doubted = false;
+        state.is_stale = false;
         for topic in &response.topics {
             for partition in &topic.partitions {
                 let place = (topic.topic_id, partition.partition_index as usize);
                 state.take(place, partition.leader_id, partition.leader_epoch, self.brokers);
                 // The partition will get a leader, so the client soon asks again.
-                state.is_doubted |= partition.leader_id < 0;
+                state.is_stale |= partition.leader_id < 0;
             }
         }
     }
 
     /// A broker that does not lead has said who does (KIP-951).
-    pub fn told(&self, place: TopicIdPartition, leader_id: i32, epoch: i32) {
+    pub fn update_leader(&self, place: TopicIdPartition, leader_id: i32, epoch: i32) {
         if leader_id >= 0 {
             self.state().take(place, leader_id, epoch, self.brokers);
         }
     }
 }
 
-impl State {
+impl CacheState {
     /// Ignores an older epoch, since the broker that names it is behind.
     fn take(&mut self, place: TopicIdPartition, leader_id: i32, epoch: i32, brokers: usize) {
         let broker = (0..brokers).find(|broker| id_of(*broker).0 == leader_id);
@@ -129,31 +129,31 @@ mod tests {
 
     #[test]
     fn an_older_epoch_is_not_believed() {
-        let leaders = Leaders::new(3);
-        leaders.told(PLACE, 2, 7);
-        leaders.told(PLACE, 1, 6);
+        let leaders = LeaderCache::new(3);
+        leaders.update_leader(PLACE, 2, 7);
+        leaders.update_leader(PLACE, 1, 6);
         assert_eq!(leaders.of(PLACE), Some(1));
-        leaders.told(PLACE, -1, 8);
+        leaders.update_leader(PLACE, -1, 8);
         assert_eq!(leaders.of(PLACE), Some(1), "nobody is no hint");
-        leaders.told(PLACE, 3, 8);
+        leaders.update_leader(PLACE, 3, 8);
         assert_eq!(leaders.of(PLACE), Some(2));
     }
 
     #[test]
-    fn who_doubts_asks_after_a_pause_and_who_does_not_much_later() {
-        let leaders = Leaders::new(3);
-        assert!(leaders.are_to_be_asked(START));
+    fn stale_metadata_is_refreshed_after_the_backoff_and_fresh_metadata_much_later() {
+        let leaders = LeaderCache::new(3);
+        assert!(leaders.needs_refresh(START));
         leaders.state().asked_at = Some(START);
-        assert!(!leaders.are_to_be_asked(START + BACKOFF));
-        assert!(leaders.are_to_be_asked(START + AGE_MAX));
-        leaders.doubt();
-        assert!(!leaders.are_to_be_asked(START + BACKOFF / 2) && leaders.are_to_be_asked(START + BACKOFF));
+        assert!(!leaders.needs_refresh(START + BACKOFF));
+        assert!(leaders.needs_refresh(START + AGE_MAX));
+        leaders.mark_stale();
+        assert!(!leaders.needs_refresh(START + BACKOFF / 2) && leaders.needs_refresh(START + BACKOFF));
     }
 
     #[test]
     fn in_a_cluster_of_one_nobody_asks() {
-        let leaders = Leaders::new(1);
-        leaders.doubt();
-        assert_eq!((leaders.of(PLACE), leaders.are_to_be_asked(START)), (Some(0), false));
+        let leaders = LeaderCache::new(1);
+        leaders.mark_stale();
+        assert_eq!((leaders.of(PLACE), leaders.needs_refresh(START)), (Some(0), false));
     }
 }

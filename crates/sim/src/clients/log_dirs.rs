@@ -4,26 +4,26 @@ use std::collections::{BTreeMap, BTreeSet};
 use protocol::ErrorCode;
 use protocol::describe_log_dirs_request::DescribeLogDirsRequest;
 
-use crate::clients::connection::{Wire, WireError};
+use crate::clients::connection::{BrokerConnection, ConnectionError};
 
 const DESCRIBE_LOG_DIRS_VERSION: i16 = 4;
 
 /// What a directory holds, by topic and partition.
 #[derive(Debug, Default)]
-pub struct Held {
+pub struct LogDirContent {
     pub served: BTreeSet<(String, usize)>,
     /// Replicas that are being moved into this directory.
     pub copies: BTreeSet<(String, usize)>,
 }
 
 /// The content of each directory by its path, or why the broker does not know it.
-pub type Described = BTreeMap<String, Result<Held, ErrorCode>>;
+pub type LogDirDescriptions = BTreeMap<String, Result<LogDirContent, ErrorCode>>;
 
-pub async fn describe(wire: &mut Wire) -> Result<Described, WireError> {
+pub async fn describe(wire: &mut BrokerConnection) -> Result<LogDirDescriptions, ConnectionError> {
     let request = DescribeLogDirsRequest { topics: None, ..Default::default() };
     let response = wire.call(&request, DESCRIBE_LOG_DIRS_VERSION).await?;
     let described = response.results.into_iter().map(|directory| {
-        let mut held = Held::default();
+        let mut held = LogDirContent::default();
         for topic in &directory.topics {
             for partition in &topic.partitions {
                 let place = (topic.name.clone(), partition.partition_index as usize);

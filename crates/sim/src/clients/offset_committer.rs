@@ -10,9 +10,9 @@ use protocol::offset_fetch_request::{OffsetFetchRequest, OffsetFetchRequestGroup
 use protocol::{ErrorCode, Request};
 use record::BrokerId;
 
-use crate::clients::connection::{Wire, WireError};
-use crate::clients::consumer::LedgerOf;
-use crate::clients::context::{Phase, Shared};
+use crate::clients::connection::{BrokerConnection, ConnectionError};
+use crate::clients::consumer::CheckerAccess;
+use crate::clients::context::{ClientContext, Phase};
 use crate::cluster::id_of;
 
 /// The topic whose offsets are committed. It is never deleted.
@@ -24,18 +24,18 @@ const OFFSET_COMMIT_VERSION: i16 = 9;
 const OFFSET_FETCH_VERSION: i16 = 9;
 const TRIES_MAX: usize = 2_000;
 /// A broken connection delivers nothing after this time.
-const STRAY_MAX: Duration = Duration::from_millis(250);
+const LATE_DELIVERY_MAX: Duration = Duration::from_millis(250);
 
-pub struct Group {
+pub struct OffsetCommitter {
     pub env: Env,
-    pub shared: Shared,
+    pub shared: ClientContext,
     pub chance: Chance,
     pub id: &'static str,
     /// The broker that is believed to coordinate the group.
     pub broker: usize,
 }
 
-impl Group {
+impl OffsetCommitter {
     pub async fn run(mut self) {
         self.shared.client_began();
         while self.shared.phase() == Phase::Load {
@@ -43,20 +43,20 @@ impl Group {
             if self.connected().await.is_err() && self.broker == before {
                 self.broker = (before + 1) % self.shared.addresses.len();
             }
-            self.env.clock.sleep_until(self.env.clock.now() + STRAY_MAX).await;
+            self.env.clock.sleep_until(self.env.clock.now() + LATE_DELIVERY_MAX).await;
         }
         self.shared.client_ended();
     }
 
-    async fn connected(&mut self) -> Result<(), WireError> {
-        let mut wire = Wire::connect(&self.env, self.shared.addresses[self.broker]).await?;
+    async fn connected(&mut self) -> Result<(), ConnectionError> {
+        let mut wire = BrokerConnection::connect(&self.env, self.shared.addresses[self.broker]).await?;
         let coordinator = find_coordinator(&mut wire, &self.shared, self.id).await?;
         if coordinator != id_of(self.broker) {
             self.broker = (coordinator.0 - 1) as usize;
-            return Err(WireError::Elsewhere);
+            return Err(ConnectionError::WrongBroker);
         }
         while self.shared.phase() == Phase::Load {
-            self.rest(200..8_000).await;
+            self.idle(200..8_000).await;
             self.shared.quiet().await;
             if self.chance.happens(0.1) {
                 verify(&mut wire, &self.shared, self.id).await?;
@@ -67,17 +67,17 @@ impl Group {
         Ok(())
     }
 
-    async fn rest(&mut self, span_us: std::ops::Range<u64>) {
+    async fn idle(&mut self, span_us: std::ops::Range<u64>) {
         let span = Duration::from_micros(self.chance.in_range(span_us));
         self.env.clock.sleep_until(self.env.clock.now() + span).await;
     }
 
     /// Commits higher offsets than ever for some partitions. Without an answer they may be committed or not.
-    async fn commit(&mut self, wire: &mut Wire) -> Result<(), WireError> {
+    async fn commit(&mut self, wire: &mut BrokerConnection) -> Result<(), ConnectionError> {
         let mut partitions = Vec::new();
         for partition in (0..PARTITIONS as i32).filter(|_| self.chance.happens(0.5)) {
-            let mut ledger = self.shared.ledger();
-            let committed = ledger.committed.entry((self.id.to_owned(), partition)).or_default();
+            let mut checker = self.shared.checker();
+            let committed = checker.committed.entry((self.id.to_owned(), partition)).or_default();
             committed.sent += 1;
             partitions.push(OffsetCommitRequestPartition {
                 partition_index: partition,
@@ -100,10 +100,10 @@ impl Group {
                 ErrorCode::None => {
                     let asked = partitions.iter().find(|asked| asked.partition_index == answer.partition_index);
                     let asked = asked.expect("an answer for what was asked").committed_offset;
-                    let mut ledger = self.shared.ledger();
-                    ledger.committed.entry((self.id.to_owned(), answer.partition_index)).or_default().acknowledged =
+                    let mut checker = self.shared.checker();
+                    checker.committed.entry((self.id.to_owned(), answer.partition_index)).or_default().acknowledged =
                         asked;
-                    ledger.counts.commits += 1;
+                    checker.counts.commits += 1;
                 }
                 error if error.is_retriable() => {}
                 error => panic!("{}: OffsetCommit got {error}", self.id),
@@ -114,7 +114,11 @@ impl Group {
 }
 
 /// The first question for a coordinator makes `__consumer_offsets`.
-async fn find_coordinator(wire: &mut Wire, ledger: &impl LedgerOf, id: &str) -> Result<BrokerId, WireError> {
+async fn find_coordinator(
+    wire: &mut BrokerConnection,
+    checker: &impl CheckerAccess,
+    id: &str,
+) -> Result<BrokerId, ConnectionError> {
     let request = FindCoordinatorRequest { coordinator_keys: vec![id.to_owned()], ..Default::default() };
     let mut error = ErrorCode::None;
     for _ in 0..TRIES_MAX {
@@ -124,14 +128,18 @@ async fn find_coordinator(wire: &mut Wire, ledger: &impl LedgerOf, id: &str) -> 
         if error == ErrorCode::None {
             return Ok(BrokerId(coordinator.node_id));
         }
-        ledger.pause(Duration::from_millis(5)).await;
+        checker.pause(Duration::from_millis(5)).await;
     }
     panic!("{id}: FindCoordinator got {error}, and again");
 }
 
 /// Asks for all offsets of a group, and judges them by what was acknowledged before the question.
-pub async fn verify(wire: &mut Wire, ledger: &impl LedgerOf, id: &str) -> Result<(), WireError> {
-    find_coordinator(wire, ledger, id).await?;
+pub async fn verify(
+    wire: &mut BrokerConnection,
+    checker: &impl CheckerAccess,
+    id: &str,
+) -> Result<(), ConnectionError> {
+    find_coordinator(wire, checker, id).await?;
     let topic = OffsetFetchRequestTopics {
         name: TOPIC.to_owned(),
         partition_indexes: (0..PARTITIONS as i32).collect(),
@@ -140,7 +148,7 @@ pub async fn verify(wire: &mut Wire, ledger: &impl LedgerOf, id: &str) -> Result
     let group = OffsetFetchRequestGroup { group_id: id.to_owned(), topics: Some(vec![topic]), ..Default::default() };
     let request = OffsetFetchRequest { groups: vec![group], require_stable: true, ..Default::default() };
     let of = |partition: i32| {
-        ledger.with(|ledger| ledger.committed.get(&(id.to_owned(), partition)).copied().unwrap_or_default())
+        checker.with(|checker| checker.committed.get(&(id.to_owned(), partition)).copied().unwrap_or_default())
     };
     let before: Vec<i64> = (0..PARTITIONS as i32).map(|partition| of(partition).acknowledged).collect();
     for _ in 0..TRIES_MAX {
@@ -148,11 +156,11 @@ pub async fn verify(wire: &mut Wire, ledger: &impl LedgerOf, id: &str) -> Result
         let answer = &response.groups[0];
         match error_of(answer.error_code) {
             ErrorCode::None => {}
-            ErrorCode::NotCoordinator if ledger.with(|ledger| ledger.standing.are_several()) => {
-                return Err(WireError::Elsewhere);
+            ErrorCode::NotCoordinator if checker.with(|checker| checker.broker_history.are_several()) => {
+                return Err(ConnectionError::WrongBroker);
             }
             error if error.is_retriable() => {
-                ledger.pause(Duration::from_millis(5)).await;
+                checker.pause(Duration::from_millis(5)).await;
                 continue;
             }
             error => panic!("{id}: OffsetFetch got {error}"),

@@ -15,12 +15,12 @@ use protocol::produce_request::{PartitionProduceData, ProduceRequest, TopicProdu
 use protocol::produce_response::ProduceResponse;
 use protocol::{ErrorCode, Records, Uuid};
 
-use self::accumulator::{Next, Streams};
+use self::accumulator::{Accumulator, NextStep};
 use crate::checks::partition_state::TopicIdPartition;
 use crate::checks::records::{BatchKey, Deletion};
-use crate::clients::connection::{Wire, WireError};
-use crate::clients::context::{Phase, Shared};
-use crate::clients::leader_cache::Leaders;
+use crate::clients::connection::{BrokerConnection, ConnectionError};
+use crate::clients::context::{ClientContext, Phase};
+use crate::clients::leader_cache::LeaderCache;
 
 pub const PRODUCE_VERSIONS: [i16; 2] = [12, 13];
 const INIT_PRODUCER_ID_VERSION: i16 = 4;
@@ -46,40 +46,40 @@ pub struct ProducerPlan {
 /// The part of a producer that speaks to one broker.
 pub struct Pipeline {
     env: Env,
-    shared: Shared,
+    shared: ClientContext,
     plan: Arc<ProducerPlan>,
-    leaders: Leaders,
+    leaders: LeaderCache,
     broker: usize,
-    streams: Arc<Mutex<Streams>>,
+    queues: Arc<Mutex<Accumulator>>,
     in_flight: VecDeque<Vec<(Uuid, usize, BatchKey)>>,
 }
 
 /// Makes a producer: a pipeline for each broker. They are to run side by side.
 pub fn pipelines(
     env: &Env,
-    shared: &Shared,
+    shared: &ClientContext,
     chance: Chance,
     plan: ProducerPlan,
 ) -> impl Iterator<Item = Pipeline> + use<> {
     let (env, shared, plan) = (env.clone(), shared.clone(), Arc::new(plan));
     let brokers = shared.addresses.len();
-    let leaders = Leaders::new(brokers);
-    let streams =
-        Arc::new(Mutex::new(Streams::new(env.clone(), shared.clone(), leaders.clone(), plan.clone(), chance)));
+    let leaders = LeaderCache::new(brokers);
+    let queues =
+        Arc::new(Mutex::new(Accumulator::new(env.clone(), shared.clone(), leaders.clone(), plan.clone(), chance)));
     (0..brokers).map(move |broker| Pipeline {
         env: env.clone(),
         shared: shared.clone(),
         plan: plan.clone(),
         leaders: leaders.clone(),
         broker,
-        streams: streams.clone(),
+        queues: queues.clone(),
         in_flight: VecDeque::new(),
     })
 }
 
 impl Pipeline {
-    fn streams(&self) -> MutexGuard<'_, Streams> {
-        self.streams.lock().unwrap_or_else(PoisonError::into_inner)
+    fn queues(&self) -> MutexGuard<'_, Accumulator> {
+        self.queues.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub async fn run(mut self) {
@@ -87,12 +87,12 @@ impl Pipeline {
         while !self.is_done() {
             // Whatever ends a connection, the next one sends the unanswered batches again.
             let _ = self.connected().await;
-            self.leaders.doubt();
+            self.leaders.mark_stale();
             self.in_flight.clear();
-            self.streams().lost_connection(self.broker);
+            self.queues().lost_connection(self.broker);
             // Often connects at once, when the batches that were sent may not be durable yet.
             let pause = {
-                let chance = &mut self.streams().chance;
+                let chance = &mut self.queues().chance;
                 Duration::from_micros(match chance.happens(0.7) {
                     _ if self.shared.addresses.len() > 1 => chance.in_range(RECONNECT_MS) * 1_000,
                     true => chance.in_range(0..50),
@@ -111,49 +111,49 @@ impl Pipeline {
     fn is_done(&self) -> bool {
         match self.shared.phase() {
             Phase::Load => false,
-            Phase::Drain => self.streams().are_all_answered(),
+            Phase::Drain => self.queues().are_all_answered(),
             Phase::Over => true,
         }
     }
 
-    async fn connected(&mut self) -> Result<(), WireError> {
-        let mut wire = Wire::connect(&self.env, self.shared.addresses[self.broker]).await?;
-        let life = self.shared.ledger().life();
-        if !self.streams().has_id() {
+    async fn connected(&mut self) -> Result<(), ConnectionError> {
+        let mut wire = BrokerConnection::connect(&self.env, self.shared.addresses[self.broker]).await?;
+        let generation = self.shared.checker().generation();
+        if !self.queues().has_id() {
             self.begin(&mut wire).await?;
         }
-        let mut next = Next::GoOn;
+        let mut next = NextStep::Continue;
         while !self.is_done() {
             if wire.in_flight() == 0 {
                 self.shared.quiet().await;
-                if self.leaders.are_to_be_asked(self.shared.now()) {
+                if self.leaders.needs_refresh(self.shared.now()) {
                     self.leaders.ask(&mut wire, &self.shared).await?;
                 }
-                if next == Next::GoOn && self.streams().chance.happens(REPEAT_PROBABILITY) {
-                    self.repeat(&mut wire, life).await?;
+                if next == NextStep::Continue && self.queues().chance.happens(REPEAT_PROBABILITY) {
+                    self.repeat(&mut wire, generation).await?;
                 }
             }
             match next {
-                Next::GoOn if self.may_send(&wire) && self.send(&mut wire).await? => {
-                    let pause = self.streams().pause();
+                NextStep::Continue if self.may_send(&wire) && self.send(&mut wire).await? => {
+                    let pause = self.queues().pause();
                     if let Some(pause) = pause {
                         self.sleep(pause).await;
                     }
                     continue;
                 }
-                Next::SendAgain if wire.in_flight() == 0 => {
-                    let pause = self.streams().send_again(self.broker);
+                NextStep::Resend if wire.in_flight() == 0 => {
+                    let pause = self.queues().send_again(self.broker);
                     self.sleep(pause).await;
-                    next = Next::GoOn;
+                    next = NextStep::Continue;
                     continue;
                 }
-                Next::BeginAnew if wire.in_flight() == 0 => {
-                    while !self.streams().forget_all() {
+                NextStep::Reinitialize if wire.in_flight() == 0 => {
+                    while !self.queues().forget_all() {
                         self.sleep(Duration::from_millis(1)).await; // Until the other pipelines have their answers.
                     }
                     self.shared.met("producer: began anew");
                     self.begin(&mut wire).await?;
-                    next = Next::GoOn;
+                    next = NextStep::Continue;
                     continue;
                 }
                 _ => {}
@@ -166,33 +166,33 @@ impl Pipeline {
             let version = self.plan.version;
             let response = wire.receive::<ProduceRequest>(version).await?;
             let request = self.in_flight.pop_front().expect("one for each in flight");
-            next = next.max(self.answered(&request, &response, life));
+            next = next.max(self.answered(&request, &response, generation));
         }
         Ok(())
     }
 
     /// A pipeline that has to ask for leaders waits for its answers first.
-    fn may_send(&self, wire: &Wire) -> bool {
-        wire.in_flight() < self.plan.depth && !self.leaders.are_to_be_asked(self.shared.now())
+    fn may_send(&self, wire: &BrokerConnection) -> bool {
+        wire.in_flight() < self.plan.depth && !self.leaders.needs_refresh(self.shared.now())
     }
 
     /// Asks for a producer id, unless another pipeline does.
-    async fn begin(&mut self, wire: &mut Wire) -> Result<(), WireError> {
-        if !self.streams().begins() {
+    async fn begin(&mut self, wire: &mut BrokerConnection) -> Result<(), ConnectionError> {
+        if !self.queues().begins() {
             return Ok(());
         }
         let id = self.ask_for_id(wire).await;
-        self.streams().has_begun(id.as_ref().ok().copied());
+        self.queues().has_begun(id.as_ref().ok().copied());
         id.map(drop)
     }
 
-    async fn ask_for_id(&mut self, wire: &mut Wire) -> Result<(i64, i16), WireError> {
+    async fn ask_for_id(&mut self, wire: &mut BrokerConnection) -> Result<(i64, i16), ConnectionError> {
         loop {
             let request = InitProducerIdRequest { transactional_id: None, ..Default::default() };
             let response = wire.call(&request, INIT_PRODUCER_ID_VERSION).await?;
             match ErrorCode::from_code(response.error_code) {
                 Some(ErrorCode::None) => {
-                    self.shared.ledger().producer_began(response.producer_id);
+                    self.shared.checker().producer_began(response.producer_id);
                     return Ok((response.producer_id, response.producer_epoch));
                 }
                 Some(error) if error.is_retriable() => self.sleep(Duration::from_millis(5)).await,
@@ -203,21 +203,21 @@ impl Pipeline {
 
     /// Sends an answered batch once more, like a network that has held it back. One of the last five must be answered
     /// as before, and an older one must be refused.
-    async fn repeat(&mut self, wire: &mut Wire, life: usize) -> Result<(), WireError> {
-        let Some(((topic, partition), again)) = self.streams().pick_answered(self.broker) else { return Ok(()) };
+    async fn repeat(&mut self, wire: &mut BrokerConnection, generation: usize) -> Result<(), ConnectionError> {
+        let Some(((topic, partition), again)) = self.queues().pick_answered(self.broker) else { return Ok(()) };
         let key = again.key;
         let mut request = ProduceRequest { acks: self.plan.acks, timeout_ms: 2_000, ..Default::default() };
         self.put_in(&mut request, (topic, partition), again.bytes);
         let response = wire.call(&request, self.plan.version).await?;
         let answer = &response.responses[0].partition_responses[0];
         let error = ErrorCode::from_code(answer.error_code).expect("an error of Kafka");
-        let place = self.shared.ledger().place(topic, partition);
+        let place = self.shared.checker().place(topic, partition);
         match error {
             ErrorCode::None => {
                 assert!(again.is_remembered, "{place}: {key} came again, after more than five others, and was taken");
                 self.shared.met("answer: the offset of a batch that came again");
-                let heard = self.shared.heard_in(life);
-                self.shared.ledger().acknowledged_again(topic, partition, key, answer.base_offset, heard);
+                let heard = self.shared.receipt(generation);
+                self.shared.checker().acknowledged_again(topic, partition, key, answer.base_offset, heard);
             }
             ErrorCode::OutOfOrderSequenceNumber => {
                 assert!(!again.is_remembered, "{place}: {key} came again, one of the last five, and was refused");
@@ -230,15 +230,15 @@ impl Pipeline {
         Ok(())
     }
 
-    async fn send(&mut self, wire: &mut Wire) -> Result<bool, WireError> {
+    async fn send(&mut self, wire: &mut BrokerConnection) -> Result<bool, ConnectionError> {
         if self.shared.is_quiet() {
             return Ok(false); // Only answers are awaited.
         }
         let mut request = ProduceRequest { acks: self.plan.acks, timeout_ms: 2_000, ..Default::default() };
         let mut parts = Vec::new();
-        let chosen = self.streams().choose(self.broker);
+        let chosen = self.queues().choose(self.broker);
         for (topic, partition) in chosen {
-            let Some((key, bytes)) = self.streams().next_batch(self.broker, (topic, partition)) else { continue };
+            let Some((key, bytes)) = self.queues().next_batch(self.broker, (topic, partition)) else { continue };
             parts.push((topic, partition, key));
             self.put_in(&mut request, (topic, partition), bytes);
         }
@@ -256,7 +256,7 @@ impl Pipeline {
         match request.topic_data.iter_mut().find(|data| data.topic_id == topic) {
             Some(of_topic) => of_topic.partition_data.push(data),
             None => {
-                let name = self.shared.ledger().topic(topic).name.to_string();
+                let name = self.shared.checker().topic(topic).name.to_string();
                 let partition_data = vec![data];
                 request.topic_data.push(TopicProduceData {
                     name,
@@ -268,10 +268,15 @@ impl Pipeline {
         }
     }
 
-    fn answered(&mut self, request: &[(Uuid, usize, BatchKey)], response: &ProduceResponse, life: usize) -> Next {
-        let mut next = Next::GoOn;
+    fn answered(
+        &mut self,
+        request: &[(Uuid, usize, BatchKey)],
+        response: &ProduceResponse,
+        generation: usize,
+    ) -> NextStep {
+        let mut next = NextStep::Continue;
         for (topic, partition, key) in request {
-            let name = self.shared.ledger().topic(*topic).name.clone();
+            let name = self.shared.checker().topic(*topic).name.clone();
             let mut answers = response.responses.iter().filter(|answer| match self.plan.version {
                 13.. => answer.topic_id == *topic,
                 _ => *answer.name == *name,
@@ -286,25 +291,38 @@ impl Pipeline {
             }
             match error {
                 ErrorCode::NotLeaderOrFollower if leader.leader_id >= 0 => {
-                    self.leaders.told((*topic, *partition), leader.leader_id, leader.leader_epoch);
+                    self.leaders.update_leader((*topic, *partition), leader.leader_id, leader.leader_epoch);
                 }
-                error if error.is_retriable() => self.leaders.doubt(),
+                error if error.is_retriable() => self.leaders.mark_stale(),
                 _ => {}
             }
-            next = next.max(self.judge((*topic, *partition), *key, error, answer.base_offset, life));
+            next = next.max(self.handle_partition_response(
+                (*topic, *partition),
+                *key,
+                error,
+                answer.base_offset,
+                generation,
+            ));
         }
         next
     }
 
-    fn judge(&mut self, place: TopicIdPartition, key: BatchKey, error: ErrorCode, offset: i64, life: usize) -> Next {
+    fn handle_partition_response(
+        &mut self,
+        place: TopicIdPartition,
+        key: BatchKey,
+        error: ErrorCode,
+        offset: i64,
+        generation: usize,
+    ) -> NextStep {
         let (topic, partition) = place;
-        let mut streams = self.streams();
-        let Some(stream) = streams.of(place) else { return Next::GoOn }; // Its topic has been deleted.
+        let mut queues = self.queues();
+        let Some(stream) = queues.of(place) else { return NextStep::Continue }; // Its topic has been deleted.
         if stream.is_given_up {
-            return Next::BeginAnew; // The broker may have remembered, and answered, a later batch.
+            return NextStep::Reinitialize; // The broker may have remembered, and answered, a later batch.
         }
         let is_first = stream.is_first(key);
-        let was_relaxed = self.shared.ledger().topic(topic).was_relaxed;
+        let was_relaxed = self.shared.checker().topic(topic).was_relaxed;
         match error {
             ErrorCode::KafkaStorageError => self.shared.met("answer: kafka storage error to a produce"),
             ErrorCode::OutOfOrderSequenceNumber => self.shared.met("answer: out of order sequence number"),
@@ -315,38 +333,38 @@ impl Pipeline {
                 assert!(
                     stream.is_answered(self.broker, key),
                     "{}: {key} was answered before an earlier one",
-                    self.shared.ledger().place(topic, partition)
+                    self.shared.checker().place(topic, partition)
                 );
-                let heard = self.shared.heard_in(life);
-                self.shared.ledger().acknowledged(topic, partition, key, offset, heard);
-                Next::GoOn
+                let heard = self.shared.receipt(generation);
+                self.shared.checker().acknowledged(topic, partition, key, offset, heard);
+                NextStep::Continue
             }
             ErrorCode::UnknownTopicId | ErrorCode::InconsistentTopicId => {
-                let deleted = self.shared.ledger().topic(topic).deletion != Deletion::No;
+                let deleted = self.shared.checker().topic(topic).deletion != Deletion::No;
                 if deleted {
-                    streams.drop_stream(place);
-                    Next::GoOn
+                    queues.drop_queue(place);
+                    NextStep::Continue
                 } else {
-                    Next::SendAgain // A broker that has just started may not know it yet.
+                    NextStep::Resend // A broker that has just started may not know it yet.
                 }
             }
             ErrorCode::OutOfOrderSequenceNumber | ErrorCode::UnknownProducerId if !is_first => {
                 stream.waits_for_first = true;
-                Next::SendAgain
+                NextStep::Resend
             }
             ErrorCode::OutOfOrderSequenceNumber | ErrorCode::UnknownProducerId if was_relaxed => {
                 stream.is_given_up = true;
-                Next::BeginAnew
+                NextStep::Reinitialize
             }
             ErrorCode::NotEnoughReplicas => {
                 stream.is_refused(key);
-                Next::SendAgain
+                NextStep::Resend
             }
             error if error.is_retriable() => {
                 stream.is_unsure(key);
-                Next::SendAgain
+                NextStep::Resend
             }
-            error => panic!("{}: {key} got {error}", self.shared.ledger().place(topic, partition)),
+            error => panic!("{}: {key} got {error}", self.shared.checker().place(topic, partition)),
         }
     }
 }

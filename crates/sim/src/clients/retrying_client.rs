@@ -10,20 +10,20 @@ use protocol::fetch_response::PartitionData;
 use protocol::find_coordinator_request::FindCoordinatorRequest;
 use protocol::{ErrorCode, Request, Uuid};
 
-use crate::clients::connection::WireError;
-use crate::clients::connection_pool::Reach;
+use crate::clients::connection::ConnectionError;
+use crate::clients::connection_pool::ConnectionPool;
 use crate::clients::consumer::FETCH_VERSION;
-use crate::clients::context::{Phase, Shared};
+use crate::clients::context::{ClientContext, Phase};
 
 const FIND_COORDINATOR_VERSION: i16 = 6;
 /// A broken connection delivers nothing after this time. Only the epochs of the new protocol tell a late request from
 /// one for the next transaction.
-const STRAY_MAX: Duration = Duration::from_millis(250);
+const LATE_DELIVERY_MAX: Duration = Duration::from_millis(250);
 const BACKOFF_MS: std::ops::Range<u64> = 20..100;
 
 /// Whom a request is for.
 #[derive(Clone, Debug, Eq, Ord, PartialEq, PartialOrd)]
-pub enum Whom {
+pub enum Destination {
     CoordinatorOfGroup(String),
     /// The coordinator of a share group's state in one partition.
     CoordinatorOfShares(String),
@@ -42,21 +42,21 @@ pub enum Isolation {
     ReadCommitted = 1,
 }
 
-pub struct Calls {
+pub struct RetryingClient {
     env: Env,
-    shared: Shared,
-    reach: Reach,
+    shared: ClientContext,
+    reach: ConnectionPool,
     chance: Chance,
-    /// The topic whose partitions [`Whom::Leader`] means.
+    /// The topic whose partitions [`Destination::Leader`] means.
     topic: Uuid,
-    known: BTreeMap<Whom, usize>,
+    known: BTreeMap<Destination, usize>,
     /// How many connections were lost with a request on them.
     pub lost: u64,
 }
 
-impl Calls {
-    pub fn new(env: Env, shared: Shared, chance: Chance, topic: Uuid) -> Self {
-        let reach = Reach::new(env.clone(), shared.addresses.clone());
+impl RetryingClient {
+    pub fn new(env: Env, shared: ClientContext, chance: Chance, topic: Uuid) -> Self {
+        let reach = ConnectionPool::new(env.clone(), shared.addresses.clone());
         Self { env, shared, reach, chance, topic, known: BTreeMap::new(), lost: 0 }
     }
 
@@ -64,12 +64,12 @@ impl Calls {
         self.env.clock.now()
     }
 
-    pub fn known(&self, whom: &Whom) -> Option<usize> {
+    pub fn known(&self, whom: &Destination) -> Option<usize> {
         self.known.get(whom).copied()
     }
 
     /// Another broker may answer for `whom` now.
-    pub fn forget(&mut self, whom: &Whom) {
+    pub fn forget(&mut self, whom: &Destination) {
         self.known.remove(whom);
     }
 
@@ -79,9 +79,9 @@ impl Calls {
 
     /// Asks until the answer is good, or an error that does not pass. Gives up when the run is over, or after
     /// `lost_max` lost connections.
-    pub async fn insist<R: Request + Sync>(
+    pub async fn retry<R: Request + Sync>(
         &mut self,
-        whom: &Whom,
+        whom: &Destination,
         request: &R,
         version: i16,
         lost_max: u64,
@@ -103,7 +103,7 @@ impl Calls {
                     self.pause(Duration::from_millis(pause)).await;
                 }
                 Err(_) if self.lost >= lost_max => return Err(GivenUp),
-                Err(_) => self.pause(STRAY_MAX).await,
+                Err(_) => self.pause(LATE_DELIVERY_MAX).await,
             }
         }
         Err(GivenUp)
@@ -111,10 +111,10 @@ impl Calls {
 
     async fn ask<R: Request + Sync>(
         &mut self,
-        whom: &Whom,
+        whom: &Destination,
         request: &R,
         version: i16,
-    ) -> Result<R::Response, WireError> {
+    ) -> Result<R::Response, ConnectionError> {
         let broker = match self.known.get(whom) {
             Some(broker) => *broker,
             None => self.find(whom).await,
@@ -137,12 +137,12 @@ impl Calls {
     }
 
     /// Waits for a broker that answers for `whom`.
-    pub async fn find(&mut self, whom: &Whom) -> usize {
+    pub async fn find(&mut self, whom: &Destination) -> usize {
         let (key_type, key) = match whom {
-            Whom::Leader(partition) => return self.reach.leader((self.topic, *partition)).await,
-            Whom::CoordinatorOfGroup(group) => (0, group),
-            Whom::CoordinatorOfTransactions(transactional_id) => (1, transactional_id),
-            Whom::CoordinatorOfShares(share) => (2, share),
+            Destination::Leader(partition) => return self.reach.leader((self.topic, *partition)).await,
+            Destination::CoordinatorOfGroup(group) => (0, group),
+            Destination::CoordinatorOfTransactions(transactional_id) => (1, transactional_id),
+            Destination::CoordinatorOfShares(share) => (2, share),
         };
         let request = FindCoordinatorRequest { key_type, coordinator_keys: vec![key.clone()], ..Default::default() };
         loop {
@@ -183,9 +183,9 @@ impl Calls {
             topics: vec![FetchTopic { topic_id: self.topic, partitions: vec![asked], ..Default::default() }],
             ..Default::default()
         };
-        let leader = Whom::Leader(partition);
+        let leader = Destination::Leader(partition);
         loop {
-            let asked = self.insist(&leader, &request, FETCH_VERSION, u64::MAX, |answer| {
+            let asked = self.retry(&leader, &request, FETCH_VERSION, u64::MAX, |answer| {
                 answer.responses[0].partitions[0].error_code
             });
             let (mut answer, error) = asked.await?;

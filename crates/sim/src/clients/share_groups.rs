@@ -20,16 +20,16 @@ use protocol::read_share_group_state_summary_request::{
 };
 use protocol::{ErrorCode, Uuid};
 
-pub use self::checker::Counts;
-use self::checker::{Book, Exchange, Share};
+pub use self::checker::ShareGroupCounts;
+use self::checker::{DeliveryChecker, Exchange, SharePartitionId};
 use self::member::Member;
-use self::producer::Writer;
-use self::session::{Asking, values_of};
+use self::producer::ShareGroupProducer;
+use self::session::{SentRequest, values_of};
 use crate::checks::group_epochs::GroupEpochs;
 use crate::checks::partition_state::TopicIdPartition;
 use crate::clients::admin::{Admin, TopicPlan};
-use crate::clients::context::{Phase, Shared};
-use crate::clients::retrying_client::{Calls, GivenUp, Isolation, Whom, in_time};
+use crate::clients::context::{ClientContext, Phase};
+use crate::clients::retrying_client::{Destination, GivenUp, Isolation, RetryingClient, in_time};
 use crate::clients::transactions::INTERNAL_PARTITIONS;
 use crate::cluster::id_of;
 use crate::cluster::nodes::Nodes;
@@ -45,24 +45,24 @@ const DONE_MAX: Duration = Duration::from_secs(60);
 
 /// The state that all clients of share groups share. Clones refer to the same state.
 #[derive(Clone)]
-pub struct Scene {
-    shared: Shared,
+pub struct ShareGroupContext {
+    shared: ClientContext,
     nodes: Nodes,
     topic: Uuid,
     state_topic: Uuid,
-    book: Arc<Mutex<Book>>,
+    checker: Arc<Mutex<DeliveryChecker>>,
     epochs: Arc<Mutex<GroupEpochs>>,
     members: Arc<AtomicU64>,
 }
 
 pub struct ShareGroups {
-    scene: Scene,
+    context: ShareGroupContext,
     chance: Chance,
     places: Vec<TopicIdPartition>,
 }
 
 /// The progress of a share, as the share coordinator tells it.
-struct Summary {
+struct StateSummary {
     start: i64,
     /// The group is done with all records below this offset.
     done_end: i64,
@@ -70,7 +70,13 @@ struct Summary {
 
 impl ShareGroups {
     /// Makes all topics that share groups need, and has the groups begin with the first record.
-    pub async fn prepare(env: &Env, shared: &Shared, nodes: Nodes, admin: &mut Admin, mut chance: Chance) -> Self {
+    pub async fn prepare(
+        env: &Env,
+        shared: &ClientContext,
+        nodes: Nodes,
+        admin: &mut Admin,
+        mut chance: Chance,
+    ) -> Self {
         let topic = admin.make(&TopicPlan::durable(TOPIC, PARTITIONS, shared.addresses.len())).await;
         let deliveries_max = GROUPS.map(|_| *chance.pick(&[2, 3, 5]));
         for (group, deliveries_max) in GROUPS.iter().zip(deliveries_max) {
@@ -80,22 +86,22 @@ impl ShareGroups {
             admin.set_group_config(group, "share.partition.max.record.locks", locks_max).await;
         }
         // The first question for a coordinator makes its topic.
-        let mut calls = Calls::new(env.clone(), shared.clone(), chance.fork(), topic);
-        calls.find(&Whom::CoordinatorOfGroup(GROUPS[0].to_owned())).await;
-        calls.find(&Whom::CoordinatorOfShares(share_key(topic, (0, 0)).to_string())).await;
+        let mut calls = RetryingClient::new(env.clone(), shared.clone(), chance.fork(), topic);
+        calls.find(&Destination::CoordinatorOfGroup(GROUPS[0].to_owned())).await;
+        calls.find(&Destination::CoordinatorOfShares(share_key(topic, (0, 0)).to_string())).await;
         let (state_topic, offsets) = (admin.find(STATE_TOPIC).await, admin.find("__consumer_offsets").await);
         let mut places: Vec<TopicIdPartition> = (0..PARTITIONS).map(|partition| (topic, partition)).collect();
         places.extend((0..INTERNAL_PARTITIONS).flat_map(|partition| [(state_topic, partition), (offsets, partition)]));
-        let scene = Scene {
+        let context = ShareGroupContext {
             shared: shared.clone(),
             nodes,
             topic,
             state_topic,
-            book: Arc::new(Mutex::new(Book::new(deliveries_max))),
+            checker: Arc::new(Mutex::new(DeliveryChecker::new(deliveries_max))),
             epochs: Arc::default(),
             members: Arc::default(),
         };
-        Self { scene, chance, places }
+        Self { context, chance, places }
     }
 
     /// All partitions that hold something of share groups.
@@ -103,47 +109,48 @@ impl ShareGroups {
         &self.places
     }
 
-    pub fn counts(&self) -> Counts {
-        self.scene.book().counts
+    pub fn counts(&self) -> ShareGroupCounts {
+        self.context.checker().counts
     }
 
-    fn calls(&mut self, env: &Env) -> Calls {
-        Calls::new(env.clone(), self.scene.shared.clone(), self.chance.fork(), self.scene.topic)
+    fn calls(&mut self, env: &Env) -> RetryingClient {
+        RetryingClient::new(env.clone(), self.context.shared.clone(), self.chance.fork(), self.context.topic)
     }
 
     pub fn load(&mut self, world: &World) {
         let env = world.machine("writer of parcels").env();
-        let writer = Writer { scene: self.scene.clone(), calls: self.calls(&env), chance: self.chance.fork() };
+        let writer =
+            ShareGroupProducer { context: self.context.clone(), calls: self.calls(&env), chance: self.chance.fork() };
         env.spawn.task("writer of parcels", Box::pin(writer.run()));
         for group in 0..GROUPS.len() {
             for _ in 0..MEMBERS {
                 let env = world.machine("member of a share group").env();
                 let (calls, chance) = (self.calls(&env), self.chance.fork());
-                let member = Member::new(self.scene.clone(), env.clone(), calls, chance, group);
+                let member = Member::new(self.context.clone(), env.clone(), calls, chance, group);
                 env.spawn.task("member of a share group", Box::pin(member.run()));
             }
         }
         let env = world.machine("reader of share states").env();
-        let (scene, calls, chance) = (self.scene.clone(), self.calls(&env), self.chance.fork());
-        env.spawn.task("reader of share states", Box::pin(scene.follow(calls, chance)));
+        let (context, calls, chance) = (self.context.clone(), self.calls(&env), self.chance.fork());
+        env.spawn.task("reader of share states", Box::pin(context.follow(calls, chance)));
     }
 
     /// Waits until each group is done with all partitions. All writers and faults must have ended.
     pub async fn settle(&mut self, env: &Env) {
         let mut calls = self.calls(env);
-        let scene = self.scene.clone();
-        in_time(env, DONE_MAX, "a share group is not done with everything", scene.are_done(&mut calls)).await;
+        let context = self.context.clone();
+        in_time(env, DONE_MAX, "a share group is not done with everything", context.are_done(&mut calls)).await;
     }
 
     /// Judges each record, and checks that the groups are still done with everything.
     pub async fn verify(&mut self, env: &Env) {
         let mut calls = self.calls(env);
-        let scene = self.scene.clone();
+        let context = self.context.clone();
         in_time(env, DONE_MAX, "a share group is no longer done with everything", async {
-            scene.are_done(&mut calls).await?;
+            context.are_done(&mut calls).await?;
             for partition in 0..PARTITIONS {
-                let log = scene.log(&mut calls, partition).await?;
-                (0..GROUPS.len()).for_each(|group| scene.book().judge((group, partition), &log));
+                let log = context.log(&mut calls, partition).await?;
+                (0..GROUPS.len()).for_each(|group| context.checker().verify_all_delivered((group, partition), &log));
             }
             Ok(())
         })
@@ -151,13 +158,13 @@ impl ShareGroups {
     }
 }
 
-fn share_key(topic_id: Uuid, (group, partition): Share) -> ShareKey {
+fn share_key(topic_id: Uuid, (group, partition): SharePartitionId) -> ShareKey {
     ShareKey { group_id: GROUPS[group].into(), topic_id, partition: partition as i32 }
 }
 
-impl Scene {
-    fn book(&self) -> MutexGuard<'_, Book> {
-        self.book.lock().unwrap_or_else(PoisonError::into_inner)
+impl ShareGroupContext {
+    fn checker(&self) -> MutexGuard<'_, DeliveryChecker> {
+        self.checker.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn epochs(&self) -> MutexGuard<'_, GroupEpochs> {
@@ -169,18 +176,18 @@ impl Scene {
     }
 
     /// Notes that a broker is asked now, with the leader epochs that it knows.
-    fn asks(&self, broker: usize) -> Asking {
+    fn note_request(&self, broker: usize) -> SentRequest {
         let epoch = |partition| self.nodes.leader_epoch(id_of(broker), (self.topic, partition)).unwrap_or(i32::MIN);
-        Asking { broker, sent: self.shared.now(), epochs: (0..PARTITIONS).map(epoch).collect() }
+        SentRequest { broker, sent: self.shared.now(), epochs: (0..PARTITIONS).map(epoch).collect() }
     }
 
-    fn answered(&self, asking: &Asking, partition: usize) -> Exchange {
+    fn answered(&self, asking: &SentRequest, partition: usize) -> Exchange {
         let epoch = self.nodes.leader_epoch(id_of(asking.broker), (self.topic, partition));
         asking.answered(partition, self.shared.now(), epoch.unwrap_or(i32::MAX))
     }
 
     /// Asks the share coordinators, again and again.
-    async fn follow(self, mut calls: Calls, mut chance: Chance) {
+    async fn follow(self, mut calls: RetryingClient, mut chance: Chance) {
         while self.shared.phase() != Phase::Over {
             let share = (chance.index(GROUPS.len()), chance.index(PARTITIONS));
             if self.summary(&mut calls, share).await.is_err() {
@@ -191,7 +198,7 @@ impl Scene {
         }
     }
 
-    async fn summary(&self, calls: &mut Calls, share: Share) -> Result<Summary, GivenUp> {
+    async fn summary(&self, calls: &mut RetryingClient, share: SharePartitionId) -> Result<StateSummary, GivenUp> {
         let key = share_key(self.topic, share);
         let place = (self.state_topic, partition_for(&key.to_string(), INTERNAL_PARTITIONS as i32) as usize);
         let asked = PartitionData { partition: key.partition, leader_epoch: -1, ..Default::default() };
@@ -201,25 +208,27 @@ impl Scene {
             topics: vec![topic],
             ..Default::default()
         };
-        let whom = Whom::CoordinatorOfShares(key.to_string());
+        let whom = Destination::CoordinatorOfShares(key.to_string());
         let sent = self.shared.now();
         let known = |broker: usize| self.nodes.leader_epoch(id_of(broker), place);
         let before: Vec<Option<i32>> = (0..self.shared.addresses.len()).map(known).collect();
         let asked = calls
-            .insist(&whom, &request, SUMMARY_VERSION, u64::MAX, |answer| answer.results[0].partitions[0].error_code);
+            .retry(&whom, &request, SUMMARY_VERSION, u64::MAX, |answer| answer.results[0].partitions[0].error_code);
         let (answer, error) = asked.await?;
         assert_eq!(error, ErrorCode::None, "the state of share {share:?} cannot be read");
         let data = &answer.results[0].partitions[0];
         let broker = calls.known(&whom).expect("it has answered");
-        let epochs =
-            checker::Epochs { least: before[broker].unwrap_or(i32::MIN), most: known(broker).unwrap_or(i32::MAX) };
+        let epochs = checker::LeaderEpochRange {
+            least: before[broker].unwrap_or(i32::MIN),
+            most: known(broker).unwrap_or(i32::MAX),
+        };
         let exchange = Exchange { broker, epochs, sent, received: self.shared.now() };
-        self.book().starts_at(share, data.start_offset, exchange);
+        self.checker().check_start_offset(share, data.start_offset, exchange);
         let done = i64::from(data.delivery_complete_count.max(0));
-        Ok(Summary { start: data.start_offset, done_end: data.start_offset + done })
+        Ok(StateSummary { start: data.start_offset, done_end: data.start_offset + done })
     }
 
-    async fn are_done(&self, calls: &mut Calls) -> Result<(), GivenUp> {
+    async fn are_done(&self, calls: &mut RetryingClient) -> Result<(), GivenUp> {
         for partition in 0..PARTITIONS {
             let log = self.log(calls, partition).await?;
             let end = log.last_key_value().map_or(0, |(offset, _)| offset + 1);
@@ -242,7 +251,7 @@ impl Scene {
         Ok(())
     }
 
-    async fn log(&self, calls: &mut Calls, partition: usize) -> Result<BTreeMap<i64, u64>, GivenUp> {
+    async fn log(&self, calls: &mut RetryingClient, partition: usize) -> Result<BTreeMap<i64, u64>, GivenUp> {
         let mut log = BTreeMap::new();
         loop {
             let next = log.last_key_value().map_or(0, |(offset, _)| offset + 1);

@@ -12,14 +12,14 @@ use env::sim::{Chance, World};
 use protocol::offset_fetch_request::{OffsetFetchRequest, OffsetFetchRequestGroup, OffsetFetchRequestTopics};
 use protocol::{ErrorCode, Uuid};
 
-pub use self::checker::Counts;
-use self::checker::{Book, Task};
+pub use self::checker::StreamsGroupCounts;
+use self::checker::{Task, TaskChecker};
 use self::member::Member;
 use crate::checks::group_epochs::GroupEpochs;
 use crate::checks::partition_state::TopicIdPartition;
 use crate::clients::admin::{Admin, TopicPlan};
-use crate::clients::context::Shared;
-use crate::clients::retrying_client::{Calls, GivenUp, Whom, in_time};
+use crate::clients::context::ClientContext;
+use crate::clients::retrying_client::{Destination, GivenUp, RetryingClient, in_time};
 use crate::clients::transactions::INTERNAL_PARTITIONS;
 
 const TOPIC: &str = "readings";
@@ -38,31 +38,32 @@ const RUNNING_MAX: Duration = Duration::from_secs(30);
 
 /// The state that all members share. Clones refer to the same state.
 #[derive(Clone)]
-pub struct Scene {
-    shared: Shared,
+pub struct StreamsGroupContext {
+    shared: ClientContext,
     topic: Uuid,
-    book: Arc<Mutex<Book>>,
+    checker: Arc<Mutex<TaskChecker>>,
     epochs: Arc<Mutex<GroupEpochs>>,
 }
 
 pub struct StreamsGroups {
-    scene: Scene,
+    context: StreamsGroupContext,
     chance: Chance,
     places: Vec<TopicIdPartition>,
 }
 
 impl StreamsGroups {
-    pub async fn prepare(env: &Env, shared: &Shared, admin: &mut Admin, mut chance: Chance) -> Self {
+    pub async fn prepare(env: &Env, shared: &ClientContext, admin: &mut Admin, mut chance: Chance) -> Self {
         let topic = admin.make(&TopicPlan::durable(TOPIC, PARTITIONS, shared.addresses.len())).await;
         let standbys = *chance.pick(&["0", "1"]);
         admin.set_group_config(GROUP, "streams.num.standby.replicas", standbys).await;
         // The first question for a coordinator makes its topic.
-        let mut calls = Calls::new(env.clone(), shared.clone(), chance.fork(), topic);
-        calls.find(&Whom::CoordinatorOfGroup(GROUP.to_owned())).await;
+        let mut calls = RetryingClient::new(env.clone(), shared.clone(), chance.fork(), topic);
+        calls.find(&Destination::CoordinatorOfGroup(GROUP.to_owned())).await;
         let offsets = admin.find("__consumer_offsets").await;
         let places = (0..INTERNAL_PARTITIONS).map(|partition| (offsets, partition)).collect();
-        let scene = Scene { shared: shared.clone(), topic, book: Arc::default(), epochs: Arc::default() };
-        Self { scene, chance, places }
+        let context =
+            StreamsGroupContext { shared: shared.clone(), topic, checker: Arc::default(), epochs: Arc::default() };
+        Self { context, chance, places }
     }
 
     /// All partitions that hold something of streams groups.
@@ -70,19 +71,19 @@ impl StreamsGroups {
         &self.places
     }
 
-    pub fn counts(&self) -> Counts {
-        self.scene.book().counts
+    pub fn counts(&self) -> StreamsGroupCounts {
+        self.context.checker().counts
     }
 
-    fn calls(&mut self, env: &Env) -> Calls {
-        Calls::new(env.clone(), self.scene.shared.clone(), self.chance.fork(), self.scene.topic)
+    fn calls(&mut self, env: &Env) -> RetryingClient {
+        RetryingClient::new(env.clone(), self.context.shared.clone(), self.chance.fork(), self.context.topic)
     }
 
     pub fn load(&mut self, world: &World) {
         for number in 0..MEMBERS {
             let env = world.machine("member of a streams group").env();
             let (calls, chance) = (self.calls(&env), self.chance.fork());
-            let member = Member::new(self.scene.clone(), calls, chance, number % PROCESSES);
+            let member = Member::new(self.context.clone(), calls, chance, number % PROCESSES);
             env.spawn.task("member of a streams group", Box::pin(member.run()));
         }
     }
@@ -90,15 +91,15 @@ impl StreamsGroups {
     /// Waits until every task runs, and checks the committed offsets.
     pub async fn verify(&mut self, env: &Env) {
         let mut calls = self.calls(env);
-        let scene = self.scene.clone();
+        let context = self.context.clone();
         in_time(env, RUNNING_MAX, "some task of a streams group does not run", async {
             let tasks = (0..PARTITIONS as i32).map(|partition| (SUBTOPOLOGY.to_owned(), partition));
             let tasks: BTreeSet<Task> = tasks.collect();
-            while scene.book().running(scene.shared.now()) != tasks {
+            while context.checker().running(context.shared.now()) != tasks {
                 calls.pause(Duration::from_millis(50)).await;
             }
             for partition in 0..PARTITIONS as i32 {
-                scene.offset(&mut calls, partition).await?;
+                context.offset(&mut calls, partition).await?;
             }
             Ok(())
         })
@@ -106,9 +107,9 @@ impl StreamsGroups {
     }
 }
 
-impl Scene {
-    fn book(&self) -> MutexGuard<'_, Book> {
-        self.book.lock().unwrap_or_else(PoisonError::into_inner)
+impl StreamsGroupContext {
+    fn checker(&self) -> MutexGuard<'_, TaskChecker> {
+        self.checker.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn epochs(&self) -> MutexGuard<'_, GroupEpochs> {
@@ -116,13 +117,13 @@ impl Scene {
     }
 
     fn next_member(&self) -> String {
-        let mut book = self.book();
-        book.counts.members += 1;
-        format!("member-{}", book.counts.members)
+        let mut checker = self.checker();
+        checker.counts.members += 1;
+        format!("member-{}", checker.counts.members)
     }
 
     /// Reads an offset that the group has committed, and has the book judge it.
-    async fn offset(&self, calls: &mut Calls, partition: i32) -> Result<(), GivenUp> {
+    async fn offset(&self, calls: &mut RetryingClient, partition: i32) -> Result<(), GivenUp> {
         let topic = OffsetFetchRequestTopics {
             name: TOPIC.to_owned(),
             partition_indexes: vec![partition],
@@ -131,16 +132,16 @@ impl Scene {
         let group =
             OffsetFetchRequestGroup { group_id: GROUP.to_owned(), topics: Some(vec![topic]), ..Default::default() };
         let request = OffsetFetchRequest { groups: vec![group], require_stable: true, ..Default::default() };
-        let least = self.book().committed(partition);
-        let whom = Whom::CoordinatorOfGroup(GROUP.to_owned());
-        let asked = calls.insist(&whom, &request, OFFSET_FETCH_VERSION, u64::MAX, |answer| {
+        let least = self.checker().committed(partition);
+        let whom = Destination::CoordinatorOfGroup(GROUP.to_owned());
+        let asked = calls.retry(&whom, &request, OFFSET_FETCH_VERSION, u64::MAX, |answer| {
             let group = &answer.groups[0];
             let partition = group.topics.first().and_then(|topic| topic.partitions.first());
             partition.map_or(group.error_code, |partition| partition.error_code.max(group.error_code))
         });
         let (answer, error) = asked.await?;
         assert_eq!(error, ErrorCode::None, "OffsetFetch of {GROUP}");
-        self.book().offset_is(partition, answer.groups[0].topics[0].partitions[0].committed_offset, least);
+        self.checker().check_offset(partition, answer.groups[0].topics[0].partitions[0].committed_offset, least);
         Ok(())
     }
 }

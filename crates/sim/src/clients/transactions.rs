@@ -12,21 +12,21 @@ use env::sim::{Chance, World};
 use protocol::offset_fetch_request::{OffsetFetchRequest, OffsetFetchRequestGroup, OffsetFetchRequestTopics};
 use protocol::{ErrorCode, Uuid};
 
-use self::checker::Book;
-pub use self::checker::Counts;
-use self::consumer::Reader;
-use self::producer::{Present, Producer, Protocol};
+use self::checker::TransactionChecker;
+pub use self::checker::TransactionCounts;
+use self::consumer::CommittedConsumer;
+use self::producer::{Producer, ProducerSession, Protocol};
 use crate::checks::partition_state::TopicIdPartition;
-use crate::checks::{Fact, Judge};
+use crate::checks::{InvariantChecker, Observation};
 use crate::clients::admin::{Admin, TopicPlan};
-use crate::clients::context::Shared;
-use crate::clients::retrying_client::{Calls, GivenUp, Whom, in_time};
+use crate::clients::context::ClientContext;
+use crate::clients::retrying_client::{Destination, GivenUp, RetryingClient, in_time};
 
 const TOPIC: &str = "payments";
 const PARTITIONS: usize = 3;
 /// The protocols of the two producers of each transactional id. Of the last id one producer has been upgraded.
 const IDS: [[Protocol; 2]; 3] =
-    [[Protocol::Old, Protocol::Old], [Protocol::New, Protocol::New], [Protocol::Old, Protocol::New]];
+    [[Protocol::V1, Protocol::V1], [Protocol::V2, Protocol::V2], [Protocol::V1, Protocol::V2]];
 /// The topics in which the brokers keep transactions and offsets.
 const INTERNAL: [&str; 2] = ["__transaction_state", "__consumer_offsets"];
 pub const INTERNAL_PARTITIONS: usize = 3;
@@ -37,14 +37,14 @@ const ENDED_MAX: Duration = Duration::from_secs(30);
 
 /// What all clients of transactions share. Cheap to clone; every clone is the same.
 #[derive(Clone)]
-pub struct Scene {
-    shared: Shared,
+pub struct TransactionContext {
+    shared: ClientContext,
     topic: Uuid,
-    book: Arc<Mutex<Book>>,
+    checker: Arc<Mutex<TransactionChecker>>,
 }
 
 pub struct Transactions {
-    scene: Scene,
+    context: TransactionContext,
     chance: Chance,
     places: Vec<TopicIdPartition>,
 }
@@ -58,19 +58,19 @@ fn group_of(id: usize) -> String {
 }
 
 impl Transactions {
-    pub async fn prepare(env: &Env, shared: &Shared, admin: &mut Admin, mut chance: Chance) -> Self {
+    pub async fn prepare(env: &Env, shared: &ClientContext, admin: &mut Admin, mut chance: Chance) -> Self {
         let topic = admin.make(&TopicPlan::durable(TOPIC, PARTITIONS, shared.addresses.len())).await;
-        let scene = Scene { shared: shared.clone(), topic, book: Arc::default() };
+        let context = TransactionContext { shared: shared.clone(), topic, checker: Arc::default() };
         // The first question for a coordinator makes its topic.
-        let mut calls = Calls::new(env.clone(), shared.clone(), chance.fork(), topic);
-        calls.find(&Whom::CoordinatorOfTransactions(transactional_id(0))).await;
-        calls.find(&Whom::CoordinatorOfGroup(group_of(0))).await;
+        let mut calls = RetryingClient::new(env.clone(), shared.clone(), chance.fork(), topic);
+        calls.find(&Destination::CoordinatorOfTransactions(transactional_id(0))).await;
+        calls.find(&Destination::CoordinatorOfGroup(group_of(0))).await;
         let mut places: Vec<TopicIdPartition> = (0..PARTITIONS).map(|partition| (topic, partition)).collect();
         for name in INTERNAL {
             let id = admin.find(name).await;
             places.extend((0..INTERNAL_PARTITIONS).map(|partition| (id, partition)));
         }
-        Self { scene, chance, places }
+        Self { context, chance, places }
     }
 
     /// All partitions that hold something of transactions.
@@ -78,8 +78,8 @@ impl Transactions {
         &self.places
     }
 
-    pub fn counts(&self) -> Counts {
-        self.scene.book().counts
+    pub fn counts(&self) -> TransactionCounts {
+        self.context.checker().counts
     }
 
     pub fn load(&mut self, world: &World) {
@@ -91,29 +91,30 @@ impl Transactions {
             }
         }
         let env = world.machine("reader of committed data").env();
-        let reader = Reader { scene: self.scene.clone(), calls: self.calls(&env), chance: self.chance.fork() };
+        let reader =
+            CommittedConsumer { context: self.context.clone(), calls: self.calls(&env), chance: self.chance.fork() };
         env.spawn.task("reader of committed data", Box::pin(reader.run()));
     }
 
-    fn calls(&mut self, env: &Env) -> Calls {
-        Calls::new(env.clone(), self.scene.shared.clone(), self.chance.fork(), self.scene.topic)
+    fn calls(&mut self, env: &Env) -> RetryingClient {
+        RetryingClient::new(env.clone(), self.context.shared.clone(), self.chance.fork(), self.context.topic)
     }
 
     fn producer(&mut self, env: &Env, id: usize, protocol: Protocol) -> Producer {
         Producer {
-            scene: self.scene.clone(),
+            context: self.context.clone(),
             calls: self.calls(env),
             chance: self.chance.fork(),
             id,
             protocol,
             timeout: *self.chance.pick(&TIMEOUTS),
-            present: Present::default(),
+            session: ProducerSession::default(),
         }
     }
 
     /// Waits until all open transactions have ended. No producer may be left, and all faults must be over.
     pub async fn settle(&mut self, env: &Env) {
-        if self.scene.do_clocks_differ() {
+        if self.context.do_clocks_differ() {
             // By its coordinator's clock a transaction may begin hours from now, so a successor of its producer must
             // end it.
             for (id, [protocol, _]) in IDS.iter().enumerate() {
@@ -123,13 +124,13 @@ impl Transactions {
         }
         let limit = TIMEOUTS.into_iter().max().unwrap_or_default() + ENDED_MAX;
         let mut calls = self.calls(env);
-        let scene = self.scene.clone();
+        let context = self.context.clone();
         in_time(env, limit, "a transaction stays open", async {
             for partition in 0..PARTITIONS {
-                scene.read_whole(&mut calls, partition).await?;
+                context.read_whole(&mut calls, partition).await?;
             }
             for id in 0..IDS.len() {
-                scene.offset(&mut calls, id).await?;
+                context.offset(&mut calls, id).await?;
             }
             Ok(())
         })
@@ -139,19 +140,21 @@ impl Transactions {
     /// Reads everything once more, and judges that each transaction has one outcome.
     pub async fn verify(&mut self, env: &Env) {
         let mut calls = self.calls(env);
-        let scene = self.scene.clone();
+        let context = self.context.clone();
         in_time(env, ENDED_MAX, "what is committed cannot be read", async {
             for partition in 0..PARTITIONS {
-                scene.read_whole(&mut calls, partition).await?;
+                context.read_whole(&mut calls, partition).await?;
             }
             for partition in 0..PARTITIONS {
-                let log = scene.log(&mut calls, partition).await?;
-                let seen = Fact::Log { place: (scene.topic, partition), now: calls.now(), log: &log };
-                Judge::default().see(&seen).unwrap_or_else(|broken| panic!("{broken} (partition {partition})"));
+                let log = context.log(&mut calls, partition).await?;
+                let seen = Observation::Log { place: (context.topic, partition), now: calls.now(), log: &log };
+                InvariantChecker::default()
+                    .see(&seen)
+                    .unwrap_or_else(|broken| panic!("{broken} (partition {partition})"));
             }
-            let expected = scene.book().judge(IDS.len());
+            let expected = context.checker().verify_atomicity(IDS.len());
             for (id, expected) in expected.into_iter().enumerate() {
-                let offset = scene.offset(&mut calls, id).await?;
+                let offset = context.offset(&mut calls, id).await?;
                 assert_eq!(offset, expected, "the offset of {}, and the last that was committed", group_of(id));
             }
             Ok(())
@@ -160,22 +163,22 @@ impl Transactions {
     }
 }
 
-impl Scene {
-    fn book(&self) -> MutexGuard<'_, Book> {
-        self.book.lock().unwrap_or_else(PoisonError::into_inner)
+impl TransactionContext {
+    fn checker(&self) -> MutexGuard<'_, TransactionChecker> {
+        self.checker.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// After a jump of a wall clock, transactions may end too early or too late.
     fn do_clocks_differ(&self) -> bool {
-        self.shared.ledger().do_clocks_differ()
+        self.shared.checker().do_clocks_differ()
     }
 
     /// Reads a partition from its beginning until nothing in it is open.
-    async fn read_whole(&self, calls: &mut Calls, partition: usize) -> Result<(), GivenUp> {
+    async fn read_whole(&self, calls: &mut RetryingClient, partition: usize) -> Result<(), GivenUp> {
         let mut next = 0;
         loop {
             let progress = self.read(calls, partition, next, 1 << 20).await?;
-            let is_whole = progress.next == progress.high_watermark && progress.next >= self.book().end(partition);
+            let is_whole = progress.next == progress.high_watermark && progress.next >= self.checker().end(partition);
             if is_whole && progress.last_stable == progress.high_watermark {
                 return Ok(());
             }
@@ -187,13 +190,13 @@ impl Scene {
     }
 
     /// The committed offset of a transactional id's group, once no open transaction may change it.
-    async fn offset(&self, calls: &mut Calls, id: usize) -> Result<Option<usize>, GivenUp> {
+    async fn offset(&self, calls: &mut RetryingClient, id: usize) -> Result<Option<usize>, GivenUp> {
         let topic =
             OffsetFetchRequestTopics { name: TOPIC.to_owned(), partition_indexes: vec![0], ..Default::default() };
         let group = OffsetFetchRequestGroup { group_id: group_of(id), topics: Some(vec![topic]), ..Default::default() };
         let request = OffsetFetchRequest { groups: vec![group], require_stable: true, ..Default::default() };
-        let whom = Whom::CoordinatorOfGroup(group_of(id));
-        let asked = calls.insist(&whom, &request, OFFSET_FETCH_VERSION, u64::MAX, |answer| {
+        let whom = Destination::CoordinatorOfGroup(group_of(id));
+        let asked = calls.retry(&whom, &request, OFFSET_FETCH_VERSION, u64::MAX, |answer| {
             let group = &answer.groups[0];
             let partition = group.topics.first().and_then(|topic| topic.partitions.first());
             partition.map_or(group.error_code, |partition| partition.error_code.max(group.error_code))

@@ -31,7 +31,7 @@ impl Cluster {
             if machine.is_up() {
                 how(&machine);
                 let place = self.of(broker).seat.place();
-                self.shared.ledger().standing.went_down(place, loses_power.then_some(now));
+                self.shared.checker().broker_history.went_down(place, loses_power.then_some(now));
             }
         }
     }
@@ -70,7 +70,7 @@ impl Cluster {
 
     pub fn jump_clock(&self, broker: BrokerId, by_ms: i64) {
         self.machine(broker).jump_wall_ms(by_ms);
-        self.shared.ledger().wall_jumps(by_ms);
+        self.shared.checker().wall_jumps(by_ms);
     }
 
     // The network between the nodes. Clients reach everybody.
@@ -116,7 +116,7 @@ impl Cluster {
         let place = self.of(broker).seat.place();
         self.machine(broker).replace_disk(disk);
         self.machine(broker).disk().watch_marks(MARK_PREFIX);
-        self.shared.ledger().standing.has_other_disk(place);
+        self.shared.checker().broker_history.has_other_disk(place);
     }
 
     /// Ends all faults: all brokers run and reach each other, and no disk stands still.

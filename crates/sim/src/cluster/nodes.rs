@@ -14,11 +14,13 @@ use record::{BrokerId, Offset, TopicId};
 use replication::{Partition, Replicas};
 use storage::{Log, Settings};
 
-use crate::checks::partition_state::{Content, Decided, Replica, Stamp, Standings, TopicIdPartition};
+use crate::checks::partition_state::{
+    BatchKind, BatchSummary, PartitionMetadata, PartitionSnapshot, Replica, TopicIdPartition,
+};
 use crate::clients::admin::REPLICAS_MAX;
 use crate::clients::streams_groups;
 use crate::clients::transactions::INTERNAL_PARTITIONS;
-use crate::cluster::{MIN_IN_SYNC, PORT, Process, Seat, id_of};
+use crate::cluster::{MIN_IN_SYNC, NodeIdentity, PORT, Process, id_of};
 use crate::single::broker::{DATA, RESOURCES};
 
 /// Where the controller listens for the other nodes.
@@ -32,11 +34,11 @@ pub struct Nodes {
     controllers: usize,
     /// Configurations of all nodes, as `KEY=VALUE`: how long they wait for each other.
     times: Arc<[String]>,
-    state: Arc<Mutex<State>>,
+    state: Arc<Mutex<NodesState>>,
 }
 
 #[derive(Default)]
-struct State {
+struct NodesState {
     /// Read only once, since reading takes longer than many a start.
     configs: BTreeMap<BrokerId, Arc<Config>>,
     /// How each node's last process follows the metadata. The image stays when the process has ended.
@@ -46,7 +48,7 @@ struct State {
     /// The newest metadata image seen so far. A restarted node may have an older one.
     newest: Option<Arc<Image>>,
     /// Each replica's log at the last inspection.
-    logs: BTreeMap<(BrokerId, TopicIdPartition), Vec<Stamp>>,
+    logs: BTreeMap<(BrokerId, TopicIdPartition), Vec<BatchSummary>>,
 }
 
 impl Nodes {
@@ -64,7 +66,7 @@ impl Nodes {
         Self { settings, controllers, times, state: Arc::default() }
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
+    fn state(&self) -> MutexGuard<'_, NodesState> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -80,7 +82,7 @@ impl Nodes {
         (0..self.controllers).map(id_of).collect()
     }
 
-    fn config(&self, seat: &Seat) -> Arc<Config> {
+    fn config(&self, seat: &NodeIdentity) -> Arc<Config> {
         self.state()
             .configs
             .entry(seat.id)
@@ -89,7 +91,7 @@ impl Nodes {
     }
 }
 
-fn config(seat: &Seat, controllers: usize, times: &[String]) -> Config {
+fn config(seat: &NodeIdentity, controllers: usize, times: &[String]) -> Config {
     let is_controller = seat.place() < controllers;
     let at = |address: SocketAddr, port| SocketAddr::new(address.ip(), port);
     let own = seat.addresses[seat.place()];
@@ -145,7 +147,7 @@ fn config(seat: &Seat, controllers: usize, times: &[String]) -> Config {
 }
 
 impl Nodes {
-    pub fn start(&self, machine: &Machine, seat: &Seat) -> Process {
+    pub fn start(&self, machine: &Machine, seat: &NodeIdentity) -> Process {
         let process = Process::default();
         let (env, machine, nodes, ours) = (machine.env(), machine.clone(), self.clone(), process.clone());
         let (config, id) = (self.config(seat), seat.id);
@@ -163,7 +165,7 @@ impl Nodes {
                 };
                 nodes.state().followers.insert(id, node.broker().controller.clone());
                 nodes.state().replicas.insert(id, (machine, Arc::downgrade(&node.broker().replicas)));
-                ours.know(true);
+                ours.set_started(true);
                 ours.is_to_stop().await;
                 node.stop().await;
                 ours.has_stopped();
@@ -180,10 +182,10 @@ impl Nodes {
     }
 
     /// The state of the partition in the newest metadata. `None` if the partition does not exist.
-    pub fn decided(&self, (topic, partition): TopicIdPartition) -> Option<Decided> {
+    pub fn partition_metadata(&self, (topic, partition): TopicIdPartition) -> Option<PartitionMetadata> {
         let image = self.image()?;
         let partition = image.topics.by_id(TopicId(topic.0))?.partitions.find(partition as i32)?;
-        Some(Decided {
+        Some(PartitionMetadata {
             leader: partition.leader,
             leader_epoch: partition.leader_epoch.value(),
             partition_epoch: partition.partition_epoch,
@@ -200,10 +202,10 @@ impl Nodes {
     }
 
     /// Calls `show` with the present state of the partition on all running brokers.
-    pub fn look(&self, place: TopicIdPartition, show: &mut dyn FnMut(&Standings<'_>)) {
-        let (Some(image), Some(decided)) = (self.image(), self.decided(place)) else { return };
+    pub fn inspect(&self, place: TopicIdPartition, show: &mut dyn FnMut(&PartitionSnapshot<'_>)) {
+        let (Some(image), Some(partition_metadata)) = (self.image(), self.partition_metadata(place)) else { return };
         let Some(topic) = image.topics.by_id(TopicId(place.0.0)) else { return };
-        let State { followers, replicas, logs, .. } = &mut *self.state();
+        let NodesState { followers, replicas, logs, .. } = &mut *self.state();
         let mut is_relaxed = false;
         let mut running: Vec<(BrokerId, i64, Arc<Partition>, Vec<BrokerId>)> = Vec::new();
         for (&broker, (_, replicas)) in replicas.iter().filter(|(_, (machine, _))| machine.is_up()) {
@@ -215,7 +217,7 @@ impl Nodes {
                 is_relaxed = image.topic_config(&topic.name, broker, replicas.broker_configs()).durability
                     == Durability::Relaxed;
             }
-            update_stamps(logs.entry((broker, place)).or_default(), &partition.log());
+            update_summaries(logs.entry((broker, place)).or_default(), &partition.log());
             let awaited = partition.awaited_replicas();
             running.push((broker, epoch, partition, awaited));
         }
@@ -232,20 +234,26 @@ impl Nodes {
                 last_stable: leader.map_or(0, |ends| ends.last_stable_offset.0),
             }
         });
-        show(&Standings { place, is_relaxed, decided: &decided, replicas: &replicas.collect::<Vec<_>>() });
+        show(&PartitionSnapshot {
+            place,
+            is_relaxed,
+            partition_metadata: &partition_metadata,
+            replicas: &replicas.collect::<Vec<_>>(),
+        });
     }
 }
 
 /// Brings `stamps` up to date with one entry for each record of `log`. Offset and leader epoch identify a record, so the
 /// leader epoch cache is enough. Reading the log would warm the page cache and so change what the simulation tests.
-fn update_stamps(stamps: &mut Vec<Stamp>, log: &Log) {
+fn update_summaries(stamps: &mut Vec<BatchSummary>, log: &Log) {
     let ends = log.ends();
     let epoch_at = |offset| log.epoch_at(Offset(offset)).map_or(-1, |epoch| epoch.value());
-    let is_gone =
-        |stamp: &mut Stamp| stamp.offsets.end > ends.log_end.0 || stamp.leader_epoch != epoch_at(stamp.offsets.start);
+    let is_gone = |stamp: &mut BatchSummary| {
+        stamp.offsets.end > ends.log_end.0 || stamp.leader_epoch != epoch_at(stamp.offsets.start)
+    };
     while stamps.pop_if(is_gone).is_some() {}
     for offset in stamps.last().map_or(ends.log_start.0, |stamp| stamp.offsets.end)..ends.log_end.0 {
         let (offsets, leader_epoch) = (offset..offset + 1, epoch_at(offset));
-        stamps.push(Stamp { offsets, leader_epoch, crc: 0, key: None, content: Content::Plain });
+        stamps.push(BatchSummary { offsets, leader_epoch, crc: 0, key: None, content: BatchKind::Plain });
     }
 }

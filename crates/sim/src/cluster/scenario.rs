@@ -10,15 +10,15 @@ use env::sim::{Chance, World};
 use env::{Env, Instant};
 use record::BrokerId;
 
-use self::random_faults::{End, Strike};
-use crate::checks::monitor::Watch;
+use self::random_faults::{ClusterFault, FaultEnd};
+use crate::checks::monitor::InvariantMonitor;
 use crate::checks::partition_state::TopicIdPartition;
-use crate::checks::records::{Counts, Promise};
+use crate::checks::records::{Guarantee, RecordCounts};
 use crate::clients::admin::{Admin, TopicPlan};
-use crate::clients::connection_pool::Reach;
-use crate::clients::consumer::{Consumer, Extent, verify_led};
+use crate::clients::connection_pool::ConnectionPool;
+use crate::clients::consumer::{Consumer, Extent, verify_on_leader};
 use crate::clients::context::Phase;
-use crate::clients::leader_cache::Leaders;
+use crate::clients::leader_cache::LeaderCache;
 use crate::clients::producer::{self, ProducerPlan};
 use crate::clients::share_groups::{self, ShareGroups};
 use crate::clients::streams_groups::{self, StreamsGroups};
@@ -27,28 +27,28 @@ use crate::cluster::nodes::Nodes;
 use crate::cluster::{Cluster, MIN_IN_SYNC};
 
 #[derive(Clone, Copy)]
-pub struct Plan {
+pub struct ClusterPlan {
     pub seed: u64,
     pub brokers: usize,
     pub strikes: usize,
-    pub also: Also,
+    pub extra_clients: ExtraClients,
 }
 
 /// Which further clients a run has.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Also {
+pub struct ExtraClients {
     pub share_groups: bool,
     pub streams_groups: bool,
     pub transactions: bool,
 }
 
 #[derive(Clone, Debug, Default)]
-pub struct Done {
-    pub counts: Counts,
-    pub share_groups: share_groups::Counts,
-    pub streams_groups: streams_groups::Counts,
-    pub transactions: transactions::Counts,
-    pub strikes: BTreeMap<Strike, u64>,
+pub struct ClusterSummary {
+    pub counts: RecordCounts,
+    pub share_groups: share_groups::ShareGroupCounts,
+    pub streams_groups: streams_groups::StreamsGroupCounts,
+    pub transactions: transactions::TransactionCounts,
+    pub strikes: BTreeMap<ClusterFault, u64>,
     /// The number of leader epochs of all partitions.
     pub elections: u64,
     /// How long it took from the healing until all replicas were in sync.
@@ -57,27 +57,27 @@ pub struct Done {
 }
 
 /// The pause between two looks of the watch.
-const LOOK: Duration = Duration::from_millis(5);
+const INSPECTION_INTERVAL: Duration = Duration::from_millis(5);
 /// The pause between two strikes.
-const PAUSE_MS: std::ops::Range<u64> = 20..1_500;
+const FAULT_INTERVAL_MS: std::ops::Range<u64> = 20..1_500;
 /// Within this time after the healing all replicas are in sync, all partitions take new records, and all requests are
 /// answered.
 const HEALED_MAX: Duration = Duration::from_secs(30);
 
-struct Storm {
+struct ClusterRun {
     cluster: Cluster,
     /// The brokers that faults may hit. A single controller is spared.
     targets: Vec<BrokerId>,
     /// The voters, whose disks are not replaced: a voter with a new disk would have to be added to the quorum again.
     voters: Vec<BrokerId>,
     chance: Chance,
-    watch: Watch,
+    watch: InvariantMonitor,
     share_groups: Option<ShareGroups>,
     streams_groups: Option<StreamsGroups>,
     transactions: Option<Transactions>,
-    done: Done,
+    done: ClusterSummary,
     /// The ends of the present faults, with their times.
-    ends: Vec<(Instant, End)>,
+    ends: Vec<(Instant, FaultEnd)>,
 }
 
 /// How fast the disks and the network of a seed are.
@@ -91,41 +91,41 @@ pub fn world_settings(seed: u64) -> env::sim::Settings {
     }
 }
 
-pub async fn run(world: World, plan: Plan) -> Done {
+pub async fn run(world: World, plan: ClusterPlan) -> ClusterSummary {
     let mut chance = Chance::new(plan.seed ^ 0x0057_0a51_b00c_0002);
     let controllers = if plan.brokers >= 3 && plan.seed.is_multiple_of(2) { 3 } else { 1 };
     let nodes = Nodes::new(controllers, &mut Chance::new(plan.seed ^ 0x5eed_0004));
     let cluster = Cluster::start(&world, plan.brokers, nodes.clone());
-    let watch = Watch::new(&cluster.shared, nodes.clone());
-    Reach::new(world.env(), cluster.shared.addresses.clone()).formed().await;
+    let watch = InvariantMonitor::new(&cluster.shared, nodes.clone());
+    ConnectionPool::new(world.env(), cluster.shared.addresses.clone()).formed().await;
     let mut admin = Admin::new(world.env(), cluster.shared.clone(), chance.fork());
     for topic in topics(plan.brokers) {
         admin.create(&topic).await;
     }
     let (env, shared, mut transactions) = (world.env(), cluster.shared.clone(), None);
-    if plan.also.transactions {
+    if plan.extra_clients.transactions {
         transactions = Some(Transactions::prepare(&env, &shared, &mut admin, chance.fork()).await);
     }
     let mut share_groups = None;
-    if plan.also.share_groups {
+    if plan.extra_clients.share_groups {
         share_groups = Some(ShareGroups::prepare(&env, &shared, nodes.clone(), &mut admin, chance.fork()).await);
     }
     let mut streams_groups = None;
-    if plan.also.streams_groups {
+    if plan.extra_clients.streams_groups {
         streams_groups = Some(StreamsGroups::prepare(&env, &shared, &mut admin, chance.fork()).await);
     }
-    world.env().spawn.task("watch", Box::pin(watch.clone().run(LOOK)));
+    world.env().spawn.task("watch", Box::pin(watch.clone().run(INSPECTION_INTERVAL)));
     let targets = cluster.ids().into_iter().skip(usize::from(controllers == 1)).collect();
-    let (voters, done, ends) = (nodes.voters(), Done::default(), Vec::new());
+    let (voters, done, ends) = (nodes.voters(), ClusterSummary::default(), Vec::new());
     let mut storm =
-        Storm { cluster, targets, voters, chance, watch, share_groups, streams_groups, transactions, done, ends };
+        ClusterRun { cluster, targets, voters, chance, watch, share_groups, streams_groups, transactions, done, ends };
     storm.load();
     for _ in 0..plan.strikes {
-        let pause = Duration::from_millis(storm.chance.in_range(PAUSE_MS));
-        storm.go_on(pause).await;
+        let pause = Duration::from_millis(storm.chance.in_range(FAULT_INTERVAL_MS));
+        storm.advance_time(pause).await;
         storm.strike().await;
     }
-    storm.go_on(Duration::from_secs(1)).await;
+    storm.advance_time(Duration::from_secs(1)).await;
     storm.heal().await;
     storm.verify().await;
     // The content of the disks alone must be enough.
@@ -147,8 +147,8 @@ fn topics(brokers: usize) -> Vec<TopicPlan> {
         configs,
     };
     vec![
-        plan("orders", 3, Promise::Durable, vec![min_in_sync.clone()]),
-        plan("events", 2, Promise::Relaxed, vec![min_in_sync, ("durability", "relaxed".to_owned())]),
+        plan("orders", 3, Guarantee::Durable, vec![min_in_sync.clone()]),
+        plan("events", 2, Guarantee::Relaxed, vec![min_in_sync, ("durability", "relaxed".to_owned())]),
     ]
 }
 
@@ -165,7 +165,7 @@ fn producers(chance: &mut Chance) -> Vec<ProducerPlan> {
     vec![plan(&["orders"], 13), plan(&["orders"], 12), plan(&["orders", "events"], 13)]
 }
 
-impl Storm {
+impl ClusterRun {
     fn load(&mut self) {
         let (world, shared) = (&self.cluster.world, &self.cluster.shared);
         for plan in producers(&mut self.chance) {
@@ -174,7 +174,7 @@ impl Storm {
                 env.spawn.task("producer", Box::pin(pipeline.run()));
             }
         }
-        let (env, leaders) = (world.machine("consumer").env(), Leaders::new(shared.addresses.len()));
+        let (env, leaders) = (world.machine("consumer").env(), LeaderCache::new(shared.addresses.len()));
         for broker in 0..shared.addresses.len() {
             let (chance, leaders) = (self.chance.fork(), leaders.clone());
             let consumer = Consumer { env: env.clone(), shared: shared.clone(), chance, leaders, broker };
@@ -196,7 +196,7 @@ impl Storm {
     }
 
     /// Lets time go by, and ends the faults that are due meanwhile.
-    async fn go_on(&mut self, span: Duration) {
+    async fn advance_time(&mut self, span: Duration) {
         let until = self.now() + span;
         loop {
             let next = (0..self.ends.len()).min_by_key(|at| self.ends[*at].0);
@@ -244,12 +244,14 @@ impl Storm {
     }
 
     fn known_end(&self, (topic, partition): TopicIdPartition) -> i64 {
-        self.cluster.shared.ledger().known_end(topic, partition)
+        self.cluster.shared.checker().known_end(topic, partition)
     }
 
     fn is_in_sync(&self, place: TopicIdPartition) -> bool {
-        let decided = self.cluster.nodes.decided(place);
-        decided.is_some_and(|decided| decided.leader.is_some() && decided.in_sync.len() == decided.replicas.len())
+        let partition_metadata = self.cluster.nodes.partition_metadata(place);
+        partition_metadata.is_some_and(|partition_metadata| {
+            partition_metadata.leader.is_some() && partition_metadata.in_sync.len() == partition_metadata.replicas.len()
+        })
     }
 
     /// Whether all replicas of all partitions are in sync, those unknown to the ledger included.
@@ -266,9 +268,9 @@ impl Storm {
     /// Reads every log from its leader, and has it judged.
     async fn verify(&mut self) {
         let shared = self.cluster.shared.clone();
-        let mut reach = Reach::new(self.env(), shared.addresses.clone());
+        let mut reach = ConnectionPool::new(self.env(), shared.addresses.clone());
         for place in self.cluster.places() {
-            verify_led(&mut reach, &shared, place, Extent::Whole).await;
+            verify_on_leader(&mut reach, &shared, place, Extent::Whole).await;
         }
         let env = self.env();
         if let Some(transactions) = &mut self.transactions {
@@ -280,19 +282,20 @@ impl Storm {
         if let Some(streams_groups) = &mut self.streams_groups {
             streams_groups.verify(&env).await;
         }
-        self.watch.look();
+        self.watch.inspect();
     }
 
     fn env(&self) -> Env {
         self.cluster.world.env()
     }
 
-    fn finish(mut self) -> Done {
+    fn finish(mut self) -> ClusterSummary {
         let shared = &self.cluster.shared;
         shared.set_phase(Phase::Over);
-        let decided = self.cluster.places().into_iter().filter_map(|place| self.cluster.nodes.decided(place));
-        self.done.elections = decided.map(|decided| decided.leader_epoch as u64).sum();
-        self.done.counts = shared.ledger().counts;
+        let partition_metadata =
+            self.cluster.places().into_iter().filter_map(|place| self.cluster.nodes.partition_metadata(place));
+        self.done.elections = partition_metadata.map(|partition_metadata| partition_metadata.leader_epoch as u64).sum();
+        self.done.counts = shared.checker().counts;
         self.done.share_groups = self.share_groups.as_ref().map(ShareGroups::counts).unwrap_or_default();
         self.done.streams_groups = self.streams_groups.as_ref().map(StreamsGroups::counts).unwrap_or_default();
         self.done.transactions = self.transactions.as_ref().map(Transactions::counts).unwrap_or_default();

@@ -18,8 +18,8 @@ use record::control::{ControlKind, EndTxnMarker};
 use record::{Batches, Decompressor};
 
 use super::hosts::Hosts;
-use super::write_history::{COMPACTED, Ending, Found, Mark, OFFSETS, PLACES, Place};
-use crate::clients::connection::Wire;
+use super::write_history::{COMPACTED, OFFSETS, PARTITIONS, PartitionName, ReadBack, TransactionOutcome, WriteId};
+use crate::clients::connection::BrokerConnection;
 use crate::clients::leader_cache::METADATA_VERSION;
 
 const CREATE_TOPICS_VERSION: i16 = 7;
@@ -35,8 +35,8 @@ pub struct Client {
     env: Env,
     hosts: Hosts,
     chance: Chance,
-    wires: BTreeMap<i32, Wire>,
-    leaders: BTreeMap<Place, i32>,
+    wires: BTreeMap<i32, BrokerConnection>,
+    leaders: BTreeMap<PartitionName, i32>,
 }
 
 impl Client {
@@ -55,7 +55,9 @@ impl Client {
         }
         let mut wire = match wire {
             Some(wire) => wire,
-            None => Wire::connect(&self.env, self.hosts.address(broker)).await.or(Err(ErrorCode::NetworkException))?,
+            None => BrokerConnection::connect(&self.env, self.hosts.address(broker))
+                .await
+                .or(Err(ErrorCode::NetworkException))?,
         };
         let response = wire.call(request, version).await.or(Err(ErrorCode::NetworkException))?;
         self.wires.insert(broker, wire);
@@ -67,20 +69,23 @@ impl Client {
         if serving.is_empty() { -1 } else { *self.chance.pick(&serving) }
     }
 
-    async fn partitions(&mut self, broker: i32) -> Result<BTreeMap<Place, MetadataResponsePartition>, ErrorCode> {
+    async fn partitions(
+        &mut self,
+        broker: i32,
+    ) -> Result<BTreeMap<PartitionName, MetadataResponsePartition>, ErrorCode> {
         let response =
             self.call(broker, &MetadataRequest { topics: None, ..Default::default() }, METADATA_VERSION).await?;
-        let find = |place: Place| {
+        let find = |place: PartitionName| {
             let topic = response.topics.iter().find(|topic| topic.name.as_deref() == Some(place.0))?;
             Some((place, topic.partitions.iter().find(|partition| partition.partition_index == place.1)?.clone()))
         };
-        Ok(PLACES.into_iter().filter_map(find).collect())
+        Ok(PARTITIONS.into_iter().filter_map(find).collect())
     }
 
     /// Sends a request to the partition's leader. After an error the leader is looked up again.
     pub async fn call_leader<R: Request>(
         &mut self,
-        place: Place,
+        place: PartitionName,
         request: &R,
         version: i16,
         error_of: impl Fn(&R::Response) -> i16,
@@ -100,7 +105,7 @@ impl Client {
     /// Succeeds once all topics exist, the internal ones included.
     pub async fn create_topics(&mut self) -> Result<(), String> {
         let broker = self.any_broker();
-        let topic = |place: &Place| {
+        let topic = |place: &PartitionName| {
             let policy = if *place == COMPACTED { "compact" } else { "delete" };
             let configs = [("cleanup.policy", policy), ("min.cleanable.dirty.ratio", "0.1"), ("segment.ms", "8000")];
             let config = |(name, value): (&str, &str)| CreatableTopicConfig {
@@ -110,13 +115,14 @@ impl Client {
             };
             CreatableTopic {
                 name: place.0.to_owned(),
-                num_partitions: PLACES.iter().filter(|other| other.0 == place.0).count() as i32,
+                num_partitions: PARTITIONS.iter().filter(|other| other.0 == place.0).count() as i32,
                 replication_factor: 3,
                 configs: configs.map(config).into(),
                 ..Default::default()
             }
         };
-        let topics = PLACES.iter().filter(|place| place.1 == 0 && !metadata::is_internal(place.0)).map(topic).collect();
+        let topics =
+            PARTITIONS.iter().filter(|place| place.1 == 0 && !metadata::is_internal(place.0)).map(topic).collect();
         let created = async {
             self.call(broker, &CreateTopicsRequest { topics, ..Default::default() }, CREATE_TOPICS_VERSION).await?;
             for key_type in [0, 1] {
@@ -127,17 +133,17 @@ impl Client {
             self.partitions(broker).await
         };
         match created.await.map_err(|error| error.to_string())?.len() {
-            all if all == PLACES.len() => Ok(()),
+            all if all == PARTITIONS.len() => Ok(()),
             some => Err(format!("only {some} partitions exist")),
         }
     }
 
     /// Fails with the partitions that no broker serves as their leader.
-    pub async fn check_leaders(&mut self) -> Result<(), Vec<Place>> {
+    pub async fn check_leaders(&mut self) -> Result<(), Vec<PartitionName>> {
         let broker = self.any_broker();
         let partitions = self.partitions(broker).await.unwrap_or_default();
         let mut leaderless = Vec::new();
-        for place in PLACES {
+        for place in PARTITIONS {
             let leader = partitions.get(&place).map_or(-1, |partition| partition.leader_id);
             let response = self.call(leader, &fetch_request(place, 0, 1), FETCH_VERSION).await;
             let error = response.and_then(|response| success(response.responses[0].partitions[0].error_code));
@@ -148,14 +154,15 @@ impl Client {
         if leaderless.is_empty() { Ok(()) } else { Err(leaderless) }
     }
 
-    pub async fn check_whole(&mut self) -> Result<(), String> {
+    pub async fn check_healthy(&mut self) -> Result<(), String> {
         if let Some(node) = self.hosts.all().into_iter().find(|node| !self.hosts.has_started(*node)) {
             return Err(format!("node {node} has not started"));
         }
         for broker in self.hosts.brokers() {
             let partitions = self.partitions(broker).await.map_err(|error| format!("broker {broker}: {error}"))?;
-            let is_in_sync = |place: &&Place| partitions.get(place).is_some_and(|state| state.isr_nodes.len() == 3);
-            if let Some(place) = PLACES.iter().find(|place| !is_in_sync(place)) {
+            let is_in_sync =
+                |place: &&PartitionName| partitions.get(place).is_some_and(|state| state.isr_nodes.len() == 3);
+            if let Some(place) = PARTITIONS.iter().find(|place| !is_in_sync(place)) {
                 return Err(format!("broker {broker} knows of no full ISR of {place}"));
             }
         }
@@ -178,20 +185,20 @@ impl Client {
     }
 
     /// Reads all records, and the committed offsets of these groups.
-    pub async fn read_all(&mut self, groups: &[Mark]) -> Result<Found, String> {
-        let mut found = Found::default();
-        for place in PLACES.into_iter().filter(|place| !metadata::is_internal(place.0)) {
+    pub async fn read_all(&mut self, groups: &[WriteId]) -> Result<ReadBack, String> {
+        let mut found = ReadBack::default();
+        for place in PARTITIONS.into_iter().filter(|place| !metadata::is_internal(place.0)) {
             self.read(place, &mut found).await.map_err(|error| format!("{place}: {error}"))?;
         }
         let group =
-            |mark: &Mark| OffsetFetchRequestGroup { group_id: mark.to_string(), topics: None, ..Default::default() };
+            |mark: &WriteId| OffsetFetchRequestGroup { group_id: mark.to_string(), topics: None, ..Default::default() };
         let request = OffsetFetchRequest { groups: groups.iter().map(group).collect(), ..Default::default() };
         let sent = self.call_leader(OFFSETS, &request, OFFSET_FETCH_VERSION, |response| {
             response.groups.iter().map(|group| group.error_code).max().unwrap_or(0)
         });
         for group in sent.await.map_err(|error| format!("OffsetFetch: {error}"))?.groups {
             let offsets = group.topics.iter().flat_map(|topic| &topic.partitions);
-            let marks = offsets.map(|partition| Mark(partition.committed_offset as u64));
+            let marks = offsets.map(|partition| WriteId(partition.committed_offset as u64));
             found
                 .writes
                 .extend(marks.filter(|mark| mark.to_string() == group.group_id).map(|mark| (mark, (OFFSETS, 0))));
@@ -199,7 +206,7 @@ impl Client {
         Ok(found)
     }
 
-    async fn read(&mut self, place: Place, found: &mut Found) -> Result<(), ErrorCode> {
+    async fn read(&mut self, place: PartitionName, found: &mut ReadBack) -> Result<(), ErrorCode> {
         let (mut next, mut open) = (self.log_start(place).await?, BTreeMap::new());
         loop {
             let request = fetch_request(place, next, 1 << 20);
@@ -216,10 +223,10 @@ impl Client {
                     let record = record.expect("a sound record");
                     if batch.is_control() {
                         let commits = EndTxnMarker::parse(&record).expect("a marker").kind() == ControlKind::Commit;
-                        let ending = if commits { Ending::Committed } else { Ending::Aborted };
+                        let ending = if commits { TransactionOutcome::Committed } else { TransactionOutcome::Aborted };
                         found.endings.extend(open.remove(&batch.producer_id().value()).map(|mark| (mark, ending)));
                     } else {
-                        let mark = record.headers.iter().find_map(|(name, _)| Mark::parse(name)).expect("a mark");
+                        let mark = record.headers.iter().find_map(|(name, _)| WriteId::parse(name)).expect("a mark");
                         found.writes.insert(mark, (place, record.offset.value()));
                         open.insert(batch.producer_id().value(), mark);
                     }
@@ -231,7 +238,7 @@ impl Client {
         }
     }
 
-    async fn log_start(&mut self, place: Place) -> Result<i64, ErrorCode> {
+    async fn log_start(&mut self, place: PartitionName) -> Result<i64, ErrorCode> {
         let partition = ListOffsetsPartition { partition_index: place.1, timestamp: EARLIEST, ..Default::default() };
         let topic = ListOffsetsTopic { name: place.0.to_owned(), partitions: vec![partition], ..Default::default() };
         let request = ListOffsetsRequest { replica_id: -1, topics: vec![topic], ..Default::default() };
@@ -241,7 +248,7 @@ impl Client {
     }
 }
 
-fn fetch_request(place: Place, fetch_offset: i64, bytes_max: i32) -> FetchRequest {
+fn fetch_request(place: PartitionName, fetch_offset: i64, bytes_max: i32) -> FetchRequest {
     let partition =
         FetchPartition { partition: place.1, fetch_offset, partition_max_bytes: bytes_max, ..Default::default() };
     let topic = FetchTopic { topic: place.0.to_owned(), partitions: vec![partition], ..Default::default() };

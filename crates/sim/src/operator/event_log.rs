@@ -11,10 +11,10 @@ use tracing_subscriber::layer::{Context, Layer};
 
 /// Cheap to clone; every clone is the same story.
 #[derive(Clone, Default)]
-pub struct Story(Arc<Mutex<Told>>);
+pub struct EventLog(Arc<Mutex<EventLogState>>);
 
 #[derive(Default)]
-struct Told {
+struct EventLogState {
     lines: Vec<String>,
     counts: BTreeMap<String, u64>,
 }
@@ -33,8 +33,8 @@ impl Failure {
     }
 }
 
-impl Story {
-    fn told(&self) -> MutexGuard<'_, Told> {
+impl EventLog {
+    fn state(&self) -> MutexGuard<'_, EventLogState> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -44,39 +44,39 @@ impl Story {
         let line = format!("{:8.3} s  {what}  {details}", world.now().0 as f64 / 1e9);
         world.note(&line);
         tracing::info!("OPERATOR: {what}  {details}");
-        self.told().lines.push(line);
+        self.state().lines.push(line);
         self.count(what, 1);
     }
 
     pub(super) fn count(&self, what: impl Into<String>, times: u64) {
-        *self.told().counts.entry(what.into()).or_default() += times;
+        *self.state().counts.entry(what.into()).or_default() += times;
     }
 
     pub(super) fn len(&self) -> usize {
-        self.told().lines.len()
+        self.state().lines.len()
     }
 
     /// Whether `text` occurs behind the first `skipped` lines.
     pub(super) fn mentions(&self, text: &str, skipped: usize) -> bool {
-        self.told().lines[skipped..].iter().any(|line| line.contains(text))
+        self.state().lines[skipped..].iter().any(|line| line.contains(text))
     }
 
     pub fn lines(&self) -> Vec<String> {
-        self.told().lines.clone()
+        self.state().lines.clone()
     }
 
     pub fn counts(&self) -> BTreeMap<String, u64> {
-        self.told().counts.clone()
+        self.state().counts.clone()
     }
 }
 
 /// What the nodes log becomes part of the story, where the operator reads it.
-impl<S: Subscriber> Layer<S> for Story {
+impl<S: Subscriber> Layer<S> for EventLog {
     fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
         let mut line = format!("{:12}{}", "", event.metadata().level());
         event.record(&mut |field: &Field, value: &dyn fmt::Debug| {
             let _ = write!(line, " {field}={value:?}");
         });
-        self.told().lines.push(line);
+        self.state().lines.push(line);
     }
 }

@@ -10,10 +10,10 @@ use env::sim::{Chance, Disk, Machine, World};
 use node::config::{Config, Profile, Sources};
 use storage::CompactionSettings;
 
-use super::incident::{DiskFault, Return, Stop};
-use super::service_manager::{Launch, Service};
+use super::incident::{DiskFault, ReturnDisk, StopMethod};
+use super::service_manager::{LaunchConfig, Service};
 use super::write_history::MARK_PREFIX;
-use super::{Failure, Story};
+use super::{EventLog, Failure};
 use crate::cluster::PORT;
 use crate::single::broker::DATA;
 
@@ -31,13 +31,13 @@ pub enum Layout {
 #[derive(Clone)]
 pub struct Hosts {
     world: World,
-    story: Story,
+    event_log: EventLog,
     layout: Layout,
     storage: storage::Settings,
-    state: Arc<Mutex<State>>,
+    state: Arc<Mutex<HostsState>>,
 }
 
-struct State {
+struct HostsState {
     hosts: BTreeMap<i32, Host>,
     /// Whether the files name all controllers.
     lists_all: bool,
@@ -82,14 +82,14 @@ const KEYS: [&str; 17] = [
 ];
 
 impl Hosts {
-    pub fn new(world: &World, layout: Layout, story: &Story, chance: &mut Chance) -> Self {
+    pub fn new(world: &World, layout: Layout, event_log: &EventLog, chance: &mut Chance) -> Self {
         let controllers = SEPARATE_CONTROLLERS.into_iter().filter(|_| layout == Layout::Separate);
         let host = |node: i32| {
             let machine = world.machine(&format!("node-{node}"));
             machine.disk().watch_marks(MARK_PREFIX);
             (node, Host { machine, service: Service::default(), config: None, backup: None, clock_error_ms: 0 })
         };
-        let state = State {
+        let state = HostsState {
             hosts: BROKERS.into_iter().chain(controllers).map(host).collect(),
             lists_all: layout != Layout::Grown,
             snapshot_after_bytes: *chance.pick(&[4 << 10, 20 << 20]),
@@ -110,10 +110,10 @@ impl Hosts {
             },
             ..storage::Settings::default()
         };
-        Self { world: world.clone(), story: story.clone(), layout, storage, state: Arc::new(Mutex::new(state)) }
+        Self { world: world.clone(), event_log: event_log.clone(), layout, storage, state: Arc::new(Mutex::new(state)) }
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
+    fn state(&self) -> MutexGuard<'_, HostsState> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -161,10 +161,10 @@ impl Hosts {
     // Processes.
 
     pub fn start(&self, node: i32) {
-        self.service(node).start(&self.world, &self.story, self.launch(node));
+        self.service(node).start(&self.world, &self.event_log, self.launch(node));
     }
 
-    pub fn stop(&self, node: i32, how: Stop) {
+    pub fn stop(&self, node: i32, how: StopMethod) {
         self.service(node).stop(how);
     }
 
@@ -174,8 +174,8 @@ impl Hosts {
         }
     }
 
-    pub fn launch(&self, node: i32) -> Launch {
-        Launch { machine: self.machine(node), config: self.config(node), storage: self.storage.clone() }
+    pub fn launch(&self, node: i32) -> LaunchConfig {
+        LaunchConfig { machine: self.machine(node), config: self.config(node), storage: self.storage.clone() }
     }
 
     fn config(&self, node: i32) -> Arc<Config> {
@@ -243,11 +243,11 @@ impl Hosts {
     }
 
     /// The node must be stopped. Its old disk is gone for good.
-    pub fn change_disk(&self, node: i32, to: Return) {
+    pub fn change_disk(&self, node: i32, to: ReturnDisk) {
         let disk = match to {
-            Return::Own => return,
-            Return::Copy(_) => self.with(node, |host| host.backup.as_ref().expect("the node was backed up").fork()),
-            Return::Empty => {
+            ReturnDisk::Own => return,
+            ReturnDisk::Copy(_) => self.with(node, |host| host.backup.as_ref().expect("the node was backed up").fork()),
+            ReturnDisk::Empty => {
                 // A node whose file names nobody else learns of its cluster only from a peer that runs.
                 if node == 1 && self.serving().len() < 2 {
                     self.correct_files();
@@ -262,7 +262,7 @@ impl Hosts {
         machine.replace_disk(disk);
     }
 
-    pub fn spoil_disk(&self, node: i32, fault: DiskFault) {
+    pub fn break_disk(&self, node: i32, fault: DiskFault) {
         let machine = self.machine(node);
         match fault {
             DiskFault::Frozen => machine.freeze_disk(),

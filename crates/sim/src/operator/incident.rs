@@ -22,18 +22,18 @@ pub enum DiskFault {
 
 pub struct Outage {
     /// The nodes that stop, in the order in which they do.
-    pub absences: Vec<Absence>,
+    pub absences: Vec<NodeOutage>,
     /// The stopped nodes that come back at other addresses.
     pub moved: Vec<i32>,
     /// Whether the moved nodes take each other's addresses instead of new ones.
     pub swaps_addresses: bool,
 }
 
-pub struct Absence {
+pub struct NodeOutage {
     pub node: i32,
-    pub stop: Stop,
+    pub stop: StopMethod,
     pub pause_after_stop: Duration,
-    pub disk: Return,
+    pub disk: ReturnDisk,
     /// A late node stays away until the others have done without it. A node that never comes back is a late one with an
     /// empty disk: its replacement.
     pub is_late: bool,
@@ -42,7 +42,7 @@ pub struct Absence {
 }
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum Stop {
+pub enum StopMethod {
     Kill,
     PowerLoss,
     Sigterm,
@@ -50,7 +50,7 @@ pub enum Stop {
 
 /// The disk with which a node comes back.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum Return {
+pub enum ReturnDisk {
     Copy(Backup),
     Empty,
     Own,
@@ -110,14 +110,14 @@ impl Outage {
                 (true, true) => VOTERS_START_WITHIN_MS,
                 (true, false) => BROKERS_START_WITHIN_MS,
             };
-            absences.push(Absence {
+            absences.push(NodeOutage {
                 node,
-                stop: *chance.pick(&[Stop::Kill, Stop::PowerLoss, Stop::Sigterm]),
+                stop: *chance.pick(&[StopMethod::Kill, StopMethod::PowerLoss, StopMethod::Sigterm]),
                 pause_after_stop: Duration::from_millis(chance.in_range(0..pause_max_ms)),
                 disk: match chance.index(20) {
-                    0..12 => Return::Own,
-                    12..15 => Return::Empty,
-                    _ => Return::Copy(backup),
+                    0..12 => ReturnDisk::Own,
+                    12..15 => ReturnDisk::Empty,
+                    _ => ReturnDisk::Copy(backup),
                 },
                 is_late: chance.happens(0.2),
                 starts_after: Duration::from_millis(chance.in_range(0..start_max_ms)),
@@ -132,11 +132,11 @@ impl Outage {
         // A corrected file counts from its node's next start. Only a majority that runs spreads new addresses without.
         let running_voters = voters.iter().filter(|voter| !nodes.contains(voter)).count();
         if running_voters < 2 && moved.iter().any(|node| voters.contains(node)) {
-            absences.extend(hosts.all().into_iter().filter(|node| !nodes.contains(node)).map(|node| Absence {
+            absences.extend(hosts.all().into_iter().filter(|node| !nodes.contains(node)).map(|node| NodeOutage {
                 node,
-                stop: Stop::Sigterm,
+                stop: StopMethod::Sigterm,
                 pause_after_stop: Duration::ZERO,
-                disk: Return::Own,
+                disk: ReturnDisk::Own,
                 is_late: false,
                 starts_after: Duration::ZERO,
             }));
@@ -148,16 +148,16 @@ impl Outage {
 
     /// One controller comes back in time with its own disk, unless two others keep theirs.
     fn keep_one_controller(&mut self, voters: &[i32], chance: &mut Chance) {
-        let intact: Vec<i32> = voters.iter().copied().filter(|voter| self.disk_of(*voter) == Return::Own).collect();
+        let intact: Vec<i32> = voters.iter().copied().filter(|voter| self.disk_of(*voter) == ReturnDisk::Own).collect();
         if intact.len() < 2 {
             let kept = *intact.first().unwrap_or(chance.pick(voters));
             for absence in self.absences.iter_mut().filter(|absence| absence.node == kept) {
-                (absence.disk, absence.is_late) = (Return::Own, false);
+                (absence.disk, absence.is_late) = (ReturnDisk::Own, false);
             }
         }
     }
 
-    pub fn disk_of(&self, node: i32) -> Return {
-        self.absences.iter().find(|absence| absence.node == node).map_or(Return::Own, |absence| absence.disk)
+    pub fn disk_of(&self, node: i32) -> ReturnDisk {
+        self.absences.iter().find(|absence| absence.node == node).map_or(ReturnDisk::Own, |absence| absence.disk)
     }
 }

@@ -10,8 +10,8 @@ use node::config::Config;
 use node::{MereController, Node, StartError, Tuning, quorum_recovery};
 use tokio::sync::{Notify, oneshot};
 
-use super::Story;
-use super::incident::Stop;
+use super::EventLog;
+use super::incident::StopMethod;
 use crate::single::broker::RESOURCES;
 
 const RESTART_BACKOFF: Duration = Duration::from_secs(3);
@@ -23,12 +23,12 @@ const KILL_AFTER: Duration = Duration::from_secs(30);
 /// The service of one node, through all its processes. Cheap to clone; every clone is the same.
 #[derive(Clone, Default)]
 pub struct Service {
-    state: Arc<Mutex<State>>,
+    state: Arc<Mutex<ServiceState>>,
     stop_requested: Arc<Notify>,
 }
 
 #[derive(Default)]
-pub struct State {
+pub struct ServiceState {
     /// Whether a process runs, or is about to be started again.
     pub is_active: bool,
     /// The present process's view of the metadata, once its start has succeeded. A controller has none to show.
@@ -38,18 +38,18 @@ pub struct State {
     pub cluster_ids: Vec<String>,
     /// Why the last process has ended by itself, unless another one has started since.
     pub last_error: Option<String>,
-    stop: Option<Stop>,
+    stop: Option<StopMethod>,
 }
 
 /// All that a process is started with.
 #[derive(Clone)]
-pub struct Launch {
+pub struct LaunchConfig {
     pub machine: Machine,
     pub config: Arc<Config>,
     pub storage: storage::Settings,
 }
 
-impl Launch {
+impl LaunchConfig {
     /// Runs `ottla quorum rejoin`. The node must be stopped.
     pub async fn rejoin(&self) -> Result<(), StartError> {
         quorum_recovery::rejoin(&self.new_process(), &self.config).await.map(drop)
@@ -67,23 +67,23 @@ impl Launch {
 }
 
 impl Service {
-    pub fn state(&self) -> MutexGuard<'_, State> {
+    pub fn state(&self) -> MutexGuard<'_, ServiceState> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub fn start(&self, world: &World, story: &Story, launch: Launch) {
+    pub fn start(&self, world: &World, event_log: &EventLog, launch: LaunchConfig) {
         let mut state = self.state();
         assert!(!state.is_active, "the node runs already");
         (state.is_active, state.stop) = (true, None);
-        world.env().spawn.task("service", Box::pin(self.clone().supervise(world.clone(), story.clone(), launch)));
+        world.env().spawn.task("service", Box::pin(self.clone().supervise(world.clone(), event_log.clone(), launch)));
     }
 
-    pub fn stop(&self, how: Stop) {
+    pub fn stop(&self, how: StopMethod) {
         self.state().stop = Some(how);
         self.stop_requested.notify_one();
     }
 
-    async fn until_stop_requested(&self) -> Stop {
+    async fn until_stop_requested(&self) -> StopMethod {
         loop {
             let stop = self.state().stop;
             match stop {
@@ -93,10 +93,10 @@ impl Service {
         }
     }
 
-    async fn supervise(self, world: World, story: Story, launch: Launch) {
+    async fn supervise(self, world: World, event_log: EventLog, launch: LaunchConfig) {
         let machine = &launch.machine;
         loop {
-            let (env, lines_before) = (launch.new_process(), story.len());
+            let (env, lines_before) = (launch.new_process(), event_log.len());
             let (sigterm, (report, mut ended)) = (Arc::new(Notify::new()), oneshot::channel());
             let process = Box::pin(self.clone().serve(env.clone(), launch.clone(), sigterm.clone()));
             env.spawn.task("node", Box::pin(async move { drop(report.send(process.await)) }));
@@ -104,30 +104,30 @@ impl Service {
                 stop = self.until_stop_requested() => Some(stop),
                 error = &mut ended => {
                     let error = error.ok().and_then(Result::err).expect("only an error ends a node without a signal");
-                    story.note(&world, "a node ends by itself", &format!("node {}: {error}", launch.config.node_id));
+                    event_log.note(&world, "a node ends by itself", &format!("node {}: {error}", launch.config.node_id));
                     self.state().last_error = Some(error);
                     None
                 }
             };
             let had_started = std::mem::take(&mut self.state().has_started);
-            if stop == Some(Stop::Sigterm) && had_started {
+            if stop == Some(StopMethod::Sigterm) && had_started {
                 sigterm.notify_one();
                 tokio::select! { biased;
                     _ = ended => {}
-                    () = world.sleep(KILL_AFTER) => story.note(&world, "killed after SIGTERM", ""),
+                    () = world.sleep(KILL_AFTER) => event_log.note(&world, "killed after SIGTERM", ""),
                 }
             }
             self.state().metadata = None;
-            if stop == Some(Stop::PowerLoss) {
+            if stop == Some(StopMethod::PowerLoss) {
                 machine.power_loss();
             } else {
                 // The kernel lives on, and refuses connections.
                 launch.new_process();
             }
-            if stop.is_none() && story.mentions("`ottla quorum rejoin", lines_before) {
+            if stop.is_none() && event_log.mentions("`ottla quorum rejoin", lines_before) {
                 let outcome = launch.rejoin().await.map_or_else(|error| error.0, |()| "done".to_owned());
                 let details = format!("node {}: {outcome}", launch.config.node_id);
-                story.note(&world, "command: quorum rejoin, as a log has advised", &details);
+                event_log.note(&world, "command: quorum rejoin, as a log has advised", &details);
             }
             tokio::select! { biased;
                 _ = self.until_stop_requested() => break,
@@ -137,8 +137,8 @@ impl Service {
         self.state().is_active = false;
     }
 
-    async fn serve(self, env: Env, launch: Launch, sigterm: Arc<Notify>) -> Result<(), String> {
-        let Launch { config, storage, .. } = launch;
+    async fn serve(self, env: Env, launch: LaunchConfig, sigterm: Arc<Notify>) -> Result<(), String> {
+        let LaunchConfig { config, storage, .. } = launch;
         if !config.cluster.is_broker {
             let node = MereController::start(env.clone(), &config, RESOURCES).await.map_err(|error| error.0)?;
             self.has_started(node.cluster_id(), None);

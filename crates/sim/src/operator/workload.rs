@@ -13,7 +13,10 @@ use record::{BatchBuilder, Compression, ProducerEpoch, ProducerId, Sequence, Tim
 
 use super::client::Client;
 use super::hosts::Hosts;
-use super::write_history::{BUSY, COMPACTED, Ending, History, Mark, OFFSETS, Place, TRANSACTION_STATE, TRANSACTIONAL};
+use super::write_history::{
+    BUSY, COMPACTED, OFFSETS, PartitionName, TRANSACTION_STATE, TRANSACTIONAL, TransactionOutcome, WriteHistory,
+    WriteId,
+};
 
 const PRODUCE_VERSION: i16 = 12;
 const OFFSET_COMMIT_VERSION: i16 = 8;
@@ -25,11 +28,11 @@ const TRANSACTION_TIMEOUT_MS: i32 = 900_000;
 struct Writer {
     world: World,
     client: Client,
-    history: History,
+    history: WriteHistory,
     chance: Chance,
 }
 
-pub fn start(world: &World, hosts: &Hosts, history: &History, chance: &mut Chance) {
+pub fn start(world: &World, hosts: &Hosts, history: &WriteHistory, chance: &mut Chance) {
     let mut writer = || {
         let client = Client::new(world, hosts, chance.fork());
         Writer { world: world.clone(), client, history: history.clone(), chance: chance.fork() }
@@ -41,16 +44,16 @@ pub fn start(world: &World, hosts: &Hosts, history: &History, chance: &mut Chanc
 }
 
 /// Sends one record once. Returns whether it was acknowledged.
-pub async fn write(client: &mut Client, history: &History, place: Place) -> bool {
+pub async fn write(client: &mut Client, history: &WriteHistory, place: PartitionName) -> bool {
     produce(client, history, place, history.next_mark(place), None).await
 }
 
 /// `transaction` is the producer id and epoch of a transaction whose id is the mark.
 async fn produce(
     client: &mut Client,
-    history: &History,
-    place: Place,
-    mark: Mark,
+    history: &WriteHistory,
+    place: PartitionName,
+    mark: WriteId,
     transaction: Option<(i64, i16)>,
 ) -> bool {
     let mut batch = BatchBuilder::new(Compression::None);
@@ -78,7 +81,7 @@ async fn produce(
 }
 
 /// The id does not contain the mark, or a disk with the transaction's state would seem to hold its record.
-fn transactional_id(mark: Mark) -> String {
+fn transactional_id(mark: WriteId) -> String {
     format!("transaction-{}", mark.0)
 }
 
@@ -147,10 +150,10 @@ impl Writer {
             let sent =
                 self.client.call_leader(TRANSACTION_STATE, &request, END_TXN_VERSION, |response| response.error_code);
             match sent.await {
-                Ok(_) if committed => break Ending::Committed,
-                Ok(_) => break Ending::Aborted,
+                Ok(_) if committed => break TransactionOutcome::Committed,
+                Ok(_) => break TransactionOutcome::Aborted,
                 Err(error) if error.is_retriable() || error == ErrorCode::ConcurrentTransactions => {}
-                Err(error) => break Ending::Refused(error),
+                Err(error) => break TransactionOutcome::Refused(error),
             }
             self.pause(500..1_500).await;
         };

@@ -7,24 +7,25 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use env::sim::Disk;
 use protocol::ErrorCode;
 
-use super::{Failure, Story};
+use super::{EventLog, Failure};
 
 /// A partition.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
-pub struct Place(pub &'static str, pub i32);
+pub struct PartitionName(pub &'static str, pub i32);
 
-pub const COMPACTED: Place = Place("latest", 0);
-pub const BUSY: [Place; 3] = [Place("orders", 0), Place("orders", 1), COMPACTED];
+pub const COMPACTED: PartitionName = PartitionName("latest", 0);
+pub const BUSY: [PartitionName; 3] = [PartitionName("orders", 0), PartitionName("orders", 1), COMPACTED];
 /// This partition gets a record before some incidents, and none during them.
-pub const IDLE: Place = Place("idle", 0);
-pub const TRANSACTIONAL: Place = Place("payments", 0);
-pub const OFFSETS: Place = Place("__consumer_offsets", 0);
-pub const TRANSACTION_STATE: Place = Place("__transaction_state", 0);
-pub const PLACES: [Place; 7] = [BUSY[0], BUSY[1], COMPACTED, IDLE, TRANSACTIONAL, OFFSETS, TRANSACTION_STATE];
+pub const IDLE: PartitionName = PartitionName("idle", 0);
+pub const TRANSACTIONAL: PartitionName = PartitionName("payments", 0);
+pub const OFFSETS: PartitionName = PartitionName("__consumer_offsets", 0);
+pub const TRANSACTION_STATE: PartitionName = PartitionName("__transaction_state", 0);
+pub const PARTITIONS: [PartitionName; 7] =
+    [BUSY[0], BUSY[1], COMPACTED, IDLE, TRANSACTIONAL, OFFSETS, TRANSACTION_STATE];
 
 /// The number of a write: of one record, or of one committed offset. A write is never repeated with the same mark.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
-pub struct Mark(pub u64);
+pub struct WriteId(pub u64);
 
 pub const MARK_PREFIX: [u8; 8] = *b"~record-";
 const MARK_BYTES: usize = 16;
@@ -32,23 +33,23 @@ const KEYS: u64 = 4;
 
 /// Cheap to clone; every clone is the same history.
 #[derive(Clone, Default)]
-pub struct History(Arc<Mutex<State>>);
+pub struct WriteHistory(Arc<Mutex<HistoryState>>);
 
 #[derive(Default)]
-struct State {
+struct HistoryState {
     /// The partition of each write that was sent, by its mark.
-    sent: Vec<Place>,
+    sent: Vec<PartitionName>,
     /// The acknowledged writes, except those whose loss was excused.
-    acknowledged: BTreeMap<Mark, Write>,
+    acknowledged: BTreeMap<WriteId, AcknowledgedWrite>,
     /// Each transaction has one record, and is known by its mark.
-    transactions: BTreeMap<Mark, Ending>,
+    transactions: BTreeMap<WriteId, TransactionOutcome>,
     /// Whether this incident may lose the state of a transaction, which carries no mark.
     excuses_transactions: bool,
 }
 
 #[derive(Clone)]
-struct Write {
-    place: Place,
+struct AcknowledgedWrite {
+    place: PartitionName,
     offset: i64,
     /// The brokers whose disks held the write when the nodes came back.
     holders: Vec<i32>,
@@ -58,7 +59,7 @@ struct Write {
 
 /// The coordinator's response to EndTxn.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum Ending {
+pub enum TransactionOutcome {
     Aborted,
     Committed,
     Pending,
@@ -66,55 +67,55 @@ pub enum Ending {
 }
 
 /// What had been acknowledged before the logs were read.
-pub struct Expected {
-    writes: BTreeMap<Mark, Write>,
-    transactions: BTreeMap<Mark, Ending>,
+pub struct ExpectedData {
+    writes: BTreeMap<WriteId, AcknowledgedWrite>,
+    transactions: BTreeMap<WriteId, TransactionOutcome>,
 }
 
 /// What the leaders and the group coordinator serve.
 #[derive(Default)]
-pub struct Found {
+pub struct ReadBack {
     /// The partition and offset of each record. A committed offset has the offset 0 in [`OFFSETS`].
-    pub writes: BTreeMap<Mark, (Place, i64)>,
+    pub writes: BTreeMap<WriteId, (PartitionName, i64)>,
     /// The marker that follows each transactional record.
-    pub endings: BTreeMap<Mark, Ending>,
+    pub endings: BTreeMap<WriteId, TransactionOutcome>,
 }
 
 /// The result of a check that has passed.
 #[derive(Default)]
 pub struct Verdict {
-    excused: Vec<Mark>,
+    excused: Vec<WriteId>,
     counts: BTreeMap<&'static str, u64>,
 }
 
-impl History {
-    fn state(&self) -> MutexGuard<'_, State> {
+impl WriteHistory {
+    fn state(&self) -> MutexGuard<'_, HistoryState> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub fn next_mark(&self, place: Place) -> Mark {
+    pub fn next_mark(&self, place: PartitionName) -> WriteId {
         let mut state = self.state();
         state.sent.push(place);
-        Mark(state.sent.len() as u64 - 1)
+        WriteId(state.sent.len() as u64 - 1)
     }
 
-    pub fn acknowledged(&self, mark: Mark, offset: i64) {
+    pub fn acknowledged(&self, mark: WriteId, offset: i64) {
         let mut state = self.state();
-        let write = Write { place: state.sent[mark.0 as usize], offset, holders: Vec::new(), excuse: None };
+        let write = AcknowledgedWrite { place: state.sent[mark.0 as usize], offset, holders: Vec::new(), excuse: None };
         state.acknowledged.insert(mark, write);
     }
 
-    pub fn transaction_began(&self, mark: Mark) {
-        self.state().transactions.insert(mark, Ending::Pending);
+    pub fn transaction_began(&self, mark: WriteId) {
+        self.state().transactions.insert(mark, TransactionOutcome::Pending);
     }
 
-    pub fn transaction_ended(&self, mark: Mark, ending: Ending) {
+    pub fn transaction_ended(&self, mark: WriteId, ending: TransactionOutcome) {
         self.state().transactions.entry(mark).and_modify(|before| *before = ending);
     }
 
     /// Notes which of the brokers' disks hold each write, after the last stop and the last change of a disk. The brokers
     /// `in_time` run, or come back within the wait.
-    pub fn take_stock(&self, disks: &[(i32, Disk)], in_time: &[i32], is_intact: bool) {
+    pub fn note_holders(&self, disks: &[(i32, Disk)], in_time: &[i32], is_intact: bool) {
         let mut state = self.state();
         state.excuses_transactions = !is_intact;
         for (mark, write) in &mut state.acknowledged {
@@ -129,14 +130,19 @@ impl History {
         }
     }
 
-    pub fn expected(&self) -> Expected {
+    pub fn expected(&self) -> ExpectedData {
         let state = self.state();
-        Expected { writes: state.acknowledged.clone(), transactions: state.transactions.clone() }
+        ExpectedData { writes: state.acknowledged.clone(), transactions: state.transactions.clone() }
     }
 
-    pub fn judge(&self, expected: &Expected, found: &Found, disk_of: &dyn Fn(i32) -> Disk) -> Result<Verdict, Failure> {
+    pub fn verify(
+        &self,
+        expected: &ExpectedData,
+        found: &ReadBack,
+        disk_of: &dyn Fn(i32) -> Disk,
+    ) -> Result<Verdict, Failure> {
         let state = self.state();
-        let replaces = |later: &Mark, mark: &Mark| {
+        let replaces = |later: &WriteId, mark: &WriteId| {
             [later, mark].iter().all(|mark| state.sent[mark.0 as usize] == COMPACTED) && later.key() == mark.key()
         };
         let mut verdict = Verdict::default();
@@ -172,7 +178,8 @@ impl History {
         }
         fail_if_any("dropped writes are not set aside", &lost)?;
 
-        for (mark, ending) in expected.transactions.iter().filter(|(_, ending)| **ending != Ending::Pending) {
+        for (mark, ending) in expected.transactions.iter().filter(|(_, ending)| **ending != TransactionOutcome::Pending)
+        {
             match found.endings.get(mark) {
                 Some(marker) if marker == ending => count("transactions found as they ended"),
                 _ if state.excuses_transactions => count("transactions excused: fewer than two intact nodes"),
@@ -185,8 +192,8 @@ impl History {
     }
 
     /// Ends an incident: forgets what was lost with an excuse, and expects everything else from now on.
-    pub fn settle(&self, verdict: Verdict, story: &Story) {
-        verdict.counts.into_iter().for_each(|(what, times)| story.count(what, times));
+    pub fn settle(&self, verdict: Verdict, event_log: &EventLog) {
+        verdict.counts.into_iter().for_each(|(what, times)| event_log.count(what, times));
         let mut state = self.state();
         verdict.excused.iter().for_each(|mark| drop(state.acknowledged.remove(mark)));
         state.acknowledged.values_mut().for_each(|write| (write.holders, write.excuse) = (Vec::new(), None));
@@ -204,20 +211,20 @@ fn fail_if_any(kind: &'static str, cases: &[String]) -> Result<(), Failure> {
     }
 }
 
-fn marks_set_aside(disk: &Disk) -> BTreeSet<Mark> {
+fn marks_set_aside(disk: &Disk) -> BTreeSet<WriteId> {
     let paths = disk.files().into_iter().map(|(path, _)| path).filter(|path| path.contains("/set-aside/"));
     let files = paths.filter_map(|path| disk.visible(path));
-    files.flat_map(|bytes| bytes.windows(MARK_BYTES).filter_map(Mark::parse).collect::<Vec<_>>()).collect()
+    files.flat_map(|bytes| bytes.windows(MARK_BYTES).filter_map(WriteId::parse).collect::<Vec<_>>()).collect()
 }
 
-impl Expected {
+impl ExpectedData {
     /// Each committed offset is that of a group of its own, whose id is the mark.
-    pub fn groups(&self) -> Vec<Mark> {
+    pub fn groups(&self) -> Vec<WriteId> {
         self.writes.iter().filter(|(_, write)| write.place == OFFSETS).map(|(mark, _)| *mark).collect()
     }
 }
 
-impl Mark {
+impl WriteId {
     pub fn parse(bytes: &[u8]) -> Option<Self> {
         str::from_utf8(bytes.strip_prefix(&MARK_PREFIX)?).ok()?.parse().ok().map(Self)
     }
@@ -233,13 +240,13 @@ impl Mark {
     }
 }
 
-impl fmt::Display for Mark {
+impl fmt::Display for WriteId {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(formatter, "{}{:08}", MARK_PREFIX.escape_ascii(), self.0)
     }
 }
 
-impl fmt::Display for Place {
+impl fmt::Display for PartitionName {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(formatter, "{}-{}", self.0, self.1)
     }
@@ -255,7 +262,7 @@ mod tests {
     use super::*;
 
     /// A disk with one synced file in `/data/<directory>` that has these marks.
-    fn disk_with(directory: &str, marks: &[Mark]) -> Disk {
+    fn disk_with(directory: &str, marks: &[WriteId]) -> Disk {
         let disk = Disk::new(0);
         disk.watch_marks(MARK_PREFIX);
         let directory = Path::new("/data").join(directory);
@@ -263,7 +270,7 @@ mod tests {
         disk.create_dir(&directory).unwrap();
         let file =
             disk.open(&directory.join("0.log"), OpenOptions { create_new: true, write: true, ..OpenOptions::READ });
-        let (file, text) = (file.unwrap(), marks.iter().map(Mark::to_string).collect::<String>());
+        let (file, text) = (file.unwrap(), marks.iter().map(WriteId::to_string).collect::<String>());
         file.write_all_at(&[IoSlice::new(text.as_bytes())], 0).unwrap();
         file.sync_data().unwrap();
         directory.ancestors().for_each(|directory| disk.sync_dir(directory).unwrap());
@@ -271,19 +278,19 @@ mod tests {
     }
 
     /// Judges the loss of a record that only broker 1 held, which afterwards has it in `directory`.
-    fn judge_loss(in_time: &[i32], directory: &str) -> Result<(), &'static str> {
-        let history = History::default();
+    fn verify_loss(in_time: &[i32], directory: &str) -> Result<(), &'static str> {
+        let history = WriteHistory::default();
         let mark = history.next_mark(IDLE);
         history.acknowledged(mark, 0);
-        history.take_stock(&[(1, disk_with("log", &[mark])), (2, disk_with("log", &[]))], in_time, false);
-        let verdict = history.judge(&history.expected(), &Found::default(), &|_| disk_with(directory, &[mark]));
+        history.note_holders(&[(1, disk_with("log", &[mark])), (2, disk_with("log", &[]))], in_time, false);
+        let verdict = history.verify(&history.expected(), &ReadBack::default(), &|_| disk_with(directory, &[mark]));
         verdict.map(drop).map_err(|failure| failure.kind)
     }
 
     #[test]
     fn a_loss_is_excused_only_if_the_replica_was_late_and_has_set_the_record_aside() {
-        assert_eq!(judge_loss(&[1, 2], "set-aside"), Err("acknowledged writes are lost"));
-        assert_eq!(judge_loss(&[2], "log"), Err("dropped writes are not set aside"));
-        assert_eq!(judge_loss(&[2], "set-aside"), Ok(()));
+        assert_eq!(verify_loss(&[1, 2], "set-aside"), Err("acknowledged writes are lost"));
+        assert_eq!(verify_loss(&[2], "log"), Err("dropped writes are not set aside"));
+        assert_eq!(verify_loss(&[2], "set-aside"), Ok(()));
     }
 }

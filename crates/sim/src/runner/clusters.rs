@@ -8,10 +8,10 @@ use clap::Args;
 use coordinator::Mutant;
 use env::sim::{Report, simulate};
 use sim::clients::{share_groups, streams_groups, transactions};
-use sim::cluster::scenario::{self, Also, Done, Plan};
+use sim::cluster::scenario::{self, ClusterPlan, ClusterSummary, ExtraClients};
 use sim::planted_bugs::ClusterBug;
 
-use crate::runner::{catch_what_panics_say, caught, on_all_cores, show};
+use crate::runner::{capture_panic_messages, caught, on_all_cores, show};
 
 const BROKERS: u64 = 3;
 const STRIKES: usize = 20;
@@ -41,7 +41,7 @@ pub struct Options {
     bug: Option<ClusterBug>,
 }
 
-type Outcome = Result<(Done, Report), String>;
+type Outcome = Result<(ClusterSummary, Report), String>;
 
 impl Options {
     fn command(&self, seed: u64) -> String {
@@ -61,8 +61,8 @@ impl Options {
 
     fn outcome(&self, settings: env::sim::Settings) -> Outcome {
         let Options { share_groups, streams_groups, transactions, strikes, .. } = *self;
-        let also = Also { share_groups, streams_groups, transactions };
-        let plan = Plan { seed: settings.seed, brokers: self.brokers as usize, strikes, also };
+        let extra_clients = ExtraClients { share_groups, streams_groups, transactions };
+        let plan = ClusterPlan { seed: settings.seed, brokers: self.brokers as usize, strikes, extra_clients };
         coordinator::plant(self.group_bug);
         ClusterBug::plant(self.bug);
         caught(|| simulate(settings, |world| scenario::run(world, plan)))
@@ -72,7 +72,7 @@ impl Options {
 pub fn one(seed: u64, options: &Options, trace: bool, log: bool) -> bool {
     let mut settings = scenario::world_settings(seed);
     show(&mut settings, trace, log);
-    catch_what_panics_say();
+    capture_panic_messages();
     let outcome = options.outcome(settings);
     match &outcome {
         Ok((done, report)) => println!("seed {seed} passed: {report:?}\n{done:#?}"),
@@ -95,9 +95,9 @@ pub fn many(seeds: Range<u64>, options: &Options) -> bool {
     let took = env.clock.now() - began;
     let (mut failed, mut strikes) = (Vec::new(), BTreeMap::new());
     let (mut acknowledged, mut elections, mut events) = (0, 0, 0);
-    let mut share_groups = share_groups::Counts::default();
-    let mut streams_groups = streams_groups::Counts::default();
-    let mut transactions = transactions::Counts::default();
+    let mut share_groups = share_groups::ShareGroupCounts::default();
+    let mut streams_groups = streams_groups::StreamsGroupCounts::default();
+    let mut transactions = transactions::TransactionCounts::default();
     let (mut simulated, mut healed_in) = (Duration::ZERO, Duration::ZERO);
     for ((seed, _), outcome) in &outcomes {
         match outcome {

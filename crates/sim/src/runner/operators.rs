@@ -5,33 +5,33 @@ use std::ops::Range;
 
 use env::sim::{Report, Settings, simulate};
 use sim::cluster::scenario::world_settings;
-use sim::operator::{self, Failure, Story};
+use sim::operator::{self, EventLog, Failure};
 use sim::planted_bugs::ClusterBug;
 use tracing_subscriber::filter::LevelFilter;
 use tracing_subscriber::prelude::*;
 
-use crate::runner::{catch_what_panics_say, caught, log_layer, on_all_cores, show};
+use crate::runner::{capture_panic_messages, caught, log_layer, on_all_cores, show};
 
 const FAILURES_SHOWN_MAX: usize = 10;
 
-fn outcome(settings: Settings, bug: Option<ClusterBug>, log: bool) -> (Story, Result<Report, Failure>) {
+fn outcome(settings: Settings, bug: Option<ClusterBug>, log: bool) -> (EventLog, Result<Report, Failure>) {
     ClusterBug::plant(bug);
-    let (story, seed) = (Story::default(), settings.seed);
-    let errors = story.clone().with_filter(LevelFilter::ERROR);
+    let (event_log, seed) = (EventLog::default(), settings.seed);
+    let errors = event_log.clone().with_filter(LevelFilter::ERROR);
     let _log = tracing_subscriber::registry().with(log.then(log_layer)).with(errors).set_default();
-    let result = match caught(|| simulate(settings, |world| operator::run(world, seed, story.clone()))) {
+    let result = match caught(|| simulate(settings, |world| operator::run(world, seed, event_log.clone()))) {
         Ok((result, report)) => result.map(|()| report),
         Err(message) => Err(Failure::new("panic", message)),
     };
-    (story, result)
+    (event_log, result)
 }
 
 pub fn one(seed: u64, bug: Option<ClusterBug>, trace: bool, log: bool) -> bool {
     let mut settings = world_settings(seed);
     show(&mut settings, trace, log);
-    catch_what_panics_say();
-    let (story, result) = outcome(settings, bug, log);
-    story.lines().iter().for_each(|line| println!("{line}"));
+    capture_panic_messages();
+    let (event_log, result) = outcome(settings, bug, log);
+    event_log.lines().iter().for_each(|line| println!("{line}"));
     match &result {
         Ok(report) => println!("seed {seed} passed: {report:?}"),
         Err(Failure { kind, details }) => println!("seed {seed} failed: {kind}: {details}"),
@@ -53,8 +53,8 @@ pub fn many(seeds: Range<u64>, bug: Option<ClusterBug>) -> bool {
     let mut counts: BTreeMap<String, (u64, u64)> = BTreeMap::new();
     let mut failed: BTreeMap<&str, Vec<u64>> = BTreeMap::new();
     let (mut failures, mut events) = (0, 0);
-    for ((seed, _), (story, result)) in &outcomes {
-        for (what, times) in story.counts() {
+    for ((seed, _), (event_log, result)) in &outcomes {
+        for (what, times) in event_log.counts() {
             let count = counts.entry(what).or_default();
             *count = (count.0 + times, count.1 + 1);
         }

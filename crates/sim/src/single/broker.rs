@@ -6,7 +6,7 @@ use node::config::Config;
 use node::{Node, Resources, Tuning};
 use storage::Settings;
 
-use crate::cluster::{PORT, Process, Seat};
+use crate::cluster::{NodeIdentity, PORT, Process};
 use crate::planted_bugs::Bug;
 
 /// The first log directory, which also has the metadata log.
@@ -27,7 +27,7 @@ static CONFIG: LazyLock<Config> = LazyLock::new(|| {
 });
 
 #[derive(Clone)]
-pub struct Setup {
+pub struct BrokerSetup {
     pub settings: Settings,
     pub log_dirs: &'static [&'static str],
     pub bug: Option<Bug>,
@@ -35,8 +35,8 @@ pub struct Setup {
     pub may_be_refused: bool,
 }
 
-impl Setup {
-    pub fn start(&self, machine: &Machine, seat: &Seat) -> Process {
+impl BrokerSetup {
+    pub fn start(&self, machine: &Machine, seat: &NodeIdentity) -> Process {
         let process = Process::default();
         let (env, machine, setup, ours) = (machine.env(), machine.clone(), self.clone(), process.clone());
         let id = seat.id;
@@ -55,12 +55,12 @@ impl Setup {
                     Err(_) if machine.disk().is_off() => return,
                     Err(error) if setup.may_be_refused => {
                         tracing::debug!(%error, "the broker refuses to start, which is allowed here");
-                        ours.know(false);
+                        ours.set_started(false);
                         return;
                     }
                     Err(error) => panic!("the broker does not start: {error}"),
                 };
-                ours.know(true);
+                ours.set_started(true);
                 ours.is_to_stop().await;
                 node.stop().await;
                 ours.has_stopped();

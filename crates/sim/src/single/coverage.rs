@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use storage::{Rare, Reached};
 
 /// The rare states that clients and faults meet. The engine has its own list.
-pub const SCENES: [&str; 27] = [
+pub const CLIENT_STATES: [&str; 27] = [
     "answer: kafka storage error to a fetch",
     "answer: kafka storage error to a produce",
     "answer: offset out of range",
@@ -36,16 +36,16 @@ pub const SCENES: [&str; 27] = [
 ];
 
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub struct Met(BTreeMap<String, u64>);
+pub struct Coverage(BTreeMap<String, u64>);
 
-impl Default for Met {
+impl Default for Coverage {
     fn default() -> Self {
         let engine = may_be_met().map(engine_name);
-        Self(SCENES.iter().map(|name| (*name).to_owned()).chain(engine).map(|name| (name, 0)).collect())
+        Self(CLIENT_STATES.iter().map(|name| (*name).to_owned()).chain(engine).map(|name| (name, 0)).collect())
     }
 }
 
-impl Met {
+impl Coverage {
     pub fn note(&mut self, scene: &str) {
         *self.0.get_mut(scene).unwrap_or_else(|| panic!("{scene} is not in SCENES")) += 1;
     }
@@ -84,10 +84,10 @@ mod tests {
 
     #[test]
     fn what_was_never_met_is_there_with_no_times() {
-        let mut met = Met::default();
+        let mut met = Coverage::default();
         met.note("producer: began anew");
         let times = |wanted: &str| met.iter().find(|(name, _)| *name == wanted).expect("it is there").1;
         assert_eq!((times("producer: began anew"), times("engine: group torn")), (1, 0));
-        assert_eq!(met.iter().count(), SCENES.len() + Rare::ALL.len() - 1);
+        assert_eq!(met.iter().count(), CLIENT_STATES.len() + Rare::ALL.len() - 1);
     }
 }

@@ -7,7 +7,7 @@ use env::sim::Disk;
 use env::sim::disk::Call;
 
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
-pub struct Observed {
+pub struct DiskActivity {
     pub checkpoints: u64,
     pub journal_files_recycled: u64,
     pub segments_made: u64,
@@ -19,31 +19,31 @@ pub struct Observed {
 }
 
 #[derive(Clone, Default)]
-pub struct Observer {
-    state: Arc<Mutex<State>>,
+pub struct DiskObserver {
+    state: Arc<Mutex<ObserverState>>,
 }
 
 #[derive(Default)]
-struct State {
-    observed: Observed,
+struct ObserverState {
+    observed: DiskActivity,
     /// How often writing has moved on to each file of the journal, by path.
     journal_files: BTreeMap<String, u64>,
     /// The file that is being written, by log directory.
     journal_file_now: BTreeMap<String, String>,
 }
 
-impl Observer {
+impl DiskObserver {
     pub fn watch(&self, disk: &Disk) {
         let state = self.state.clone();
         disk.observe(move |call, path| state.lock().unwrap_or_else(PoisonError::into_inner).note(call, path));
     }
 
-    pub fn observed(&self) -> Observed {
+    pub fn observed(&self) -> DiskActivity {
         self.state.lock().unwrap_or_else(PoisonError::into_inner).observed
     }
 }
 
-impl State {
+impl ObserverState {
     fn note(&mut self, call: Call, path: &str) {
         let observed = &mut self.observed;
         let name = path.rsplit('/').next().unwrap_or_default();

@@ -15,12 +15,12 @@ use storage::Reached;
 use storage::inspect::{self, Finding, Remedy};
 
 use super::log_dir_failures::partitions_of;
-use super::{Copy, Run, connect};
+use super::{CheckerCopy, SingleBrokerRun, connect};
 use crate::checks::records::Deletion;
-use crate::clients::connection::{Wire, WireError};
-use crate::clients::consumer::{EARLIEST, LedgerOf, fetch, list_offset, show};
+use crate::clients::connection::{BrokerConnection, ConnectionError};
+use crate::clients::consumer::{CheckerAccess, EARLIEST, fetch, list_offset, show};
 use crate::cluster::{PORT, Process};
-use crate::single::broker::Setup;
+use crate::single::broker::BrokerSetup;
 
 /// Parts of the paths of damaged files. Segments and the journal take up most of a disk.
 const PARTS: [&str; 9] = [".log", ".log", ".log", "/lane/", "/lane/", "/lane/", "checkpoint-", "index", "/metadata/"];
@@ -32,10 +32,10 @@ const MISDIRECTED_PROBABILITY: f64 = 0.25;
 /// If the broker still names no leader after this many tries, it will name none.
 const TRIES: usize = 40;
 
-impl Run {
-    pub(super) async fn judge_spoiled(&mut self) {
+impl SingleBrokerRun {
+    pub(super) async fn verify_corrupted_disk(&mut self) {
         let machine = self.world.machine_with("spoiled", self.broker.machine.disk().fork().kill());
-        let mut setup = Setup { may_be_refused: true, ..self.setup.clone() };
+        let mut setup = BrokerSetup { may_be_refused: true, ..self.setup.clone() };
         // The engine must find this damage, so its rare states are counted apart.
         setup.settings.reached = Reached::default();
         let process = setup.start(&machine, &self.broker.seat);
@@ -48,11 +48,11 @@ impl Run {
         }
         machine.power_loss();
         if !is_misdirected {
-            struck = self.spoil(&machine.disk());
+            struck = self.corrupt(&machine.disk());
         }
         let Some(struck) = struck else { return self.world.discard(&machine) };
         self.world.note(&struck);
-        self.summary.spoiled += 1;
+        self.summary.corrupted += 1;
         machine.boot();
         let process = setup.start(&machine, &self.broker.seat);
         if process.starts().await {
@@ -63,19 +63,19 @@ impl Run {
                     assert!(there.is_ok(), "{directory} is offline for {struck}");
                 }
             }
-            let silent = self.judge_served(&machine).await;
+            let silent = self.verify_served(&machine).await;
             self.shared.met(if silent { "spoiled: nothing was lost" } else { "spoiled: a range is lost, and said so" });
         } else {
             assert!(struck.contains(MAY_REFUSE), "the start was refused for {struck}");
             self.shared.met("spoiled: the start was refused");
         }
-        self.shared.met_in_engine(&setup.settings.reached);
+        self.shared.cover_storage(&setup.settings.reached);
         self.world.discard(&machine);
     }
 
     /// Damages one of two checkpoints, unless another file is damaged that cannot be made anew. The other checkpoint
     /// and the journal have everything.
-    pub(super) fn rot_checkpoint(&mut self, image: &Disk) -> bool {
+    pub(super) fn corrupt_checkpoint(&mut self, image: &Disk) -> bool {
         let directory = Path::new(*self.chance.pick(self.setup.log_dirs));
         let disk: Arc<dyn env::Disk> = Arc::new(image.fork());
         let harms = |finding: &Finding| {
@@ -114,7 +114,7 @@ impl Run {
         Some(format!("page {page} of {path}"))
     }
 
-    fn spoil(&mut self, disk: &Disk) -> Option<String> {
+    fn corrupt(&mut self, disk: &Disk) -> Option<String> {
         let part = *self.chance.pick(&PARTS);
         let (path, len) = self.pick_file(disk, part)?;
         match self.chance.index(6) {
@@ -158,14 +158,14 @@ impl Run {
     }
 
     /// Returns whether all records are there that must be.
-    async fn judge_served(&mut self, machine: &Machine) -> bool {
+    async fn verify_served(&mut self, machine: &Machine) -> bool {
         let now = self.shared.now();
-        let ledger = self.shared.ledger().as_if_power_was_lost(now);
+        let checker = self.shared.checker().as_if_power_was_lost(now);
         let partitions: Vec<(Uuid, usize)> = {
-            let there = ledger.topics.iter().filter(|(_, topic)| topic.deletion == Deletion::No);
+            let there = checker.topics.iter().filter(|(_, topic)| topic.deletion == Deletion::No);
             there.flat_map(|(id, topic)| (0..topic.partitions.len()).map(move |index| (*id, index))).collect()
         };
-        let copy = Copy::new(&self.world, ledger, now);
+        let copy = CheckerCopy::new(&self.world, checker, now);
         let address = SocketAddr::new(machine.ip(), PORT);
         let mut wire = connect(&self.world.env(), address).await.expect("a broker that serves");
         let mut is_all_there = true;
@@ -177,12 +177,16 @@ impl Run {
 }
 
 /// Reads all records that the broker serves. Fetches each missing one, for which the broker must answer with damage.
-async fn verify(wire: &mut Wire, ledger: &impl LedgerOf, place: (Uuid, usize)) -> Result<bool, WireError> {
+async fn verify(
+    wire: &mut BrokerConnection,
+    checker: &impl CheckerAccess,
+    place: (Uuid, usize),
+) -> Result<bool, ConnectionError> {
     let (topic, partition) = place;
-    let (name, heard) = ledger.with(|ledger| (ledger.topic(topic).name.clone(), ledger.life()));
-    let heard = crate::checks::records::Heard { life: heard, at: ledger.now() };
-    let Some(log_start) = offset_of(wire, ledger, &name, partition, EARLIEST).await? else { return Ok(false) };
-    ledger.with(|ledger| ledger.log_start_is_allowed(topic, partition, log_start));
+    let (name, heard) = checker.with(|checker| (checker.topic(topic).name.clone(), checker.generation()));
+    let heard = crate::checks::records::Receipt { generation: heard, at: checker.now() };
+    let Some(log_start) = offset_of(wire, checker, &name, partition, EARLIEST).await? else { return Ok(false) };
+    checker.with(|checker| checker.log_start_is_allowed(topic, partition, log_start));
     let mut seen = BTreeSet::new();
     let mut next = log_start;
     loop {
@@ -194,17 +198,17 @@ async fn verify(wire: &mut Wire, ledger: &impl LedgerOf, place: (Uuid, usize)) -
                     seen.insert(base);
                     seen.extend(records.iter().map(|(offset, _)| *offset));
                 };
-                let after = ledger.with(|ledger| show(ledger, place, next, &fetched, heard, each));
+                let after = checker.with(|checker| show(checker, place, next, &fetched, heard, each));
                 (after > next).then_some(after)
             }
-            _ => ledger.with(|ledger| ledger.next_known(topic, partition, next)),
+            _ => checker.with(|checker| checker.next_known(topic, partition, next)),
         };
         match after {
             Some(after) => next = after,
             None => break,
         }
     }
-    let must_be_there = ledger.with(|ledger| ledger.must_be_there(topic, partition, log_start));
+    let must_be_there = checker.with(|checker| checker.must_be_there(topic, partition, log_start));
     let mut is_all_there = true;
     for offset in must_be_there.into_iter().filter(|offset| !seen.contains(offset)) {
         is_all_there = false;
@@ -218,16 +222,16 @@ async fn verify(wire: &mut Wire, ledger: &impl LedgerOf, place: (Uuid, usize)) -
 
 /// `None` if nobody leads the partition, and nobody will.
 async fn offset_of(
-    wire: &mut Wire,
-    ledger: &impl LedgerOf,
+    wire: &mut BrokerConnection,
+    checker: &impl CheckerAccess,
     name: &str,
     partition: usize,
     timestamp: i64,
-) -> Result<Option<i64>, WireError> {
+) -> Result<Option<i64>, ConnectionError> {
     for _ in 0..TRIES {
         match list_offset(wire, name, partition, timestamp).await? {
             (ErrorCode::None, offset) => return Ok(Some(offset)),
-            (error, _) if error.is_retriable() => ledger.pause(Duration::from_millis(5)).await,
+            (error, _) if error.is_retriable() => checker.pause(Duration::from_millis(5)).await,
             (error, _) => panic!("{name}-{partition}: ListOffsets got {error}"),
         }
     }

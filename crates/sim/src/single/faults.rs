@@ -5,8 +5,8 @@ use std::time::Duration;
 use env::sim::Machine;
 use env::sim::disk::{self, Call};
 
-use super::{FREE_BYTES_MIN, Run, connect};
-use crate::single::broker::Setup;
+use super::{FREE_BYTES_MIN, SingleBrokerRun, connect};
+use crate::single::broker::BrokerSetup;
 
 /// How a process of the broker ends.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -34,7 +34,7 @@ pub(super) enum Fault {
 
 impl Fault {
     /// Whether the fault may strike a broker that is starting. The other faults would rightly keep it from starting.
-    pub(super) fn may_strike_a_start(self) -> bool {
+    pub(super) fn may_hit_startup(self) -> bool {
         use Fault::{Kill, KillInCall, PowerLoss, PowerLossInCall};
         matches!(self, Kill | KillInCall | PowerLoss | PowerLossInCall)
     }
@@ -58,7 +58,7 @@ pub(super) const FAULTS: [Fault; 15] = [
     Fault::DiskFull,
 ];
 /// The further faults of worlds with two log directories.
-pub(super) const FAULTS_OF_TWO: [Fault; 3] = [Fault::DirectoryLost, Fault::DirectoryLost, Fault::DirectoryFull];
+pub(super) const LOG_DIR_FAULTS: [Fault; 3] = [Fault::DirectoryLost, Fault::DirectoryLost, Fault::DirectoryFull];
 /// The calls of the disk in which a process may end. The broker must recover from an end in each of them.
 const CALLS: &[(Call, &str)] = &[
     (Call::Write, "/lane/"),
@@ -88,10 +88,10 @@ const FREE_BYTES: u64 = 1 << 40;
 /// A broker stops within this time after it was asked to.
 const STOP_MAX: Duration = Duration::from_secs(5);
 
-impl Run {
-    pub(super) async fn strike(&mut self, fault: Fault) {
+impl SingleBrokerRun {
+    pub(super) async fn inject(&mut self, fault: Fault) {
         self.world.note(&format!("{fault:?}"));
-        if !fault.may_strike_a_start() {
+        if !fault.may_hit_startup() {
             drop(connect(&self.world.env(), self.address()).await.expect("a broker that serves"));
             // The broker listens before its start is over.
             assert!(self.broker.process.starts().await, "the broker does not start");
@@ -193,7 +193,7 @@ impl Run {
 
     pub(super) fn went_down(&mut self, lost_power: bool) {
         self.lost_power = lost_power;
-        self.shared.ledger().standing.went_down(0, lost_power.then(|| self.shared.now()));
+        self.shared.checker().broker_history.went_down(0, lost_power.then(|| self.shared.now()));
     }
 
     pub(super) async fn sleep_ms(&mut self, span: Range<u64>) {
@@ -235,7 +235,7 @@ impl Run {
             if self.chance.happens(0.2) {
                 let by_ms = self.chance.in_range(0..2_000) as i64 - 1_000;
                 self.broker.machine.jump_wall_ms(by_ms);
-                self.shared.ledger().wall_jumps(by_ms);
+                self.shared.checker().wall_jumps(by_ms);
             }
             match self.chance.in_range(0..100) {
                 0..10 => {
@@ -268,7 +268,7 @@ impl Run {
 
     pub(super) fn start(&mut self) {
         self.broker.process = self.setup.start(&self.broker.machine, &self.broker.seat);
-        self.shared.ledger().standing.booted(0, self.broker.machine.disk());
+        self.shared.checker().broker_history.booted(0, self.broker.machine.disk());
     }
 
     /// Starts a broker while a read of its disk fails. If the broker needs the read, it refuses to start or leaves that
@@ -277,9 +277,9 @@ impl Run {
         let part = *self.chance.pick(&["/lane/", "/lane/", "checkpoint-", ".log", "/metadata/", "meta.properties"]);
         let fault = disk::Fault::input_output(Call::Read).on_path(part);
         self.broker.machine.disk().inject(fault.after(self.chance.in_range(0..6)));
-        let setup = Setup { may_be_refused: true, ..self.setup.clone() };
+        let setup = BrokerSetup { may_be_refused: true, ..self.setup.clone() };
         self.broker.process = setup.start(&self.broker.machine, &self.broker.seat);
-        self.shared.ledger().standing.booted(0, self.broker.machine.disk());
+        self.shared.checker().broker_history.booted(0, self.broker.machine.disk());
         let starts = self.broker.process.starts().await;
         if starts && !self.is_directory_offline().await {
             self.shared.met("start: a read failed, and it went well");

@@ -10,8 +10,8 @@ use env::sim::disk::{self, Call};
 use env::{Disk as _, Env};
 use protocol::{ErrorCode, Uuid};
 
-use super::{Run, connect};
-use crate::clients::admin::{ACTS, Act};
+use super::{SingleBrokerRun, connect};
+use crate::clients::admin::{ADMIN_ACTIONS, AdminAction};
 use crate::clients::consumer::{Extent, LATEST, list_offset, verify};
 use crate::clients::log_dirs;
 use crate::single::broker::{DATA, MORE};
@@ -24,7 +24,7 @@ const ANSWERED_MAX: Duration = Duration::from_secs(1);
 /// The broker notices a failed directory within this time, since it checks its directories every second.
 const NOTICED_MAX: Duration = Duration::from_secs(10);
 
-impl Run {
+impl SingleBrokerRun {
     /// The broker must have started.
     pub(super) async fn is_directory_offline(&self) -> bool {
         for directory in self.setup.log_dirs {
@@ -47,9 +47,9 @@ impl Run {
             self.fail_calls(&[Call::CreateFile, Call::SyncData, Call::SyncDir, Call::Write]);
             self.shared.met("directory: its calls failed");
         }
-        self.shared.ledger().standing.is_impaired(0);
+        self.shared.checker().broker_history.is_impaired(0);
         self.sleep_ms(1..100).await;
-        self.judge_others(&known).await;
+        self.verify_other_directory(&known).await;
         if self.chance.happens(0.5) {
             let lost_power = self.crash();
             self.went_down(lost_power);
@@ -58,9 +58,9 @@ impl Run {
             self.fail_calls(&[Call::Read]);
             self.start();
             assert!(self.broker.process.starts().await, "one directory cannot be read, and the broker does not start");
-            self.shared.ledger().standing.is_impaired(0);
+            self.shared.checker().broker_history.is_impaired(0);
             self.sleep_ms(1..100).await;
-            self.judge_others(&known).await;
+            self.verify_other_directory(&known).await;
             self.shared.met("directory: not found at a start");
         }
     }
@@ -102,14 +102,14 @@ impl Run {
     }
 
     /// Judges the other directory's partitions while the clients rest, once the broker has noticed the failure.
-    async fn judge_others(&mut self, known: &BTreeSet<(String, usize)>) {
+    async fn verify_other_directory(&mut self, known: &BTreeSet<(String, usize)>) {
         let began = self.world.now();
         while self.partitions_of(MORE).await.is_ok() {
             assert!(self.world.now() - began < NOTICED_MAX, "a directory has failed, and nobody has noticed");
             self.sleep_ms(1..50).await;
         }
-        self.shared.ledger().standing.lost_sight(0, self.shared.now());
-        drop(self.shared.rest(2 * ANSWERED_MAX));
+        self.shared.checker().broker_history.log_dir_failed(0, self.shared.now());
+        drop(self.shared.idle(2 * ANSWERED_MAX));
         self.world.sleep(ANSWERED_MAX).await;
         let served = self.partitions_of(DATA).await.expect("the first directory serves");
         for (id, name, partitions) in self.lasting_topics() {
@@ -119,7 +119,7 @@ impl Run {
                 // served.
                 let has_moved = self.may_be_moving.contains(&place) && !self.is_led(&name, partition).await;
                 if served.contains(&place) && !has_moved {
-                    drop(self.shared.rest(2 * ANSWERED_MAX));
+                    drop(self.shared.idle(2 * ANSWERED_MAX));
                     let env = self.world.env();
                     let mut wire = connect(&env, self.address()).await.expect("a broker that serves");
                     verify(&mut wire, &self.shared, (id, partition), Extent::Whole)
@@ -141,10 +141,14 @@ impl Run {
 
     /// The topics that nobody deletes.
     fn lasting_topics(&self) -> Vec<(Uuid, Arc<str>, usize)> {
-        let is_recreated =
-            |name: &str| ACTS.concat().iter().any(|act| matches!(act, Act::Recreate(recreated) if *recreated == name));
-        let ledger = self.shared.ledger();
-        let lasting = ledger.topics.iter().filter(|(_, topic)| !is_recreated(&topic.name));
+        let is_recreated = |name: &str| {
+            ADMIN_ACTIONS
+                .concat()
+                .iter()
+                .any(|act| matches!(act, AdminAction::Recreate(recreated) if *recreated == name))
+        };
+        let checker = self.shared.checker();
+        let lasting = checker.topics.iter().filter(|(_, topic)| !is_recreated(&topic.name));
         lasting.map(|(id, topic)| (*id, topic.name.clone(), topic.partitions.len())).collect()
     }
 }

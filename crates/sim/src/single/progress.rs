@@ -13,19 +13,19 @@ use crate::single::summary::Summary;
 pub struct Progress {
     pub seeds: Range<u64>,
     pub failed: BTreeSet<u64>,
-    counts: BTreeMap<String, Spread>,
-    rare: BTreeMap<String, Rare>,
+    counts: BTreeMap<String, MinMaxSum>,
+    rare: BTreeMap<String, RareStateCount>,
 }
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-struct Spread {
+struct MinMaxSum {
     least: u64,
     most: u64,
     sum: u64,
 }
 
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
-struct Rare {
+struct RareStateCount {
     seeds: u64,
     times: u64,
 }
@@ -42,7 +42,7 @@ impl Progress {
     /// Adds a seed that has passed.
     pub fn add(&mut self, summary: &Summary, report: &Report) {
         for (name, value) in counts(summary, report) {
-            let spread = Spread { least: value, most: value, sum: 0 };
+            let spread = MinMaxSum { least: value, most: value, sum: 0 };
             let spread = self.counts.entry(name.to_owned()).or_insert(spread);
             spread.least = spread.least.min(value);
             spread.most = spread.most.max(value);
@@ -62,14 +62,14 @@ impl Progress {
         }
         println!("{:>28} {:>10} {:>10} {:>12}", "per seed", "least", "most", "in all");
         for (name, _) in counts(&Summary::default(), &Report::default()) {
-            if let Some(Spread { least, most, sum }) = self.counts.get(name) {
+            if let Some(MinMaxSum { least, most, sum }) = self.counts.get(name) {
                 println!("{name:>28} {least:>10} {most:>10} {sum:>12}");
             }
         }
         let (mut reached, never): (Vec<_>, Vec<_>) = self.rare.iter().partition(|(_, rare)| rare.seeds > 0);
         reached.sort_by_key(|(name, rare)| (rare.seeds, *name));
         println!("{:>45} {:>8} {:>12}", "rare states", "seeds", "in all");
-        for (name, Rare { seeds, times }) in reached {
+        for (name, RareStateCount { seeds, times }) in reached {
             println!("{name:>45} {seeds:>8} {times:>12}");
         }
         let never: Vec<&str> = never.into_iter().map(|(name, _)| name.as_str()).collect();
@@ -95,8 +95,8 @@ fn counts(summary: &Summary, report: &Report) -> [(&'static str, u64); 26] {
         ("reads that failed", summary.read_errors),
         ("full disks", summary.full_disks),
         ("log directories that failed", summary.directories_failed),
-        ("images judged", summary.images_judged),
-        ("damaged images judged", summary.spoiled),
+        ("images judged", summary.images_verified),
+        ("damaged images judged", summary.corrupted),
         ("checkpoints", observed.checkpoints),
         ("lane files recycled", observed.journal_files_recycled),
         ("segments made", observed.segments_made),
@@ -116,10 +116,10 @@ impl fmt::Display for Progress {
         for seed in &self.failed {
             writeln!(formatter, "failed {seed}")?;
         }
-        for (name, Spread { least, most, sum }) in &self.counts {
+        for (name, MinMaxSum { least, most, sum }) in &self.counts {
             writeln!(formatter, "count {least} {most} {sum} {name}")?;
         }
-        for (name, Rare { seeds, times }) in &self.rare {
+        for (name, RareStateCount { seeds, times }) in &self.rare {
             writeln!(formatter, "rare {seeds} {times} {name}")?;
         }
         Ok(())
@@ -151,11 +151,11 @@ impl Progress {
             "seeds" => self.seeds = number()?..number()?,
             "failed" => drop(self.failed.insert(number()?)),
             "count" => {
-                let spread = Spread { least: number()?, most: number()?, sum: number()? };
+                let spread = MinMaxSum { least: number()?, most: number()?, sum: number()? };
                 self.counts.insert(rest.to_owned(), spread);
             }
             "rare" => {
-                let rare = Rare { seeds: number()?, times: number()? };
+                let rare = RareStateCount { seeds: number()?, times: number()? };
                 self.rare.insert(rest.to_owned(), rare);
             }
             _ => return None,
@@ -184,9 +184,9 @@ mod tests {
     fn what_was_written_is_read_again() {
         let progress = some();
         assert_eq!(progress.to_string().parse(), Ok(progress.clone()));
-        assert_eq!((progress.passed(), progress.counts["kills"]), (2, Spread { least: 3, most: 5, sum: 8 }));
-        assert_eq!(progress.rare["producer: began anew"], Rare { seeds: 2, times: 2 });
-        assert_eq!(progress.rare["engine: group torn"], Rare { seeds: 0, times: 0 });
+        assert_eq!((progress.passed(), progress.counts["kills"]), (2, MinMaxSum { least: 3, most: 5, sum: 8 }));
+        assert_eq!(progress.rare["producer: began anew"], RareStateCount { seeds: 2, times: 2 });
+        assert_eq!(progress.rare["engine: group torn"], RareStateCount { seeds: 0, times: 0 });
     }
 
     #[test]

@@ -8,9 +8,9 @@ use protocol::alter_replica_log_dirs_request::{
 };
 
 use super::faults::Fault;
-use super::{Run, connect};
+use super::{SingleBrokerRun, connect};
 use crate::checks::records::Deletion;
-use crate::clients::log_dirs::{self, Held};
+use crate::clients::log_dirs::{self, LogDirContent};
 use crate::single::broker::{DATA, MORE};
 
 const ALTER_REPLICA_LOG_DIRS_VERSION: i16 = 2;
@@ -19,7 +19,7 @@ const MOVES_MAX: usize = 4;
 /// In a sound world all moves end within this time, also while clients write.
 const MOVES_END_MAX: Duration = Duration::from_secs(60);
 
-impl Run {
+impl SingleBrokerRun {
     fn has_two_directories(&self) -> bool {
         self.setup.log_dirs.len() > 1
     }
@@ -30,7 +30,7 @@ impl Run {
             return;
         }
         // A request waits until the start is over, and some faults are to strike before that.
-        if self.chance.happens(if fault.may_strike_a_start() { 0.5 } else { 0.2 }) {
+        if self.chance.happens(if fault.may_hit_startup() { 0.5 } else { 0.2 }) {
             return;
         }
         if self.chance.happens(0.3) {
@@ -52,7 +52,7 @@ impl Run {
 
     /// Moves replicas when the clients are done and both directories work. Each must end in the directory that was
     /// named.
-    pub(super) async fn move_in_peace(&mut self) {
+    pub(super) async fn move_without_load(&mut self) {
         if !self.has_two_directories() {
             return;
         }
@@ -85,8 +85,8 @@ impl Run {
     /// Partitions of topics that are there.
     fn some_places(&mut self) -> Vec<(String, usize)> {
         let topics: Vec<(String, usize)> = {
-            let ledger = self.shared.ledger();
-            let there = ledger.topics.values().filter(|topic| topic.deletion == Deletion::No);
+            let checker = self.shared.checker();
+            let there = checker.topics.values().filter(|topic| topic.deletion == Deletion::No);
             there.map(|topic| (topic.name.to_string(), topic.partitions.len())).collect()
         };
         let count = 1 + self.chance.index(MOVES_MAX);
@@ -118,7 +118,7 @@ impl Run {
     }
 
     /// The content of each directory that is online.
-    async fn held(&self) -> Vec<(String, Held)> {
+    async fn held(&self) -> Vec<(String, LogDirContent)> {
         loop {
             let mut wire = connect(&self.world.env(), self.address()).await.expect("a broker that serves");
             if let Ok(described) = log_dirs::describe(&mut wire).await {

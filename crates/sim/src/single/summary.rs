@@ -1,16 +1,16 @@
 //! The counts of a run, and whether the run did enough to show anything.
 use std::time::Duration;
 
-use crate::checks::records::Counts;
-use crate::single::coverage::Met;
-use crate::single::disk_activity::Observed;
+use crate::checks::records::RecordCounts;
+use crate::single::coverage::Coverage;
+use crate::single::disk_activity::DiskActivity;
 use crate::single::{Plan, SIMULATED_MIN};
 
 /// What a run did. A run that did less than it must has shown nothing.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct Summary {
-    pub counts: Counts,
-    pub observed: Observed,
+    pub counts: RecordCounts,
+    pub observed: DiskActivity,
     pub kills: u64,
     pub power_losses: u64,
     pub clean_stops: u64,
@@ -20,18 +20,18 @@ pub struct Summary {
     pub full_disks: u64,
     /// How often one of two log directories failed or was full.
     pub directories_failed: u64,
-    pub images_judged: u64,
+    pub images_verified: u64,
     pub images_after_recycling: u64,
     pub topics_recreated: u64,
     /// Images with damage.
-    pub spoiled: u64,
+    pub corrupted: u64,
     pub simulated: Duration,
-    pub met: Met,
+    pub met: Coverage,
 }
 
 impl Summary {
     /// What the run did too little of.
-    pub fn shortcomings(&self, plan: &Plan) -> Vec<String> {
+    pub fn missed_minimums(&self, plan: &Plan) -> Vec<String> {
         let Summary { counts, observed, .. } = self;
         let floors = [
             ("acknowledged batches", counts.acknowledged + counts.acknowledged_relaxed, plan.acknowledged_min),
@@ -70,21 +70,21 @@ mod tests {
     /// A run that did no more than it must.
     fn just_enough() -> Summary {
         Summary {
-            counts: Counts {
+            counts: RecordCounts {
                 acknowledged: 19_000,
                 acknowledged_relaxed: 1_000,
                 acknowledged_keyed: 1_000,
                 commits: 10,
                 read: 2_000,
-                ..Counts::default()
+                ..RecordCounts::default()
             },
-            observed: Observed {
+            observed: DiskActivity {
                 checkpoints: 5,
                 journal_files_recycled: 2,
                 segments_made: 20,
                 segments_removed: 2,
                 segments_compacted: 5,
-                ..Observed::default()
+                ..DiskActivity::default()
             },
             kills: 3,
             power_losses: 3,
@@ -101,11 +101,11 @@ mod tests {
 
     #[test]
     fn a_run_that_does_just_enough_has_no_shortcomings() {
-        assert_eq!(just_enough().shortcomings(&PLAN), Vec::<String>::new());
+        assert_eq!(just_enough().missed_minimums(&PLAN), Vec::<String>::new());
     }
 
     #[test]
-    fn a_run_below_any_floor_has_that_shortcoming() {
+    fn a_run_below_any_minimum_reports_it() {
         let lessen: [(&str, Less); 20] = [
             ("acknowledged batches: 19999, fewer than 20000", |run| run.counts.acknowledged -= 1),
             ("durable batches: 1999, fewer than 2000", |run| {
@@ -135,7 +135,7 @@ mod tests {
         for (complaint, less) in lessen {
             let mut summary = just_enough();
             less(&mut summary);
-            assert_eq!(summary.shortcomings(&PLAN), [complaint]);
+            assert_eq!(summary.missed_minimums(&PLAN), [complaint]);
         }
     }
 }

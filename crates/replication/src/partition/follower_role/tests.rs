@@ -60,7 +60,7 @@ fn a_follower_that_ends_below_the_leader_s_log_start_begins_there() {
         assert_eq!(take(&partition, &batch(100, 2)).await, Offset(102));
         // The answer to an earlier request says nothing of the log that there is now.
         let late = partition.begin_at_leader_start(&before, Offset(50)).await;
-        assert!(matches!(late, Err(FollowError::Moved)), "{late:?}");
+        assert!(matches!(late, Err(FollowerError::StaleResponse)), "{late:?}");
         assert_eq!(partition.log().ends().log_end, Offset(102));
     });
 }

@@ -11,30 +11,30 @@ const TOPIC: Uuid = Uuid::ZERO;
 const START: Instant = Instant(0);
 
 struct History {
-    ledger: Ledger,
-    sent: Vec<Made>,
+    checker: RecordChecker,
+    sent: Vec<BuiltBatch>,
     marks: u64,
-    found: Found,
+    found: FetchedLog,
 }
 
 /// A topic of one partition on these disks.
-fn history(standing: Standing) -> History {
-    let mut ledger = Ledger::new(standing, Duration::from_secs(1));
+fn history(broker_history: BrokerHistory) -> History {
+    let mut checker = RecordChecker::new(broker_history, Duration::from_secs(1));
     let plan = TopicPlan {
         name: "orders",
         partitions: 1,
-        promise: Promise::Durable,
+        promise: Guarantee::Durable,
         retention: None,
         delete_retention: None,
         configs: Vec::new(),
     };
-    ledger.topic_created(TOPIC, &plan);
-    let found = Found { log_start: 0, from: 0, log_end: 0, batches: Vec::new(), records: Vec::new(), now: START };
-    History { ledger, sent: Vec::new(), marks: 0, found }
+    checker.topic_created(TOPIC, &plan);
+    let found = FetchedLog { log_start: 0, from: 0, log_end: 0, batches: Vec::new(), records: Vec::new(), now: START };
+    History { checker, sent: Vec::new(), marks: 0, found }
 }
 
-fn heard(ledger: &Ledger) -> Heard {
-    Heard { life: ledger.life(), at: START }
+fn heard(checker: &RecordChecker) -> Receipt {
+    Receipt { generation: checker.generation(), at: START }
 }
 
 impl History {
@@ -48,14 +48,14 @@ impl History {
                 self.marks
             };
             let made = crate::clients::batches::make(&mut chance, key, 0, marks);
-            self.ledger.sent(TOPIC, 0, &made, START);
+            self.checker.sent(TOPIC, 0, &made, START);
             self.sent.push(made);
         }
     }
 
     fn acknowledge(&mut self, batch: usize, offset: i64) {
-        let heard = heard(&self.ledger);
-        self.ledger.acknowledged(TOPIC, 0, self.sent[batch].key, offset, heard);
+        let heard = heard(&self.checker);
+        self.checker.acknowledged(TOPIC, 0, self.sent[batch].key, offset, heard);
     }
 
     /// Reads a batch at the end of what was read before.
@@ -65,10 +65,10 @@ impl History {
     }
 
     fn read_bytes(&mut self, batch: usize, mut bytes: Vec<u8>) {
-        let (base, heard) = (self.found.log_end, heard(&self.ledger));
+        let (base, heard) = (self.found.log_end, heard(&self.checker));
         BatchMut::parse(&mut bytes).expect("a batch of ours").set_base_offset(Offset(base));
         let batch_view = BatchView::parse(&bytes).expect("a batch of ours");
-        self.ledger.read(TOPIC, 0, &Seen { batch: batch_view, high_watermark: i64::MAX }, heard);
+        self.checker.read(TOPIC, 0, &FetchedBatch { batch: batch_view, high_watermark: i64::MAX }, heard);
         self.found.batches.push((base, self.sent[batch].key));
         self.found.log_end += i64::from(self.sent[batch].records);
     }
@@ -78,13 +78,13 @@ impl History {
     }
 
     fn verify(&mut self) {
-        self.ledger.verify(TOPIC, 0, &self.found);
+        self.checker.verify(TOPIC, 0, &self.found);
     }
 }
 
 /// What the ledger says of a history: an empty text if all is well.
 fn said(tell: impl FnOnce(&mut History)) -> String {
-    let mut history = history(Standing::new(1, 1, None));
+    let mut history = history(BrokerHistory::new(1, 1, None));
     history.send(4);
     let result = catch_unwind(AssertUnwindSafe(|| tell(&mut history)));
     result.err().map_or_else(String::new, |panic| *panic.downcast::<String>().expect("a panic with a message"))
@@ -152,7 +152,7 @@ fn a_batch_that_was_changed_on_its_way_is_noticed() {
 #[test]
 fn a_batch_that_nobody_has_sent_there_is_noticed() {
     let said = said(|history| {
-        history.ledger.topic(TOPIC).partitions[0] = Arc::default();
+        history.checker.topic(TOPIC).partitions[0] = Arc::default();
         history.read(0);
     });
     assert!(said.contains("was never sent there"), "{said}");
@@ -168,7 +168,7 @@ fn an_acknowledged_batch_must_be_durable_on_each_disk_that_is_in_sync() {
     // The third disk lacks the batch.
     let said = |in_sync: usize| {
         let mut history =
-            history(Standing::new(3, 1, Some(Arc::new(move |_| Some((0..in_sync).map(id_of).collect())))));
+            history(BrokerHistory::new(3, 1, Some(Arc::new(move |_| Some((0..in_sync).map(id_of).collect())))));
         history.send(4);
         let batch = history.sent.iter().position(|made| made.mark.is_some()).expect("not all are compressed");
         for broker in 0..3 {
@@ -180,7 +180,7 @@ fn an_acknowledged_batch_must_be_durable_on_each_disk_that_is_in_sync() {
             if broker < 2 {
                 file.sync_data().expect("a disk that works");
             }
-            history.ledger.standing.booted(broker, disk);
+            history.checker.broker_history.booted(broker, disk);
         }
         let acknowledged = catch_unwind(AssertUnwindSafe(|| history.acknowledge(batch, 0)));
         acknowledged

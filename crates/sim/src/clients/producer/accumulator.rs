@@ -12,26 +12,26 @@ use protocol::Uuid;
 use super::ProducerPlan;
 use crate::checks::partition_state::TopicIdPartition;
 use crate::checks::records::{BatchKey, Deletion, sequence_after};
-use crate::clients::batches::{Made, make, make_keyed};
-use crate::clients::context::{Phase, Shared};
-use crate::clients::leader_cache::Leaders;
+use crate::clients::batches::{BuiltBatch, make, make_keyed};
+use crate::clients::context::{ClientContext, Phase};
+use crate::clients::leader_cache::LeaderCache;
 
 /// How many batches of a producer the broker remembers, as in Kafka.
 const BATCHES_IN_FLIGHT_MAX: usize = 5;
 
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
-pub enum Next {
-    GoOn,
+pub enum NextStep {
+    Continue,
     /// Wait for all answers, then send the unanswered batches again.
-    SendAgain,
+    Resend,
     /// The broker has forgotten relaxed batches, as it may: begin anew, as another producer.
-    BeginAnew,
+    Reinitialize,
 }
 
-pub struct Streams {
+pub struct Accumulator {
     env: Env,
-    shared: Shared,
-    leaders: Leaders,
+    shared: ClientContext,
+    leaders: LeaderCache,
     plan: Arc<ProducerPlan>,
     pub chance: Chance,
     producer_id: i64,
@@ -40,18 +40,18 @@ pub struct Streams {
     begins: bool,
     /// Whether nothing more is sent, because all batches are to be forgotten.
     ends: bool,
-    streams: BTreeMap<TopicIdPartition, Stream>,
+    queues: BTreeMap<TopicIdPartition, PartitionQueue>,
 }
 
-pub struct Stream {
+pub struct PartitionQueue {
     next_sequence: i32,
     /// The unanswered batches, oldest first.
-    pending: VecDeque<Pending>,
+    pending: VecDeque<PendingBatch>,
     made: u64,
     /// Batches that were sent, repetitions included.
     sent: u64,
     /// The last answered batches, oldest first: some more than the broker remembers.
-    answered: VecDeque<Made>,
+    answered: VecDeque<BuiltBatch>,
     /// The pipeline whose present connection has brought a good answer. Without one, only one batch goes at a time:
     /// Kafka takes any sequence from an unknown producer, so a second batch could overtake a first one that was
     /// refused.
@@ -62,8 +62,8 @@ pub struct Stream {
     pub is_given_up: bool,
 }
 
-struct Pending {
-    made: Made,
+struct PendingBatch {
+    made: BuiltBatch,
     /// How many batches were made before this one.
     number: u64,
     /// The pipeline through which the batch is on its way.
@@ -76,17 +76,17 @@ struct Pending {
     may_be_in_log: bool,
 }
 
-pub struct Again {
+pub struct Duplicate {
     pub key: BatchKey,
     pub bytes: Bytes,
     pub is_remembered: bool,
 }
 
-impl Streams {
-    pub fn new(env: Env, shared: Shared, leaders: Leaders, plan: Arc<ProducerPlan>, chance: Chance) -> Self {
-        let streams = BTreeMap::new();
+impl Accumulator {
+    pub fn new(env: Env, shared: ClientContext, leaders: LeaderCache, plan: Arc<ProducerPlan>, chance: Chance) -> Self {
+        let queues = BTreeMap::new();
         let (begins, ends) = (false, false);
-        Self { env, shared, leaders, plan, chance, producer_id: -1, producer_epoch: -1, begins, ends, streams }
+        Self { env, shared, leaders, plan, chance, producer_id: -1, producer_epoch: -1, begins, ends, queues }
     }
 
     // The producer id.
@@ -111,10 +111,10 @@ impl Streams {
 
     /// Forgets all batches and the producer id, once no batch is on its way any more. Returns false until then.
     pub fn forget_all(&mut self) -> bool {
-        let is_on_its_way = |stream: &Stream| stream.pending.iter().any(|pending| pending.pipeline.is_some());
-        self.ends = self.shared.addresses.len() > 1 && self.streams.values().any(is_on_its_way);
+        let is_on_its_way = |stream: &PartitionQueue| stream.pending.iter().any(|pending| pending.pipeline.is_some());
+        self.ends = self.shared.addresses.len() > 1 && self.queues.values().any(is_on_its_way);
         if !self.ends {
-            self.streams.clear();
+            self.queues.clear();
             self.producer_id = -1;
         }
         !self.ends
@@ -122,21 +122,21 @@ impl Streams {
 
     // What was sent.
 
-    pub fn of(&mut self, place: TopicIdPartition) -> Option<&mut Stream> {
-        self.streams.get_mut(&place)
+    pub fn of(&mut self, place: TopicIdPartition) -> Option<&mut PartitionQueue> {
+        self.queues.get_mut(&place)
     }
 
-    pub fn drop_stream(&mut self, place: TopicIdPartition) {
-        self.streams.remove(&place);
+    pub fn drop_queue(&mut self, place: TopicIdPartition) {
+        self.queues.remove(&place);
     }
 
     pub fn are_all_answered(&self) -> bool {
-        self.streams.values().all(|stream| stream.pending.is_empty())
+        self.queues.values().all(|stream| stream.pending.is_empty())
     }
 
     /// No batch that was on its way through this pipeline will have an answer.
     pub fn lost_connection(&mut self, pipeline: usize) {
-        for stream in self.streams.values_mut() {
+        for stream in self.queues.values_mut() {
             let on_its_way = stream.pending.iter_mut().filter(|pending| pending.pipeline == Some(pipeline));
             on_its_way.for_each(|pending| pending.may_be_in_log = true);
             stream.return_from(pipeline);
@@ -146,7 +146,7 @@ impl Streams {
 
     /// Batches without a good answer from this pipeline are sent again after the returned pause.
     pub fn send_again(&mut self, pipeline: usize) -> Duration {
-        self.streams.values_mut().for_each(|stream| stream.return_from(pipeline));
+        self.queues.values_mut().for_each(|stream| stream.return_from(pipeline));
         Duration::from_micros(self.chance.in_range(100..5_000))
     }
 
@@ -166,14 +166,16 @@ impl Streams {
             Phase::Load => {
                 let ids = self.plan.topics.iter().filter_map(|name| self.shared.topic_id(name));
                 let ids: Vec<Uuid> = ids.collect();
-                let mut ledger = self.shared.ledger();
-                let places =
-                    ids.into_iter().flat_map(|id| (0..ledger.topic(id).partitions.len()).map(move |index| (id, index)));
+                let mut checker = self.shared.checker();
+                let places = ids
+                    .into_iter()
+                    .flat_map(|id| (0..checker.topic(id).partitions.len()).map(move |index| (id, index)));
                 places.filter(is_led).collect()
             }
             _ => {
-                let is_unsent = |stream: &Stream| stream.pending.iter().any(|pending| pending.pipeline.is_none());
-                let unsent = self.streams.iter().filter(|(_, stream)| is_unsent(stream));
+                let is_unsent =
+                    |stream: &PartitionQueue| stream.pending.iter().any(|pending| pending.pipeline.is_none());
+                let unsent = self.queues.iter().filter(|(_, stream)| is_unsent(stream));
                 unsent.map(|(place, _)| *place).filter(is_led).collect()
             }
         };
@@ -190,7 +192,7 @@ impl Streams {
         if self.ends || !self.has_id() {
             return None;
         }
-        let stream = self.streams.entry(place).or_insert_with(|| Stream {
+        let stream = self.queues.entry(place).or_insert_with(|| PartitionQueue {
             // Some sequences must wrap during the run.
             next_sequence: if self.chance.happens(0.2) { i32::MAX - self.chance.index(200) as i32 } else { 0 },
             pending: VecDeque::new(),
@@ -212,10 +214,10 @@ impl Streams {
                 return None;
             }
             let made = self.make(place);
-            let stream = self.streams.get_mut(&place)?;
+            let stream = self.queues.get_mut(&place)?;
             let number = stream.made;
             stream.made += 1;
-            stream.pending.push_back(Pending {
+            stream.pending.push_back(PendingBatch {
                 made,
                 number,
                 pipeline: None,
@@ -224,7 +226,7 @@ impl Streams {
                 may_be_in_log: false,
             });
         }
-        let stream = self.streams.get_mut(&place)?;
+        let stream = self.queues.get_mut(&place)?;
         let next = unsent.unwrap_or(stream.pending.len() - 1);
         stream.sent += 1;
         let pending = &mut stream.pending[next];
@@ -232,16 +234,16 @@ impl Streams {
         Some((pending.made.key, pending.made.bytes.clone()))
     }
 
-    fn make(&mut self, place: TopicIdPartition) -> Made {
+    fn make(&mut self, place: TopicIdPartition) -> BuiltBatch {
         let (topic, partition) = place;
-        let stream = self.streams.get_mut(&place).expect("the caller has it");
+        let stream = self.queues.get_mut(&place).expect("the caller has it");
         let key = BatchKey {
             producer_id: self.producer_id,
             producer_epoch: self.producer_epoch,
             sequence: stream.next_sequence,
         };
         let shared = &self.shared;
-        let is_keyed = shared.ledger().topic(topic).delete_retention.is_some();
+        let is_keyed = shared.checker().topic(topic).delete_retention.is_some();
         let (now_ms, marks) = (self.env.clock.wall_ms(), || shared.next_mark());
         let made = match is_keyed {
             true => make_keyed(&mut self.chance, key, now_ms, self.plan.keys.clone(), marks),
@@ -251,35 +253,35 @@ impl Streams {
         if stream.next_sequence < key.sequence {
             shared.met("producer: sequence wrapped");
         }
-        shared.ledger().sent(topic, partition, &made, shared.now());
+        shared.checker().sent(topic, partition, &made, shared.now());
         made
     }
 
     /// An answered batch of a partition whose broker never forgets a producer. From an unknown producer the broker
     /// would take any sequence.
-    pub fn pick_answered(&mut self, pipeline: usize) -> Option<(TopicIdPartition, Again)> {
-        let is_repeatable = |place: TopicIdPartition, stream: &Stream| {
-            let mut ledger = self.shared.ledger();
-            let topic = ledger.topic(place.0);
+    pub fn pick_answered(&mut self, pipeline: usize) -> Option<(TopicIdPartition, Duplicate)> {
+        let is_repeatable = |place: TopicIdPartition, stream: &PartitionQueue| {
+            let mut checker = self.shared.checker();
+            let topic = checker.topic(place.0);
             let is_sure = !topic.was_relaxed && topic.delete_retention.is_none() && topic.deletion == Deletion::No;
             is_sure && stream.pending.is_empty() && !stream.answered.is_empty()
         };
-        let streams = self.streams.iter().filter(|(place, stream)| is_repeatable(**place, stream));
-        let places = streams.map(|(place, _)| *place).filter(|place| self.leaders.of(*place) == Some(pipeline));
+        let queues = self.queues.iter().filter(|(place, stream)| is_repeatable(**place, stream));
+        let places = queues.map(|(place, _)| *place).filter(|place| self.leaders.of(*place) == Some(pipeline));
         let places: Vec<TopicIdPartition> = places.collect();
         if places.is_empty() {
             return None;
         }
         let place = *self.chance.pick(&places);
-        let answered = &self.streams[&place].answered;
+        let answered = &self.queues[&place].answered;
         let again = self.chance.index(answered.len());
-        let Made { key, bytes, .. } = &answered[again];
+        let BuiltBatch { key, bytes, .. } = &answered[again];
         let is_remembered = answered.len() - again <= BATCHES_IN_FLIGHT_MAX;
-        Some((place, Again { key: *key, bytes: bytes.clone(), is_remembered }))
+        Some((place, Duplicate { key: *key, bytes: bytes.clone(), is_remembered }))
     }
 }
 
-impl Stream {
+impl PartitionQueue {
     pub fn is_first(&self, key: BatchKey) -> bool {
         self.pending.front().is_some_and(|pending| pending.made.key == key)
     }

@@ -12,14 +12,14 @@ use super::{GROUPS, PARTITIONS};
 /// The leader epochs in which an answer may have been given. The broker's replica knew `least` when it was asked, and
 /// `most` when the answer was there.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub struct Epochs {
+pub struct LeaderEpochRange {
     pub least: i32,
     pub most: i32,
 }
 
-impl Epochs {
+impl LeaderEpochRange {
     /// Whether this answer was given in the epoch `most` of `before` or in a later one.
-    fn follow(self, before: Epochs) -> bool {
+    fn follow(self, before: LeaderEpochRange) -> bool {
         self.least >= before.most
     }
 
@@ -32,7 +32,7 @@ impl Epochs {
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Exchange {
     pub broker: usize,
-    pub epochs: Epochs,
+    pub epochs: LeaderEpochRange,
     pub sent: Instant,
     pub received: Instant,
 }
@@ -50,14 +50,14 @@ impl Exchange {
 }
 
 /// A connection of a member to a broker, and with it a share session.
-pub type Session = usize;
+pub type SessionId = usize;
 
 /// A partition of a share group: the number of the group, and the partition.
-pub type Share = (usize, usize);
+pub type SharePartitionId = (usize, usize);
 
 #[derive(Clone, Copy, Debug)]
 pub struct Delivery {
-    pub session: Session,
+    pub session: SessionId,
     pub exchange: Exchange,
     /// How often the record was delivered, as the broker counts.
     pub deliveries: i16,
@@ -66,20 +66,20 @@ pub struct Delivery {
 
 /// What a member says of a record.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum Word {
+pub enum AcknowledgeType {
     Accept,
     Release,
     Reject,
 }
 
 #[derive(Clone, Debug, Default)]
-struct Record {
+struct RecordState {
     value: u64,
     last: Option<Delivery>,
     /// Whether the session of the last delivery has acknowledged the record in any way.
-    is_said: bool,
+    acknowledgement_sent: bool,
     /// How often the record was accepted or rejected, without refused acknowledgements.
-    ended: u32,
+    final_acknowledgements: u32,
     /// The answer after which nobody may get the record any more.
     done: Option<Exchange>,
     /// The number of deliveries before the record was released, and the answer to the release.
@@ -87,24 +87,24 @@ struct Record {
 }
 
 #[derive(Clone, Debug, Default)]
-struct Standing {
-    records: BTreeMap<i64, Record>,
+struct SharePartitionState {
+    records: BTreeMap<i64, RecordState>,
     /// When a leader may have been at work on fetches without an answer. Each of them may have delivered records.
-    unheard: Vec<Range<Instant>>,
+    unanswered: Vec<Range<Instant>>,
     /// The start offsets that the share coordinator has told, in rising order.
     starts: Vec<(i64, Exchange)>,
 }
 
 /// Another member was given a record that this session had, which was wrong if the session lived on.
 #[derive(Clone, Debug)]
-struct Doubt {
-    session: Session,
+struct SuspectedOverlap {
+    session: SessionId,
     since: Instant,
     why: String,
 }
 
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
-pub struct Counts {
+pub struct ShareGroupCounts {
     pub delivered: u64,
     /// Deliveries of records that had been delivered before.
     pub delivered_again: u64,
@@ -115,7 +115,7 @@ pub struct Counts {
     pub refused: u64,
 }
 
-impl std::ops::AddAssign for Counts {
+impl std::ops::AddAssign for ShareGroupCounts {
     fn add_assign(&mut self, other: Self) {
         self.delivered += other.delivered;
         self.delivered_again += other.delivered_again;
@@ -126,67 +126,70 @@ impl std::ops::AddAssign for Counts {
     }
 }
 
-pub struct Book {
+pub struct DeliveryChecker {
     /// `share.delivery.count.limit` of each group.
     deliveries_max: [i16; GROUPS.len()],
-    standings: BTreeMap<Share, Standing>,
+    partitions: BTreeMap<SharePartitionId, SharePartitionState>,
     /// When each value was sent for the first time. Nobody can have got it before.
     written: BTreeMap<u64, Instant>,
-    sessions: Session,
-    doubts: Vec<Doubt>,
-    pub counts: Counts,
+    sessions: SessionId,
+    overlaps: Vec<SuspectedOverlap>,
+    pub counts: ShareGroupCounts,
 }
 
-impl Book {
+impl DeliveryChecker {
     pub fn new(deliveries_max: [i16; GROUPS.len()]) -> Self {
         let shares = (0..GROUPS.len()).flat_map(|group| (0..PARTITIONS).map(move |partition| (group, partition)));
-        let standings = shares.map(|share| (share, Standing::default())).collect();
+        let partitions = shares.map(|share| (share, SharePartitionState::default())).collect();
         Self {
             deliveries_max,
-            standings,
+            partitions,
             written: BTreeMap::new(),
             sessions: 0,
-            doubts: Vec::new(),
-            counts: Counts::default(),
+            overlaps: Vec::new(),
+            counts: ShareGroupCounts::default(),
         }
     }
 
-    fn standing(&mut self, share: Share) -> &mut Standing {
-        self.standings.get_mut(&share).expect("a share of ours")
+    fn partition(&mut self, share: SharePartitionId) -> &mut SharePartitionState {
+        self.partitions.get_mut(&share).expect("a share of ours")
     }
 
-    pub fn is_written(&mut self, value: u64, at: Instant) {
+    pub fn record_produced(&mut self, value: u64, at: Instant) {
         self.written.insert(value, at);
     }
 
-    pub fn begins_session(&mut self) -> Session {
+    pub fn begins_session(&mut self) -> SessionId {
         self.sessions += 1;
         self.sessions
     }
 
     /// The session has an answer to a request of this time. So it had lived until then, with all its records.
-    pub fn lives(&mut self, session: Session, sent: Instant) {
-        let doubt = self.doubts.iter().find(|doubt| doubt.session == session && doubt.since <= sent);
-        assert!(doubt.is_none(), "{}", doubt.map_or("", |doubt| &doubt.why));
+    pub fn session_alive(&mut self, session: SessionId, sent: Instant) {
+        let overlap = self.overlaps.iter().find(|overlap| overlap.session == session && overlap.since <= sent);
+        assert!(overlap.is_none(), "{}", overlap.map_or("", |overlap| &overlap.why));
     }
 
-    pub fn ends_session(&mut self, session: Session) {
-        self.doubts.retain(|doubt| doubt.session != session);
+    pub fn ends_session(&mut self, session: SessionId) {
+        self.overlaps.retain(|overlap| overlap.session != session);
     }
 
     /// A fetch has no answer. The leader may have been at work on it in this time.
-    pub fn is_unheard(&mut self, share: Share, at_work: Range<Instant>) {
-        self.standing(share).unheard.push(at_work);
+    pub fn fetch_unanswered(&mut self, share: SharePartitionId, at_work: Range<Instant>) {
+        self.partition(share).unanswered.push(at_work);
     }
 
     /// A member was given these records: their offsets and values.
-    pub fn is_given(&mut self, share: Share, records: &[(i64, u64)], delivery: Delivery) {
+    pub fn record_delivery(&mut self, share: SharePartitionId, records: &[(i64, u64)], delivery: Delivery) {
         let deliveries_max = self.deliveries_max[share.0];
-        let mut doubts = Vec::new();
+        let mut overlaps = Vec::new();
         for &(offset, value) in records {
             self.counts.delivered += 1;
-            let record =
-                self.standing(share).records.entry(offset).or_insert_with(|| Record { value, ..Record::default() });
+            let record = self
+                .partition(share)
+                .records
+                .entry(offset)
+                .or_insert_with(|| RecordState { value, ..RecordState::default() });
             let place = || format!("{offset} of share {share:?}, {delivery:?}");
             assert_eq!(record.value, value, "{}: it was another record before", place());
             assert!(
@@ -210,87 +213,94 @@ impl Book {
                     place()
                 );
                 let is_locked = delivery.exchange.received < last.exchange.sent + last.lock;
-                if is_later && is_locked && !record.is_said {
+                if is_later && is_locked && !record.acknowledgement_sent {
                     let why = format!("{}: somebody else has it, {last:?}", place());
-                    doubts.push(Doubt { session: last.session, since: delivery.exchange.received, why });
+                    overlaps.push(SuspectedOverlap { session: last.session, since: delivery.exchange.received, why });
                 }
             }
             let is_again = record.last.is_some();
             // A delivery by a leader that was replaced meanwhile does not change the state of the record.
             if record.last.is_none_or(|last| delivery.exchange.epochs.most >= last.exchange.epochs.least) {
-                (record.last, record.is_said) = (Some(delivery), false);
+                (record.last, record.acknowledgement_sent) = (Some(delivery), false);
             }
             self.counts.delivered_again += u64::from(is_again);
         }
-        let same = doubts.iter().find(|doubt| doubt.session == delivery.session);
-        assert!(same.is_none(), "{}", same.map_or("", |doubt| &doubt.why));
-        self.doubts.extend(doubts);
+        let same = overlaps.iter().find(|overlap| overlap.session == delivery.session);
+        assert!(same.is_none(), "{}", same.map_or("", |overlap| &overlap.why));
+        self.overlaps.extend(overlaps);
     }
 
     /// A member acknowledges records that it has. Whether that counts is not known before the answer.
-    pub fn is_said(&mut self, share: Share, words: &[(i64, Word)]) {
+    pub fn acknowledgement_sent(&mut self, share: SharePartitionId, words: &[(i64, AcknowledgeType)]) {
         for (offset, word) in words {
-            let record = self.standing(share).records.get_mut(offset).expect("it was given out");
-            record.is_said = true;
-            record.ended += u32::from(*word != Word::Release);
+            let record = self.partition(share).records.get_mut(offset).expect("it was given out");
+            record.acknowledgement_sent = true;
+            record.final_acknowledgements += u32::from(*word != AcknowledgeType::Release);
         }
     }
 
     /// The leader has refused acknowledgements, since the member no longer has these records.
-    pub fn is_refused(&mut self, share: Share, words: &[(i64, Word)]) {
+    pub fn acknowledgement_rejected(&mut self, share: SharePartitionId, words: &[(i64, AcknowledgeType)]) {
         self.counts.refused += 1;
         for (offset, word) in words {
-            let record = self.standing(share).records.get_mut(offset).expect("it was given out");
-            record.ended -= u32::from(*word != Word::Release);
+            let record = self.partition(share).records.get_mut(offset).expect("it was given out");
+            record.final_acknowledgements -= u32::from(*word != AcknowledgeType::Release);
         }
     }
 
     /// The leader has taken acknowledgements. `deliveries` is how often these records had been delivered.
-    pub fn is_taken(&mut self, share: Share, words: &[(i64, Word)], deliveries: i16, exchange: Exchange) {
+    pub fn acknowledgement_accepted(
+        &mut self,
+        share: SharePartitionId,
+        words: &[(i64, AcknowledgeType)],
+        deliveries: i16,
+        exchange: Exchange,
+    ) {
         for (offset, word) in words {
             match word {
-                Word::Accept => self.counts.accepted += 1,
-                Word::Reject => self.counts.rejected += 1,
-                Word::Release => self.counts.released += 1,
+                AcknowledgeType::Accept => self.counts.accepted += 1,
+                AcknowledgeType::Reject => self.counts.rejected += 1,
+                AcknowledgeType::Release => self.counts.released += 1,
             }
-            let record = self.standing(share).records.get_mut(offset).expect("it was given out");
+            let record = self.partition(share).records.get_mut(offset).expect("it was given out");
             match word {
-                Word::Accept | Word::Reject => record.done = Some(exchange),
-                Word::Release => record.released = Some((deliveries, exchange)),
+                AcknowledgeType::Accept | AcknowledgeType::Reject => record.done = Some(exchange),
+                AcknowledgeType::Release => record.released = Some((deliveries, exchange)),
             }
         }
     }
 
-    pub fn starts_at(&mut self, share: Share, start: i64, exchange: Exchange) {
-        let standing = self.standing(share);
-        let before = standing.starts.iter().rev().find(|(_, before)| exchange.must_know(before));
+    pub fn check_start_offset(&mut self, share: SharePartitionId, start: i64, exchange: Exchange) {
+        let partition = self.partition(share);
+        let before = partition.starts.iter().rev().find(|(_, before)| exchange.must_know(before));
         assert!(
             before.is_none_or(|(before, _)| start >= *before),
             "share {share:?} starts at {start}, and started at {before:?}: {exchange:?}"
         );
-        if standing.starts.last().is_none_or(|(last, _)| start > *last) {
-            standing.starts.push((start, exchange));
+        if partition.starts.last().is_none_or(|(last, _)| start > *last) {
+            partition.starts.push((start, exchange));
         }
     }
 
     /// Judges a share that is done with its whole log: each record must have been accepted, rejected or delivered as
     /// often as is allowed.
-    pub fn judge(&self, share: Share, log: &BTreeMap<i64, u64>) {
-        let (standing, deliveries_max) = (&self.standings[&share], self.deliveries_max[share.0]);
-        for (offset, record) in &standing.records {
+    pub fn verify_all_delivered(&self, share: SharePartitionId, log: &BTreeMap<i64, u64>) {
+        let (partition, deliveries_max) = (&self.partitions[&share], self.deliveries_max[share.0]);
+        for (offset, record) in &partition.records {
             assert_eq!(log.get(offset), Some(&record.value), "{offset} of share {share:?} was given out");
         }
         for (offset, value) in log {
-            let record = standing.records.get(offset).cloned().unwrap_or_default();
+            let record = partition.records.get(offset).cloned().unwrap_or_default();
             let last = record.last.map(|last| (last.deliveries, last.exchange.sent));
             let (deliveries, since) = last.unwrap_or((0, self.written[value]));
-            let passed = standing.starts.iter().find(|(start, _)| start > offset);
-            let until = passed.map_or(Instant::NEVER, |(_, told)| told.received);
-            let unheard = standing.unheard.iter().filter(|at_work| at_work.start <= until && since <= at_work.end);
-            let unheard = unheard.count();
+            let passed = partition.starts.iter().find(|(start, _)| start > offset);
+            let until = passed.map_or(Instant::NEVER, |(_, update_leader)| update_leader.received);
+            let unanswered =
+                partition.unanswered.iter().filter(|at_work| at_work.start <= until && since <= at_work.end);
+            let unanswered = unanswered.count();
             assert!(
-                record.ended > 0 || deliveries as usize + unheard >= deliveries_max as usize,
-                "{offset} of share {share:?} is passed over: it was given out {deliveries} times, and {unheard} fetches \
+                record.final_acknowledgements > 0 || deliveries as usize + unanswered >= deliveries_max as usize,
+                "{offset} of share {share:?} is passed over: it was given out {deliveries} times, and {unanswered} fetches \
                  between {since:?} and {until:?} have no answer"
             );
         }
@@ -301,15 +311,20 @@ impl Book {
 mod tests {
     use super::*;
 
-    const SHARE: Share = (0, 0);
+    const SHARE: SharePartitionId = (0, 0);
     const LOCK: Duration = Duration::from_secs(1);
 
     fn exchange(epoch: i32, at_ms: u64) -> Exchange {
         let at = |ms: u64| Instant(0) + Duration::from_millis(ms);
-        Exchange { broker: 0, epochs: Epochs { least: epoch, most: epoch }, sent: at(at_ms), received: at(at_ms + 5) }
+        Exchange {
+            broker: 0,
+            epochs: LeaderEpochRange { least: epoch, most: epoch },
+            sent: at(at_ms),
+            received: at(at_ms + 5),
+        }
     }
 
-    fn delivery(session: Session, deliveries: i16, exchange: Exchange) -> Delivery {
+    fn delivery(session: SessionId, deliveries: i16, exchange: Exchange) -> Delivery {
         Delivery { session, exchange, deliveries, lock: LOCK }
     }
 
@@ -319,17 +334,17 @@ mod tests {
     }
 
     /// A book with the sessions 1 and 2. Session 1 has record 0.
-    fn book() -> Book {
-        let mut book = Book::new([3, 3]);
-        assert_eq!([book.begins_session(), book.begins_session()], [1, 2]);
-        [7, 8].into_iter().for_each(|value| book.is_written(value, Instant(0)));
-        book.is_given(SHARE, &[(0, 7)], delivery(1, 1, exchange(1, 0)));
-        book
+    fn checker() -> DeliveryChecker {
+        let mut checker = DeliveryChecker::new([3, 3]);
+        assert_eq!([checker.begins_session(), checker.begins_session()], [1, 2]);
+        [7, 8].into_iter().for_each(|value| checker.record_produced(value, Instant(0)));
+        checker.record_delivery(SHARE, &[(0, 7)], delivery(1, 1, exchange(1, 0)));
+        checker
     }
 
-    fn says(book: &mut Book, word: Word, deliveries: i16, exchange: Exchange) {
-        book.is_said(SHARE, &[(0, word)]);
-        book.is_taken(SHARE, &[(0, word)], deliveries, exchange);
+    fn acknowledge(checker: &mut DeliveryChecker, word: AcknowledgeType, deliveries: i16, exchange: Exchange) {
+        checker.acknowledgement_sent(SHARE, &[(0, word)]);
+        checker.acknowledgement_accepted(SHARE, &[(0, word)], deliveries, exchange);
     }
 
     fn log(values: &[u64]) -> BTreeMap<i64, u64> {
@@ -338,96 +353,96 @@ mod tests {
 
     #[test]
     fn a_record_comes_again_until_somebody_is_done_with_it() {
-        let mut book = book();
-        says(&mut book, Word::Release, 1, exchange(1, 10));
-        book.is_given(SHARE, &[(0, 7)], delivery(2, 2, exchange(1, 20)));
-        says(&mut book, Word::Accept, 2, exchange(1, 30));
-        book.lives(1, exchange(1, 40).sent);
-        book.judge(SHARE, &log(&[7]));
+        let mut checker = checker();
+        acknowledge(&mut checker, AcknowledgeType::Release, 1, exchange(1, 10));
+        checker.record_delivery(SHARE, &[(0, 7)], delivery(2, 2, exchange(1, 20)));
+        acknowledge(&mut checker, AcknowledgeType::Accept, 2, exchange(1, 30));
+        checker.session_alive(1, exchange(1, 40).sent);
+        checker.verify_all_delivered(SHARE, &log(&[7]));
     }
 
     #[test]
     #[should_panic(expected = "the group was done with it")]
     fn what_was_accepted_and_comes_again_is_noticed() {
-        let mut book = book();
-        says(&mut book, Word::Accept, 1, exchange(1, 10));
-        book.is_given(SHARE, &[(0, 7)], delivery(2, 1, exchange(2, 20)));
+        let mut checker = checker();
+        acknowledge(&mut checker, AcknowledgeType::Accept, 1, exchange(1, 10));
+        checker.record_delivery(SHARE, &[(0, 7)], delivery(2, 1, exchange(2, 20)));
     }
 
     #[test]
     fn a_leader_that_was_replaced_may_not_know_what_its_successor_was_told() {
-        let mut book = book();
-        says(&mut book, Word::Accept, 1, exchange(2, 10));
-        book.is_given(SHARE, &[(0, 7)], delivery(2, 2, exchange(1, 20)));
+        let mut checker = checker();
+        acknowledge(&mut checker, AcknowledgeType::Accept, 1, exchange(2, 10));
+        checker.record_delivery(SHARE, &[(0, 7)], delivery(2, 2, exchange(1, 20)));
     }
 
     #[test]
     #[should_panic(expected = "somebody else has it")]
     fn two_who_have_one_record_are_noticed() {
-        let mut book = book();
-        book.is_given(SHARE, &[(0, 7)], delivery(2, 2, exchange(1, 20)));
-        book.lives(1, exchange(1, 40).sent);
+        let mut checker = checker();
+        checker.record_delivery(SHARE, &[(0, 7)], delivery(2, 2, exchange(1, 20)));
+        checker.session_alive(1, exchange(1, 40).sent);
     }
 
     #[test]
     fn the_record_of_a_session_that_has_ended_is_free() {
-        let mut book = book();
-        book.is_given(SHARE, &[(0, 7)], delivery(2, 2, exchange(1, 20)));
-        book.ends_session(1);
-        book.lives(1, exchange(1, 40).sent);
+        let mut checker = checker();
+        checker.record_delivery(SHARE, &[(0, 7)], delivery(2, 2, exchange(1, 20)));
+        checker.ends_session(1);
+        checker.session_alive(1, exchange(1, 40).sent);
     }
 
     #[test]
     fn a_record_is_free_once_its_lock_has_run_out() {
-        let mut book = book();
-        book.is_given(SHARE, &[(0, 7)], delivery(2, 2, exchange(1, 1_000)));
-        book.lives(1, exchange(1, 1_040).sent);
+        let mut checker = checker();
+        checker.record_delivery(SHARE, &[(0, 7)], delivery(2, 2, exchange(1, 1_000)));
+        checker.session_alive(1, exchange(1, 1_040).sent);
     }
 
     #[test]
     #[should_panic(expected = "it was given back before")]
     fn a_count_that_is_forgotten_is_noticed() {
-        let mut book = book();
-        says(&mut book, Word::Release, 1, exchange(1, 10));
-        book.is_given(SHARE, &[(0, 7)], delivery(2, 1, exchange(2, 20)));
+        let mut checker = checker();
+        acknowledge(&mut checker, AcknowledgeType::Release, 1, exchange(1, 10));
+        checker.record_delivery(SHARE, &[(0, 7)], delivery(2, 1, exchange(2, 20)));
     }
 
     #[test]
     #[should_panic(expected = "the limit is 3 deliveries")]
     fn too_many_deliveries_are_noticed() {
-        let mut book = book();
-        book.is_given(SHARE, &[(0, 7)], delivery(2, 4, exchange(1, 20)));
+        let mut checker = checker();
+        checker.record_delivery(SHARE, &[(0, 7)], delivery(2, 4, exchange(1, 20)));
     }
 
     #[test]
     #[should_panic(expected = "is passed over")]
     fn a_record_that_nobody_got_is_noticed() {
-        let mut book = book();
-        says(&mut book, Word::Accept, 1, exchange(1, 10));
-        book.judge(SHARE, &log(&[7, 8]));
+        let mut checker = checker();
+        acknowledge(&mut checker, AcknowledgeType::Accept, 1, exchange(1, 10));
+        checker.verify_all_delivered(SHARE, &log(&[7, 8]));
     }
 
     #[test]
     fn a_record_may_have_been_given_out_with_answers_that_nobody_heard() {
-        let mut book = book();
-        [10, 20].into_iter().for_each(|at_ms| book.is_unheard(SHARE, at_work(at_ms)));
-        book.judge(SHARE, &log(&[7]));
+        let mut checker = checker();
+        [10, 20].into_iter().for_each(|at_ms| checker.fetch_unanswered(SHARE, at_work(at_ms)));
+        checker.verify_all_delivered(SHARE, &log(&[7]));
     }
 
     #[test]
     #[should_panic(expected = "is passed over")]
     fn fetches_after_the_group_has_passed_a_record_do_not_count() {
-        let mut book = book();
-        book.starts_at(SHARE, 1, exchange(1, 10));
-        [20, 30].into_iter().for_each(|at_ms| book.is_unheard(SHARE, at_work(at_ms)));
-        book.judge(SHARE, &log(&[7]));
+        let mut checker = checker();
+        checker.check_start_offset(SHARE, 1, exchange(1, 10));
+        [20, 30].into_iter().for_each(|at_ms| checker.fetch_unanswered(SHARE, at_work(at_ms)));
+        checker.verify_all_delivered(SHARE, &log(&[7]));
     }
 
     #[test]
     #[should_panic(expected = "starts at 4")]
     fn a_start_that_goes_back_is_noticed() {
-        let mut book = book();
-        book.starts_at(SHARE, 5, exchange(1, 10));
-        book.starts_at(SHARE, 4, exchange(2, 20));
+        let mut checker = checker();
+        checker.check_start_offset(SHARE, 5, exchange(1, 10));
+        checker.check_start_offset(SHARE, 4, exchange(2, 20));
     }
 }

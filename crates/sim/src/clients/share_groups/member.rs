@@ -10,45 +10,45 @@ use protocol::ErrorCode;
 use protocol::share_group_heartbeat_request::ShareGroupHeartbeatRequest;
 use protocol::share_group_heartbeat_response::ShareGroupHeartbeatResponse;
 
-use super::session::Open;
-use super::{GROUPS, Scene, TOPIC};
-use crate::clients::connection_pool::Reach;
+use super::session::OpenSession;
+use super::{GROUPS, ShareGroupContext, TOPIC};
+use crate::clients::connection_pool::ConnectionPool;
 use crate::clients::context::Phase;
-use crate::clients::retrying_client::{Calls, GivenUp, Whom};
+use crate::clients::retrying_client::{Destination, GivenUp, RetryingClient};
 
 const HEARTBEAT_VERSION: i16 = 1;
 
 pub struct Member {
-    pub scene: Scene,
+    pub context: ShareGroupContext,
     pub env: Env,
-    pub calls: Calls,
+    pub calls: RetryingClient,
     pub chance: Chance,
     pub group: usize,
-    pub life: Life,
+    pub incarnation: Incarnation,
 }
 
 /// One member id, from its first heartbeat to its end.
-pub struct Life {
+pub struct Incarnation {
     pub id: String,
     /// Whether the coordinator has never answered this member.
     pub is_new: bool,
     pub epoch: i32,
     pub assigned: Vec<usize>,
     pub heartbeat_at: Instant,
-    pub reach: Reach,
+    pub reach: ConnectionPool,
     pub leaders: BTreeMap<usize, usize>,
     /// The share session with each broker. Each has a connection of its own.
-    pub sessions: BTreeMap<usize, Open>,
+    pub sessions: BTreeMap<usize, OpenSession>,
 }
 
 impl Member {
-    pub fn new(scene: Scene, env: Env, calls: Calls, chance: Chance, group: usize) -> Self {
-        let life = Life::new(&scene, &env);
-        Self { scene, env, calls, chance, group, life }
+    pub fn new(context: ShareGroupContext, env: Env, calls: RetryingClient, chance: Chance, group: usize) -> Self {
+        let incarnation = Incarnation::new(&context, &env);
+        Self { context, env, calls, chance, group, incarnation }
     }
 
     pub async fn run(mut self) {
-        while self.scene.shared.phase() != Phase::Over {
+        while self.context.shared.phase() != Phase::Over {
             while self.step().await.is_ok() {}
             self.die();
             self.pause(10..1_000).await;
@@ -57,10 +57,10 @@ impl Member {
 
     /// Another member takes the place of this one.
     fn die(&mut self) {
-        for open in self.life.sessions.values() {
-            self.scene.book().ends_session(open.session);
+        for open in self.incarnation.sessions.values() {
+            self.context.checker().ends_session(open.session);
         }
-        self.life = Life::new(&self.scene, &self.env);
+        self.incarnation = Incarnation::new(&self.context, &self.env);
     }
 
     async fn pause(&mut self, span_ms: Range<u64>) {
@@ -70,16 +70,16 @@ impl Member {
 
     /// An error ends the life of the member.
     async fn step(&mut self) -> Result<(), GivenUp> {
-        let phase = self.scene.shared.phase();
+        let phase = self.context.shared.phase();
         if phase == Phase::Over {
             return Err(GivenUp);
         }
-        if self.env.clock.now() >= self.life.heartbeat_at {
+        if self.env.clock.now() >= self.incarnation.heartbeat_at {
             self.heartbeat().await?;
         }
-        if !self.life.assigned.is_empty() {
-            let partition = *self.chance.pick(&self.life.assigned);
-            self.visit(partition).await;
+        if !self.incarnation.assigned.is_empty() {
+            let partition = *self.chance.pick(&self.incarnation.assigned);
+            self.poll_partition(partition).await;
         }
         if phase == Phase::Load {
             match self.chance.in_range(0..200) {
@@ -98,56 +98,57 @@ impl Member {
 
     async fn heartbeat(&mut self) -> Result<(), GivenUp> {
         let asked_at = self.env.clock.now();
-        let joins = self.life.epoch == 0;
-        let least = if self.life.is_new { self.scene.epochs().of(GROUPS[self.group]) } else { self.life.epoch };
-        let (answer, error) = self.tell_coordinator(self.life.epoch).await?;
+        let joins = self.incarnation.epoch == 0;
+        let least =
+            if self.incarnation.is_new { self.context.epochs().of(GROUPS[self.group]) } else { self.incarnation.epoch };
+        let (answer, error) = self.send_heartbeat(self.incarnation.epoch).await?;
         match error {
             ErrorCode::None => {}
             ErrorCode::FencedMemberEpoch | ErrorCode::UnknownMemberId if !joins => {
-                (self.life.epoch, self.life.assigned) = (0, Vec::new());
+                (self.incarnation.epoch, self.incarnation.assigned) = (0, Vec::new());
                 return Ok(()); // The member joins again at once.
             }
-            error => panic!("{} of {}: a heartbeat got {error}", self.life.id, GROUPS[self.group]),
+            error => panic!("{} of {}: a heartbeat got {error}", self.incarnation.id, GROUPS[self.group]),
         }
-        self.scene.epochs().is_told(GROUPS[self.group], &self.life.id, answer.member_epoch, least);
-        (self.life.epoch, self.life.is_new) = (answer.member_epoch, false);
+        self.context.epochs().check_epoch(GROUPS[self.group], &self.incarnation.id, answer.member_epoch, least);
+        (self.incarnation.epoch, self.incarnation.is_new) = (answer.member_epoch, false);
         if let Some(assignment) = answer.assignment {
             let partitions = assignment.topic_partitions.iter().flat_map(|topic| &topic.partitions);
-            self.life.assigned = partitions.map(|partition| *partition as usize).collect();
+            self.incarnation.assigned = partitions.map(|partition| *partition as usize).collect();
         }
-        self.life.heartbeat_at = asked_at + Duration::from_millis(self.chance.in_range(100..500));
+        self.incarnation.heartbeat_at = asked_at + Duration::from_millis(self.chance.in_range(100..500));
         Ok(())
     }
 
     async fn leave(&mut self) -> Result<(), GivenUp> {
-        let (_, error) = self.tell_coordinator(-1).await?;
+        let (_, error) = self.send_heartbeat(-1).await?;
         let is_gone = matches!(error, ErrorCode::None | ErrorCode::UnknownMemberId);
-        assert!(is_gone, "{} of {}: it cannot leave, {error}", self.life.id, GROUPS[self.group]);
+        assert!(is_gone, "{} of {}: it cannot leave, {error}", self.incarnation.id, GROUPS[self.group]);
         Ok(())
     }
 
-    async fn tell_coordinator(&mut self, epoch: i32) -> Result<(ShareGroupHeartbeatResponse, ErrorCode), GivenUp> {
+    async fn send_heartbeat(&mut self, epoch: i32) -> Result<(ShareGroupHeartbeatResponse, ErrorCode), GivenUp> {
         let request = ShareGroupHeartbeatRequest {
             group_id: GROUPS[self.group].to_owned(),
-            member_id: self.life.id.clone(),
+            member_id: self.incarnation.id.clone(),
             member_epoch: epoch,
             subscribed_topic_names: (epoch == 0).then(|| vec![TOPIC.to_owned()]),
             ..Default::default()
         };
-        let whom = Whom::CoordinatorOfGroup(GROUPS[self.group].to_owned());
-        self.calls.insist(&whom, &request, HEARTBEAT_VERSION, u64::MAX, |answer| answer.error_code).await
+        let whom = Destination::CoordinatorOfGroup(GROUPS[self.group].to_owned());
+        self.calls.retry(&whom, &request, HEARTBEAT_VERSION, u64::MAX, |answer| answer.error_code).await
     }
 }
 
-impl Life {
-    fn new(scene: &Scene, env: &Env) -> Self {
+impl Incarnation {
+    fn new(context: &ShareGroupContext, env: &Env) -> Self {
         Self {
-            id: scene.next_member(),
+            id: context.next_member(),
             is_new: true,
             epoch: 0,
             assigned: Vec::new(),
             heartbeat_at: Instant(0),
-            reach: Reach::new(env.clone(), scene.shared.addresses.clone()),
+            reach: ConnectionPool::new(env.clone(), context.shared.addresses.clone()),
             leaders: BTreeMap::new(),
             sessions: BTreeMap::new(),
         }

@@ -6,28 +6,28 @@ use protocol::produce_request::{PartitionProduceData, ProduceRequest, TopicProdu
 use protocol::{ErrorCode, Records};
 use record::{BatchBuilder, Compression, Timestamp};
 
-use super::{PARTITIONS, Scene, TOPIC};
+use super::{PARTITIONS, ShareGroupContext, TOPIC};
 use crate::clients::context::Phase;
-use crate::clients::retrying_client::{Calls, Whom};
+use crate::clients::retrying_client::{Destination, RetryingClient};
 
 const PRODUCE_VERSION: i16 = 9;
 const RECORDS_MAX: usize = 12;
 
-pub struct Writer {
-    pub scene: Scene,
-    pub calls: Calls,
+pub struct ShareGroupProducer {
+    pub context: ShareGroupContext,
+    pub calls: RetryingClient,
     pub chance: Chance,
 }
 
-impl Writer {
+impl ShareGroupProducer {
     pub async fn run(mut self) {
-        self.scene.shared.client_began();
-        while self.scene.shared.phase() == Phase::Load {
+        self.context.shared.client_began();
+        while self.context.shared.phase() == Phase::Load {
             self.write().await;
             let span = Duration::from_millis(self.chance.in_range(1..80));
             self.calls.pause(span).await;
         }
-        self.scene.shared.client_ended();
+        self.context.shared.client_ended();
     }
 
     /// Sends one batch until it is acknowledged. The log may have the batch several times then, and each copy counts as new records.
@@ -35,9 +35,9 @@ impl Writer {
         let partition = self.chance.index(PARTITIONS);
         let mut batch = BatchBuilder::new(Compression::None);
         for _ in 0..=self.chance.index(RECORDS_MAX) {
-            let now = Timestamp(self.scene.shared.env.clock.wall_ms());
-            let value = self.scene.shared.next_mark();
-            self.scene.book().is_written(value, self.scene.shared.now());
+            let now = Timestamp(self.context.shared.env.clock.wall_ms());
+            let value = self.context.shared.next_mark();
+            self.context.checker().record_produced(value, self.context.shared.now());
             batch.append(now, None, Some(&value.to_be_bytes()));
         }
         let data = PartitionProduceData {
@@ -47,8 +47,8 @@ impl Writer {
         };
         let topic = TopicProduceData { name: TOPIC.to_owned(), partition_data: vec![data], ..Default::default() };
         let request = ProduceRequest { acks: -1, timeout_ms: 2_000, topic_data: vec![topic], ..Default::default() };
-        let leader = Whom::Leader(partition);
-        let asked = self.calls.insist(&leader, &request, PRODUCE_VERSION, u64::MAX, |answer| {
+        let leader = Destination::Leader(partition);
+        let asked = self.calls.retry(&leader, &request, PRODUCE_VERSION, u64::MAX, |answer| {
             answer.responses[0].partition_responses[0].error_code
         });
         match asked.await {

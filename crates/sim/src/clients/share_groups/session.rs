@@ -11,72 +11,72 @@ use protocol::share_fetch_response::PartitionData;
 use protocol::{ErrorCode, Records};
 use record::{Batches, Decompressor};
 
-use super::checker::{Delivery, Epochs, Exchange, Session, Word};
+use super::checker::{AcknowledgeType, Delivery, Exchange, LeaderEpochRange, SessionId};
 use super::member::Member;
-use super::{GROUPS, Scene};
-use crate::clients::connection::WireError;
+use super::{GROUPS, ShareGroupContext};
+use crate::clients::connection::ConnectionError;
 use crate::clients::context::Phase;
-use crate::clients::retrying_client::Whom;
+use crate::clients::retrying_client::Destination;
 
 const FETCH_VERSION: i16 = 2;
 const ACKNOWLEDGE_VERSION: i16 = 2;
 /// The epoch of a session's last request. Its answer still tells the outcome of the acknowledgements in the request.
 const EPOCH_FINAL: i32 = -1;
 /// A broker that was paused may handle a request until this long after its client has given up.
-const STANDSTILL_MAX: Duration = Duration::from_secs(6);
+const BROKER_PAUSE_MAX: Duration = Duration::from_secs(6);
 /// `AcknowledgeType`: the member needs more time.
 const RENEW: i8 = 4;
 
-pub struct Open {
-    pub session: Session,
+pub struct OpenSession {
+    pub session: SessionId,
     epoch: i32,
     /// The session fetches these partitions until it is told otherwise.
     partitions: BTreeSet<usize>,
-    held: Vec<Held>,
+    held: Vec<AcquiredRange>,
 }
 
 /// Records that were given out at once.
 #[derive(Clone, Debug)]
-struct Held {
+struct AcquiredRange {
     partition: usize,
     offsets: Range<i64>,
     deliveries: i16,
 }
 
 /// The acknowledgements for one partition, in the order of their offsets.
-struct Said {
+struct PartitionAcknowledgements {
     partition: usize,
-    parts: Vec<(Held, Vec<Word>)>,
+    parts: Vec<(AcquiredRange, Vec<AcknowledgeType>)>,
 }
 
-impl Said {
-    fn words(&self) -> Vec<(i64, Word)> {
-        self.parts.iter().flat_map(|(held, words)| words_of(held, words)).collect()
+impl PartitionAcknowledgements {
+    fn words(&self) -> Vec<(i64, AcknowledgeType)> {
+        self.parts.iter().flat_map(|(held, words)| acknowledgements_of(held, words)).collect()
     }
 }
 
 /// `words` has one word for each record, or a single one for all.
-fn words_of(held: &Held, words: &[Word]) -> Vec<(i64, Word)> {
+fn acknowledgements_of(held: &AcquiredRange, words: &[AcknowledgeType]) -> Vec<(i64, AcknowledgeType)> {
     held.offsets.clone().zip(words.iter().copied().cycle()).collect()
 }
 
-fn code(word: Word) -> i8 {
+fn code(word: AcknowledgeType) -> i8 {
     match word {
-        Word::Accept => 1,
-        Word::Release => 2,
-        Word::Reject => 3,
+        AcknowledgeType::Accept => 1,
+        AcknowledgeType::Release => 2,
+        AcknowledgeType::Reject => 3,
     }
 }
 
 impl Member {
     /// Fetches from the leader of this partition, or acknowledges records from there.
-    pub async fn visit(&mut self, partition: usize) {
-        let broker = match self.life.leaders.get(&partition) {
+    pub async fn poll_partition(&mut self, partition: usize) {
+        let broker = match self.incarnation.leaders.get(&partition) {
             Some(broker) => *broker,
-            None => self.calls.find(&Whom::Leader(partition)).await,
+            None => self.calls.find(&Destination::Leader(partition)).await,
         };
-        self.life.leaders.insert(partition, broker);
-        let is_open = self.life.sessions.contains_key(&broker);
+        self.incarnation.leaders.insert(partition, broker);
+        let is_open = self.incarnation.sessions.contains_key(&broker);
         let outcome = match self.chance.in_range(0..10) {
             0..2 if is_open => self.acknowledge(broker).await,
             2 if is_open => self.renew(broker).await,
@@ -88,18 +88,18 @@ impl Member {
     }
 
     fn lose(&mut self, broker: usize) {
-        self.life.reach.lost(broker);
-        self.life.leaders.retain(|_, leader| *leader != broker);
-        if let Some(open) = self.life.sessions.remove(&broker) {
-            self.scene.book().ends_session(open.session);
+        self.incarnation.reach.lost(broker);
+        self.incarnation.leaders.retain(|_, leader| *leader != broker);
+        if let Some(open) = self.incarnation.sessions.remove(&broker) {
+            self.context.checker().ends_session(open.session);
         }
     }
 
     /// Chooses acknowledgements for some of the records that the member has from this broker.
-    fn speak(&mut self, broker: usize) -> Vec<Said> {
-        let is_load = self.scene.shared.phase() == Phase::Load;
-        let Some(open) = self.life.sessions.get_mut(&broker) else { return Vec::new() };
-        let (mut kept, mut said) = (Vec::new(), BTreeMap::<usize, Vec<(Held, Vec<Word>)>>::new());
+    fn choose_acknowledgements(&mut self, broker: usize) -> Vec<PartitionAcknowledgements> {
+        let is_load = self.context.shared.phase() == Phase::Load;
+        let Some(open) = self.incarnation.sessions.get_mut(&broker) else { return Vec::new() };
+        let (mut kept, mut said) = (Vec::new(), BTreeMap::<usize, Vec<(AcquiredRange, Vec<AcknowledgeType>)>>::new());
         for held in std::mem::take(&mut open.held) {
             if is_load && self.chance.happens(0.2) {
                 kept.push(held);
@@ -107,9 +107,9 @@ impl Member {
             }
             let is_one_by_one = self.chance.happens(0.5);
             let mut word = || match self.chance.in_range(0..20) {
-                0..3 if is_load => Word::Release,
-                3 if is_load => Word::Reject,
-                _ => Word::Accept,
+                0..3 if is_load => AcknowledgeType::Release,
+                3 if is_load => AcknowledgeType::Reject,
+                _ => AcknowledgeType::Accept,
             };
             let words = match is_one_by_one {
                 true => held.offsets.clone().map(|_| word()).collect(),
@@ -118,45 +118,47 @@ impl Member {
             said.entry(held.partition).or_default().push((held, words));
         }
         open.held = kept;
-        let mut said: Vec<Said> = said.into_iter().map(|(partition, parts)| Said { partition, parts }).collect();
+        let mut said: Vec<PartitionAcknowledgements> =
+            said.into_iter().map(|(partition, parts)| PartitionAcknowledgements { partition, parts }).collect();
         for said in &mut said {
             said.parts.sort_by_key(|(held, _)| held.offsets.start);
-            self.scene.book().is_said((self.group, said.partition), &said.words());
+            self.context.checker().acknowledgement_sent((self.group, said.partition), &said.words());
         }
         said
     }
 
-    async fn acknowledge(&mut self, broker: usize) -> Result<(), WireError> {
-        let said = self.speak(broker);
+    async fn acknowledge(&mut self, broker: usize) -> Result<(), ConnectionError> {
+        let said = self.choose_acknowledgements(broker);
         if said.is_empty() {
             return Ok(());
         }
-        let batch = |(held, words): &(Held, Vec<Word>)| share_acknowledge_request::AcknowledgementBatch {
-            first_offset: held.offsets.start,
-            last_offset: held.offsets.end - 1,
-            acknowledge_types: words.iter().map(|word| code(*word)).collect(),
-            ..Default::default()
-        };
+        let batch =
+            |(held, words): &(AcquiredRange, Vec<AcknowledgeType>)| share_acknowledge_request::AcknowledgementBatch {
+                first_offset: held.offsets.start,
+                last_offset: held.offsets.end - 1,
+                acknowledge_types: words.iter().map(|word| code(*word)).collect(),
+                ..Default::default()
+            };
         let partitions = said.iter().map(|said| AcknowledgePartition {
             partition_index: said.partition as i32,
             acknowledgement_batches: said.parts.iter().map(batch).collect(),
             ..Default::default()
         });
-        let outcomes = self.ask_acknowledge(broker, partitions.collect(), false).await?;
+        let outcomes = self.send_acknowledge(broker, partitions.collect(), false).await?;
         for (said, exchange, error) in said.iter().filter_map(|said| {
             let (exchange, error) = *outcomes.get(&said.partition)?;
             Some((said, exchange, error))
         }) {
-            self.hear(broker, said, exchange, error);
+            self.handle_acknowledge_result(broker, said, exchange, error);
         }
         Ok(())
     }
 
     /// Asks for more time with all records that the member has of one partition.
-    async fn renew(&mut self, broker: usize) -> Result<(), WireError> {
-        let held = &self.life.sessions[&broker].held;
+    async fn renew(&mut self, broker: usize) -> Result<(), ConnectionError> {
+        let held = &self.incarnation.sessions[&broker].held;
         let Some(partition) = held.first().map(|held| held.partition) else { return Ok(()) };
-        let mut held: Vec<Held> = held.iter().filter(|held| held.partition == partition).cloned().collect();
+        let mut held: Vec<AcquiredRange> = held.iter().filter(|held| held.partition == partition).cloned().collect();
         held.sort_by_key(|held| held.offsets.start);
         let batches = held.iter().map(|held| share_acknowledge_request::AcknowledgementBatch {
             first_offset: held.offsets.start,
@@ -169,129 +171,148 @@ impl Member {
             acknowledgement_batches: batches.collect(),
             ..Default::default()
         };
-        let outcomes = self.ask_acknowledge(broker, vec![asked], true).await?;
+        let outcomes = self.send_acknowledge(broker, vec![asked], true).await?;
         if outcomes.get(&partition).is_some_and(|(_, error)| *error != ErrorCode::None) {
             self.forget(broker, partition);
         }
         Ok(())
     }
 
-    async fn ask_acknowledge(
+    async fn send_acknowledge(
         &mut self,
         broker: usize,
         partitions: Vec<AcknowledgePartition>,
         is_renew_ack: bool,
-    ) -> Result<BTreeMap<usize, (Exchange, ErrorCode)>, WireError> {
-        let topic = AcknowledgeTopic { topic_id: self.scene.topic, partitions, ..Default::default() };
+    ) -> Result<BTreeMap<usize, (Exchange, ErrorCode)>, ConnectionError> {
+        let topic = AcknowledgeTopic { topic_id: self.context.topic, partitions, ..Default::default() };
         let request = ShareAcknowledgeRequest {
             group_id: Some(GROUPS[self.group].to_owned()),
-            member_id: Some(self.life.id.clone()),
-            share_session_epoch: self.life.sessions[&broker].epoch,
+            member_id: Some(self.incarnation.id.clone()),
+            share_session_epoch: self.incarnation.sessions[&broker].epoch,
             is_renew_ack,
             topics: vec![topic],
             ..Default::default()
         };
-        let asking = self.scene.asks(broker);
-        let answer = self.life.reach.to(broker).await?.call(&request, ACKNOWLEDGE_VERSION).await?;
-        self.goes_on(broker, answer.error_code, asking.sent);
+        let asking = self.context.note_request(broker);
+        let answer = self.incarnation.reach.to(broker).await?.call(&request, ACKNOWLEDGE_VERSION).await?;
+        self.advance_session(broker, answer.error_code, asking.sent);
         let partitions = answer.responses.iter().flat_map(|topic| &topic.partitions);
         let outcomes = partitions.map(|answer| {
             let partition = answer.partition_index as usize;
-            (partition, (self.scene.answered(&asking, partition), error_of(answer.error_code)))
+            (partition, (self.context.answered(&asking, partition), error_of(answer.error_code)))
         });
         Ok(outcomes.collect())
     }
 
     /// Notes an answer on a session's connection. The session cannot have an error, since every failure ends the
     /// connection.
-    fn goes_on(&mut self, broker: usize, error_code: i16, sent: Instant) {
-        let open = self.life.sessions.get_mut(&broker).expect("it is open");
+    fn advance_session(&mut self, broker: usize, error_code: i16, sent: Instant) {
+        let open = self.incarnation.sessions.get_mut(&broker).expect("it is open");
         let error = error_of(error_code);
-        assert_eq!(error, ErrorCode::None, "{} of {}, session epoch {}", self.life.id, GROUPS[self.group], open.epoch);
+        assert_eq!(
+            error,
+            ErrorCode::None,
+            "{} of {}, session epoch {}",
+            self.incarnation.id,
+            GROUPS[self.group],
+            open.epoch
+        );
         open.epoch += 1;
-        self.scene.book().lives(open.session, sent);
+        self.context.checker().session_alive(open.session, sent);
     }
 
-    fn hear(&mut self, broker: usize, said: &Said, exchange: Exchange, error: ErrorCode) {
+    fn handle_acknowledge_result(
+        &mut self,
+        broker: usize,
+        said: &PartitionAcknowledgements,
+        exchange: Exchange,
+        error: ErrorCode,
+    ) {
         let share = (self.group, said.partition);
         let parts = &said.parts;
-        tracing::debug!(member = self.life.id, ?share, ?parts, %error, "a member's acknowledgements have an answer");
+        tracing::debug!(member = self.incarnation.id, ?share, ?parts, %error, "a member's acknowledgements have an answer");
         match error {
             ErrorCode::None => {
                 for (held, words) in &said.parts {
-                    self.scene.book().is_taken(share, &words_of(held, words), held.deliveries, exchange);
+                    self.context.checker().acknowledgement_accepted(
+                        share,
+                        &acknowledgements_of(held, words),
+                        held.deliveries,
+                        exchange,
+                    );
                 }
             }
             ErrorCode::InvalidRecordState => {
-                self.scene.book().is_refused(share, &said.words());
+                self.context.checker().acknowledgement_rejected(share, &said.words());
                 self.forget(broker, said.partition);
             }
             error if error.is_retriable() || error == ErrorCode::GroupIdNotFound => {
                 // The acknowledgements may have been written.
-                self.life.leaders.remove(&said.partition);
+                self.incarnation.leaders.remove(&said.partition);
                 self.forget(broker, said.partition);
             }
-            error => panic!("{} of {}: an acknowledgement got {error}", self.life.id, GROUPS[self.group]),
+            error => panic!("{} of {}: an acknowledgement got {error}", self.incarnation.id, GROUPS[self.group]),
         }
     }
 
     fn forget(&mut self, broker: usize, partition: usize) {
-        if let Some(open) = self.life.sessions.get_mut(&broker) {
+        if let Some(open) = self.incarnation.sessions.get_mut(&broker) {
             open.held.retain(|held| held.partition != partition);
         }
     }
 
-    async fn fetch(&mut self, broker: usize) -> Result<(), WireError> {
+    async fn fetch(&mut self, broker: usize) -> Result<(), ConnectionError> {
         // Connects first, since a session belongs to its connection.
-        self.life.reach.to(broker).await?;
-        let (scene, sessions) = (&self.scene, &mut self.life.sessions);
-        let epoch = sessions.entry(broker).or_insert_with(|| Open::new(scene)).epoch;
+        self.incarnation.reach.to(broker).await?;
+        let (context, sessions) = (&self.context, &mut self.incarnation.sessions);
+        let epoch = sessions.entry(broker).or_insert_with(|| OpenSession::new(context)).epoch;
         let ends = epoch > 0 && self.chance.happens(0.02);
-        let said = if epoch > 0 && self.chance.happens(0.7) { self.speak(broker) } else { Vec::new() };
+        let said =
+            if epoch > 0 && self.chance.happens(0.7) { self.choose_acknowledgements(broker) } else { Vec::new() };
         let request = self.request(broker, ends, &said);
-        let asking = self.scene.asks(broker);
-        let answer = self.life.reach.to(broker).await?.call(&request, FETCH_VERSION).await;
+        let asking = self.context.note_request(broker);
+        let answer = self.incarnation.reach.to(broker).await?.call(&request, FETCH_VERSION).await;
         let answer = answer.inspect_err(|error| {
-            let late_max = if matches!(error, WireError::Silent) { STANDSTILL_MAX } else { Duration::ZERO };
-            let at_work = asking.sent..self.scene.shared.now() + late_max;
-            for partition in &self.life.sessions[&broker].partitions {
-                self.scene.book().is_unheard((self.group, *partition), at_work.clone());
+            let late_max = if matches!(error, ConnectionError::Timeout) { BROKER_PAUSE_MAX } else { Duration::ZERO };
+            let at_work = asking.sent..self.context.shared.now() + late_max;
+            for partition in &self.incarnation.sessions[&broker].partitions {
+                self.context.checker().fetch_unanswered((self.group, *partition), at_work.clone());
             }
         })?;
-        self.goes_on(broker, answer.error_code, asking.sent);
+        self.advance_session(broker, answer.error_code, asking.sent);
         let lock = Duration::from_millis(answer.acquisition_lock_timeout_ms.max(0) as u64);
         for data in answer.responses.iter().flat_map(|topic| &topic.partitions) {
             let partition = data.partition_index as usize;
-            let exchange = self.scene.answered(&asking, partition);
+            let exchange = self.context.answered(&asking, partition);
             if let Some(said) = said.iter().find(|said| said.partition == partition) {
-                self.hear(broker, said, exchange, error_of(data.acknowledge_error_code));
+                self.handle_acknowledge_result(broker, said, exchange, error_of(data.acknowledge_error_code));
             }
             match error_of(data.error_code) {
                 ErrorCode::None => self.take(broker, data, exchange, lock),
                 error if error.is_retriable() => {
-                    self.life.leaders.remove(&partition);
+                    self.incarnation.leaders.remove(&partition);
                 }
-                error => panic!("{} of {}: a fetch got {error}", self.life.id, GROUPS[self.group]),
+                error => panic!("{} of {}: a fetch got {error}", self.incarnation.id, GROUPS[self.group]),
             }
         }
-        if ends && let Some(open) = self.life.sessions.remove(&broker) {
-            self.scene.book().ends_session(open.session);
+        if ends && let Some(open) = self.incarnation.sessions.remove(&broker) {
+            self.context.checker().ends_session(open.session);
         }
         Ok(())
     }
 
     /// Makes a fetch for all partitions that this broker leads. The last request of a session only acknowledges.
-    fn request(&mut self, broker: usize, ends: bool, said: &[Said]) -> ShareFetchRequest {
-        let open = self.life.sessions.get_mut(&broker).expect("it is open");
-        let is_led = |partition: &usize| self.life.leaders.get(partition) == Some(&broker);
-        let wanted = self.life.assigned.iter().copied().filter(|partition| !ends && is_led(partition));
+    fn request(&mut self, broker: usize, ends: bool, said: &[PartitionAcknowledgements]) -> ShareFetchRequest {
+        let open = self.incarnation.sessions.get_mut(&broker).expect("it is open");
+        let is_led = |partition: &usize| self.incarnation.leaders.get(partition) == Some(&broker);
+        let wanted = self.incarnation.assigned.iter().copied().filter(|partition| !ends && is_led(partition));
         let wanted: BTreeSet<usize> = wanted.chain(said.iter().map(|said| said.partition)).collect();
         // The session keeps partitions of which the member has records, so that its end releases these.
         let is_held = |partition: &usize| open.held.iter().any(|held| held.partition == *partition);
         let forgotten: BTreeSet<usize> =
             open.partitions.difference(&wanted).copied().filter(|partition| !is_held(partition)).collect();
         open.partitions = open.partitions.union(&wanted).copied().filter(|known| !forgotten.contains(known)).collect();
-        let batch = |(held, words): &(Held, Vec<Word>)| share_fetch_request::AcknowledgementBatch {
+        let batch = |(held, words): &(AcquiredRange, Vec<AcknowledgeType>)| share_fetch_request::AcknowledgementBatch {
             first_offset: held.offsets.start,
             last_offset: held.offsets.end - 1,
             acknowledge_types: words.iter().map(|word| code(*word)).collect(),
@@ -305,7 +326,7 @@ impl Member {
                 ..Default::default()
             }
         });
-        let topic_id = self.scene.topic;
+        let topic_id = self.context.topic;
         let forgotten = ForgottenTopic {
             topic_id,
             partitions: forgotten.into_iter().map(|partition| partition as i32).collect(),
@@ -313,7 +334,7 @@ impl Member {
         };
         ShareFetchRequest {
             group_id: Some(GROUPS[self.group].to_owned()),
-            member_id: Some(self.life.id.clone()),
+            member_id: Some(self.incarnation.id.clone()),
             share_session_epoch: if ends { EPOCH_FINAL } else { open.epoch },
             max_wait_ms: self.chance.in_range(1..300) as i32,
             min_bytes: 1,
@@ -331,10 +352,10 @@ impl Member {
     fn take(&mut self, broker: usize, data: &PartitionData, exchange: Exchange, lock: Duration) {
         let partition = data.partition_index as usize;
         let values = values_of(&data.records);
-        let open = self.life.sessions.get_mut(&broker).expect("it is open");
+        let open = self.incarnation.sessions.get_mut(&broker).expect("it is open");
         for acquired in &data.acquired_records {
             let offsets = acquired.first_offset..acquired.last_offset + 1;
-            let (member, deliveries) = (&self.life.id, acquired.delivery_count);
+            let (member, deliveries) = (&self.incarnation.id, acquired.delivery_count);
             tracing::debug!(member, group = self.group, partition, ?offsets, deliveries, "a member is given records");
             let records = offsets.clone().map(|offset| {
                 let value = values.get(&offset);
@@ -342,32 +363,32 @@ impl Member {
             });
             let records: Vec<(i64, u64)> = records.collect();
             let delivery = Delivery { session: open.session, exchange, deliveries: acquired.delivery_count, lock };
-            self.scene.book().is_given((self.group, partition), &records, delivery);
+            self.context.checker().record_delivery((self.group, partition), &records, delivery);
             // The member may have had some of these records before, and lost them meanwhile.
             open.held.retain(|held| {
                 held.partition != partition || held.offsets.end <= offsets.start || offsets.end <= held.offsets.start
             });
-            open.held.push(Held { partition, offsets, deliveries: acquired.delivery_count });
+            open.held.push(AcquiredRange { partition, offsets, deliveries: acquired.delivery_count });
         }
     }
 }
 
-impl Open {
-    fn new(scene: &Scene) -> Self {
-        Self { session: scene.book().begins_session(), epoch: 0, partitions: BTreeSet::new(), held: Vec::new() }
+impl OpenSession {
+    fn new(context: &ShareGroupContext) -> Self {
+        Self { session: context.checker().begins_session(), epoch: 0, partitions: BTreeSet::new(), held: Vec::new() }
     }
 }
 
 /// A question to a broker, with the leader epochs that it knew then.
-pub struct Asking {
+pub struct SentRequest {
     pub broker: usize,
     pub sent: Instant,
     pub epochs: Vec<i32>,
 }
 
-impl Asking {
+impl SentRequest {
     pub fn answered(&self, partition: usize, received: Instant, most: i32) -> Exchange {
-        let epochs = Epochs { least: self.epochs[partition], most };
+        let epochs = LeaderEpochRange { least: self.epochs[partition], most };
         Exchange { broker: self.broker, epochs, sent: self.sent, received }
     }
 }

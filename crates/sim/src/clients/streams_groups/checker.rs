@@ -8,7 +8,7 @@ use env::Instant;
 pub type Task = (String, i32);
 
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
-pub struct Counts {
+pub struct StreamsGroupCounts {
     /// How often a member was given a task that it did not have.
     pub tasks_taken: u64,
     pub members: u64,
@@ -17,7 +17,7 @@ pub struct Counts {
     pub commits: u64,
 }
 
-impl std::ops::AddAssign for Counts {
+impl std::ops::AddAssign for StreamsGroupCounts {
     fn add_assign(&mut self, other: Self) {
         self.tasks_taken += other.tasks_taken;
         self.members += other.members;
@@ -27,7 +27,7 @@ impl std::ops::AddAssign for Counts {
 }
 
 #[derive(Debug, Default)]
-struct Runner {
+struct MemberTasks {
     tasks: BTreeSet<Task>,
     /// The end of the member's session, as far as the member knows.
     until: Instant,
@@ -35,25 +35,25 @@ struct Runner {
 
 /// Offsets that were committed for one partition. Each commit has a higher one than all before.
 #[derive(Clone, Copy, Debug, Default)]
-struct Committed {
+struct CommittedOffsets {
     sent: i64,
     acknowledged: i64,
 }
 
 #[derive(Default)]
-pub struct Book {
-    runners: BTreeMap<String, Runner>,
+pub struct TaskChecker {
+    runners: BTreeMap<String, MemberTasks>,
     /// The member that was given a task in a member epoch.
     given: BTreeMap<(i32, Task), String>,
-    committed: BTreeMap<i32, Committed>,
-    pub counts: Counts,
+    committed: BTreeMap<i32, CommittedOffsets>,
+    pub counts: StreamsGroupCounts,
 }
 
-impl Book {
+impl TaskChecker {
     /// A member has these tasks from now on, those that it is about to stop included. If its answer came after the end
     /// of its session, it runs none of them.
     pub fn runs(&mut self, member: &str, tasks: &BTreeSet<Task>, until: Instant, now: Instant) {
-        let is_other = |other: &String, runner: &Runner| other != member && runner.until > now && until > now;
+        let is_other = |other: &String, runner: &MemberTasks| other != member && runner.until > now && until > now;
         for (other, runner) in self.runners.iter().filter(|(other, runner)| is_other(other, runner)) {
             let both = tasks.intersection(&runner.tasks).next();
             assert!(
@@ -68,7 +68,7 @@ impl Book {
     }
 
     /// The coordinator has given these tasks to a member in this epoch.
-    pub fn is_given(&mut self, member: &str, epoch: i32, tasks: &BTreeSet<Task>) {
+    pub fn record_assignment(&mut self, member: &str, epoch: i32, tasks: &BTreeSet<Task>) {
         for task in tasks {
             let owner = self.given.entry((epoch, task.clone())).or_insert_with(|| member.to_owned());
             assert_eq!(owner, member, "two members were given {task:?} in epoch {epoch}");
@@ -103,7 +103,7 @@ impl Book {
     }
 
     /// The group has this offset; -1 means none. `least` is the least one that it had to have when it was asked.
-    pub fn offset_is(&self, partition: i32, offset: i64, least: i64) {
+    pub fn check_offset(&self, partition: i32, offset: i64, least: i64) {
         let most = self.committed.get(&partition).map_or(0, |committed| committed.sent);
         assert!(
             (least..=most).contains(&offset.max(0)),
@@ -128,40 +128,40 @@ mod tests {
 
     #[test]
     fn a_task_moves_once_its_member_has_stopped_it_or_is_gone() {
-        let mut book = Book::default();
-        book.runs("a", &tasks(0..3), at(3), at(0));
-        book.runs("a", &tasks(0..2), at(4), at(1));
-        book.runs("b", &tasks(2..3), at(4), at(1));
-        book.runs("c", &tasks(0..2), at(7), at(4));
-        book.stops("c");
-        book.runs("d", &tasks(0..2), at(8), at(5));
-        assert_eq!(book.running(at(5)), tasks(0..2));
+        let mut checker = TaskChecker::default();
+        checker.runs("a", &tasks(0..3), at(3), at(0));
+        checker.runs("a", &tasks(0..2), at(4), at(1));
+        checker.runs("b", &tasks(2..3), at(4), at(1));
+        checker.runs("c", &tasks(0..2), at(7), at(4));
+        checker.stops("c");
+        checker.runs("d", &tasks(0..2), at(8), at(5));
+        assert_eq!(checker.running(at(5)), tasks(0..2));
     }
 
     #[test]
     #[should_panic(expected = "runs on b and on a")]
     fn a_task_that_runs_twice_is_noticed() {
-        let mut book = Book::default();
-        book.runs("a", &tasks(0..3), at(3), at(0));
-        book.runs("b", &tasks(2..3), at(4), at(1));
+        let mut checker = TaskChecker::default();
+        checker.runs("a", &tasks(0..3), at(3), at(0));
+        checker.runs("b", &tasks(2..3), at(4), at(1));
     }
 
     #[test]
     #[should_panic(expected = "in epoch 2")]
     fn two_who_are_given_one_task_in_one_epoch_are_noticed() {
-        let mut book = Book::default();
-        book.is_given("a", 2, &tasks(0..3));
-        book.is_given("b", 3, &tasks(0..3));
-        book.is_given("b", 2, &tasks(0..1));
+        let mut checker = TaskChecker::default();
+        checker.record_assignment("a", 2, &tasks(0..3));
+        checker.record_assignment("b", 3, &tasks(0..3));
+        checker.record_assignment("b", 2, &tasks(0..1));
     }
 
     #[test]
     #[should_panic(expected = "is 1, and 2 was acknowledged")]
     fn an_offset_that_goes_back_is_noticed() {
-        let mut book = Book::default();
-        assert_eq!([book.commits(0), book.commits(0)], [1, 2]);
-        book.has_committed(0, 2);
-        book.offset_is(0, 2, book.committed(0));
-        book.offset_is(0, 1, book.committed(0));
+        let mut checker = TaskChecker::default();
+        assert_eq!([checker.commits(0), checker.commits(0)], [1, 2]);
+        checker.has_committed(0, 2);
+        checker.check_offset(0, 2, checker.committed(0));
+        checker.check_offset(0, 1, checker.committed(0));
     }
 }

@@ -12,49 +12,49 @@ use protocol::offset_commit_request::{OffsetCommitRequest, OffsetCommitRequestPa
 use protocol::streams_group_heartbeat_request::{
     StreamsGroupHeartbeatRequest, Subtopology, TaskIds, TopicInfo, Topology,
 };
-use protocol::streams_group_heartbeat_response::{StreamsGroupHeartbeatResponse, TaskIds as Told};
+use protocol::streams_group_heartbeat_response::{StreamsGroupHeartbeatResponse, TaskIds as AssignedTaskIds};
 
 use super::checker::Task;
-use super::{CHANGELOG, GROUP, SESSION, SUBTOPOLOGY, Scene, TOPIC};
+use super::{CHANGELOG, GROUP, SESSION, SUBTOPOLOGY, StreamsGroupContext, TOPIC};
 use crate::clients::context::Phase;
-use crate::clients::retrying_client::{Calls, GivenUp, Whom};
+use crate::clients::retrying_client::{Destination, GivenUp, RetryingClient};
 
 const HEARTBEAT_VERSION: i16 = 1;
 const OFFSET_COMMIT_VERSION: i16 = 9;
 const REBALANCE_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub struct Member {
-    pub scene: Scene,
-    pub calls: Calls,
+    pub context: StreamsGroupContext,
+    pub calls: RetryingClient,
     pub chance: Chance,
     pub process: usize,
-    life: Life,
+    incarnation: Incarnation,
 }
 
 /// One member id, from its first heartbeat to its end.
 #[derive(Default)]
-struct Life {
+struct Incarnation {
     id: String,
     /// Whether the coordinator has never answered this member.
     is_new: bool,
     epoch: i32,
     runs: BTreeSet<Task>,
-    keeps: BTreeSet<Task>,
+    standbys: BTreeSet<Task>,
     /// The active and the standby tasks that the member was told to give up and has not stopped yet.
     stopping: [BTreeSet<Task>; 2],
     /// The next heartbeat names the member's tasks.
-    says_tasks: bool,
+    reports_tasks: bool,
     /// When the last answered heartbeat was sent.
-    heard: Instant,
+    last_heartbeat: Instant,
 }
 
-impl Life {
+impl Incarnation {
     fn new(id: String, now: Instant) -> Self {
-        Self { id, is_new: true, heard: now, ..Self::default() }
+        Self { id, is_new: true, last_heartbeat: now, ..Self::default() }
     }
 
     /// Lets the member join once more, without tasks.
-    fn anew(&mut self, now: Instant) {
+    fn reset(&mut self, now: Instant) {
         *self = Self { is_new: self.is_new, ..Self::new(std::mem::take(&mut self.id), now) };
     }
 
@@ -64,15 +64,15 @@ impl Life {
 }
 
 impl Member {
-    pub fn new(scene: Scene, calls: Calls, chance: Chance, process: usize) -> Self {
-        Self { scene, calls, chance, process, life: Life::default() }
+    pub fn new(context: StreamsGroupContext, calls: RetryingClient, chance: Chance, process: usize) -> Self {
+        Self { context, calls, chance, process, incarnation: Incarnation::default() }
     }
 
     pub async fn run(mut self) {
-        while self.scene.shared.phase() != Phase::Over {
-            self.life = Life::new(self.scene.next_member(), self.scene.shared.now());
+        while self.context.shared.phase() != Phase::Over {
+            self.incarnation = Incarnation::new(self.context.next_member(), self.context.shared.now());
             while self.step().await.is_ok() {}
-            self.scene.book().stops(&self.life.id);
+            self.context.checker().stops(&self.incarnation.id);
             self.pause(10..1_000).await;
         }
     }
@@ -84,12 +84,12 @@ impl Member {
 
     /// An error ends the life of the member.
     async fn step(&mut self) -> Result<(), GivenUp> {
-        let phase = self.scene.shared.phase();
+        let phase = self.context.shared.phase();
         if phase == Phase::Over {
             return Err(GivenUp);
         }
         self.heartbeat().await?;
-        let own: Vec<Task> = self.life.runs.iter().cloned().collect();
+        let own: Vec<Task> = self.incarnation.runs.iter().cloned().collect();
         if !own.is_empty() && self.chance.happens(0.5) {
             let (_, partition) = self.chance.pick(&own);
             self.commit(*partition).await?;
@@ -99,9 +99,9 @@ impl Member {
                 0 => return Err(GivenUp),
                 1 => self.pause(1_000..5_000).await,
                 2 => {
-                    self.scene.book().stops(&self.life.id);
-                    self.life.runs.clear();
-                    self.tell_coordinator(-1).await?;
+                    self.context.checker().stops(&self.incarnation.id);
+                    self.incarnation.runs.clear();
+                    self.send_heartbeat(-1).await?;
                     return Err(GivenUp);
                 }
                 _ => {}
@@ -112,103 +112,108 @@ impl Member {
     }
 
     async fn heartbeat(&mut self) -> Result<(), GivenUp> {
-        let now = self.scene.shared.now();
-        if now >= self.life.heard + SESSION {
+        let now = self.context.shared.now();
+        if now >= self.incarnation.last_heartbeat + SESSION {
             self.give_up(now);
         }
         // The member takes its time to stop tasks.
-        if self.life.stopping.iter().any(|tasks| !tasks.is_empty()) {
-            self.life.says_tasks = true;
+        if self.incarnation.stopping.iter().any(|tasks| !tasks.is_empty()) {
+            self.incarnation.reports_tasks = true;
             if self.chance.happens(0.5) {
-                self.life.stopping = Default::default();
-                self.scene.book().runs(&self.life.id, &self.life.has(), self.life.heard + SESSION, now);
+                self.incarnation.stopping = Default::default();
+                self.context.checker().runs(
+                    &self.incarnation.id,
+                    &self.incarnation.has(),
+                    self.incarnation.last_heartbeat + SESSION,
+                    now,
+                );
             }
         }
         let lost = self.calls.lost;
-        let least = if self.life.is_new { self.scene.epochs().of(GROUP) } else { self.life.epoch };
-        let (answer, error) = self.tell_coordinator(self.life.epoch).await?;
+        let least = if self.incarnation.is_new { self.context.epochs().of(GROUP) } else { self.incarnation.epoch };
+        let (answer, error) = self.send_heartbeat(self.incarnation.epoch).await?;
         match error {
             ErrorCode::None => {}
-            ErrorCode::FencedMemberEpoch | ErrorCode::UnknownMemberId if self.life.epoch > 0 => {
-                self.scene.book().counts.fenced += 1;
-                self.give_up(self.scene.shared.now());
+            ErrorCode::FencedMemberEpoch | ErrorCode::UnknownMemberId if self.incarnation.epoch > 0 => {
+                self.context.checker().counts.fenced += 1;
+                self.give_up(self.context.shared.now());
                 return Ok(());
             }
-            error => panic!("{} of {GROUP}: a heartbeat got {error}", self.life.id),
+            error => panic!("{} of {GROUP}: a heartbeat got {error}", self.incarnation.id),
         }
-        self.scene.epochs().is_told(GROUP, &self.life.id, answer.member_epoch, least);
-        (self.life.epoch, self.life.is_new) = (answer.member_epoch, false);
+        self.context.epochs().check_epoch(GROUP, &self.incarnation.id, answer.member_epoch, least);
+        (self.incarnation.epoch, self.incarnation.is_new) = (answer.member_epoch, false);
         // After several attempts the coordinator may have heard an earlier one last.
-        self.life.says_tasks = self.calls.lost > lost;
-        self.life.heard = now;
+        self.incarnation.reports_tasks = self.calls.lost > lost;
+        self.incarnation.last_heartbeat = now;
         self.take(&answer);
-        let Life { id, epoch, runs, keeps, stopping, .. } = &self.life;
-        tracing::debug!(id, epoch, ?runs, ?keeps, ?stopping, status = ?answer.status, "a member has its answer");
+        let Incarnation { id, epoch, runs, standbys, stopping, .. } = &self.incarnation;
+        tracing::debug!(id, epoch, ?runs, ?standbys, ?stopping, status = ?answer.status, "a member has its answer");
         Ok(())
     }
 
     fn give_up(&mut self, now: Instant) {
-        self.scene.book().stops(&self.life.id);
-        self.life.anew(now);
+        self.context.checker().stops(&self.incarnation.id);
+        self.incarnation.reset(now);
     }
 
     fn take(&mut self, answer: &StreamsGroupHeartbeatResponse) {
-        let life = &mut self.life;
+        let incarnation = &mut self.incarnation;
         if let Some((active, standby)) = answer.active_tasks.as_deref().zip(answer.standby_tasks.as_deref()) {
-            let (runs, keeps) = (tasks_of(active), tasks_of(standby));
-            self.scene.book().is_given(&life.id, life.epoch, &runs);
+            let (runs, standbys) = (tasks_of(active), tasks_of(standby));
+            self.context.checker().record_assignment(&incarnation.id, incarnation.epoch, &runs);
             // A task changes between active and standby at once, without a stop.
-            let assigned = &runs | &keeps;
-            for (stopping, had) in life.stopping.iter_mut().zip([&life.runs, &life.keeps]) {
+            let assigned = &runs | &standbys;
+            for (stopping, had) in incarnation.stopping.iter_mut().zip([&incarnation.runs, &incarnation.standbys]) {
                 *stopping = &(&*stopping | had) - &assigned;
             }
-            (life.runs, life.keeps, life.says_tasks) = (runs, keeps, true);
+            (incarnation.runs, incarnation.standbys, incarnation.reports_tasks) = (runs, standbys, true);
         }
-        let now = self.scene.shared.now();
-        self.scene.book().runs(&life.id, &life.has(), life.heard + SESSION, now);
+        let now = self.context.shared.now();
+        self.context.checker().runs(&incarnation.id, &incarnation.has(), incarnation.last_heartbeat + SESSION, now);
     }
 
-    async fn tell_coordinator(&mut self, epoch: i32) -> Result<(StreamsGroupHeartbeatResponse, ErrorCode), GivenUp> {
-        let (life, joins) = (&self.life, epoch == 0);
-        let says = joins || life.says_tasks || self.chance.happens(0.2);
-        let keeps = &life.keeps | &life.stopping[1];
+    async fn send_heartbeat(&mut self, epoch: i32) -> Result<(StreamsGroupHeartbeatResponse, ErrorCode), GivenUp> {
+        let (incarnation, joins) = (&self.incarnation, epoch == 0);
+        let says = joins || incarnation.reports_tasks || self.chance.happens(0.2);
+        let standbys = &incarnation.standbys | &incarnation.stopping[1];
         let request = StreamsGroupHeartbeatRequest {
             group_id: GROUP.to_owned(),
-            member_id: life.id.clone(),
+            member_id: incarnation.id.clone(),
             member_epoch: epoch,
             rebalance_timeout_ms: if joins { REBALANCE_TIMEOUT.as_millis() as i32 } else { -1 },
-            topology: joins.then(|| topology(self.scene.shared.addresses.len())),
+            topology: joins.then(|| topology(self.context.shared.addresses.len())),
             process_id: joins.then(|| format!("process-{}", self.process)),
-            active_tasks: says.then(|| task_ids(&life.has())),
-            standby_tasks: says.then(|| task_ids(&keeps)),
+            active_tasks: says.then(|| task_ids(&incarnation.has())),
+            standby_tasks: says.then(|| task_ids(&standbys)),
             warmup_tasks: says.then(Vec::new),
             ..Default::default()
         };
-        let whom = Whom::CoordinatorOfGroup(GROUP.to_owned());
-        self.calls.insist(&whom, &request, HEARTBEAT_VERSION, u64::MAX, |answer| answer.error_code).await
+        let whom = Destination::CoordinatorOfGroup(GROUP.to_owned());
+        self.calls.retry(&whom, &request, HEARTBEAT_VERSION, u64::MAX, |answer| answer.error_code).await
     }
 
     /// Commits a higher offset than anybody before.
     async fn commit(&mut self, partition: i32) -> Result<(), GivenUp> {
-        let offset = self.scene.book().commits(partition);
+        let offset = self.context.checker().commits(partition);
         let asked =
             OffsetCommitRequestPartition { partition_index: partition, committed_offset: offset, ..Default::default() };
         let topic = OffsetCommitRequestTopic { name: TOPIC.to_owned(), partitions: vec![asked], ..Default::default() };
         let request = OffsetCommitRequest {
             group_id: GROUP.to_owned(),
-            generation_id_or_member_epoch: self.life.epoch,
-            member_id: self.life.id.clone(),
+            generation_id_or_member_epoch: self.incarnation.epoch,
+            member_id: self.incarnation.id.clone(),
             topics: vec![topic],
             ..Default::default()
         };
-        let whom = Whom::CoordinatorOfGroup(GROUP.to_owned());
-        let asked = self.calls.insist(&whom, &request, OFFSET_COMMIT_VERSION, u64::MAX, |answer| {
+        let whom = Destination::CoordinatorOfGroup(GROUP.to_owned());
+        let asked = self.calls.retry(&whom, &request, OFFSET_COMMIT_VERSION, u64::MAX, |answer| {
             answer.topics[0].partitions[0].error_code
         });
         match asked.await?.1 {
-            ErrorCode::None => self.scene.book().has_committed(partition, offset),
+            ErrorCode::None => self.context.checker().has_committed(partition, offset),
             ErrorCode::StaleMemberEpoch | ErrorCode::UnknownMemberId => {}
-            error => panic!("{} of {GROUP}: an OffsetCommit got {error}", self.life.id),
+            error => panic!("{} of {GROUP}: an OffsetCommit got {error}", self.incarnation.id),
         }
         Ok(())
     }
@@ -241,8 +246,9 @@ fn task_ids(tasks: &BTreeSet<Task>) -> Vec<TaskIds> {
     ids.collect()
 }
 
-fn tasks_of(told: &[Told]) -> BTreeSet<Task> {
-    let tasks =
-        told.iter().flat_map(|ids| ids.partitions.iter().map(|partition| (ids.subtopology_id.clone(), *partition)));
+fn tasks_of(update_leader: &[AssignedTaskIds]) -> BTreeSet<Task> {
+    let tasks = update_leader
+        .iter()
+        .flat_map(|ids| ids.partitions.iter().map(|partition| (ids.subtopology_id.clone(), *partition)));
     tasks.collect()
 }

@@ -7,12 +7,12 @@ use super::PARTITIONS;
 
 /// One record: the number of its transaction, and its place among the transaction's records of this partition.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
-pub struct Mark {
+pub struct RecordId {
     pub transaction: usize,
     pub number: u32,
 }
 
-impl Mark {
+impl RecordId {
     pub fn to_bytes(self) -> [u8; 12] {
         let mut bytes = [0; 12];
         bytes[..8].copy_from_slice(&(self.transaction as u64).to_be_bytes());
@@ -29,11 +29,11 @@ impl Mark {
 
 /// What may become of a transaction.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-enum Fate {
+enum CommitState {
     /// Nobody has asked to commit it, or that was refused: no reader of committed data may see it.
-    Hidden,
+    NotCommitted,
     /// The answer to its commit is not known.
-    Asked,
+    CommitRequested,
     Committed,
 }
 
@@ -44,13 +44,13 @@ struct Transaction {
     /// How many records each partition was sent.
     records: [u32; PARTITIONS],
     has_offsets: bool,
-    fate: Fate,
+    fate: CommitState,
 }
 
 /// What readers of committed data were given of one partition.
 #[derive(Clone, Debug, Default)]
-struct Given {
-    records: BTreeMap<i64, Mark>,
+struct ReadRecords {
+    records: BTreeMap<i64, RecordId>,
     /// All records below this offset have been read.
     end: i64,
 }
@@ -64,7 +64,7 @@ struct Takeovers {
 }
 
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
-pub struct Counts {
+pub struct TransactionCounts {
     pub committed: u64,
     pub aborted: u64,
     /// Transactions that a producer has left open when it stopped.
@@ -73,7 +73,7 @@ pub struct Counts {
     pub fenced: u64,
 }
 
-impl std::ops::AddAssign for Counts {
+impl std::ops::AddAssign for TransactionCounts {
     fn add_assign(&mut self, other: Self) {
         self.committed += other.committed;
         self.aborted += other.aborted;
@@ -83,22 +83,22 @@ impl std::ops::AddAssign for Counts {
 }
 
 #[derive(Default)]
-pub struct Book {
+pub struct TransactionChecker {
     transactions: Vec<Transaction>,
-    given: [Given; PARTITIONS],
+    given: [ReadRecords; PARTITIONS],
     /// By transactional id.
     takeovers: BTreeMap<usize, Takeovers>,
     /// The producer ids and epochs that were given out, and what for.
     pairs: BTreeMap<(i64, i16), String>,
-    pub counts: Counts,
+    pub counts: TransactionCounts,
 }
 
-impl Book {
+impl TransactionChecker {
     // What producers tell.
 
-    /// A producer asks for the transactional id. As long as [`Book::takeovers`] returns the same number, nobody else
+    /// A producer asks for the transactional id. As long as [`TransactionChecker::takeovers`] returns the same number, nobody else
     /// can have got the id later.
-    pub fn asks_for(&mut self, id: usize) -> u64 {
+    pub fn init_producer_id_sent(&mut self, id: usize) -> u64 {
         let takeovers = self.takeovers.entry(id).or_default();
         takeovers.asked += 1;
         takeovers.waiting += 1;
@@ -106,12 +106,12 @@ impl Book {
         takeovers.asked - u64::from(takeovers.waiting > 1)
     }
 
-    pub fn has_got(&mut self, id: usize) {
+    pub fn init_producer_id_answered(&mut self, id: usize) {
         self.takeovers.entry(id).or_default().waiting -= 1;
     }
 
     /// A question that nobody waits for may still arrive.
-    pub fn may_be_asked_for(&mut self, id: usize) {
+    pub fn init_producer_id_lost(&mut self, id: usize) {
         self.takeovers.entry(id).or_default().asked += 1;
     }
 
@@ -119,14 +119,19 @@ impl Book {
         self.takeovers.get(&id).map_or(0, |takeovers| takeovers.asked)
     }
 
-    pub fn answered_pair(&mut self, pair: (i64, i16), how: String) {
+    pub fn check_new_producer_epoch(&mut self, pair: (i64, i16), how: String) {
         if let Some(before) = self.pairs.insert(pair, how.clone()) {
             panic!("the producer {pair:?} was given out twice: {before}, and {how}");
         }
     }
 
     pub fn begins(&mut self, id: usize) -> usize {
-        self.transactions.push(Transaction { id, records: [0; PARTITIONS], has_offsets: false, fate: Fate::Hidden });
+        self.transactions.push(Transaction {
+            id,
+            records: [0; PARTITIONS],
+            has_offsets: false,
+            fate: CommitState::NotCommitted,
+        });
         self.transactions.len() - 1
     }
 
@@ -141,26 +146,30 @@ impl Book {
         self.transactions[transaction].has_offsets = true;
     }
 
-    pub fn asks_to_commit(&mut self, transaction: usize) {
-        self.transactions[transaction].fate = Fate::Asked;
+    pub fn commit_requested(&mut self, transaction: usize) {
+        self.transactions[transaction].fate = CommitState::CommitRequested;
     }
 
     pub fn is_committed(&mut self, transaction: usize) {
-        self.transactions[transaction].fate = Fate::Committed;
+        self.transactions[transaction].fate = CommitState::Committed;
         self.counts.committed += 1;
     }
 
     /// The coordinator has said that the transaction was aborted.
     pub fn is_refused(&mut self, transaction: usize) {
-        self.transactions[transaction].fate = Fate::Hidden;
+        self.transactions[transaction].fate = CommitState::NotCommitted;
     }
 
     /// A group has this offset, which is the number of the transaction that has committed it.
-    pub fn offset_is(&mut self, id: usize, offset: usize) {
+    pub fn check_offset(&mut self, id: usize, offset: usize) {
         let transaction = self.transactions.get_mut(offset).filter(|there| there.id == id && there.has_offsets);
         let transaction = transaction.unwrap_or_else(|| panic!("offset {offset} was never committed for id {id}"));
-        assert_ne!(transaction.fate, Fate::Hidden, "offset {offset} is there, and its transaction was not committed");
-        transaction.fate = Fate::Committed;
+        assert_ne!(
+            transaction.fate,
+            CommitState::NotCommitted,
+            "offset {offset} is there, and its transaction was not committed"
+        );
+        transaction.fate = CommitState::Committed;
     }
 
     // What readers tell.
@@ -171,13 +180,18 @@ impl Book {
     }
 
     /// A reader of committed data got these records, and no others, for this range of offsets.
-    pub fn read(&mut self, partition: usize, offsets: Range<i64>, records: &[(i64, Mark)]) {
+    pub fn read(&mut self, partition: usize, offsets: Range<i64>, records: &[(i64, RecordId)]) {
         let given = &mut self.given[partition];
         assert!(offsets.start <= given.end, "a reader has left something out");
         let place = || format!("partition {partition}, {offsets:?}");
         for &(offset, mark) in records {
             let fate = self.transactions[mark.transaction].fate;
-            assert_ne!(fate, Fate::Hidden, "{}: {mark:?} at {offset} was read, and was not committed", place());
+            assert_ne!(
+                fate,
+                CommitState::NotCommitted,
+                "{}: {mark:?} at {offset} was read, and was not committed",
+                place()
+            );
             assert!(
                 offset >= given.end || given.records.contains_key(&offset),
                 "{}: {mark:?} at {offset} was not there when this was read before",
@@ -193,7 +207,7 @@ impl Book {
 
     /// Nothing may be open, and all partitions must be read to their ends. Each transaction must be there as a whole or
     /// not at all, in order, and committed ones must be there. Returns the offset of each transactional id's group.
-    pub fn judge(&self, ids: usize) -> Vec<Option<usize>> {
+    pub fn verify_atomicity(&self, ids: usize) -> Vec<Option<usize>> {
         let mut found: BTreeMap<usize, [u32; PARTITIONS]> = BTreeMap::new();
         for (partition, given) in self.given.iter().enumerate() {
             let mut last = vec![None; ids];
@@ -217,7 +231,11 @@ impl Book {
                     "of transaction {number} a part is committed; by partition, what is there and what was sent"
                 ),
                 None => {
-                    assert_ne!(transaction.fate, Fate::Committed, "transaction {number} was committed, and is gone")
+                    assert_ne!(
+                        transaction.fate,
+                        CommitState::Committed,
+                        "transaction {number} was committed, and is gone"
+                    )
                 }
             }
             if transaction.has_offsets && found.contains_key(&number) {
@@ -232,88 +250,88 @@ impl Book {
 mod tests {
     use super::*;
 
-    fn mark(transaction: usize, number: u32) -> Mark {
-        Mark { transaction, number }
+    fn mark(transaction: usize, number: u32) -> RecordId {
+        RecordId { transaction, number }
     }
 
     /// Transaction 0 has one record in partition 0, and two in partition 1.
-    fn book() -> Book {
-        let mut book = Book::default();
-        let transaction = book.begins(0);
+    fn checker() -> TransactionChecker {
+        let mut checker = TransactionChecker::default();
+        let transaction = checker.begins(0);
         assert_eq!(
-            [book.sends(transaction, 0, 1), book.sends(transaction, 1, 1), book.sends(transaction, 1, 1)],
+            [checker.sends(transaction, 0, 1), checker.sends(transaction, 1, 1), checker.sends(transaction, 1, 1)],
             [0, 0, 1]
         );
-        book
+        checker
     }
 
     #[test]
     fn a_committed_transaction_is_there_as_a_whole() {
-        let mut book = book();
-        book.has_offsets(0);
-        book.asks_to_commit(0);
-        book.is_committed(0);
-        book.read(0, 0..2, &[(0, mark(0, 0))]);
-        book.read(1, 0..3, &[(0, mark(0, 0)), (1, mark(0, 1))]);
-        assert_eq!(book.judge(2), [Some(0), None]);
+        let mut checker = checker();
+        checker.has_offsets(0);
+        checker.commit_requested(0);
+        checker.is_committed(0);
+        checker.read(0, 0..2, &[(0, mark(0, 0))]);
+        checker.read(1, 0..3, &[(0, mark(0, 0)), (1, mark(0, 1))]);
+        assert_eq!(checker.verify_atomicity(2), [Some(0), None]);
     }
 
     #[test]
     fn an_aborted_one_leaves_no_trace() {
-        let mut book = book();
-        book.has_offsets(0);
-        book.read(0, 0..2, &[]);
-        assert_eq!(book.judge(1), [None]);
+        let mut checker = checker();
+        checker.has_offsets(0);
+        checker.read(0, 0..2, &[]);
+        assert_eq!(checker.verify_atomicity(1), [None]);
     }
 
     #[test]
     #[should_panic(expected = "was not committed")]
     fn a_record_of_an_open_transaction_is_noticed() {
-        book().read(0, 0..1, &[(0, mark(0, 0))]);
+        checker().read(0, 0..1, &[(0, mark(0, 0))]);
     }
 
     #[test]
     #[should_panic(expected = "a part is committed")]
     fn a_torn_transaction_is_noticed() {
-        let mut book = book();
-        book.asks_to_commit(0);
-        book.read(0, 0..2, &[(0, mark(0, 0))]);
-        book.read(1, 0..3, &[]);
-        book.judge(1);
+        let mut checker = checker();
+        checker.commit_requested(0);
+        checker.read(0, 0..2, &[(0, mark(0, 0))]);
+        checker.read(1, 0..3, &[]);
+        checker.verify_atomicity(1);
     }
 
     #[test]
     #[should_panic(expected = "was committed, and is gone")]
     fn a_lost_commit_is_noticed() {
-        let mut book = book();
-        book.is_committed(0);
-        book.judge(1);
+        let mut checker = checker();
+        checker.is_committed(0);
+        checker.verify_atomicity(1);
     }
 
     #[test]
     #[should_panic(expected = "is out of order")]
     fn a_record_that_comes_twice_is_noticed() {
-        let mut book = book();
-        book.asks_to_commit(0);
-        book.read(0, 0..2, &[(0, mark(0, 0)), (1, mark(0, 0))]);
-        book.judge(1);
+        let mut checker = checker();
+        checker.commit_requested(0);
+        checker.read(0, 0..2, &[(0, mark(0, 0)), (1, mark(0, 0))]);
+        checker.verify_atomicity(1);
     }
 
     #[test]
     #[should_panic(expected = "was not there when this was read before")]
     fn what_appears_behind_a_reader_is_noticed() {
-        let mut book = book();
-        book.asks_to_commit(0);
-        book.read(0, 0..2, &[]);
-        book.read(0, 0..2, &[(0, mark(0, 0))]);
+        let mut checker = checker();
+        checker.commit_requested(0);
+        checker.read(0, 0..2, &[]);
+        checker.read(0, 0..2, &[(0, mark(0, 0))]);
     }
 
     #[test]
     #[should_panic(expected = "and is gone")]
     fn what_disappears_behind_a_reader_is_noticed() {
-        let mut book = book();
-        book.asks_to_commit(0);
-        book.read(0, 0..2, &[(0, mark(0, 0))]);
-        book.read(0, 0..2, &[]);
+        let mut checker = checker();
+        checker.commit_requested(0);
+        checker.read(0, 0..2, &[(0, mark(0, 0))]);
+        checker.read(0, 0..2, &[]);
     }
 }

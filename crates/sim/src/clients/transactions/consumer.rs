@@ -9,27 +9,27 @@ use protocol::fetch_response::PartitionData;
 use record::control::{ControlKind, EndTxnMarker};
 use record::{BatchView, Batches, Decompressor};
 
-use super::checker::Mark;
-use super::{PARTITIONS, Scene};
-use crate::checks::partition_state::Stamp;
+use super::checker::RecordId;
+use super::{PARTITIONS, TransactionContext};
+use crate::checks::partition_state::BatchSummary;
 use crate::clients::context::Phase;
-use crate::clients::retrying_client::{Calls, GivenUp, Isolation};
+use crate::clients::retrying_client::{GivenUp, Isolation, RetryingClient};
 
-pub struct Reader {
-    pub scene: Scene,
-    pub calls: Calls,
+pub struct CommittedConsumer {
+    pub context: TransactionContext,
+    pub calls: RetryingClient,
     pub chance: Chance,
 }
 
-impl Reader {
+impl CommittedConsumer {
     /// Follows all partitions, and now and then begins at an earlier offset.
     pub async fn run(mut self) {
-        while self.scene.shared.phase() != Phase::Over {
+        while self.context.shared.phase() != Phase::Over {
             let partition = self.chance.index(PARTITIONS);
-            let end = self.scene.book().end(partition);
+            let end = self.context.checker().end(partition);
             let from = if self.chance.happens(0.1) { self.chance.in_range(0..end as u64 + 1) as i64 } else { end };
             let bytes_max = *self.chance.pick(&[200, 2_000, 64 << 10]);
-            if self.scene.read(&mut self.calls, partition, from, bytes_max).await.is_err() {
+            if self.context.read(&mut self.calls, partition, from, bytes_max).await.is_err() {
                 return;
             }
             let span = Duration::from_millis(self.chance.in_range(5..80));
@@ -39,21 +39,21 @@ impl Reader {
 }
 
 /// How far a partition was read, and how far it could be.
-pub struct Progress {
+pub struct ReadPosition {
     pub next: i64,
     pub last_stable: i64,
     pub high_watermark: i64,
 }
 
-impl Scene {
+impl TransactionContext {
     /// Reads a part of a partition, and has it judged.
     pub async fn read(
         &self,
-        calls: &mut Calls,
+        calls: &mut RetryingClient,
         partition: usize,
         from: i64,
         bytes_max: i32,
-    ) -> Result<Progress, GivenUp> {
+    ) -> Result<ReadPosition, GivenUp> {
         let found = calls.fetch(partition, from, bytes_max, Isolation::ReadCommitted).await?;
         let (last_stable, high_watermark) = (found.last_stable_offset, found.high_watermark);
         assert!(
@@ -61,18 +61,18 @@ impl Scene {
             "partition {partition}: the last stable offset is {last_stable}, the high watermark {high_watermark}"
         );
         let (next, records) = committed(&found, from);
-        self.book().read(partition, from..next, &records);
-        Ok(Progress { next, last_stable, high_watermark })
+        self.checker().read(partition, from..next, &records);
+        Ok(ReadPosition { next, last_stable, high_watermark })
     }
 
     /// All batches of a partition, with the markers among them.
-    pub async fn log(&self, calls: &mut Calls, partition: usize) -> Result<Vec<Stamp>, GivenUp> {
-        let mut log: Vec<Stamp> = Vec::new();
+    pub async fn log(&self, calls: &mut RetryingClient, partition: usize) -> Result<Vec<BatchSummary>, GivenUp> {
+        let mut log: Vec<BatchSummary> = Vec::new();
         loop {
             let next = log.last().map_or(0, |stamp| stamp.offsets.end);
             let found = calls.fetch(partition, next, 1 << 20, Isolation::ReadUncommitted).await?;
             let Some(Records::Here(bytes)) = &found.records else { return Ok(log) };
-            log.extend(Batches::new(bytes).map_while(Result::ok).map(|batch| Stamp::of(&batch)));
+            log.extend(Batches::new(bytes).map_while(Result::ok).map(|batch| BatchSummary::of(&batch)));
             if log.last().map_or(0, |stamp| stamp.offsets.end) == next {
                 return Ok(log);
             }
@@ -81,7 +81,7 @@ impl Scene {
 }
 
 /// The records that a consumer would be given from this offset on, and where it would go on.
-fn committed(found: &PartitionData, from: i64) -> (i64, Vec<(i64, Mark)>) {
+fn committed(found: &PartitionData, from: i64) -> (i64, Vec<(i64, RecordId)>) {
     let Some(Records::Here(bytes)) = &found.records else { return (from, Vec::new()) };
     let mut aborted = found.aborted_transactions.clone().unwrap_or_default();
     aborted.sort_by_key(|transaction| std::cmp::Reverse(transaction.first_offset));
@@ -112,10 +112,12 @@ fn commits(batch: &BatchView<'_>) -> bool {
     marker.kind() == ControlKind::Commit
 }
 
-fn marks(batch: &BatchView<'_>) -> Vec<(i64, Mark)> {
+fn marks(batch: &BatchView<'_>) -> Vec<(i64, RecordId)> {
     let mut decompressor = Decompressor::default();
     let body = decompressor.body(batch, 1 << 20).expect("a batch of ours");
     let records = record::Records::new(batch, body).expect("a batch of ours");
     let records = records.map(|record| record.expect("a record of ours"));
-    records.map(|record| (record.offset.value(), Mark::from_bytes(record.value.expect("a value of ours")))).collect()
+    records
+        .map(|record| (record.offset.value(), RecordId::from_bytes(record.value.expect("a value of ours"))))
+        .collect()
 }

@@ -18,10 +18,10 @@ use protocol::txn_offset_commit_request::{
 use protocol::{ErrorCode, Records, Request};
 use record::{BatchBuilder, Compression, ProducerEpoch, ProducerId, Sequence, Timestamp};
 
-use super::checker::Mark;
-use super::{PARTITIONS, Scene, TOPIC, group_of, transactional_id};
+use super::checker::RecordId;
+use super::{PARTITIONS, TOPIC, TransactionContext, group_of, transactional_id};
 use crate::clients::context::Phase;
-use crate::clients::retrying_client::{Calls, GivenUp, Whom};
+use crate::clients::retrying_client::{Destination, GivenUp, RetryingClient};
 
 const INIT_PRODUCER_ID_VERSION: i16 = 4;
 const ADD_PARTITIONS_VERSION: i16 = 3;
@@ -32,24 +32,24 @@ const WRITES_MAX: usize = 5;
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Protocol {
     /// The client names the partitions beforehand, and its epoch stays from transaction to transaction.
-    Old,
+    V1,
     /// Each transaction has an epoch of its own.
-    New,
+    V2,
 }
 
 pub struct Producer {
-    pub scene: Scene,
-    pub calls: Calls,
+    pub context: TransactionContext,
+    pub calls: RetryingClient,
     pub chance: Chance,
     pub id: usize,
     pub protocol: Protocol,
     pub timeout: Duration,
-    pub present: Present,
+    pub session: ProducerSession,
 }
 
 /// The producer id and epoch in use.
 #[derive(Clone, Debug, Default)]
-pub struct Present {
+pub struct ProducerSession {
     producer_id: i64,
     epoch: i16,
     sequences: BTreeMap<usize, i32>,
@@ -58,30 +58,30 @@ pub struct Present {
 }
 
 /// Why a transaction does not go on.
-enum Stop {
+enum Interruption {
     /// The transaction is to be aborted. Its producer goes on with the next one.
     Abort,
     /// Another producer has taken over, or the run is over.
     Leave,
 }
 
-impl From<GivenUp> for Stop {
+impl From<GivenUp> for Interruption {
     fn from(GivenUp: GivenUp) -> Self {
-        Stop::Leave
+        Interruption::Leave
     }
 }
 
 impl Producer {
     pub async fn run(mut self) {
-        self.scene.shared.client_began();
-        while self.scene.shared.phase() == Phase::Load {
+        self.context.shared.client_began();
+        while self.context.shared.phase() == Phase::Load {
             if self.begin().await.is_ok() {
-                while self.scene.shared.phase() == Phase::Load && self.transaction().await.is_ok() {}
+                while self.context.shared.phase() == Phase::Load && self.transaction().await.is_ok() {}
             }
             let waits = if self.chance.happens(0.5) { 10..200 } else { 500..5_000 };
             self.pause(waits).await;
         }
-        self.scene.shared.client_ended();
+        self.context.shared.client_ended();
     }
 
     async fn pause(&mut self, span_ms: Range<u64>) {
@@ -89,8 +89,8 @@ impl Producer {
         self.calls.pause(span).await;
     }
 
-    fn coordinator(&self) -> Whom {
-        Whom::CoordinatorOfTransactions(transactional_id(self.id))
+    fn coordinator(&self) -> Destination {
+        Destination::CoordinatorOfTransactions(transactional_id(self.id))
     }
 
     /// Takes over the transactional id: whoever had it before is fenced, and what it left open is ended.
@@ -100,41 +100,41 @@ impl Producer {
             transaction_timeout_ms: self.timeout.as_millis() as i32,
             ..Default::default()
         };
-        let takeovers = self.scene.book().asks_for(self.id);
+        let takeovers = self.context.checker().init_producer_id_sent(self.id);
         let lost = self.calls.lost;
         let whom = self.coordinator();
-        let asked = self.calls.insist(&whom, &request, INIT_PRODUCER_ID_VERSION, u64::MAX, |answer| answer.error_code);
+        let asked = self.calls.retry(&whom, &request, INIT_PRODUCER_ID_VERSION, u64::MAX, |answer| answer.error_code);
         let (answer, error) = asked.await?;
         assert_eq!(error, ErrorCode::None, "InitProducerId of id {}", self.id);
         let (producer_id, epoch) = (answer.producer_id, answer.producer_epoch);
         {
-            let mut book = self.scene.book();
-            book.answered_pair((producer_id, epoch), "InitProducerId".to_owned());
-            book.has_got(self.id);
+            let mut checker = self.context.checker();
+            checker.check_new_producer_epoch((producer_id, epoch), "InitProducerId".to_owned());
+            checker.init_producer_id_answered(self.id);
             if self.calls.lost > lost {
-                book.may_be_asked_for(self.id); // One of its own questions may still arrive, and fence it.
+                checker.init_producer_id_lost(self.id); // One of its own questions may still arrive, and fence it.
             }
         }
-        self.present = Present { producer_id, epoch, takeovers, sequences: BTreeMap::new() };
+        self.session = ProducerSession { producer_id, epoch, takeovers, sequences: BTreeMap::new() };
         // An application would go on reading at this offset. A coordinator that was replaced and does not know it may
         // tell an earlier one.
-        if let Some(offset) = self.scene.offset(&mut self.calls, self.id).await? {
-            self.scene.book().offset_is(self.id, offset);
+        if let Some(offset) = self.context.offset(&mut self.calls, self.id).await? {
+            self.context.checker().check_offset(self.id, offset);
         }
         Ok(())
     }
 
     /// One transaction, from its first write to its end. After an error the producer has to begin anew.
     async fn transaction(&mut self) -> Result<(), GivenUp> {
-        let transaction = self.scene.book().begins(self.id);
+        let transaction = self.context.checker().begins(self.id);
         let began = self.calls.now();
         let written = self.write_all(transaction, began).await;
         let commits = written.is_ok() && self.chance.happens(0.8);
-        if let Err(Stop::Leave) = written {
+        if let Err(Interruption::Leave) = written {
             return Err(GivenUp);
         }
         if self.chance.happens(0.05) {
-            self.scene.book().counts.left += 1;
+            self.context.checker().counts.left += 1;
             return Err(GivenUp);
         }
         self.end(transaction, commits, began).await?;
@@ -142,11 +142,11 @@ impl Producer {
         Ok(())
     }
 
-    async fn write_all(&mut self, transaction: usize, began: Instant) -> Result<(), Stop> {
+    async fn write_all(&mut self, transaction: usize, began: Instant) -> Result<(), Interruption> {
         let mut added = BTreeSet::new();
         for _ in 0..=self.chance.index(WRITES_MAX) {
             let partition = self.chance.index(PARTITIONS);
-            if self.protocol == Protocol::Old && added.insert(partition) {
+            if self.protocol == Protocol::V1 && added.insert(partition) {
                 self.add_partition(partition, began).await?;
             }
             self.write(transaction, partition, began).await?;
@@ -160,7 +160,7 @@ impl Producer {
         Ok(())
     }
 
-    async fn add_partition(&mut self, partition: usize, began: Instant) -> Result<(), Stop> {
+    async fn add_partition(&mut self, partition: usize, began: Instant) -> Result<(), Interruption> {
         let topic = AddPartitionsToTxnTopic {
             name: TOPIC.to_owned(),
             partitions: vec![partition as i32],
@@ -168,8 +168,8 @@ impl Producer {
         };
         let request = AddPartitionsToTxnRequest {
             v3_and_below_transactional_id: transactional_id(self.id),
-            v3_and_below_producer_id: self.present.producer_id,
-            v3_and_below_producer_epoch: self.present.epoch,
+            v3_and_below_producer_id: self.session.producer_id,
+            v3_and_below_producer_epoch: self.session.epoch,
             v3_and_below_topics: vec![topic],
             ..Default::default()
         };
@@ -180,19 +180,19 @@ impl Producer {
         .await
     }
 
-    async fn write(&mut self, transaction: usize, partition: usize, began: Instant) -> Result<(), Stop> {
+    async fn write(&mut self, transaction: usize, partition: usize, began: Instant) -> Result<(), Interruption> {
         let records = 1 + self.chance.index(RECORDS_MAX) as u32;
-        let first = self.scene.book().sends(transaction, partition, records);
-        let sequence = *self.present.sequences.entry(partition).or_default();
+        let first = self.context.checker().sends(transaction, partition, records);
+        let sequence = *self.session.sequences.entry(partition).or_default();
         let mut batch = BatchBuilder::new(Compression::None).with_producer(
-            ProducerId(self.present.producer_id),
-            ProducerEpoch(self.present.epoch),
+            ProducerId(self.session.producer_id),
+            ProducerEpoch(self.session.epoch),
             Sequence(sequence),
             true,
         );
         for number in first..first + records {
-            let now = Timestamp(self.scene.shared.env.clock.wall_ms());
-            batch.append(now, None, Some(&Mark { transaction, number }.to_bytes()));
+            let now = Timestamp(self.context.shared.env.clock.wall_ms());
+            batch.append(now, None, Some(&RecordId { transaction, number }.to_bytes()));
         }
         let data = PartitionProduceData {
             index: partition as i32,
@@ -208,24 +208,24 @@ impl Producer {
             ..Default::default()
         };
         let version = match self.protocol {
-            Protocol::Old => *self.chance.pick(&[9, 10, 11]),
-            Protocol::New => 12,
+            Protocol::V1 => *self.chance.pick(&[9, 10, 11]),
+            Protocol::V2 => 12,
         };
-        self.ask(&Whom::Leader(partition), &request, version, began, |answer| {
+        self.ask(&Destination::Leader(partition), &request, version, began, |answer| {
             answer.responses[0].partition_responses[0].error_code
         })
         .await?;
-        *self.present.sequences.entry(partition).or_default() += records as i32;
+        *self.session.sequences.entry(partition).or_default() += records as i32;
         Ok(())
     }
 
     /// Commits the number of the transaction as the offset, so that the group tells which one was committed last.
-    async fn write_offset(&mut self, transaction: usize, began: Instant) -> Result<(), Stop> {
-        if self.protocol == Protocol::Old {
+    async fn write_offset(&mut self, transaction: usize, began: Instant) -> Result<(), Interruption> {
+        if self.protocol == Protocol::V1 {
             let request = AddOffsetsToTxnRequest {
                 transactional_id: transactional_id(self.id),
-                producer_id: self.present.producer_id,
-                producer_epoch: self.present.epoch,
+                producer_id: self.session.producer_id,
+                producer_epoch: self.session.epoch,
                 group_id: group_of(self.id),
                 ..Default::default()
             };
@@ -242,86 +242,86 @@ impl Producer {
         let request = TxnOffsetCommitRequest {
             transactional_id: transactional_id(self.id),
             group_id: group_of(self.id),
-            producer_id: self.present.producer_id,
-            producer_epoch: self.present.epoch,
+            producer_id: self.session.producer_id,
+            producer_epoch: self.session.epoch,
             topics: vec![topic],
             ..Default::default()
         };
         let version = match self.protocol {
-            Protocol::Old => *self.chance.pick(&[3, 4]),
-            Protocol::New => 5,
+            Protocol::V1 => *self.chance.pick(&[3, 4]),
+            Protocol::V2 => 5,
         };
-        let whom = Whom::CoordinatorOfGroup(group_of(self.id));
+        let whom = Destination::CoordinatorOfGroup(group_of(self.id));
         self.ask(&whom, &request, version, began, |answer| answer.topics[0].partitions[0].error_code).await?;
-        self.scene.book().has_offsets(transaction);
+        self.context.checker().has_offsets(transaction);
         Ok(())
     }
 
     async fn ask<R: Request + Sync>(
         &mut self,
-        whom: &Whom,
+        whom: &Destination,
         request: &R,
         version: i16,
         began: Instant,
         error_of: impl Fn(&R::Response) -> i16,
-    ) -> Result<(), Stop> {
-        let (_, error) = self.calls.insist(whom, request, version, u64::MAX, error_of).await?;
+    ) -> Result<(), Interruption> {
+        let (_, error) = self.calls.retry(whom, request, version, u64::MAX, error_of).await?;
         match error {
             ErrorCode::None => return Ok(()),
             // The broker's clock has jumped. An application ends the transaction, and goes on.
-            ErrorCode::InvalidTimestamp => return Err(Stop::Abort),
+            ErrorCode::InvalidTimestamp => return Err(Interruption::Abort),
             ErrorCode::InvalidProducerEpoch
             | ErrorCode::InvalidTxnState
             | ErrorCode::ProducerFenced
             | ErrorCode::TransactionAbortable => {}
-            error => panic!("id {}, {:?}: {:?} got {error}", self.id, self.present, R::KEY),
+            error => panic!("id {}, {:?}: {:?} got {error}", self.id, self.session, R::KEY),
         }
         self.may_be_fenced(began, error);
         match error {
-            ErrorCode::InvalidProducerEpoch | ErrorCode::TransactionAbortable if self.protocol == Protocol::New => {
-                Err(Stop::Abort)
+            ErrorCode::InvalidProducerEpoch | ErrorCode::TransactionAbortable if self.protocol == Protocol::V2 => {
+                Err(Interruption::Abort)
             }
-            _ => Err(Stop::Leave),
+            _ => Err(Interruption::Leave),
         }
     }
 
     async fn end(&mut self, transaction: usize, commits: bool, began: Instant) -> Result<(), GivenUp> {
         let request = EndTxnRequest {
             transactional_id: transactional_id(self.id),
-            producer_id: self.present.producer_id,
-            producer_epoch: self.present.epoch,
+            producer_id: self.session.producer_id,
+            producer_epoch: self.session.epoch,
             committed: commits,
             ..Default::default()
         };
         if commits {
-            self.scene.book().asks_to_commit(transaction);
+            self.context.checker().commit_requested(transaction);
         }
-        let version = if self.protocol == Protocol::Old { 4 } else { 5 };
+        let version = if self.protocol == Protocol::V1 { 4 } else { 5 };
         // Some applications end with their connection.
         let lost_max = if self.chance.happens(0.4) { 1 } else { u64::MAX };
         let whom = self.coordinator();
-        let asked = self.calls.insist(&whom, &request, version, lost_max, |answer| answer.error_code);
+        let asked = self.calls.retry(&whom, &request, version, lost_max, |answer| answer.error_code);
         let (answer, error) = asked.await?;
         match error {
             ErrorCode::None => {}
             ErrorCode::InvalidProducerEpoch | ErrorCode::InvalidTxnState | ErrorCode::ProducerFenced => {
                 self.may_be_fenced(began, error);
                 if error == ErrorCode::InvalidTxnState {
-                    self.scene.book().is_refused(transaction);
+                    self.context.checker().is_refused(transaction);
                 }
                 return Err(GivenUp);
             }
-            error => panic!("id {}, {:?}: EndTxn got {error}", self.id, self.present),
+            error => panic!("id {}, {:?}: EndTxn got {error}", self.id, self.session),
         }
         match commits {
-            true => self.scene.book().is_committed(transaction),
-            false => self.scene.book().counts.aborted += 1,
+            true => self.context.checker().is_committed(transaction),
+            false => self.context.checker().counts.aborted += 1,
         }
-        if self.protocol == Protocol::New {
-            let how = format!("EndTxn of {:?}, commits {commits}", self.present);
-            self.scene.book().answered_pair((answer.producer_id, answer.producer_epoch), how);
-            (self.present.producer_id, self.present.epoch) = (answer.producer_id, answer.producer_epoch);
-            self.present.sequences.clear();
+        if self.protocol == Protocol::V2 {
+            let how = format!("EndTxn of {:?}, commits {commits}", self.session);
+            self.context.checker().check_new_producer_epoch((answer.producer_id, answer.producer_epoch), how);
+            (self.session.producer_id, self.session.epoch) = (answer.producer_id, answer.producer_epoch);
+            self.session.sequences.clear();
         }
         Ok(())
     }
@@ -329,14 +329,14 @@ impl Producer {
     /// Checks that the producer was fenced for a reason: another one has taken its id, or its transaction took too
     /// long.
     fn may_be_fenced(&self, began: Instant, error: ErrorCode) {
-        self.scene.book().counts.fenced += 1;
-        let is_taken_over = self.scene.book().takeovers(self.id) > self.present.takeovers;
+        self.context.checker().counts.fenced += 1;
+        let is_taken_over = self.context.checker().takeovers(self.id) > self.session.takeovers;
         let is_late = began + self.timeout <= self.calls.now();
         assert!(
-            is_taken_over || is_late || self.scene.do_clocks_differ(),
+            is_taken_over || is_late || self.context.do_clocks_differ(),
             "id {}, {:?} got {error}, and nobody has taken its place",
             self.id,
-            self.present
+            self.session
         );
     }
 }

@@ -4,50 +4,50 @@ use std::time::Duration;
 use env::sim::Disk;
 use record::BrokerId;
 
-use super::Storm;
+use super::ClusterRun;
 
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
-pub enum Strike {
+pub enum ClusterFault {
     ClockJump,
-    Cut,
+    OneWayPartition,
     DiskStall,
     DiskWiped,
     Isolation,
     Kill,
     KillOfAll,
-    Part,
+    NetworkPartition,
     Pause,
     PowerLoss,
     PowerLossOfAll,
     PowerLossOfSome,
 
     Reset,
-    SlowWay,
+    SlowLink,
     Stop,
 }
 
-const STRIKES: [Strike; 17] = [
-    Strike::ClockJump,
-    Strike::Cut,
-    Strike::DiskStall,
-    Strike::DiskWiped,
-    Strike::Isolation,
-    Strike::Isolation,
-    Strike::Kill,
-    Strike::Kill,
-    Strike::KillOfAll,
-    Strike::Part,
-    Strike::Pause,
-    Strike::PowerLoss,
-    Strike::PowerLossOfAll,
-    Strike::PowerLossOfSome,
-    Strike::Reset,
-    Strike::SlowWay,
-    Strike::Stop,
+const FAULTS: [ClusterFault; 17] = [
+    ClusterFault::ClockJump,
+    ClusterFault::OneWayPartition,
+    ClusterFault::DiskStall,
+    ClusterFault::DiskWiped,
+    ClusterFault::Isolation,
+    ClusterFault::Isolation,
+    ClusterFault::Kill,
+    ClusterFault::Kill,
+    ClusterFault::KillOfAll,
+    ClusterFault::NetworkPartition,
+    ClusterFault::Pause,
+    ClusterFault::PowerLoss,
+    ClusterFault::PowerLossOfAll,
+    ClusterFault::PowerLossOfSome,
+    ClusterFault::Reset,
+    ClusterFault::SlowLink,
+    ClusterFault::Stop,
 ];
 
 #[derive(Clone, Copy, Debug)]
-pub enum End {
+pub enum FaultEnd {
     Boot(BrokerId),
     /// The network is whole again, all of it.
     Heal,
@@ -60,9 +60,9 @@ const SHORT_MS: std::ops::Range<u64> = 1..300;
 const LONG_MS: std::ops::Range<u64> = 300..6_000;
 const CLOCK_JUMP_MAX_MS: i64 = 3_600_000;
 
-impl Storm {
+impl ClusterRun {
     pub async fn strike(&mut self) {
-        let strike = *self.chance.pick(&STRIKES);
+        let strike = *self.chance.pick(&FAULTS);
         let all = self.targets.clone();
         if all.is_empty() {
             return;
@@ -75,67 +75,67 @@ impl Storm {
         // Faults of the network may also strike the way to a spared broker.
         let peer = if is_alone { one } else { *self.chance.pick(&peers) };
         match strike {
-            Strike::ClockJump => {
+            ClusterFault::ClockJump => {
                 let by_ms = self.chance.in_range(0..2 * CLOCK_JUMP_MAX_MS as u64) as i64 - CLOCK_JUMP_MAX_MS;
                 self.cluster.jump_clock(one, by_ms);
             }
-            Strike::DiskStall => {
+            ClusterFault::DiskStall => {
                 let span = self.span();
                 self.cluster.stall_disk(one, span);
             }
-            Strike::Kill => {
+            ClusterFault::Kill => {
                 self.cluster.kill([one]);
                 self.boots_later([one]);
             }
-            Strike::KillOfAll => {
+            ClusterFault::KillOfAll => {
                 self.cluster.kill(all.iter().copied());
                 self.boots_later(all);
             }
-            Strike::PowerLoss => {
+            ClusterFault::PowerLoss => {
                 self.cluster.power_loss([one]);
                 self.boots_later([one]);
             }
-            Strike::PowerLossOfAll => {
+            ClusterFault::PowerLossOfAll => {
                 self.cluster.power_loss(all.iter().copied());
                 self.boots_later(all);
             }
-            Strike::PowerLossOfSome => {
+            ClusterFault::PowerLossOfSome => {
                 self.cluster.power_loss([one, other]);
                 self.boots_later([one, other]);
             }
-            Strike::Pause => {
+            ClusterFault::Pause => {
                 self.cluster.pause([one]);
-                self.ends_later(End::Resume(one));
+                self.ends_later(FaultEnd::Resume(one));
             }
-            Strike::Reset => self.cluster.reset_connections(one),
-            Strike::Stop if self.cluster.machine(one).is_up() && !self.cluster.machine(one).is_paused() => {
+            ClusterFault::Reset => self.cluster.reset_connections(one),
+            ClusterFault::Stop if self.cluster.machine(one).is_up() && !self.cluster.machine(one).is_paused() => {
                 self.cluster.stop(one).await;
                 self.boots_later([one]);
             }
             // Only one disk is wiped at a time, and only if all other replicas have its records.
-            Strike::DiskWiped if !is_alone && !self.voters.contains(&one) && self.are_all_in_sync() => {
+            ClusterFault::DiskWiped if !is_alone && !self.voters.contains(&one) && self.are_all_in_sync() => {
                 self.cluster.power_loss([one]);
                 let disk = Disk::new(self.chance.next_u64());
                 self.cluster.replace_disk(one, disk);
                 self.boots_later([one]);
             }
 
-            Strike::Cut if !is_alone => {
+            ClusterFault::OneWayPartition if !is_alone => {
                 self.cluster.cut(one, peer);
-                self.ends_later(End::Heal);
+                self.ends_later(FaultEnd::Heal);
             }
-            Strike::Isolation if !is_alone => {
+            ClusterFault::Isolation if !is_alone => {
                 self.cluster.isolate(one);
-                self.ends_later(End::Heal);
+                self.ends_later(FaultEnd::Heal);
             }
-            Strike::Part if !is_alone => {
+            ClusterFault::NetworkPartition if !is_alone => {
                 self.cluster.part(one, peer);
-                self.ends_later(End::Heal);
+                self.ends_later(FaultEnd::Heal);
             }
-            Strike::SlowWay if !is_alone => {
+            ClusterFault::SlowLink if !is_alone => {
                 let most = self.chance.in_range(2..200);
                 self.cluster.slow_down(one, peer, Duration::from_millis(1)..Duration::from_millis(most));
-                self.ends_later(End::Heal);
+                self.ends_later(FaultEnd::Heal);
             }
             _ => return, // This fault cannot strike this cluster, or not now.
         }
@@ -149,22 +149,22 @@ impl Storm {
         Duration::from_millis(self.chance.in_range(range))
     }
 
-    fn ends_later(&mut self, end: End) {
+    fn ends_later(&mut self, end: FaultEnd) {
         let at = self.now() + self.span();
         self.ends.push((at, end));
     }
 
     fn boots_later(&mut self, brokers: impl IntoIterator<Item = BrokerId>) {
-        brokers.into_iter().for_each(|broker| self.ends_later(End::Boot(broker)));
+        brokers.into_iter().for_each(|broker| self.ends_later(FaultEnd::Boot(broker)));
     }
 
-    pub fn end(&mut self, end: End) {
+    pub fn end(&mut self, end: FaultEnd) {
         tracing::info!(?end, "a fault is over");
         match end {
-            End::Boot(broker) => self.cluster.boot([broker]),
-            End::Heal => self.cluster.heal(),
+            FaultEnd::Boot(broker) => self.cluster.boot([broker]),
+            FaultEnd::Heal => self.cluster.heal(),
 
-            End::Resume(broker) => self.cluster.resume([broker]),
+            FaultEnd::Resume(broker) => self.cluster.resume([broker]),
         }
     }
 }
