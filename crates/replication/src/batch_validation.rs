@@ -45,7 +45,7 @@ pub(crate) fn validated<'a>(
             // A batch that waits for its turn holds no window, and begins anew.
             let decompressor = validation.into_decompressor();
             *decompressor = Decompressor::new();
-            let _turn = permits.0.acquire().await.expect("the turns are never closed");
+            let _turn = permits.0.acquire().await.expect("the semaphore is never closed");
             return rest(Validation::new(bytes, &rules, origin, now, decompressor)?).await;
         };
         let batch = rest(validation).await;

@@ -47,7 +47,7 @@ impl Replicas {
                 given_up += 1;
                 tracing::warn!(
                     partition = %partition.name(),
-                    "records of this replica are damaged, and others have them: this one gives way, to be filled anew"
+                    "this replica is corrupt and the others are in sync, so it will be deleted and refetched from the leader"
                 );
                 self.placement().assignments().tell(replica, directory_id::LOST);
             }

@@ -101,9 +101,9 @@ pub(crate) async fn send_alter_partition(
                 Ok(answer) if answer.error_code == 0 => break Some(answer),
                 Ok(answer) => {
                     let error = ErrorCode::from_code(answer.error_code);
-                    tracing::debug!(?error, "the controller has refused a change of in-sync sets");
+                    tracing::debug!(?error, "the controller has rejected an AlterPartition request");
                 }
-                Err(reason) => tracing::debug!(reason, "the controller could not be told of in-sync sets"),
+                Err(reason) => tracing::debug!(reason, "cannot send AlterPartition to the controller"),
             }
             if replicas.upgrade().is_none_or(|replicas| replicas.node_and_epoch().1 != broker_epoch) {
                 break None; // Another registration has begun, and with it other epochs.

@@ -410,7 +410,10 @@ impl Leader {
     /// would chase the high watermark for ever. Nothing moves while the in-sync set is smaller than wanted (Kafka 4's
     /// strict min ISR).
     pub(crate) fn advance_high_watermark(&mut self) -> Option<Offset> {
-        assert!(self.high_watermark <= self.local_end, "what is committed is safe here");
+        assert!(
+            self.high_watermark <= self.local_end,
+            "the high watermark is not above the leader's durable end offset"
+        );
         if !self.is_enough_in_sync() && !has(Mutant::IgnoreMinIsr) || self.local_end <= self.high_watermark {
             return None;
         }

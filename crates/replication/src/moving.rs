@@ -373,7 +373,7 @@ impl Partition {
         if future.as_ref().is_none_or(|copy| copy.location.directory.id().0 != assigned.0) {
             return false;
         }
-        let copy = future.take().expect("it was just looked at");
+        let copy = future.take().expect("checked above");
         drop(future);
         // Not awaited: the log in the directory that the metadata names is the replica, marked or not, and the next
         // move takes the mark away.

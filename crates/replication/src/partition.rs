@@ -226,7 +226,7 @@ impl Partition {
                 let high_watermark = leader.high_watermark();
                 tracing::debug!(
                     partition = %self.name, leader_epoch = leader.epoch().0, log_end = epoch_start.0,
-                    high_watermark = high_watermark.0, in_sync = ?assignment.isr, "this node leads"
+                    high_watermark = high_watermark.0, in_sync = ?assignment.isr, "became leader"
                 );
                 *role = Role::Leader(Box::new(leader));
                 Some(high_watermark)

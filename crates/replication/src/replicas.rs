@@ -117,7 +117,7 @@ impl Replicas {
     pub fn start(self: &Arc<Self>, controller: Arc<dyn Controller>) {
         let (env, replicas) = (self.env.clone(), Arc::downgrade(self));
         let told = in_sync::send_alter_partition(env.clone(), replicas.clone(), controller, self.isr_changes.clone());
-        env.clone().spawn.task("in-sync sets", Box::pin(told));
+        env.clone().spawn.task("alter partition", Box::pin(told));
         env.spawn
             .task("damaged replicas", Box::pin(damaged_replicas::check_periodically(env.clone(), replicas.clone())));
         if let Some(timeout) = self.settings.lag_max.stall {
@@ -257,7 +257,7 @@ impl Replicas {
             };
             tracing::info!(
                 partition = %partition.name(), to = %copy.directory.path().display(),
-                "the move of this replica to another log directory goes on"
+                "resuming the move of this replica to another log directory"
             );
             match partition.resume_move(copy) {
                 Ok(_) => self.moves.push(&partition),
@@ -469,7 +469,7 @@ impl Replicas {
         if is_gone {
             tracing::warn!(
                 partition = %partition.name(), directory = %partition.directory().path().display(),
-                "the log directory of this replica is gone; it is filled anew from its leader"
+                "the log directory of this replica is gone; refetching it from the leader"
             );
             let (assignments, replica) = (self.placement.assignments().clone(), (topic.id, index));
             let directory = Uuid(partition.directory().id().0);

@@ -93,7 +93,7 @@ fn fate_of_hidden(log: &FoundLog, newest: &FoundLog, replica: Option<&FoundLog>)
     match replica.filter(|replica| log.is_copy && replica.log_end >= log.log_end) {
         // A copy that is begun anew is there twice until the new one is marked.
         Some(replica) if replica.directory == newest.directory || newest.is_copy => {
-            Fate::Deleted("the copy was begun anew")
+            Fate::Deleted("the copy was restarted")
         }
         Some(_) => Fate::Copy,
         None => Fate::Kept("the partition was created again without it"),

@@ -80,19 +80,19 @@ impl InvariantChecker {
 impl Invariant {
     pub fn description(self) -> &'static str {
         match self {
-            Invariant::OneLeader => "an epoch has one leader, and no epoch goes back",
-            Invariant::LeaderCompleteness => "a leader holds all that is committed",
-            Invariant::CandidateCompleteness => "every replica that may be elected holds all that is committed",
+            Invariant::OneLeader => "each epoch has one leader, and epochs never decrease",
+            Invariant::LeaderCompleteness => "a leader has all committed records",
+            Invariant::CandidateCompleteness => "every ISR and ELR member has all committed records",
             Invariant::LogMatching => "replicas are equal below the high watermark",
-            Invariant::QuorumSuperset => "a leader counts every replica that the controller may elect",
+            Invariant::QuorumSuperset => "the high watermark waits for every ISR and ELR member",
             Invariant::UncleanExclusion => "a replica that has lost records in a restart may not be elected",
             Invariant::NothingLost => "all committed records are on some disk",
             Invariant::ConsistentRead => "an offset always has the same batch",
-            Invariant::MetadataMatching => "one log of metadata makes one image, everywhere",
+            Invariant::MetadataMatching => "all nodes build the same image from the metadata log",
             Invariant::RecoveryQuorum => "the last eligible replicas are known once none is eligible",
-            Invariant::Watermark => "the high watermark does not fall, and below it all is durable",
+            Invariant::Watermark => "the high watermark never decreases, and all records below it are durable",
             Invariant::Producers => "the batches of a producer are there once, in their order",
-            Invariant::Transactions => "a transaction ends everywhere, in time, and for good",
+            Invariant::Transactions => "every transaction ends in time, and has no records after its marker",
             Invariant::DurableProof => "a record is acknowledged only once all in-sync replicas have it on disk",
         }
     }

@@ -16,7 +16,7 @@ use self::runner::{clusters, operators};
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 #[derive(Parser)]
-#[command(about = "Ottla in a simulated world", arg_required_else_help = true)]
+#[command(about = "Deterministic simulation of Ottla", arg_required_else_help = true)]
 struct Arguments {
     #[command(subcommand)]
     command: Command,

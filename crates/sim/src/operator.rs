@@ -218,7 +218,7 @@ impl Operator {
         for node in self.hosts.voters() {
             if outage.moved.contains(&node) && outage.disk_of(node) == ReturnDisk::Empty {
                 within!(self, HEALTHY_MAX, self.hosts.has_started(node).then_some(()).ok_or(()))
-                    .map_err(|()| self.failure("not whole again", &format!("node {node} has not started")))?;
+                    .map_err(|()| self.failure("not healthy again", &format!("node {node} has not started")))?;
                 self.note("second start of a controller with a new disk and address", format!("node {node}"));
                 self.hosts.stop(node, StopMethod::Sigterm);
                 self.hosts.until_stopped(node).await;
@@ -294,8 +294,8 @@ impl Operator {
     /// Waits until all nodes serve, all replicas are in the ISR, and all controllers vote with their present disks.
     async fn until_healthy(&mut self) -> Result<(), Failure> {
         within!(self, HEALTHY_MAX, self.client.check_healthy().await)
-            .map_err(|why| self.failure("not whole again", &why))?;
-        self.note("whole", "");
+            .map_err(|why| self.failure("not healthy again", &why))?;
+        self.note("healthy", "");
         Ok(())
     }
 

@@ -52,7 +52,7 @@ impl Bug {
                 ("only a truncation leaves a snapshot beyond the end", "mutants.rs")
             }
             Bug::Storage(Mutant::RecycleAfterOneCheckpoint) => {
-                ("the journal has room, so a recycled file is not overwritten at once", "checkpoints.rs")
+                ("the journal has free space, so a recycled file is not overwritten at once", "checkpoints.rs")
             }
             _ => return None,
         };

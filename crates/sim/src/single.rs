@@ -137,7 +137,7 @@ pub async fn run(world: World, plan: Plan) -> Summary {
     let reached = &run.setup.settings.reached;
     summary.met.note_engine(reached);
     // Some reads have failed, but no file was damaged.
-    assert_eq!(reached.times(Rare::DamageFound), 0, "damage was found where nothing rots");
+    assert_eq!(reached.times(Rare::DamageFound), 0, "corruption was found although none was injected");
     let deleted =
         |checker: &RecordChecker| checker.topics.values().filter(|topic| topic.deletion == Deletion::Done).count();
     summary.simulated = run.world.now() - Instant(0);
@@ -354,7 +354,7 @@ impl SingleBrokerRun {
         self.shared.set_phase(Phase::Drain);
         let began = self.world.now();
         while self.shared.clients_at_work() > 0 {
-            assert!(self.world.now() - began < STALL_MAX, "some batches never get an answer");
+            assert!(self.world.now() - began < STALL_MAX, "some batches never get a response");
             self.world.sleep(Duration::from_millis(1)).await;
         }
         self.shared.set_phase(Phase::Over);
@@ -400,7 +400,7 @@ impl SingleBrokerRun {
         let apart = is_rotten.then(|| setup.settings.reached.clone());
         let (_, report) = simulate(world, |world| verify_disk(world, image, setup, checker, now, extent));
         apart.iter().for_each(|reached| self.shared.cover_storage(reached));
-        self.world.note(&format!("an image is sound: {:x}", report.digest));
+        self.world.note(&format!("a crash image is verified: {:x}", report.digest));
     }
 }
 

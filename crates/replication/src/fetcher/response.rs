@@ -62,7 +62,7 @@ impl Fetcher {
                     // Only a later epoch in the metadata can help.
                     Some(ErrorCode::FencedLeaderEpoch) => self.give_up(key, asked.leader_epoch),
                     error => {
-                        tracing::debug!(partition = %partition.name(), ?error, "the leader cannot be followed now");
+                        tracing::debug!(partition = %partition.name(), ?error, "the leader has returned a fetch error; backing off");
                         self.delay(key, asked.leader_epoch);
                         refusal = Some(error.unwrap_or(ErrorCode::UnknownServerError));
                     }
@@ -125,7 +125,7 @@ impl Fetcher {
             error => {
                 tracing::error!(
                     partition = %partition.name(), leader = self.leader.0, leader_epoch = asked.leader_epoch.0, %error,
-                    "this replica cannot take over what its leader has sent"
+                    "this replica cannot apply its leader's fetch response"
                 );
                 self.delay(key, asked.leader_epoch);
             }
@@ -155,7 +155,7 @@ impl Fetcher {
         }
         tracing::info!(
             partition = %partition.name(), log_end = asked.from.0, log_start = leader_start.0,
-            "this log begins anew where the leader's log begins: the leader no longer has the records before that"
+            "resetting the log to the leader's log start offset, since the leader has deleted the earlier records"
         );
         Ok(partition.begin_at_leader_start(asked, leader_start).await.is_ok())
     }

@@ -177,7 +177,7 @@ impl Partition {
             return Err(AppendError::Log(storage::AppendError::Paused));
         }
         let appended = location.log.append(batch, bytes, leader.epoch(), now).map_err(|error| {
-            tracing::debug!(partition = %self.name, leader_epoch = leader.epoch().0, ?error, "an append is refused");
+            tracing::debug!(partition = %self.name, leader_epoch = leader.epoch().0, ?error, "an append is rejected");
             AppendError::Log(error)
         })?;
         let advanced = leader.local_advanced(self.safe_end_of(&location.log));

@@ -150,7 +150,7 @@ impl Partition {
         }
         tracing::info!(
             partition = %self.name, leader_epoch = asked.leader_epoch.0, from = to.0, log_end = ends.log_end.0,
-            "records that the leader does not have are cut"
+            "truncating records that the leader does not have"
         );
         // The leader decides, even about records that were acknowledged. The log sets those aside, and says so.
         let truncation = match self.may_be_acknowledged(&log, to, asked.leader_epoch) {
@@ -200,8 +200,10 @@ impl Partition {
     /// Ends a cut: this replica goes on from the log's new end, in the role that the metadata gives it by now.
     fn end_truncation(&self, cut: Result<Offset, TruncateError>) -> Result<(), FollowerError> {
         let mut role = self.role.lock();
-        let Role::Follower(follower) = &mut *role else { unreachable!("nobody leads while the log is being cut") };
-        assert!(follower.is_truncating, "only a cut that was begun ends");
+        let Role::Follower(follower) = &mut *role else {
+            unreachable!("a replica does not become leader during a truncation")
+        };
+        assert!(follower.is_truncating, "a truncation is in progress");
         follower.is_truncating = false;
         let leads = follower.leads_after.take();
         drop(role);
@@ -226,7 +228,7 @@ impl std::fmt::Display for FollowerError {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Self::Append(error) => error.fmt(f),
-            Self::StaleResponse => f.write_str("the metadata has moved on"),
+            Self::StaleResponse => f.write_str("the fetch response is stale"),
             Self::OutOfSpace => f.write_str("the file system is full"),
             Self::Truncate(error) => error.fmt(f),
         }

@@ -134,7 +134,7 @@ impl Partition {
                 read => read.map_err(ReadError::Log)?,
             };
             // Without records `end` only tells where to read on: behind a gap that may reach beyond the visible end.
-            assert!(read.size_bytes == 0 || read.end <= up_to, "nobody reads more than is visible");
+            assert!(read.size_bytes == 0 || read.end <= up_to, "a read stays below the fetch isolation's limit");
             if let Some(aborted) = &mut fetched.aborted
                 && read.size_bytes > 0
             {

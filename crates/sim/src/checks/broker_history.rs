@@ -61,7 +61,7 @@ impl BrokerHistory {
     }
 
     pub fn booted(&mut self, broker: usize, disk: Disk) {
-        assert!(!self.are_several() || self.isr_of.is_some(), "who says which of several brokers are in sync?");
+        assert!(!self.are_several() || self.isr_of.is_some(), "a cluster of several brokers needs an ISR lookup");
         let generation = &mut self.brokers[broker];
         generation.boots += 1;
         generation.is_well = true;

@@ -110,7 +110,7 @@ impl CompactedPartition {
                     return Err(format!("the record {mark} is at {offset}, and at {before} too"));
                 }
                 (_, Some(&other)) if other != mark => {
-                    return Err(format!("an offset means two things: {offset} is {mark}, and {other}"));
+                    return Err(format!("one offset has two records: {offset} is {mark}, and {other}"));
                 }
                 _ => self.is_before_newest(sent.key, mark, offset)?,
             }
@@ -126,7 +126,7 @@ impl CompactedPartition {
             None => {}
         }
         if let Some(other) = self.known.insert(offset, mark) {
-            return Err(format!("an offset means two things: {offset} is {mark}, and {other}"));
+            return Err(format!("one offset has two records: {offset} is {mark}, and {other}"));
         }
         let key = sent.key;
         let of_key = self.keys.get_mut(&key).expect("its key was sent");
@@ -138,7 +138,7 @@ impl CompactedPartition {
         let newer = self.keys[&key].known.filter(|known| *known > mark);
         match newer.and_then(|newer| self.sent[&newer].offset) {
             Some(newer) if newer <= offset => {
-                Err(format!("the record {mark} at {offset} is behind a newer one at {newer}"))
+                Err(format!("the record {mark} at {offset} comes after a newer one at {newer}"))
             }
             _ => Ok(()),
         }
@@ -166,13 +166,13 @@ impl CompactedPartition {
     /// Judges a whole log. `found` has its records in their order, as [`CompactedPartition::read`] returns them.
     pub fn verify(&self, found: &[(i64, u64)], horizon: RetentionLimits) -> Result<(), String> {
         if let Some(pair) = found.windows(2).find(|pair| pair[1].0 <= pair[0].0) {
-            return Err(format!("a step back, from {} to {}", pair[0].0, pair[1].0));
+            return Err(format!("offsets decrease from {} to {}", pair[0].0, pair[1].0));
         }
         let mut last: BTreeMap<u64, u64> = BTreeMap::new();
         for (offset, mark) in found {
             let key = self.sent[mark].key;
             if let Some(before) = last.insert(key, *mark).filter(|before| before >= mark) {
-                return Err(format!("key {key} has {mark} at {offset}, behind the newer {before}"));
+                return Err(format!("key {key} has {mark} at {offset}, after the newer {before}"));
             }
         }
         for (key, of_key) in &self.keys {
@@ -186,7 +186,7 @@ impl CompactedPartition {
             let expired = |sent: &SentRecord| horizon.has_passed(sent.at, sent.value_bytes.is_none());
             let what = if sent.value_bytes.is_some() { "value" } else { "tombstone" };
             match last.get(key) {
-                Some(last) if *last >= known => {} // A newer record may have had no answer.
+                Some(last) if *last >= known => {} // A newer record may have had no response.
                 None if and_newer.any(|(_, sent)| expired(sent)) => {}
                 Some(last) => {
                     return Err(format!("key {key} ends with {last}, and the {what} {known} at {offset} is gone"));
@@ -242,7 +242,7 @@ mod tests {
             Err("key 7 ends with 1, and the value 2 at 1 is gone".to_owned())
         );
         assert_eq!(partition.verify(&[], LIMITS), Err("key 7 is gone, with the value 2 at 1".to_owned()));
-        assert_eq!(partition.verify(&[(1, 2), (0, 1)], LIMITS), Err("a step back, from 1 to 0".to_owned()));
+        assert_eq!(partition.verify(&[(1, 2), (0, 1)], LIMITS), Err("offsets decrease from 1 to 0".to_owned()));
     }
 
     #[test]
@@ -289,8 +289,8 @@ mod tests {
         let mut other = partition.clone();
         assert_eq!(other.acknowledged(2..3, 6), Err("the record 2 is at 6, and at 5 too".to_owned()));
         let mut other = partition.clone();
-        assert_eq!(other.acknowledged(3..4, 5), Err("an offset means two things: 5 is 3, and 2".to_owned()));
-        let why = "the record 1 at 8 is behind a newer one at 5";
+        assert_eq!(other.acknowledged(3..4, 5), Err("one offset has two records: 5 is 3, and 2".to_owned()));
+        let why = "the record 1 at 8 comes after a newer one at 5";
         assert_eq!(partition.acknowledged(1..2, 8), Err(why.to_owned()));
     }
 }

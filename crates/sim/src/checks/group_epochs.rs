@@ -14,7 +14,7 @@ impl GroupEpochs {
 
     /// `least` is the member's epoch before, or that of the group when the member joined.
     pub fn check_epoch(&mut self, group: &str, member: &str, epoch: i32, least: i32) {
-        assert!(epoch >= least.max(1), "{member} of {group} is told epoch {epoch}, and there was {least} before");
+        assert!(epoch >= least.max(1), "{member} of {group} gets epoch {epoch}, after epoch {least}");
         let highest = self.highest.entry(group.to_owned()).or_default();
         *highest = epoch.max(*highest);
     }
@@ -34,7 +34,7 @@ mod tests {
     }
 
     #[test]
-    #[should_panic(expected = "b of g is told epoch 1, and there was 2 before")]
+    #[should_panic(expected = "b of g gets epoch 1, after epoch 2")]
     fn an_epoch_that_goes_back_is_noticed() {
         let mut epochs = GroupEpochs::default();
         epochs.check_epoch("g", "a", 2, epochs.of("g"));

@@ -150,7 +150,7 @@ impl PartitionHistory {
             let mut candidates = partition_metadata.in_sync.iter().chain(&partition_metadata.eligible);
             let uncounted = candidates.find(|broker| !counted.contains(broker));
             Invariant::QuorumSuperset.check(uncounted.is_none(), || {
-                format!("{uncounted:?} may be elected, and the leader {} counts only {counted:?}", replica.broker)
+                format!("{uncounted:?} may be elected, and the leader {} waits only for {counted:?}", replica.broker)
             })?;
         }
         Ok(())
@@ -259,7 +259,7 @@ mod tests {
     #[test]
     fn a_candidate_without_a_committed_record_is_noticed() {
         let behind = || [leader(1, 1, "1abcd").high_watermark(3).counts([1, 2]), replica(2, "1abc"), replica(3, "1ab")];
-        assert_eq!(seen([SnapshotBuilder::new(behind()).in_sync([1, 2])]), None, "who is not in sync may be behind");
+        assert_eq!(seen([SnapshotBuilder::new(behind()).in_sync([1, 2])]), None, "a replica outside the ISR may lag");
         let eligible = SnapshotBuilder::new(behind()).in_sync([1]).eligible([3]).min_in_sync(2);
         assert_eq!(seen([eligible]), Some(Invariant::CandidateCompleteness));
     }

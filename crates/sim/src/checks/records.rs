@@ -400,7 +400,7 @@ impl RecordChecker {
     fn sent_mark(&mut self, topic: Uuid, partition: usize, key: BatchKey) -> Option<u64> {
         let place = self.place(topic, partition);
         let sent = self.topic(topic).partitions[partition].sent.get(&key);
-        sent.unwrap_or_else(|| panic!("{place}: an answer for {key}, which was never sent")).mark
+        sent.unwrap_or_else(|| panic!("{place}: a response for {key}, which was never sent")).mark
     }
 
     /// Whether the record may be gone when its answer comes, perhaps with its topic.
@@ -622,7 +622,7 @@ impl RecordChecker {
             let records = partition.sent[key].records;
             match next {
                 None => assert!(*base <= found.from, "{place}: nothing between {} and {base}", found.from),
-                Some(next) => assert_eq!(*base, next, "{place}: a gap, or a step back"),
+                Some(next) => assert_eq!(*base, next, "{place}: the offsets are not contiguous"),
             }
             next = Some(base + i64::from(records));
             let expected =

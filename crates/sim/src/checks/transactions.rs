@@ -37,7 +37,7 @@ impl MarkerChecker {
         }
         let ended = self.ended.get(&transaction);
         Invariant::Transactions.check(ended.is_none_or(|ended| key.producer_epoch >= *ended), || {
-            format!("{key} comes at {}, behind the end of its transaction", stamp.offsets.start)
+            format!("{key} comes at {}, after the end of its transaction", stamp.offsets.start)
         })?;
         self.open.entry(transaction).or_insert(now);
         Ok(())

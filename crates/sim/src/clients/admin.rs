@@ -313,5 +313,5 @@ impl Admin {
 }
 
 fn error_of(code: i16) -> ErrorCode {
-    ErrorCode::from_code(code).expect("an error of Kafka")
+    ErrorCode::from_code(code).expect("a known error code")
 }

@@ -39,9 +39,9 @@ pub enum ConnectionError {
 impl fmt::Display for ConnectionError {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            ConnectionError::WrongBroker => write!(formatter, "another broker is to be asked"),
+            ConnectionError::WrongBroker => write!(formatter, "the request must go to another broker"),
             ConnectionError::Io(error) => error.fmt(formatter),
-            ConnectionError::Timeout => write!(formatter, "no answer in {REQUEST_TIMEOUT:?}"),
+            ConnectionError::Timeout => write!(formatter, "no response in {REQUEST_TIMEOUT:?}"),
         }
     }
 }
@@ -74,7 +74,7 @@ impl BrokerConnection {
     /// The answer to the oldest request without one, which was an `R` of this version.
     pub async fn receive<R: Request>(&mut self, version: i16) -> Result<R::Response, ConnectionError> {
         let body = self.receive_body::<R>(version).await?;
-        Ok(R::Response::decode(version, &body).unwrap_or_else(|error| panic!("an answer to {:?}: {error:?}", R::KEY)))
+        Ok(R::Response::decode(version, &body).unwrap_or_else(|error| panic!("a response to {:?}: {error:?}", R::KEY)))
     }
 
     /// Returns the body of the answer as it came.
@@ -82,7 +82,7 @@ impl BrokerConnection {
         let expected = self.expected.pop_front().expect("a request is in flight");
         let frame: Bytes = with_timeout(&self.env, read_frame(&mut self.connection)).await??.into();
         let (correlation, body) = decode_response_header(R::KEY, version, &frame).expect("a response header");
-        assert_eq!(correlation, expected, "answers come in the order of their requests");
+        assert_eq!(correlation, expected, "responses come in the order of their requests");
         Ok(frame.slice_ref(body))
     }
 
@@ -94,7 +94,7 @@ impl BrokerConnection {
 
 async fn read_frame(connection: &mut Connection) -> io::Result<Vec<u8>> {
     let length = connection.receiver.read_u32().await? as usize;
-    assert!(length <= FRAME_BYTES_MAX, "an answer of {length} bytes");
+    assert!(length <= FRAME_BYTES_MAX, "a response of {length} bytes");
     let mut frame = Vec::with_capacity(length);
     (&mut connection.receiver).take(length as u64).read_to_end(&mut frame).await?;
     if frame.len() < length { Err(io::ErrorKind::UnexpectedEof.into()) } else { Ok(frame) }

@@ -54,13 +54,13 @@ pub async fn fetch(
     };
     wire.send(&request, FETCH_VERSION).await?;
     let body = wire.receive_body::<FetchRequest>(FETCH_VERSION).await?;
-    let response = FetchResponseView::decode(FETCH_VERSION, &body).expect("an answer to a Fetch");
+    let response = FetchResponseView::decode(FETCH_VERSION, &body).expect("a response to a Fetch");
     assert_eq!(response.error_code, 0, "a Fetch without a session");
     let partitions = response.responses.iter().flat_map(|topic| topic.partitions.iter());
     let fetched = partitions.map(|partition| {
         let records = partition.records.map_or_else(bytes::Bytes::new, |records| body.slice_ref(records));
         let fetched = Fetched {
-            error: ErrorCode::from_code(partition.error_code).expect("an error of Kafka"),
+            error: ErrorCode::from_code(partition.error_code).expect("a known error code"),
             high_watermark: partition.high_watermark,
             log_start: partition.log_start_offset,
             records,
@@ -81,7 +81,7 @@ pub async fn list_offset(
     let request = ListOffsetsRequest { replica_id: -1, topics: vec![topic], ..Default::default() };
     let response = wire.call(&request, LIST_OFFSETS_VERSION).await?;
     let answer = &response.topics[0].partitions[0];
-    Ok((ErrorCode::from_code(answer.error_code).expect("an error of Kafka"), answer.offset))
+    Ok((ErrorCode::from_code(answer.error_code).expect("a known error code"), answer.offset))
 }
 
 /// Shows the ledger fetched batches, of which the last may be cut off. Returns the next offset.
@@ -142,7 +142,7 @@ impl Consumer {
             let wait = Duration::from_millis(self.chance.in_range(0..20));
             let fetched = fetch(&mut wire, topic, &from, bytes_max, wait).await?;
             for (partition, asked) in from {
-                let fetched = fetched.get(&partition).expect("an answer for each partition");
+                let fetched = fetched.get(&partition).expect("a response for each partition");
                 let next = self.take((topic, partition), asked, fetched, generation);
                 offsets.insert((topic, partition), next);
             }
@@ -242,7 +242,7 @@ pub async fn verify(
     let mut next = from;
     while next < log_end {
         let mut fetched = fetch(wire, topic, &[(partition, next)], 1 << 20, Duration::from_millis(100)).await?;
-        let fetched = fetched.remove(&partition).expect("an answer for the partition");
+        let fetched = fetched.remove(&partition).expect("a response for the partition");
         match fetched.error {
             ErrorCode::None => {}
             // Retention has been at work meanwhile: begin again.
@@ -314,7 +314,7 @@ async fn settled(
             (error, _) => panic!("{name}-{partition}: ListOffsets got {error}"),
         }
     }
-    panic!("{name}-{partition}: nobody leads it");
+    panic!("{name}-{partition}: the partition has no leader");
 }
 
 /// A ledger that is shared, or a copy of one.

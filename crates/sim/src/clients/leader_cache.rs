@@ -134,7 +134,7 @@ mod tests {
         leaders.update_leader(PLACE, 1, 6);
         assert_eq!(leaders.of(PLACE), Some(1));
         leaders.update_leader(PLACE, -1, 8);
-        assert_eq!(leaders.of(PLACE), Some(1), "nobody is no hint");
+        assert_eq!(leaders.of(PLACE), Some(1), "leader id -1 is not a hint");
         leaders.update_leader(PLACE, 3, 8);
         assert_eq!(leaders.of(PLACE), Some(2));
     }

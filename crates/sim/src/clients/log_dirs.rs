@@ -30,7 +30,7 @@ pub async fn describe(wire: &mut BrokerConnection) -> Result<LogDirDescriptions,
                 if partition.is_future_key { &mut held.copies } else { &mut held.served }.insert(place);
             }
         }
-        match ErrorCode::from_code(directory.error_code).expect("an error of Kafka") {
+        match ErrorCode::from_code(directory.error_code).expect("a known error code") {
             ErrorCode::None => (directory.log_dir, Ok(held)),
             error => (directory.log_dir, Err(error)),
         }

@@ -99,7 +99,7 @@ impl OffsetCommitter {
             match error_of(answer.error_code) {
                 ErrorCode::None => {
                     let asked = partitions.iter().find(|asked| asked.partition_index == answer.partition_index);
-                    let asked = asked.expect("an answer for what was asked").committed_offset;
+                    let asked = asked.expect("a response for what was asked").committed_offset;
                     let mut checker = self.shared.checker();
                     checker.committed.entry((self.id.to_owned(), answer.partition_index)).or_default().acknowledged =
                         asked;
@@ -130,7 +130,7 @@ async fn find_coordinator(
         }
         checker.pause(Duration::from_millis(5)).await;
     }
-    panic!("{id}: FindCoordinator got {error}, and again");
+    panic!("{id}: FindCoordinator keeps getting {error}");
 }
 
 /// Asks for all offsets of a group, and judges them by what was acknowledged before the question.
@@ -178,9 +178,9 @@ pub async fn verify(
         }
         return Ok(());
     }
-    panic!("{id}: nobody coordinates it, {:?}", OffsetFetchRequest::KEY);
+    panic!("{id}: the group has no coordinator, {:?}", OffsetFetchRequest::KEY);
 }
 
 fn error_of(code: i16) -> ErrorCode {
-    ErrorCode::from_code(code).expect("an error of Kafka")
+    ErrorCode::from_code(code).expect("a known error code")
 }

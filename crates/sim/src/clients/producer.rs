@@ -210,22 +210,22 @@ impl Pipeline {
         self.put_in(&mut request, (topic, partition), again.bytes);
         let response = wire.call(&request, self.plan.version).await?;
         let answer = &response.responses[0].partition_responses[0];
-        let error = ErrorCode::from_code(answer.error_code).expect("an error of Kafka");
+        let error = ErrorCode::from_code(answer.error_code).expect("a known error code");
         let place = self.shared.checker().place(topic, partition);
         match error {
             ErrorCode::None => {
-                assert!(again.is_remembered, "{place}: {key} came again, after more than five others, and was taken");
+                assert!(again.is_remembered, "{place}: {key} was resent after more than five others, and was accepted");
                 self.shared.met("answer: the offset of a batch that came again");
                 let heard = self.shared.receipt(generation);
                 self.shared.checker().acknowledged_again(topic, partition, key, answer.base_offset, heard);
             }
             ErrorCode::OutOfOrderSequenceNumber => {
-                assert!(!again.is_remembered, "{place}: {key} came again, one of the last five, and was refused");
+                assert!(!again.is_remembered, "{place}: {key} was resent as one of the last five, and was rejected");
                 self.shared.met("answer: out of order, to a batch that came again late");
             }
             ErrorCode::UnknownTopicId | ErrorCode::InconsistentTopicId => {}
             error if error.is_retriable() => {}
-            error => panic!("{place}: {key} came again, and got {error}"),
+            error => panic!("{place}: {key} was resent, and got {error}"),
         }
         Ok(())
     }
@@ -283,8 +283,8 @@ impl Pipeline {
             });
             let answer = answers
                 .find_map(|answer| answer.partition_responses.iter().find(|answer| answer.index == *partition as i32));
-            let answer = answer.unwrap_or_else(|| panic!("no answer for {name}-{partition}: {response:?}"));
-            let error = ErrorCode::from_code(answer.error_code).expect("an error of Kafka");
+            let answer = answer.unwrap_or_else(|| panic!("no response for {name}-{partition}: {response:?}"));
+            let error = ErrorCode::from_code(answer.error_code).expect("a known error code");
             let leader = &answer.current_leader;
             if error != ErrorCode::None {
                 tracing::debug!(%key, topic = %name, partition, broker = self.broker + 1, ?error, "a produce has failed");

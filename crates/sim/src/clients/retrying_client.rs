@@ -91,7 +91,7 @@ impl RetryingClient {
         while self.shared.phase() != Phase::Over {
             match self.ask(whom, request, version).await {
                 Ok(response) => {
-                    let error = ErrorCode::from_code(error_of(&response)).expect("an error of Kafka");
+                    let error = ErrorCode::from_code(error_of(&response)).expect("a known error code");
                     if !error.is_retriable() {
                         return Ok((response, error));
                     }
@@ -203,6 +203,6 @@ pub async fn in_time(env: &Env, limit: Duration, what: &str, act: impl Future<Ou
     tokio::select! {
         biased;
         done = act => done.expect("the run is not over"),
-        () = env.clock.sleep_until(env.clock.now() + limit) => panic!("all is healed for {limit:?}, and {what}"),
+        () = env.clock.sleep_until(env.clock.now() + limit) => panic!("{limit:?} after the last fault, {what}"),
     }
 }

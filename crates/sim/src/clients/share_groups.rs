@@ -139,14 +139,14 @@ impl ShareGroups {
     pub async fn settle(&mut self, env: &Env) {
         let mut calls = self.calls(env);
         let context = self.context.clone();
-        in_time(env, DONE_MAX, "a share group is not done with everything", context.are_done(&mut calls)).await;
+        in_time(env, DONE_MAX, "a share group has unfinished records", context.are_done(&mut calls)).await;
     }
 
     /// Judges each record, and checks that the groups are still done with everything.
     pub async fn verify(&mut self, env: &Env) {
         let mut calls = self.calls(env);
         let context = self.context.clone();
-        in_time(env, DONE_MAX, "a share group is no longer done with everything", async {
+        in_time(env, DONE_MAX, "a share group has unfinished records again", async {
             context.are_done(&mut calls).await?;
             for partition in 0..PARTITIONS {
                 let log = context.log(&mut calls, partition).await?;
@@ -237,7 +237,7 @@ impl ShareGroupContext {
                     let summary = self.summary(calls, (group, partition)).await?;
                     assert!(
                         summary.start <= end,
-                        "share {:?} starts at {}, behind the end",
+                        "share {:?} starts at {}, after the end",
                         (group, partition),
                         summary.start
                     );

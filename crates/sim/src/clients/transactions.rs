@@ -119,7 +119,7 @@ impl Transactions {
             // end it.
             for (id, [protocol, _]) in IDS.iter().enumerate() {
                 let mut producer = self.producer(env, id, *protocol);
-                in_time(env, ENDED_MAX, "a successor is not let in", producer.begin()).await;
+                in_time(env, ENDED_MAX, "InitProducerId does not succeed", producer.begin()).await;
             }
         }
         let limit = TIMEOUTS.into_iter().max().unwrap_or_default() + ENDED_MAX;

@@ -218,15 +218,15 @@ impl ClusterRun {
         let (began, places) = (self.now(), self.cluster.places());
         let ends: Vec<i64> = places.iter().map(|place| self.known_end(*place)).collect();
         while !self.are_all_in_sync() {
-            self.wait(began, "somebody is still not in sync").await;
+            self.wait(began, "an ISR is still not full").await;
         }
         self.done.healed_in = self.now() - began;
         while places.iter().zip(&ends).any(|(place, end)| self.known_end(*place) <= *end) {
-            self.wait(began, "a partition takes nothing new").await;
+            self.wait(began, "a partition accepts no new records").await;
         }
         self.cluster.shared.set_phase(Phase::Drain);
         while self.cluster.shared.clients_at_work() > 0 {
-            self.wait(began, "some batches never get an answer").await;
+            self.wait(began, "some batches never get a response").await;
         }
         let env = self.env();
         if let Some(transactions) = &mut self.transactions {
@@ -239,7 +239,7 @@ impl ClusterRun {
 
     async fn wait(&self, since: Instant, for_what: &str) {
         let waited = self.now() - since;
-        assert!(waited < HEALED_MAX, "all is healed for {waited:?}, and {for_what}");
+        assert!(waited < HEALED_MAX, "{waited:?} after the last fault, {for_what}");
         self.cluster.world.sleep(Duration::from_millis(5)).await;
     }
 

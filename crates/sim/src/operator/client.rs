@@ -218,9 +218,9 @@ impl Client {
             for batch in Batches::new(&bytes).map_while(Result::ok) {
                 next = batch.next_offset().value();
                 let mut decompressor = Decompressor::default();
-                let body = decompressor.body(&batch, 1 << 20).expect("a sound batch");
-                for record in record::Records::new(&batch, body).expect("a sound batch") {
-                    let record = record.expect("a sound record");
+                let body = decompressor.body(&batch, 1 << 20).expect("a valid batch");
+                for record in record::Records::new(&batch, body).expect("a valid batch") {
+                    let record = record.expect("a valid record");
                     if batch.is_control() {
                         let commits = EndTxnMarker::parse(&record).expect("a marker").kind() == ControlKind::Commit;
                         let ending = if commits { TransactionOutcome::Committed } else { TransactionOutcome::Aborted };
@@ -256,7 +256,7 @@ fn fetch_request(place: PartitionName, fetch_offset: i64, bytes_max: i32) -> Fet
 }
 
 fn success(code: i16) -> Result<(), ErrorCode> {
-    match ErrorCode::from_code(code).expect("an error of Kafka") {
+    match ErrorCode::from_code(code).expect("a known error code") {
         ErrorCode::None => Ok(()),
         error => Err(error),
     }

@@ -104,7 +104,7 @@ impl Service {
                 stop = self.until_stop_requested() => Some(stop),
                 error = &mut ended => {
                     let error = error.ok().and_then(Result::err).expect("only an error ends a node without a signal");
-                    event_log.note(&world, "a node ends by itself", &format!("node {}: {error}", launch.config.node_id));
+                    event_log.note(&world, "a node exits by itself", &format!("node {}: {error}", launch.config.node_id));
                     self.state().last_error = Some(error);
                     None
                 }

@@ -47,7 +47,7 @@ impl Default for Coverage {
 
 impl Coverage {
     pub fn note(&mut self, scene: &str) {
-        *self.0.get_mut(scene).unwrap_or_else(|| panic!("{scene} is not in SCENES")) += 1;
+        *self.0.get_mut(scene).unwrap_or_else(|| panic!("{scene} is not in CLIENT_STATES")) += 1;
     }
 
     pub fn note_engine(&mut self, reached: &Reached) {

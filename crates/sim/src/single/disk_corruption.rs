@@ -39,7 +39,7 @@ impl SingleBrokerRun {
         // The engine must find this damage, so its rare states are counted apart.
         setup.settings.reached = Reached::default();
         let process = setup.start(&machine, &self.broker.seat);
-        assert!(process.starts().await, "a sound disk was refused");
+        assert!(process.starts().await, "the broker does not start on an intact disk");
         let is_misdirected = self.chance.happens(MISDIRECTED_PROBABILITY);
         let mut struck = if is_misdirected { self.misdirect(&machine.disk()) } else { None };
         self.stop(&process).await;
@@ -191,7 +191,7 @@ async fn verify(
     let mut next = log_start;
     loop {
         let mut fetched = fetch(wire, topic, &[(partition, next)], 1 << 20, Duration::ZERO).await?;
-        let fetched = fetched.remove(&partition).expect("an answer for the partition");
+        let fetched = fetched.remove(&partition).expect("a response for the partition");
         let after = match fetched.error {
             ErrorCode::None => {
                 let each = |base, _, records: Vec<(i64, u64)>| {

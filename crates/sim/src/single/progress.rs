@@ -132,7 +132,7 @@ impl FromStr for Progress {
     fn from_str(text: &str) -> Result<Self, String> {
         let mut progress = Self::default();
         for line in text.lines() {
-            progress.take(line).ok_or_else(|| format!("not a line of a progress: {line:?}"))?;
+            progress.take(line).ok_or_else(|| format!("invalid line in the progress file: {line:?}"))?;
         }
         Ok(progress)
     }
@@ -193,7 +193,7 @@ mod tests {
     fn what_is_no_progress_is_refused() {
         for line in ["seeds 1", "failed", "count 1 2 x name", "rare x", "other 1", ""] {
             let text = format!("seeds 1 2\n{line}\n");
-            assert_eq!(text.parse::<Progress>(), Err(format!("not a line of a progress: {line:?}")));
+            assert_eq!(text.parse::<Progress>(), Err(format!("invalid line in the progress file: {line:?}")));
         }
     }
 }

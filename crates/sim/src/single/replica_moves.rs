@@ -66,7 +66,7 @@ impl SingleBrokerRun {
             let held = self.held().await;
             let there: Vec<&str> =
                 held.iter().filter(|(_, held)| held.served.contains(&place)).map(|(name, _)| name.as_str()).collect();
-            assert_eq!(there, [to], "{}-{} has not come where it was to be", place.0, place.1);
+            assert_eq!(there, [to], "{}-{} is not in the requested directory", place.0, place.1);
             self.shared.met("move: came to its end");
         }
     }
@@ -110,7 +110,7 @@ impl SingleBrokerRun {
             // A connection may be cut.
             if let Ok(response) = wire.call(&request, ALTER_REPLICA_LOG_DIRS_VERSION).await {
                 let code = response.results[0].partitions[0].error_code;
-                let error = ErrorCode::from_code(code).expect("an error of Kafka");
+                let error = ErrorCode::from_code(code).expect("a known error code");
                 assert!(error == ErrorCode::None || error.is_retriable(), "{name}-{partition} is not moved: {error}");
                 return error;
             }

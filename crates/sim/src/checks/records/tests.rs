@@ -124,7 +124,7 @@ fn batches_in_another_order_are_noticed() {
             history.verify();
         })
     };
-    assert_eq!(unacknowledged(&[0, 1, 2]), "", "the last has no answer and may be gone");
+    assert_eq!(unacknowledged(&[0, 1, 2]), "", "the last has no response and may be gone");
     let reordered = unacknowledged(&[0, 2, 1, 3]);
     assert!(reordered.starts_with("the batches of a producer"), "{reordered}");
 }

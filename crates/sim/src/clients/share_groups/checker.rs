@@ -198,11 +198,11 @@ impl DeliveryChecker {
                 place()
             );
             let done = record.done.filter(|done| delivery.exchange.must_know(done));
-            assert!(done.is_none(), "{}: the group was done with it, {done:?}", place());
+            assert!(done.is_none(), "{}: it was already accepted or rejected, {done:?}", place());
             let released = record.released.filter(|(_, exchange)| delivery.exchange.must_know(exchange));
             assert!(
                 released.is_none_or(|(deliveries, _)| delivery.deliveries > deliveries),
-                "{}: it was given back before, {released:?}",
+                "{}: the delivery count did not rise after a release, {released:?}",
                 place()
             );
             if let Some(last) = record.last.filter(|last| last.exchange.is_of_same_leader(&delivery.exchange)) {
@@ -214,7 +214,7 @@ impl DeliveryChecker {
                 );
                 let is_locked = delivery.exchange.received < last.exchange.sent + last.lock;
                 if is_later && is_locked && !record.acknowledgement_sent {
-                    let why = format!("{}: somebody else has it, {last:?}", place());
+                    let why = format!("{}: another member has acquired it, {last:?}", place());
                     overlaps.push(SuspectedOverlap { session: last.session, since: delivery.exchange.received, why });
                 }
             }
@@ -233,7 +233,7 @@ impl DeliveryChecker {
     /// A member acknowledges records that it has. Whether that counts is not known before the answer.
     pub fn acknowledgement_sent(&mut self, share: SharePartitionId, words: &[(i64, AcknowledgeType)]) {
         for (offset, word) in words {
-            let record = self.partition(share).records.get_mut(offset).expect("it was given out");
+            let record = self.partition(share).records.get_mut(offset).expect("it was delivered");
             record.acknowledgement_sent = true;
             record.final_acknowledgements += u32::from(*word != AcknowledgeType::Release);
         }
@@ -243,7 +243,7 @@ impl DeliveryChecker {
     pub fn acknowledgement_rejected(&mut self, share: SharePartitionId, words: &[(i64, AcknowledgeType)]) {
         self.counts.refused += 1;
         for (offset, word) in words {
-            let record = self.partition(share).records.get_mut(offset).expect("it was given out");
+            let record = self.partition(share).records.get_mut(offset).expect("it was delivered");
             record.final_acknowledgements -= u32::from(*word != AcknowledgeType::Release);
         }
     }
@@ -262,7 +262,7 @@ impl DeliveryChecker {
                 AcknowledgeType::Reject => self.counts.rejected += 1,
                 AcknowledgeType::Release => self.counts.released += 1,
             }
-            let record = self.partition(share).records.get_mut(offset).expect("it was given out");
+            let record = self.partition(share).records.get_mut(offset).expect("it was delivered");
             match word {
                 AcknowledgeType::Accept | AcknowledgeType::Reject => record.done = Some(exchange),
                 AcknowledgeType::Release => record.released = Some((deliveries, exchange)),
@@ -287,7 +287,7 @@ impl DeliveryChecker {
     pub fn verify_all_delivered(&self, share: SharePartitionId, log: &BTreeMap<i64, u64>) {
         let (partition, deliveries_max) = (&self.partitions[&share], self.deliveries_max[share.0]);
         for (offset, record) in &partition.records {
-            assert_eq!(log.get(offset), Some(&record.value), "{offset} of share {share:?} was given out");
+            assert_eq!(log.get(offset), Some(&record.value), "{offset} of share {share:?} was delivered");
         }
         for (offset, value) in log {
             let record = partition.records.get(offset).cloned().unwrap_or_default();
@@ -300,8 +300,8 @@ impl DeliveryChecker {
             let unanswered = unanswered.count();
             assert!(
                 record.final_acknowledgements > 0 || deliveries as usize + unanswered >= deliveries_max as usize,
-                "{offset} of share {share:?} is passed over: it was given out {deliveries} times, and {unanswered} fetches \
-                 between {since:?} and {until:?} have no answer"
+                "{offset} of share {share:?} was skipped: it was delivered {deliveries} times, and {unanswered} fetches \
+                 between {since:?} and {until:?} have no response"
             );
         }
     }
@@ -362,7 +362,7 @@ mod tests {
     }
 
     #[test]
-    #[should_panic(expected = "the group was done with it")]
+    #[should_panic(expected = "it was already accepted or rejected")]
     fn what_was_accepted_and_comes_again_is_noticed() {
         let mut checker = checker();
         acknowledge(&mut checker, AcknowledgeType::Accept, 1, exchange(1, 10));
@@ -377,7 +377,7 @@ mod tests {
     }
 
     #[test]
-    #[should_panic(expected = "somebody else has it")]
+    #[should_panic(expected = "another member has acquired it")]
     fn two_who_have_one_record_are_noticed() {
         let mut checker = checker();
         checker.record_delivery(SHARE, &[(0, 7)], delivery(2, 2, exchange(1, 20)));
@@ -400,7 +400,7 @@ mod tests {
     }
 
     #[test]
-    #[should_panic(expected = "it was given back before")]
+    #[should_panic(expected = "the delivery count did not rise after a release")]
     fn a_count_that_is_forgotten_is_noticed() {
         let mut checker = checker();
         acknowledge(&mut checker, AcknowledgeType::Release, 1, exchange(1, 10));
@@ -415,7 +415,7 @@ mod tests {
     }
 
     #[test]
-    #[should_panic(expected = "is passed over")]
+    #[should_panic(expected = "was skipped")]
     fn a_record_that_nobody_got_is_noticed() {
         let mut checker = checker();
         acknowledge(&mut checker, AcknowledgeType::Accept, 1, exchange(1, 10));
@@ -430,7 +430,7 @@ mod tests {
     }
 
     #[test]
-    #[should_panic(expected = "is passed over")]
+    #[should_panic(expected = "was skipped")]
     fn fetches_after_the_group_has_passed_a_record_do_not_count() {
         let mut checker = checker();
         checker.check_start_offset(SHARE, 1, exchange(1, 10));

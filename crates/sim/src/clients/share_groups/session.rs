@@ -230,7 +230,7 @@ impl Member {
     ) {
         let share = (self.group, said.partition);
         let parts = &said.parts;
-        tracing::debug!(member = self.incarnation.id, ?share, ?parts, %error, "a member's acknowledgements have an answer");
+        tracing::debug!(member = self.incarnation.id, ?share, ?parts, %error, "a member's acknowledgements have a response");
         match error {
             ErrorCode::None => {
                 for (held, words) in &said.parts {
@@ -409,5 +409,5 @@ pub fn values_of(records: &Records) -> BTreeMap<i64, u64> {
 }
 
 fn error_of(code: i16) -> ErrorCode {
-    ErrorCode::from_code(code).expect("an error of Kafka")
+    ErrorCode::from_code(code).expect("a known error code")
 }

@@ -148,7 +148,7 @@ impl Member {
         self.incarnation.last_heartbeat = now;
         self.take(&answer);
         let Incarnation { id, epoch, runs, standbys, stopping, .. } = &self.incarnation;
-        tracing::debug!(id, epoch, ?runs, ?standbys, ?stopping, status = ?answer.status, "a member has its answer");
+        tracing::debug!(id, epoch, ?runs, ?standbys, ?stopping, status = ?answer.status, "a member has a heartbeat response");
         Ok(())
     }
 

@@ -218,7 +218,7 @@ impl TransactionChecker {
                 let last = &mut last[self.transactions[mark.transaction].id];
                 assert!(
                     *last <= Some(mark.transaction),
-                    "partition {partition}: {mark:?} at {offset} comes behind {last:?}"
+                    "partition {partition}: {mark:?} at {offset} comes after {last:?}"
                 );
                 *last = Some(mark.transaction);
             }

@@ -334,7 +334,7 @@ impl Producer {
         let is_late = began + self.timeout <= self.calls.now();
         assert!(
             is_taken_over || is_late || self.context.do_clocks_differ(),
-            "id {}, {:?} got {error}, and nobody has taken its place",
+            "id {}, {:?} got {error}, although nothing has fenced it",
             self.id,
             self.session
         );

@@ -140,7 +140,7 @@ impl ClusterRun {
             _ => return, // This fault cannot strike this cluster, or not now.
         }
         self.cluster.world.note(&format!("{strike:?} of {one}"));
-        tracing::info!(?strike, broker = %one, %peer, "a fault strikes");
+        tracing::info!(?strike, broker = %one, %peer, "injecting a fault");
         *self.done.strikes.entry(strike).or_default() += 1;
     }
 
