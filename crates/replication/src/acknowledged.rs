@@ -1,5 +1,5 @@
-//! Waits until what was appended is as safe as the producer has asked for. Looks again at each wake: a partition that
-//! lost its leadership, or its disk, wakes its waiters too.
+//! Delayed Produce: waits until appended records satisfy the producer's `acks`. The condition is checked again at each
+//! wake-up, since a partition also wakes its waiters when it loses its leadership or its disk.
 use std::sync::Arc;
 
 use env::{Clock, Instant};
@@ -13,7 +13,7 @@ use crate::watch::{Registration, Until, Waiting};
 pub struct PendingAppend {
     pub partition: Arc<Partition>,
     pub end: Offset,
-    /// The epoch of the record before `end`. In a later epoch another record may have its place.
+    /// The leader epoch of the last appended record. In a later epoch another record may have the same offset.
     pub epoch: LeaderEpoch,
     pub outcome: Outcome,
 }
@@ -22,7 +22,8 @@ pub struct PendingAppend {
 pub enum Outcome {
     Acknowledged,
     Failed(AppendError),
-    /// Not acknowledged yet. At the deadline the answer is REQUEST_TIMED_OUT, and the data stays.
+    /// The append is not acknowledged yet. At the deadline the response is REQUEST_TIMED_OUT, and the records stay in
+    /// the log.
     Waits,
 }
 
@@ -53,7 +54,7 @@ fn update_outcomes(appended: &mut [PendingAppend], acks: Acks) {
     }
 }
 
-/// Registers, and only then looks once more: an advance before the registration would wake nobody.
+/// Registers the waiter and then checks the condition again, since an advance before the registration wakes nobody.
 fn register(one: &mut PendingAppend, acks: Acks, waiting: &Arc<Waiting>) -> Option<Registration> {
     if !matches!(one.outcome, Outcome::Waits) {
         return None;

@@ -1,6 +1,5 @@
-//! Checks batches without keeping a thread from all others: most of them at once, and one that inflates in steps,
-//! between which others run. Few of these are checked at a time, since each holds its codec's window. Knows no
-//! partition.
+//! Validates produced batches without blocking the thread. Most batches are validated at once. One that decompresses to
+//! a large size is validated in steps, between which other tasks run.
 use std::future::poll_fn;
 use std::pin::Pin;
 use std::task::Poll;
@@ -9,10 +8,10 @@ use record::{Decompressor, Timestamp};
 use storage::validate::{Origin, Rules, Step, ValidateError, Validated, Validation};
 use tokio::sync::Semaphore;
 
-/// The turns of this node's batches that inflate.
+/// Limits how many large compressed batches this node validates at a time.
 pub(crate) struct DecompressionPermits(Semaphore);
 
-/// Few batches inflate at a time: zstd may ask for a window of 128 MiB.
+/// Only this many large batches are decompressed at a time, since zstd may need a window of 128 MiB for each.
 const PERMITS: usize = 2;
 
 impl Default for DecompressionPermits {
@@ -26,7 +25,7 @@ pub(crate) enum ValidationProgress<'a> {
     Later(Pin<Box<dyn Future<Output = Result<Validated, ValidateError>> + Send + 'a>>),
 }
 
-/// Checks a batch. A small one is done when this returns, and was neither boxed nor counted.
+/// Validates a batch. A small batch is done on return, without an allocation or a permit.
 pub(crate) fn validated<'a>(
     permits: &'a DecompressionPermits,
     bytes: &'a [u8],
@@ -42,7 +41,7 @@ pub(crate) fn validated<'a>(
     let rules = *rules;
     Ok(ValidationProgress::Later(Box::pin(async move {
         let Ok(turn) = permits.0.try_acquire() else {
-            // A batch that waits for its turn holds no window, and begins anew.
+            // While the batch waits for a permit, its decompression window is freed. Validation then starts again.
             let decompressor = validation.into_decompressor();
             *decompressor = Decompressor::new();
             let _turn = permits.0.acquire().await.expect("the semaphore is never closed");

@@ -1,6 +1,6 @@
-//! Gives up replicas whose records are damaged, where others have all of them: the controller then takes this replica out of the
-//! in-sync set and lets others lead, and [`Replicas::apply`] makes it anew, to be filled from its leader. Where too few others
-//! have everything, it stays, and serves what can be read of it.
+//! Repairs corrupt replicas. If all other replicas are in sync, the broker reports its replica as lost, the controller
+//! removes it from the ISR, and [`Replicas::apply`] recreates it empty to be refetched from the leader. Otherwise the
+//! replica stays and serves its readable records.
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -13,7 +13,8 @@ use crate::partition::Partition;
 use crate::replicas::Replicas;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);
-/// How many replicas one look gives up: a bad disk may have damaged all of them, and each is copied whole.
+/// One check gives up at most this many replicas: a bad disk may have corrupted all, and each must be refetched in
+/// full.
 const GIVEN_UP_MAX: usize = 8;
 
 pub(crate) async fn check_periodically(env: Env, replicas: Weak<Replicas>) {
@@ -25,7 +26,7 @@ pub(crate) async fn check_periodically(env: Env, replicas: Weak<Replicas>) {
 }
 
 impl Replicas {
-    /// Tells the controller of damaged replicas that they are in no directory any more.
+    /// Reports corrupt replicas to the controller by assigning them to the `LOST` directory.
     pub fn give_up_damaged(&self) {
         let (image, (node, _)) = (self.image(), self.node_and_epoch());
         let is_damaged =
@@ -36,7 +37,8 @@ impl Replicas {
             let Some(wanted) = image.topics.partition(replica) else { continue };
             let here = Uuid(partition.directory().id().0);
             if wanted.directory_of(node) == Some(directory_id::LOST) {
-                // The other replicas have fallen behind meanwhile and nobody leads, so this replica may have to.
+                // The other replicas have fallen behind meanwhile and there is no leader, so this replica may have to
+                // lead.
                 if wanted.leader.is_none() {
                     self.placement().assignments().tell(replica, here);
                 }
@@ -61,7 +63,7 @@ fn others_have_all(wanted: &Assignment, node: BrokerId, in_sync_min: usize) -> b
     in_sync > 0 && in_sync >= in_sync_min && in_sync == others.count()
 }
 
-/// Whether this damaged replica may go: the cluster counts on others.
+/// Whether this corrupt replica may be deleted: it is marked as lost, and is neither the leader nor in the ISR or ELR.
 pub(crate) fn is_given_up(partition: &Partition, wanted: &Assignment, node: BrokerId) -> bool {
     wanted.directory_of(node) == Some(directory_id::LOST)
         && wanted.leader.is_some_and(|leader| leader != node)

@@ -1,5 +1,5 @@
-//! What this broker knows about failing disks: its own from its monitor, and those of the whole cluster from the
-//! controller's last response to a heartbeat. Leaders and the placement of new replicas read it. It decides nothing.
+//! The failing disks that this broker knows of: its own from its disk monitor, and the whole cluster's from the last
+//! heartbeat response. Partition leaders and the placement of new replicas use this information.
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
@@ -10,7 +10,7 @@ use record::BrokerId;
 #[derive(Debug, Default)]
 pub struct FailingDisks {
     of_cluster: ArcSwap<Vec<FailingDisk>>,
-    /// This broker's directories whose writes have lately had to wait.
+    /// This broker's log directories whose writes have recently stalled.
     stalling_here: ArcSwap<Vec<Uuid>>,
 }
 
@@ -24,7 +24,8 @@ impl FailingDisks {
         self.stalling_here.store(Arc::new(stalling_here));
     }
 
-    /// Whether the controller has demoted the replica that `broker` has in `directory`.
+    /// Whether the controller keeps the replica that `broker` has in `directory` out of the ISR because of a failing
+    /// disk.
     pub(crate) fn is_demoted(&self, broker: BrokerId, directory: Uuid) -> bool {
         self.of_cluster.load().iter().any(|disk| disk.demotes(broker, directory))
     }

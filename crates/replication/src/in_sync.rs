@@ -1,5 +1,5 @@
-//! Changes of in-sync sets on their way to the controller: one request at a time, with all partitions that wait for one.
-//! Kafka's `DefaultAlterPartitionManager` and the expiration of `ReplicaManager`.
+//! Sends ISR changes to the controller, with one AlterPartition request in flight for all pending partitions. This
+//! corresponds to Kafka's `DefaultAlterPartitionManager` and the ISR expiration task of `ReplicaManager`.
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -16,25 +16,25 @@ use tokio::sync::Notify;
 use crate::leader::{IsrChange, IsrOutcome};
 use crate::{Partition, Replicas};
 
-/// Who decides about in-sync sets.
+/// The channel through which leaders send ISR changes to the controller.
 pub trait Controller: Send + Sync {
-    /// Asks the active controller, wherever it is. The error says why it could not be asked.
+    /// Sends the request to the active controller. The error says why it could not be delivered.
     fn alter_partition(&self, request: AlterPartitionRequest) -> BoxFuture<Result<AlterPartitionResponse, String>>;
 }
 
-/// The pause after the controller could not be asked, or has refused the whole request.
+/// The backoff after the controller was unreachable or rejected the whole request.
 const BACKOFF: Duration = Duration::from_millis(50);
-/// Most partitions of one request.
+/// The maximum number of partitions in one AlterPartition request.
 const PARTITIONS_MAX: usize = 10_000;
 
-/// Changes that the controller has agreed to, of partitions led here.
+/// Counts the ISR changes that the controller has accepted for partitions led by this broker.
 #[derive(Debug, Default)]
 pub struct IsrChanges {
     pub shrinks: Counter,
     pub expansions: Counter,
 }
 
-/// Partitions whose in-sync set may have to change.
+/// A set of partitions that wait for a background task to check them.
 #[derive(Default)]
 pub(crate) struct PartitionQueue {
     partitions: Mutex<BTreeMap<(TopicId, i32), Weak<Partition>>>,
@@ -67,8 +67,7 @@ impl PartitionQueue {
     }
 }
 
-/// Looks at the followers of all partitions that are led here, from time to time: a late one must leave the in-sync
-/// set.
+/// Periodically checks the followers of all partitions led by this broker, so that lagging ones leave the ISR.
 pub(crate) async fn watch_followers(env: Env, replicas: Weak<Replicas>, lag_max: Duration) {
     loop {
         env.clock.sleep_until(env.clock.now() + lag_max / 2).await;
@@ -77,7 +76,7 @@ pub(crate) async fn watch_followers(env: Env, replicas: Weak<Replicas>, lag_max:
     }
 }
 
-/// Brings the changes to the controller, for as long as the replicas live.
+/// Sends pending ISR changes to the controller until `Replicas` is dropped.
 pub(crate) async fn send_alter_partition(
     env: Env,
     replicas: Weak<Replicas>,
@@ -95,8 +94,7 @@ pub(crate) async fn send_alter_partition(
         }
         let Some((node, broker_epoch)) = replicas.upgrade().map(|replicas| replicas.node_and_epoch()) else { return };
         let answer = loop {
-            // The same request is sent until it is answered: the change may have taken effect, and counts until the
-            // metadata says more.
+            // The same request is retried until it gets a response, since the change may already have taken effect.
             match controller.alter_partition(request(node, broker_epoch, &changes)).await {
                 Ok(answer) if answer.error_code == 0 => break Some(answer),
                 Ok(answer) => {
@@ -106,7 +104,7 @@ pub(crate) async fn send_alter_partition(
                 Err(reason) => tracing::debug!(reason, "cannot send AlterPartition to the controller"),
             }
             if replicas.upgrade().is_none_or(|replicas| replicas.node_and_epoch().1 != broker_epoch) {
-                break None; // Another registration has begun, and with it other epochs.
+                break None; // The broker has registered again, so the request's broker epoch is stale.
             }
             env.clock.sleep_until(env.clock.now() + BACKOFF).await;
         };
@@ -151,14 +149,14 @@ fn request(node: BrokerId, broker_epoch: i64, changes: &[(Arc<Partition>, IsrCha
     request
 }
 
-/// What an answer says of one partition. `None` if the same change must be asked for again.
+/// Returns the result for one partition of an AlterPartition response, or `None` if the change must be retried.
 fn outcome(answer: &AlterPartitionResponse, partition: &Partition) -> Option<IsrOutcome> {
     let topic = answer.topics.iter().find(|topic| topic.topic_id.0 == partition.topic_id().0)?;
     let found = topic.partitions.iter().find(|found| found.partition_index == partition.name().partition)?;
     match ErrorCode::from_code(found.error_code)? {
         ErrorCode::IneligibleReplica | ErrorCode::OperationNotAttempted => Some(IsrOutcome::Refused),
         ErrorCode::None => Some(IsrOutcome::Agreed),
-        // The change may have taken effect, or the partition has changed: the metadata will tell.
+        // The change may have taken effect, or the partition has changed. The next metadata update will show which.
         ErrorCode::FencedLeaderEpoch
         | ErrorCode::InvalidRequest
         | ErrorCode::InvalidUpdateVersion

@@ -1,6 +1,6 @@
-//! What a leader knows of its replicas, as arithmetic: epochs, ends, who is in sync, the high watermark. Methods return
-//! what changed; no log, no lock, no clock. The rules are those of `kafka.cluster.Partition` and `Replica`, except that
-//! an end counts only once it is safe.
+//! The leader's state machine for one partition: follower offsets, the ISR and the high watermark, without I/O or
+//! locks. The rules are those of `kafka.cluster.Partition` and `Replica`, except that an offset counts only once it is
+//! safe, which means synced to disk, or merely written if the topic has `durability=relaxed`.
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,126 +17,124 @@ use crate::mutant::{Mutant, has};
 
 mod stall_detection;
 
-/// A partition in the hands of its leader.
+/// The state that a partition's leader keeps during one leader epoch.
 #[derive(Debug)]
 pub struct Leader {
     node: BrokerId,
     epoch: LeaderEpoch,
-    /// The log end when this epoch began: what lies above was appended in it.
+    /// The log end offset at the start of this leader epoch.
     epoch_start: Offset,
     /// `min.insync.replicas`
     in_sync_min: usize,
-    /// All replicas. `in_sync_min` never asks for more than there are (Kafka's `effectiveMinIsr`).
+    /// All assigned replicas. Their number caps `min.insync.replicas` (Kafka's `effectiveMinIsr`).
     replicas: Replicas,
-    /// The in-sync set that the metadata has. It always has this node.
+    /// The ISR according to the metadata. It always includes this node.
     isr: Replicas,
     partition_epoch: i32,
-    /// A change of the in-sync set that the controller was asked for, and that may hold already.
+    /// The ISR proposed in a pending AlterPartition request. The controller may already have committed it.
     pending: Option<Replicas>,
     followers: SmallVec<[Follower; 2]>,
-    /// How far this replica's own log holds what acks=all promises: durable, or written where the topic is `relaxed`.
+    /// The offset up to which the leader's own log is synced, or merely written if the topic has `durability=relaxed`.
     local_end: Offset,
-    // high_watermark <= local_end
+    // Invariant: high_watermark <= local_end
     high_watermark: Offset,
     /// `replica.lag.time.max.ms`
     lag_max: LagMax,
     brokers: Arc<LiveBrokers>,
-    /// The latest time that a caller has named.
+    /// The latest current time that a caller has passed in.
     now: Instant,
     /// Whether the followers are being checked for stalls.
     is_checked: bool,
 }
 
-/// Another replica, as its Fetches show it in this epoch.
+/// The state of a follower, as known from its Fetch requests in this leader epoch.
 #[derive(Clone, Debug)]
 struct Follower {
     id: BrokerId,
-    /// The epoch of the registration that the follower last fetched with. -1 before its first Fetch, or if it names
-    /// none.
+    /// The broker epoch in the follower's last Fetch. It is -1 before the first Fetch, or if the request has none.
     broker_epoch: i64,
-    /// Everything below is safe on the follower, which asks for more only then. `None` before its first Fetch in this
-    /// epoch.
+    /// The follower's last fetch offset, below which its log is durable. `None` before its first Fetch in this epoch.
     safe_end: Option<Offset>,
     fetched_at: Instant,
-    /// Where the follower's log begins.
+    /// The follower's log start offset.
     log_start: Offset,
-    /// Where the leader's log ended at that Fetch.
+    /// The leader's log end offset at the follower's last Fetch.
     log_end_then: Offset,
-    /// When the follower last had everything that there was.
+    /// The last time at which the follower was fully caught up.
     caught_up_at: Option<Instant>,
     /// The log directory that the metadata names for this replica.
     directory: Uuid,
     stall: Stall,
 }
 
-/// What a follower's Fetch says, once its epochs were found to fit.
+/// The contents of a follower's Fetch that has passed the leader epoch and divergence checks.
 #[derive(Clone, Copy, Debug)]
 pub struct FollowerFetch {
     pub follower: BrokerId,
-    /// -1 if the follower names none (Fetch below version 15).
+    /// The follower's broker epoch, or -1 for Fetch versions below 15.
     pub broker_epoch: i64,
     pub from: Offset,
-    /// Where the follower's log begins.
+    /// The follower's log start offset.
     pub log_start: Offset,
     /// The leader's log end when the Fetch arrived.
     pub log_end: Offset,
     pub at: Instant,
 }
 
-/// How far behind a follower may be, and still be in sync.
+/// The limits on how far a follower may lag and still stay in the ISR.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct LagMax {
-    /// `replica.lag.time.max.ms`: how long ago the follower may last have had everything.
+    /// `replica.lag.time.max.ms`: the maximum time since the follower was last caught up.
     pub time: Duration,
-    /// `replica.lag.max.messages`; `None`: any number.
+    /// `replica.lag.max.messages`, or `None` for no limit.
     pub messages: Option<i64>,
-    /// `ottla.replica.stall.timeout.ms`: how long records may wait for a follower that does not fetch, if enough others
-    /// keep up. `None`: only `time` counts.
+    /// `ottla.replica.stall.timeout.ms`: how long records may wait for a follower that has stopped fetching, if enough
+    /// others keep up. With `None` only `replica.lag.time.max.ms` applies.
     pub stall: Option<Duration>,
 }
 
 impl Default for LagMax {
-    /// Kafka's defaults.
+    /// Returns Kafka's default limits.
     fn default() -> Self {
         Self { time: Duration::from_secs(30), messages: None, stall: None }
     }
 }
 
-/// A change of the in-sync set, for the controller to decide on.
+/// An ISR change to propose to the controller.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct IsrChange {
     pub leader_epoch: LeaderEpoch,
     pub partition_epoch: i32,
-    /// Each member with the epoch of its broker, or -1.
+    /// The proposed ISR members, each with its broker epoch or -1.
     pub isr: SmallVec<[(BrokerId, i64); 4]>,
-    /// A replica joins. Otherwise replicas leave.
+    /// True if the ISR expands, false if it shrinks.
     pub is_expansion: bool,
     pub is_recovering: bool,
 }
 
-/// What the controller has said of a change.
+/// The controller's response to a proposed ISR change.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum IsrOutcome {
-    /// The change will be in the metadata, if it is not there already.
+    /// The controller has accepted the ISR change, and the metadata will show it.
     Agreed,
-    /// Nobody can tell before the metadata does. Until then the set that was asked for counts.
+    /// Only the next metadata update will show the outcome. Until then the proposed ISR stays pending.
     Awaited,
-    /// The change surely does not take effect.
+    /// The controller has rejected the ISR change, so it is certain not to take effect.
     Refused,
 }
 
-/// A client that believes in another leader epoch than this replica.
+/// The leader epoch in a request differs from this replica's.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum EpochError {
-    /// The client is behind.
+    /// The request's leader epoch is older than this replica's.
     Fenced,
-    /// The client is ahead.
+    /// The request's leader epoch is newer than this replica's.
     Unknown,
 }
 
 impl Leader {
-    /// Begins to lead. Everything below `local_end` is safe on this replica, and `high_watermark` is what it had
-    /// learned before.
+    /// Starts a leader epoch. The local log is durable up to `local_end`, and `high_watermark` is the last one that
+    /// this replica knew.
     pub fn new(
         node: BrokerId,
         assignment: &metadata::Partition,
@@ -171,11 +169,11 @@ impl Leader {
         (self.in_sync_min, self.lag_max) = (in_sync_min, lag_max);
     }
 
-    /// Takes over what the metadata says of the partition in this epoch: its replicas, and who is in sync.
+    /// Applies the replicas and the ISR from a metadata update within this leader epoch.
     pub fn assign(&mut self, assignment: &metadata::Partition) {
         assert_eq!(assignment.leader_epoch, self.epoch, "each epoch has a `Leader` of its own");
         if assignment.partition_epoch <= self.partition_epoch {
-            return; // A late image.
+            return; // The update is not newer than the current state.
         }
         self.partition_epoch = assignment.partition_epoch;
         if !has(Mutant::KeepPendingIsr) {
@@ -195,7 +193,7 @@ impl Leader {
                     fetched_at: Instant(0),
                     log_start: Offset::ZERO,
                     log_end_then: Offset::NONE,
-                    // A replica that was in sync has until the limit to fetch.
+                    // An ISR member has `replica.lag.time.max.ms` from now to send its first Fetch.
                     caught_up_at: self.isr.contains(&id).then_some(self.now),
                     directory: Uuid::ZERO,
                     stall: Stall::default(),
@@ -223,12 +221,12 @@ impl Leader {
         &self.isr
     }
 
-    /// Each other replica, and how far its Fetches have shown it to be safe.
+    /// Returns each follower with its last fetch offset in this epoch.
     pub fn followers(&self) -> impl Iterator<Item = (BrokerId, Option<Offset>)> + use<'_> {
         self.followers.iter().map(|follower| (follower.id, follower.safe_end))
     }
 
-    /// The lowest log start of all living replicas (`Partition.lowWatermarkIfLeader`). `log_start` is this replica's
+    /// The lowest log start offset of all live replicas (`Partition.lowWatermarkIfLeader`). `log_start` is the leader's
     /// own.
     pub fn low_watermark(&self, log_start: Offset) -> Offset {
         let alive = self.followers.iter().filter(|follower| self.brokers.is_active(follower.id));
@@ -250,13 +248,13 @@ impl Leader {
         self.replicas.contains(&broker)
     }
 
-    /// The own log is safe up to `local_end`. Returns the high watermark if it moved.
+    /// Records that the leader's own log is durable up to `local_end`. Returns the high watermark if it advanced.
     pub fn local_advanced(&mut self, local_end: Offset) -> Option<Offset> {
         self.local_end = self.local_end.max(local_end);
         self.advance_high_watermark()
     }
 
-    /// Time has passed, or other brokers live than before. Returns the high watermark if it moved.
+    /// Updates the current time and the live brokers. Returns the high watermark if it advanced.
     pub fn refresh(&mut self, brokers: Arc<LiveBrokers>, now: Instant) -> Option<Offset> {
         self.update(brokers, now);
         self.advance_high_watermark()
@@ -266,11 +264,11 @@ impl Leader {
         (self.brokers, self.now) = (brokers, self.now.max(now));
     }
 
-    /// A follower asks for what lies behind `from`: everything below is safe on it. Returns the high watermark if it moved.
+    /// Records a follower's Fetch: its log is durable below `fetch.from`. Returns the high watermark if it advanced.
     ///
-    /// Only the registration that the metadata has counts. A lower broker epoch is that of a process that is no more. A higher
-    /// one may be a registration that the metadata brings in a moment, and the follower asks again; or somebody has made it up,
-    /// and must not stand in the place of the real follower.
+    /// A Fetch is ignored unless its broker epoch matches the metadata. A lower epoch belongs to an earlier process. A
+    /// higher one is either about to appear in the metadata, and the follower will fetch again, or is forged and must
+    /// not displace the real follower.
     pub fn follower_fetched(&mut self, fetch: &FollowerFetch) -> Option<Offset> {
         self.now = self.now.max(fetch.at);
         if fetch.broker_epoch != -1 && fetch.broker_epoch != self.brokers.epoch_of(fetch.follower) {
@@ -282,18 +280,18 @@ impl Leader {
         if fetch.from >= fetch.log_end {
             follower.caught_up_at = Some(fetch.at);
         } else if fetch.from >= follower.log_end_then && follower.safe_end.is_some() {
-            // The follower has everything that there was when it last asked.
+            // The follower has reached the leader's log end offset as of its previous Fetch.
             follower.caught_up_at = follower.caught_up_at.max(Some(follower.fetched_at));
         }
         (follower.fetched_at, follower.log_end_then) = (fetch.at, fetch.log_end);
         follower.log_start = fetch.log_start;
-        // The end may be lower than before: a follower that has lost its disk is filled anew.
+        // The fetch offset may go back: a follower that has lost its disk starts from scratch.
         follower.safe_end = Some(fetch.from).max(follower.safe_end.filter(|_| has(Mutant::KeepHighestFetchOffset)));
         self.advance_high_watermark()
     }
 
-    /// The next change of the in-sync set, if one is due: one at a time. The new set counts from now on, until it is
-    /// refused.
+    /// Returns the next ISR change to propose, if one is due and none is pending. The high watermark waits for the
+    /// proposed ISR from now on, unless the controller rejects it.
     pub fn next_isr_change(&mut self) -> Option<IsrChange> {
         if self.pending.is_some() {
             return None;
@@ -339,7 +337,7 @@ impl Leader {
         Some(change)
     }
 
-    /// The controller has answered the change that was made for this epoch of the partition.
+    /// Handles the controller's response to the ISR change that was proposed at this partition epoch.
     pub fn isr_change_answered(&mut self, partition_epoch: i32, outcome: IsrOutcome) {
         if partition_epoch == self.partition_epoch && outcome == IsrOutcome::Refused {
             let mut refused = self.pending.take().unwrap_or_default();
@@ -348,12 +346,13 @@ impl Leader {
         }
     }
 
-    /// `NOT_ENOUGH_REPLICAS` unless true: acks=all is refused before the append.
+    /// Whether the ISR has `min.insync.replicas` members. If not, acks=all is rejected with `NOT_ENOUGH_REPLICAS`.
     pub fn is_enough_in_sync(&self) -> bool {
         self.isr.len() >= self.in_sync_min()
     }
 
-    /// `NOT_ENOUGH_REPLICAS_AFTER_APPEND` unless true: the record is in the log, but on fewer replicas than wanted.
+    /// Whether the current or pending ISR has `min.insync.replicas` members. If not, an appended acks=all batch gets
+    /// `NOT_ENOUGH_REPLICAS_AFTER_APPEND`.
     pub fn was_enough_in_sync(&self) -> bool {
         self.isr.len().max(self.pending.as_ref().map_or(0, |pending| pending.len())) >= self.in_sync_min()
     }
@@ -362,7 +361,7 @@ impl Leader {
         self.in_sync_min.min(self.replicas.len())
     }
 
-    /// Checks the epoch that a client names, if it names one (`Partition.checkCurrentLeaderEpoch`).
+    /// Checks the request's current leader epoch, if it has one (`Partition.checkCurrentLeaderEpoch`).
     pub fn check_epoch(&self, client: Option<LeaderEpoch>) -> Result<(), EpochError> {
         match client {
             Some(client) if client < self.epoch => Err(EpochError::Fenced),
@@ -371,8 +370,7 @@ impl Leader {
         }
     }
 
-    /// Whether the follower had everything at some time within the limit. One that is behind for longer has stopped, or
-    /// is too slow.
+    /// Whether the follower is at the log end offset, or was caught up recently enough to satisfy the lag limits.
     fn is_caught_up(&self, follower: &Follower) -> bool {
         let had_all = || follower.caught_up_at.is_some_and(|at| self.now.since(at) <= self.lag_max.time);
         let is_near = || {
@@ -405,9 +403,9 @@ impl Leader {
                 && !self.is_kept_out(follower)
     }
 
-    /// Moves the high watermark to the least safe end of all replicas that are in sync, or may be: a replica that is to
-    /// join counts already, and one that is to leave counts until it has left. One that has caught up counts too, or it
-    /// would chase the high watermark for ever. Nothing moves while the in-sync set is smaller than wanted (Kafka 4's
+    /// Advances the high watermark to the lowest durable offset in the maximal ISR, which includes replicas whose
+    /// addition or removal is pending. A caught-up follower outside the ISR also counts, or it might never reach the
+    /// high watermark. The high watermark does not advance while the ISR is below `min.insync.replicas` (Kafka 4's
     /// strict min ISR).
     pub(crate) fn advance_high_watermark(&mut self) -> Option<Offset> {
         assert!(

@@ -1,5 +1,5 @@
-//! Replicas: what a broker does for each partition it holds. Knows logs and the image of the cluster; knows no request, no
-//! socket, no group.
+//! Replication: the partitions that a broker hosts, as leader or follower. This crate builds on the log storage and the
+//! cluster metadata, and contains no request handlers.
 pub mod acknowledged;
 mod batch_validation;
 mod damaged_replicas;

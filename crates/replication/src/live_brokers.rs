@@ -1,5 +1,4 @@
-//! Which brokers live, as the metadata has it: whom a leader may take into an in-sync set, and where followers find their
-//! leaders.
+//! The registered brokers according to the metadata: which are eligible for an ISR, and their inter-broker endpoints.
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -15,9 +14,9 @@ pub struct LiveBrokers(BTreeMap<BrokerId, LiveBroker>, Arc<FailingDisks>);
 #[derive(Clone, Debug)]
 struct LiveBroker {
     epoch: i64,
-    /// The broker is neither fenced nor about to stop.
+    /// The broker is neither fenced nor in controlled shutdown.
     is_active: bool,
-    /// Where other brokers reach this one.
+    /// The endpoint of the broker's inter-broker listener.
     endpoint: Option<Endpoint>,
 }
 
@@ -30,7 +29,7 @@ impl LiveBrokers {
         Self(image.brokers.iter().map(live).collect(), Arc::default())
     }
 
-    /// Adds what is known of the brokers' disks, which changes independently of the metadata.
+    /// Attaches the list of failing disks, which changes independently of the metadata.
     pub fn with_disks(self, disks: Arc<FailingDisks>) -> Self {
         Self(self.0, disks)
     }
@@ -40,8 +39,8 @@ impl LiveBrokers {
         self.1.is_demoted(broker, directory)
     }
 
-    /// Whether a follower that fetches with this epoch may be in sync (`Partition.isReplicaIsrEligible`). -1 stands for
-    /// a follower that names no epoch.
+    /// Whether a follower that fetches with this broker epoch may join the ISR (`Partition.isReplicaIsrEligible`). -1
+    /// means that the Fetch has no broker epoch.
     pub fn is_eligible(&self, broker: BrokerId, epoch: i64) -> bool {
         self.0.get(&broker).is_some_and(|live| live.is_active && (epoch == -1 || epoch == live.epoch))
     }
@@ -50,7 +49,7 @@ impl LiveBrokers {
         self.0.get(&broker).is_some_and(|live| live.is_active)
     }
 
-    /// -1 if the broker is not registered.
+    /// Returns the broker epoch, or -1 if the broker is not registered.
     pub fn epoch_of(&self, broker: BrokerId) -> i64 {
         self.0.get(&broker).map_or(-1, |live| live.epoch)
     }

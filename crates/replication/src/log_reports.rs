@@ -1,5 +1,5 @@
-//! Describes this broker's logs of partitions that have no leader, so that the controller can compare them with those of
-//! the other replicas and elect the best. Sends nothing itself.
+//! Describes this broker's logs of leaderless partitions, so that the controller can compare the replicas and elect the
+//! most complete one. The reports are sent with broker heartbeats.
 use metadata::replica_log::{EPOCHS_MAX, LogReport, REPORTS_MAX, ReplicaLog};
 use metadata::{Partition as Assignment, PartitionId, Update, directory_id};
 use protocol::Uuid;
@@ -8,7 +8,7 @@ use record::{BrokerId, Offset, TopicId};
 use crate::{Partition, Replicas};
 
 impl Replicas {
-    /// The reports for one heartbeat, beginning behind the partition `after`.
+    /// Returns the log reports for one heartbeat, starting after the partition `after`.
     pub fn log_reports(&self, after: Option<PartitionId>) -> Vec<LogReport> {
         let (image, (node, _)) = (self.image(), self.node_and_epoch());
         let report = |id: PartitionId| {
@@ -16,7 +16,7 @@ impl Replicas {
             let assigned = assignment.directory_of(node)?;
             let replica = self.partition(&image.topics.by_id(id.0)?.name, id.1);
             let log = match replica.filter(|replica| replica.topic_id() == id.0) {
-                // The image is being applied right now, and the log may still change. The next heartbeat reports it.
+                // The metadata update is still being applied, so the log may change. The next heartbeat reports it.
                 Some(replica) if replica.leader(node) != (None, assignment.leader_epoch) => return None,
                 Some(replica) => describe(&replica, assignment),
                 None => self.describe_missing(id, assigned),
@@ -36,13 +36,14 @@ impl Replicas {
             .count()
     }
 
-    /// Whether the update has changed a partition that the controller needs a report of.
+    /// Whether the update has changed a leaderless partition with a replica on this broker, so that a log report is
+    /// due.
     pub fn has_new_reports(&self, Update { image, delta }: &Update) -> bool {
         let (node, _) = self.node_and_epoch();
         delta.partitions.iter().any(|id| image.topics.partition(*id).is_some_and(|it| awaits_leader(it, node)))
     }
 
-    /// A replica without a log is empty, unless the log may be in an offline directory or is not served yet.
+    /// Reports a replica without a log as empty, unless its log may be in an offline directory or is not loaded yet.
     fn describe_missing(&self, (topic, index): PartitionId, assigned: Uuid) -> Option<ReplicaLog> {
         let directories = self.directories();
         if directories.online().any(|directory| directory.log(topic, index).is_some()) {
@@ -66,7 +67,7 @@ fn describe(replica: &Partition, assignment: &Assignment) -> Option<ReplicaLog> 
     let log_start = replica.position(assignment.leader_epoch)?.log_start;
     let log = replica.log();
     let end = log.acknowledged_end();
-    // An epoch without records says nothing about them, unless retention has left the log nothing else.
+    // Leader epochs without records are left out, unless retention has emptied the log.
     let all = log.epochs();
     let shown = all.iter().filter(|entry| entry.start < end || entry.start == end && end <= log_start);
     let mut epochs: Vec<_> = shown.map(|entry| (entry.epoch, entry.start)).collect();

@@ -1,7 +1,7 @@
-//! Moves a replica to another log directory (AlterReplicaLogDirs). The log is copied while it is served, as Kafka's
-//! `ReplicaAlterLogDirsThread` does. At the end appends pause for a moment, and one record of the metadata log makes
-//! the copy the replica. Only that record decides which of the two counts, so a crash leaves exactly one replica. The
-//! next start goes on with the copy, as Kafka does with its `-future` logs.
+//! Moves a replica to another log directory (AlterReplicaLogDirs) by copying its log to a future replica, as Kafka's
+//! `ReplicaAlterLogDirsThread` does. At the end appends pause briefly, and one metadata record promotes the copy. Only
+//! that record decides which log counts, so a crash leaves exactly one replica. An interrupted move resumes after a
+//! restart.
 use std::ops::Range;
 use std::pin::pin;
 use std::sync::Arc;
@@ -17,29 +17,28 @@ use tokio::sync::Notify;
 
 use crate::partition::{Location, Partition};
 
-/// The pause between two looks whether a journal has what it was given: a copy's creation, or the source's last
-/// records.
+/// The interval for polling whether a write has become durable, such as the creation of the future log.
 const POLL_INTERVAL: Duration = Duration::from_millis(1);
-/// Most bytes of one read of the source.
+/// The maximum size of one read from the source log.
 const COPY_BYTES_MAX: usize = 1 << 20;
-/// A copy uses at most this share of its directory's memory. If it wanted more at once, it would wait for ever beside
-/// producers, who take what comes free piece by piece.
+/// One read uses at most 1/16 of the destination directory's write buffer. A larger reservation could starve, since
+/// producers take freed memory in small amounts.
 const COPY_MEMORY_SHARE: usize = 16;
 
-/// The copy of a replica.
+/// A future replica: the copy of a log that is being moved to another log directory.
 pub(crate) struct FutureLog {
     pub location: Arc<Location>,
-    /// Notified when more of the copy is durable.
+    /// Notified when the future log's durable end offset advances.
     arrival: Arc<DurabilityNotifier>,
-    /// How often the source had been cut or compacted when the copy began. A copy of two versions could have records
-    /// that were cut, or lack a tombstone.
+    /// How often the source log had been truncated or compacted when the copy began. If that changes, the copy
+    /// restarts, since it could keep truncated records or miss a tombstone.
     replacements: u64,
-    /// The disk says which log is the copy, so that a start knows.
+    /// Whether the log is marked on disk as a future log, so that a restart recognizes it.
     is_marked: bool,
-    /// The marked copy that this one replaces. It is deleted once this one is marked, so that no start forgets the
+    /// The previous future log. It is deleted only once this one is marked on disk, so that a restart never forgets the
     /// move.
     replaces: Option<Arc<Log>>,
-    /// The controller is being told of the new directory, so the move can no longer be ended.
+    /// The new directory is being reported to the controller, so the move can no longer be cancelled.
     is_committing: bool,
 }
 
@@ -63,23 +62,24 @@ impl LogListener for DurabilityNotifier {
     }
 }
 
-/// Why a replica is not moved.
+/// The reason why a replica cannot be moved to another log directory.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum MoveError {
-    /// The move before is just taking effect.
+    /// The previous move of this replica is being committed.
     Busy,
-    /// A log directory is offline, be it a third one: then no copy is begun (`Partition.maybeCreateFutureReplica`).
+    /// A log directory is offline. No move starts even if it is an unrelated one
+    /// (`Partition.maybeCreateFutureReplica`).
     Offline,
 }
 
-/// Why a copy has not become the replica.
+/// The reason why a future replica was not promoted.
 #[derive(Debug)]
 enum MoveAborted {
     Cancelled,
     Failed(String),
 }
 
-/// Partitions whose copies are to be filled, in the order in which they were asked for.
+/// The queue of partitions that wait to be copied to another log directory, in request order.
 #[derive(Default)]
 pub struct Moves {
     waiting: Mutex<std::collections::VecDeque<std::sync::Weak<Partition>>>,
@@ -89,7 +89,7 @@ pub struct Moves {
 impl Moves {
     pub(crate) fn push(&self, partition: &Arc<Partition>) {
         let mut waiting = self.waiting.lock();
-        // A partition waits once, however often it is sent to and fro.
+        // A partition is queued only once, however often its destination changes.
         if !waiting.iter().any(|other| other.as_ptr() == Arc::as_ptr(partition)) {
             waiting.push_back(Arc::downgrade(partition));
         }
@@ -111,7 +111,7 @@ impl Moves {
 }
 
 impl Partition {
-    /// How many records the copy lacks, if there is one and this is its log.
+    /// Returns the offset lag of `log` if it is this partition's future log.
     pub fn future_lag(&self, log: &Log) -> Option<i64> {
         let future = self.future.lock();
         let copy = future.as_ref().filter(|future| std::ptr::eq(&*future.location.log, log))?;
@@ -119,8 +119,8 @@ impl Partition {
         Some((end.0 - copy.location.log.ends().log_end.0).max(0))
     }
 
-    /// Begins a copy in this directory, and ends one that is on its way to another. Returns whether there is a copy to
-    /// fill.
+    /// Starts a move to this directory, and cancels any move to another one. Returns whether a new future log must be
+    /// filled.
     pub(crate) fn move_to(&self, wanted: &LogDir, has_offline: bool) -> Result<bool, MoveError> {
         let mut future = self.future.lock();
         match &*future {
@@ -140,13 +140,13 @@ impl Partition {
         Ok(true)
     }
 
-    /// Goes on with a copy that a start has found, or begins anew if that is impossible. Returns whether there is a
-    /// copy to fill.
+    /// Resumes a move whose future log was found at startup, or restarts it if that log is unusable. Returns whether a
+    /// future log must be filled.
     pub(crate) fn resume_move(&self, found: Location) -> Result<bool, MoveError> {
         let mut future = self.future.lock();
         let source = self.log();
         let arrival = Arc::new(DurabilityNotifier::default());
-        // If the directory has two copies, the older one only tells that there is a move.
+        // If the directory has two future logs, the older one only shows that a move was in progress.
         let newest = found.directory.log(found.log.topic_id(), found.log.name().partition);
         let is_newest = newest.is_some_and(|newest| Arc::ptr_eq(&newest, &found.log));
         if future.is_none() && is_newest && found.directory.adopt_copy(&found.log, &source, arrival.clone()) {
@@ -162,7 +162,7 @@ impl Partition {
         Ok(true)
     }
 
-    /// Begins a copy in the place of one that is marked and of no use.
+    /// Creates a new future log to replace an unusable one that is marked on disk.
     fn begin_copy_instead(&self, before: &Location, start: Offset) -> Result<FutureLog, CreateError> {
         before.directory.keep_stray(&before.log);
         match self.begin_copy(&before.directory, start) {
@@ -188,7 +188,7 @@ impl Partition {
         Ok(FutureLog::new(Location { directory: wanted.clone(), log }, arrival, replacements))
     }
 
-    /// Deletes the copy, and lets the source go on as before.
+    /// Deletes the future log and resumes appends to the source log.
     fn abandon(&self, future: Option<FutureLog>) {
         let Some(copy) = future else { return };
         self.log().end_copy();
@@ -198,14 +198,14 @@ impl Partition {
         self.resume();
     }
 
-    /// Ends a move, however far it has come: the topic is gone, or a directory.
+    /// Cancels a move at any stage, because the topic was deleted or a log directory has failed.
     pub fn abandon_move(&self) {
         let future = self.future.lock().take();
         self.abandon(future);
     }
 
-    /// Fills the copy until it has everything, durably, and nothing more is appended. Returns the directory that the
-    /// controller must now be told of, after which there is no way back. `None` if there is nothing to tell.
+    /// Copies the log until the future log is complete and durable, with appends paused. Returns the directory to
+    /// report to the controller, after which the move cannot be cancelled, or `None` if it was cancelled or has failed.
     pub async fn copy(self: &Arc<Self>, clock: &dyn Clock) -> Option<Uuid> {
         match self.fill(clock).await {
             Ok(directory) => Some(directory),
@@ -231,13 +231,13 @@ impl Partition {
                 return Err(offline());
             }
             if !copy.log.is_recorded() {
-                // No start would find the log yet, so a mark would be in vain.
+                // The future log's creation is not durable yet, so it is too early to mark it.
                 clock.sleep_until(clock.now() + POLL_INTERVAL).await;
                 continue;
             }
             if !is_marked {
-                // Both marks come before the copy can become the replica: the log that is then left behind must not
-                // count as a copy.
+                // The source is unmarked and the copy marked before the promotion, so that a restart never takes the
+                // old log for a future log.
                 for marked in [source.directory.unmark_copy(&source.log), copy.directory.mark_copy(&copy.log)] {
                     marked.await.map_err(|_| offline())?.map_err(|_| offline())?;
                 }
@@ -254,15 +254,14 @@ impl Partition {
                 self.restart_copy(&copy, ends.log_start)?;
                 continue;
             }
-            // Only durable records are copied: a power loss may take others from the source, and give their offsets to
-            // new ones.
+            // Only durable records are copied: after a power loss the source could reuse the offsets of unsynced ones.
             if end < ends.durable_end {
                 self.copy_some(&source, &copy, end..ends.durable_end, replacements, clock).await?;
                 continue;
             }
             if !self.is_paused() {
-                // Under the lock of the copy: whoever ends the move takes the copy away first, and then lets appends go
-                // on.
+                // Appends are paused under the future log's lock, so that a concurrent cancellation cannot leave them
+                // paused.
                 self.with_copy(&copy, |_| self.pause())?;
                 continue;
             }
@@ -288,7 +287,7 @@ impl Partition {
                 if copy.directory.is_offline() {
                     return Err(offline());
                 }
-                self.with_copy(&copy, |_| ())?; // No checkpoint will ever have a copy that was deleted.
+                self.with_copy(&copy, |_| ())?; // Stop waiting if the move was cancelled.
                 clock.sleep_until(clock.now() + POLL_INTERVAL).await;
             }
             if source.log.rewrites() != replacements {
@@ -299,14 +298,14 @@ impl Partition {
         }
     }
 
-    /// Changes the copy, if it still is the one of this partition.
+    /// Applies `change` to the future log, unless the move was cancelled or restarted.
     fn with_copy<T>(&self, copy: &Arc<Location>, change: impl FnOnce(&mut FutureLog) -> T) -> Result<T, MoveAborted> {
         let mut future = self.future.lock();
         let future = future.as_mut().filter(|future| Arc::ptr_eq(&future.location, copy));
         future.map(change).ok_or(MoveAborted::Cancelled)
     }
 
-    /// Begins the copy anew from `start` on, since it no longer matches the source.
+    /// Restarts the copy at offset `start`, because the future log no longer matches the source.
     fn restart_copy(&self, copy: &Arc<Location>, start: Offset) -> Result<Arc<Location>, MoveAborted> {
         let mut future = self.future.lock();
         if !future.as_ref().is_some_and(|future| Arc::ptr_eq(&future.location, copy)) {
@@ -338,7 +337,7 @@ impl Partition {
         }
         let read = source.directory.read_cold(&source.log, from, bytes_max, up_to, true).await;
         let read = match read.unwrap_or(Err(ReadError::Offline)) {
-            Err(ReadError::OutOfRange { .. }) => return Ok(()), // Retention has deleted them: the caller sees that.
+            Err(ReadError::OutOfRange { .. }) => return Ok(()), // Retention has deleted the records.
             read => read.map_err(|error| MoveAborted::Failed(error.to_string()))?,
         };
         if read.slices.is_empty() {
@@ -366,8 +365,8 @@ impl Partition {
         Ok(())
     }
 
-    /// Makes the copy the replica, if the metadata names its directory, and deletes the log that is left behind.
-    /// Returns whether anything has changed.
+    /// Promotes the future log if the metadata assigns the replica to its directory, and deletes the old log. Returns
+    /// whether it was promoted.
     pub(crate) fn take_over(self: &Arc<Self>, assigned: Uuid) -> bool {
         let mut future = self.future.lock();
         if future.as_ref().is_none_or(|copy| copy.location.directory.id().0 != assigned.0) {
@@ -375,14 +374,14 @@ impl Partition {
         }
         let copy = future.take().expect("checked above");
         drop(future);
-        // Not awaited: the log in the directory that the metadata names is the replica, marked or not, and the next
-        // move takes the mark away.
+        // The removal of the future log's mark is not awaited: the directory in the metadata decides which log is the
+        // replica.
         drop(copy.location.directory.unmark_copy(&copy.location.log));
         let before = self.switch(copy.location);
         tracing::info!(partition = %self.name(), to = %self.directory().path().display(), "the replica has moved");
         assert!(!Arc::ptr_eq(&before.log, &self.log()), "the log that is deleted is not the replica's");
         if !self.is_offline() {
-            // Not awaited: a start finds the log where the metadata has no replica, and deletes it.
+            // The deletion is not awaited: after a crash, startup finds the old log and deletes it.
             drop(before.directory.delete_log(&before.log));
         }
         true

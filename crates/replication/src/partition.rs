@@ -1,5 +1,5 @@
-//! One partition's replica on this node: who may append to it and read from it, and when an append is acknowledged. Rules
-//! of `kafka.cluster.Partition`. Calls the log directly under a short lock; knows no request and no socket.
+//! One partition's replica on this broker, as leader or follower. The rules are those of `kafka.cluster.Partition`. The
+//! log is called directly, under a short lock.
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -36,11 +36,11 @@ pub struct Partition {
     name: TopicPartition,
     topic_id: TopicId,
     location: ArcSwap<Location>,
-    /// The copy on its way to another directory.
+    /// The future replica, while the log is being moved to another log directory.
     pub(crate) future: Mutex<Option<FutureLog>>,
-    /// Nothing is appended for the moment in which the copy becomes the replica. Changed under the lock of `role`.
+    /// Appends are paused while a future replica is promoted. The flag is changed only under the `role` lock.
     is_paused: AtomicBool,
-    /// This process has seen the replica in the ISR of a leader.
+    /// Whether this replica has been in the ISR of a partition with a leader since the broker started.
     was_in_isr: AtomicBool,
     watch: Arc<Watch>,
     rules: ArcSwap<Rules>,
@@ -48,42 +48,42 @@ pub struct Partition {
     traffic: Arc<Traffic>,
     role: Mutex<Role>,
     elections: truncation_safety::Elections,
-    /// Set while the replica is copied from its leader to a new disk.
+    /// A callback for when the replica rejoins the ISR. It is set while the replica is refetched onto a new disk.
     once_filled: Mutex<Option<Box<dyn FnOnce() + Send>>>,
-    /// Told of every move of the high watermark: the group coordinator of an offsets partition.
+    /// Called whenever the high watermark advances. A coordinator uses it for its internal topic's partition.
     committed_listener: RwLock<Option<Arc<CommittedListener>>>,
     #[cfg(feature = "mutants")]
     pub(crate) watermark_over_received: std::sync::atomic::AtomicBool,
 }
 
-/// Told the high watermark.
+/// A callback that receives the new high watermark.
 pub type CommittedListener = dyn Fn(Offset) + Send + Sync;
 
-/// Where a replica is.
+/// A replica's log and the log directory that contains it.
 pub(crate) struct Location {
     pub directory: LogDir,
     pub log: Arc<Log>,
 }
 
 enum Role {
-    /// Boxed: most of a large node's replicas follow.
+    /// The leader state is boxed, since most replicas on a broker are followers.
     Leader(Box<Leader>),
-    /// Another node leads the partition, or nobody does, or it is deleted.
+    /// This broker is not the leader: another broker is, or there is none, or the partition is deleted.
     Follower(Follower),
 }
 
 struct Follower {
     leader: Option<BrokerId>,
     epoch: LeaderEpoch,
-    /// The high watermark in the leader's last answer.
+    /// The high watermark in the leader's last Fetch response.
     leader_high_watermark: Offset,
-    /// The log is being cut to match the leader's, so nobody may lead from its present end.
+    /// The log is being truncated, so the replica must not become leader at its current end offset.
     is_truncating: bool,
-    /// The leadership to begin after the cut, if the metadata has brought one meanwhile.
+    /// A leadership that arrived during the truncation, and starts when that has finished.
     leads_after: Option<Box<Leadership>>,
 }
 
-/// What a leader needs to know beside its log.
+/// The metadata and settings that a replica needs to become leader.
 #[derive(Clone)]
 pub(crate) struct Leadership {
     pub node: BrokerId,
@@ -140,7 +140,7 @@ impl Partition {
         self.location.load_full()
     }
 
-    /// The traffic of the whole topic.
+    /// Returns the byte and request counters of the partition's topic.
     pub fn traffic(&self) -> &Traffic {
         &self.traffic
     }
@@ -149,7 +149,7 @@ impl Partition {
         self.location.load().directory.clone()
     }
 
-    /// Whether the log directory has failed. Then nothing is served before the next start.
+    /// Whether the log directory has failed. The partition then stays offline until the broker restarts.
     pub fn is_offline(&self) -> bool {
         self.location.load().directory.is_offline()
     }
@@ -162,7 +162,7 @@ impl Partition {
         self.is_paused.load(Ordering::Acquire)
     }
 
-    /// Pauses appends. When this returns, none is under way.
+    /// Pauses appends. No append is in progress once this returns.
     pub(crate) fn pause(&self) {
         let _role = self.role.lock();
         self.is_paused.store(true, Ordering::Release);
@@ -175,7 +175,7 @@ impl Partition {
         self.location.load().directory.room().notify_waiters();
     }
 
-    /// Moves the replica to `location`, whose log has everything that the old one had. Returns where it was.
+    /// Switches the replica to the fully copied log at `location`, and returns the old location.
     pub(crate) fn switch(self: &Arc<Self>, location: Arc<Location>) -> Arc<Location> {
         let role = self.role.lock();
         if let Role::Leader(leader) = &*role {
@@ -197,7 +197,7 @@ impl Partition {
         self.rules.store(Arc::new(rules));
     }
 
-    /// Begins to lead in a new epoch, or takes over what has changed in the present one.
+    /// Becomes leader in a new leader epoch, or applies a metadata change within the current one.
     pub(crate) fn lead(&self, leadership: &Leadership) {
         let Leadership { node, assignment, in_sync_min, lag_max, brokers, now } = leadership;
         let mut role = self.role.lock();
@@ -214,7 +214,8 @@ impl Partition {
             before => {
                 let log = self.log();
                 let epoch_start = log.ends().log_end;
-                // The epoch is noted before any append: a follower that asks where it began must hear it (KIP-101).
+                // The epoch enters the leader epoch cache before any append, so that followers can find its start
+                // offset (KIP-101).
                 log.assign_epoch(assignment.leader_epoch, epoch_start);
                 let (safe_end, learned) = (self.safe_end_of(&log), log.high_watermark_learned());
                 let mut leader = Leader::new(*node, assignment, epoch_start, safe_end, learned, brokers.clone(), *now);
@@ -238,7 +239,7 @@ impl Partition {
         }
     }
 
-    /// Another node leads in this epoch, or nobody does. All who wait are woken, and find that out.
+    /// Becomes a follower of `leader`, or of nobody, in this epoch. All delayed requests are woken.
     pub(crate) fn follow(&self, leader: Option<BrokerId>, epoch: LeaderEpoch) {
         let mut role = self.role.lock();
         let is_truncating = match &*role {
@@ -253,7 +254,8 @@ impl Partition {
             self.watch.abandon();
         }
         if matches!(before, Role::Leader(_)) {
-            self.location.load().directory.room().notify_waiters(); // A stuck disk would never wake those who wait for room.
+            // Wakes producers that wait for buffer space, which a stuck disk would never do.
+            self.location.load().directory.room().notify_waiters();
         }
     }
 
@@ -268,7 +270,7 @@ impl Partition {
         }
     }
 
-    /// `min.insync.replicas`, but no more than there are replicas. `None` if this node does not lead.
+    /// Returns `min.insync.replicas`, capped at the number of replicas, or `None` if this broker is not the leader.
     pub fn in_sync_min(&self) -> Option<usize> {
         match &*self.role.lock() {
             Role::Leader(leader) => Some(leader.in_sync_min()),
@@ -276,7 +278,7 @@ impl Partition {
         }
     }
 
-    /// Who leads, as far as this node knows, and in which epoch. This node is `own`.
+    /// Returns the leader and leader epoch known to this broker, whose id is `own`.
     pub fn leader(&self, own: BrokerId) -> (Option<BrokerId>, LeaderEpoch) {
         match &*self.role.lock() {
             Role::Leader(leader) => (Some(own), leader.epoch()),
@@ -288,12 +290,13 @@ impl Partition {
         self.watch.register(until, waiting)
     }
 
-    /// Replaces the listener, if there is one. The listener must not block, nor call this partition.
+    /// Sets the listener for high watermark advances. The listener must not block or call this partition.
     pub fn on_committed(&self, listener: Arc<CommittedListener>) {
         *self.committed_listener.write() = Some(listener);
     }
 
-    /// How far the log holds what acks=1 promises: durable, or written where the topic is `relaxed`.
+    /// The offset up to which the log satisfies acks=1: synced, or merely written if the topic has
+    /// `durability=relaxed`.
     fn safe_end(&self) -> Offset {
         self.safe_end_of(&self.location.load().log)
     }
@@ -315,12 +318,13 @@ impl Partition {
         }
     }
 
-    /// More of the log is safe.
+    /// Handles an advance of the log's durable end offset.
     fn safe_end_advanced(&self) {
         let mut role = self.role.lock();
         let Role::Leader(leader) = &mut *role else {
             drop(role);
-            return self.watch.durable_advanced(self.safe_end()); // A fetcher waits for this.
+            // The replica fetcher waits for this before its next Fetch.
+            return self.watch.durable_advanced(self.safe_end());
         };
         let advanced = leader.local_advanced(self.safe_end());
         drop(role);
@@ -337,7 +341,7 @@ impl Follower {
     }
 }
 
-/// What the log tells its partition. Weak: a deleted partition's log may outlive it for a while.
+/// Forwards the log's events to its partition. The reference is weak, since a log may outlive its deleted partition.
 struct LogEvents(std::sync::Weak<Partition>);
 
 impl storage::LogListener for LogEvents {

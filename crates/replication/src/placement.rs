@@ -1,5 +1,5 @@
-//! In which log directory a replica is: where metadata and disk agree, where it was found, or where a new one goes. Rules
-//! of Kafka's `LogManager`; says what the controller must be told, and tells it nothing itself.
+//! Finds or chooses the log directory of each replica, by the rules of Kafka's `LogManager`, and queues the directory
+//! assignments that must be reported to the controller.
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -13,46 +13,46 @@ use tokio::sync::Notify;
 
 use crate::failing_disks::FailingDisks;
 
-/// At most this many wishes of clients are kept for partitions that are not here yet. Kafka remembers any number.
+/// At most this many preferred log directories are kept for partitions that do not exist here yet. Kafka has no limit.
 const PREFERENCES_MAX: usize = 10_000;
 
-/// A partition's replica, by the identity of its topic.
+/// Identifies a replica by its topic id and partition index.
 pub type Replica = (TopicId, i32);
 
 pub struct Placement {
     directories: LogDirs,
-    /// Directories that get no new replicas.
+    /// The cordoned log directories, which get no new replicas.
     cordoned: Mutex<BTreeSet<PathBuf>>,
-    /// In which directory clients want partitions that are not here yet (AlterReplicaLogDirs).
+    /// The log directories requested by AlterReplicaLogDirs for partitions that do not exist here yet.
     preferences: Mutex<BTreeMap<TopicPartition, TopicId>>,
     assignments: Arc<Assignments>,
     failing_disks: Arc<FailingDisks>,
 }
 
-/// In which directories replicas are, as far as the controller does not know it yet.
+/// The replica-to-directory assignments that have not been reported to the controller yet.
 #[derive(Default)]
 pub struct Assignments {
     waiting: Mutex<BTreeMap<Replica, Uuid>>,
     assigned: Notify,
 }
 
-/// Where a replica is.
+/// The result of looking for a replica's log directory.
 pub enum ReplicaPlace {
     Here(LogDir, Arc<Log>),
-    /// The log is to be made here.
+    /// The log must be created in this directory.
     New(LogDir),
-    /// The replica is in a directory that is offline, or nobody can tell where.
+    /// The replica's log directory is offline or cannot be determined.
     Nowhere,
 }
 
-/// Whether a log that is not found may be made.
+/// Decides whether a log that is not found may be created.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Missing {
-    /// The partition is new.
+    /// The partition is new, so its log is created.
     IsMade,
-    /// The log should be there. It may lie in a directory that is offline.
+    /// The log should exist, and may be in an offline directory.
     WasThere,
-    /// Nobody leads the partition, and nothing is made for it.
+    /// The partition has no leader, so no log is created.
     StaysAway,
 }
 
@@ -88,16 +88,16 @@ impl Placement {
         &self.failing_disks
     }
 
-    /// Whether this node no longer has a directory that the metadata names: its disk was replaced, or it was taken out
-    /// of `log.dirs`. While any directory is offline, it may be that one.
+    /// Whether a directory in the metadata no longer exists on this broker: its disk was replaced, or it was removed
+    /// from `log.dirs`. This is false while any directory is offline, since it may be that one.
     pub fn is_gone(&self, directory: Uuid) -> bool {
         let is_known = || self.directories.by_id(TopicId(directory.0)).is_some();
         !directory_id::is_reserved(directory) && self.directories.offline_count() == 0 && !is_known()
     }
 
-    /// Finds the replica's log, or a directory for a new one. `assigned` is the directory that the metadata names: it
-    /// decides after a move that was cut short. If that directory is gone (`is_gone`), the caller tells the controller
-    /// of the new one once the replica has everything again: until then it must not lead.
+    /// Finds the replica's log, or a directory for a new one. `assigned` is the directory in the metadata, which
+    /// prevails after an interrupted move. If it no longer exists, the caller reports the new directory only once the
+    /// replica has caught up, so that it cannot become leader earlier.
     pub fn place(&self, name: &TopicPartition, topic_id: TopicId, assigned: Uuid, missing: Missing) -> ReplicaPlace {
         let replica = (topic_id, name.partition);
         let is_gone = self.is_gone(assigned);
@@ -114,8 +114,7 @@ impl Placement {
             .online()
             .filter_map(|directory| directory.log(topic_id, name.partition).map(|log| (directory.clone(), log)));
         let mut found: Vec<_> = found.collect();
-        // Empty logs are left of moves that began before the controller knew the first directory: nothing is copied
-        // before that.
+        // Empty duplicates are left by moves that were interrupted before any record was copied.
         found.sort_by_key(|(_, log)| std::cmp::Reverse(log.ends().log_end));
         while found.len() > 1
             && let Some((directory, copy)) = found.pop_if(|(_, log)| holds_nothing(log))
@@ -159,8 +158,8 @@ impl Placement {
         }
     }
 
-    /// The emptiest directory that is not cordoned, and whose disk does not fail if there is such a one. If all are
-    /// cordoned, the emptiest: the controller chose this broker before it knew.
+    /// Returns the emptiest directory that is not cordoned, preferring healthy disks. If all are cordoned, the emptiest
+    /// is used anyway, since the controller has already assigned the replica.
     fn emptiest(&self) -> Option<LogDir> {
         let is_free = |directory: &LogDir| !self.is_cordoned(directory.path());
         let is_good = |directory: &LogDir| is_free(directory) && !self.failing_disks.is_avoided(Uuid(directory.id().0));
@@ -187,8 +186,8 @@ impl Assignments {
         self.assigned.notify_one();
     }
 
-    /// At most `max` assignments that the controller is to be told next. Those that could not be told come back by
-    /// `tell_again`.
+    /// Waits for assignments to report to the controller, and returns at most `max`. `tell_again` requeues them after a
+    /// failure.
     pub async fn next(&self, max: usize) -> Vec<(Replica, Uuid)> {
         loop {
             let told = {
@@ -207,7 +206,7 @@ impl Assignments {
     pub fn tell_again(&self, assignments: Vec<(Replica, Uuid)>) {
         let mut waiting = self.waiting.lock();
         for (replica, directory) in assignments {
-            waiting.entry(replica).or_insert(directory); // A later assignment counts.
+            waiting.entry(replica).or_insert(directory); // A newer assignment takes precedence.
         }
         self.assigned.notify_one();
     }

@@ -1,5 +1,5 @@
-//! All partitions of this node: makes, leads, configures and deletes their replicas as the image of the cluster says.
-//! Knows no controller: whoever has a new image brings it.
+//! All replicas on this broker, like Kafka's `ReplicaManager`: creates, configures and deletes them, and makes them
+//! leaders or followers, according to the metadata updates that the caller passes in.
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -34,7 +34,7 @@ pub struct Replicas {
     settings: ReplicationSettings,
     placement: Placement,
     fetchers: Fetchers,
-    /// The newest image that was applied.
+    /// The newest metadata image that was applied.
     image: ArcSwap<Image>,
     brokers: ArcSwap<LiveBrokers>,
     isr_checks: Arc<PartitionQueue>,
@@ -46,20 +46,21 @@ pub struct Replicas {
     permits: Arc<DecompressionPermits>,
     traffic: TrafficByTopic,
     moves: Moves,
-    /// Copies of moves that were under way when the last process ended.
+    /// The future logs of directory moves that were in progress when the broker last stopped.
     interrupted_moves: Mutex<Vec<Location>>,
-    /// True until the image of a start was seen: a log that is missing by then should be there.
+    /// True until the first metadata image after startup is applied. Logs of replicas in that image should already
+    /// exist.
     expects_logs: AtomicBool,
-    /// Replicas of that image whose logs were not found, and that nobody led: they may lie in a directory that is offline.
+    /// Replicas whose logs were not found at startup. They may be in an offline log directory.
     not_found: Mutex<BTreeSet<Replica>>,
     #[cfg(feature = "mutants")]
     pub watermark_over_received: bool,
-    /// Another process has this node's id, and the cluster means that one.
+    /// Another process has registered with this broker's id and replaced it.
     is_replaced: AtomicBool,
     has_had_relaxed_logs: AtomicBool,
 }
 
-/// How replicas of several brokers work together.
+/// The broker's settings for replication.
 #[derive(Clone, Debug)]
 pub struct ReplicationSettings {
     /// `inter.broker.listener.name`
@@ -75,7 +76,7 @@ impl Default for ReplicationSettings {
     }
 }
 
-/// The partitions of one topic that are here.
+/// This broker's partitions of one topic, by partition index.
 type ByIndex = BTreeMap<i32, Arc<Partition>>;
 
 impl Replicas {
@@ -113,7 +114,7 @@ impl Replicas {
         }
     }
 
-    /// From now on changes of in-sync sets are brought to the controller.
+    /// Starts the background tasks that maintain the ISRs and repair corrupt replicas.
     pub fn start(self: &Arc<Self>, controller: Arc<dyn Controller>) {
         let (env, replicas) = (self.env.clone(), Arc::downgrade(self));
         let told = in_sync::send_alter_partition(env.clone(), replicas.clone(), controller, self.isr_changes.clone());
@@ -133,18 +134,18 @@ impl Replicas {
         self.isr_checks.clone()
     }
 
-    /// This node, and the epoch of its registration.
+    /// Returns this broker's id and broker epoch.
     pub(crate) fn node_and_epoch(&self) -> (BrokerId, i64) {
         (self.node_id, self.brokers.load().epoch_of(self.node_id))
     }
 
-    /// Whether a Fetch of this broker is of its living process, as far as the metadata knows (KIP-903). -1 stands for a
-    /// follower that names no epoch.
+    /// Whether a follower's broker epoch is not stale according to the metadata (KIP-903). -1 means that the Fetch has
+    /// none.
     pub fn is_present(&self, follower: BrokerId, broker_epoch: i64) -> bool {
         broker_epoch == -1 || broker_epoch >= self.brokers.load().epoch_of(follower)
     }
 
-    /// A follower has fetched from this partition.
+    /// Records a follower's Fetch, and schedules any ISR or stall check that it makes necessary.
     pub fn follower_fetched(&self, partition: &Arc<Partition>, fetch: &FollowerFetch) {
         let FetchEffects { may_join, awaits_others } = partition.follower_fetched(fetch);
         if may_join {
@@ -155,7 +156,7 @@ impl Replicas {
         }
     }
 
-    /// Time has passed: some followers may be late.
+    /// Schedules an ISR check of every led partition, since followers may have fallen behind.
     pub(crate) fn check_followers(&self) {
         let (brokers, now) = (self.brokers.load_full(), self.env.clock.now());
         for partition in self.all().into_iter().filter(|partition| partition.has_followers()) {
@@ -176,22 +177,22 @@ impl Replicas {
         self.topics.read().get(topic)?.get(&index).cloned()
     }
 
-    /// The partitions of one topic that are here, by index.
+    /// Returns this broker's partitions of one topic, ordered by index.
     pub fn partitions(&self, topic: &str) -> Vec<Arc<Partition>> {
         self.topics.read().get(topic).map(|partitions| partitions.values().cloned().collect()).unwrap_or_default()
     }
 
-    /// What went through each topic that has partitions here, by name, and through all there ever were.
+    /// Returns the traffic counters of each hosted topic, sorted by name, and the totals including deleted topics.
     pub fn traffic(&self) -> (Vec<(Arc<str>, TrafficSums)>, TrafficSums) {
         self.traffic.read()
     }
 
-    /// Changes of in-sync sets since this process began.
+    /// Counts the ISR shrinks and expansions since the broker started.
     pub fn isr_changes(&self) -> &IsrChanges {
         &self.isr_changes
     }
 
-    /// Names of the topics that have partitions here, in order.
+    /// Returns the sorted names of the topics that have partitions on this broker.
     pub fn topics(&self) -> Vec<Arc<str>> {
         let mut names: Vec<Arc<str>> = self.topics.read().keys().cloned().collect();
         names.sort();
@@ -223,7 +224,7 @@ impl Replicas {
         self.topics.read().is_empty()
     }
 
-    /// How many partitions nobody leads because this node no longer has their log directory.
+    /// Counts the partitions that are leaderless because this broker no longer has their log directory.
     pub fn lost_with_directories(&self, image: &Image) -> usize {
         let is_lost = |partition: &metadata::Partition| {
             let directory = partition.directory_of(self.node_id);
@@ -233,7 +234,7 @@ impl Replicas {
         partitions.filter(|(_, partition)| is_lost(partition)).count()
     }
 
-    /// Takes the first image after a start, and decides what becomes of logs that are no replicas.
+    /// Uses the first metadata image after startup to keep or delete stray logs, which belong to no assigned replica.
     pub fn settle_strays(&self, image: &Image) {
         let interrupted_moves = strays::settle(image, self.node_id, self.directories());
         self.interrupted_moves.lock().extend(interrupted_moves);
@@ -268,7 +269,7 @@ impl Replicas {
         }
     }
 
-    /// AlterReplicaLogDirs: begins to move a replica to another directory, or ends a move by naming where it is.
+    /// AlterReplicaLogDirs: starts moving a replica to another directory. Naming its current directory cancels a move.
     pub fn move_replica(&self, partition: &Arc<Partition>, wanted: &LogDir) -> Result<(), MoveError> {
         if partition.move_to(wanted, self.directories().offline_count() > 0)? {
             self.moves.push(partition);
@@ -280,13 +281,13 @@ impl Replicas {
         &self.moves
     }
 
-    /// Sets whether the cluster means another process by this node's id. If so, nothing is led or followed here, once
-    /// everything is applied anew. Returns whether that has changed.
+    /// Sets whether another process has taken over this broker's id, and returns whether the flag changed. Once the
+    /// full image is applied again, a replaced broker leads and follows nothing.
     pub fn set_replaced(&self, is_replaced: bool) -> bool {
         self.is_replaced.swap(is_replaced, Ordering::Relaxed) != is_replaced
     }
 
-    /// Does what a change of the cluster asks of this node. Blocks for nothing.
+    /// Applies a metadata update to the local replicas, without blocking.
     pub fn apply(&self, update: &Update) {
         self.image.store(update.image.clone());
         if !update.delta.brokers.is_empty() || update.delta.features {
@@ -318,7 +319,7 @@ impl Replicas {
         self.check_followers();
     }
 
-    /// The cluster no longer counts on this replica: the partition has moved to other brokers, or the replica is damaged.
+    /// Removes a replica that was reassigned to other brokers or is corrupt.
     fn remove_replica(&self, topic: &Topic, index: i32, wanted: &metadata::Partition) {
         self.not_found.lock().remove(&(topic.id, index));
         let mut topics = self.topics.write();
@@ -337,7 +338,7 @@ impl Replicas {
         self.delete(&partition, partition.may_have_only_copy(wanted).then_some(reason));
     }
 
-    /// Ends the replica. Its log is deleted, unless there is a reason to keep it as a stray.
+    /// Stops the replica and deletes its log. With a `reason_to_keep`, the log stays on disk as a stray log.
     fn delete(&self, partition: &Arc<Partition>, reason_to_keep: Option<&str>) {
         self.fetchers.forget(partition);
         partition.follow(None, partition.leader_epoch());
@@ -348,7 +349,8 @@ impl Replicas {
         }
     }
 
-    /// The topic is not in the image any more. Its logs are deleted only on proof that the topic was.
+    /// Removes a topic that is no longer in the metadata. Its logs are deleted only if the metadata proves that the
+    /// topic was deleted.
     fn delete_topic(&self, topic: &Topic, is_proven: bool) {
         for directory in self.directories().online().filter(|_| is_proven) {
             let strays = directory.strays().into_iter().filter(|log| log.topic_id() == topic.id);
@@ -356,7 +358,7 @@ impl Replicas {
         }
         self.not_found.lock().retain(|(topic_id, _)| *topic_id != topic.id);
         let mut topics = self.topics.write();
-        // The name may be another topic's by now.
+        // The topic may have been recreated under the same name.
         let is_this = |partition: &Arc<Partition>| partition.topic_id() == topic.id;
         let Some(partitions) = topics.get(&topic.name).filter(|partitions| partitions.values().all(is_this)) else {
             return;
@@ -370,7 +372,7 @@ impl Replicas {
     }
 
     fn apply_partition(&self, image: &Image, topic: &Topic, index: i32) {
-        // Metadata that was recovered from an older copy may lack a partition that is here. The next start keeps its log.
+        // Metadata recovered from an older copy may lack a local partition. The next startup keeps its log as a stray.
         let Some(wanted) = topic.partitions.find(index) else { return };
         if !wanted.replicas.contains(&self.node_id) {
             return self.remove_replica(topic, index, wanted);
@@ -406,7 +408,7 @@ impl Replicas {
         }
     }
 
-    /// The replica with its log, which is found or made now.
+    /// Returns the local replica, after finding or creating its log if necessary.
     fn replica(
         &self,
         topic: &Topic,

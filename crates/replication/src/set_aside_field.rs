@@ -1,5 +1,5 @@
-//! The tagged field by which a DescribeLogDirs response says that a log directory has records set aside or stray logs, so that
-//! `ottla cluster health` learns it without HTTP. Kafka's clients skip the field.
+//! A tagged field of DescribeLogDirs responses, which reports stray logs and records that were saved before a
+//! truncation. `ottla cluster health` reads it, and Kafka's clients skip it.
 use protocol::TaggedField;
 use protocol::describe_log_dirs_response::DescribeLogDirsResult;
 use storage::LogDir;
@@ -8,7 +8,7 @@ const TAG: u32 = 0x0774_6c6c;
 /// The first version of DescribeLogDirs with tagged fields.
 pub const VERSION_MIN: i16 = 2;
 
-/// The tagged fields of this directory's result. The value is the notice for the operator.
+/// Returns the tagged field with the notice for the operator, if this log directory has anything to report.
 pub fn write(directory: &LogDir, version: i16) -> Vec<TaggedField> {
     let strays = (directory.strays_count() > 0).then(|| {
         format!(
@@ -23,7 +23,7 @@ pub fn write(directory: &LogDir, version: i16) -> Vec<TaggedField> {
     notice.map(|notice| TaggedField { tag: TAG, value: notice.into() }).into_iter().collect()
 }
 
-/// The notice for the operator, if the directory has records set aside.
+/// Extracts the notice for the operator from a DescribeLogDirs result.
 pub fn read(result: &DescribeLogDirsResult) -> Option<String> {
     let field = result.unknown_tagged_fields.iter().find(|field| field.tag == TAG)?;
     Some(String::from_utf8_lossy(&field.value).into_owned())

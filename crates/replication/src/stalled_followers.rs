@@ -1,5 +1,5 @@
-//! Finds the followers that have stopped fetching while records wait for them, and has them removed from the ISR early
-//! (`leader::stall` has the rules). Only partitions whose high watermark waits are checked: an idle broker does nothing here.
+//! Finds followers that have stopped fetching while records wait for them, and has them removed from the ISR early.
+//! Only partitions whose high watermark is waiting are checked, so an idle broker does no work here.
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -15,7 +15,7 @@ use crate::{Partition, Replicas};
 /// The stalls of one follower are logged at most this often.
 const LOG_EVERY: Duration = Duration::from_secs(10);
 
-/// Checks the partitions that are put into `waiting`, for as long as the replicas live.
+/// Checks the partitions in `waiting` for stalled followers, until `Replicas` is dropped.
 pub(crate) async fn watch(env: Env, replicas: Weak<Replicas>, waiting: Arc<PartitionQueue>, timeout: Duration) {
     let mut logged_at = BTreeMap::new();
     loop {
@@ -48,8 +48,8 @@ pub(crate) async fn watch(env: Env, replicas: Weak<Replicas>, waiting: Arc<Parti
     }
 }
 
-/// If the follower has fetched no partition at all, it also leaves the ISRs of those in which no record waits yet.
-/// Otherwise a producer would wait for the whole timeout again in each of them.
+/// Removes a follower that has stopped fetching altogether from the ISRs of idle partitions too. Otherwise a producer
+/// would wait for the full stall timeout again in each of them.
 fn remove_everywhere(env: &Env, replicas: &Replicas, follower: BrokerId, timeout: Duration) {
     let (all, now, isr_checks) = (replicas.all(), env.clock.now(), replicas.isr_checks());
     let fetched_at = all.iter().filter_map(|partition| partition.with_leader(|leader| leader.fetched_at(follower))?);

@@ -1,7 +1,6 @@
-//! Decides about logs that a start finds and the metadata does not count as replicas. A log is deleted only if this
-//! metadata says that its topic was deleted, or if a move has left it behind and the replica has all of it. Any other
-//! log stays until somebody decides, as Kafka keeps it under `-stray`: the metadata may be an older copy, or another
-//! cluster's.
+//! Handles stray logs: logs found at startup that the metadata does not assign to this broker or directory. Such a log
+//! is deleted only if its topic is known to be deleted, or if it is the leftover of a completed move. Any other is kept
+//! for the operator, like Kafka's `-stray` directories, since the metadata may be an older copy or another cluster's.
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -11,40 +10,40 @@ use storage::{Log, LogDir, LogDirs};
 
 use crate::partition::{Location, last_record_epoch};
 
-/// A log that a start finds.
+/// A log that was found on disk at startup.
 #[derive(Clone, Copy, Debug)]
 pub struct FoundLog {
-    /// The id of its log directory.
+    /// The id of the log directory that contains the log.
     pub directory: TopicId,
-    /// Of two logs, the newer one has the greater id.
+    /// Log ids increase, so the newer of two logs has the greater id.
     pub log_id: u64,
     pub topic_id: TopicId,
     pub partition: i32,
     pub log_end: Offset,
-    /// A move fills the log from another log directory.
+    /// Whether this is a future log, which is being copied from another log directory.
     pub is_copy: bool,
 }
 
-/// What a start does with a stray log, and the reason.
+/// The action that startup takes on a stray log, with the reason.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Fate {
-    /// The log is the copy of a move that was cut short. The move goes on once the partition is there.
+    /// The log is the future log of an interrupted directory move, which will be resumed.
     Copy,
     Deleted(&'static str),
     Kept(&'static str),
 }
 
-/// Knows all logs of one broker, and decides about each.
+/// Classifies the logs found on one broker as replicas, future logs or stray logs.
 pub struct Judge<'a> {
     image: &'a Image,
     removed: BTreeSet<TopicId>,
     node_id: BrokerId,
-    /// The newest log of each partition in each directory. A start opens that one, and the others are hidden by it.
+    /// The newest log of each partition in each directory. Startup opens only that one.
     newest: BTreeMap<(TopicId, TopicId, i32), FoundLog>,
 }
 
 impl<'a> Judge<'a> {
-    /// `logs` are those of the directories that can be read.
+    /// `logs` lists the logs of all readable log directories.
     pub fn new(image: &'a Image, node_id: BrokerId, logs: impl IntoIterator<Item = FoundLog>) -> Self {
         let mut newest: BTreeMap<_, FoundLog> = BTreeMap::new();
         for log in logs {
@@ -56,7 +55,7 @@ impl<'a> Judge<'a> {
         Self { image, removed: image.removed.iter().collect(), node_id, newest }
     }
 
-    /// `None` if the log is a replica, or may be one.
+    /// Returns the action for a stray log, or `None` if the log is or may be an assigned replica.
     pub fn fate(&self, log: &FoundLog) -> Option<Fate> {
         let newest = self.newest_in(log.directory, log).filter(|newest| newest.log_id != log.log_id);
         let assigned = match self.image.place_of(log.topic_id, log.partition, self.node_id) {
@@ -71,12 +70,12 @@ impl<'a> Judge<'a> {
         if let Some(newest) = newest {
             return Some(fate_of_hidden(log, newest, replica));
         }
-        // While the directory that the metadata names is offline, nothing is certain enough to decide.
+        // No decision is made while the replica's assigned directory is offline.
         let replica = replica.filter(|replica| replica.directory != log.directory)?;
         Some(if log.is_copy {
             Fate::Copy
         } else if replica.log_end >= log.log_end {
-            // A copy becomes the replica when it has everything.
+            // A future log is promoted only when complete, so the old log is redundant.
             Fate::Deleted("its replica is in another log directory")
         } else {
             Fate::Kept("its replica is in another log directory, and ends before this one does")
@@ -88,10 +87,10 @@ impl<'a> Judge<'a> {
     }
 }
 
-/// Decides about a log that is hidden by a newer one of the same partition in the same directory.
+/// Returns the action for a log that is superseded by a newer one of the same partition in the same directory.
 fn fate_of_hidden(log: &FoundLog, newest: &FoundLog, replica: Option<&FoundLog>) -> Fate {
     match replica.filter(|replica| log.is_copy && replica.log_end >= log.log_end) {
-        // A copy that is begun anew is there twice until the new one is marked.
+        // A restarted move has two future logs until the new one is marked on disk.
         Some(replica) if replica.directory == newest.directory || newest.is_copy => {
             Fate::Deleted("the copy was restarted")
         }
@@ -100,7 +99,7 @@ fn fate_of_hidden(log: &FoundLog, newest: &FoundLog, replica: Option<&FoundLog>)
     }
 }
 
-/// Returns the copies of moves that were cut short.
+/// Keeps or deletes all stray logs, and returns the future logs of interrupted directory moves.
 pub(crate) fn settle(image: &Image, node_id: BrokerId, directories: &LogDirs) -> Vec<Location> {
     let logs_of = |directory: &LogDir| [directory.strays(), directory.logs()].concat();
     let logs_by_directory: Vec<(&LogDir, Vec<Arc<Log>>)> =
@@ -109,7 +108,7 @@ pub(crate) fn settle(image: &Image, node_id: BrokerId, directories: &LogDirs) ->
     for log in logs_by_directory.iter().flat_map(|(_, logs)| logs) {
         *counts.entry((log.topic_id(), log.name().partition)).or_default() += 1;
     }
-    // Whether a log is a copy counts only beside another one. To ask the disk about every log would make a start long.
+    // The future log mark is read from disk only for partitions with several logs, to keep startup fast.
     let is_alone = |log: &Log| counts[&(log.topic_id(), log.name().partition)] == 1;
     let mut all = Vec::new();
     for (directory, logs) in logs_by_directory {
@@ -142,7 +141,7 @@ pub(crate) fn settle(image: &Image, node_id: BrokerId, directories: &LogDirs) ->
                 Some(Fate::Deleted(reason) | Fate::Kept(reason)) => reason,
             };
             tracing::info!(partition = %log.name(), topic_id = %log.topic_id(), "a stray log is deleted: {reason}");
-            // Not awaited: after a crash the next start decides the same.
+            // The deletion is not awaited: after a crash the next startup makes the same decision.
             drop(directory.delete_log(&log));
         }
         if drops {
@@ -152,7 +151,7 @@ pub(crate) fn settle(image: &Image, node_id: BrokerId, directories: &LogDirs) ->
     interrupted_moves
 }
 
-/// Makes the log a stray, and tells the operator.
+/// Keeps the log on disk as a stray log, and logs an error for the operator.
 pub(crate) fn keep(directory: &LogDir, log: &Log, reason: &str) {
     directory.keep_stray(log);
     let ends = log.ends();
@@ -164,8 +163,8 @@ pub(crate) fn keep(directory: &LogDir, log: &Log, reason: &str) {
     );
 }
 
-/// Whether the partition's replica on this broker has another record where this log has its last one. The replica may have
-/// been filled by a leader that lacked the records of this log.
+/// Whether the local replica has a different leader epoch at this log's last offset. That happens if the replica was
+/// refetched from a leader that lacked this log's records.
 fn diverges_from_replica(image: &Image, node_id: BrokerId, directories: &LogDirs, log: &Log) -> bool {
     let (topic_id, index) = (log.topic_id(), log.name().partition);
     let assigned = image.place_of(topic_id, index, node_id).ok();

@@ -1,4 +1,4 @@
-//! A topic's configuration, as the log and the checks of batches want it.
+//! Converts a topic's configuration into the settings of its log and the rules for batch validation.
 use metadata::configs::{CompressionSetting, Durability, TopicConfig};
 use record::{Compression, TopicPartition};
 use storage::LogConfig;
@@ -33,8 +33,8 @@ pub(crate) fn log_config_of(name: &TopicPartition, config: &TopicConfig) -> LogC
     }
 }
 
-/// Keeps logs from rolling all at once. Kafka draws the jitter anew for each segment; here it follows from the
-/// partition's name, which needs no chance.
+/// The segment jitter keeps logs from rolling all at once. Kafka draws it randomly for each segment; here it is a hash
+/// of the partition's name.
 fn jitter(name: &TopicPartition, jitter_ms_max: i64) -> i64 {
     if jitter_ms_max <= 0 {
         return 0;

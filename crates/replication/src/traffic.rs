@@ -1,5 +1,5 @@
-//! What went through the partitions of each topic on this node: Kafka's `BrokerTopicMetrics`. A topic's counters go
-//! with the topic; the sums of all topics never fall.
+//! Per-topic byte, message and request counters, like Kafka's `BrokerTopicMetrics`. A topic's counters are removed with
+//! the topic, but the totals never decrease.
 use std::sync::Arc;
 
 use parking_lot::Mutex;
@@ -11,16 +11,16 @@ use tally::Counter;
 pub struct Traffic {
     pub messages_in: Counter,
     pub bytes_in: Counter,
-    /// Bytes to consumers.
+    /// Bytes sent to consumers.
     pub bytes_out: Counter,
-    /// Bytes from leaders.
+    /// Bytes fetched from leaders.
     pub replication_bytes_in: Counter,
-    /// Bytes to followers.
+    /// Bytes sent to followers.
     pub replication_bytes_out: Counter,
     /// Counted by partition: a Produce to two partitions of a topic counts twice, as in Kafka.
     pub produce_requests: Counter,
     pub fetch_requests: Counter,
-    /// Only failures that a client is not expected to meet.
+    /// Counts only unexpected failures, not routine errors such as a leader change.
     pub failed_produce_requests: Counter,
     pub failed_fetch_requests: Counter,
 }
@@ -69,14 +69,14 @@ impl TrafficSums {
     }
 }
 
-/// The traffic of all topics.
+/// The traffic counters of all topics on this broker.
 #[derive(Debug, Default)]
 pub(crate) struct TrafficByTopic(Mutex<ByTopic>);
 
 #[derive(Debug, Default)]
 struct ByTopic {
     topics: FxHashMap<Arc<str>, Arc<Traffic>>,
-    /// The sums of topics that are gone.
+    /// The final counts of removed topics, which stay in the totals.
     gone: TrafficSums,
 }
 
@@ -92,7 +92,7 @@ impl TrafficByTopic {
         }
     }
 
-    /// The traffic of each topic, by name, and of all together.
+    /// Returns the counters of each topic, sorted by name, and the totals.
     pub fn read(&self) -> (Vec<(Arc<str>, TrafficSums)>, TrafficSums) {
         let state = self.0.lock();
         let mut all = state.gone;

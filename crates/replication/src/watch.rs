@@ -1,5 +1,5 @@
-//! Who waits for an offset of one partition. An advance wakes exactly the waiters that it satisfies; a waiter that gives
-//! up costs nothing afterwards. Knows no log and no request: offsets only.
+//! The purgatory of one partition: delayed requests wait here for an offset. An advance wakes exactly the waiters that
+//! it satisfies, and a waiter that times out is removed at once.
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -13,7 +13,7 @@ use tokio::sync::Notify;
 #[derive(Default)]
 pub struct Watch {
     state: Mutex<WaitQueues>,
-    /// How many wait for an append. Mostly nobody does, and then an append takes no lock.
+    /// The number of waiters for an append. While it is zero, an append need not take the lock.
     wait_for_append: AtomicUsize,
 }
 
@@ -28,27 +28,27 @@ struct WaitQueues {
 
 type Queue = BTreeMap<(Offset, u64), Arc<Waiting>>;
 
-/// What a waiter wants of a partition.
+/// The condition that a delayed request waits for.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Until {
-    /// The log end is at least this (a follower that has everything).
+    /// The log end offset reaches this offset. A caught-up follower waits for this.
     Appended(Offset),
-    /// The leader's own durable end is at least this (acks=1).
+    /// The local log is durable up to this offset. An acks=1 Produce waits for this.
     Durable(Offset),
-    /// The high watermark is at least this (acks=all; a consumer that wants what lies below).
+    /// The high watermark reaches this offset. An acks=all Produce or a consumer's Fetch waits for this.
     Committed(Offset),
-    /// No living replica begins below this (DeleteRecords).
+    /// The low watermark reaches this offset. DeleteRecords waits for this.
     Deleted(Offset),
 }
 
-/// What one request waits on: ready once as many of its registrations have fired as it needs. A wake is a hint to look
-/// again, not an answer: a partition that loses its leadership wakes all its waiters too.
+/// One delayed request, which is ready once enough of its registrations have fired. It must then check its condition
+/// again, since a partition that loses its leadership also wakes all its waiters.
 pub struct Waiting {
     missing: AtomicUsize,
     ready: Notify,
 }
 
-/// One place in one partition's queue. Dropping it leaves the queue.
+/// A waiter's entry in one partition's wait queue. Dropping it removes the entry.
 pub struct Registration {
     watch: Arc<Watch>,
     until: Until,
@@ -56,7 +56,7 @@ pub struct Registration {
 }
 
 impl Watch {
-    /// The caller must look at the partition again *after* this: an advance before it wakes nobody.
+    /// Registers a waiter. The caller must check its condition again afterwards, since an earlier advance wakes nobody.
     pub fn register(self: &Arc<Self>, until: Until, waiting: &Arc<Waiting>) -> Registration {
         let mut state = self.state.lock();
         let id = state.next_id;
@@ -91,7 +91,7 @@ impl Watch {
         Self::fire(&mut self.state.lock().deleted, to);
     }
 
-    /// Wakes everyone: what they waited for may never come.
+    /// Wakes all waiters, since their conditions may never be met.
     pub fn abandon(&self) {
         let mut state = self.state.lock();
         let WaitQueues { appended, durable, committed, deleted, next_id: _ } = &mut *state;
@@ -127,12 +127,12 @@ impl WaitQueues {
 }
 
 impl Waiting {
-    /// Ready after `missing` registrations have fired; 0 is ready at once.
+    /// Creates a waiter that is ready after `missing` registrations have fired, or at once for 0.
     pub fn new(missing: usize) -> Arc<Self> {
         Arc::new(Self { missing: AtomicUsize::new(missing), ready: Notify::new() })
     }
 
-    /// True when ready, false when `deadline` came first.
+    /// Returns true once the waiter is ready, or false if `deadline` comes first.
     pub async fn until(&self, clock: &dyn Clock, deadline: Instant) -> bool {
         if self.is_ready() {
             return true;
@@ -164,7 +164,7 @@ impl Waiting {
 }
 
 impl Registration {
-    /// Counts this registration as fired, since its condition holds already, unless an advance has done so meanwhile.
+    /// Fires this registration because its condition already holds, unless it has fired meanwhile.
     pub fn holds(self) {
         if let Some(waiting) = self.leave() {
             waiting.fired();

@@ -1,4 +1,4 @@
-//! What becomes of a replica whose records are damaged: it is given up only where others have everything, and then made anew.
+//! Tests that a corrupt replica is deleted and recreated only if the other replicas are in sync.
 use std::sync::Arc;
 
 use env::sim::{Settings, simulate};
@@ -48,7 +48,7 @@ fn a_damaged_replica_is_recreated_if_the_others_are_in_sync() {
         let faulty = || replicas.partition("letters", 0).expect("it is here").log().faulty_ranges().len();
 
         apply(&replicas, &mut image, here, &[NODE], NODE, 0);
-        replicas.give_up_damaged(); // Nobody else has the records: what can be read of them stays.
+        replicas.give_up_damaged(); // No other replica has the records, so the corrupt one stays.
         apply(&replicas, &mut image, here, &[NODE, OTHER], NODE, 1);
         replicas.give_up_damaged();
         assert_eq!(assignments.next(10).await, [((TOPIC, 0), directory_id::LOST)]);

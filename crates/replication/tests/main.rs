@@ -1,4 +1,4 @@
-//! The integration tests of `replication`. They are one program, so that what they share is compiled and linked once.
+//! The integration tests of `replication`, in one program so that they are compiled and linked once.
 
 mod damaged_replicas;
 mod partition;

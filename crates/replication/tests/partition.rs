@@ -1,5 +1,5 @@
-//! A partition over a real log engine on a simulated disk: when an append is acknowledged, what a reader sees, and what
-//! becomes of those who wait when leadership or the topic goes.
+//! Tests of a partition with real log storage on a simulated disk: acknowledgements, read visibility, and delayed
+//! requests after a leader change or a topic deletion.
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
@@ -28,7 +28,7 @@ const NODE: BrokerId = BrokerId(1);
 const OTHER: BrokerId = BrokerId(2);
 const TOPIC: TopicId = TopicId([7; 16]);
 
-/// A node's replicas, with one topic of one partition that it leads.
+/// A broker that leads the single partition of one topic.
 struct Replica {
     env: Env,
     replicas: Replicas,
@@ -269,7 +269,8 @@ fn a_client_s_leader_epoch_and_the_bounds_of_the_log_are_checked() {
         assert!(matches!(beyond, Err(ReadError::Log(storage::ReadError::OutOfRange { .. }))));
         let stranger = read(&partition, 0, Visibility::Replica(BrokerId(9))).await;
         assert!(matches!(stranger, Err(ReadError::NotReplica)));
-        // Epochs without a record are forgotten: one below the first that is known ends where that began.
+        // The leader epoch cache drops epochs without records. An epoch below the first cached one ends at that one's
+        // start offset.
         let end = partition.end_offset_for_epoch(None, LeaderEpoch(3)).expect("it leads");
         assert_eq!(end, Some((LeaderEpoch(3), Offset(0))));
     });
@@ -292,7 +293,7 @@ fn records_below_the_log_start_are_gone_once_delete_records_returns() {
     });
 }
 
-/// One record of 24 MiB in a few kilobytes.
+/// Returns a batch of a few kilobytes that decompresses to one record of 24 MiB.
 fn inflating() -> Bytes {
     let mut builder = BatchBuilder::new(Compression::Zstd);
     builder.append(Timestamp(2), None, Some(&vec![0; 24 << 20]));
@@ -331,7 +332,7 @@ fn others_append_while_a_batch_that_inflates_is_checked_and_few_are_at_once() {
         };
         small(0);
         for _ in 0..100 {
-            // The third batch has no turn, so its check does not go on.
+            // The third batch has no decompression permit, so its validation makes no progress.
             assert!(third.as_mut().poll(context).is_pending());
         }
         let polls = |append: &mut Pin<&mut dyn Future<Output = Result<storage::AppendedBatch, AppendError>>>| {

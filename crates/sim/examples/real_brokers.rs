@@ -1,6 +1,7 @@
-//! Runs the simulation's clients and ledger against real brokers. The ledger must find no bug in Apache Kafka. `cargo
-//! run -p sim --example kafka -- 127.0.0.1:9092[,127.0.0.1:9093,…] [batches]` takes the addresses of the brokers 1, 2
-//! and so on. The brokers may be killed meanwhile.
+//! Runs the simulation's clients and record checker against real brokers, to show that the checker finds no bug in
+//! Apache Kafka. The brokers may be killed meanwhile. The addresses are those of the brokers 1, 2 and so on:
+//!
+//! `cargo run -p sim --example real_brokers -- 127.0.0.1:9092[,127.0.0.1:9093,…] [batches]`
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,5 +1,5 @@
-//! The invariants of a cluster, which hold whatever happens to it. Observers tell [`Observation`]s. A fact that contradicts itself
-//! or an earlier one is an error that names the invariant. Knows no broker, no request and no disk.
+//! The safety invariants of a cluster, which must hold under any fault. An [`Observation`] that contradicts itself or
+//! an earlier one gives an error that names the violated invariant.
 pub mod broker_history;
 pub mod compaction;
 mod epochs_and_images;
@@ -48,15 +48,15 @@ pub struct Violation {
 
 #[derive(Clone, Copy, Debug)]
 pub enum Observation<'a> {
-    /// How one partition stands at one moment, with all its replicas.
+    /// A snapshot of one partition with all its running replicas.
     Partition(&'a PartitionSnapshot<'a>),
-    /// The committed part of a log, or only its new end.
+    /// The committed batches of a log, or those committed since the last observation.
     Log { place: TopicIdPartition, now: Instant, log: &'a [BatchSummary] },
-    /// The metadata up to a position, as a node has it.
+    /// A hash of one node's metadata image at a position of the metadata log.
     Image { broker: BrokerId, position: OffsetAndEpoch, digest: u64 },
 }
 
-/// Remembers what was seen, as far as any invariant needs it.
+/// Checks each observation of the cluster against the earlier ones.
 #[derive(Default)]
 pub struct InvariantChecker {
     partitions: PartitionChecker,

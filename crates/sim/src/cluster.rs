@@ -1,5 +1,4 @@
-//! The brokers of a world: each has a machine of its own, with its disk and its process. Knows how they are started and,
-//! in `faults`, what may befall them; not what is right, nor who their clients are.
+//! A simulated cluster, in which each broker has its own host, disk and process.
 mod faults;
 pub mod nodes;
 pub mod scenario;
@@ -20,7 +19,7 @@ use crate::cluster::nodes::Nodes;
 
 pub const PORT: u16 = 9092;
 
-/// The place of a node in its cluster.
+/// A broker's id and the addresses of its cluster.
 #[derive(Clone, Debug)]
 pub struct NodeIdentity {
     pub id: BrokerId,
@@ -28,11 +27,11 @@ pub struct NodeIdentity {
     pub addresses: Arc<[SocketAddr]>,
 }
 
-/// A broker, whether it runs or not.
+/// A simulated broker with its host, whether it is running or not.
 pub struct Broker {
     pub seat: NodeIdentity,
     pub machine: Machine,
-    /// The present process, or the last one.
+    /// The broker's current process, or its last one.
     pub process: Process,
 }
 
@@ -44,12 +43,12 @@ pub struct Cluster {
     brokers: Vec<Broker>,
 }
 
-/// A relaxed topic may lose the records of this long before a power loss, if it hits too many brokers.
+/// With `durability=relaxed`, simultaneous power losses may destroy records acknowledged up to this long before.
 const RELAXED_WINDOW: Duration = Duration::from_millis(1_500);
 /// At least this many replicas have every acknowledged record (`min.insync.replicas`).
 pub const MIN_IN_SYNC: usize = 2;
 
-/// One process of a broker, seen from outside.
+/// A handle for waiting until a broker process has started, and for stopping it.
 #[derive(Clone, Default)]
 pub struct Process {
     stop: Arc<Notify>,
@@ -59,7 +58,7 @@ pub struct Process {
     is_known: Arc<Notify>,
 }
 
-/// The id of the broker at this place, counted from 0.
+/// The id of the broker with this zero-based index.
 pub fn id_of(place: usize) -> BrokerId {
     BrokerId(i32::try_from(place + 1).expect("a few brokers"))
 }
@@ -69,12 +68,12 @@ pub fn addresses(machines: &[Machine]) -> Arc<[SocketAddr]> {
 }
 
 impl NodeIdentity {
-    /// The seat of a broker that is alone in its cluster.
+    /// Returns the identity of the only broker in a cluster.
     pub fn alone(machine: &Machine) -> Self {
         Self { id: id_of(0), addresses: addresses(std::slice::from_ref(machine)) }
     }
 
-    /// The place among the brokers, counted from 0.
+    /// The broker's zero-based index.
     pub fn place(&self) -> usize {
         (self.id.0 - 1) as usize
     }
@@ -119,20 +118,20 @@ impl Cluster {
         self.shared.checker().broker_history.booted(place, broker.machine.disk());
     }
 
-    /// The partitions of the ledger that must be there.
+    /// All checked partitions whose topics are not being deleted.
     pub fn places(&self) -> Vec<(Uuid, usize)> {
         self.shared.checker().places()
     }
 }
 
 impl Process {
-    /// The process says whether its start has succeeded.
+    /// Called by the broker process to report whether its startup has succeeded.
     pub fn set_started(&self, starts: bool) {
         *self.starts.lock().unwrap_or_else(PoisonError::into_inner) = Some(starts);
         self.is_known.notify_one();
     }
 
-    /// Ready once somebody wants the process to end. When it has, it says so with [`Process::has_stopped`].
+    /// Waits until a shutdown is requested. The process calls [`Process::has_stopped`] once it has shut down.
     pub async fn is_to_stop(&self) {
         self.stop.notified().await;
     }
@@ -141,7 +140,7 @@ impl Process {
         self.stopped.notify_one();
     }
 
-    /// Whether the start has succeeded, once that is known.
+    /// Waits for the end of startup, and returns whether it has succeeded.
     pub async fn starts(&self) -> bool {
         loop {
             let known = *self.starts.lock().unwrap_or_else(PoisonError::into_inner);

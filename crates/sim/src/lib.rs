@@ -1,5 +1,5 @@
-//! Whole brokers in one deterministic process: clients of our own load them, faults strike, and a ledger judges every
-//! answer and every log. Knows the broker by its protocol and by what it does to its disk, not by its insides.
+//! Deterministic simulation of whole brokers and clusters in one process. Simulated clients run while faults are
+//! injected, and checkers verify every response and every log.
 pub mod checks;
 pub mod clients;
 pub mod cluster;

@@ -1,5 +1,5 @@
-//! Runs seeds: many of them on all cores, one with its trace, or the planted bugs. A seed that fails is printed with the
-//! command that repeats it.
+//! The simulator's command line: runs many seeds on all cores, one seed with its trace, or the planted bugs. A failing
+//! seed is printed with the command that repeats it.
 mod runner;
 
 use std::path::PathBuf;
@@ -11,7 +11,7 @@ use sim::single::Plan;
 
 use self::runner::{clusters, operators};
 
-/// Seeds allocate all the time, and this allocator is faster than the system's.
+/// Simulations allocate heavily, and this allocator is faster than the system's.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
@@ -20,14 +20,14 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 struct Arguments {
     #[command(subcommand)]
     command: Command,
-    /// Acknowledged batches per seed.
+    /// How many batches each single-broker seed must get acknowledged.
     #[arg(long, global = true, default_value_t = 20_000)]
     acknowledged: u64,
 }
 
 #[derive(Subcommand)]
 enum Command {
-    /// Runs many seeds on all cores.
+    /// Runs many seeds of a single broker on all cores.
     Seeds {
         #[arg(long, default_value_t = 200)]
         count: u64,
@@ -35,11 +35,11 @@ enum Command {
         from: u64,
         #[arg(long, value_parser = parse_bug)]
         bug: Option<Bug>,
-        /// Keeps the progress in this file, and goes on from it after a stop.
+        /// Saves the progress in this file, and resumes from it after an interruption.
         #[arg(long)]
         progress: Option<PathBuf>,
     },
-    /// Runs one seed again.
+    /// Runs one seed of a single broker.
     Seed {
         seed: u64,
         /// Prints every event.

@@ -1,9 +1,9 @@
-//! A cluster of real nodes in the hands of an operator, who stops them, swaps their disks and moves them, while clients
-//! write. A seed is a few incidents. Each begins and ends with a whole cluster, and two promises must hold in it:
+//! Simulates a cluster whose operator stops nodes, swaps their disks and moves them, while clients write. Each seed has
+//! a few incidents, which begin and end with a healthy cluster. Two guarantees are checked:
 //!
-//! 1. No acknowledged record is lost if a replica that has it comes back within the wait (`history`).
-//! 2. Once a majority of the controllers and a replica run, the partition has a leader, or health names the one
-//!    command that gives it one.
+//! 1. No acknowledged record is lost if a replica that has it returns before the controller stops waiting for it.
+//! 2. Once a majority of the controllers and one replica run, the partition has a leader, or `ottla cluster health`
+//!    names the command that elects one.
 mod client;
 mod commands;
 mod event_log;
@@ -23,14 +23,14 @@ use self::hosts::{Hosts, Layout};
 use self::incident::{Backup, DiskFault, Incident, NodeOutage, Outage, ReturnDisk, StopMethod};
 use self::write_history::{PartitionName, WriteHistory};
 
-/// The cluster forms, or becomes whole again, within this time once all nodes run and no fault is left.
+/// The cluster must be healthy within this time once all nodes run and all faults have ended.
 const HEALTHY_MAX: Duration = Duration::from_secs(90);
 /// An election that needs no command is over after this time: the controllers wait 10 s for each other, a broker's
 /// session lasts 9 s, and the controller waits 15 s for absent replicas.
 const ELECTION_MAX: Duration = Duration::from_secs(45);
-/// A command takes effect, and a leader serves what it has, within this time.
+/// A command must take effect, and a new leader serve its records, within this time.
 const EFFECT_MAX: Duration = Duration::from_secs(15);
-/// Two sound brokers take over from one with a faulty disk within this time.
+/// Two healthy brokers must take over from one with a faulty disk within this time.
 const TAKEOVER_MAX: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 const INCIDENTS: usize = 2;
@@ -67,7 +67,7 @@ pub async fn run(world: World, seed: u64, event_log: EventLog) -> Result<(), Fai
     let client = Client::new(&world, &hosts, chance.fork());
     let mut operator = Operator { world, chance, hosts, client, history: WriteHistory::default(), event_log };
     let result = operator.run().await;
-    // A second cluster explains whatever else has gone wrong.
+    // Nodes with different cluster ids would explain any other failure, so that check is reported first.
     operator.hosts.check_cluster_ids().and(result)
 }
 
@@ -91,7 +91,7 @@ impl Operator {
         for absence in incident.outage.iter().flat_map(|outage| &outage.absences) {
             self.back_up(absence).await?;
         }
-        // The idle partition gets its last record behind the backups, and then nothing moves its high watermark.
+        // The idle partition gets its last record after the backups, and then nothing advances its high watermark.
         if self.chance.happens(0.6) {
             workload::write(&mut self.client, &self.history, write_history::IDLE).await;
         }
@@ -122,7 +122,7 @@ impl Operator {
         Ok(())
     }
 
-    /// Takes the copy with which the node is to come back.
+    /// Takes the disk backup from which the node will later be restored.
     async fn back_up(&mut self, absence: &NodeOutage) -> Result<(), Failure> {
         let node = absence.node;
         match absence.disk {
@@ -140,7 +140,7 @@ impl Operator {
         Ok(())
     }
 
-    /// If the fault is the only one, the other brokers must go on without this disk.
+    /// Injects a disk fault. If it is the only fault, the other brokers must keep accepting writes.
     async fn break_disk(&mut self, node: i32, fault: DiskFault, is_alone: bool) -> Result<(), Failure> {
         self.note(format!("fault: disk {fault:?}"), format!("node {node}"));
         self.hosts.break_disk(node, fault);
@@ -170,7 +170,7 @@ impl Operator {
         for absence in &outage.absences {
             self.hosts.until_stopped(absence.node).await;
         }
-        // Responses that are on their way arrive.
+        // Let responses that are in flight arrive.
         self.pause(50..2_000).await;
     }
 
@@ -187,7 +187,7 @@ impl Operator {
             let survivor = *voters.iter().find(is_voter_still).expect("one controller keeps its disk");
             self.recover_quorum(survivor, outage).await?;
         }
-        // The wait for absent replicas begins only when a majority and a replica run.
+        // The controller starts waiting for absent replicas only once a quorum and one replica are running.
         let has_majority = is_majority_lost || voters.iter().filter(is_voter_still).filter(|v| !is_late(v)).count() > 1;
         let wait_runs_out = !late.is_empty() && has_majority && !brokers.iter().all(is_late);
         if wait_runs_out {
@@ -212,8 +212,8 @@ impl Operator {
         self.admit_replacements(outage).await
     }
 
-    /// A controller with an empty disk at another address may be a second node with the same id, so it takes the old
-    /// voter's place only at its second start.
+    /// Restarts controllers that came back with an empty disk at a new address. Such a node might be a duplicate of the
+    /// old voter, so it replaces that voter only at its second start.
     async fn admit_replacements(&mut self, outage: &Outage) -> Result<(), Failure> {
         for node in self.hosts.voters() {
             if outage.moved.contains(&node) && outage.disk_of(node) == ReturnDisk::Empty {
@@ -228,8 +228,8 @@ impl Operator {
         Ok(())
     }
 
-    /// Follows the manual for a majority of controllers that is lost. Some brokers are forgotten: they must name the
-    /// command themselves.
+    /// Follows the documented recovery from a lost controller quorum. Some brokers are left out on purpose, and must
+    /// then log the command that they need.
     async fn recover_quorum(&mut self, survivor: i32, outage: &Outage) -> Result<(), Failure> {
         let mut running = self.hosts.all();
         running.retain(|node| outage.absences.iter().all(|absence| absence.node != *node));
@@ -272,7 +272,8 @@ impl Operator {
         }
     }
 
-    /// The second promise. If the cluster `is_intact`, it must keep it without a command.
+    /// Checks that every partition gets a leader. If the cluster `is_intact`, that must happen without an operator
+    /// command.
     async fn check_leaders(&mut self, is_intact: bool) -> Result<(), Failure> {
         let Err(leaderless) = within!(self, ELECTION_MAX, self.client.check_leaders().await) else { return Ok(()) };
         let names =
@@ -299,7 +300,8 @@ impl Operator {
         Ok(())
     }
 
-    /// The first promise. A new leader's high watermark and the markers of transactions may take a moment.
+    /// Checks that no acknowledged write is lost. It retries, since a new high watermark or transaction marker may take
+    /// a moment.
     async fn check_data(&mut self) -> Result<(), Failure> {
         let expected = self.history.expected();
         let verdict = within!(

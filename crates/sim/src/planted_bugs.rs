@@ -44,7 +44,8 @@ impl Bug {
         }
     }
 
-    /// Why no run of one broker can meet this bug, and the test that finds it instead.
+    /// If the single-broker simulation cannot trigger this bug, returns the reason and the test file that finds it
+    /// instead.
     pub fn out_of_reach(self) -> Option<(&'static str, &'static str)> {
         let (why, test) = match self {
             Bug::Storage(Mutant::IgnoreTruncateInReplay) => ("only followers truncate", "mutants.rs"),

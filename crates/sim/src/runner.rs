@@ -25,7 +25,7 @@ use tracing_subscriber::{Layer, Registry};
 thread_local! {
     /// The message of the last panic of this thread.
     static PANIC_MESSAGE: RefCell<String> = const { RefCell::new(String::new()) };
-    /// The event that is under way in this thread's world.
+    /// The simulation event that this thread is currently processing.
     static CURRENT_EVENT: RefCell<String> = const { RefCell::new(String::new()) };
 }
 
@@ -37,7 +37,7 @@ fn outcome(plan: Plan, settings: Settings) -> Outcome {
     check_minimums(plan, summary, report)
 }
 
-/// A run that did too little has failed, whatever it found.
+/// Fails a run that has exercised too little, even if it found no error.
 fn check_minimums(plan: Plan, summary: Summary, report: Report) -> Outcome {
     match &summary.missed_minimums(&plan)[..] {
         [] => Ok((summary, report)),
@@ -59,13 +59,14 @@ fn command(plan: Plan) -> String {
     format!("cargo run --profile sim -p sim -- seed {}{bug}{acknowledged}", plan.seed)
 }
 
-/// Prints what happens, what the brokers say, or both.
+/// Enables printing of the simulation's events, the brokers' logs, or both.
 pub fn show(settings: &mut Settings, trace: bool, log: bool) {
     if log {
         tracing_subscriber::registry().with(log_layer()).init();
     }
     if trace || log {
-        let mut out = std::io::LineWriter::new(std::io::stdout()); // No line is missing after a panic.
+        // Output is line-buffered, so that no line is lost in a panic.
+        let mut out = std::io::LineWriter::new(std::io::stdout());
         settings.trace = Some(Box::new(move |line| {
             if trace {
                 writeln!(out, "{line}").expect("somebody reads the trace");
@@ -75,13 +76,13 @@ pub fn show(settings: &mut Settings, trace: bool, log: bool) {
     }
 }
 
-/// Prints what the nodes log.
+/// Returns a tracing layer that prints the nodes' logs to stderr.
 pub fn log_layer() -> impl Layer<Registry> {
     let format = tracing_subscriber::fmt::layer().with_timer(EventTimestamp).with_writer(std::io::stderr);
     format.with_filter(LevelFilter::DEBUG)
 }
 
-/// Puts the present event before each line of a log: its time, and the thread and the machine.
+/// Prefixes each log line with the current simulation event: its time, thread and host.
 struct EventTimestamp;
 
 impl FormatTime for EventTimestamp {
@@ -108,11 +109,11 @@ pub fn one(plan: Plan, trace: bool, log: bool) -> bool {
 
 /// After this many seeds their results are added up, and the progress is saved.
 const SEEDS_AT_ONCE: u64 = 200;
-/// A progress file has some kilobytes.
+/// The size limit for reading a progress file, which normally has a few kilobytes.
 const PROGRESS_BYTES_MAX: u64 = 16 << 20;
 const FAILURES_SHOWN_MAX: usize = 10;
 
-/// Runs these seeds. If `kept` has their progress, runs only those that have failed or have not run yet.
+/// Runs these seeds. With a progress file `kept`, only seeds that have failed or have not run yet are run.
 pub fn seeds(seeds: Range<u64>, acknowledged_min: u64, bug: Option<Bug>, kept: Option<&Path>) -> bool {
     let env = env::real::Runtime::new(1).expect("threads").env();
     let began = env.clock.now();
@@ -165,7 +166,7 @@ pub fn seeds(seeds: Range<u64>, acknowledged_min: u64, bug: Option<Bug>, kept: O
     failed.is_empty()
 }
 
-/// Reads the progress of these seeds. The first time there is no file.
+/// Reads the progress file of these seeds. A missing file means that none has run yet.
 fn read(disk: &dyn Disk, path: &Path, seeds: &Range<u64>) -> Result<Progress, String> {
     let progress: Progress = match env::disk::read_file(disk, path, PROGRESS_BYTES_MAX) {
         Ok(bytes) => String::from_utf8_lossy(&bytes).parse().map_err(|why| format!("{}: {why}", path.display()))?,
@@ -183,11 +184,10 @@ fn read(disk: &dyn Disk, path: &Path, seeds: &Range<u64>) -> Result<Progress, St
     }
 }
 
-/// How many seeds may look for a bug that is met by chance only.
+/// The maximum number of seeds that are tried for one planted bug.
 const SEEDS_PER_BUG_MAX: u64 = 120;
 
-/// Plants each bug in turn. A seed finds the bug if it fails with it and passes without it. If none of these seeds
-/// finds the bug, more seeds look for it.
+/// Plants each bug in turn, and tries seeds until one fails with the bug and passes without it.
 pub fn bugs(seeds: Range<u64>, acknowledged_min: u64) -> bool {
     let mut passed = true;
     for bug in planted_bugs::ALL {

@@ -1,4 +1,5 @@
-//! One run: a broker, clients, faults, and at the end every log judged. All of it follows from the seed.
+//! The simulation of a single broker: clients run while faults are injected, and finally every log is verified. The
+//! seed determines the whole run.
 pub mod broker;
 pub mod coverage;
 pub mod disk_activity;
@@ -39,34 +40,34 @@ use crate::single::summary::Summary;
 #[derive(Clone, Copy, Debug)]
 pub struct Plan {
     pub seed: u64,
-    /// The load goes on until this many batches were acknowledged.
+    /// The load continues until this many batches have been acknowledged.
     pub acknowledged_min: u64,
     pub bug: Option<Bug>,
 }
 
-/// Images judged between two faults. An image is the disk that a power loss would leave.
+/// How many crash images are verified between two faults. A crash image is the disk that a power loss would leave.
 const IMAGES_PER_FAULT: u64 = 1;
-/// How many images are judged in all right after a file of the journal was recycled.
+/// The maximum number of extra crash images that are verified right after a journal file was recycled.
 const IMAGES_AFTER_RECYCLING_MAX: u64 = 8;
-/// Most images are judged by this much of each log's end, which a busy log writes in two checkpoints: a power loss
-/// takes nothing before that. Some images are read whole, and so are the logs themselves at the end.
+/// Most crash images are verified only for this many bytes at the end of each log, since a power loss cannot affect
+/// older data. Some images, and the final logs, are read in full.
 const TAIL_BYTES: usize = 512 << 10;
 const WHOLE_PROBABILITY: f64 = 0.25;
-/// How probably an image with nothing but the synced data has also lost a checkpoint.
+/// The probability that a crash image with only the synced data also has a corrupt checkpoint.
 const CORRUPT_CHECKPOINT_PROBABILITY: f64 = 0.3;
 const CORRUPTED_IMAGES: u64 = 2;
 const TWO_DIRECTORIES_PROBABILITY: f64 = 0.3;
-/// A relaxed topic may lose records from this long before a power loss. That covers the sync of a group, and the time
-/// until the ledger hears of it.
+/// With `durability=relaxed`, a power loss may destroy records acknowledged up to this long before it. That covers one
+/// group commit and the delay until the client sees the response.
 const RELAXED_WINDOW: Duration = Duration::from_millis(400);
-/// A seed with more events goes round in circles. Most take up to 600,000, and few more than a million.
+/// A seed with more events than this is in a livelock. Most need up to 600,000, and few more than a million.
 const EVENTS_MAX: u64 = 4_000_000;
-/// With less free space the broker refuses produces.
+/// The broker rejects Produce requests when less disk space than this is free.
 const FREE_BYTES_MIN: u64 = 1 << 20;
-/// A broker that is up and acknowledges nothing for this long hangs.
+/// A running broker that acknowledges nothing for this long is considered hung.
 const STALL_MAX: Duration = Duration::from_secs(60);
 
-/// The least time that a run simulates.
+/// The minimum simulated duration of a run.
 pub const SIMULATED_MIN: Duration = Duration::from_secs(60);
 const IDLE_PROBABILITY: f64 = 0.4;
 const IDLE_MS: Range<u64> = 300..10_000;
@@ -81,18 +82,18 @@ struct SingleBrokerRun {
     summary: Summary,
     /// Whether the last process has ended by a loss of power.
     lost_power: bool,
-    /// Partitions that were sent to another log directory since the last time that nothing was on its way.
+    /// The partitions whose move to another log directory may still be in progress.
     may_be_moving: BTreeSet<(String, usize)>,
 }
 
-/// How fast the disk and the network of a seed are, and how evenly.
+/// Chooses the disk and network latencies for a seed.
 pub fn world_settings(seed: u64) -> env::sim::Settings {
     let mut chance = Chance::new(seed ^ 0x5eed_0002);
     env::sim::Settings {
         hiccup_probability: *chance.pick(&[0.0005, 0.002, 0.01]),
         network_hiccup_probability: *chance.pick(&[0.0005, 0.002, 0.01]),
         slow_sync_probability: *chance.pick(&[0.003, 0.01, 0.05]),
-        // A flusher that comes late causes slow checkpoints, full tails and a full journal.
+        // Starving the flusher thread causes slow checkpoints, full write buffers and a full journal.
         starved: chance.happens(0.3).then_some(("flusher", 0.1, 1_000_000..20_000_000)),
         events_max: EVENTS_MAX,
         ..env::sim::Settings::seed(seed)
@@ -145,7 +146,7 @@ pub async fn run(world: World, plan: Plan) -> Summary {
     summary
 }
 
-/// Small enough that a short run sees everything: checkpoints, recycled files, direct pieces, flushes by age and by size.
+/// Chooses storage settings so small that a short run covers checkpoints, journal recycling, direct writes and flushes.
 pub fn settings(chance: &mut Chance) -> Settings {
     let lane_file_bytes = *chance.pick(&[256 << 10, 512 << 10, 1 << 20]);
     Settings {
@@ -193,7 +194,7 @@ fn topics(chance: &mut Chance) -> Vec<TopicPlan> {
     let (latest, mut fading) = (compacted("compact"), compacted("compact,delete"));
     let fades_after_ms = *chance.pick(&[400, 2_000, 20_000]);
     fading.push(("retention.ms", fades_after_ms.to_string()));
-    // The broker compresses the records anew, into other batches.
+    // The broker recompresses these records, which changes their batches.
     fading.push(("compression.type", (*chance.pick(&["uncompressed", "gzip", "snappy", "lz4", "zstd"])).to_owned()));
     let relaxed = ("durability", "relaxed".to_owned());
     vec![
@@ -219,7 +220,7 @@ fn topics(chance: &mut Chance) -> Vec<TopicPlan> {
 
 fn producers(chance: &mut Chance) -> Vec<ProducerPlan> {
     let mut keys = 0..0;
-    // Producers whose topics need their share pause seldom, since fast producers leave little to the others.
+    // Producers to topics with a required minimum of batches pause rarely, or faster producers would crowd them out.
     let mut plan = |topics: &[&str], version, pauses: &[f64]| ProducerPlan {
         topics: topics.iter().map(|topic| (*topic).to_owned()).collect(),
         acks: if chance.happens(0.25) { 1 } else { -1 },
@@ -243,7 +244,7 @@ fn producers(chance: &mut Chance) -> Vec<ProducerPlan> {
 }
 
 impl SingleBrokerRun {
-    /// Lets the clients work while one fault strikes after the other.
+    /// Runs the clients and injects one fault after another.
     async fn load(&mut self, acknowledged_min: u64) {
         let plans = topics(&mut self.chance);
         let mut admin = self.admin();
@@ -306,7 +307,7 @@ impl SingleBrokerRun {
         }
     }
 
-    /// Now and then lets the clients rest, so that time brings seals, rolls, retention and expired tombstones.
+    /// Occasionally idles the clients, so that time-based segment rolls, retention and tombstone expiry take place.
     async fn maybe_idle(&mut self) {
         if self.chance.happens(IDLE_PROBABILITY) {
             let span = self.chance.in_range(IDLE_MS);
@@ -349,7 +350,7 @@ impl SingleBrokerRun {
         }
     }
 
-    /// Waits until the producers have all their answers and the admins have finished, and then ends all clients.
+    /// Waits until all batches are acknowledged and the admin clients have finished, and then stops all clients.
     async fn settle(&mut self) {
         self.shared.set_phase(Phase::Drain);
         let began = self.world.now();
@@ -370,8 +371,8 @@ impl SingleBrokerRun {
         verify_broker(&self.world.env(), self.address(), &self.shared, Extent::Whole).await;
     }
 
-    /// Judges what a power loss now would leave. A broker recovers it in a world of its own, while this one stands
-    /// still.
+    /// Verifies the disk that a power loss would leave now. A broker recovers it in a nested simulation while this one
+    /// is paused.
     async fn verify_crash_image(&mut self) {
         let copy = self.broker.machine.disk().fork();
         copy.unwatch();
@@ -384,7 +385,7 @@ impl SingleBrokerRun {
         let is_rotten =
             is_least && self.chance.happens(CORRUPT_CHECKPOINT_PROBABILITY) && self.corrupt_checkpoint(&image);
         if is_rotten {
-            // The engine must find this damage, so its rare states are counted apart.
+            // This corruption is intended, so the storage coverage of its recovery is counted separately.
             setup.settings.reached = Reached::default();
             self.shared.met("image: without one of two checkpoints");
         }
@@ -404,7 +405,7 @@ impl SingleBrokerRun {
     }
 }
 
-/// Breaks connections now and then, so that clients send again what may have arrived.
+/// Breaks connections at random times, so that clients retry requests that may have arrived.
 async fn disturb(world: World, broker: Machine, shared: ClientContext, mut chance: Chance) {
     let pause_max_us = chance.in_range(8_000..100_000);
     while shared.phase() == Phase::Load {
@@ -430,7 +431,7 @@ async fn verify_disk(
     verify_broker(&world.env(), seat.addresses[0], &copy, extent).await;
 }
 
-/// Judges the logs of all topics that must be there, and the offsets of all groups.
+/// Verifies the logs of all existing topics, and the committed offsets of all groups.
 async fn verify_broker(env: &Env, address: SocketAddr, checker: &impl CheckerAccess, extent: Extent) {
     let topics: Vec<(Uuid, usize)> = checker.with(|checker| {
         let there = checker.topics.iter().filter(|(_, topic)| topic.deletion == Deletion::No);
@@ -473,11 +474,11 @@ impl CheckerAccess for ClientContext {
     }
 }
 
-/// A copy of the ledger that judges another disk.
+/// A copy of the record checker for verifying a disk copy.
 struct CheckerCopy {
     world: World,
     checker: Mutex<RecordChecker>,
-    /// The ledger's time and the world's time when the ledger was copied.
+    /// The checker's time and this simulation's time when the checker was copied.
     copied_at: (Instant, Instant),
 }
 

@@ -1,5 +1,5 @@
-//! The loop of one fetcher: fetch, append what came, wait until it is safe here, fetch again. The offset of a fetch
-//! tells the leader what is safe, so no record below it may be in memory alone.
+//! The replica fetcher's loop: fetch, append, wait until the records are durable, and fetch again. The leader treats
+//! all records below the fetch offset as durable on this follower.
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -61,16 +61,16 @@ pub(super) async fn run(fetcher: Arc<Fetcher>) {
     }
 }
 
-/// What the next fetch asks for.
+/// The partitions and offsets of the next Fetch request.
 struct FetchPlan {
     positions: BTreeMap<PartitionKey, FetchPosition>,
-    /// Logs whose last records are not safe yet: fetched last, or appended while this node led.
+    /// Logs whose last records are not durable yet, with their end offsets. The next Fetch waits for them.
     unsafe_ends: Vec<(Arc<Partition>, Offset)>,
-    /// When the next partition has rested long enough.
+    /// The earliest time at which a partition's backoff ends.
     next_due: Instant,
 }
 
-/// Waits until everything up to these ends is safe, or can never be: the directory is offline, or the log was cut.
+/// Waits until the logs are durable up to these offsets, or never will be because a log is offline or was truncated.
 async fn until_safe(appended: &[(Arc<Partition>, Offset)]) {
     let waiting = Waiting::new(appended.len());
     let register = |(partition, end): &(Arc<Partition>, Offset)| {
@@ -134,14 +134,14 @@ impl Fetcher {
         Some((address, connection))
     }
 
-    /// Ends when the leader has moved to another address, or leads nothing that this node follows.
+    /// Returns when the leader has moved to another address, or no longer leads any partition that this node follows.
     async fn until_not_needed(&self, address: &Address) {
         while self.address().as_ref() == Some(address) && !self.followed.lock().is_empty() {
             self.changed.notified().await;
         }
     }
 
-    /// One request and its answer.
+    /// Sends one Fetch request and handles its response.
     async fn fetch(
         &self,
         connection: &Connection,
@@ -160,7 +160,7 @@ impl Fetcher {
     }
 }
 
-/// A follower's fetch without its partitions.
+/// Builds a follower's Fetch request without any partitions.
 fn empty_request(settings: &FetchSettings, node: BrokerId, broker_epoch: i64, version: i16) -> FetchRequest {
     let mut request = FetchRequest {
         max_wait_ms: settings.wait_max.as_millis() as i32,
@@ -187,7 +187,7 @@ mod tests {
     use super::super::response::offset_request;
     use super::*;
 
-    /// The versions of these two requests follow `metadata.version`, and not what the leader offers.
+    /// The versions of Fetch and ListOffsets are chosen by `metadata.version`, not by what the leader supports.
     #[test]
     fn the_requests_of_a_follower_can_be_encoded_at_every_metadata_version() {
         let (leader_epoch, last_epoch) = (LeaderEpoch(3), Some(LeaderEpoch(2)));

@@ -1,5 +1,5 @@
-//! Fetchers: one task for each leader that this node follows, which asks for all partitions of that leader in one
-//! request. The metadata says which partitions to follow, and `Partition` what an answer does to its log.
+//! Replica fetchers: one task for each leader broker, which fetches all partitions followed from that broker in one
+//! request.
 mod fetch_loop;
 mod response;
 mod session;
@@ -22,7 +22,7 @@ use crate::live_brokers::LiveBrokers;
 /// How followers fetch: Kafka's `replica.fetch.*` and `replica.socket.timeout.ms`.
 #[derive(Clone, Debug)]
 pub struct FetchSettings {
-    /// `replica.fetch.backoff.ms`: the longest pause after an error.
+    /// `replica.fetch.backoff.ms`: the maximum backoff after an error.
     pub backoff_max: Duration,
     /// `replica.fetch.max.bytes`
     pub partition_bytes_max: i32,
@@ -34,7 +34,7 @@ pub struct FetchSettings {
     pub wait_max: Duration,
     /// `replica.socket.timeout.ms`
     pub request_timeout: Duration,
-    /// The node's links, which hear of the outcome of each fetch.
+    /// Tracks the health of connections to other nodes. The outcome of each fetch is reported to it.
     pub links: Links,
 }
 
@@ -57,7 +57,7 @@ pub(crate) struct Fetchers {
     by_leader: Mutex<BTreeMap<BrokerId, Arc<Fetcher>>>,
 }
 
-/// What all fetchers of a node share.
+/// The state that all replica fetchers of a node share.
 struct FetcherContext {
     env: Env,
     node: BrokerId,
@@ -65,7 +65,7 @@ struct FetcherContext {
     cluster: ArcSwap<ClusterView>,
 }
 
-/// What fetchers need to know of the cluster.
+/// The part of the cluster metadata that replica fetchers need.
 #[derive(Clone)]
 pub(crate) struct ClusterView {
     pub brokers: Arc<LiveBrokers>,
@@ -90,11 +90,11 @@ struct FollowedPartition {
     epoch: LeaderEpoch,
     /// The partition is not fetched before this time. An error sets it.
     due: Instant,
-    /// The next pause after an error.
+    /// The backoff to apply after the next error.
     backoff: Duration,
 }
 
-/// The first pause after an error. Each further error doubles the pause.
+/// The initial backoff after a fetch error. Each further error doubles it.
 const BACKOFF_MIN: Duration = Duration::from_millis(10);
 
 impl Fetchers {
@@ -104,13 +104,13 @@ impl Fetchers {
         Self { common: Arc::new(common), by_leader: Mutex::default() }
     }
 
-    /// Takes in a change of the cluster: brokers have come, gone or moved.
+    /// Updates the fetchers after brokers have registered, left or changed their addresses.
     pub fn cluster_changed(&self, cluster: ClusterView) {
         self.common.cluster.store(Arc::new(cluster));
         self.by_leader.lock().values().for_each(|fetcher| fetcher.changed.notify_one());
     }
 
-    /// From now on this partition is fetched from this leader in this epoch, and from nobody else.
+    /// Starts fetching the partition from this leader in this epoch, and stops fetching it from any other broker.
     pub fn follow(&self, partition: &Arc<Partition>, leader: BrokerId, epoch: LeaderEpoch) {
         self.forget_but(partition, Some(leader));
         let mut by_leader = self.by_leader.lock();
@@ -127,7 +127,7 @@ impl Fetchers {
         fetcher.follow(partition, epoch);
     }
 
-    /// This partition is fetched no longer.
+    /// Stops fetching the partition.
     pub fn forget(&self, partition: &Partition) {
         self.forget_but(partition, None);
     }
@@ -155,7 +155,7 @@ impl Fetcher {
         self.changed.notify_one();
     }
 
-    /// After an error the partition rests, and longer each time.
+    /// Backs off from the partition after an error, and doubles its backoff.
     fn delay(&self, key: PartitionKey, epoch: LeaderEpoch) {
         let now = self.common.env.clock.now();
         if let Some(followed) = self.followed.lock().get_mut(&key).filter(|followed| followed.epoch == epoch) {
@@ -170,14 +170,13 @@ impl Fetcher {
         all.into_iter().for_each(|(key, epoch)| self.delay(key, epoch));
     }
 
-    /// After a success the next pause is a short one again.
     fn reset_backoff(&self, key: PartitionKey) {
         if let Some(followed) = self.followed.lock().get_mut(&key) {
             followed.backoff = BACKOFF_MIN;
         }
     }
 
-    /// The leader answers nothing more in this epoch. The metadata will bring another one.
+    /// Stops fetching a partition whose leader epoch is fenced, until the metadata brings a new epoch.
     fn give_up(&self, key: PartitionKey, epoch: LeaderEpoch) {
         if let Some(followed) = self.followed.lock().get_mut(&key).filter(|followed| followed.epoch == epoch) {
             followed.due = Instant::NEVER;

@@ -1,5 +1,5 @@
-//! How a fetcher handles an answer: records go into the logs, and after an error a partition rests, is cut or begins
-//! anew. Kafka's `AbstractFetcherThread.processFetchRequest`.
+//! Handles a Fetch response on a follower: appends records, truncates diverging logs, and backs off after errors. This
+//! corresponds to Kafka's `AbstractFetcherThread.processFetchRequest`.
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ use super::{Fetcher, PartitionKey};
 use crate::Partition;
 use crate::partition::{FetchPosition, FollowerError};
 
-/// `ListOffsetsRequest.LATEST_TIMESTAMP` and `EARLIEST_TIMESTAMP`: the leader's log end, for a follower, and its log start.
+/// The special timestamps of ListOffsets. For a follower they return the leader's log end offset and log start offset.
 const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;
 
@@ -33,7 +33,7 @@ impl Fetcher {
             Some(ErrorCode::None) => session.answered(answer.session_id),
             Some(ErrorCode::FetchSessionIdNotFound | ErrorCode::InvalidFetchSessionEpoch) => {
                 session.forget();
-                return Ok(()); // The next request follows at once, and names everything.
+                return Ok(()); // A full Fetch request follows at once.
             }
             error => {
                 attempt.refused(error.unwrap_or(ErrorCode::UnknownServerError));
@@ -59,7 +59,7 @@ impl Fetcher {
                         Err(error) => self.failed(key, &partition, asked, &error),
                     },
                     Some(ErrorCode::OffsetOutOfRange) => out_of_range.push((key, partition, *asked)),
-                    // Only a later epoch in the metadata can help.
+                    // The leader epoch is fenced, so fetching resumes only when the metadata brings a newer one.
                     Some(ErrorCode::FencedLeaderEpoch) => self.give_up(key, asked.leader_epoch),
                     error => {
                         tracing::debug!(partition = %partition.name(), ?error, "the leader has returned a fetch error; backing off");
@@ -117,7 +117,7 @@ impl Fetcher {
             | FollowerError::Truncate(storage::TruncateError::Paused) => {
                 self.delay(key, asked.leader_epoch);
             }
-            // The directory closes because the broker stops, or it has failed and has logged that itself.
+            // The log directory is closing for a shutdown, or has failed and has already logged the failure.
             FollowerError::Append(storage::AppendError::Offline)
             | FollowerError::Truncate(storage::TruncateError::Offline) => {
                 self.delay(key, asked.leader_epoch);
@@ -132,8 +132,8 @@ impl Fetcher {
         }
     }
 
-    /// The leader's log does not have the offset that was asked for: this log ends behind the leader's end, or before
-    /// its start. Cuts this log or begins it anew, and returns whether the partition can go on at once.
+    /// Handles OFFSET_OUT_OF_RANGE: truncates the log if it ends after the leader's, or resets it if it ends before the
+    /// leader's log start offset. Returns whether the partition can be fetched again without a backoff.
     async fn handle_out_of_range(
         &self,
         connection: &Connection,
@@ -141,8 +141,8 @@ impl Fetcher {
         asked: &FetchPosition,
     ) -> Result<bool, CallError> {
         let Some(leader_end) = self.offset_at(connection, partition, asked, LATEST).await? else { return Ok(false) };
-        // After a rollback of the metadata this log may have epochs that the leader has not reached. The leader refuses
-        // every fetch until their records are gone.
+        // After a metadata rollback this log may have epochs that the leader has not reached. The leader rejects every
+        // fetch until the records of those epochs are truncated.
         if leader_end < asked.from || asked.last_epoch > Some(asked.leader_epoch) {
             let epoch = asked.last_epoch.unwrap_or(LeaderEpoch::NONE).min(asked.leader_epoch);
             return Ok(partition.truncate_to_leader(asked, epoch, leader_end).await.is_ok());
@@ -151,7 +151,7 @@ impl Fetcher {
             return Ok(false);
         };
         if leader_start <= asked.from {
-            return Ok(true); // Nothing is amiss: the leader's log has changed meanwhile.
+            return Ok(true); // The leader's log has changed meanwhile, and the offset is in range again.
         }
         tracing::info!(
             partition = %partition.name(), log_end = asked.from.0, log_start = leader_start.0,

@@ -1,5 +1,5 @@
-//! The asking side of an incremental fetch session (KIP-227): only what has changed since the last request is said again.
-//! Kafka's `FetchSessionHandler`.
+//! The follower's side of an incremental fetch session (KIP-227), like Kafka's `FetchSessionHandler`. A request lists
+//! only the partitions that have changed since the previous one.
 use std::collections::BTreeMap;
 
 use protocol::Uuid;
@@ -10,16 +10,16 @@ use crate::partition::FetchPosition;
 
 #[derive(Debug, Default)]
 pub(super) struct FetchSessionHandler {
-    /// 0 before the leader has given one.
+    /// The session id, or 0 until the leader has assigned one.
     id: i32,
-    /// 0 asks for a new session; each request of a session has the next number.
+    /// The session epoch. 0 requests a new session, and each further request increments it.
     epoch: i32,
-    /// The partitions that the leader remembers, and their positions.
+    /// The partitions and fetch positions that the leader has cached for this session.
     sent: BTreeMap<PartitionKey, FetchPosition>,
 }
 
 impl FetchSessionHandler {
-    /// Fills in the session and the partitions of a request for all of `wanted`.
+    /// Fills in the session fields, the changed partitions and the forgotten partitions of a request for `wanted`.
     pub fn build_request(
         &mut self,
         wanted: &BTreeMap<PartitionKey, FetchPosition>,
@@ -59,18 +59,18 @@ impl FetchSessionHandler {
         self.sent = wanted.clone();
     }
 
-    /// The leader has answered without an error of the whole request.
+    /// Advances the session after a response without a top-level error.
     pub fn answered(&mut self, session_id: i32) {
         match (self.epoch, session_id) {
-            // The leader keeps no session, so each request names everything.
+            // The leader has created no session, so every request is a full fetch.
             (_, 0) => *self = Self::default(),
             (0, id) => (self.id, self.epoch) = (id, 1),
-            // The greatest epoch is followed by 1, as 0 would ask for a new session.
+            // The epoch wraps to 1, since 0 would request a new session.
             (epoch, _) => self.epoch = epoch.checked_add(1).unwrap_or(1),
         }
     }
 
-    /// The leader has no session of this fetcher: the connection is new, or the leader has said so.
+    /// Discards the session after a reconnect or a session error.
     pub fn forget(&mut self) {
         *self = Self::default();
     }
@@ -92,7 +92,7 @@ mod tests {
         partitions.iter().map(|&(topic, index, from)| ((TopicId([topic; 16]), index), position(from))).collect()
     }
 
-    /// Session id, epoch, what is asked for and what is forgotten.
+    /// A request's session id, session epoch, fetched partitions and forgotten partitions.
     type RequestSummary = (i32, i32, Vec<(u8, i32, i64)>, Vec<(u8, i32)>);
 
     fn build_request(session: &mut FetchSessionHandler, partitions: &[(u8, i32, i64)]) -> RequestSummary {

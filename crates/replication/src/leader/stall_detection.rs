@@ -11,15 +11,15 @@ use smallvec::SmallVec;
 
 use super::{Follower, FollowerFetch, Leader};
 
-/// The stall timeout is counted in this many checks and not by the clock: while the leader itself does not run, it
-/// cannot tell whether a follower fetches.
+/// The stall timeout is measured as this many checks rather than by the clock, so that a pause of the leader itself is
+/// not blamed on its followers.
 pub const STALL_CHECKS: u32 = 8;
-/// Each stall doubles the backoff before the follower may rejoin, up to this many times.
+/// Each stall doubles the backoff before the follower may rejoin the ISR, up to this many times.
 const DOUBLINGS_MAX: u32 = 5;
-/// Earlier stalls are forgotten after this time without one.
+/// The rejoin backoff is reset after this long without a stall.
 const FORGOTTEN_AFTER: Duration = Duration::from_secs(600);
 
-/// The stalls of one follower.
+/// Tracks whether one follower has stopped fetching, and its backoff before it may rejoin the ISR.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Stall {
     /// How many checks in a row have found the follower behind, without a fetch in between.
@@ -27,11 +27,11 @@ pub(super) struct Stall {
     /// The follower is to leave the ISR and no longer holds back the high watermark, until it fetches again.
     is_stalled: bool,
     doublings: u32,
-    /// The follower does not rejoin before this time, unless the ISR needs it.
+    /// The follower does not rejoin the ISR before this time, unless the ISR would be too small without it.
     backoff_until: Instant,
 }
 
-/// What a check of a partition has found.
+/// The result of checking one partition for followers that have stopped fetching.
 #[derive(Debug, Default, Eq, PartialEq)]
 pub struct StallCheck {
     /// The followers that this check has found stalled.
@@ -43,12 +43,12 @@ pub struct StallCheck {
 }
 
 impl Follower {
-    /// Notes a fetch before the follower's other fields take it in.
+    /// Ends the follower's stall because it has fetched. Must be called before its other fields are updated.
     pub(super) fn end_stall(&mut self, fetch: &FollowerFetch, timeout: Option<Duration>) {
         let stall = &mut self.stall;
         stall.checks = 0;
         if fetch.broker_epoch != self.broker_epoch && self.safe_end.is_some() {
-            *stall = Stall::default(); // The stalls were those of an earlier process.
+            *stall = Stall::default(); // The follower has restarted, so its earlier stalls no longer count.
         } else if std::mem::take(&mut stall.is_stalled) {
             if fetch.at > stall.backoff_until + FORGOTTEN_AFTER {
                 stall.doublings = 0;
@@ -60,15 +60,16 @@ impl Follower {
 }
 
 impl Leader {
-    /// Whether checks must begin, since a follower that has fetched `fetch` is ahead of the high watermark.
+    /// Returns whether stall checks must start, because this follower is ahead of the high watermark and so waits for
+    /// another.
     pub fn begin_stall_checks(&mut self, fetch: &FollowerFetch) -> bool {
         let begins = !self.is_checked && fetch.from > self.high_watermark && self.followers.len() > 1;
         self.is_checked |= begins;
         begins && self.lag_max.stall.is_some()
     }
 
-    /// Counts one check against each follower that holds back the high watermark. If the leader's own disk stalls, the
-    /// followers' disks may do so for the same reason, and nothing is held against them.
+    /// Increments the stall count of each follower that holds back the high watermark. Nothing is counted while the
+    /// leader's own disk stalls, since the followers' disks may stall for the same reason.
     pub fn check_stalls(&mut self, is_own_disk_stalling: bool, now: Instant) -> StallCheck {
         self.now = self.now.max(now);
         let mut stalled = SmallVec::new();
@@ -86,7 +87,7 @@ impl Leader {
         StallCheck { stalled, has_stalled_member, is_waiting: self.is_checked }
     }
 
-    /// Marks a follower as stalled, if the ISR can do without it. Returns whether that is new.
+    /// Marks a follower as stalled if the ISR stays large enough without it. Returns whether it was newly marked.
     pub fn mark_stalled(&mut self, id: BrokerId) -> bool {
         let Some(timeout) = self.lag_max.stall else { return false };
         let keeps_up = |other: &&Follower| {
@@ -99,7 +100,7 @@ impl Leader {
         follower.is_some_and(|follower| !std::mem::replace(&mut follower.stall.is_stalled, true))
     }
 
-    /// When this follower has last fetched in this epoch.
+    /// The time of the follower's last Fetch in this leader epoch.
     pub fn fetched_at(&self, id: BrokerId) -> Option<Instant> {
         let follower = self.followers.iter().find(|follower| follower.id == id)?;
         follower.safe_end.map(|_| follower.fetched_at)
@@ -123,8 +124,8 @@ impl Leader {
         follower.stall.is_stalled || (self.now < follower.stall.backoff_until || is_demoted(follower)) && !is_needed()
     }
 
-    /// The controller has removed these followers from the ISR, or has refused to add them. The reason may be a failing
-    /// disk, which this broker only learns of with its next heartbeat.
+    /// Delays the rejoining of followers that the controller has removed from the ISR or refused to add. The reason may
+    /// be a failing disk, which this broker only learns of with its next heartbeat.
     pub(super) fn back_off(&mut self, is_meant: impl Fn(BrokerId) -> bool) {
         let until = self.now + self.lag_max.stall.unwrap_or_default();
         for follower in self.followers.iter_mut().filter(|follower| is_meant(follower.id)) {

@@ -45,7 +45,7 @@ fn assignment(isr: &[BrokerId], partition_epoch: i32) -> Partition {
     }
 }
 
-/// Leads from offset 10 on, with a minimum of 2 in sync.
+/// Returns a leader whose epoch starts at offset 10, with `min.insync.replicas=2`.
 fn leader(isr: &[BrokerId]) -> Leader {
     let mut leader = Leader::new(LEADER, &assignment(isr, 0), Offset(10), Offset(10), Offset(7), brokers(&[]), at(100));
     leader.configure(2, LagMax::default());
@@ -66,7 +66,7 @@ fn members(change: &IsrChange) -> Vec<BrokerId> {
 fn a_leader_alone_commits_what_it_holds() {
     let alone = Partition { replicas: [LEADER].into_iter().collect(), ..assignment(&[LEADER], 0) };
     let mut leader = Leader::new(LEADER, &alone, Offset(10), Offset(10), Offset(7), brokers(&[]), at(0));
-    leader.configure(2, LagMax::default()); // A lone replica need not be two.
+    leader.configure(2, LagMax::default()); // The minimum ISR is capped at the one replica.
     assert_eq!(leader.local_advanced(Offset(12)), Some(Offset(12)));
     assert_eq!(leader.local_advanced(Offset(11)), None);
     assert_eq!(leader.high_watermark(), Offset(12));
@@ -116,7 +116,7 @@ fn a_newcomer_counts_from_the_moment_in_which_it_is_proposed_and_a_leaver_until_
     assert_eq!(leader.refresh(brokers(&[]), at(103)), None, "nobody has said that it is not");
     leader.isr_change_answered(0, IsrOutcome::Refused);
     assert_eq!(leader.refresh(brokers(&[SECOND]), at(103)), Some(Offset(30)), "SECOND is fenced");
-    // FIRST falls silent.
+    // The follower FIRST stops fetching.
     leader.local_advanced(Offset(40));
     leader.refresh(brokers(&[SECOND]), at(140));
     assert_eq!(members(&leader.next_isr_change().expect("FIRST is late")), [LEADER]);
@@ -127,7 +127,7 @@ fn a_newcomer_counts_from_the_moment_in_which_it_is_proposed_and_a_leaver_until_
 fn a_follower_joins_only_with_all_that_was_there_when_the_epoch_began() {
     let mut leader = leader(&[LEADER, FIRST]);
     leader.local_advanced(Offset(12));
-    // High watermark 7 and epoch start 10: 8 is enough for neither.
+    // The high watermark is 7 and the epoch starts at 10, so offsets 8 and 9 are not enough to join the ISR.
     fetch(&mut leader, SECOND, 8, 12, 101);
     fetch(&mut leader, SECOND, 9, 12, 101);
     assert_eq!(leader.next_isr_change(), None);
@@ -146,7 +146,8 @@ fn a_fetch_of_an_earlier_process_of_the_follower_says_nothing() {
     assert_eq!(leader.high_watermark(), Offset(12));
 }
 
-/// Anybody can name a replica in a Fetch. With a broker epoch that is not the follower's it says nothing, and hides nothing.
+/// Any client can put a replica id into a Fetch. With a wrong broker epoch the Fetch is ignored and does not displace
+/// the real follower.
 #[test]
 fn a_fetch_with_a_broker_epoch_that_nobody_has_does_not_hide_the_follower() {
     let mut leader = leader(&[LEADER, FIRST]);
@@ -164,7 +165,8 @@ fn a_follower_under_steady_load_is_in_sync_though_it_never_reaches_the_end() {
     for step in 0..100 {
         let end = 100 * (step + 2);
         leader.local_advanced(Offset(end));
-        fetch(&mut leader, FIRST, end - 100, end, 101 + step as u64); // Always what was the end the last time.
+        // The follower fetches at the previous log end offset.
+        fetch(&mut leader, FIRST, end - 100, end, 101 + step as u64);
         assert_eq!(leader.next_isr_change(), None, "at {step} s");
     }
     assert_eq!(leader.high_watermark(), Offset(10_000));
@@ -231,7 +233,7 @@ fn a_follower_may_be_so_many_records_behind_if_somebody_wants_that() {
     assert_eq!(leader.next_isr_change().map(|change| members(&change)), Some(vec![LEADER]));
 }
 
-/// Has all of 20 records on itself and on `FIRST`, while `SECOND` has fetched 10 and stops. The stall timeout is 2 s.
+/// Returns a leader that has 20 records, as has `FIRST`, while `SECOND` has stopped at 10. The stall timeout is 2 s.
 fn leader_with_silent_follower(isr: &[BrokerId], in_sync_min: usize) -> Leader {
     let mut leader = leader(isr);
     leader.configure(in_sync_min, LagMax { stall: Some(Duration::from_secs(2)), ..LagMax::default() });
@@ -241,7 +243,7 @@ fn leader_with_silent_follower(isr: &[BrokerId], in_sync_min: usize) -> Leader {
     leader
 }
 
-/// Makes the checks of a whole timeout, and returns the followers that they find stalled.
+/// Runs as many stall checks as make up one timeout, and returns the followers found stalled.
 fn stalled(leader: &mut Leader, is_own_disk_stalling: bool, seconds: u64) -> Vec<BrokerId> {
     (0..=STALL_CHECKS).flat_map(|_| leader.check_stalls(is_own_disk_stalling, at(seconds)).stalled).collect()
 }

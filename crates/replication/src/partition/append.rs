@@ -1,4 +1,4 @@
-//! Appending as the leader: back-pressure, the checks of a batch, and when an append is acknowledged.
+//! Appends on the leader: back-pressure, batch validation, and the conditions for acknowledgement.
 use std::pin::{Pin, pin};
 use std::sync::atomic::Ordering;
 
@@ -11,7 +11,7 @@ use super::{Partition, Role};
 use crate::batch_validation::{self, ValidationProgress};
 use crate::mutant::{Mutant, has};
 
-/// Kafka's `acks`.
+/// The producer's `acks` setting.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Acks {
     None,
@@ -26,30 +26,30 @@ pub enum AppendError {
     NotEnoughReplicas {
         in_sync_min: usize,
     },
-    /// The record is in the log, but on fewer replicas than were asked for.
+    /// The records were appended, but the ISR has shrunk below `min.insync.replicas`.
     NotEnoughReplicasAfterAppend,
     NotLeader,
-    /// The file system is full: for now nothing is taken.
+    /// The file system is full, so appends are rejected for now.
     OutOfSpace,
 }
 
-/// An append that has begun: mostly it is done at once.
+/// An append that has either completed at once, as most do, or must be awaited.
 enum AppendProgress<'a> {
     Done(AppendedBatch),
     Waits(Pin<Box<dyn Future<Output = Result<AppendedBatch, AppendError>> + Send + 'a>>),
 }
 
 impl Partition {
-    /// Waits until the log directory takes this many bytes more: back-pressure, before an append.
+    /// Applies back-pressure before an append: waits until the log directory can buffer this many more bytes.
     pub async fn room_for(&self, bytes: usize) -> Result<(), AppendError> {
         match self.has_capacity_for(bytes)? {
             true => Ok(()),
-            // Boxed, since it is rare to wait: the future of an append stays small.
+            // The rare wait is boxed, to keep the future of an append small.
             false => Box::pin(self.wait_for_capacity(bytes, || true)).await,
         }
     }
 
-    /// As [`Self::room_for`], but for a producer: if the disk is full or stuck and another replica leads, it is told so.
+    /// Like [`Self::room_for`], but returns `NotLeader` if leadership moves away while the disk is full or stuck.
     pub async fn room_to_produce(&self, bytes: usize) -> Result<(), AppendError> {
         match self.has_capacity_for(bytes) {
             Ok(true) => Ok(()),
@@ -83,8 +83,8 @@ impl Partition {
         }
     }
 
-    /// As [`Self::append`], but lets others run while a batch that inflates is checked, and waits while the log is being
-    /// truncated or changes its durability.
+    /// Like [`Self::append`], but yields while validating a large compressed batch, and waits while the log is paused
+    /// for a truncation or a change of durability.
     pub async fn append_when_open(
         &self,
         bytes: &Bytes,
@@ -143,7 +143,7 @@ impl Partition {
         }
     }
 
-    /// Appends one batch as the leader. [`Self::is_acknowledged`] says when the client may be told.
+    /// Appends one batch as the leader. [`Self::is_acknowledged`] tells when the response may be sent.
     pub fn append(
         &self,
         bytes: &Bytes,
@@ -191,8 +191,8 @@ impl Partition {
         Ok(appended)
     }
 
-    /// Whether what `acks` asks for holds for everything below `end`, which was appended in `epoch`. An error if it may never
-    /// hold.
+    /// Whether `acks` is satisfied for the records below `end`, which were appended in `epoch`. Fails if it may never
+    /// be.
     pub fn is_acknowledged(&self, acks: Acks, end: Offset, epoch: LeaderEpoch) -> Result<bool, AppendError> {
         let role = self.role.lock();
         let location = self.location.load();
@@ -202,7 +202,7 @@ impl Partition {
         let Role::Leader(leader) = &*role else { return Err(AppendError::NotLeader) };
         if leader.epoch() != epoch && Self::epoch_in(&location.log, end) != epoch && !has(Mutant::AcknowledgeInAnyEpoch)
         {
-            // This node has led, followed and leads again: the record was cut, and another one may have its offset.
+            // This broker has lost and regained leadership. The record was truncated, and another may have its offset.
             return Err(AppendError::NotLeader);
         }
         match acks {
@@ -214,8 +214,8 @@ impl Partition {
         }
     }
 
-    /// The epoch in which the record before `end` was appended, for [`Self::is_acknowledged`]. -1 if the record was
-    /// deleted since, which a producer may send once more.
+    /// The leader epoch of the record before `end`, for [`Self::is_acknowledged`]. It is -1 if the record has been
+    /// deleted, which can happen when a producer retries an old batch.
     pub fn epoch_before(&self, end: Offset) -> LeaderEpoch {
         Self::epoch_in(&self.log(), end)
     }

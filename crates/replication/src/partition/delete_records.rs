@@ -1,4 +1,4 @@
-//! DeleteRecords: removes records from every replica.
+//! DeleteRecords: advances the log start offset, and waits until the followers have done the same.
 use std::pin::pin;
 use std::sync::Arc;
 
@@ -16,8 +16,8 @@ pub enum DeleteRecordsError {
 }
 
 impl Partition {
-    /// Waits until no living replica begins below `offset`, or until the deadline. Returns the lowest log start of all
-    /// living replicas, or `None` if another broker leads now.
+    /// Waits until the low watermark reaches `offset`, or until the deadline. Returns the low watermark, or `None` if
+    /// this broker is no longer the leader.
     pub async fn until_deleted(&self, offset: Offset, clock: &dyn Clock, deadline: Instant) -> Option<Offset> {
         loop {
             let waiting = Waiting::new(1);
@@ -34,7 +34,7 @@ impl Partition {
         }
     }
 
-    /// DeleteRecords, on this replica: removes everything below `offset`. Returns the log start.
+    /// Deletes the records below `offset` on this replica, and returns the new log start offset.
     pub async fn delete_records(&self, offset: Offset) -> Result<Offset, DeleteRecordsError> {
         loop {
             let ends = self.ends(None).map_err(|error| match error {
@@ -49,8 +49,7 @@ impl Partition {
             let mut room = pin!(location.directory.room().notified());
             room.as_mut().enable();
             if self.is_paused() && !location.directory.is_offline() {
-                // A copy is about to become the replica, and may not have heard of this: tell whichever log counts
-                // afterwards.
+                // A future replica is being promoted and may have missed the new log start offset, so retry afterwards.
                 room.await;
             } else if Arc::ptr_eq(&location, &self.location.load()) {
                 return moved.unwrap_or(Err(storage::LogStartError::Offline)).map_err(DeleteRecordsError::Log);

@@ -1,4 +1,4 @@
-//! Following: what is fetched from the leader goes into the log, and what the leader does not have goes out of it. Rules of
+//! The follower's side of a partition: appends fetched records and truncates diverging ones. The rules are those of
 //! Kafka's `AbstractFetcherThread` and `ReplicaFetcherThread`.
 use std::sync::Arc;
 
@@ -9,7 +9,7 @@ use storage::{Log, TruncateError};
 use super::{AppendError, Follower, Partition, Role};
 use crate::mutant::{Mutant, has};
 
-/// Where a follower goes on.
+/// The offsets and epochs that a follower sends for one partition in a Fetch request.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(crate) struct FetchPosition {
     pub leader_epoch: LeaderEpoch,
@@ -22,15 +22,15 @@ pub(crate) struct FetchPosition {
 #[derive(Debug)]
 pub(crate) enum FollowerError {
     Append(storage::AppendError),
-    /// The metadata or the log has changed since the request, so the answer does not count.
+    /// The metadata or the log has changed since the request was sent, so the response is ignored.
     StaleResponse,
     OutOfSpace,
     Truncate(TruncateError),
 }
 
 impl Partition {
-    /// Where to fetch from in this epoch. `None` if this replica does not follow in it, is being cut, or is offline:
-    /// its position would tell the leader what is safe here.
+    /// Returns the next fetch position. `None` if this replica does not follow in this epoch, is being truncated, or is
+    /// offline: the leader would wrongly take its log as durable up to that offset.
     pub(crate) fn position(&self, epoch: LeaderEpoch) -> Option<FetchPosition> {
         if self.is_offline() {
             return None;
@@ -46,7 +46,7 @@ impl Partition {
         Some(FetchPosition { leader_epoch: epoch, from: ends.log_end, last_epoch, log_start: ends.log_start })
     }
 
-    /// Appends the batches that the leader had behind `asked`. Returns the new log end.
+    /// Appends the batches that were fetched at the position `asked`. Returns the new log end offset.
     pub(crate) async fn append_fetched(
         &self,
         asked: &FetchPosition,
@@ -54,8 +54,9 @@ impl Partition {
         now: Timestamp,
     ) -> Result<Offset, FollowerError> {
         match self.append_behind(asked, batches, now) {
-            // The leader's log begins within a batch (DeleteRecords). This log is empty, and begins with that batch
-            // (`Partition.appendRecordsToFollowerOrFutureReplica`). The next answer brings the log start again.
+            // The leader's log start offset lies inside a batch (DeleteRecords), so this empty log restarts at that
+            // batch's base offset (`Partition.appendRecordsToFollowerOrFutureReplica`). The next response corrects the
+            // log start offset.
             Err(FollowerError::Append(storage::AppendError::NotNext { found, .. }))
                 if asked.log_start == asked.from =>
             {
@@ -81,8 +82,8 @@ impl Partition {
         Ok(appended.end)
     }
 
-    /// How many records that the leader has committed are not here yet, by its last answer. `None` if this replica follows
-    /// nobody.
+    /// How far the log end offset is behind the leader's last reported high watermark. `None` unless this replica
+    /// follows a leader.
     pub fn lag(&self) -> Option<i64> {
         match &*self.role.lock() {
             Role::Follower(Follower { leader: Some(_), leader_high_watermark, .. }) => {
@@ -92,13 +93,13 @@ impl Partition {
         }
     }
 
-    /// Calls `once_filled` when this replica has joined the ISR, and only once.
+    /// Registers a callback that runs once, when this replica has joined the ISR.
     pub(crate) fn refill(&self, once_filled: Box<dyn FnOnce() + Send>) {
         *self.once_filled.lock() = Some(once_filled);
     }
 
-    /// The metadata has this replica in the ISR, so it has everything that was committed. The leader's responses need
-    /// not show that: a fetch session leaves out a partition that has no news.
+    /// Records that the metadata lists this replica in the ISR, so it has all committed records. Fetch responses need
+    /// not show that, since a fetch session omits unchanged partitions.
     pub(crate) fn note_in_isr(&self) {
         self.was_in_isr.store(true, std::sync::atomic::Ordering::Relaxed);
         if let Some(once_filled) = self.once_filled.lock().take() {
@@ -106,7 +107,7 @@ impl Partition {
         }
     }
 
-    /// Takes note of what the leader has committed, and of where its log begins.
+    /// Applies the high watermark and the log start offset from a Fetch response.
     pub(crate) fn learn_from_leader(&self, asked: &FetchPosition, high_watermark: Offset, log_start: Offset) {
         let mut role = self.role.lock();
         let Role::Follower(follower) = &mut *role else { return };
@@ -123,12 +124,12 @@ impl Partition {
             log.learn_high_watermark(high_watermark);
         }
         if log_start > ends.log_start && log_start <= high_watermark {
-            drop(log.advance_log_start(log_start)); // Not awaited: the next answer says it again.
+            drop(log.advance_log_start(log_start)); // No need to wait: the next response repeats the offset.
         }
     }
 
-    /// In the leader's log the records of `epoch` end at `end`. Cuts this log where it differs, as far as its own
-    /// epochs tell. Other differences show with the next Fetch.
+    /// Truncates this log after a diverging epoch response: in the leader's log, `epoch` ends at offset `end`. The next
+    /// Fetch reveals any remaining divergence.
     pub(crate) async fn truncate_to_leader(
         &self,
         asked: &FetchPosition,
@@ -139,7 +140,7 @@ impl Partition {
         let to = match log.end_offset_for_epoch(epoch) {
             _ if has(Mutant::TruncateToHighWatermark) => log.high_watermark_learned().min(end),
             _ if has(Mutant::TruncateToLeaderEpochEnd) => end,
-            // This log has no records of `epoch`: the next Fetch compares those of the epoch before.
+            // This log has no records of `epoch`, so the next Fetch compares the preceding epoch.
             Some((own, own_end)) if own != epoch => own_end,
             Some((_, own_end)) => own_end.min(end),
             None => end,
@@ -152,21 +153,21 @@ impl Partition {
             partition = %self.name, leader_epoch = asked.leader_epoch.0, from = to.0, log_end = ends.log_end.0,
             "truncating records that the leader does not have"
         );
-        // The leader decides, even about records that were acknowledged. The log sets those aside, and says so.
+        // The leader's log prevails. Records that may have been acknowledged are first saved to a separate directory.
         let truncation = match self.may_be_acknowledged(&log, to, asked.leader_epoch) {
             true => log.truncate_and_set_aside(to.min(ends.log_end)),
             false => log.truncate_committed_to(to.min(ends.log_end)),
         };
         let cut = match truncation.await {
-            // The log can only be emptied, which an ordinary failover never needs. All of it is fetched again, from where
-            // the leader's log begins.
+            // The log cannot be truncated at this offset, which never happens in an ordinary failover. It is emptied
+            // and refetched.
             Ok(Err(TruncateError::OnlyReset)) => log.reset_and_set_aside(to.min(ends.log_start)).await,
             cut => cut,
         };
         self.end_truncation(cut.unwrap_or(Err(TruncateError::Offline)))
     }
 
-    /// All records of this log are older than the leader's first one: it begins anew there.
+    /// Empties the log and restarts it at the leader's log start offset, which is above all local records.
     pub(crate) async fn begin_at_leader_start(
         &self,
         asked: &FetchPosition,
@@ -176,7 +177,7 @@ impl Partition {
         self.end_truncation(reset.unwrap_or(Err(TruncateError::Offline)))
     }
 
-    /// Whether everything below `end` is safe here, or can never be.
+    /// Whether the log is durable below `end`, or never will be because it is offline or was truncated.
     pub(crate) fn is_safe_up_to(&self, end: Offset) -> bool {
         let location = self.location.load();
         location.directory.is_offline()
@@ -185,7 +186,7 @@ impl Partition {
             || has(Mutant::FetchBeforeSync)
     }
 
-    /// Begins a cut. Until `end_truncation` nobody may go on from the log's end.
+    /// Marks the log as being truncated, which blocks fetching and leading until `end_truncation`.
     fn begin_truncation(&self, asked: &FetchPosition) -> Result<Arc<Log>, FollowerError> {
         let mut role = self.role.lock();
         let Role::Follower(follower) = &mut *role else { return Err(FollowerError::StaleResponse) };
@@ -197,7 +198,7 @@ impl Partition {
         Ok(log)
     }
 
-    /// Ends a cut: this replica goes on from the log's new end, in the role that the metadata gives it by now.
+    /// Finishes a truncation, and becomes leader if the metadata has elected this replica meanwhile.
     fn end_truncation(&self, cut: Result<Offset, TruncateError>) -> Result<(), FollowerError> {
         let mut role = self.role.lock();
         let Role::Follower(follower) = &mut *role else {
@@ -215,7 +216,7 @@ impl Partition {
 }
 
 impl FollowerError {
-    /// The error of a directory that has no room.
+    /// Converts the error from waiting for buffer space in a log directory.
     pub fn of_no_space(error: AppendError) -> Self {
         match error {
             AppendError::Log(error) => Self::Append(error),

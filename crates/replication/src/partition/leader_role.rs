@@ -1,4 +1,4 @@
-//! What a leader hears of its followers, and what it asks of the controller for them.
+//! The leader's side of a partition: tracks follower fetches and proposes ISR changes.
 use std::sync::Arc;
 
 use env::Instant;
@@ -8,7 +8,7 @@ use super::{Partition, Role};
 use crate::leader::{FollowerFetch, IsrChange, IsrOutcome, Leader};
 use crate::live_brokers::LiveBrokers;
 
-/// What may follow from a follower's fetch.
+/// The checks that a follower's Fetch makes necessary.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct FetchEffects {
     /// The follower is not in the ISR, and may have caught up.
@@ -18,7 +18,7 @@ pub struct FetchEffects {
 }
 
 impl Partition {
-    /// A follower has asked for what lies behind `fetch.from`, in this epoch and with a log that fits.
+    /// Records a follower's Fetch that has passed the leader epoch and divergence checks.
     pub fn follower_fetched(&self, fetch: &FollowerFetch) -> FetchEffects {
         let mut role = self.role.lock();
         let Role::Leader(leader) = &mut *role else { return FetchEffects::default() };
@@ -34,7 +34,7 @@ impl Partition {
         FetchEffects { may_join, awaits_others }
     }
 
-    /// Calls `change` if this replica leads, and then commits what no longer waits for any follower.
+    /// Calls `change` if this replica is the leader, and then advances the high watermark if possible.
     pub(crate) fn with_leader<T>(&self, change: impl FnOnce(&mut Leader) -> T) -> Option<T> {
         let mut role = self.role.lock();
         let Role::Leader(leader) = &mut *role else { return None };
@@ -47,12 +47,12 @@ impl Partition {
         Some(outcome)
     }
 
-    /// Time has passed, or other brokers live than before.
+    /// Updates the leader's current time and its view of the live brokers.
     pub(crate) fn refresh(&self, brokers: &Arc<LiveBrokers>, now: Instant) {
         self.with_leader(|leader| leader.update(brokers.clone(), now));
     }
 
-    /// The next change of the in-sync set that the controller is to decide on.
+    /// Returns the next ISR change to propose to the controller.
     pub(crate) fn next_isr_change(&self) -> Option<IsrChange> {
         match &mut *self.role.lock() {
             Role::Leader(leader) => leader.next_isr_change(),
@@ -81,7 +81,7 @@ impl Partition {
         matches!(&*self.role.lock(), Role::Leader(leader) if leader.followers().next().is_some())
     }
 
-    /// How far each follower is safe, as its Fetches have shown in this epoch.
+    /// Returns each follower with its last fetch offset in this leader epoch.
     pub fn followers(&self) -> Vec<(record::BrokerId, Option<Offset>)> {
         match &*self.role.lock() {
             Role::Leader(leader) => leader.followers().collect(),

@@ -1,4 +1,4 @@
-//! What a leader lets be read of its partition, and up to where. Rules of `Partition.fetchRecords`.
+//! Reads of records and offsets on the leader. The rules are those of Kafka's `Partition.fetchRecords`.
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -10,38 +10,38 @@ use super::{Location, Partition, Role};
 use crate::leader::{EpochError, FollowerFetch};
 use crate::mutant::{Mutant, has};
 
-/// Why a read, of records or of offsets, is refused.
+/// The reason why a read of records or offsets fails.
 #[derive(Debug)]
 pub enum ReadError {
     FencedLeaderEpoch,
     Log(storage::ReadError),
     NotLeader,
-    /// A follower that this partition does not have.
+    /// The fetching broker is not a replica of this partition.
     NotReplica,
     UnknownLeaderEpoch,
 }
 
-/// Up to where a reader may see.
+/// The fetch isolation, which decides up to which offset a client may read.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Visibility {
-    /// A consumer, `read_committed`: the last stable offset.
+    /// A `read_committed` consumer reads up to the last stable offset.
     Committed,
-    /// A consumer, `read_uncommitted`: the high watermark.
+    /// A `read_uncommitted` consumer reads up to the high watermark.
     Uncommitted,
-    /// Kafka's debugging consumer (replica id -2): the log end.
+    /// Kafka's debugging consumer (replica id -2) reads up to the log end offset.
     Debugging,
-    /// A follower.
+    /// A follower reads up to the log end offset.
     Replica(BrokerId),
 }
 
 pub struct Fetch {
     pub from: Offset,
     pub bytes_max: usize,
-    /// The first batch is given whatever its size.
+    /// The first batch is returned even if it exceeds `bytes_max`.
     pub minimum_one: bool,
     pub visibility: Visibility,
     pub leader_epoch: Option<LeaderEpoch>,
-    /// The epoch of the last record that the reader has (KIP-595).
+    /// The leader epoch of the last record that the client has fetched (KIP-595).
     pub last_fetched_epoch: Option<LeaderEpoch>,
 }
 
@@ -53,13 +53,13 @@ pub struct Fetched {
     pub last_stable_offset: Offset,
     pub log_start: Offset,
     pub log_end: Offset,
-    /// For a reader of committed data: the aborted transactions whose records are among these.
+    /// For a `read_committed` consumer, the aborted transactions that overlap the returned records.
     pub aborted: Option<Vec<AbortedTransaction>>,
-    /// The reader's last epoch ends earlier here: it must truncate.
+    /// The diverging epoch and its end offset, if the client must truncate its log.
     pub diverging: Option<(LeaderEpoch, Offset)>,
 }
 
-/// A leader's ends at one moment.
+/// A consistent snapshot of the leader's offsets.
 #[derive(Clone, Copy, Debug)]
 pub struct LeaderEnds {
     pub log_start: Offset,
@@ -67,13 +67,13 @@ pub struct LeaderEnds {
     pub high_watermark: Offset,
     pub last_stable_offset: Offset,
     pub epoch: LeaderEpoch,
-    /// Where this leader's own records begin.
+    /// The start offset of the current leader epoch.
     pub epoch_start: Offset,
 }
 
 impl LeaderEnds {
-    /// Whether clients may be told the high watermark as the end. A new leader does not know yet what its predecessor
-    /// has committed, and readers may have seen more (KIP-207).
+    /// Whether the high watermark may be returned as the latest offset. Until it reaches the start of the leader epoch,
+    /// clients may have seen a higher one from the previous leader (KIP-207).
     pub fn are_settled(&self) -> bool {
         self.high_watermark >= self.epoch_start
     }
@@ -104,7 +104,8 @@ impl Partition {
         if let Some(epoch) = fetch.last_fetched_epoch.filter(|_| !has(Mutant::SkipDivergenceCheck)) {
             let (ours, end) = self.location.load().log.end_offset_for_epoch(epoch).ok_or(out_of_range(&ends))?;
             if fetch.from < ends.log_start {
-                return Err(out_of_range(&ends)); // Not diverging: a follower would cut for nothing.
+                // This is not reported as divergence, which would make a follower truncate needlessly.
+                return Err(out_of_range(&ends));
             }
             if ours < epoch || end < fetch.from {
                 if let (true, Visibility::Replica(follower)) = (has(Mutant::CountDivergingFetch), fetch.visibility) {
@@ -116,7 +117,8 @@ impl Partition {
             }
         }
         let up_to = self.visible_end(&ends, fetch.visibility).map_err(|error| match error {
-            // Whoever names an epoch may have heard of a reassignment that this node has not (`followerReplicaOrThrow`).
+            // A follower that sends a leader epoch may know of a reassignment that this broker does not
+            // (`followerReplicaOrThrow`).
             ReadError::NotReplica if fetch.leader_epoch.is_some() => ReadError::UnknownLeaderEpoch,
             error => error,
         })?;
@@ -124,7 +126,7 @@ impl Partition {
             return Err(out_of_range(&ends));
         }
         let has_room = fetch.minimum_one || fetch.bytes_max > 0;
-        // Between the visible end and the log end there is nothing to read yet, and no error.
+        // A fetch between the last visible offset and the log end offset returns no records and no error.
         if fetch.from < up_to && has_room {
             let read = match location.log.read(fetch.from, fetch.bytes_max, up_to, fetch.minimum_one) {
                 Err(storage::ReadError::Cold) => {
@@ -133,7 +135,7 @@ impl Partition {
                 }
                 read => read.map_err(ReadError::Log)?,
             };
-            // Without records `end` only tells where to read on: behind a gap that may reach beyond the visible end.
+            // In an empty read, `end` is only the next offset after a gap, and may exceed the last visible offset.
             assert!(read.size_bytes == 0 || read.end <= up_to, "a read stays below the fetch isolation's limit");
             if let Some(aborted) = &mut fetched.aborted
                 && read.size_bytes > 0
@@ -146,7 +148,7 @@ impl Partition {
         Ok(fetched)
     }
 
-    /// The ends, if this node leads and the client believes in the same epoch.
+    /// Returns the leader's offsets, if this broker is the leader and `leader_epoch` is current.
     pub fn ends(&self, leader_epoch: Option<LeaderEpoch>) -> Result<LeaderEnds, ReadError> {
         if self.is_offline() {
             return Err(ReadError::Log(storage::ReadError::Offline));
@@ -170,7 +172,7 @@ impl Partition {
         })
     }
 
-    /// The end of what a reader may see.
+    /// Returns the offset up to which a client with this isolation may read.
     pub fn visible_end(&self, ends: &LeaderEnds, visibility: Visibility) -> Result<Offset, ReadError> {
         match visibility {
             Visibility::Committed => Ok(ends.last_stable_offset),
@@ -183,7 +185,7 @@ impl Partition {
         }
     }
 
-    /// The first record at or after a time, among those that the reader may see.
+    /// Finds the first record below `up_to` whose timestamp is at least `timestamp`.
     pub async fn offset_for_timestamp(
         &self,
         timestamp: Timestamp,
@@ -198,7 +200,7 @@ impl Partition {
         ticket(found).await
     }
 
-    /// OffsetForLeaderEpoch: the greatest epoch up to `epoch` that this log knows, and where it ends.
+    /// OffsetForLeaderEpoch: returns the largest known epoch that is at most `epoch`, and its end offset.
     pub fn end_offset_for_epoch(
         &self,
         current: Option<LeaderEpoch>,
@@ -219,7 +221,7 @@ fn out_of_range(ends: &LeaderEnds) -> ReadError {
     ReadError::Log(storage::ReadError::OutOfRange { log_start: ends.log_start, log_end: ends.log_end })
 }
 
-/// A ticket whose other end is gone belongs to a directory that went offline.
+/// Awaits the result of a storage thread. A closed channel means that the log directory has gone offline.
 async fn ticket<T>(ticket: storage::Ticket<Result<T, storage::ReadError>>) -> Result<T, ReadError> {
     ticket.await.unwrap_or(Err(storage::ReadError::Offline)).map_err(ReadError::Log)
 }

@@ -1,5 +1,5 @@
-//! Which records of a replica may have been acknowledged although its leader lacks them. The replica's own high watermark
-//! cannot tell: it lags behind the leader's, and after a crash it is older still. How the leaders were elected can.
+//! Decides whether records that the leader lacks may have been acknowledged, and so must be saved before a truncation.
+//! The replica's own high watermark lags too much to tell, so the decision uses the history of leader elections.
 use std::sync::atomic::{AtomicI32, Ordering};
 
 use record::{LeaderEpoch, Offset};
@@ -8,9 +8,9 @@ use storage::Log;
 use super::Partition;
 
 pub(super) struct Elections {
-    /// [`metadata::Partition::lossy_epoch`]
+    /// The last leader epoch whose election may have lost records: see [`metadata::Partition::lossy_epoch`].
     lossy_epoch: AtomicI32,
-    /// The last leader epoch in which this process has seen that the leader has all records of this replica.
+    /// The last leader epoch in which this replica's log was seen to be a prefix of the leader's.
     matched_epoch: AtomicI32,
 }
 
@@ -21,12 +21,12 @@ impl Default for Elections {
 }
 
 impl Partition {
-    /// To be called before the replica follows in the assignment's epoch.
+    /// Records the last election that may have lost records. Must be called before following in the assignment's epoch.
     pub(crate) fn note_elections(&self, assignment: &metadata::Partition) {
         self.elections.lossy_epoch.store(assignment.lossy_epoch.0, Ordering::Release);
     }
 
-    /// The leader of this epoch has all records of this replica, or is this replica.
+    /// Records that this replica's log is a prefix of the leader's log in this epoch.
     pub(crate) fn note_match(&self, leader_epoch: LeaderEpoch) {
         self.elections.matched_epoch.store(leader_epoch.0, Ordering::Release);
     }
@@ -36,7 +36,7 @@ impl Partition {
     pub(super) fn may_be_acknowledged(&self, log: &Log, from: Offset, leader_epoch: LeaderEpoch) -> bool {
         let Some(last) = last_record_epoch(log) else { return false };
         let first = log.epoch_at(from).unwrap_or(LeaderEpoch::NONE);
-        // A leader that lacks records of its own epoch, or of a later one, was rolled back, or its metadata was.
+        // If the leader lacks records of its own or a later epoch, then its disk or its metadata was rolled back.
         first.0 < self.elections.lossy_epoch.load(Ordering::Acquire) || last >= leader_epoch
     }
 
@@ -49,7 +49,8 @@ impl Partition {
     }
 }
 
-/// `None` if the log has no records. [`Log::latest_epoch`] also counts a leader that wrote nothing.
+/// The leader epoch of the last record, or `None` for an empty log. [`Log::latest_epoch`] also counts epochs without
+/// records.
 pub(crate) fn last_record_epoch(log: &Log) -> Option<LeaderEpoch> {
     let ends = log.ends();
     (ends.log_start < ends.log_end).then(|| log.epoch_at(Offset(ends.log_end.0 - 1)).unwrap_or(LeaderEpoch::NONE))

@@ -1,4 +1,4 @@
-//! When the log of a replica that ends is deleted, and when it stays as a stray.
+//! Tests of when a removed replica's log is deleted, and when it is kept as a stray log.
 use env::sim::{Settings, World, simulate};
 use metadata::{Delta, MetadataVersion, Partition as Assignment};
 use protocol::remove_topic_record::RemoveTopicRecord;
@@ -67,7 +67,7 @@ impl Broker {
         self.apply(assignment.to_record(TOPIC, 0, MetadataVersion::NEWEST));
     }
 
-    /// How many logs are served, and how many are strays.
+    /// Returns the numbers of served logs and of stray logs.
     fn logs(&self) -> (usize, usize) {
         let sum = |count: fn(&LogDir) -> usize| self.directories.iter().map(count).sum();
         (sum(LogDir::logs_count), sum(LogDir::strays_count))

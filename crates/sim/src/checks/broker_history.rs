@@ -1,5 +1,5 @@
-//! What the ledger knows of the brokers themselves: on which disks they run, how often they have started, and when a
-//! loss of power may have taken relaxed records. It asks the simulated disks, and no broker.
+//! The history of the simulated brokers: their disks, their restarts, and the power losses that may have destroyed
+//! unsynced records of topics with `durability=relaxed`.
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,13 +14,15 @@ use crate::cluster::id_of;
 /// Returns the ISR of a partition, or `None` if the partition does not exist.
 pub type IsrLookup = Arc<dyn Fn((Uuid, usize)) -> Option<Vec<BrokerId>> + Send + Sync>;
 
-/// Power losses that are no further apart may together take records that each of them alone would leave.
+/// Power losses of different brokers within this time count as simultaneous, and may destroy all copies of an unsynced
+/// record.
 const TOGETHER_MAX: Duration = Duration::from_secs(5);
 
 #[derive(Clone)]
 pub struct BrokerHistory {
     brokers: Vec<BrokerState>,
-    /// When so many brokers had lost their power or a log directory that relaxed records may be lost everywhere.
+    /// The times at which so many brokers had lost power or a log directory that all copies of unsynced records may be
+    /// gone.
     losses: Vec<Instant>,
     lost_last: Vec<Option<Instant>>,
     /// At least this many brokers have every acknowledged record.
@@ -30,18 +32,18 @@ pub struct BrokerHistory {
 
 #[derive(Clone, Default)]
 struct BrokerState {
-    /// `None` before the first boot, and in a copy that judges other disks.
+    /// The broker's disk. It is `None` before the first boot, and when verifying a copy of the disk.
     disk: Option<Disk>,
     boots: u64,
     /// Whether the broker runs with all its log directories.
     is_well: bool,
-    /// Partitions whose in-sync sets the broker has left since its disk was exchanged. The disk need not have any
-    /// others.
+    /// After a disk replacement, the partitions whose ISR the broker has left since. The new disk is checked only for
+    /// these.
     has_other_disk: Option<BTreeSet<(Uuid, usize)>>,
 }
 
 impl BrokerHistory {
-    /// Nobody has booted yet.
+    /// Creates the history of brokers that have not booted yet.
     pub fn new(brokers: usize, min_in_sync: usize, isr_of: Option<IsrLookup>) -> Self {
         Self {
             brokers: vec![BrokerState::default(); brokers],
@@ -52,7 +54,7 @@ impl BrokerHistory {
         }
     }
 
-    /// A copy that judges other disks, as if all brokers lost their power now.
+    /// Returns a copy of this history in which all brokers lose power at `now`.
     pub fn without_power(&self, now: Instant) -> Self {
         let mut copy = self.clone();
         copy.brokers.iter_mut().for_each(|generation| generation.disk = None);
@@ -75,7 +77,7 @@ impl BrokerHistory {
         }
     }
 
-    /// A log directory is offline. Its relaxed logs may lose their last records when the process ends.
+    /// Records a log directory failure, which may lose the unsynced records of topics with `durability=relaxed`.
     pub fn log_dir_failed(&mut self, broker: usize, now: Instant) {
         self.brokers[broker].is_well = false;
         self.lost(broker, now);
@@ -85,7 +87,7 @@ impl BrokerHistory {
         self.brokers[broker].is_well = false;
     }
 
-    /// The machine has another disk now, or an older image of its own.
+    /// Records that the broker's disk was replaced by an empty one or an older copy.
     pub fn has_other_disk(&mut self, broker: usize) {
         self.brokers[broker].has_other_disk = Some(BTreeSet::new());
     }
@@ -98,17 +100,17 @@ impl BrokerHistory {
         }
     }
 
-    /// The number of losses so far.
+    /// The number of events so far, such as power losses, that may have destroyed unsynced records.
     pub fn generation(&self) -> usize {
         self.losses.len()
     }
 
-    /// When this life ended by a loss. `None` for the present life.
+    /// The time of the possible data loss that ended this generation, or `None` for the current generation.
     pub fn loss(&self, generation: usize) -> Option<Instant> {
         self.losses.get(generation).copied()
     }
 
-    /// Changes whenever any broker begins anew.
+    /// The total number of broker starts, which changes whenever any broker restarts.
     pub fn boots(&self) -> u64 {
         self.brokers.iter().map(|generation| generation.boots).sum()
     }
@@ -121,12 +123,12 @@ impl BrokerHistory {
         self.brokers.len() > 1
     }
 
-    /// Whether there are disks to ask. A copy that judges other disks has none.
+    /// Whether the brokers' disks can be inspected. They cannot when a copy of a disk is being verified.
     pub fn sees_disks(&self) -> bool {
         self.brokers.iter().any(|generation| generation.disk.is_some())
     }
 
-    /// A broker that is in sync with this partition, although this mark is not durable on its disk.
+    /// Returns an ISR member on whose disk the record with this serial number is not durable, if there is one.
     pub fn lacks(&mut self, place: (Uuid, usize), mark: u64) -> Option<usize> {
         let isr = match &self.isr_of {
             Some(isr_of) => Some(isr_of(place)?),

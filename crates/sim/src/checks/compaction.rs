@@ -1,7 +1,8 @@
-//! What the clients know of one partition of a compacted topic, record by record. Compaction may remove a record once a
-//! newer one of its key is there, and a tombstone once its time is over, but nothing else.
+//! Checks one partition of a compacted topic, record by record. Compaction may remove only records that have a newer
+//! one with the same key, and tombstones after `delete.retention.ms`.
 //!
-//! A key belongs to one producer, which writes it in the order of the marks: the greatest mark is the newest.
+//! Each record has a serial number, its mark. Each key is written by one producer, so its highest mark is its newest
+//! record.
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -17,12 +18,12 @@ thread_local! {
     static DECOMPRESSOR: RefCell<Decompressor> = RefCell::default();
 }
 
-/// A record as it was sent.
+/// A record that was sent to a compacted topic.
 #[derive(Clone, Debug)]
 pub struct KeyedRecord {
     pub mark: u64,
     pub key: u64,
-    /// The size of the value. `None` is a tombstone.
+    /// The size of the value, or `None` for a tombstone.
     pub value_bytes: Option<usize>,
 }
 
@@ -37,18 +38,18 @@ struct SentRecord {
 
 #[derive(Clone, Debug, Default)]
 pub struct CompactedPartition {
-    /// The records that were sent, by mark.
+    /// The records that were sent, by serial number.
     sent: FxHashMap<u64, SentRecord>,
-    /// The mark at each known offset.
+    /// The serial number of the record at each known offset.
     known: BTreeMap<i64, u64>,
     keys: BTreeMap<u64, KeyHistory>,
 }
 
 #[derive(Clone, Debug, Default)]
 struct KeyHistory {
-    /// The marks of all records that were sent, oldest first.
+    /// The serial numbers of all records sent with this key, oldest first.
     marks: Vec<u64>,
-    /// The newest mark whose offset is known.
+    /// The serial number of the key's newest record whose offset is known.
     known: Option<u64>,
 }
 
@@ -56,10 +57,10 @@ struct KeyHistory {
 pub struct RetentionLimits {
     /// `delete.retention.ms`, for tombstones.
     pub delete_retention: Duration,
-    /// `retention.ms`, if old segments are deleted whatever they hold: `cleanup.policy=compact,delete`.
+    /// `retention.ms`, if the topic has `cleanup.policy=compact,delete`.
     pub retention: Option<Duration>,
     pub now: Instant,
-    /// How far the clock that a record expires by may be ahead of the clock that gave the record its time.
+    /// The maximum clock skew between the producer that timestamps a record and the broker that expires it.
     pub wall_ahead: Duration,
 }
 
@@ -75,7 +76,7 @@ impl CompactedPartition {
         marks.zip(offset..).try_for_each(|(mark, offset)| self.is_at(mark, offset))
     }
 
-    /// The offset and the mark of each record in a batch that was read. Does not judge the offsets.
+    /// Checks the contents of a fetched batch, and returns the offset and serial number of each record.
     pub fn read(&self, batch: &BatchView<'_>) -> Result<Vec<(i64, u64)>, String> {
         DECOMPRESSOR.with_borrow_mut(|decompressor| self.read_with(decompressor, batch))
     }
@@ -96,7 +97,7 @@ impl CompactedPartition {
         Ok(found)
     }
 
-    /// Learns where these records are.
+    /// Records the offsets of these records, and fails if they contradict known ones.
     pub fn are_at(&mut self, found: &[(i64, u64)]) -> Result<(), String> {
         found.iter().try_for_each(|(offset, mark)| self.is_at(*mark, *offset))
     }
@@ -144,7 +145,7 @@ impl CompactedPartition {
         }
     }
 
-    /// Whether no newer record of its key was ever sent. Then it must be there, and durable if it was acknowledged.
+    /// Whether this is the last record sent with its key, so that compaction must keep it.
     pub fn is_newest(&self, mark: u64) -> bool {
         self.sent.get(&mark).is_some_and(|sent| self.keys[&sent.key].marks.last() == Some(&mark))
     }
@@ -163,7 +164,8 @@ impl CompactedPartition {
         newest.filter(|sent| sent.value_bytes.is_some()).filter_map(|sent| sent.offset)
     }
 
-    /// Judges a whole log. `found` has its records in their order, as [`CompactedPartition::read`] returns them.
+    /// Verifies a whole compacted log. `found` lists its records in order, as [`CompactedPartition::read`] returns
+    /// them.
     pub fn verify(&self, found: &[(i64, u64)], horizon: RetentionLimits) -> Result<(), String> {
         if let Some(pair) = found.windows(2).find(|pair| pair[1].0 <= pair[0].0) {
             return Err(format!("offsets decrease from {} to {}", pair[0].0, pair[1].0));
@@ -179,7 +181,7 @@ impl CompactedPartition {
             let Some(known) = of_key.known else { continue };
             let sent = &self.sent[&known];
             let offset = sent.offset.expect("it is known");
-            // A newer record without an answer may have come and gone, too.
+            // A newer, unacknowledged record may also have been appended and have expired.
             let marks = &of_key.marks[of_key.marks.partition_point(|mark| *mark < known)..];
             let and_newer = marks.iter().map(|mark| (mark, &self.sent[mark]));
             let mut and_newer = and_newer.filter(|(mark, sent)| **mark == known || sent.offset.is_none());
@@ -205,7 +207,7 @@ impl RetentionLimits {
     }
 }
 
-/// The mark ends the value, or is the header of a tombstone.
+/// Extracts a record's serial number from the end of its value, or from the header of a tombstone.
 fn mark_of(record: &Record<'_>) -> Option<u64> {
     let header = || record.headers.iter().next().and_then(|(_, value)| value);
     let (rest, number) = record.value.or_else(header)?.split_last_chunk()?;

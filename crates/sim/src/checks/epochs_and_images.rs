@@ -1,4 +1,4 @@
-//! The invariants of all that nodes hold besides logs: epochs, and images of the metadata.
+//! Checks that broker, leader and partition epochs never decrease, and that all nodes build the same metadata image.
 use std::collections::BTreeMap;
 
 use record::{BrokerId, OffsetAndEpoch};
@@ -6,7 +6,7 @@ use record::{BrokerId, OffsetAndEpoch};
 use super::{Invariant, Violation};
 use crate::checks::partition_state::{PartitionSnapshot, TopicIdPartition};
 
-/// An epoch that must never go back.
+/// Identifies an epoch that must never decrease.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
 enum EpochOf {
     Broker(BrokerId),
@@ -17,7 +17,7 @@ enum EpochOf {
 #[derive(Default)]
 pub struct EpochChecker {
     epochs: BTreeMap<EpochOf, i64>,
-    /// The first image that was seen at each position of the metadata log: its owner and its digest.
+    /// For each position of the metadata log, the first broker seen there and the hash of its image.
     images: BTreeMap<(i32, i64), (BrokerId, u64)>,
 }
 

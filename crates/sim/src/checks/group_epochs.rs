@@ -1,4 +1,4 @@
-//! The epochs that coordinators tell the members of their groups. They only rise, whoever coordinates.
+//! Checks that the member epochs in heartbeat responses never decrease, even when the group coordinator moves.
 use std::collections::BTreeMap;
 
 #[derive(Default)]
@@ -7,12 +7,12 @@ pub struct GroupEpochs {
 }
 
 impl GroupEpochs {
-    /// The highest epoch that any member was told so far. A member that joins now gets this epoch or a later one.
+    /// The highest epoch that any member of the group has received. A member that joins now must get at least this one.
     pub fn of(&self, group: &str) -> i32 {
         self.highest.get(group).copied().unwrap_or(0)
     }
 
-    /// `least` is the member's epoch before, or that of the group when the member joined.
+    /// Checks a received epoch against `least`: the member's previous epoch, or the group's when the member joined.
     pub fn check_epoch(&mut self, group: &str, member: &str, epoch: i32, least: i32) {
         assert!(epoch >= least.max(1), "{member} of {group} gets epoch {epoch}, after epoch {least}");
         let highest = self.highest.entry(group.to_owned()).or_default();

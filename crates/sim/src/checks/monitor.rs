@@ -1,4 +1,4 @@
-//! Looks at all partitions and all images of a cluster again and again, and has every look judged.
+//! Periodically inspects all partitions and metadata images of a cluster, and checks their invariants.
 use std::collections::BTreeMap;
 use std::hash::Hasher;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -12,20 +12,20 @@ use crate::checks::{InvariantChecker, Observation};
 use crate::clients::context::{ClientContext, Phase};
 use crate::cluster::nodes::Nodes;
 
-/// A hash of all that a snapshot of the image has.
+/// Hashes the records that a metadata snapshot of the image would contain.
 fn digest(image: &Image) -> u64 {
     let mut hasher = FxHasher::default();
     metadata::batches(image.clone()).flatten().for_each(|record| hasher.write(&record));
     hasher.finish()
 }
 
-/// Cheap to clone; every clone remembers the same.
+/// Checks the invariants of a running cluster. Clones share their state.
 #[derive(Clone)]
 pub struct InvariantMonitor {
     shared: ClientContext,
     nodes: Nodes,
     invariants: Arc<Mutex<InvariantChecker>>,
-    /// Up to where each node's image was judged.
+    /// The metadata position at which each node's image was last checked.
     judged: Arc<Mutex<BTreeMap<BrokerId, OffsetAndEpoch>>>,
 }
 
@@ -34,7 +34,7 @@ impl InvariantMonitor {
         Self { shared: shared.clone(), nodes, invariants: Arc::default(), judged: Arc::default() }
     }
 
-    /// Ends the run if an invariant does not hold.
+    /// Checks the cluster's current state, and panics if an invariant is violated.
     pub fn inspect(&self) {
         let mut invariants = self.invariants.lock().unwrap_or_else(PoisonError::into_inner);
         let places = self.shared.checker().places();
@@ -54,7 +54,7 @@ impl InvariantMonitor {
         }
     }
 
-    /// Looks again after each `pause`, until the run is over.
+    /// Inspects the cluster at intervals of `pause` until the run is over.
     pub async fn run(self, pause: Duration) {
         while self.shared.phase() != Phase::Over {
             self.inspect();

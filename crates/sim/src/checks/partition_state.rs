@@ -1,5 +1,4 @@
-//! A look into a cluster: what its controller has decided of a partition, and what each replica holds. Judges ask here,
-//! and do not know whether brokers, disks or a model answer.
+//! Snapshots of a partition for the invariant checks: its state in the cluster metadata, and the state of each replica.
 use std::ops::Range;
 
 use protocol::Uuid;
@@ -7,10 +6,10 @@ use record::{BatchView, BrokerId};
 
 use crate::checks::records::BatchKey;
 
-/// The id of a topic, and the number of a partition.
+/// A topic id and a partition index.
 pub type TopicIdPartition = (Uuid, usize);
 
-/// What the controller has decided of a partition.
+/// A partition's leader, ISR and ELR according to the cluster metadata.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct PartitionMetadata {
     pub leader: Option<BrokerId>,
@@ -18,31 +17,31 @@ pub struct PartitionMetadata {
     pub partition_epoch: i32,
     pub replicas: Vec<BrokerId>,
     pub in_sync: Vec<BrokerId>,
-    /// Replicas that are not in sync, and hold all that is committed nevertheless (KIP-966).
+    /// The eligible leader replicas (ELR, KIP-966): outside the ISR, but with all committed records.
     pub eligible: Vec<BrokerId>,
-    /// The last eligible replicas, if none is eligible now.
+    /// The last known ELR, which matters once the ISR and the ELR are empty.
     pub last_known_eligible: Vec<BrokerId>,
-    /// Records are committed only while this many replicas are in sync.
+    /// The partition's effective `min.insync.replicas`.
     pub min_in_sync: usize,
 }
 
-/// One partition with all its known replicas.
+/// The state of one partition and its running replicas at one moment.
 #[derive(Clone, Copy, Debug)]
 pub struct PartitionSnapshot<'a> {
     pub place: TopicIdPartition,
-    /// Whether acknowledged records may be lost when too many brokers lose their power at once.
+    /// Whether the topic has `durability=relaxed`, so that simultaneous power losses may lose acknowledged records.
     pub is_relaxed: bool,
     pub partition_metadata: &'a PartitionMetadata,
     pub replicas: &'a [Replica<'a>],
 }
 
-/// A replica as its broker has it, or as its disk would give it back.
+/// The state of one replica on a running broker.
 #[derive(Clone, Debug)]
 pub struct Replica<'a> {
     pub broker: BrokerId,
     pub broker_epoch: i64,
 
-    /// The epoch in which the replica leads, and the replicas that it counts: those in sync or about to be.
+    /// On a leader, its leader epoch and the replicas that its high watermark waits for.
     pub leads: Option<(i32, &'a [BrokerId])>,
     pub log_start: i64,
     pub log: &'a [BatchSummary],
@@ -52,13 +51,13 @@ pub struct Replica<'a> {
     pub last_stable: i64,
 }
 
-/// A batch as a log holds it.
+/// The header fields that identify a batch in a log.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct BatchSummary {
     pub offsets: Range<i64>,
     pub leader_epoch: i32,
     pub crc: u32,
-    /// `None` if the producer is not idempotent.
+    /// The producer id, epoch and sequence, or `None` if the producer is not idempotent.
     pub key: Option<BatchKey>,
     pub content: BatchKind,
 }
@@ -68,7 +67,7 @@ pub enum BatchKind {
     #[default]
     Plain,
     Transactional,
-    /// The batch ends a transaction.
+    /// A control batch that commits or aborts a transaction.
     Marker,
 }
 

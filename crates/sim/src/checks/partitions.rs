@@ -1,5 +1,5 @@
-//! The invariants of one partition and its replicas: which replica leads, which may be elected, and whether they hold
-//! all committed records. Each look compares only the new part of each log.
+//! Checks the replication invariants of each partition: one leader per epoch, and all committed records on every
+//! replica that can be elected. Each inspection compares only the new part of each log.
 use std::collections::BTreeMap;
 
 use record::BrokerId;
@@ -23,14 +23,14 @@ struct PartitionHistory {
     replicas: BTreeMap<BrokerId, ReplicaHistory>,
 }
 
-/// A replica at the last look.
+/// The state of a replica at the last inspection.
 #[derive(Clone, Copy, Default)]
 struct ReplicaHistory {
     broker_epoch: i64,
     log_end: i64,
     /// Below this offset the log agrees with the committed batches.
     agrees_to: i64,
-    /// Whether the broker has come back without some committed records.
+    /// Whether the broker has restarted without some committed records.
     has_lost: bool,
 }
 
@@ -66,7 +66,7 @@ impl PartitionHistory {
             seen.has_lost = log_end < seen.log_end.min(committed_end);
             seen.agrees_to = 0;
         }
-        // A log that was cut and has grown again has another batch at `agrees_to`.
+        // A log that was truncated and has grown again must be compared from its start.
         let last = |log: &[BatchSummary]| {
             let at = log.partition_point(|stamp| stamp.offsets.end < seen.agrees_to);
             log.get(at).cloned()
@@ -77,7 +77,7 @@ impl PartitionHistory {
         (seen.broker_epoch, seen.log_end) = (replica.broker_epoch, log_end);
     }
 
-    /// Compares the part of this log that was not compared yet, up to `end`.
+    /// Compares the replica's log with the committed batches up to `end`, skipping the part that was compared before.
     fn agree(&mut self, replica: &Replica<'_>, end: i64) -> Result<(), String> {
         let seen = self.replicas.entry(replica.broker).or_default();
         let from = seen.agrees_to.max(replica.log_start);
@@ -122,7 +122,8 @@ impl PartitionHistory {
         self.commit(replica)
     }
 
-    /// Forgets what this new leader of a relaxed topic lacks. The ledger judges how much a power loss may take.
+    /// Forgets committed batches that the new leader lacks, which `durability=relaxed` allows. The record checker
+    /// limits the loss.
     fn forget_behind(&mut self, leader: BrokerId) {
         let end = self.replicas[&leader].agrees_to;
         self.committed.retain(|stamp| stamp.offsets.end <= end);
@@ -131,7 +132,7 @@ impl PartitionHistory {
         }
     }
 
-    /// Checks that all replicas that the leader counts have all committed records, and that it counts all candidates.
+    /// Checks that the leader's high watermark waits for every ISR and ELR member, and that they have synced up to it.
     fn counts(&self, replica: &Replica<'_>, snapshot: &PartitionSnapshot<'_>) -> Result<(), Violation> {
         let (partition_metadata, high_watermark) = (snapshot.partition_metadata, replica.high_watermark);
         let Some((epoch, counted)) = replica.leads else { return Ok(()) };
@@ -170,7 +171,7 @@ impl PartitionHistory {
         Ok(())
     }
 
-    /// Checks that a replica equals all others below its own high watermark.
+    /// Checks that a replica's log matches the committed batches below its own high watermark.
     fn matches(&mut self, replica: &Replica<'_>) -> Result<(), Violation> {
         let matches = self.agree(replica, replica.high_watermark.min(replica.log_end()));
         Invariant::LogMatching.check(matches.is_ok(), || matches.unwrap_err())
@@ -200,7 +201,7 @@ impl PartitionHistory {
         })
     }
 
-    /// Checks that some disk has all committed records, unless the topic is relaxed or a replica is missing here.
+    /// Checks that some disk has all committed records, unless the topic has `durability=relaxed` or a replica is down.
     fn is_on_a_disk(&self, snapshot: &PartitionSnapshot<'_>) -> Result<(), Violation> {
         if snapshot.is_relaxed || snapshot.replicas.len() < snapshot.partition_metadata.replicas.len() {
             return Ok(());

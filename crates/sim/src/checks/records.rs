@@ -1,6 +1,6 @@
-//! What the clients of one run know: batches sent, answers, and batches read. The ledger judges that acknowledged
-//! batches are there, once, in order and unchanged, that promised batches are durable, that no offset ever means two
-//! things, and that nothing above the high watermark is read.
+//! Tracks every batch that clients have sent, had acknowledged or fetched. It checks that acknowledged batches are in
+//! the log once, in order, unchanged and durable, that an offset always holds the same batch, and that nothing above
+//! the high watermark is fetched.
 #[cfg(test)]
 mod tests;
 
@@ -22,12 +22,14 @@ use crate::clients::admin::TopicPlan;
 use crate::clients::batches::BuiltBatch;
 use crate::cluster::id_of;
 
-/// The first bytes of the marks that `Disk::watch_marks` finds. No filler contains the first of them.
+/// The prefix of a record's serial number, by which the simulated disk tracks whether the record is durable. Its first
+/// byte occurs nowhere else in the test data.
 pub const MARK_PREFIX: [u8; 8] = *b"\xf1OTTLAsm";
-/// The first bytes of marks that nobody looks for on a disk: all but a batch's last, and all of a compressed batch.
+/// The prefix of serial numbers that the disk does not track: all but the last in a batch, and all in a compressed
+/// batch.
 pub const UNTRACKED_PREFIX: [u8; 8] = *b"\xf2OTTLAsm";
 
-/// Names a batch by the producer, the epoch and the sequence in its header.
+/// Identifies a batch by its producer id, producer epoch and base sequence.
 #[derive(Clone, Copy, Debug, Eq, Hash, PartialEq)]
 pub struct BatchKey {
     pub producer_id: i64,
@@ -41,9 +43,9 @@ struct SentBatch {
     records: i32,
     size_bytes: usize,
     first_mark: u64,
-    /// The mark of its last record; none if the records are compressed.
+    /// The serial number of the batch's last record, or `None` if the batch is compressed.
     mark: Option<u64>,
-    /// `None` until it is known.
+    /// The batch's base offset, once it is known.
     offset: Option<i64>,
 }
 
@@ -57,14 +59,14 @@ struct LocatedBatch {
     promised: bool,
 }
 
-/// When something was heard, and in which life of the broker it was said.
+/// The time of a response, and how many possible data losses, such as power losses, came before it.
 #[derive(Clone, Copy, Debug)]
 pub struct Receipt {
     pub generation: usize,
     pub at: Instant,
 }
 
-/// Whether power losses may take acknowledged records from a topic.
+/// Whether a power loss may destroy acknowledged records of a topic.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Guarantee {
     Durable,
@@ -83,14 +85,14 @@ pub enum Deletion {
 pub struct TopicRecords {
     pub name: Arc<str>,
     pub promise: Guarantee,
-    /// Whether the topic is or was relaxed. A loss from that time may be noticed later.
+    /// Whether the topic has ever had `durability=relaxed`. A loss from that time may be noticed later.
     pub was_relaxed: bool,
     pub deletion: Deletion,
     /// `retention.ms`, after which old segments are deleted.
     pub retention: Option<Duration>,
-    /// `delete.retention.ms` of a compacted topic, whose records are in `keyed` one by one.
+    /// `delete.retention.ms`, if the topic is compacted. Its records are then tracked individually.
     pub delete_retention: Option<Duration>,
-    /// Shared with the copies that judge other disks, until written.
+    /// The state of each partition, shared copy-on-write with the checkers that verify disk copies.
     pub partitions: Vec<Arc<PartitionRecords>>,
     keyed: Vec<Arc<CompactedPartition>>,
 }
@@ -101,7 +103,7 @@ pub struct PartitionRecords {
     held: BTreeMap<i64, LocatedBatch>,
     /// The greatest offset up to which DeleteRecords was acknowledged.
     log_start_least: i64,
-    /// The greatest offset up to which DeleteRecords was asked for.
+    /// The highest offset that any DeleteRecords request has named.
     log_start_most: i64,
 }
 
@@ -109,7 +111,7 @@ pub struct PartitionRecords {
 pub struct RecordCounts {
     pub acknowledged: u64,
     pub acknowledged_relaxed: u64,
-    /// The part of `acknowledged` that went to compacted topics.
+    /// How many of the acknowledged batches went to compacted topics.
     pub acknowledged_keyed: u64,
     pub commits: u64,
     pub duplicates: u64,
@@ -124,30 +126,31 @@ pub struct RecordChecker {
     pub counts: RecordCounts,
     producer_ids: BTreeSet<i64>,
     pub broker_history: BrokerHistory,
-    /// A power loss may take the relaxed records of this long before it.
+    /// With `durability=relaxed`, a power loss may destroy records acknowledged up to this long before it.
     window: Duration,
-    /// How far two wall clocks may be apart.
+    /// The maximum skew between any two wall clocks.
     wall_ahead: Duration,
     /// The offsets that groups have committed, by group and partition of one topic.
     pub committed: BTreeMap<(String, i32), CommittedOffset>,
-    /// A copy judges another disk. It learns nothing, so that its content stays shared.
+    /// Whether this checker is a copy that verifies a disk copy. It then records nothing, so that its data stays
+    /// shared.
     is_copy: bool,
 }
 
-/// An offset that a group commits, which only grows.
+/// The highest offsets that a group has sent and had acknowledged in commits for one partition.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub struct CommittedOffset {
     pub acknowledged: i64,
     pub sent: i64,
 }
 
-/// A batch as a broker gave it out.
+/// A fetched batch with the high watermark of its response.
 pub struct FetchedBatch<'a> {
     pub batch: BatchView<'a>,
     pub high_watermark: i64,
 }
 
-/// The log of a partition as it was read.
+/// The contents of a partition's log, as fetched for verification.
 #[derive(Clone, Debug)]
 pub struct FetchedLog {
     pub log_start: i64,
@@ -155,12 +158,12 @@ pub struct FetchedLog {
     pub from: i64,
     pub log_end: i64,
     pub batches: Vec<(i64, BatchKey)>,
-    /// The offset and the mark of each record, if the topic is compacted.
+    /// The offset and serial number of each record, if the topic is compacted.
     pub records: Vec<(i64, u64)>,
     pub now: Instant,
 }
 
-/// The name of a partition for messages. Costs nothing until it is printed.
+/// A partition's name for failure messages, which is formatted only when printed.
 #[derive(Clone)]
 pub struct PartitionName {
     name: Arc<str>,
@@ -200,7 +203,7 @@ impl BatchKey {
     }
 }
 
-/// The sequence after `records` more, which wraps at 2^31 - 1 (`DefaultRecordBatch.incrementSequence`).
+/// Advances a sequence number by `records`, wrapping at 2^31 - 1 (`DefaultRecordBatch.incrementSequence`).
 pub fn sequence_after(sequence: i32, records: i32) -> i32 {
     ((i64::from(sequence) + i64::from(records)) % (1 << 31)) as i32
 }
@@ -219,7 +222,7 @@ impl RecordChecker {
         }
     }
 
-    /// A cheap copy that judges the disk which a power loss at this moment would leave.
+    /// Returns a cheap copy of this checker for verifying the disk that a power loss at `now` would leave.
     pub fn as_if_power_was_lost(&self, now: Instant) -> Self {
         let mut copy = self.clone();
         copy.broker_history = self.broker_history.without_power(now);
@@ -242,7 +245,7 @@ impl RecordChecker {
         assert!(before.is_none(), "the id {id} was used before");
     }
 
-    /// The broker's wall clock jumps, so that two clocks may be further apart than before.
+    /// Records a jump of a broker's wall clock, which increases the possible clock skew.
     pub fn wall_jumps(&mut self, by_ms: i64) {
         self.wall_ahead += Duration::from_millis(by_ms.unsigned_abs());
     }
@@ -262,8 +265,8 @@ impl RecordChecker {
         self.topics.get_mut(&id).expect("a topic of ours")
     }
 
-    /// From now on the records of a topic must survive, those acknowledged before included. Records that were last
-    /// heard of in an earlier life may be gone already.
+    /// Requires the topic's records to survive power losses from now on. That includes earlier records, unless they may
+    /// already have been lost.
     pub fn promise_durable(&mut self, id: Uuid) {
         let generation = self.generation();
         let topic = self.topic(id);
@@ -300,7 +303,8 @@ impl RecordChecker {
         assert!(before.is_none(), "the client used {} twice", made.key);
     }
 
-    /// Answers on a connection belong to the life in which the client connected.
+    /// The number of possible data losses so far. A client notes it when it connects, to date the connection's
+    /// responses.
     pub fn generation(&self) -> usize {
         self.broker_history.generation()
     }
@@ -356,17 +360,17 @@ impl RecordChecker {
         found.unwrap_or_else(|why| panic!("{place}: the batch at {base} was read: {why}"))
     }
 
-    /// A batch that was acknowledged before was sent again. It must have the same offset.
+    /// Records the response to a duplicate of an acknowledged batch, which must have the original offset.
     pub fn acknowledged_again(&mut self, topic: Uuid, partition: usize, key: BatchKey, offset: i64, heard: Receipt) {
         self.counts.duplicates += 1;
         self.put(topic, partition, key, offset, heard);
     }
 
-    /// Judges a batch that was read. Returns the offset and the mark of each record, if the topic is compacted.
+    /// Checks a fetched batch. Returns the offset and serial number of each record, if the topic is compacted.
     pub fn read(&mut self, topic: Uuid, partition: usize, seen: &FetchedBatch<'_>, heard: Receipt) -> Vec<(i64, u64)> {
         let place = self.place(topic, partition);
         let (base, key) = (seen.batch.base_offset().value(), BatchKey::of(&seen.batch));
-        // Kafka may answer with a high watermark that it took before it read.
+        // Apache Kafka may return a high watermark from before its read, so real brokers are exempt.
         assert!(
             seen.batch.last_offset().value() < seen.high_watermark || !self.broker_history.sees_disks(),
             "{place}: {key} at {base} was read, above the high watermark {}",
@@ -403,12 +407,12 @@ impl RecordChecker {
         sent.unwrap_or_else(|| panic!("{place}: a response for {key}, which was never sent")).mark
     }
 
-    /// Whether the record may be gone when its answer comes, perhaps with its topic.
+    /// Whether the record or its topic may have been deleted before the response arrived.
     fn may_be_gone(&self, topic: Uuid, partition: usize, offset: i64) -> bool {
         self.topics[&topic].deletion != Deletion::No || self.may_begin_above(topic, partition, offset)
     }
 
-    /// Fails unless the mark is on the disks of all in-sync replicas.
+    /// Fails unless the record with this serial number is durable on the disks of all ISR members.
     fn check_durable(&mut self, place: (Uuid, usize), mark: u64, what: impl FnOnce() -> String) {
         if let Some(broker) = self.broker_history.lacks(place, mark) {
             panic!("{}: {}, and is not durable on broker {}", Invariant::DurableProof, what(), id_of(broker));
@@ -425,7 +429,7 @@ impl RecordChecker {
             return; // No other batch is known at this offset.
         }
         if self.is_copy {
-            // If this batch was known elsewhere, or another batch was known here, that one is lost.
+            // If this batch was known at another offset, or another batch at this one, the earlier copy was lost.
             let elsewhere = known.filter(|known| *known != base);
             let other = self.conflict(topic, partition, base..end).filter(|(_, held)| held.key != key);
             for lost in elsewhere.into_iter().chain(other.map(|(other, _)| other)) {
@@ -436,7 +440,8 @@ impl RecordChecker {
         }
         if known == Some(base) {
             let held = &checker.partitions[partition].held[&base];
-            let is_news = heard.generation > held.heard.generation; // The batch has survived the losses since then.
+            // The batch has survived the power losses since it was last seen.
+            let is_news = heard.generation > held.heard.generation;
             if is_news || promised && !held.promised {
                 let held = self.topic(topic).partition(partition).held.get_mut(&base).expect("as before");
                 held.heard = if is_news { heard } else { held.heard };
@@ -445,13 +450,13 @@ impl RecordChecker {
             return;
         }
         if let Some(known) = known {
-            // The batch was read before a power loss, lost in it, and sent again because it had no acknowledgement.
+            // The batch was fetched, lost in a power loss, and then retried because it was never acknowledged.
             let why = format!("{key} is at {base}, and at {known} too");
             let is_moved = checker.partitions[partition].held[&known].heard.generation < heard.generation;
             assert!(is_moved, "{}: {place}: {why}", Invariant::Producers);
             self.lose_from(topic, partition, known, heard.generation, &why);
         }
-        // A power loss must have been allowed to take every other batch that was known here or above.
+        // Any other batch known at these offsets must have been lost in a way that the topic's durability allows.
         while let Some((other, held)) = self.conflict(topic, partition, base..end) {
             let why = format!("{key} is at {base}, and {} at {other}..{}", held.key, held.end);
             assert!(held.heard.generation < heard.generation, "{}: {place}: {why}", Invariant::ConsistentRead);
@@ -462,7 +467,7 @@ impl RecordChecker {
         partition.held.insert(base, LocatedBatch { key, end, heard, promised });
     }
 
-    /// A batch that is known to be at some of these offsets.
+    /// Returns a known batch that overlaps these offsets.
     fn conflict(&self, topic: Uuid, partition: usize, offsets: Range<i64>) -> Option<(i64, LocatedBatch)> {
         let held = &self.topics[&topic].partitions[partition].held;
         let before = held.range(..offsets.start).next_back().filter(|(_, held)| held.end > offsets.start);
@@ -470,8 +475,8 @@ impl RecordChecker {
         first.map(|(base, held)| (*base, held.clone()))
     }
 
-    /// Forgets the batch at this offset, and the batches above it that were last heard of no later, since others may
-    /// have been written after the loss. Fails if they may not be lost.
+    /// Forgets the batch at this offset and the later ones that were last seen before the same power loss. Fails if
+    /// they were not allowed to be lost.
     fn lose_from(&mut self, topic: Uuid, partition: usize, offset: i64, generation: usize, why: &str) {
         let place = self.place(topic, partition);
         let above = self.topic(topic).partition(partition).held.split_off(&offset);
@@ -482,7 +487,7 @@ impl RecordChecker {
         for (base, held) in lost {
             self.may_be_lost(&place, base, &held, why);
             self.counts.lost_relaxed += 1;
-            // The batch is no longer here. If its producer sent it again, it would get another offset.
+            // The batch is lost, so a retry by its producer would get another offset.
             self.topic(topic).partition(partition).sent.get_mut(&held.key).expect("was sent").offset = None;
         }
     }
@@ -524,7 +529,7 @@ impl RecordChecker {
         self.log_start_is_allowed(topic, partition, log_start);
     }
 
-    /// Fails if this log start is above all offsets that DeleteRecords was asked for.
+    /// Fails if the log start offset is above every offset that DeleteRecords has named.
     pub fn log_start_is_allowed(&mut self, topic: Uuid, partition: usize, log_start: i64) {
         let place = self.place(topic, partition);
         let has_retention = self.topic(topic).retention.is_some();
@@ -536,7 +541,7 @@ impl RecordChecker {
         );
     }
 
-    /// Whether the log may have lost everything up to this offset to DeleteRecords or retention.
+    /// Whether DeleteRecords or retention may have deleted the record at this offset.
     pub fn may_begin_above(&self, topic: Uuid, partition: usize, offset: i64) -> bool {
         let topic = &self.topics[&topic];
         topic.retention.is_some() || offset < topic.partitions[partition].log_start_most
@@ -553,7 +558,7 @@ impl RecordChecker {
         end.max(topic.keyed[partition].known_end())
     }
 
-    /// The start of the last known batches of a partition that have `tail_bytes` at most.
+    /// The base offset from which the partition's last known batches add up to at most `tail_bytes`.
     pub fn tail_start(&self, topic: Uuid, partition: usize, tail_bytes: usize) -> i64 {
         let partition = &self.topics[&topic].partitions[partition];
         let mut bytes = 0;
@@ -579,7 +584,7 @@ impl RecordChecker {
         held.map(|(base, _)| *base).chain(newest).collect()
     }
 
-    /// Judges a log that was read to its end by [`RecordChecker::read`], and from its start if it is compacted.
+    /// Verifies a log that was passed to [`RecordChecker::read`] up to its end, and from its start if it is compacted.
     pub fn verify(&mut self, topic: Uuid, partition: usize, found: &FetchedLog) {
         let place = self.place(topic, partition);
         let generation = self.generation();

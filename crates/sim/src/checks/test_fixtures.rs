@@ -1,5 +1,5 @@
-//! Small histories for tests. A log is a word: each letter is a batch of one record, and each digit the epoch of the
-//! letters behind it.
+//! Builders of partition snapshots for tests. A log is written as a string: each letter is a batch of one record, and
+//! each digit is the leader epoch of the letters after it.
 
 use protocol::Uuid;
 use record::BrokerId;
@@ -34,7 +34,7 @@ pub fn log(word: &str) -> &'static [BatchSummary] {
     log.leak()
 }
 
-/// A follower whose log is durable. It has heard of no high watermark.
+/// Returns a follower whose log is durable and whose high watermark is 0.
 pub fn replica(broker: i32, word: &str) -> Replica<'static> {
     let log = log(word);
     Replica {
@@ -50,7 +50,7 @@ pub fn replica(broker: i32, word: &str) -> Replica<'static> {
     }
 }
 
-/// A leader that counts all three brokers. Its whole log is committed.
+/// Returns a leader whose whole log is committed, and whose high watermark waits for all three brokers.
 pub fn leader(broker: i32, epoch: i32, word: &str) -> Replica<'static> {
     let end = log(word).len() as i64;
     Replica { leads: Some((epoch, &ALL)), ..replica(broker, word) }.high_watermark(end)
@@ -86,7 +86,7 @@ impl Replica<'static> {
 }
 
 impl SnapshotBuilder {
-    /// The controller has elected the first replica that leads, and all replicas are in sync.
+    /// Creates a snapshot in which all replicas are in the ISR, and the metadata names the first leader among them.
     pub fn new(replicas: impl IntoIterator<Item = Replica<'static>>) -> Self {
         let replicas: Vec<Replica<'static>> = replicas.into_iter().collect();
         let leader = replicas.iter().find_map(|replica| Some((replica.broker, replica.leads?.0)));
@@ -139,13 +139,13 @@ impl SnapshotBuilder {
     }
 }
 
-/// The first invariant that a history breaks.
+/// Returns the first invariant that a sequence of snapshots violates.
 pub fn seen(history: impl IntoIterator<Item = SnapshotBuilder>) -> Option<Invariant> {
     let mut invariants = InvariantChecker::default();
     history.into_iter().find_map(|sketch| sketch.check(&mut invariants))
 }
 
-/// The first invariant that these facts break.
+/// Returns the first invariant that these observations violate.
 pub fn first_violation_of<'a>(facts: impl IntoIterator<Item = Observation<'a>>) -> Option<Invariant> {
     let mut invariants = InvariantChecker::default();
     facts.into_iter().find_map(|fact| invariants.see(&fact).err().map(|broken| broken.invariant))

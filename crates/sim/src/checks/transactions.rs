@@ -1,5 +1,4 @@
-//! The invariant of transactions, judged by the committed part of each log: no transaction stays open for ever, and none
-//! of its records follow its marker.
+//! Checks transactions in the committed part of a log: none stays open for ever, and none has records after its marker.
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -13,7 +12,7 @@ const TRANSACTION_MAX: Duration = Duration::from_secs(90);
 
 #[derive(Default)]
 pub struct MarkerChecker {
-    /// Since when a producer's transaction is open in a partition.
+    /// The start time of each open transaction, by partition and producer id.
     open: BTreeMap<(TopicIdPartition, i64), Instant>,
     /// The producer epoch of a producer's last marker in a partition.
     ended: BTreeMap<(TopicIdPartition, i64), i16>,
@@ -55,7 +54,7 @@ mod tests {
     use super::*;
     use crate::checks::records::BatchKey;
 
-    /// A log of one producer, whose batches have these epochs and contents.
+    /// Returns a log of one producer, whose batches have these producer epochs and kinds.
     fn log(entries: &[(i16, BatchKind)]) -> Vec<BatchSummary> {
         let stamps =
             sketch::log("1abcdefgh").iter().zip(entries).enumerate().map(|(at, (stamp, (producer_epoch, content)))| {

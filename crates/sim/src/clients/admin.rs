@@ -1,4 +1,4 @@
-//! Creates, deletes and changes topics through the broker. Tells the ledger what each change allows and promises.
+//! An admin client that creates, deletes and reconfigures topics, and tells the record checker about each change.
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -26,9 +26,9 @@ const DELETE_RECORDS_VERSION: i16 = 2;
 const ALTER_CONFIGS_VERSION: i16 = 1;
 const TOPIC_RESOURCE: i8 = 2;
 const GROUP_RESOURCE: i8 = 32;
-/// The replicas of a partition in a cluster with enough brokers.
+/// The replication factor in a cluster with enough brokers.
 pub const REPLICAS_MAX: usize = 3;
-/// A change of durability takes effect within this time after its answer, if the broker stays up.
+/// A change of `durability` takes effect within this time after the response, if the broker stays up.
 const SWITCH_TIME: Duration = Duration::from_millis(400);
 
 #[derive(Clone, Debug)]
@@ -44,7 +44,7 @@ pub struct TopicPlan {
 }
 
 impl TopicPlan {
-    /// A topic whose acknowledged records are on the disks of `MIN_IN_SYNC` brokers, or of all if there are fewer.
+    /// Describes a topic that syncs before it acknowledges, with `min.insync.replicas` capped at the number of brokers.
     pub fn durable(name: &'static str, partitions: usize, brokers: usize) -> Self {
         let configs = vec![("min.insync.replicas", MIN_IN_SYNC.min(brokers).to_string())];
         Self { name, partitions, promise: Guarantee::Durable, retention: None, delete_retention: None, configs }
@@ -59,7 +59,7 @@ pub struct Admin {
     broker: usize,
 }
 
-/// What an admin does while the producers produce.
+/// An operation that an admin client performs while the producers are running.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum AdminAction {
     DeleteRecords(&'static str),
@@ -67,7 +67,7 @@ pub enum AdminAction {
     Switch(&'static str),
 }
 
-/// The acts of each admin. Apache Kafka has no durability to switch.
+/// The operations of each admin client. `Switch` changes `durability`, which Apache Kafka does not have.
 pub const ADMIN_ACTIONS: [&[AdminAction]; 2] = [
     &[AdminAction::DeleteRecords("orders"), AdminAction::Recreate("reborn")],
     &[AdminAction::DeleteRecords("switching"), AdminAction::Switch("switching"), AdminAction::Switch("switching")],
@@ -101,7 +101,7 @@ impl Admin {
         self.env.clock.sleep_until(self.env.clock.now() + span).await;
     }
 
-    /// Asks the brokers in turn until `read` accepts an answer.
+    /// Sends the request to one broker after another until `read` accepts a response.
     async fn retry<R: Request + Sync, T>(
         &mut self,
         request: &R,
@@ -131,13 +131,13 @@ impl Admin {
         }
     }
 
-    /// Makes a topic, which the ledger judges from then on.
+    /// Creates a topic and registers it with the record checker.
     pub async fn create(&mut self, plan: &TopicPlan) {
         let id = self.make(plan).await;
         self.shared.checker().topic_created(id, plan);
     }
 
-    /// Makes a topic. If an attempt without an answer has made it already, looks it up.
+    /// Creates a topic and returns its id, even if an earlier attempt without a response has already created it.
     pub async fn make(&mut self, plan: &TopicPlan) -> Uuid {
         let configs = plan.configs.iter().map(|(name, value)| CreatableTopicConfig {
             name: (*name).to_owned(),
@@ -185,7 +185,7 @@ impl Admin {
         let topic = DeleteTopicState { name: None, topic_id: id, ..Default::default() };
         let request = DeleteTopicsRequest { topics: vec![topic], timeout_ms: 5_000, ..Default::default() };
         self.retry(&request, DELETE_TOPICS_VERSION, |response| match error_of(response.responses[0].error_code) {
-            // An earlier attempt, which got no answer, has deleted the topic.
+            // An unknown topic id means that an earlier attempt, whose response was lost, has deleted the topic.
             ErrorCode::None | ErrorCode::UnknownTopicId => Some(()),
             error if error.is_retriable() => None,
             error => panic!("DeleteTopics {id}: {error}"),
@@ -200,7 +200,7 @@ impl Admin {
         let partition = self.chance.index(partitions);
         let start = self.shared.checker().known_start(id, partition);
         let known = self.shared.checker().known_end(id, partition).max(start) - start;
-        // Seldom deletes all known records.
+        // One request in ten deletes all known records.
         let most = if self.chance.happens(0.1) { known } else { self.chance.in_range(0..known as u64 / 3 + 1) as i64 };
         let offset = start + most;
         self.shared.checker().delete_records_asked(id, partition, offset);
@@ -213,7 +213,7 @@ impl Admin {
                 let answer = &response.topics[0].partitions[0];
                 match error_of(answer.error_code) {
                     ErrorCode::None => Some(answer.low_watermark),
-                    // A power loss has taken the records below this offset.
+                    // A power loss has shortened the log to below this offset.
                     ErrorCode::OffsetOutOfRange if relaxed => Some(0),
                     error if error.is_retriable() => None,
                     error => panic!("DeleteRecords {name}-{partition} to {offset}: {error}"),
@@ -223,12 +223,12 @@ impl Admin {
         self.shared.checker().delete_records_done(id, partition, log_start);
     }
 
-    /// Changes one config of a group, which need not be there yet.
+    /// Sets one config of a group, which need not exist yet.
     pub async fn set_group_config(&mut self, group: &str, name: &str, value: &str) {
         self.set_config(GROUP_RESOURCE, group, name, value).await;
     }
 
-    /// Changes one config of a topic, which may not be there yet.
+    /// Sets one config of a topic, retrying until the topic exists.
     async fn set_topic_config(&mut self, topic: &str, name: &str, value: &str) {
         self.set_config(TOPIC_RESOURCE, topic, name, value).await;
     }
@@ -255,13 +255,14 @@ impl Admin {
         .await;
     }
 
-    /// Makes `__consumer_offsets` roll often enough to be compacted. Waits until a group has made the topic.
+    /// Lowers `segment.ms` of `__consumer_offsets`, once that topic exists, so that it rolls often enough to be
+    /// compacted.
     pub async fn shorten_offsets_segments(mut self) {
         let segment_ms = self.chance.in_range(40..400).to_string();
         self.set_topic_config("__consumer_offsets", "segment.ms", &segment_ms).await;
     }
 
-    /// Changes the durability of a topic. The ledger demands durable records only once the change must have taken
+    /// Toggles the topic's `durability`. The checker requires durable records only once the change must have taken
     /// effect.
     async fn switch(&mut self, name: &str) {
         let Some(id) = self.shared.topic_id(name) else { return };
@@ -280,7 +281,7 @@ impl Admin {
         if to == Guarantee::Relaxed {
             return;
         }
-        // The broker switches after its answer. If it crashes before that, its next process switches.
+        // The broker applies the change after its response, or after its restart if it crashes first.
         while self.shared.phase() == Phase::Load {
             let boots = self.shared.checker().broker_history.boots();
             self.pause(SWITCH_TIME).await;
@@ -292,7 +293,7 @@ impl Admin {
         }
     }
 
-    /// Checks that topics are gone if their deletion was acknowledged, and that all others are there.
+    /// Checks that topics are gone if their deletion was acknowledged, and that all others exist.
     pub async fn check_topics(&mut self) {
         let topics: Vec<(Uuid, Deletion, Arc<str>)> = {
             let checker = self.shared.checker();

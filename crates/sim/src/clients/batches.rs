@@ -1,4 +1,5 @@
-//! The batches of producers. Their sizes are random, and each record ends in a mark that shows when it is durable.
+//! Builds record batches of random size. Each record ends in a serial number, its mark, by which the simulated disk
+//! tracks whether it is durable.
 use std::ops::Range;
 use std::sync::LazyLock;
 
@@ -13,11 +14,11 @@ pub struct BuiltBatch {
     pub bytes: Bytes,
     pub key: BatchKey,
     pub records: i32,
-    /// The mark of the first record. The marks of the others follow.
+    /// The serial number of the first record. The other records are numbered consecutively.
     pub first_mark: u64,
-    /// The mark of the last record, unless compression hides it.
+    /// The serial number of the last record, or `None` if the batch is compressed.
     pub mark: Option<u64>,
-    /// The records one by one, if the batch is for a compacted topic.
+    /// The individual records, if the batch is for a compacted topic.
     pub keyed: Vec<KeyedRecord>,
 }
 
@@ -28,17 +29,17 @@ impl BuiltBatch {
 }
 
 const CODECS: [Compression; 4] = [Compression::Gzip, Compression::Snappy, Compression::Lz4, Compression::Zstd];
-/// Fills values. No mark begins with one of its bytes.
+/// The text that pads record values. It never contains the first byte of a serial number's prefix.
 static FILLER: LazyLock<Vec<u8>> = LazyLock::new(|| {
     let words = b"the quick brown fox jumps over the lazy dog, and so on and on...";
     words.iter().copied().cycle().take(VALUE_BYTES_MAX + words.len()).collect()
 });
 const VALUE_BYTES_MAX: usize = 120_000;
 
-/// Makes one batch. `marks` gives each record its number.
+/// Builds one batch. `marks` returns the serial number for each record.
 pub fn make(chance: &mut Chance, key: BatchKey, now_ms: i64, mut marks: impl FnMut() -> u64) -> BuiltBatch {
     let (mut batch, compression) = begin(chance, key);
-    // Most batches are small. Some are large enough for the direct path, alone or together.
+    // Most batches are small. Some are large enough, alone or together, to bypass the journal.
     let (records, value_bytes) = match chance.in_range(0..100) {
         0..80 => (1 + chance.index(4), 20 + chance.index(400)),
         80..96 => (1 + chance.index(20), 20 + chance.index(1500)),
@@ -64,7 +65,7 @@ pub fn make(chance: &mut Chance, key: BatchKey, now_ms: i64, mut marks: impl FnM
     BuiltBatch { bytes: batch.build().into(), key, records: records as i32, first_mark, mark, keyed: Vec::new() }
 }
 
-/// Makes one batch for a compacted topic: values and some tombstones, with keys that only this producer writes.
+/// Builds one batch for a compacted topic: values and some tombstones, with keys that only this producer writes.
 pub fn make_keyed(
     chance: &mut Chance,
     key: BatchKey,
@@ -96,7 +97,7 @@ pub fn make_keyed(
     BuiltBatch { bytes: batch.build().into(), key, records: records as i32, first_mark, mark, keyed }
 }
 
-/// The prefix of a record's mark, if `left` records follow in the batch.
+/// The prefix of a record's serial number. Only the last record of an uncompressed batch is tracked on disk.
 fn prefix(left: usize, compression: Compression) -> &'static [u8; 8] {
     if left == 0 && compression == Compression::None { &MARK_PREFIX } else { &UNTRACKED_PREFIX }
 }

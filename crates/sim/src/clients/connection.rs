@@ -1,5 +1,4 @@
-//! A client's connection to a broker, in the simplest form that can pipeline: requests go out, answers come back in their
-//! order. Knows no request.
+//! A minimal client connection to a broker. Requests can be pipelined, and responses arrive in order.
 use std::collections::VecDeque;
 use std::fmt;
 use std::future::poll_fn;
@@ -14,9 +13,9 @@ use env::{Connection, Env};
 use protocol::{Message, Request, decode_response_header, encode_request};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-/// No request allows a larger answer, so that would be a bug of the broker.
+/// No simulated request allows a larger response, so one would be a broker bug.
 const FRAME_BYTES_MAX: usize = 64 << 20;
-/// A broker that is silent for this long is given up, since it may have lost its power.
+/// A request times out after this long, since the broker may have lost power.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 
 pub struct BrokerConnection {
@@ -27,10 +26,10 @@ pub struct BrokerConnection {
     expected: VecDeque<i32>,
 }
 
-/// The connection is of no use any more.
+/// An error after which the client must close the connection.
 #[derive(Debug)]
 pub enum ConnectionError {
-    /// Another broker is to be asked.
+    /// The request must go to another broker.
     WrongBroker,
     Io(io::Error),
     Timeout,
@@ -71,13 +70,13 @@ impl BrokerConnection {
         Ok(())
     }
 
-    /// The answer to the oldest request without one, which was an `R` of this version.
+    /// Receives the response to the oldest request in flight, which must be an `R` of this version.
     pub async fn receive<R: Request>(&mut self, version: i16) -> Result<R::Response, ConnectionError> {
         let body = self.receive_body::<R>(version).await?;
         Ok(R::Response::decode(version, &body).unwrap_or_else(|error| panic!("a response to {:?}: {error:?}", R::KEY)))
     }
 
-    /// Returns the body of the answer as it came.
+    /// Receives the next response and returns its undecoded body.
     pub async fn receive_body<R: Request>(&mut self, version: i16) -> Result<Bytes, ConnectionError> {
         let expected = self.expected.pop_front().expect("a request is in flight");
         let frame: Bytes = with_timeout(&self.env, read_frame(&mut self.connection)).await??.into();
@@ -103,7 +102,7 @@ async fn read_frame(connection: &mut Connection) -> io::Result<Vec<u8>> {
 async fn with_timeout<T>(env: &Env, future: impl Future<Output = T>) -> Result<T, ConnectionError> {
     let ends = env.clock.now() + REQUEST_TIMEOUT;
     let mut future = pin!(future);
-    let mut limit = None; // Most answers need no timer.
+    let mut limit = None; // The timer is created lazily, since most operations complete at once.
     poll_fn(|context| {
         if let Poll::Ready(value) = future.as_mut().poll(context) {
             return Poll::Ready(Ok(value));

@@ -1,5 +1,4 @@
-//! The connections of a client that asks one question after the other in a cluster: about a partition its leader, about
-//! anything else the next broker in turn.
+//! A client's connections to all brokers, for one request at a time, with Metadata lookups of partition leaders.
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,14 +13,14 @@ use crate::clients::leader_cache::METADATA_VERSION;
 use crate::cluster::id_of;
 
 const PAUSE: Duration = Duration::from_millis(10);
-/// In a sound cluster each partition gets a leader within this time.
+/// In a healthy cluster each partition gets a leader within this time.
 const LEADER_MAX: Duration = Duration::from_secs(60);
 
 pub struct ConnectionPool {
     env: Env,
     addresses: Arc<[SocketAddr]>,
     wires: Vec<Option<BrokerConnection>>,
-    /// The next broker to be asked what any broker knows.
+    /// The broker that gets the next Metadata request, in round-robin order.
     next: usize,
 }
 
@@ -39,12 +38,12 @@ impl ConnectionPool {
         Ok(self.wires[broker].insert(wire))
     }
 
-    /// The connection to this broker is of no use any more.
+    /// Closes the connection to this broker after an error.
     pub fn lost(&mut self, broker: usize) {
         self.wires[broker] = None;
     }
 
-    /// How many brokers the next broker in turn knows.
+    /// Returns the number of brokers in the Metadata response of the next broker.
     async fn brokers(&mut self) -> Result<usize, ConnectionError> {
         let broker = self.next;
         self.next = (broker + 1) % self.addresses.len();
@@ -67,7 +66,7 @@ impl ConnectionPool {
         }
     }
 
-    /// The state of a partition, as the next broker in turn knows it. An error is that of the connection.
+    /// Fetches a partition's metadata from the next broker. Only a connection failure is an error.
     pub async fn partition(
         &mut self,
         place: TopicIdPartition,
@@ -83,7 +82,7 @@ impl ConnectionPool {
         Ok(partitions.find(|found| found.partition_index as usize == partition))
     }
 
-    /// Waits until there is a leader.
+    /// Waits until the partition has a leader, and returns that broker's index.
     pub async fn leader(&mut self, place: TopicIdPartition) -> usize {
         let began = self.env.clock.now();
         loop {

@@ -1,5 +1,5 @@
-//! Reads partitions with Fetch, and shows every batch to the ledger. One reader follows all topics as a consumer does;
-//! another reads a partition from start to end.
+//! Consumers that pass every fetched batch to the record checker. One follows all topics continuously, and another
+//! reads a partition from start to end.
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -22,7 +22,7 @@ pub const LIST_OFFSETS_VERSION: i16 = 8;
 pub const EARLIEST: i64 = -2;
 pub const LATEST: i64 = -1;
 
-/// The answer to a Fetch for one partition.
+/// One partition's part of a Fetch response.
 pub struct Fetched {
     pub error: ErrorCode,
     pub high_watermark: i64,
@@ -84,7 +84,7 @@ pub async fn list_offset(
     Ok((ErrorCode::from_code(answer.error_code).expect("a known error code"), answer.offset))
 }
 
-/// Shows the ledger fetched batches, of which the last may be cut off. Returns the next offset.
+/// Passes fetched batches to the checker, ignoring a partial last batch. Returns the next fetch offset.
 pub fn show(
     checker: &mut RecordChecker,
     (topic, partition): (Uuid, usize),
@@ -106,7 +106,7 @@ pub fn show(
     next
 }
 
-/// Follows all topics, as far as one broker leads them, and now and then looks at old records again.
+/// A consumer of all partitions that one broker leads. It occasionally seeks back to older records.
 pub struct Consumer {
     pub env: Env,
     pub shared: ClientContext,
@@ -150,7 +150,7 @@ impl Consumer {
         Ok(())
     }
 
-    /// Chooses a topic and the next offsets in its partitions, which are random sometimes.
+    /// Chooses a topic and a fetch offset for each of its partitions, occasionally a random one.
     fn choose(&mut self, offsets: &BTreeMap<(Uuid, usize), i64>) -> Option<(Uuid, Vec<(usize, i64)>)> {
         let checker = self.shared.checker();
         let topics: Vec<Uuid> =
@@ -162,7 +162,8 @@ impl Consumer {
         let partitions = checker.topics[&topic].partitions.len();
         let mut from = |partition: usize| {
             let read_to = offsets.get(&(topic, partition));
-            // A former leader that does not know its successor yet lacks the successor's records.
+            // A stale leader lacks its successor's records, so in a cluster the consumer stays at offsets that it has
+            // read.
             let known = match self.shared.addresses.len() {
                 1 => checker.known_end(topic, partition),
                 _ => *read_to.unwrap_or(&checker.known_start(topic, partition)),
@@ -193,7 +194,7 @@ impl Consumer {
                 let relaxed = checker.topic(topic).was_relaxed;
                 let may_be_gone = checker.may_begin_above(topic, partition, asked);
                 assert!(relaxed || may_be_gone, "{}: {asked} is out of range", checker.place(topic, partition));
-                // Goes on at a random known offset.
+                // Continue at a random known offset.
                 let known = checker.known_start(topic, partition)..checker.known_end(topic, partition) + 1;
                 if known.is_empty() { 0 } else { self.chance.in_range(known.start as u64..known.end as u64) as i64 }
             }
@@ -212,11 +213,11 @@ impl Consumer {
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Extent {
     Whole,
-    /// This many of the partition's last bytes. A compacted partition is read whole.
+    /// Only this many bytes at the end of the partition are read. A compacted partition is always read in full.
     Tail(usize),
 }
 
-/// Reads a partition, shows it to the ledger, and has it judged.
+/// Fetches a partition's log and verifies it with the record checker.
 pub async fn verify(
     wire: &mut BrokerConnection,
     checker: &impl CheckerAccess,
@@ -235,7 +236,7 @@ pub async fn verify(
         }
         _ => log_start,
     };
-    // The last known records may be lost, and then the log ends before them.
+    // The last known records may have been lost, in which case the log ends before them.
     let tail_start = Some(checker.with(tail_start)).filter(|start| *start <= log_end);
     let from = tail_start.unwrap_or(log_start).max(log_start);
     let mut found = FetchedLog { log_start, from, log_end, batches: Vec::new(), records: Vec::new(), now };
@@ -245,7 +246,7 @@ pub async fn verify(
         let fetched = fetched.remove(&partition).expect("a response for the partition");
         match fetched.error {
             ErrorCode::None => {}
-            // Retention has been at work meanwhile: begin again.
+            // Retention has deleted records meanwhile, so restart from the new log start offset.
             ErrorCode::OffsetOutOfRange if checker.with(|checker| checker.topic(topic).retention.is_some()) => {
                 found.log_start = settled(wire, checker, &name, partition, EARLIEST).await?;
                 found.from = found.log_start;
@@ -298,7 +299,7 @@ fn is_elsewhere(checker: &impl CheckerAccess, error: ErrorCode) -> bool {
     error.is_retriable() && checker.with(|checker| checker.broker_history.are_several())
 }
 
-/// Asks for an offset until the broker leads the partition.
+/// Sends ListOffsets until the broker has become the partition's leader.
 async fn settled(
     wire: &mut BrokerConnection,
     checker: &impl CheckerAccess,
@@ -317,7 +318,7 @@ async fn settled(
     panic!("{name}-{partition}: the partition has no leader");
 }
 
-/// A ledger that is shared, or a copy of one.
+/// Access to a record checker: either the clients' shared one, or a copy that verifies a disk copy.
 pub trait CheckerAccess {
     fn with<T>(&self, act: impl FnOnce(&mut RecordChecker) -> T) -> T;
     fn now(&self) -> env::Instant;

@@ -1,4 +1,4 @@
-//! What all clients of a run share: where the brokers are, which topics there are, the ledger, and when to stop.
+//! The state that all clients of a run share: the broker addresses, the record checker, and the phase of the run.
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -10,10 +10,10 @@ use storage::Reached;
 use crate::checks::records::{Receipt, RecordChecker};
 use crate::single::coverage::Coverage;
 
-/// Cheap to clone; every clone is the same.
+/// The state that all simulated clients share. Clones refer to the same state.
 #[derive(Clone)]
 pub struct ClientContext {
-    /// All clients go by its clock.
+    /// The environment whose clock all clients use.
     pub env: Env,
     pub addresses: Arc<[SocketAddr]>,
     checker: Arc<Mutex<RecordChecker>>,
@@ -22,7 +22,7 @@ pub struct ClientContext {
 
 struct RunState {
     phase: Phase,
-    /// Until then the clients rest.
+    /// The clients send no requests until this time.
     quiet_until: Instant,
     next_mark: u64,
     clients_at_work: usize,
@@ -31,11 +31,11 @@ struct RunState {
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Phase {
-    /// Producers send, consumers read, faults strike.
+    /// Clients produce and consume while faults are injected.
     Load,
-    /// Producers send nothing new, and end once all they sent has an answer.
+    /// Producers send no new batches, and stop once all pending ones are acknowledged.
     Drain,
-    /// Everybody ends.
+    /// All clients stop.
     Over,
 }
 
@@ -51,7 +51,7 @@ impl ClientContext {
         Self { env, addresses, checker: Arc::new(Mutex::new(checker)), state: Arc::new(Mutex::new(state)) }
     }
 
-    /// Nobody may hold the ledger for longer than a statement.
+    /// Locks the record checker. The guard must not be held for longer than one statement.
     pub fn checker(&self) -> MutexGuard<'_, RecordChecker> {
         self.checker.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -60,7 +60,7 @@ impl ClientContext {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The time for all comparisons, since the clock of each machine begins elsewhere.
+    /// The common time for all comparisons, since each simulated host's monotonic clock has its own origin.
     pub fn now(&self) -> Instant {
         self.env.clock.now()
     }
@@ -87,7 +87,7 @@ impl ClientContext {
         self.state().quiet_until > self.now()
     }
 
-    /// Waits until the rest of the clients is over. Each client calls this before it goes on.
+    /// Waits while the clients are told to be idle. Each client calls this before its next request.
     pub async fn quiet(&self) {
         while self.is_quiet() {
             let until = self.state().quiet_until;
@@ -125,7 +125,7 @@ impl ClientContext {
         self.state().clients_at_work
     }
 
-    /// The present topic of this name, if it is not being deleted.
+    /// The id of the current topic with this name, unless it is being deleted.
     pub fn topic_id(&self, name: &str) -> Option<Uuid> {
         use crate::checks::records::Deletion;
         let checker = self.checker();

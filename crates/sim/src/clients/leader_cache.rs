@@ -1,5 +1,5 @@
-//! What one client knows of the leaders of partitions. As with Kafka's clients, Metadata names them, answers of brokers
-//! correct them, and every failure puts them in doubt. Nobody asks if there is only one broker.
+//! A client's cache of partition leaders. As in Kafka's clients, it is filled by Metadata, corrected by leader hints in
+//! responses, and marked stale by errors. With a single broker it is never refreshed.
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -15,12 +15,12 @@ use crate::clients::context::ClientContext;
 use crate::cluster::id_of;
 
 pub const METADATA_VERSION: i16 = 12;
-/// The least time between two questions (`retry.backoff.ms`).
+/// The minimum time between two Metadata requests (`retry.backoff.ms`).
 const BACKOFF: Duration = Duration::from_millis(100);
-/// After this time a client asks again even if nothing is wrong. Kafka's clients do so after 5 minutes.
+/// The cache is refreshed after this time even without errors, like `metadata.max.age.ms`.
 const AGE_MAX: Duration = Duration::from_secs(5);
 
-/// Cheap to clone; every clone is the same.
+/// A client's cache of partition leaders. Clones share the same cache.
 #[derive(Clone)]
 pub struct LeaderCache {
     brokers: usize,
@@ -36,7 +36,7 @@ struct CacheState {
 
 #[derive(Clone, Copy)]
 struct Leader {
-    /// `None` if there is no leader, or if its broker is unknown.
+    /// The leader's broker index, or `None` if there is no leader or its broker is unknown.
     broker: Option<usize>,
     epoch: i32,
 }
@@ -50,7 +50,7 @@ impl LeaderCache {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The place of the partition's leader, if it is known.
+    /// Returns the broker index of the partition's leader, if it is known.
     pub fn of(&self, place: TopicIdPartition) -> Option<usize> {
         match self.brokers {
             1 => Some(0),
@@ -58,7 +58,7 @@ impl LeaderCache {
         }
     }
 
-    /// Notes a failure that another leader would explain.
+    /// Requests a metadata refresh after an error that a leader change could explain.
     pub fn mark_stale(&self) {
         self.state().is_stale = true;
     }
@@ -72,7 +72,7 @@ impl LeaderCache {
         self.brokers > 1 && is_due
     }
 
-    /// Asks the connected broker for the leaders of all topics.
+    /// Refreshes the leaders of all topics with a Metadata request.
     pub async fn ask(&self, wire: &mut BrokerConnection, shared: &ClientContext) -> Result<(), ConnectionError> {
         self.state().asked_at = Some(shared.now());
         let asked = |id| MetadataRequestTopic { topic_id: id, name: None, ..Default::default() };
@@ -94,13 +94,13 @@ impl LeaderCache {
             for partition in &topic.partitions {
                 let place = (topic.topic_id, partition.partition_index as usize);
                 state.take(place, partition.leader_id, partition.leader_epoch, self.brokers);
-                // The partition will get a leader, so the client soon asks again.
+                // A leaderless partition will soon get a leader, so the cache stays stale.
                 state.is_stale |= partition.leader_id < 0;
             }
         }
     }
 
-    /// A broker that does not lead has said who does (KIP-951).
+    /// Applies the leader hint from a NOT_LEADER_OR_FOLLOWER response (KIP-951).
     pub fn update_leader(&self, place: TopicIdPartition, leader_id: i32, epoch: i32) {
         if leader_id >= 0 {
             self.state().take(place, leader_id, epoch, self.brokers);
@@ -109,7 +109,7 @@ impl LeaderCache {
 }
 
 impl CacheState {
-    /// Ignores an older epoch, since the broker that names it is behind.
+    /// Stores a partition's leader, unless its leader epoch is older than the cached one.
     fn take(&mut self, place: TopicIdPartition, leader_id: i32, epoch: i32, brokers: usize) {
         let broker = (0..brokers).find(|broker| id_of(*broker).0 == leader_id);
         if self.known.get(&place).is_none_or(|known| known.epoch <= epoch) {

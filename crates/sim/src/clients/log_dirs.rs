@@ -1,4 +1,4 @@
-//! Asks a broker for the content of its log directories. Does not know which directories there are.
+//! Lists the partitions in each log directory of a broker, with DescribeLogDirs.
 use std::collections::{BTreeMap, BTreeSet};
 
 use protocol::ErrorCode;
@@ -8,7 +8,7 @@ use crate::clients::connection::{BrokerConnection, ConnectionError};
 
 const DESCRIBE_LOG_DIRS_VERSION: i16 = 4;
 
-/// What a directory holds, by topic and partition.
+/// The partitions in one log directory, by topic name and index.
 #[derive(Debug, Default)]
 pub struct LogDirContent {
     pub served: BTreeSet<(String, usize)>,
@@ -16,7 +16,7 @@ pub struct LogDirContent {
     pub copies: BTreeSet<(String, usize)>,
 }
 
-/// The content of each directory by its path, or why the broker does not know it.
+/// The content or the error code of each log directory, by path.
 pub type LogDirDescriptions = BTreeMap<String, Result<LogDirContent, ErrorCode>>;
 
 pub async fn describe(wire: &mut BrokerConnection) -> Result<LogDirDescriptions, ConnectionError> {

@@ -1,5 +1,5 @@
-//! A consumer group that commits growing offsets and reads them back. Acknowledged offsets must stay, and no offset may
-//! come back that was never sent. The group has no members, like that of a consumer that assigns its own partitions.
+//! A client that commits increasing offsets for a group and fetches them back. Acknowledged offsets must persist, and
+//! no offset may appear that was never sent. The group has no members, as with manual partition assignment.
 use std::time::Duration;
 
 use env::Env;
@@ -23,7 +23,7 @@ const FIND_COORDINATOR_VERSION: i16 = 4;
 const OFFSET_COMMIT_VERSION: i16 = 9;
 const OFFSET_FETCH_VERSION: i16 = 9;
 const TRIES_MAX: usize = 2_000;
-/// A broken connection delivers nothing after this time.
+/// A request on a broken connection can no longer arrive after this time.
 const LATE_DELIVERY_MAX: Duration = Duration::from_millis(250);
 
 pub struct OffsetCommitter {
@@ -72,7 +72,8 @@ impl OffsetCommitter {
         self.env.clock.sleep_until(self.env.clock.now() + span).await;
     }
 
-    /// Commits higher offsets than ever for some partitions. Without an answer they may be committed or not.
+    /// Commits new highest offsets for some partitions. If the response is lost, the commit may or may not have
+    /// happened.
     async fn commit(&mut self, wire: &mut BrokerConnection) -> Result<(), ConnectionError> {
         let mut partitions = Vec::new();
         for partition in (0..PARTITIONS as i32).filter(|_| self.chance.happens(0.5)) {
@@ -113,7 +114,7 @@ impl OffsetCommitter {
     }
 }
 
-/// The first question for a coordinator makes `__consumer_offsets`.
+/// Finds the group's coordinator. The first FindCoordinator request creates `__consumer_offsets`.
 async fn find_coordinator(
     wire: &mut BrokerConnection,
     checker: &impl CheckerAccess,
@@ -133,7 +134,7 @@ async fn find_coordinator(
     panic!("{id}: FindCoordinator keeps getting {error}");
 }
 
-/// Asks for all offsets of a group, and judges them by what was acknowledged before the question.
+/// Fetches all offsets of a group, and checks them against the commits acknowledged before the request.
 pub async fn verify(
     wire: &mut BrokerConnection,
     checker: &impl CheckerAccess,

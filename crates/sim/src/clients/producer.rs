@@ -1,6 +1,6 @@
-//! An idempotent producer with several requests in flight, as Kafka's clients are: whatever goes wrong, it sends the
-//! same batches again, in the same order, until each has an answer. It has a pipeline to each broker, for the
-//! partitions that the broker leads. When a leader changes, unanswered batches go through another pipeline.
+//! An idempotent producer with several requests in flight. Like Kafka's clients, it retries the same batches in the
+//! same order until each is acknowledged. It has one pipeline to each broker, and after a leader change unacknowledged
+//! batches move to another pipeline.
 mod accumulator;
 
 use std::collections::VecDeque;
@@ -24,26 +24,26 @@ use crate::clients::leader_cache::LeaderCache;
 
 pub const PRODUCE_VERSIONS: [i16; 2] = [12, 13];
 const INIT_PRODUCER_ID_VERSION: i16 = 4;
-/// How probably an answered batch is sent once more between two requests.
+/// The probability of resending an acknowledged batch between two requests.
 const REPEAT_PROBABILITY: f64 = 0.03;
-/// The pause before a pipeline connects again, if there are several brokers: one of them may be away for long.
+/// The reconnect backoff in a cluster, where one broker may be down for a long time.
 const RECONNECT_MS: Range<u64> = 20..100;
 
 pub struct ProducerPlan {
     pub topics: Vec<String>,
     pub acks: i16,
-    /// Requests in flight, to each broker.
+    /// The maximum number of requests in flight to each broker.
     pub depth: usize,
-    /// How probably the producer pauses between two requests.
+    /// The probability that the producer pauses between two requests.
     pub pause_probability: f64,
     pub pause_max: Duration,
-    /// Version 12 of Produce has the names of topics, 13 their ids.
+    /// The Produce version: 12 uses topic names, and 13 uses topic ids.
     pub version: i16,
     /// The keys in compacted topics that only this producer writes.
     pub keys: Range<u64>,
 }
 
-/// The part of a producer that speaks to one broker.
+/// The part of a producer that sends to one broker, over one connection.
 pub struct Pipeline {
     env: Env,
     shared: ClientContext,
@@ -54,7 +54,7 @@ pub struct Pipeline {
     in_flight: VecDeque<Vec<(Uuid, usize, BatchKey)>>,
 }
 
-/// Makes a producer: a pipeline for each broker. They are to run side by side.
+/// Creates a producer as one pipeline for each broker. The pipelines must run concurrently.
 pub fn pipelines(
     env: &Env,
     shared: &ClientContext,
@@ -85,12 +85,13 @@ impl Pipeline {
     pub async fn run(mut self) {
         self.shared.client_began();
         while !self.is_done() {
-            // Whatever ends a connection, the next one sends the unanswered batches again.
+            // After any connection error, the next connection retries the unacknowledged batches.
             let _ = self.connected().await;
             self.leaders.mark_stale();
             self.in_flight.clear();
             self.queues().lost_connection(self.broker);
-            // Often connects at once, when the batches that were sent may not be durable yet.
+            // With a single broker the producer often reconnects at once, so that retries arrive before the originals
+            // are durable.
             let pause = {
                 let chance = &mut self.queues().chance;
                 Duration::from_micros(match chance.happens(0.7) {
@@ -149,7 +150,7 @@ impl Pipeline {
                 }
                 NextStep::Reinitialize if wire.in_flight() == 0 => {
                     while !self.queues().forget_all() {
-                        self.sleep(Duration::from_millis(1)).await; // Until the other pipelines have their answers.
+                        self.sleep(Duration::from_millis(1)).await; // Wait for the other pipelines' responses.
                     }
                     self.shared.met("producer: began anew");
                     self.begin(&mut wire).await?;
@@ -159,7 +160,7 @@ impl Pipeline {
                 _ => {}
             }
             if wire.in_flight() == 0 {
-                // Nothing to send: there is no topic just now.
+                // There is no topic to produce to at the moment.
                 self.sleep(Duration::from_millis(5)).await;
                 continue;
             }
@@ -171,12 +172,12 @@ impl Pipeline {
         Ok(())
     }
 
-    /// A pipeline that has to ask for leaders waits for its answers first.
+    /// Whether another request may be sent. Before a metadata refresh, the pipeline waits for all its responses.
     fn may_send(&self, wire: &BrokerConnection) -> bool {
         wire.in_flight() < self.plan.depth && !self.leaders.needs_refresh(self.shared.now())
     }
 
-    /// Asks for a producer id, unless another pipeline does.
+    /// Sends InitProducerId, unless another pipeline is already doing so.
     async fn begin(&mut self, wire: &mut BrokerConnection) -> Result<(), ConnectionError> {
         if !self.queues().begins() {
             return Ok(());
@@ -201,8 +202,8 @@ impl Pipeline {
         }
     }
 
-    /// Sends an answered batch once more, like a network that has held it back. One of the last five must be answered
-    /// as before, and an older one must be refused.
+    /// Resends an acknowledged batch, like a delayed duplicate. One of the last five batches must get its original
+    /// offset, and an older one must be rejected.
     async fn repeat(&mut self, wire: &mut BrokerConnection, generation: usize) -> Result<(), ConnectionError> {
         let Some(((topic, partition), again)) = self.queues().pick_answered(self.broker) else { return Ok(()) };
         let key = again.key;
@@ -232,7 +233,7 @@ impl Pipeline {
 
     async fn send(&mut self, wire: &mut BrokerConnection) -> Result<bool, ConnectionError> {
         if self.shared.is_quiet() {
-            return Ok(false); // Only answers are awaited.
+            return Ok(false); // The clients are idle, so send nothing.
         }
         let mut request = ProduceRequest { acks: self.plan.acks, timeout_ms: 2_000, ..Default::default() };
         let mut parts = Vec::new();
@@ -317,9 +318,9 @@ impl Pipeline {
     ) -> NextStep {
         let (topic, partition) = place;
         let mut queues = self.queues();
-        let Some(stream) = queues.of(place) else { return NextStep::Continue }; // Its topic has been deleted.
+        let Some(stream) = queues.of(place) else { return NextStep::Continue }; // The topic has been deleted.
         if stream.is_given_up {
-            return NextStep::Reinitialize; // The broker may have remembered, and answered, a later batch.
+            return NextStep::Reinitialize; // The producer has given up on this partition's sequence numbers.
         }
         let is_first = stream.is_first(key);
         let was_relaxed = self.shared.checker().topic(topic).was_relaxed;
@@ -345,7 +346,7 @@ impl Pipeline {
                     queues.drop_queue(place);
                     NextStep::Continue
                 } else {
-                    NextStep::Resend // A broker that has just started may not know it yet.
+                    NextStep::Resend // A broker that has just started may not know the topic yet.
                 }
             }
             ErrorCode::OutOfOrderSequenceNumber | ErrorCode::UnknownProducerId if !is_first => {

@@ -1,5 +1,4 @@
-//! Requests that are repeated until they succeed, as Kafka's clients do it: look for the broker, ask it, and try again
-//! after every error that may pass.
+//! A client that finds the leader or coordinator for a request, and retries after every retriable error.
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -16,12 +15,12 @@ use crate::clients::consumer::FETCH_VERSION;
 use crate::clients::context::{ClientContext, Phase};
 
 const FIND_COORDINATOR_VERSION: i16 = 6;
-/// A broken connection delivers nothing after this time. Only the epochs of the new protocol tell a late request from
-/// one for the next transaction.
+/// A request on a broken connection can no longer arrive after this time. Retries wait this long, since only
+/// transaction protocol V2 can tell a late request from one for the next transaction.
 const LATE_DELIVERY_MAX: Duration = Duration::from_millis(250);
 const BACKOFF_MS: std::ops::Range<u64> = 20..100;
 
-/// Whom a request is for.
+/// The leader or coordinator that must receive a request.
 #[derive(Clone, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub enum Destination {
     CoordinatorOfGroup(String),
@@ -31,7 +30,7 @@ pub enum Destination {
     Leader(usize),
 }
 
-/// There is no answer, and nobody waits for it any more.
+/// The client has stopped retrying without a response.
 #[derive(Debug)]
 pub struct GivenUp;
 
@@ -47,10 +46,10 @@ pub struct RetryingClient {
     shared: ClientContext,
     reach: ConnectionPool,
     chance: Chance,
-    /// The topic whose partitions [`Destination::Leader`] means.
+    /// The topic to which the partition index in [`Destination::Leader`] refers.
     topic: Uuid,
     known: BTreeMap<Destination, usize>,
-    /// How many connections were lost with a request on them.
+    /// The number of connections that broke with a request in flight.
     pub lost: u64,
 }
 
@@ -68,7 +67,7 @@ impl RetryingClient {
         self.known.get(whom).copied()
     }
 
-    /// Another broker may answer for `whom` now.
+    /// Discards the cached broker for this destination, so that it is looked up again.
     pub fn forget(&mut self, whom: &Destination) {
         self.known.remove(whom);
     }
@@ -77,8 +76,8 @@ impl RetryingClient {
         self.env.clock.sleep_until(self.env.clock.now() + span)
     }
 
-    /// Asks until the answer is good, or an error that does not pass. Gives up when the run is over, or after
-    /// `lost_max` lost connections.
+    /// Retries the request until it succeeds or gets a non-retriable error. Gives up when the run is over, or after
+    /// `lost_max` broken connections.
     pub async fn retry<R: Request + Sync>(
         &mut self,
         whom: &Destination,
@@ -136,7 +135,7 @@ impl RetryingClient {
         response
     }
 
-    /// Waits for a broker that answers for `whom`.
+    /// Looks up the leader or coordinator, retrying until there is one, and returns its broker index.
     pub async fn find(&mut self, whom: &Destination) -> usize {
         let (key_type, key) = match whom {
             Destination::Leader(partition) => return self.reach.leader((self.topic, *partition)).await,
@@ -161,7 +160,7 @@ impl RetryingClient {
         }
     }
 
-    /// Reads a part of a partition. Does not wait for records.
+    /// Sends one Fetch for a partition, without waiting for new records.
     pub async fn fetch(
         &mut self,
         partition: usize,
@@ -191,7 +190,7 @@ impl RetryingClient {
             let (mut answer, error) = asked.await?;
             match error {
                 ErrorCode::None => return Ok(answer.responses.remove(0).partitions.remove(0)),
-                // A former leader that does not know its successor yet lacks the successor's records.
+                // A stale leader lacks its successor's records, so look up the leader again.
                 ErrorCode::OffsetOutOfRange if self.shared.phase() == Phase::Load => self.forget(&leader),
                 error => panic!("partition {partition}: a Fetch at {from} got {error}"),
             }

@@ -1,6 +1,5 @@
-//! Share groups in a storm: members fetch, acknowledge, release and die, while a reader follows the stored state of
-//! their groups. In the end each record must have been delivered until the group was done with it. The groups have a
-//! topic of their own, which the ledger does not know.
+//! The share group workload: members fetch, acknowledge, release and crash, while another client polls the groups'
+//! stored state. In the end each record must have been accepted, rejected, or delivered up to the limit.
 mod checker;
 mod member;
 mod producer;
@@ -40,7 +39,8 @@ const GROUPS: [&str; 2] = ["couriers", "customs"];
 const MEMBERS: usize = 3;
 const STATE_TOPIC: &str = "__share_group_state";
 const SUMMARY_VERSION: i16 = 1;
-/// In a sound cluster a group is done with all records within this time, which outlasts the locks of dead members.
+/// In a healthy cluster a group finishes all records within this time, which exceeds the lock duration of crashed
+/// members.
 const DONE_MAX: Duration = Duration::from_secs(60);
 
 /// The state that all clients of share groups share. Clones refer to the same state.
@@ -61,7 +61,7 @@ pub struct ShareGroups {
     places: Vec<TopicIdPartition>,
 }
 
-/// The progress of a share, as the share coordinator tells it.
+/// The progress of a share partition, as reported by the share coordinator.
 struct StateSummary {
     start: i64,
     /// The group is done with all records below this offset.
@@ -69,7 +69,7 @@ struct StateSummary {
 }
 
 impl ShareGroups {
-    /// Makes all topics that share groups need, and has the groups begin with the first record.
+    /// Creates the topics that share groups need, and configures the groups to start at the earliest offset.
     pub async fn prepare(
         env: &Env,
         shared: &ClientContext,
@@ -85,7 +85,7 @@ impl ShareGroups {
             let locks_max = *chance.pick(&["100", "2000"]);
             admin.set_group_config(group, "share.partition.max.record.locks", locks_max).await;
         }
-        // The first question for a coordinator makes its topic.
+        // The first FindCoordinator request creates the coordinator's internal topic.
         let mut calls = RetryingClient::new(env.clone(), shared.clone(), chance.fork(), topic);
         calls.find(&Destination::CoordinatorOfGroup(GROUPS[0].to_owned())).await;
         calls.find(&Destination::CoordinatorOfShares(share_key(topic, (0, 0)).to_string())).await;
@@ -104,7 +104,7 @@ impl ShareGroups {
         Self { context, chance, places }
     }
 
-    /// All partitions that hold something of share groups.
+    /// All partitions that the share group workload uses, including internal ones.
     pub fn places(&self) -> &[TopicIdPartition] {
         &self.places
     }
@@ -135,14 +135,14 @@ impl ShareGroups {
         env.spawn.task("reader of share states", Box::pin(context.follow(calls, chance)));
     }
 
-    /// Waits until each group is done with all partitions. All writers and faults must have ended.
+    /// Waits until each group has finished all partitions. All producers and faults must have ended.
     pub async fn settle(&mut self, env: &Env) {
         let mut calls = self.calls(env);
         let context = self.context.clone();
         in_time(env, DONE_MAX, "a share group has unfinished records", context.are_done(&mut calls)).await;
     }
 
-    /// Judges each record, and checks that the groups are still done with everything.
+    /// Checks the deliveries of each record, and that the groups are still finished.
     pub async fn verify(&mut self, env: &Env) {
         let mut calls = self.calls(env);
         let context = self.context.clone();
@@ -175,7 +175,7 @@ impl ShareGroupContext {
         format!("member-{}", self.members.fetch_add(1, Ordering::Relaxed))
     }
 
-    /// Notes that a broker is asked now, with the leader epochs that it knows.
+    /// Records the time and the broker's current leader epochs as a request is sent.
     fn note_request(&self, broker: usize) -> SentRequest {
         let epoch = |partition| self.nodes.leader_epoch(id_of(broker), (self.topic, partition)).unwrap_or(i32::MIN);
         SentRequest { broker, sent: self.shared.now(), epochs: (0..PARTITIONS).map(epoch).collect() }
@@ -186,7 +186,7 @@ impl ShareGroupContext {
         asking.answered(partition, self.shared.now(), epoch.unwrap_or(i32::MAX))
     }
 
-    /// Asks the share coordinators, again and again.
+    /// Polls the share coordinators for the start offsets of random share partitions.
     async fn follow(self, mut calls: RetryingClient, mut chance: Chance) {
         while self.shared.phase() != Phase::Over {
             let share = (chance.index(GROUPS.len()), chance.index(PARTITIONS));

@@ -1,5 +1,5 @@
-//! A streams group in a storm: members run tasks, give them up, commit and die. In the end every task must run, and in
-//! one place only. The records that the tasks read are not judged.
+//! The streams group workload: members run tasks, revoke them, commit offsets and crash. In the end every task must run
+//! on exactly one member.
 mod checker;
 mod member;
 
@@ -33,7 +33,7 @@ const PROCESSES: usize = 3;
 const OFFSET_FETCH_VERSION: i16 = 8;
 /// `group.streams.session.timeout.ms`
 pub const SESSION: Duration = Duration::from_secs(3);
-/// In a sound cluster all tasks run within this time.
+/// In a healthy cluster all tasks run within this time.
 const RUNNING_MAX: Duration = Duration::from_secs(30);
 
 /// The state that all members share. Clones refer to the same state.
@@ -56,7 +56,7 @@ impl StreamsGroups {
         let topic = admin.make(&TopicPlan::durable(TOPIC, PARTITIONS, shared.addresses.len())).await;
         let standbys = *chance.pick(&["0", "1"]);
         admin.set_group_config(GROUP, "streams.num.standby.replicas", standbys).await;
-        // The first question for a coordinator makes its topic.
+        // The first FindCoordinator request creates `__consumer_offsets`.
         let mut calls = RetryingClient::new(env.clone(), shared.clone(), chance.fork(), topic);
         calls.find(&Destination::CoordinatorOfGroup(GROUP.to_owned())).await;
         let offsets = admin.find("__consumer_offsets").await;
@@ -66,7 +66,7 @@ impl StreamsGroups {
         Self { context, chance, places }
     }
 
-    /// All partitions that hold something of streams groups.
+    /// The partitions of `__consumer_offsets`, which store the streams group.
     pub fn places(&self) -> &[TopicIdPartition] {
         &self.places
     }
@@ -122,7 +122,7 @@ impl StreamsGroupContext {
         format!("member-{}", checker.counts.members)
     }
 
-    /// Reads an offset that the group has committed, and has the book judge it.
+    /// Fetches one of the group's committed offsets and checks it.
     async fn offset(&self, calls: &mut RetryingClient, partition: i32) -> Result<(), GivenUp> {
         let topic = OffsetFetchRequestTopics {
             name: TOPIC.to_owned(),

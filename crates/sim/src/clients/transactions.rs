@@ -1,5 +1,5 @@
-//! Transactions in a storm: producers write in them, and readers read what is committed. In the end all parts of a
-//! transaction must have the same outcome. The transactions have a topic of their own, which the ledger does not know.
+//! The transactional workload: transactional producers and a `read_committed` consumer. In the end every transaction
+//! must be committed or aborted as a whole.
 mod checker;
 mod consumer;
 mod producer;
@@ -24,7 +24,7 @@ use crate::clients::retrying_client::{Destination, GivenUp, RetryingClient, in_t
 
 const TOPIC: &str = "payments";
 const PARTITIONS: usize = 3;
-/// The protocols of the two producers of each transactional id. Of the last id one producer has been upgraded.
+/// The transaction protocol versions of the two producers that compete for each transactional id.
 const IDS: [[Protocol; 2]; 3] =
     [[Protocol::V1, Protocol::V1], [Protocol::V2, Protocol::V2], [Protocol::V1, Protocol::V2]];
 /// The topics in which the brokers keep transactions and offsets.
@@ -32,10 +32,10 @@ const INTERNAL: [&str; 2] = ["__transaction_state", "__consumer_offsets"];
 pub const INTERNAL_PARTITIONS: usize = 3;
 const OFFSET_FETCH_VERSION: i16 = 8;
 const TIMEOUTS: [Duration; 3] = [Duration::from_millis(500), Duration::from_secs(3), Duration::from_secs(10)];
-/// The coordinator ends a forgotten transaction within this time after its timeout.
+/// The coordinator aborts an abandoned transaction within this time after its timeout.
 const ENDED_MAX: Duration = Duration::from_secs(30);
 
-/// What all clients of transactions share. Cheap to clone; every clone is the same.
+/// The state that all transactional clients share. Clones refer to the same state.
 #[derive(Clone)]
 pub struct TransactionContext {
     shared: ClientContext,
@@ -61,7 +61,7 @@ impl Transactions {
     pub async fn prepare(env: &Env, shared: &ClientContext, admin: &mut Admin, mut chance: Chance) -> Self {
         let topic = admin.make(&TopicPlan::durable(TOPIC, PARTITIONS, shared.addresses.len())).await;
         let context = TransactionContext { shared: shared.clone(), topic, checker: Arc::default() };
-        // The first question for a coordinator makes its topic.
+        // The first FindCoordinator request creates the coordinator's internal topic.
         let mut calls = RetryingClient::new(env.clone(), shared.clone(), chance.fork(), topic);
         calls.find(&Destination::CoordinatorOfTransactions(transactional_id(0))).await;
         calls.find(&Destination::CoordinatorOfGroup(group_of(0))).await;
@@ -73,7 +73,7 @@ impl Transactions {
         Self { context, chance, places }
     }
 
-    /// All partitions that hold something of transactions.
+    /// All partitions that the transactional workload uses, including internal ones.
     pub fn places(&self) -> &[TopicIdPartition] {
         &self.places
     }
@@ -115,8 +115,8 @@ impl Transactions {
     /// Waits until all open transactions have ended. No producer may be left, and all faults must be over.
     pub async fn settle(&mut self, env: &Env) {
         if self.context.do_clocks_differ() {
-            // By its coordinator's clock a transaction may begin hours from now, so a successor of its producer must
-            // end it.
+            // After a clock jump a transaction may not time out for hours, so a new producer with the same id aborts
+            // it.
             for (id, [protocol, _]) in IDS.iter().enumerate() {
                 let mut producer = self.producer(env, id, *protocol);
                 in_time(env, ENDED_MAX, "InitProducerId does not succeed", producer.begin()).await;
@@ -137,7 +137,7 @@ impl Transactions {
         .await;
     }
 
-    /// Reads everything once more, and judges that each transaction has one outcome.
+    /// Reads all partitions again, and checks that each transaction is atomic.
     pub async fn verify(&mut self, env: &Env) {
         let mut calls = self.calls(env);
         let context = self.context.clone();
@@ -173,7 +173,7 @@ impl TransactionContext {
         self.shared.checker().do_clocks_differ()
     }
 
-    /// Reads a partition from its beginning until nothing in it is open.
+    /// Reads a partition from offset 0 until its last stable offset has reached its high watermark.
     async fn read_whole(&self, calls: &mut RetryingClient, partition: usize) -> Result<(), GivenUp> {
         let mut next = 0;
         loop {

@@ -1,5 +1,5 @@
-//! The faults that may befall a cluster, for scenarios to call. They tell the ledger which brokers went down, lost
-//! their power or got another disk.
+//! The process, network and disk faults that can be injected into a cluster. Crashes, power losses and disk
+//! replacements are reported to the record checker.
 use std::ops::Range;
 use std::time::Duration;
 
@@ -9,13 +9,11 @@ use record::BrokerId;
 use super::Cluster;
 use crate::checks::records::MARK_PREFIX;
 
-/// A broker stops within this time after it was asked to.
+/// A controlled shutdown may take this long before the broker is killed.
 const STOP_MAX: Duration = Duration::from_secs(30);
 
 impl Cluster {
-    // Processes and machines.
-
-    /// Kills the processes of these brokers. Their kernels live.
+    /// Kills the processes of these brokers. Their page caches survive.
     pub fn kill(&mut self, brokers: impl IntoIterator<Item = BrokerId>) {
         self.go_down(brokers, Machine::kill, false);
     }
@@ -36,7 +34,7 @@ impl Cluster {
         }
     }
 
-    /// Boots the machines that are down, and starts their brokers.
+    /// Boots the hosts that are down, and starts their brokers.
     pub fn boot(&mut self, brokers: impl IntoIterator<Item = BrokerId>) {
         for broker in brokers {
             let place = self.of(broker).seat.place();
@@ -47,7 +45,7 @@ impl Cluster {
         }
     }
 
-    /// Stops a broker in order. Kills it in the end if it cannot stop, for example because it is cut off.
+    /// Shuts a broker down cleanly, and kills it if that takes too long, for example in a network partition.
     pub async fn stop(&mut self, broker: BrokerId) {
         let process = self.of(broker).process.clone();
         let patience = self.world.sleep(STOP_MAX);
@@ -59,7 +57,7 @@ impl Cluster {
         self.kill([broker]);
     }
 
-    /// Stops the threads of these brokers. Their connections live.
+    /// Suspends these brokers, as SIGSTOP would. Their connections stay open.
     pub fn pause(&self, brokers: impl IntoIterator<Item = BrokerId>) {
         brokers.into_iter().for_each(|broker| self.machine(broker).pause());
     }
@@ -73,7 +71,7 @@ impl Cluster {
         self.shared.checker().wall_jumps(by_ms);
     }
 
-    // The network between the nodes. Clients reach everybody.
+    // The hosts of all other brokers. Network partitions separate only brokers, never clients.
 
     fn others(&self, broker: BrokerId) -> impl Iterator<Item = &Machine> {
         self.brokers.iter().filter(move |other| other.seat.id != broker).map(|other| &other.machine)
@@ -87,7 +85,7 @@ impl Cluster {
         self.world.part(self.machine(one), self.machine(other));
     }
 
-    /// Nothing that `from` sends gets through to `to`.
+    /// Drops all traffic from `from` to `to`, but not in the other direction.
     pub fn cut(&self, from: BrokerId, to: BrokerId) {
         self.world.cut(self.machine(from), self.machine(to));
     }
@@ -105,13 +103,11 @@ impl Cluster {
         self.world.heal();
     }
 
-    // Disks.
-
     pub fn stall_disk(&self, broker: BrokerId, span: Duration) {
         self.machine(broker).stall_disk(span);
     }
 
-    /// The machine must be down.
+    /// Replaces the disk of a broker, whose host must be down.
     pub fn replace_disk(&self, broker: BrokerId, disk: Disk) {
         let place = self.of(broker).seat.place();
         self.machine(broker).replace_disk(disk);
@@ -119,7 +115,7 @@ impl Cluster {
         self.shared.checker().broker_history.has_other_disk(place);
     }
 
-    /// Ends all faults: all brokers run and reach each other, and no disk stands still.
+    /// Ends all faults: heals the network, ends disk stalls, and resumes or restarts all brokers.
     pub fn recover(&mut self) {
         self.heal();
 

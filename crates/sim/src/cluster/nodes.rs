@@ -1,5 +1,5 @@
-//! The product as a cluster, whose first brokers are controllers, too. As a witness it tells decisions and leader
-//! epochs, and shows no logs.
+//! Configures and starts the nodes of a simulated cluster, whose first brokers are also controllers, and inspects their
+//! metadata and replicas for the invariant checks.
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
@@ -23,25 +23,25 @@ use crate::clients::transactions::INTERNAL_PARTITIONS;
 use crate::cluster::{MIN_IN_SYNC, NodeIdentity, PORT, Process, id_of};
 use crate::single::broker::{DATA, RESOURCES};
 
-/// Where the controller listens for the other nodes.
+/// The port of the controller listener.
 const CONTROLLER_PORT: u16 = 9093;
 
-/// One cluster. Cheap to clone; every clone is the same.
+/// The nodes of one cluster. Clones share their state.
 #[derive(Clone)]
 pub struct Nodes {
     settings: Settings,
-    /// How many brokers are controllers, and vote.
+    /// How many brokers are also KRaft voters.
     controllers: usize,
-    /// Configurations of all nodes, as `KEY=VALUE`: how long they wait for each other.
+    /// The randomly chosen timeouts of all nodes, as `KEY=VALUE`.
     times: Arc<[String]>,
     state: Arc<Mutex<NodesState>>,
 }
 
 #[derive(Default)]
 struct NodesState {
-    /// Read only once, since reading takes longer than many a start.
+    /// Each node's parsed configuration, cached because parsing takes longer than many simulated startups.
     configs: BTreeMap<BrokerId, Arc<Config>>,
-    /// How each node's last process follows the metadata. The image stays when the process has ended.
+    /// The metadata handle of each node's last process. Its image stays readable after the process has ended.
     followers: BTreeMap<BrokerId, Handle>,
     /// The replicas of each broker's last process.
     replicas: BTreeMap<BrokerId, (Machine, Weak<Replicas>)>,
@@ -159,7 +159,7 @@ impl Nodes {
                 let tuning = Tuning { storage: Some(nodes.settings.clone()), ..Tuning::default() };
                 let node = match Node::start_tuned(env, &config, RESOURCES, tuning).await {
                     Ok(node) => node,
-                    // Power failed while it was starting: the machine goes down as soon as this step ends.
+                    // Power failed during startup, and the host goes down right after this step.
                     Err(_) if machine.disk().is_off() => return,
                     Err(error) => panic!("broker {id} does not start: {error}"),
                 };

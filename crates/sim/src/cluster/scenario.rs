@@ -1,5 +1,5 @@
-//! A run of a whole cluster. In the first phase clients load it while faults strike, and no answer may be wrong. In the
-//! second phase all faults are over, and everything must come to its end in time.
+//! One cluster simulation. First clients run while faults are injected, and every response is checked. Then all faults
+//! end, and the cluster must recover within a time limit.
 mod random_faults;
 
 use std::collections::BTreeMap;
@@ -34,7 +34,7 @@ pub struct ClusterPlan {
     pub extra_clients: ExtraClients,
 }
 
-/// Which further clients a run has.
+/// The workloads that run in addition to the plain producers and consumers.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct ExtraClients {
     pub share_groups: bool,
@@ -49,19 +49,18 @@ pub struct ClusterSummary {
     pub streams_groups: streams_groups::StreamsGroupCounts,
     pub transactions: transactions::TransactionCounts,
     pub strikes: BTreeMap<ClusterFault, u64>,
-    /// The number of leader epochs of all partitions.
+    /// The sum of the leader epochs of all partitions.
     pub elections: u64,
-    /// How long it took from the healing until all replicas were in sync.
+    /// The time from the end of all faults until all replicas were in the ISR.
     pub healed_in: Duration,
     pub simulated: Duration,
 }
 
-/// The pause between two looks of the watch.
+/// The interval between two checks of the cluster's invariants.
 const INSPECTION_INTERVAL: Duration = Duration::from_millis(5);
-/// The pause between two strikes.
+/// The range of the random interval between two faults.
 const FAULT_INTERVAL_MS: std::ops::Range<u64> = 20..1_500;
-/// Within this time after the healing all replicas are in sync, all partitions take new records, and all requests are
-/// answered.
+/// Within this time after the last fault, all ISRs must be full, all partitions writable, and all requests answered.
 const HEALED_MAX: Duration = Duration::from_secs(30);
 
 struct ClusterRun {
@@ -76,11 +75,11 @@ struct ClusterRun {
     streams_groups: Option<StreamsGroups>,
     transactions: Option<Transactions>,
     done: ClusterSummary,
-    /// The ends of the present faults, with their times.
+    /// The scheduled ends of the active faults.
     ends: Vec<(Instant, FaultEnd)>,
 }
 
-/// How fast the disks and the network of a seed are.
+/// Chooses the disk and network latencies for a seed.
 pub fn world_settings(seed: u64) -> env::sim::Settings {
     let mut chance = Chance::new(seed ^ 0x5eed_0003);
     env::sim::Settings {
@@ -128,7 +127,7 @@ pub async fn run(world: World, plan: ClusterPlan) -> ClusterSummary {
     storm.advance_time(Duration::from_secs(1)).await;
     storm.heal().await;
     storm.verify().await;
-    // The content of the disks alone must be enough.
+    // All records must also survive a power loss of the whole cluster.
     let all = storm.cluster.ids();
     storm.cluster.power_loss(all.iter().copied());
     storm.cluster.boot(all);
@@ -195,7 +194,7 @@ impl ClusterRun {
         self.cluster.world.now()
     }
 
-    /// Lets time go by, and ends the faults that are due meanwhile.
+    /// Advances the simulated time, and ends the faults that are due meanwhile.
     async fn advance_time(&mut self, span: Duration) {
         let until = self.now() + span;
         loop {
@@ -211,7 +210,7 @@ impl ClusterRun {
         }
     }
 
-    /// The second phase: ends all faults, and waits until everything has come to its end.
+    /// Ends all faults, and waits until the ISRs are full, producers make progress, and pending requests complete.
     async fn heal(&mut self) {
         self.ends.clear();
         self.cluster.recover();
@@ -254,7 +253,7 @@ impl ClusterRun {
         })
     }
 
-    /// Whether all replicas of all partitions are in sync, those unknown to the ledger included.
+    /// Whether every partition has a leader and a full ISR, including those of the extra workloads.
     fn are_all_in_sync(&self) -> bool {
         let places = [
             self.share_groups.as_ref().map(ShareGroups::places),
@@ -265,7 +264,7 @@ impl ClusterRun {
         self.cluster.places().into_iter().chain(others).all(|place| self.is_in_sync(place))
     }
 
-    /// Reads every log from its leader, and has it judged.
+    /// Fetches every log from its leader and verifies it.
     async fn verify(&mut self) {
         let shared = self.cluster.shared.clone();
         let mut reach = ConnectionPool::new(self.env(), shared.addresses.clone());

@@ -1,5 +1,5 @@
-//! A client that always knows where the running brokers are, and sends each request once. It also makes the requests
-//! with which the operator looks at the cluster. The internal topics have one partition, whose leader is the coordinator.
+//! A client that always knows the running brokers' addresses and sends each request once. The operator also uses it to
+//! check the cluster. The internal topics have one partition, whose leader is the coordinator.
 use std::collections::BTreeMap;
 
 use env::Env;
@@ -138,7 +138,7 @@ impl Client {
         }
     }
 
-    /// Fails with the partitions that no broker serves as their leader.
+    /// Checks that every partition has a working leader. The error lists those without one.
     pub async fn check_leaders(&mut self) -> Result<(), Vec<PartitionName>> {
         let broker = self.any_broker();
         let partitions = self.partitions(broker).await.unwrap_or_default();

@@ -13,7 +13,7 @@ use serde_json::Value;
 use super::hosts::Hosts;
 
 thread_local! {
-    /// The command that runs. It is not `Send`, as a task must be, but a world never leaves its thread.
+    /// The running command. Its future is not `Send`, as a task must be, but a simulation never leaves its thread.
     static RUNNING: Cell<Option<Pin<Box<dyn Future<Output = u8>>>>> = const { Cell::new(None) };
 }
 
@@ -26,14 +26,14 @@ struct Arguments {
 #[derive(Clone, Default)]
 struct Output(Arc<Mutex<Vec<u8>>>);
 
-/// The command that `ottla cluster health` names for partitions without a leader. The error is what it has printed.
+/// Returns the election command that `ottla cluster health` suggests, or the command's output as the error.
 pub async fn advised_election(world: &World, hosts: &Hosts) -> Result<String, String> {
     let output = run(world, hosts, "ottla cluster health -o json").await;
     let health: Value = output.lines().find_map(|line| serde_json::from_str(line).ok()).unwrap_or_default();
     health["elections_waiting"]["command"].as_str().map(str::to_owned).ok_or(output)
 }
 
-/// Runs a command line against the brokers that serve, and returns its stdout and stderr.
+/// Runs a command line against the running brokers, and returns its stdout and stderr.
 pub async fn run(world: &World, hosts: &Hosts, line: &str) -> String {
     let brokers: Vec<String> = hosts.serving().into_iter().map(|broker| hosts.address(broker).to_string()).collect();
     let line = format!("{line} -b {}", brokers.join(","));

@@ -1,5 +1,5 @@
-//! What has happened in a seed: as lines for whoever examines a failure, and as counts that show what the seeds have
-//! tested. It outlives the simulated world, so it can be read after a panic too.
+//! The event log of an operator simulation: lines for examining a failure, and counts that show what was tested. It
+//! outlives the simulation, so it can be read after a panic.
 use std::collections::BTreeMap;
 use std::fmt::{self, Write as _};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -9,7 +9,7 @@ use tracing::field::Field;
 use tracing::{Event, Subscriber};
 use tracing_subscriber::layer::{Context, Layer};
 
-/// Cheap to clone; every clone is the same story.
+/// The events of one simulation. Clones share the same log.
 #[derive(Clone, Default)]
 pub struct EventLog(Arc<Mutex<EventLogState>>);
 
@@ -19,10 +19,10 @@ struct EventLogState {
     counts: BTreeMap<String, u64>,
 }
 
-/// A broken promise.
+/// A violated guarantee, which fails the seed.
 #[derive(Clone, Debug)]
 pub struct Failure {
-    /// Failures are counted by this text.
+    /// The kind of failure, by which failing seeds are grouped.
     pub kind: &'static str,
     pub details: String,
 }
@@ -38,7 +38,7 @@ impl EventLog {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Counts `what`, and adds a line to the story, the trace and the log.
+    /// Counts the event `what`, and writes it to the event log, the trace and the node log.
     pub(super) fn note(&self, world: &World, what: impl Into<String>, details: &str) {
         let what = what.into();
         let line = format!("{:8.3} s  {what}  {details}", world.now().0 as f64 / 1e9);
@@ -56,7 +56,7 @@ impl EventLog {
         self.state().lines.len()
     }
 
-    /// Whether `text` occurs behind the first `skipped` lines.
+    /// Whether `text` occurs after the first `skipped` lines.
     pub(super) fn mentions(&self, text: &str, skipped: usize) -> bool {
         self.state().lines[skipped..].iter().any(|line| line.contains(text))
     }
@@ -70,7 +70,7 @@ impl EventLog {
     }
 }
 
-/// What the nodes log becomes part of the story, where the operator reads it.
+/// Copies the nodes' log messages into the event log, where the simulated operator reads them.
 impl<S: Subscriber> Layer<S> for EventLog {
     fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
         let mut line = format!("{:12}{}", "", event.metadata().level());

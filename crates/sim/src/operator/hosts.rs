@@ -1,5 +1,4 @@
-//! The machines of a cluster with their configuration files, and all that an operator can do to them. Judges nothing
-//! but the cluster's id.
+//! The hosts of a cluster with their configuration files, and the actions that an operator can take on them.
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::net::SocketAddr;
@@ -21,13 +20,13 @@ use crate::single::broker::DATA;
 pub enum Layout {
     /// Three nodes that are brokers and controllers.
     Combined,
-    /// The same, but node 1 has founded the cluster alone, and the files name only that node.
+    /// Three combined nodes, of which node 1 has bootstrapped the quorum alone and is the only bootstrap server.
     Grown,
     /// Three brokers and three controllers.
     Separate,
 }
 
-/// Cheap to clone; every clone is the same.
+/// The hosts of one cluster. Clones share their state.
 #[derive(Clone)]
 pub struct Hosts {
     world: World,
@@ -39,7 +38,7 @@ pub struct Hosts {
 
 struct HostsState {
     hosts: BTreeMap<i32, Host>,
-    /// Whether the files name all controllers.
+    /// Whether the configuration files list all controllers.
     lists_all: bool,
     snapshot_after_bytes: u64,
     chance: Chance,
@@ -48,7 +47,7 @@ struct HostsState {
 struct Host {
     machine: Machine,
     service: Service,
-    /// The file as it was last read. Reading it takes longer than many a start.
+    /// The parsed configuration file, cached because parsing takes longer than many simulated startups.
     config: Option<Arc<Config>>,
     backup: Option<Disk>,
     clock_error_ms: i64,
@@ -60,7 +59,7 @@ const CONTROLLER_PORT: u16 = 9093;
 const FREE_BYTES: u64 = 1 << 40;
 const SLOW_SYNC: Duration = Duration::from_millis(700);
 
-/// No seed lasts a day, so only a wrong clock can make anything expire. The checks run often enough to do so.
+/// The configuration of all nodes. No seed lasts a day, so only a wrong clock can make anything expire.
 const KEYS: [&str; 17] = [
     "controller.listener.names=CONTROLLER",
     "default.replication.factor=3",
@@ -158,8 +157,6 @@ impl Hosts {
         self.machine(node).disk()
     }
 
-    // Processes.
-
     pub fn start(&self, node: i32) {
         self.service(node).start(&self.world, &self.event_log, self.launch(node));
     }
@@ -216,23 +213,23 @@ impl Hosts {
         self.with(node, |host| host.config.insert(config).clone())
     }
 
-    /// Writes the present addresses of all controllers into all files. A running node reads its file at its next start.
+    /// Writes the controllers' current addresses into all configuration files, which take effect at each node's next
+    /// start.
     fn correct_files(&self) {
         let mut state = self.state();
         state.lists_all = true;
         state.hosts.values_mut().for_each(|host| host.config = None);
     }
 
-    // Disks.
-
-    /// Copies the node's disk, as a snapshot of its volume does: with or without what is not synced yet.
+    /// Copies the node's disk like a volume snapshot, with or without its unsynced data.
     pub fn back_up(&self, node: i32, is_synced_only: bool) {
         let disk = self.disk(node);
         let copy = if is_synced_only { disk.durable_image() } else { disk.fork() };
         self.with(node, |host| host.backup = Some(copy));
     }
 
-    /// Whether there is a copy of the node's present disk and metadata log. A copy of a former one is no voter's.
+    /// Whether there is a backup with the node's current metadata directory id. An older one would not belong to any
+    /// voter.
     pub fn has_backup(&self, node: i32) -> bool {
         let present = self.metadata_identity(node);
         self.with(node, |host| host.backup.as_ref().is_some_and(|backup| metadata_identity(backup) == present))
@@ -242,13 +239,14 @@ impl Hosts {
         metadata_identity(&self.disk(node))
     }
 
-    /// The node must be stopped. Its old disk is gone for good.
+    /// Gives a stopped node the disk with which it returns. A replaced disk is discarded.
     pub fn change_disk(&self, node: i32, to: ReturnDisk) {
         let disk = match to {
             ReturnDisk::Own => return,
             ReturnDisk::Copy(_) => self.with(node, |host| host.backup.as_ref().expect("the node was backed up").fork()),
             ReturnDisk::Empty => {
-                // A node whose file names nobody else learns of its cluster only from a peer that runs.
+                // Node 1 may list only itself as a bootstrap server, and can then find its cluster only through a
+                // running peer.
                 if node == 1 && self.serving().len() < 2 {
                     self.correct_files();
                 }
@@ -278,9 +276,7 @@ impl Hosts {
         machine.slow_down_disk(Duration::ZERO);
     }
 
-    // Addresses and clocks.
-
-    /// Moves stopped nodes, with their disks and clocks, to new machines or to each other's.
+    /// Moves stopped nodes, with their disks and clocks, to new hosts or to each other's.
     pub fn move_nodes(&self, nodes: &[i32], swaps: bool) {
         let mut machines: Vec<Machine> = nodes.iter().map(|node| self.machine(*node)).collect();
         let errors_ms: Vec<i64> = nodes.iter().map(|node| self.set_clock(*node, 0)).collect();
@@ -300,7 +296,7 @@ impl Hosts {
         self.correct_files();
     }
 
-    /// Sets the node's clock this far ahead of the true time. Returns how far ahead it was.
+    /// Sets the node's clock this far ahead of the true time, and returns the previous offset.
     pub fn set_clock(&self, node: i32, error_ms: i64) -> i64 {
         self.with(node, |host| {
             host.machine.jump_wall_ms(error_ms - host.clock_error_ms);
@@ -308,7 +304,7 @@ impl Hosts {
         })
     }
 
-    // What the nodes have done.
+    // Checks that all nodes have only ever started with the same cluster id.
 
     pub fn check_cluster_ids(&self) -> Result<(), Failure> {
         let ids: Vec<_> = self.all().into_iter().map(|id| (id, self.service(id).state().cluster_ids.clone())).collect();
@@ -320,7 +316,7 @@ impl Hosts {
         }
     }
 
-    /// The state of each node, and the partitions as the broker with the newest metadata knows them.
+    /// Describes each node's status, and each partition according to the newest metadata, for a failure message.
     pub fn describe(&self) -> String {
         let (mut text, mut images) = (String::new(), Vec::new());
         for node in self.all() {
@@ -348,7 +344,7 @@ impl Hosts {
     }
 }
 
-/// The properties that name the directory of the metadata log, by which the quorum knows a voter.
+/// Reads `meta.properties` of the metadata log directory, whose directory id identifies a voter.
 fn metadata_identity(disk: &Disk) -> String {
     let properties = disk.visible(format!("{DATA}/metadata/meta.properties")).unwrap_or_default();
     String::from_utf8_lossy(&properties).into_owned()

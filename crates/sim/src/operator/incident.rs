@@ -1,5 +1,5 @@
-//! Draws what goes wrong in one incident. It avoids only what nothing can survive: at most one node has a wrong clock
-//! and one a faulty disk, and one controller keeps its own disk.
+//! Chooses the random faults of one incident. They are always survivable: at most one node has a wrong clock and one a
+//! faulty disk, and one controller keeps its disk.
 use std::time::Duration;
 
 use env::sim::Chance;
@@ -7,7 +7,7 @@ use env::sim::Chance;
 use super::hosts::Hosts;
 
 pub struct Incident {
-    /// The node, and how many milliseconds its clock is ahead.
+    /// A node with a wrong clock, and how many milliseconds that clock is ahead.
     pub wrong_clock: Option<(i32, i64)>,
     pub disk_fault: Option<(i32, DiskFault)>,
     pub outage: Option<Outage>,
@@ -34,10 +34,10 @@ pub struct NodeOutage {
     pub stop: StopMethod,
     pub pause_after_stop: Duration,
     pub disk: ReturnDisk,
-    /// A late node stays away until the others have done without it. A node that never comes back is a late one with an
-    /// empty disk: its replacement.
+    /// A late node returns only after the others have stopped waiting for it. A replaced node is a late one with an
+    /// empty disk.
     pub is_late: bool,
-    /// The time from the start of the first node that is as late as this one.
+    /// The delay of this node's start within its group, which is either the prompt nodes or the late ones.
     pub starts_after: Duration,
 }
 
@@ -56,17 +56,17 @@ pub enum ReturnDisk {
     Own,
 }
 
-/// When the copy of a disk is taken.
+/// When the backup of a disk is taken.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Backup {
-    /// In an earlier incident.
+    /// The backup was taken during an earlier incident.
     Earlier,
     Running,
     Stopped,
 }
 
-/// Nodes that come back together start within these times, which are shorter than the waits for them: 10 s for
-/// controllers, and 15 s for replicas.
+/// Nodes that return together start within these times, which are below the timeouts of 10 s for controllers and 15 s
+/// for replicas.
 const VOTERS_START_WITHIN_MS: u64 = 8_000;
 const BROKERS_START_WITHIN_MS: u64 = 13_000;
 const DAY_MS: i64 = 86_400_000;
@@ -129,7 +129,8 @@ impl Outage {
             _ => Vec::new(),
         };
         let swaps_addresses = moved.len() > 1 && chance.happens(0.4);
-        // A corrected file counts from its node's next start. Only a majority that runs spreads new addresses without.
+        // Without a running quorum, new controller addresses spread only through configuration files, so all nodes must
+        // restart.
         let running_voters = voters.iter().filter(|voter| !nodes.contains(voter)).count();
         if running_voters < 2 && moved.iter().any(|node| voters.contains(node)) {
             absences.extend(hosts.all().into_iter().filter(|node| !nodes.contains(node)).map(|node| NodeOutage {
@@ -146,7 +147,7 @@ impl Outage {
         outage
     }
 
-    /// One controller comes back in time with its own disk, unless two others keep theirs.
+    /// Ensures that one controller returns in time with its own disk, unless two keep theirs anyway.
     fn keep_one_controller(&mut self, voters: &[i32], chance: &mut Chance) {
         let intact: Vec<i32> = voters.iter().copied().filter(|voter| self.disk_of(*voter) == ReturnDisk::Own).collect();
         if intact.len() < 2 {

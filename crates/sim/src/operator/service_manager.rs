@@ -1,5 +1,5 @@
-//! A node as a service manager runs it: started, stopped by a signal or by force, and started again whenever it ends by
-//! itself, after `ottla quorum rejoin` if its log names that. The process does what `ottla server` does around a node.
+//! Runs a node as a service manager would: starts it, stops or kills it, and restarts it when it exits. If the node's
+//! log advises `ottla quorum rejoin`, that command is run first.
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -15,12 +15,12 @@ use super::incident::StopMethod;
 use crate::single::broker::RESOURCES;
 
 const RESTART_BACKOFF: Duration = Duration::from_secs(3);
-/// `ottla server` ends after this time even if its stop is not done.
+/// `ottla server` exits after this time even if its shutdown is not complete.
 const STOP_MAX: Duration = Duration::from_millis(1_900);
 /// The service manager kills a process this long after SIGTERM.
 const KILL_AFTER: Duration = Duration::from_secs(30);
 
-/// The service of one node, through all its processes. Cheap to clone; every clone is the same.
+/// The service that runs one node across its restarts. Clones share their state.
 #[derive(Clone, Default)]
 pub struct Service {
     state: Arc<Mutex<ServiceState>>,
@@ -31,17 +31,17 @@ pub struct Service {
 pub struct ServiceState {
     /// Whether a process runs, or is about to be started again.
     pub is_active: bool,
-    /// The present process's view of the metadata, once its start has succeeded. A controller has none to show.
+    /// The running broker's view of the metadata. It is `None` during startup and on a controller-only node.
     pub metadata: Option<Handle>,
     pub has_started: bool,
-    /// The cluster of each process that has started.
+    /// The cluster id of each process that has started successfully.
     pub cluster_ids: Vec<String>,
-    /// Why the last process has ended by itself, unless another one has started since.
+    /// The error with which the last process exited, until another one has started.
     pub last_error: Option<String>,
     stop: Option<StopMethod>,
 }
 
-/// All that a process is started with.
+/// The host, configuration and storage settings with which a node is started.
 #[derive(Clone)]
 pub struct LaunchConfig {
     pub machine: Machine,
@@ -121,7 +121,7 @@ impl Service {
             if stop == Some(StopMethod::PowerLoss) {
                 machine.power_loss();
             } else {
-                // The kernel lives on, and refuses connections.
+                // The host stays up without the process, and refuses connections.
                 launch.new_process();
             }
             if stop.is_none() && event_log.mentions("`ottla quorum rejoin", lines_before) {

@@ -1,5 +1,5 @@
-//! The clients that write while the operator works: records, committed offsets and transactions. They write little, so
-//! that a seed is cheap, and tell the history what was acknowledged.
+//! The clients that write records, offsets and transactions during an operator simulation, and record what was
+//! acknowledged. They write little, to keep each seed fast.
 use std::ops::Range;
 use std::time::Duration;
 
@@ -48,7 +48,7 @@ pub async fn write(client: &mut Client, history: &WriteHistory, place: Partition
     produce(client, history, place, history.next_mark(place), None).await
 }
 
-/// `transaction` is the producer id and epoch of a transaction whose id is the mark.
+/// Produces one record. `transaction` has the producer id and epoch if the record is transactional.
 async fn produce(
     client: &mut Client,
     history: &WriteHistory,
@@ -80,7 +80,8 @@ async fn produce(
     true
 }
 
-/// The id does not contain the mark, or a disk with the transaction's state would seem to hold its record.
+/// The transactional id must not contain the write id's text, or the transaction state would be mistaken for the record
+/// on disk.
 fn transactional_id(mark: WriteId) -> String {
     format!("transaction-{}", mark.0)
 }
@@ -125,7 +126,7 @@ impl Writer {
         }
     }
 
-    /// Each transaction has an id of its own, so nothing fences it. It is abandoned if its record is not acknowledged.
+    /// Runs one transaction under its own transactional id, and abandons it if its record is not acknowledged.
     async fn run_transaction(&mut self) {
         let mark = self.history.next_mark(TRANSACTIONAL);
         let request = InitProducerIdRequest {

@@ -1,5 +1,5 @@
-//! All that clients have written, and the judgement of what is found later. Every write carries a mark by which the
-//! simulated disks tell whether they hold it, so no broker is asked what it has.
+//! Tracks all client writes and verifies them after an incident. Each write carries a unique id, by which the simulated
+//! disks report whether they hold it.
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -9,7 +9,7 @@ use protocol::ErrorCode;
 
 use super::{EventLog, Failure};
 
-/// A partition.
+/// A topic name and a partition index.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub struct PartitionName(pub &'static str, pub i32);
 
@@ -23,7 +23,7 @@ pub const TRANSACTION_STATE: PartitionName = PartitionName("__transaction_state"
 pub const PARTITIONS: [PartitionName; 7] =
     [BUSY[0], BUSY[1], COMPACTED, IDLE, TRANSACTIONAL, OFFSETS, TRANSACTION_STATE];
 
-/// The number of a write: of one record, or of one committed offset. A write is never repeated with the same mark.
+/// The unique id of one produced record or one offset commit. No write is retried with the same id.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub struct WriteId(pub u64);
 
@@ -31,19 +31,19 @@ pub const MARK_PREFIX: [u8; 8] = *b"~record-";
 const MARK_BYTES: usize = 16;
 const KEYS: u64 = 4;
 
-/// Cheap to clone; every clone is the same history.
+/// The writes of all clients. Clones share the same history.
 #[derive(Clone, Default)]
 pub struct WriteHistory(Arc<Mutex<HistoryState>>);
 
 #[derive(Default)]
 struct HistoryState {
-    /// The partition of each write that was sent, by its mark.
+    /// The partition of each write that was sent, indexed by write id.
     sent: Vec<PartitionName>,
-    /// The acknowledged writes, except those whose loss was excused.
+    /// The acknowledged writes, except those that were allowed to be lost and were.
     acknowledged: BTreeMap<WriteId, AcknowledgedWrite>,
-    /// Each transaction has one record, and is known by its mark.
+    /// The outcome of each transaction, keyed by the id of its single record.
     transactions: BTreeMap<WriteId, TransactionOutcome>,
-    /// Whether this incident may lose the state of a transaction, which carries no mark.
+    /// Whether this incident may lose transaction state, which cannot be tracked on disk.
     excuses_transactions: bool,
 }
 
@@ -66,13 +66,13 @@ pub enum TransactionOutcome {
     Refused(ErrorCode),
 }
 
-/// What had been acknowledged before the logs were read.
+/// The writes and transaction outcomes that were acknowledged before the logs were read.
 pub struct ExpectedData {
     writes: BTreeMap<WriteId, AcknowledgedWrite>,
     transactions: BTreeMap<WriteId, TransactionOutcome>,
 }
 
-/// What the leaders and the group coordinator serve.
+/// The records and committed offsets that were read back from the cluster.
 #[derive(Default)]
 pub struct ReadBack {
     /// The partition and offset of each record. A committed offset has the offset 0 in [`OFFSETS`].
@@ -81,7 +81,7 @@ pub struct ReadBack {
     pub endings: BTreeMap<WriteId, TransactionOutcome>,
 }
 
-/// The result of a check that has passed.
+/// The result of a successful verification: the permitted losses, and counts for the summary.
 #[derive(Default)]
 pub struct Verdict {
     excused: Vec<WriteId>,
@@ -113,15 +113,15 @@ impl WriteHistory {
         self.state().transactions.entry(mark).and_modify(|before| *before = ending);
     }
 
-    /// Notes which of the brokers' disks hold each write, after the last stop and the last change of a disk. The brokers
-    /// `in_time` run, or come back within the wait.
+    /// Records which disks hold each write, after all stops and disk changes. `in_time` lists the brokers that are
+    /// running or will return before the controller stops waiting.
     pub fn note_holders(&self, disks: &[(i32, Disk)], in_time: &[i32], is_intact: bool) {
         let mut state = self.state();
         state.excuses_transactions = !is_intact;
         for (mark, write) in &mut state.acknowledged {
             let holders = disks.iter().filter(|(_, disk)| disk.is_mark_durable(mark.on_disk()));
             write.holders = holders.map(|(broker, _)| *broker).collect();
-            // Two intact brokers include one of the two that have synced the write, whatever their disks show.
+            // Of any two intact brokers, one must have synced the write, so it must not be lost.
             write.excuse = match write.holders.iter().any(|holder| in_time.contains(holder)) || is_intact {
                 true => None,
                 false if write.holders.is_empty() => Some("writes excused: no disk held them any more"),
@@ -191,7 +191,7 @@ impl WriteHistory {
         Ok(verdict)
     }
 
-    /// Ends an incident: forgets what was lost with an excuse, and expects everything else from now on.
+    /// Ends an incident: forgets the permitted losses, and requires all other writes from now on.
     pub fn settle(&self, verdict: Verdict, event_log: &EventLog) {
         verdict.counts.into_iter().for_each(|(what, times)| event_log.count(what, times));
         let mut state = self.state();
@@ -218,7 +218,7 @@ fn marks_set_aside(disk: &Disk) -> BTreeSet<WriteId> {
 }
 
 impl ExpectedData {
-    /// Each committed offset is that of a group of its own, whose id is the mark.
+    /// The groups with acknowledged commits. Each commit uses its own group, named after the write id.
     pub fn groups(&self) -> Vec<WriteId> {
         self.writes.iter().filter(|(_, write)| write.place == OFFSETS).map(|(mark, _)| *mark).collect()
     }
@@ -229,12 +229,12 @@ impl WriteId {
         str::from_utf8(bytes.strip_prefix(&MARK_PREFIX)?).ok()?.parse().ok().map(Self)
     }
 
-    /// The key of the record.
+    /// The record key that this write uses.
     pub fn key(self) -> u64 {
         self.0 % KEYS
     }
 
-    /// The eight digits, as the number that a disk reads behind the prefix.
+    /// The id's eight ASCII digits as one number, which is how the simulated disk tracks it.
     fn on_disk(self) -> u64 {
         u64::from_be_bytes(self.to_string().as_bytes()[MARK_PREFIX.len()..].try_into().expect("eight digits"))
     }
@@ -261,7 +261,7 @@ mod tests {
 
     use super::*;
 
-    /// A disk with one synced file in `/data/<directory>` that has these marks.
+    /// Returns a disk with one synced file in `/data/<directory>` that contains these write ids.
     fn disk_with(directory: &str, marks: &[WriteId]) -> Disk {
         let disk = Disk::new(0);
         disk.watch_marks(MARK_PREFIX);
@@ -277,7 +277,7 @@ mod tests {
         disk
     }
 
-    /// Judges the loss of a record that only broker 1 held, which afterwards has it in `directory`.
+    /// Verifies the loss of a record that only broker 1 held, and that it afterwards has in `directory`.
     fn verify_loss(in_time: &[i32], directory: &str) -> Result<(), &'static str> {
         let history = WriteHistory::default();
         let mark = history.next_mark(IDLE);

@@ -20,16 +20,16 @@ const STRIKES: usize = 20;
 pub struct Options {
     #[arg(long, default_value_t = BROKERS, value_parser = clap::value_parser!(u64).range(1..=5))]
     brokers: u64,
-    /// How many faults strike.
+    /// How many faults are injected.
     #[arg(long, default_value_t = STRIKES)]
     strikes: usize,
-    /// Some clients are members of share groups, too.
+    /// Adds share group members to the clients.
     #[arg(long)]
     share_groups: bool,
-    /// Some clients are members of a streams group, too.
+    /// Adds streams group members to the clients.
     #[arg(long)]
     streams_groups: bool,
-    /// Some clients write in transactions, too.
+    /// Adds transactional producers to the clients.
     #[arg(long)]
     transactions: bool,
 

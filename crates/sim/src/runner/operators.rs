@@ -1,5 +1,5 @@
-//! Runs seeds of clusters with an operator on all cores. Prints their failures, and how often each fault, command and
-//! excuse has occurred, which shows what the seeds have tested.
+//! Runs operator simulations on all cores. Prints their failures, and how often each fault, command and permitted loss
+//! occurred.
 use std::collections::BTreeMap;
 use std::ops::Range;
 
@@ -49,7 +49,7 @@ pub fn many(seeds: Range<u64>, bug: Option<ClusterBug>) -> bool {
     );
     let option = bug.map(|bug| format!(" --bug {}", bug.name())).unwrap_or_default();
     let took = env.clock.now() - began;
-    // By what has happened: how often, and in how many seeds.
+    // For each kind of event: how often it occurred, and in how many seeds.
     let mut counts: BTreeMap<String, (u64, u64)> = BTreeMap::new();
     let mut failed: BTreeMap<&str, Vec<u64>> = BTreeMap::new();
     let (mut failures, mut events) = (0, 0);

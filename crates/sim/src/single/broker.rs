@@ -1,4 +1,4 @@
-//! The product under test: one node on one machine.
+//! Configures and starts the broker of the single-broker simulation.
 use std::sync::LazyLock;
 
 use env::sim::Machine;
@@ -11,12 +11,12 @@ use crate::planted_bugs::Bug;
 
 /// The first log directory, which also has the metadata log.
 pub const DATA: &str = "/data";
-/// The second log directory, in worlds with two.
+/// The second log directory, in runs that have two.
 pub const MORE: &str = "/more";
-/// The memory and open files that the node is told it may use.
+/// The memory and file descriptor limits that the node is given.
 pub const RESOURCES: Resources = Resources { memory_bytes: 256 << 20, open_files_max: 1 << 12 };
 
-/// Read only once, since reading takes longer than many a start.
+/// The parsed configuration, cached because parsing takes longer than many simulated startups.
 static CONFIG: LazyLock<Config> = LazyLock::new(|| {
     let mut config = Config::for_tests(DATA, PORT);
     config.offsets.topic_partitions = 2;
@@ -31,7 +31,7 @@ pub struct BrokerSetup {
     pub settings: Settings,
     pub log_dirs: &'static [&'static str],
     pub bug: Option<Bug>,
-    /// Reads fail or files are damaged, so a start may be refused.
+    /// Whether startup is allowed to fail, because reads fail or files are corrupt.
     pub may_be_refused: bool,
 }
 
@@ -51,7 +51,7 @@ impl BrokerSetup {
                 }
                 let node = match Node::start_tuned(env, &config, RESOURCES, setup.tuning()).await {
                     Ok(node) => node,
-                    // Power failed while it was starting: the machine goes down as soon as this step ends.
+                    // Power failed during startup, and the host goes down right after this step.
                     Err(_) if machine.disk().is_off() => return,
                     Err(error) if setup.may_be_refused => {
                         tracing::debug!(%error, "the broker refuses to start, which is allowed here");

@@ -1,10 +1,10 @@
-//! The rare states that a run has met, in the log engine and as clients see them. The simulation has not tested the
-//! rules for states that no seed has ever met.
+//! Counts how often a run has reached each rare state, in storage and as seen by clients. A state that no seed reaches
+//! is untested.
 use std::collections::BTreeMap;
 
 use storage::{Rare, Reached};
 
-/// The rare states that clients and faults meet. The engine has its own list.
+/// The rare states that clients and fault injection report. Storage has its own list.
 pub const CLIENT_STATES: [&str; 27] = [
     "answer: kafka storage error to a fetch",
     "answer: kafka storage error to a produce",
@@ -61,12 +61,12 @@ impl Coverage {
     }
 }
 
-/// The engine's states except for damage, which would be a fault.
+/// The rare states of storage, except detected corruption, which is a failure in a normal run.
 fn may_be_met() -> impl Iterator<Item = Rare> {
     Rare::ALL.into_iter().filter(|rare| *rare != Rare::DamageFound)
 }
 
-/// `GroupTorn` is "engine: group torn".
+/// Formats a storage state's name for the report: `DamageFound` becomes "engine: damage found".
 fn engine_name(rare: Rare) -> String {
     let mut name = "engine:".to_owned();
     for letter in format!("{rare:?}").chars() {

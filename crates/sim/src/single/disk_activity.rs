@@ -1,5 +1,5 @@
-//! Counts what the broker does on its disk: checkpoints, recycled files of the journal, new and removed segments.
-//! Watches the calls of the disk, and does not ask the broker.
+//! Counts checkpoints, recycled journal files, and created and removed segments by observing the calls to the simulated
+//! disk.
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -12,7 +12,8 @@ pub struct DiskActivity {
     pub journal_files_recycled: u64,
     pub segments_made: u64,
     pub segments_removed: u64,
-    /// Segments that a compaction wrote, of `__consumer_offsets` too: their names have a generation.
+    /// Segments written by compaction, including those of `__consumer_offsets`. Their file names have a generation
+    /// number.
     pub segments_compacted: u64,
     pub syncs: u64,
     pub written: u64,
@@ -26,9 +27,9 @@ pub struct DiskObserver {
 #[derive(Default)]
 struct ObserverState {
     observed: DiskActivity,
-    /// How often writing has moved on to each file of the journal, by path.
+    /// How often each journal file has become the active one, by path.
     journal_files: BTreeMap<String, u64>,
-    /// The file that is being written, by log directory.
+    /// The active journal file of each log directory.
     journal_file_now: BTreeMap<String, String>,
 }
 
@@ -57,7 +58,7 @@ impl ObserverState {
                 let Some((directory, _)) = path.split_once("/lane/") else { return };
                 let now = self.journal_file_now.get(directory);
                 if now.is_none_or(|now| now != path) {
-                    // Writing moves on to another file. If it was there before, the file is recycled.
+                    // The journal switches to another file. A file that was active before is being recycled.
                     let times = self.journal_files.entry(path.to_owned()).or_default();
                     *times += 1;
                     observed.journal_files_recycled += u64::from(*times > 1);

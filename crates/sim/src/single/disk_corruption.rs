@@ -1,6 +1,6 @@
-//! Damages a disk after a clean stop: a bit flips, a sector is gone, a file has another length, a page has landed
-//! elsewhere. The broker must start again and serve the right records. For each acknowledged record that it cannot
-//! serve, it must say so. This happens on a copy of the running machine, which knows the truth.
+//! Corrupts a copy of the broker's disk after a clean shutdown: a flipped bit, a zeroed sector, a wrong file length or
+//! a misdirected write. The broker must restart, serve only correct records, and return an error for each acknowledged
+//! record that it has lost.
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::path::Path;
@@ -22,21 +22,22 @@ use crate::clients::consumer::{CheckerAccess, EARLIEST, fetch, list_offset, show
 use crate::cluster::{PORT, Process};
 use crate::single::broker::BrokerSetup;
 
-/// Parts of the paths of damaged files. Segments and the journal take up most of a disk.
+/// Path fragments that select the file to corrupt. Segments and the journal are listed more often, as they fill most of
+/// a disk.
 const PARTS: [&str; 9] = [".log", ".log", ".log", "/lane/", "/lane/", "/lane/", "checkpoint-", "index", "/metadata/"];
-/// A broker may refuse to start only if such a file is damaged.
+/// The broker may refuse to start only if a file of the metadata log is corrupt.
 const MAY_REFUSE: &str = "/metadata/";
-/// A flipped bit in this header spoils the whole checkpoint.
+/// The size of a checkpoint's header, in which any flipped bit invalidates the whole checkpoint.
 const CHECKPOINT_HEADER_BYTES: u64 = 64;
 const MISDIRECTED_PROBABILITY: f64 = 0.25;
-/// If the broker still names no leader after this many tries, it will name none.
+/// A partition that has no leader after this many tries is considered offline.
 const TRIES: usize = 40;
 
 impl SingleBrokerRun {
     pub(super) async fn verify_corrupted_disk(&mut self) {
         let machine = self.world.machine_with("spoiled", self.broker.machine.disk().fork().kill());
         let mut setup = BrokerSetup { may_be_refused: true, ..self.setup.clone() };
-        // The engine must find this damage, so its rare states are counted apart.
+        // This corruption is intended, so the storage coverage of its recovery is counted separately.
         setup.settings.reached = Reached::default();
         let process = setup.start(&machine, &self.broker.seat);
         assert!(process.starts().await, "the broker does not start on an intact disk");
@@ -73,8 +74,8 @@ impl SingleBrokerRun {
         self.world.discard(&machine);
     }
 
-    /// Damages one of two checkpoints, unless another file is damaged that cannot be made anew. The other checkpoint
-    /// and the journal have everything.
+    /// Corrupts one of the two checkpoints, unless another file already has irreparable damage. The other checkpoint
+    /// and the journal suffice for recovery.
     pub(super) fn corrupt_checkpoint(&mut self, image: &Disk) -> bool {
         let directory = Path::new(*self.chance.pick(self.setup.log_dirs));
         let disk: Arc<dyn env::Disk> = Arc::new(image.fork());
@@ -104,7 +105,7 @@ impl SingleBrokerRun {
         }
     }
 
-    /// Lets one of the pages that the clean stop syncs land elsewhere.
+    /// Redirects one of the page writes of the clean shutdown into another file.
     fn misdirect(&mut self, disk: &Disk) -> Option<String> {
         let onto = *self.chance.pick(&[".log", "/lane/"]);
         let (path, len) = self.pick_file(disk, onto)?;
@@ -127,7 +128,7 @@ impl SingleBrokerRun {
                 let at = self.chance.in_range(0..len) / SECTOR as u64 * SECTOR as u64;
                 let bytes = disk.visible(&path).expect("it was found");
                 for (place, byte) in bytes.iter().enumerate().skip(at as usize).take(SECTOR) {
-                    disk.rot(&path, place as u64, *byte); // Zeros are read.
+                    disk.rot(&path, place as u64, *byte); // XOR with itself zeroes the byte.
                 }
                 Some(format!("{path} has lost the sector at {at}"))
             }
@@ -137,7 +138,7 @@ impl SingleBrokerRun {
                 Some(format!("{path} is {shorter} bytes long, and was {len}"))
             }
             3 => {
-                // The directory is of no log that there ever was: the broker puts it out of the way.
+                // Adds a directory that belongs to no known log, which the broker must move out of the way.
                 let directory = Path::new(*self.chance.pick(self.setup.log_dirs)).join("stranger-0.ffffffffff");
                 disk.create_dir(&directory).expect("a disk that works");
                 Some(format!("{} is there", directory.display()))
@@ -157,7 +158,7 @@ impl SingleBrokerRun {
         (!files.is_empty()).then(|| self.chance.pick(&files).clone())
     }
 
-    /// Returns whether all records are there that must be.
+    /// Verifies what the broker serves from a corrupt disk, and returns whether no required record is missing.
     async fn verify_served(&mut self, machine: &Machine) -> bool {
         let now = self.shared.now();
         let checker = self.shared.checker().as_if_power_was_lost(now);
@@ -176,7 +177,7 @@ impl SingleBrokerRun {
     }
 }
 
-/// Reads all records that the broker serves. Fetches each missing one, for which the broker must answer with damage.
+/// Reads all records that the broker serves, and checks that a Fetch of each missing one returns a storage error.
 async fn verify(
     wire: &mut BrokerConnection,
     checker: &impl CheckerAccess,
@@ -220,7 +221,7 @@ async fn verify(
     Ok(is_all_there)
 }
 
-/// `None` if nobody leads the partition, and nobody will.
+/// Sends ListOffsets, and returns `None` if the partition stays without a leader.
 async fn offset_of(
     wire: &mut BrokerConnection,
     checker: &impl CheckerAccess,
@@ -238,7 +239,7 @@ async fn offset_of(
     Ok(None)
 }
 
-/// Of two checkpoints only one may be lost.
+/// Whether the path is one of the two checkpoint files, of which at most one may be lost.
 fn is_checkpoint(path: &Path) -> bool {
     path.file_name().is_some_and(|name| name.to_string_lossy().starts_with("checkpoint-"))
 }

@@ -1,4 +1,4 @@
-//! What strikes the broker, and how it starts again.
+//! The faults that are injected into a single broker, and its restarts after them.
 use std::ops::Range;
 use std::time::Duration;
 
@@ -8,17 +8,17 @@ use env::sim::disk::{self, Call};
 use super::{FREE_BYTES_MIN, SingleBrokerRun, connect};
 use crate::single::broker::BrokerSetup;
 
-/// How a process of the broker ends.
+/// A fault, each of which ends with the broker's process gone.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(super) enum Fault {
     Kill,
-    /// The process is killed inside a call of the disk.
+    /// The process is killed in the middle of a disk operation.
     KillInCall,
     PowerLoss,
-    /// Power fails inside one of the next calls of the disk.
+    /// Power fails in the middle of one of the next disk operations.
     PowerLossInCall,
     CleanStop,
-    /// A sync fails, and the kernel takes its pages for written. Then the process is killed, or power fails.
+    /// A sync fails, and the kernel marks its pages as clean. Then the process is killed, or power fails.
     SyncError,
     /// A write fails, and later the process ends.
     WriteError,
@@ -26,14 +26,14 @@ pub(super) enum Fault {
     ReadError,
     /// The disk is full, or nearly, for some time.
     DiskFull,
-    /// One of two log directories fails, for good.
+    /// One of two log directories fails until the next restart.
     DirectoryLost,
-    /// One of two log directories has no room for some time.
+    /// One of two log directories is full for some time.
     DirectoryFull,
 }
 
 impl Fault {
-    /// Whether the fault may strike a broker that is starting. The other faults would rightly keep it from starting.
+    /// Whether the fault may hit a broker during startup. The other faults would legitimately make startup fail.
     pub(super) fn may_hit_startup(self) -> bool {
         use Fault::{Kill, KillInCall, PowerLoss, PowerLossInCall};
         matches!(self, Kill | KillInCall | PowerLoss | PowerLossInCall)
@@ -57,9 +57,9 @@ pub(super) const FAULTS: [Fault; 15] = [
     Fault::ReadError,
     Fault::DiskFull,
 ];
-/// The further faults of worlds with two log directories.
+/// The additional faults of runs with two log directories.
 pub(super) const LOG_DIR_FAULTS: [Fault; 3] = [Fault::DirectoryLost, Fault::DirectoryLost, Fault::DirectoryFull];
-/// The calls of the disk in which a process may end. The broker must recover from an end in each of them.
+/// The disk operations, with path fragments, during which the process may crash.
 const CALLS: &[(Call, &str)] = &[
     (Call::Write, "/lane/"),
     (Call::Write, "/lane/"),
@@ -74,7 +74,7 @@ const CALLS: &[(Call, &str)] = &[
     (Call::SyncData, "checkpoint-"),
     (Call::Write, "/metadata/"),
 ];
-/// The calls in which a starting process may end.
+/// The disk operations during which a starting process may crash.
 const CALLS_OF_A_START: &[(Call, &str)] = &[
     (Call::Write, "/lane/"),
     (Call::SyncData, "/lane/"),
@@ -85,7 +85,7 @@ const CALLS_OF_A_START: &[(Call, &str)] = &[
 ];
 /// The free space of a disk that is not full.
 const FREE_BYTES: u64 = 1 << 40;
-/// A broker stops within this time after it was asked to.
+/// A clean shutdown must finish within this time.
 const STOP_MAX: Duration = Duration::from_secs(5);
 
 impl SingleBrokerRun {
@@ -93,7 +93,7 @@ impl SingleBrokerRun {
         self.world.note(&format!("{fault:?}"));
         if !fault.may_hit_startup() {
             drop(connect(&self.world.env(), self.address()).await.expect("a broker that serves"));
-            // The broker listens before its start is over.
+            // The broker accepts connections before its startup is complete.
             assert!(self.broker.process.starts().await, "the broker does not start");
         }
         self.move_before(fault).await;
@@ -144,7 +144,7 @@ impl SingleBrokerRun {
                 disk.set_free_bytes(self.chance.in_range(0..FREE_BYTES_MIN * 2));
                 self.sleep_ms(100..3_000).await;
                 if self.chance.happens(0.5) {
-                    // The broker must go on by itself.
+                    // The broker must recover without a restart once space is free.
                     disk.set_free_bytes(FREE_BYTES);
                     self.sleep_ms(10..1_500).await;
                 } else {
@@ -159,7 +159,7 @@ impl SingleBrokerRun {
         self.broker.machine.disk().set_free_bytes(FREE_BYTES);
     }
 
-    /// Ends the process unless the fault has ended it, and tells the ledger how.
+    /// Ends the process unless the fault has already done so, and tells the checker whether power was lost.
     fn end(&mut self, fault: Fault) {
         let lost_power = match fault {
             Fault::Kill | Fault::KillInCall | Fault::CleanStop => false,
@@ -180,7 +180,7 @@ impl SingleBrokerRun {
         self.went_down(lost_power);
     }
 
-    /// Kills the process or cuts the power, by chance. Returns whether it has cut the power.
+    /// Randomly kills the process or cuts the power. Returns whether it has cut the power.
     pub(super) fn crash(&mut self) -> bool {
         let lost_power = self.chance.happens(0.5);
         if lost_power {
@@ -201,7 +201,7 @@ impl SingleBrokerRun {
         self.world.sleep(span).await;
     }
 
-    /// Lets power fail in one of the next `calls` calls of the disk, or in a call of one of `kinds`.
+    /// Schedules a power loss within the next `calls` disk operations, or in an operation of one of these `kinds`.
     fn plan_power_loss(&mut self, calls: u64, kinds: &[(Call, &str)]) {
         if self.chance.happens(0.5) {
             self.broker.machine.power_loss_in(self.chance.in_range(0..calls));
@@ -211,8 +211,7 @@ impl SingleBrokerRun {
         }
     }
 
-    /// Waits for the planned end of the process, and returns true. If the call never comes, calls `end` and returns
-    /// false.
+    /// Waits for the scheduled crash and returns true. If it does not happen in time, calls `end` and returns false.
     async fn ended_by(&self, patience: Duration, end: impl FnOnce(&Machine)) -> bool {
         let patience = self.world.sleep(patience);
         tokio::select! {
@@ -225,7 +224,7 @@ impl SingleBrokerRun {
         }
     }
 
-    /// Boots the machine until the broker stays up. Power or reads may fail again while it recovers.
+    /// Restarts the broker until it stays up. Power or reads may fail again during recovery.
     pub(super) async fn start_again(&mut self) {
         let mut crashes = 0;
         loop {
@@ -271,8 +270,8 @@ impl SingleBrokerRun {
         self.shared.checker().broker_history.booted(0, self.broker.machine.disk());
     }
 
-    /// Starts a broker while a read of its disk fails. If the broker needs the read, it refuses to start or leaves that
-    /// directory offline, and must have changed nothing. Returns whether it has started with all directories.
+    /// Starts the broker with a failing disk read. It may refuse to start or leave that directory offline, but must not
+    /// change any data. Returns whether it has started with all directories.
     async fn starts_although_a_read_fails(&mut self) -> bool {
         let part = *self.chance.pick(&["/lane/", "/lane/", "checkpoint-", ".log", "/metadata/", "meta.properties"]);
         let fault = disk::Fault::input_output(Call::Read).on_path(part);

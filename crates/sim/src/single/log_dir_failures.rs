@@ -1,5 +1,5 @@
-//! Worlds with two log directories, of which one fails, fills up or is taken away. Its partitions go offline, while the
-//! others are served with all their records. Once a start finds the directory again, nothing is missing.
+//! Faults in which one of two log directories fails, fills up or disappears. Its partitions go offline, while the
+//! others are still served in full. Once the directory is back after a restart, no record may be missing.
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::path::Path;
@@ -17,7 +17,7 @@ use crate::clients::log_dirs;
 use crate::single::broker::{DATA, MORE};
 
 const MORE_PART: &str = "/more/";
-/// The path of a directory that is taken away.
+/// The path to which a log directory is renamed to make it disappear.
 const ELSEWHERE: &str = "/elsewhere";
 /// All requests that clients have sent are answered within this time.
 const ANSWERED_MAX: Duration = Duration::from_secs(1);
@@ -25,7 +25,7 @@ const ANSWERED_MAX: Duration = Duration::from_secs(1);
 const NOTICED_MAX: Duration = Duration::from_secs(10);
 
 impl SingleBrokerRun {
-    /// The broker must have started.
+    /// Whether one of two log directories is offline. The broker must be running.
     pub(super) async fn is_directory_offline(&self) -> bool {
         for directory in self.setup.log_dirs {
             if self.setup.log_dirs.len() > 1 && self.partitions_of(directory).await.is_err() {
@@ -35,7 +35,7 @@ impl SingleBrokerRun {
         false
     }
 
-    /// Lets one directory fail while the broker runs. Perhaps the next start cannot read it either.
+    /// Makes one log directory fail while the broker runs, and sometimes also at its next startup.
     pub(super) async fn lose_directory(&mut self) {
         let known = self.partitions_of(DATA).await.unwrap_or_default();
         // A partition that is being moved may be in either directory.
@@ -65,10 +65,10 @@ impl SingleBrokerRun {
         }
     }
 
-    /// Lets one directory have no room for some writes. The broker must go on by itself.
+    /// Makes some writes in one log directory fail with ENOSPC. The broker must recover without a restart.
     pub(super) async fn fill_directory(&mut self) {
         let times = self.chance.in_range(1..100);
-        // Files of the journal and checkpoints get their room when they are made.
+        // Only segment writes fail, since journal and checkpoint files are preallocated.
         let fault = disk::Fault::no_space(Call::Write).on_path(MORE_PART).on_path(".log");
         self.broker.machine.disk().inject(fault.times(times));
         self.sleep_ms(10..2_000).await;
@@ -88,7 +88,7 @@ impl SingleBrokerRun {
         disk.sync_dir(Path::new("/")).expect("a disk that works");
     }
 
-    /// Brings back a directory that was taken away, for the next start.
+    /// Restores a log directory that was renamed away, before the next startup.
     pub(super) fn bring_back(&self) {
         let disk = self.broker.machine.disk();
         if disk.read_dir(Path::new(ELSEWHERE)).is_ok() {
@@ -101,7 +101,8 @@ impl SingleBrokerRun {
         partitions_of(&self.world.env(), self.address(), directory).await
     }
 
-    /// Judges the other directory's partitions while the clients rest, once the broker has noticed the failure.
+    /// Waits until the broker has noticed the failure, and verifies the healthy directory's partitions while the
+    /// clients are idle.
     async fn verify_other_directory(&mut self, known: &BTreeSet<(String, usize)>) {
         let began = self.world.now();
         while self.partitions_of(MORE).await.is_ok() {
@@ -139,7 +140,7 @@ impl SingleBrokerRun {
         asked.is_ok_and(|(error, _)| error == ErrorCode::None)
     }
 
-    /// The topics that nobody deletes.
+    /// The topics that the admin clients never delete.
     fn lasting_topics(&self) -> Vec<(Uuid, Arc<str>, usize)> {
         let is_recreated = |name: &str| {
             ADMIN_ACTIONS
@@ -153,7 +154,7 @@ impl SingleBrokerRun {
     }
 }
 
-/// The partitions of a directory, by DescribeLogDirs. An error is that of the directory.
+/// Lists a log directory's partitions with DescribeLogDirs, or returns the directory's error code.
 pub(super) async fn partitions_of(
     env: &Env,
     address: SocketAddr,
@@ -161,7 +162,7 @@ pub(super) async fn partitions_of(
 ) -> Result<BTreeSet<(String, usize)>, ErrorCode> {
     loop {
         let mut wire = connect(env, address).await.expect("a broker that serves");
-        // A connection may be cut.
+        // Retry if the connection breaks.
         if let Ok(mut described) = log_dirs::describe(&mut wire).await {
             return described.remove(directory).expect("it is configured").map(|held| held.served);
         }

@@ -1,5 +1,5 @@
-//! The results of many seeds, added up: which have failed, the least, the most and the sum of each count, and how many
-//! have met each rare state. A small text file keeps them, so that a long run can go on after a stop.
+//! The aggregated results of many seeds: which have failed, the minimum, maximum and sum of each count, and the
+//! coverage of rare states. They are saved in a text file, so that a long run can be resumed.
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::ops::Range;
@@ -109,7 +109,7 @@ fn counts(summary: &Summary, report: &Report) -> [(&'static str, u64); 26] {
     ]
 }
 
-/// Writes a line for the seeds, for each failed seed, for each count and for each rare state. Names come last.
+/// Writes the progress file: one line for the seed range, and one for each failed seed, count and rare state.
 impl fmt::Display for Progress {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(formatter, "seeds {} {}", self.seeds.start, self.seeds.end)?;

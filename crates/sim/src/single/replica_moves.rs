@@ -1,5 +1,5 @@
-//! Moves replicas between the two log directories of a world (AlterReplicaLogDirs), while clients are at work and
-//! faults strike. No record may be lost by that, and each move must end.
+//! Moves replicas between two log directories (AlterReplicaLogDirs) under load and faults. No record may be lost, and
+//! each move must finish.
 use std::time::Duration;
 
 use protocol::ErrorCode;
@@ -14,9 +14,9 @@ use crate::clients::log_dirs::{self, LogDirContent};
 use crate::single::broker::{DATA, MORE};
 
 const ALTER_REPLICA_LOG_DIRS_VERSION: i16 = 2;
-/// The most moves that are asked for before one fault.
+/// The maximum number of moves that are requested before one fault.
 const MOVES_MAX: usize = 4;
-/// In a sound world all moves end within this time, also while clients write.
+/// Without faults all moves finish within this time, even while clients write.
 const MOVES_END_MAX: Duration = Duration::from_secs(60);
 
 impl SingleBrokerRun {
@@ -24,12 +24,13 @@ impl SingleBrokerRun {
         self.setup.log_dirs.len() > 1
     }
 
-    /// Asks for some moves before a fault strikes, and then lets a little time pass.
+    /// Requests some replica moves, and lets them run briefly before a fault is injected.
     pub(super) async fn move_before(&mut self, fault: Fault) {
         if !self.has_two_directories() {
             return;
         }
-        // A request waits until the start is over, and some faults are to strike before that.
+        // Moves are sometimes skipped: requesting one waits for startup to finish, and some faults should hit during
+        // startup.
         if self.chance.happens(if fault.may_hit_startup() { 0.5 } else { 0.2 }) {
             return;
         }
@@ -50,8 +51,7 @@ impl SingleBrokerRun {
         }
     }
 
-    /// Moves replicas when the clients are done and both directories work. Each must end in the directory that was
-    /// named.
+    /// Moves replicas without load or faults, and checks that each ends up in the requested directory.
     pub(super) async fn move_without_load(&mut self) {
         if !self.has_two_directories() {
             return;
@@ -73,7 +73,7 @@ impl SingleBrokerRun {
 
     async fn moves_end(&mut self) {
         let began = self.world.now();
-        // A broker that has just started soon goes on with the moves that it finds.
+        // Give a broker that has just started time to resume interrupted moves.
         self.sleep_ms(100..200).await;
         while self.held().await.iter().any(|(_, held)| !held.copies.is_empty()) {
             assert!(self.world.now() - began < MOVES_END_MAX, "a move never ends");
@@ -82,7 +82,7 @@ impl SingleBrokerRun {
         self.may_be_moving.clear();
     }
 
-    /// Partitions of topics that are there.
+    /// Picks a few random partitions of existing topics.
     fn some_places(&mut self) -> Vec<(String, usize)> {
         let topics: Vec<(String, usize)> = {
             let checker = self.shared.checker();
@@ -97,7 +97,7 @@ impl SingleBrokerRun {
         (0..count).map(|_| place()).collect()
     }
 
-    /// Asks until there is an answer, and returns its error code.
+    /// Sends AlterReplicaLogDirs until there is a response, and returns its error code.
     async fn ask_to_move(&mut self, place: &(String, usize), directory: &str) -> ErrorCode {
         self.may_be_moving.insert(place.clone());
         let (name, partition) = place;
@@ -107,7 +107,7 @@ impl SingleBrokerRun {
         let request = AlterReplicaLogDirsRequest { dirs: vec![directory], ..Default::default() };
         loop {
             let mut wire = connect(&self.world.env(), self.address()).await.expect("a broker that serves");
-            // A connection may be cut.
+            // Retry if the connection breaks.
             if let Ok(response) = wire.call(&request, ALTER_REPLICA_LOG_DIRS_VERSION).await {
                 let code = response.results[0].partitions[0].error_code;
                 let error = ErrorCode::from_code(code).expect("a known error code");

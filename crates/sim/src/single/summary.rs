@@ -1,4 +1,4 @@
-//! The counts of a run, and whether the run did enough to show anything.
+//! The counts of a single-broker run, and the minimums that it must reach to be meaningful.
 use std::time::Duration;
 
 use crate::checks::records::RecordCounts;
@@ -6,7 +6,7 @@ use crate::single::coverage::Coverage;
 use crate::single::disk_activity::DiskActivity;
 use crate::single::{Plan, SIMULATED_MIN};
 
-/// What a run did. A run that did less than it must has shown nothing.
+/// Counts the operations and faults of one run.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct Summary {
     pub counts: RecordCounts,
@@ -23,14 +23,14 @@ pub struct Summary {
     pub images_verified: u64,
     pub images_after_recycling: u64,
     pub topics_recreated: u64,
-    /// Images with damage.
+    /// The number of deliberately corrupted disk copies that were verified.
     pub corrupted: u64,
     pub simulated: Duration,
     pub met: Coverage,
 }
 
 impl Summary {
-    /// What the run did too little of.
+    /// Describes each count that is below its required minimum.
     pub fn missed_minimums(&self, plan: &Plan) -> Vec<String> {
         let Summary { counts, observed, .. } = self;
         let floors = [
@@ -67,7 +67,7 @@ mod tests {
     type Less = fn(&mut Summary);
     const PLAN: Plan = Plan { seed: 1, acknowledged_min: 20_000, bug: None };
 
-    /// A run that did no more than it must.
+    /// Returns a summary that exactly meets every minimum.
     fn just_enough() -> Summary {
         Summary {
             counts: RecordCounts {

@@ -1,4 +1,4 @@
-//! A follower's log on a simulated disk, and what a leader says of its own.
+//! Tests of how a follower appends, truncates and resets its log, on a simulated disk.
 use std::time::Duration;
 
 use env::sim::{Settings, World};
@@ -58,7 +58,7 @@ fn a_follower_that_ends_below_the_leader_s_log_start_begins_there() {
         let position = partition.position(EPOCH).expect("it follows on");
         assert_eq!((position.from, position.log_start, position.last_epoch), (Offset(100), Offset(100), None));
         assert_eq!(take(&partition, &batch(100, 2)).await, Offset(102));
-        // The answer to an earlier request says nothing of the log that there is now.
+        // The response to an earlier request is stale now that the log has changed.
         let late = partition.begin_at_leader_start(&before, Offset(50)).await;
         assert!(matches!(late, Err(FollowerError::StaleResponse)), "{late:?}");
         assert_eq!(partition.log().ends().log_end, Offset(102));
@@ -80,7 +80,7 @@ fn a_follower_begins_with_the_batch_within_which_the_leader_s_log_begins() {
     });
 }
 
-/// The leader's election was unclean. The log sets the records aside, so they are not lost for good.
+/// After an unclean election the follower truncates committed records, but saves them to a separate directory.
 #[test]
 fn a_leader_that_lacks_committed_records_is_followed() {
     simulate(|world| async move {
@@ -97,7 +97,7 @@ fn a_leader_that_lacks_committed_records_is_followed() {
     });
 }
 
-/// The follower has learned no high watermark, as after a crash.
+/// The follower has not learned any high watermark, as is the case after a crash.
 #[test]
 fn truncated_records_are_set_aside_unless_only_ordinary_failovers_followed_them() {
     for (case, record_epoch, lossy_epoch, is_kept) in [

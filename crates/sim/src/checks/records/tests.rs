@@ -1,5 +1,5 @@
-//! Small histories of one producer and one reader. Some have a wrong answer of a broker: there the ledger must end the
-//! run, and say why.
+//! Tests the record checker with short histories of one producer and one consumer. Where the broker misbehaves, the
+//! checker must panic with the reason.
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use env::sim::{Chance, Disk};
@@ -17,7 +17,7 @@ struct History {
     found: FetchedLog,
 }
 
-/// A topic of one partition on these disks.
+/// Creates the history of a topic with one partition on these brokers.
 fn history(broker_history: BrokerHistory) -> History {
     let mut checker = RecordChecker::new(broker_history, Duration::from_secs(1));
     let plan = TopicPlan {
@@ -58,7 +58,7 @@ impl History {
         self.checker.acknowledged(TOPIC, 0, self.sent[batch].key, offset, heard);
     }
 
-    /// Reads a batch at the end of what was read before.
+    /// Fetches this batch at the next offset of the log.
     fn read(&mut self, batch: usize) {
         let made = &self.sent[batch];
         self.read_bytes(batch, made.bytes.to_vec());
@@ -82,7 +82,7 @@ impl History {
     }
 }
 
-/// What the ledger says of a history: an empty text if all is well.
+/// Returns the checker's panic message for a history, or an empty string if it passes.
 fn said(tell: impl FnOnce(&mut History)) -> String {
     let mut history = history(BrokerHistory::new(1, 1, None));
     history.send(4);
@@ -90,7 +90,7 @@ fn said(tell: impl FnOnce(&mut History)) -> String {
     result.err().map_or_else(String::new, |panic| *panic.downcast::<String>().expect("a panic with a message"))
 }
 
-/// What the ledger says if all four batches are acknowledged, and these are read.
+/// Returns the checker's panic message if all four batches are acknowledged and only those in `read` are fetched.
 fn said_of(read: &'static [usize]) -> String {
     said(|history| {
         (0..4).for_each(|batch| history.acknowledge(batch, history.offset(batch)));

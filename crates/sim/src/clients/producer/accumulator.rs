@@ -1,5 +1,4 @@
-//! The batches of a producer for each partition: unsent, on their way through a pipeline, or answered. Decides which
-//! batch goes next, and knows no connection.
+//! A producer's batches for each partition: unsent, in flight or acknowledged. Decides which batch is sent next.
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,15 +15,15 @@ use crate::clients::batches::{BuiltBatch, make, make_keyed};
 use crate::clients::context::{ClientContext, Phase};
 use crate::clients::leader_cache::LeaderCache;
 
-/// How many batches of a producer the broker remembers, as in Kafka.
+/// How many batches of a producer the broker remembers for deduplication, as in Kafka.
 const BATCHES_IN_FLIGHT_MAX: usize = 5;
 
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub enum NextStep {
     Continue,
-    /// Wait for all answers, then send the unanswered batches again.
+    /// Wait for all responses, and then retry the unacknowledged batches.
     Resend,
-    /// The broker has forgotten relaxed batches, as it may: begin anew, as another producer.
+    /// The broker has lost batches of a topic with `durability=relaxed`, so restart with a new producer id.
     Reinitialize,
 }
 
@@ -36,43 +35,42 @@ pub struct Accumulator {
     pub chance: Chance,
     producer_id: i64,
     producer_epoch: i16,
-    /// Whether a pipeline is asking for a producer id.
+    /// Whether a pipeline has an InitProducerId request in flight.
     begins: bool,
-    /// Whether nothing more is sent, because all batches are to be forgotten.
+    /// Whether sending has stopped because the producer is about to restart with a new id.
     ends: bool,
     queues: BTreeMap<TopicIdPartition, PartitionQueue>,
 }
 
 pub struct PartitionQueue {
     next_sequence: i32,
-    /// The unanswered batches, oldest first.
+    /// The unacknowledged batches, oldest first.
     pending: VecDeque<PendingBatch>,
     made: u64,
-    /// Batches that were sent, repetitions included.
+    /// The number of batches sent, including retries.
     sent: u64,
-    /// The last answered batches, oldest first: some more than the broker remembers.
+    /// The last acknowledged batches, oldest first. Twice as many are kept as the broker remembers.
     answered: VecDeque<BuiltBatch>,
-    /// The pipeline whose present connection has brought a good answer. Without one, only one batch goes at a time:
-    /// Kafka takes any sequence from an unknown producer, so a second batch could overtake a first one that was
-    /// refused.
+    /// The pipeline whose current connection has had a batch acknowledged. Until then only one batch is in flight:
+    /// Kafka accepts any sequence from an unknown producer, so a second batch could overtake a rejected first one.
     known_to: Option<usize>,
-    /// A batch was refused because an earlier one is still on its way through another pipeline.
+    /// A batch was rejected because an earlier one is still in flight on another pipeline.
     pub waits_for_first: bool,
-    /// The broker has forgotten batches of this partition, so the producer must begin anew.
+    /// The broker has lost batches of this partition, so the producer needs a new producer id.
     pub is_given_up: bool,
 }
 
 struct PendingBatch {
     made: BuiltBatch,
-    /// How many batches were made before this one.
+    /// The number of batches created for this partition before this one.
     number: u64,
-    /// The pipeline through which the batch is on its way.
+    /// The pipeline on which the batch is in flight.
     pipeline: Option<usize>,
-    /// Orders the batches of one pipeline. After a change of the leader, an older batch may follow a newer one.
+    /// The batch's position in send order. After a leader change, an older batch may be sent after a newer one.
     sent: u64,
-    /// The answer was an error that leaves open whether the batch is in the log.
+    /// The last response was an error that leaves open whether the batch was appended.
     is_unsure: bool,
-    /// The batch was sent before, and since then nobody can tell whether it is in the log.
+    /// An earlier attempt may have appended the batch.
     may_be_in_log: bool,
 }
 
@@ -89,13 +87,12 @@ impl Accumulator {
         Self { env, shared, leaders, plan, chance, producer_id: -1, producer_epoch: -1, begins, ends, queues }
     }
 
-    // The producer id.
-
     pub fn has_id(&self) -> bool {
         self.producer_id >= 0
     }
 
-    /// False if there is a producer id, or another pipeline asks for it.
+    /// Claims the right to send InitProducerId. Returns false if there is a producer id or another pipeline is
+    /// requesting one.
     pub fn begins(&mut self) -> bool {
         let is_first = !self.begins && !self.has_id();
         self.begins |= is_first;
@@ -109,7 +106,7 @@ impl Accumulator {
         }
     }
 
-    /// Forgets all batches and the producer id, once no batch is on its way any more. Returns false until then.
+    /// Discards all batches and the producer id once no batch is in flight. Returns false until then.
     pub fn forget_all(&mut self) -> bool {
         let is_on_its_way = |stream: &PartitionQueue| stream.pending.iter().any(|pending| pending.pipeline.is_some());
         self.ends = self.shared.addresses.len() > 1 && self.queues.values().any(is_on_its_way);
@@ -119,8 +116,6 @@ impl Accumulator {
         }
         !self.ends
     }
-
-    // What was sent.
 
     pub fn of(&mut self, place: TopicIdPartition) -> Option<&mut PartitionQueue> {
         self.queues.get_mut(&place)
@@ -134,7 +129,7 @@ impl Accumulator {
         self.queues.values().all(|stream| stream.pending.is_empty())
     }
 
-    /// No batch that was on its way through this pipeline will have an answer.
+    /// Requeues the batches that were in flight on this pipeline when its connection broke.
     pub fn lost_connection(&mut self, pipeline: usize) {
         for stream in self.queues.values_mut() {
             let on_its_way = stream.pending.iter_mut().filter(|pending| pending.pipeline == Some(pipeline));
@@ -144,13 +139,11 @@ impl Accumulator {
         }
     }
 
-    /// Batches without a good answer from this pipeline are sent again after the returned pause.
+    /// Requeues this pipeline's unacknowledged batches, and returns the retry backoff.
     pub fn send_again(&mut self, pipeline: usize) -> Duration {
         self.queues.values_mut().for_each(|stream| stream.return_from(pipeline));
         Duration::from_micros(self.chance.in_range(100..5_000))
     }
-
-    // What is sent next.
 
     pub fn pause(&mut self) -> Option<Duration> {
         let pause_max = self.plan.pause_max.as_nanos() as u64;
@@ -158,8 +151,8 @@ impl Accumulator {
         pauses.then(|| Duration::from_nanos(self.chance.in_range(0..pause_max)))
     }
 
-    /// Some partitions, mostly one, that this pipeline's broker leads. At the end of a run only partitions with unsent
-    /// batches.
+    /// Chooses a few partitions, usually one, that this pipeline's broker leads. At the end of a run only those with
+    /// unsent batches qualify.
     pub fn choose(&mut self, pipeline: usize) -> Vec<TopicIdPartition> {
         let is_led = |place: &TopicIdPartition| self.leaders.of(*place) == Some(pipeline);
         let mut all: Vec<TopicIdPartition> = match self.shared.phase() {
@@ -187,13 +180,13 @@ impl Accumulator {
         chosen
     }
 
-    /// The first batch that is not on its way, or a new one.
+    /// Returns the partition's first unsent batch, or a new one.
     pub fn next_batch(&mut self, pipeline: usize, place: TopicIdPartition) -> Option<(BatchKey, Bytes)> {
         if self.ends || !self.has_id() {
             return None;
         }
         let stream = self.queues.entry(place).or_insert_with(|| PartitionQueue {
-            // Some sequences must wrap during the run.
+            // Some producers start near the maximum, so that their sequence numbers wrap.
             next_sequence: if self.chance.happens(0.2) { i32::MAX - self.chance.index(200) as i32 } else { 0 },
             pending: VecDeque::new(),
             made: 0,
@@ -208,7 +201,7 @@ impl Accumulator {
         }
         let unsent = stream.pending.iter().position(|pending| pending.pipeline.is_none());
         if unsent.is_none() {
-            // With more batches behind the first one, the broker would no longer remember it when it comes again.
+            // With more later batches, the broker could no longer deduplicate a retry of the first one.
             let behind_first = stream.pending.front().map_or(0, |first| stream.made - first.number);
             if behind_first >= BATCHES_IN_FLIGHT_MAX as u64 || self.shared.phase() != Phase::Load {
                 return None;
@@ -257,8 +250,7 @@ impl Accumulator {
         made
     }
 
-    /// An answered batch of a partition whose broker never forgets a producer. From an unknown producer the broker
-    /// would take any sequence.
+    /// Picks an acknowledged batch to send again, from a partition whose producer state cannot have been lost.
     pub fn pick_answered(&mut self, pipeline: usize) -> Option<(TopicIdPartition, Duplicate)> {
         let is_repeatable = |place: TopicIdPartition, stream: &PartitionQueue| {
             let mut checker = self.shared.checker();
@@ -286,20 +278,20 @@ impl PartitionQueue {
         self.pending.front().is_some_and(|pending| pending.made.key == key)
     }
 
-    /// The batch had an answer that leaves open whether it is in the log. Later batches may have good answers.
+    /// Records an error that leaves open whether the batch was appended. Later batches may then still succeed.
     pub fn is_unsure(&mut self, key: BatchKey) {
         let pending = self.pending.iter_mut().find(|pending| pending.made.key == key);
         pending.into_iter().for_each(|pending| (pending.is_unsure, pending.may_be_in_log) = (true, true));
     }
 
-    /// The batch was refused before the broker looked at its log. If the log has it, later batches may have good
-    /// answers.
+    /// Records that the batch was rejected before deduplication. If an earlier attempt appended it, later batches may
+    /// succeed.
     pub fn is_refused(&mut self, key: BatchKey) {
         let pending = self.pending.iter_mut().find(|pending| pending.made.key == key);
         pending.into_iter().for_each(|pending| pending.is_unsure = pending.may_be_in_log);
     }
 
-    /// Notes that the batch has its answer. Returns false if an earlier batch of the same pipeline has none.
+    /// Records that the batch was acknowledged. Returns false if an earlier batch on the same pipeline was not.
     pub fn is_answered(&mut self, pipeline: usize, key: BatchKey) -> bool {
         let waits = |place: &usize| self.pending[*place].pipeline == Some(pipeline) && !self.pending[*place].is_unsure;
         let first = (0..self.pending.len()).filter(waits).min_by_key(|place| self.pending[*place].sent);
@@ -327,8 +319,8 @@ impl PartitionQueue {
         if self.known_to == Some(pipeline) {
             return !self.waits_for_first || !pipelines.any(is_elsewhere);
         }
-        // A new leader knows the producer from its log once something was acknowledged. Then the next batch may come while
-        // earlier ones still wait for the old leader, as with Kafka's clients.
+        // After an acknowledgement, a new leader knows the producer from its log. As in Kafka's clients, the next batch
+        // may then be sent while earlier ones are still in flight to the old leader.
         let is_in_log = !self.answered.is_empty() && !self.waits_for_first;
         pipelines.all(|on_its_way| is_elsewhere(on_its_way) && is_in_log)
     }

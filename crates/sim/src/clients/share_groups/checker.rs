@@ -1,6 +1,5 @@
-//! What is known of the records of share groups: who got them, how often, and how they were acknowledged. It judges
-//! every delivery by the answers before it, and in the end whether each record was delivered until somebody was done
-//! with it.
+//! Tracks to whom and how often share groups deliver each record, and how it is acknowledged. Checks each delivery
+//! against earlier responses, and finally that no record was skipped.
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
@@ -9,8 +8,8 @@ use env::Instant;
 
 use super::{GROUPS, PARTITIONS};
 
-/// The leader epochs in which an answer may have been given. The broker's replica knew `least` when it was asked, and
-/// `most` when the answer was there.
+/// The leader epochs in which a request may have been handled: the broker's epoch was `least` when the request was
+/// sent, and `most` when the response arrived.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct LeaderEpochRange {
     pub least: i32,
@@ -18,7 +17,7 @@ pub struct LeaderEpochRange {
 }
 
 impl LeaderEpochRange {
-    /// Whether this answer was given in the epoch `most` of `before` or in a later one.
+    /// Whether all epochs in this range are at least as new as all epochs in `before`.
     fn follow(self, before: LeaderEpochRange) -> bool {
         self.least >= before.most
     }
@@ -28,7 +27,7 @@ impl LeaderEpochRange {
     }
 }
 
-/// A question and its answer.
+/// The broker, leader epochs and times of one request and its response.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Exchange {
     pub broker: usize,
@@ -38,33 +37,33 @@ pub struct Exchange {
 }
 
 impl Exchange {
-    /// Whether the broker that gave this answer had to know the answer `before`.
+    /// Whether the broker that handled this request must have known the outcome of the request `before`.
     fn must_know(&self, before: &Exchange) -> bool {
         self.sent >= before.received && self.epochs.follow(before.epochs)
     }
 
-    /// Whether one leader has given both answers, in the same epoch.
+    /// Whether one leader has handled both requests, in the same epoch.
     fn is_of_same_leader(&self, other: &Exchange) -> bool {
         self.broker == other.broker && self.epochs.is_one() && self.epochs == other.epochs
     }
 }
 
-/// A connection of a member to a broker, and with it a share session.
+/// Identifies one share session, which lasts as long as a member's connection to a broker.
 pub type SessionId = usize;
 
-/// A partition of a share group: the number of the group, and the partition.
+/// Identifies a share partition by group index and partition index.
 pub type SharePartitionId = (usize, usize);
 
 #[derive(Clone, Copy, Debug)]
 pub struct Delivery {
     pub session: SessionId,
     pub exchange: Exchange,
-    /// How often the record was delivered, as the broker counts.
+    /// The delivery count that the broker has reported.
     pub deliveries: i16,
     pub lock: Duration,
 }
 
-/// What a member says of a record.
+/// The ways in which a member can acknowledge a record.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum AcknowledgeType {
     Accept,
@@ -78,24 +77,25 @@ struct RecordState {
     last: Option<Delivery>,
     /// Whether the session of the last delivery has acknowledged the record in any way.
     acknowledgement_sent: bool,
-    /// How often the record was accepted or rejected, without refused acknowledgements.
+    /// How often the record was accepted or rejected, not counting acknowledgements that the leader refused.
     final_acknowledgements: u32,
-    /// The answer after which nobody may get the record any more.
+    /// The successful accept or reject after which the record must not be delivered again.
     done: Option<Exchange>,
-    /// The number of deliveries before the record was released, and the answer to the release.
+    /// The delivery count at the record's last release, and the request that released it.
     released: Option<(i16, Exchange)>,
 }
 
 #[derive(Clone, Debug, Default)]
 struct SharePartitionState {
     records: BTreeMap<i64, RecordState>,
-    /// When a leader may have been at work on fetches without an answer. Each of them may have delivered records.
+    /// The periods in which a leader may have handled fetches whose responses were lost. Each may have raised delivery
+    /// counts.
     unanswered: Vec<Range<Instant>>,
-    /// The start offsets that the share coordinator has told, in rising order.
+    /// The start offsets that the share coordinator has reported, in increasing order.
     starts: Vec<(i64, Exchange)>,
 }
 
-/// Another member was given a record that this session had, which was wrong if the session lived on.
+/// A record that one session had acquired was delivered to another. That is a bug if the first session was still alive.
 #[derive(Clone, Debug)]
 struct SuspectedOverlap {
     session: SessionId,
@@ -111,7 +111,7 @@ pub struct ShareGroupCounts {
     pub accepted: u64,
     pub rejected: u64,
     pub released: u64,
-    /// Acknowledgements that came too late.
+    /// Acknowledgements that the leader refused because the record's lock had expired.
     pub refused: u64,
 }
 
@@ -130,7 +130,7 @@ pub struct DeliveryChecker {
     /// `share.delivery.count.limit` of each group.
     deliveries_max: [i16; GROUPS.len()],
     partitions: BTreeMap<SharePartitionId, SharePartitionState>,
-    /// When each value was sent for the first time. Nobody can have got it before.
+    /// The time at which each value was first produced, before which it cannot have been delivered.
     written: BTreeMap<u64, Instant>,
     sessions: SessionId,
     overlaps: Vec<SuspectedOverlap>,
@@ -164,7 +164,8 @@ impl DeliveryChecker {
         self.sessions
     }
 
-    /// The session has an answer to a request of this time. So it had lived until then, with all its records.
+    /// Records that the session was alive at `sent`, and fails if one of its acquired records went to another member
+    /// before.
     pub fn session_alive(&mut self, session: SessionId, sent: Instant) {
         let overlap = self.overlaps.iter().find(|overlap| overlap.session == session && overlap.since <= sent);
         assert!(overlap.is_none(), "{}", overlap.map_or("", |overlap| &overlap.why));
@@ -174,12 +175,12 @@ impl DeliveryChecker {
         self.overlaps.retain(|overlap| overlap.session != session);
     }
 
-    /// A fetch has no answer. The leader may have been at work on it in this time.
+    /// Records a ShareFetch whose response was lost. The leader may have handled it during `at_work`.
     pub fn fetch_unanswered(&mut self, share: SharePartitionId, at_work: Range<Instant>) {
         self.partition(share).unanswered.push(at_work);
     }
 
-    /// A member was given these records: their offsets and values.
+    /// Checks and records the delivery of these records, given as offsets and values.
     pub fn record_delivery(&mut self, share: SharePartitionId, records: &[(i64, u64)], delivery: Delivery) {
         let deliveries_max = self.deliveries_max[share.0];
         let mut overlaps = Vec::new();
@@ -230,7 +231,7 @@ impl DeliveryChecker {
         self.overlaps.extend(overlaps);
     }
 
-    /// A member acknowledges records that it has. Whether that counts is not known before the answer.
+    /// Records that a member has sent acknowledgements, whose outcome is unknown until the response.
     pub fn acknowledgement_sent(&mut self, share: SharePartitionId, words: &[(i64, AcknowledgeType)]) {
         for (offset, word) in words {
             let record = self.partition(share).records.get_mut(offset).expect("it was delivered");
@@ -239,7 +240,7 @@ impl DeliveryChecker {
         }
     }
 
-    /// The leader has refused acknowledgements, since the member no longer has these records.
+    /// Records that the leader has refused acknowledgements, because the member no longer holds the records.
     pub fn acknowledgement_rejected(&mut self, share: SharePartitionId, words: &[(i64, AcknowledgeType)]) {
         self.counts.refused += 1;
         for (offset, word) in words {
@@ -248,7 +249,7 @@ impl DeliveryChecker {
         }
     }
 
-    /// The leader has taken acknowledgements. `deliveries` is how often these records had been delivered.
+    /// Records that the leader has applied acknowledgements. `deliveries` is the records' delivery count.
     pub fn acknowledgement_accepted(
         &mut self,
         share: SharePartitionId,
@@ -282,8 +283,7 @@ impl DeliveryChecker {
         }
     }
 
-    /// Judges a share that is done with its whole log: each record must have been accepted, rejected or delivered as
-    /// often as is allowed.
+    /// Checks a finished share partition: each record must have been accepted, rejected, or delivered up to the limit.
     pub fn verify_all_delivered(&self, share: SharePartitionId, log: &BTreeMap<i64, u64>) {
         let (partition, deliveries_max) = (&self.partitions[&share], self.deliveries_max[share.0]);
         for (offset, record) in &partition.records {
@@ -333,7 +333,7 @@ mod tests {
         sent..received
     }
 
-    /// A book with the sessions 1 and 2. Session 1 has record 0.
+    /// Returns a checker with the sessions 1 and 2, of which session 1 has acquired record 0.
     fn checker() -> DeliveryChecker {
         let mut checker = DeliveryChecker::new([3, 3]);
         assert_eq!([checker.begins_session(), checker.begins_session()], [1, 2]);

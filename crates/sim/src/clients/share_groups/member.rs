@@ -1,5 +1,5 @@
-//! A member of a share group. The coordinator assigns its partitions, and their leaders give it records. Now and then
-//! it is silent for longer than its locks last, or dies and another one takes its place.
+//! A simulated share group member. It occasionally pauses for longer than its record locks last, or crashes and is
+//! replaced.
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
@@ -27,10 +27,10 @@ pub struct Member {
     pub incarnation: Incarnation,
 }
 
-/// One member id, from its first heartbeat to its end.
+/// The state of one member id, from its first heartbeat until it leaves or crashes.
 pub struct Incarnation {
     pub id: String,
-    /// Whether the coordinator has never answered this member.
+    /// Whether the member has not received any heartbeat response yet.
     pub is_new: bool,
     pub epoch: i32,
     pub assigned: Vec<usize>,
@@ -55,7 +55,7 @@ impl Member {
         }
     }
 
-    /// Another member takes the place of this one.
+    /// Simulates a crash: ends the member's sessions and continues under a new member id.
     fn die(&mut self) {
         for open in self.incarnation.sessions.values() {
             self.context.checker().ends_session(open.session);
@@ -68,7 +68,7 @@ impl Member {
         self.calls.pause(span).await;
     }
 
-    /// An error ends the life of the member.
+    /// Runs one iteration of the member's poll loop. An error means that the member crashes or leaves.
     async fn step(&mut self) -> Result<(), GivenUp> {
         let phase = self.context.shared.phase();
         if phase == Phase::Over {

@@ -1,4 +1,4 @@
-//! Writes the records that share groups consume. Each record has a number of its own.
+//! Produces the records that share groups consume. Each value is a unique number.
 use std::time::Duration;
 
 use env::sim::Chance;
@@ -30,7 +30,7 @@ impl ShareGroupProducer {
         self.context.shared.client_ended();
     }
 
-    /// Sends one batch until it is acknowledged. The log may have the batch several times then, and each copy counts as new records.
+    /// Retries one batch until it is acknowledged. Retries may create duplicates, which count as separate records.
     async fn write(&mut self) {
         let partition = self.chance.index(PARTITIONS);
         let mut batch = BatchBuilder::new(Compression::None);
@@ -52,7 +52,7 @@ impl ShareGroupProducer {
             answer.responses[0].partition_responses[0].error_code
         });
         match asked.await {
-            // The broker's clock has jumped.
+            // INVALID_TIMESTAMP is expected after a jump of the broker's clock.
             Err(_) | Ok((_, ErrorCode::None | ErrorCode::InvalidTimestamp)) => {}
             Ok((_, error)) => panic!("a Produce to partition {partition} got {error}"),
         }

@@ -20,22 +20,22 @@ use crate::clients::retrying_client::Destination;
 
 const FETCH_VERSION: i16 = 2;
 const ACKNOWLEDGE_VERSION: i16 = 2;
-/// The epoch of a session's last request. Its answer still tells the outcome of the acknowledgements in the request.
+/// The epoch that closes a share session. The response still reports the outcome of the request's acknowledgements.
 const EPOCH_FINAL: i32 = -1;
 /// A broker that was paused may handle a request until this long after its client has given up.
 const BROKER_PAUSE_MAX: Duration = Duration::from_secs(6);
-/// `AcknowledgeType`: the member needs more time.
+/// The acknowledge type that renews a record's acquisition lock.
 const RENEW: i8 = 4;
 
 pub struct OpenSession {
     pub session: SessionId,
     epoch: i32,
-    /// The session fetches these partitions until it is told otherwise.
+    /// The partitions in the share session, which are fetched until a request forgets them.
     partitions: BTreeSet<usize>,
     held: Vec<AcquiredRange>,
 }
 
-/// Records that were given out at once.
+/// A range of records that were acquired together.
 #[derive(Clone, Debug)]
 struct AcquiredRange {
     partition: usize,
@@ -55,7 +55,7 @@ impl PartitionAcknowledgements {
     }
 }
 
-/// `words` has one word for each record, or a single one for all.
+/// Pairs each acquired offset with its acknowledge type. `words` has one type per record, or a single one for all.
 fn acknowledgements_of(held: &AcquiredRange, words: &[AcknowledgeType]) -> Vec<(i64, AcknowledgeType)> {
     held.offsets.clone().zip(words.iter().copied().cycle()).collect()
 }
@@ -95,7 +95,7 @@ impl Member {
         }
     }
 
-    /// Chooses acknowledgements for some of the records that the member has from this broker.
+    /// Chooses acknowledgements for some of the records that the member has acquired from this broker.
     fn choose_acknowledgements(&mut self, broker: usize) -> Vec<PartitionAcknowledgements> {
         let is_load = self.context.shared.phase() == Phase::Load;
         let Some(open) = self.incarnation.sessions.get_mut(&broker) else { return Vec::new() };
@@ -154,7 +154,7 @@ impl Member {
         Ok(())
     }
 
-    /// Asks for more time with all records that the member has of one partition.
+    /// Renews the locks of all records that the member has acquired in one partition.
     async fn renew(&mut self, broker: usize) -> Result<(), ConnectionError> {
         let held = &self.incarnation.sessions[&broker].held;
         let Some(partition) = held.first().map(|held| held.partition) else { return Ok(()) };
@@ -204,8 +204,7 @@ impl Member {
         Ok(outcomes.collect())
     }
 
-    /// Notes an answer on a session's connection. The session cannot have an error, since every failure ends the
-    /// connection.
+    /// Advances the session epoch after a response. A session error is a bug, since any failure closes the connection.
     fn advance_session(&mut self, broker: usize, error_code: i16, sent: Instant) {
         let open = self.incarnation.sessions.get_mut(&broker).expect("it is open");
         let error = error_of(error_code);
@@ -247,7 +246,7 @@ impl Member {
                 self.forget(broker, said.partition);
             }
             error if error.is_retriable() || error == ErrorCode::GroupIdNotFound => {
-                // The acknowledgements may have been written.
+                // The acknowledgements may or may not have been persisted.
                 self.incarnation.leaders.remove(&said.partition);
                 self.forget(broker, said.partition);
             }
@@ -301,13 +300,14 @@ impl Member {
         Ok(())
     }
 
-    /// Makes a fetch for all partitions that this broker leads. The last request of a session only acknowledges.
+    /// Builds a ShareFetch for all assigned partitions that this broker leads. A session's last request only
+    /// acknowledges.
     fn request(&mut self, broker: usize, ends: bool, said: &[PartitionAcknowledgements]) -> ShareFetchRequest {
         let open = self.incarnation.sessions.get_mut(&broker).expect("it is open");
         let is_led = |partition: &usize| self.incarnation.leaders.get(partition) == Some(&broker);
         let wanted = self.incarnation.assigned.iter().copied().filter(|partition| !ends && is_led(partition));
         let wanted: BTreeSet<usize> = wanted.chain(said.iter().map(|said| said.partition)).collect();
-        // The session keeps partitions of which the member has records, so that its end releases these.
+        // Partitions with acquired records stay in the session, so that closing it releases those records.
         let is_held = |partition: &usize| open.held.iter().any(|held| held.partition == *partition);
         let forgotten: BTreeSet<usize> =
             open.partitions.difference(&wanted).copied().filter(|partition| !is_held(partition)).collect();
@@ -364,7 +364,7 @@ impl Member {
             let records: Vec<(i64, u64)> = records.collect();
             let delivery = Delivery { session: open.session, exchange, deliveries: acquired.delivery_count, lock };
             self.context.checker().record_delivery((self.group, partition), &records, delivery);
-            // The member may have had some of these records before, and lost them meanwhile.
+            // The member may have acquired some of these records before, with locks that have since expired.
             open.held.retain(|held| {
                 held.partition != partition || held.offsets.end <= offsets.start || offsets.end <= held.offsets.start
             });
@@ -379,7 +379,7 @@ impl OpenSession {
     }
 }
 
-/// A question to a broker, with the leader epochs that it knew then.
+/// A request in flight, with the broker's leader epochs at the time it was sent.
 pub struct SentRequest {
     pub broker: usize,
     pub sent: Instant,

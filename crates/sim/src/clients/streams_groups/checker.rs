@@ -1,10 +1,10 @@
-//! Which member runs which tasks of a streams group, as the members know it, and the committed offsets. No task may run
-//! in two places, no two members may be given one task in one epoch, and committed offsets must stay.
+//! Tracks the tasks and committed offsets of a streams group. No task may run on two members or be assigned twice in
+//! one epoch, and committed offsets must persist.
 use std::collections::{BTreeMap, BTreeSet};
 
 use env::Instant;
 
-/// Subtopology and partition.
+/// A task is identified by its subtopology and partition.
 pub type Task = (String, i32);
 
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
@@ -12,7 +12,7 @@ pub struct StreamsGroupCounts {
     /// How often a member was given a task that it did not have.
     pub tasks_taken: u64,
     pub members: u64,
-    /// Members that the group went on without.
+    /// How often a member was fenced.
     pub fenced: u64,
     pub commits: u64,
 }
@@ -33,7 +33,7 @@ struct MemberTasks {
     until: Instant,
 }
 
-/// Offsets that were committed for one partition. Each commit has a higher one than all before.
+/// The highest offsets sent and acknowledged in commits for one partition.
 #[derive(Clone, Copy, Debug, Default)]
 struct CommittedOffsets {
     sent: i64,
@@ -50,8 +50,8 @@ pub struct TaskChecker {
 }
 
 impl TaskChecker {
-    /// A member has these tasks from now on, those that it is about to stop included. If its answer came after the end
-    /// of its session, it runs none of them.
+    /// Records the member's tasks, including those being revoked, and checks that no other live member runs them. A
+    /// member whose session has expired runs none.
     pub fn runs(&mut self, member: &str, tasks: &BTreeSet<Task>, until: Instant, now: Instant) {
         let is_other = |other: &String, runner: &MemberTasks| other != member && runner.until > now && until > now;
         for (other, runner) in self.runners.iter().filter(|(other, runner)| is_other(other, runner)) {
@@ -67,7 +67,7 @@ impl TaskChecker {
         (runner.tasks, runner.until) = (tasks.clone(), until);
     }
 
-    /// The coordinator has given these tasks to a member in this epoch.
+    /// Records the member's assignment in this epoch, and checks that no other member got the same tasks in it.
     pub fn record_assignment(&mut self, member: &str, epoch: i32, tasks: &BTreeSet<Task>) {
         for task in tasks {
             let owner = self.given.entry((epoch, task.clone())).or_insert_with(|| member.to_owned());
@@ -84,7 +84,7 @@ impl TaskChecker {
         live.flat_map(|runner| runner.tasks.iter().cloned()).collect()
     }
 
-    /// The offset to commit next.
+    /// Returns the next offset to commit, which is higher than all before.
     pub fn commits(&mut self, partition: i32) -> i64 {
         let committed = self.committed.entry(partition).or_default();
         committed.sent += 1;
@@ -97,12 +97,13 @@ impl TaskChecker {
         self.counts.commits += 1;
     }
 
-    /// The least offset that the group must have by now.
+    /// The highest acknowledged commit, below which the group's offset must not fall.
     pub fn committed(&self, partition: i32) -> i64 {
         self.committed.get(&partition).map_or(0, |committed| committed.acknowledged)
     }
 
-    /// The group has this offset; -1 means none. `least` is the least one that it had to have when it was asked.
+    /// Checks a fetched offset, where -1 means none. `least` was the highest acknowledged commit when the request was
+    /// sent.
     pub fn check_offset(&self, partition: i32, offset: i64, least: i64) {
         let most = self.committed.get(&partition).map_or(0, |committed| committed.sent);
         assert!(

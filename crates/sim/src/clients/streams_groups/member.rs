@@ -1,6 +1,5 @@
-//! A member of a streams group, which keeps to the protocol as the Java client does: it runs the tasks that it is given, stops
-//! those that it is to give up and says so, and commits how far it has come. Now and then it is silent for longer than its
-//! session, or dies and another one takes its place.
+//! A simulated streams group member, which follows the protocol as the Java client does. It occasionally pauses for
+//! longer than its session timeout, or crashes and is replaced.
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::time::Duration;
@@ -31,20 +30,20 @@ pub struct Member {
     incarnation: Incarnation,
 }
 
-/// One member id, from its first heartbeat to its end.
+/// The state of one member id, from its first heartbeat until it leaves or crashes.
 #[derive(Default)]
 struct Incarnation {
     id: String,
-    /// Whether the coordinator has never answered this member.
+    /// Whether the member has not received any heartbeat response yet.
     is_new: bool,
     epoch: i32,
     runs: BTreeSet<Task>,
     standbys: BTreeSet<Task>,
-    /// The active and the standby tasks that the member was told to give up and has not stopped yet.
+    /// The active and the standby tasks that were revoked and have not stopped yet.
     stopping: [BTreeSet<Task>; 2],
-    /// The next heartbeat names the member's tasks.
+    /// Whether the next heartbeat must list the member's tasks.
     reports_tasks: bool,
-    /// When the last answered heartbeat was sent.
+    /// The send time of the last heartbeat that got a response.
     last_heartbeat: Instant,
 }
 
@@ -53,7 +52,7 @@ impl Incarnation {
         Self { id, is_new: true, last_heartbeat: now, ..Self::default() }
     }
 
-    /// Lets the member join once more, without tasks.
+    /// Resets the member so that it rejoins without tasks.
     fn reset(&mut self, now: Instant) {
         *self = Self { is_new: self.is_new, ..Self::new(std::mem::take(&mut self.id), now) };
     }
@@ -82,7 +81,7 @@ impl Member {
         self.calls.pause(span).await;
     }
 
-    /// An error ends the life of the member.
+    /// Runs one iteration of the member's loop. An error means that the member crashes or leaves.
     async fn step(&mut self) -> Result<(), GivenUp> {
         let phase = self.context.shared.phase();
         if phase == Phase::Over {
@@ -116,7 +115,7 @@ impl Member {
         if now >= self.incarnation.last_heartbeat + SESSION {
             self.give_up(now);
         }
-        // The member takes its time to stop tasks.
+        // Stopping revoked tasks may take several heartbeats.
         if self.incarnation.stopping.iter().any(|tasks| !tasks.is_empty()) {
             self.incarnation.reports_tasks = true;
             if self.chance.happens(0.5) {
@@ -143,7 +142,7 @@ impl Member {
         }
         self.context.epochs().check_epoch(GROUP, &self.incarnation.id, answer.member_epoch, least);
         (self.incarnation.epoch, self.incarnation.is_new) = (answer.member_epoch, false);
-        // After several attempts the coordinator may have heard an earlier one last.
+        // After retries an older attempt may have reached the coordinator last, so the tasks are reported again.
         self.incarnation.reports_tasks = self.calls.lost > lost;
         self.incarnation.last_heartbeat = now;
         self.take(&answer);
@@ -193,7 +192,7 @@ impl Member {
         self.calls.retry(&whom, &request, HEARTBEAT_VERSION, u64::MAX, |answer| answer.error_code).await
     }
 
-    /// Commits a higher offset than anybody before.
+    /// Commits an offset that is higher than all earlier ones.
     async fn commit(&mut self, partition: i32) -> Result<(), GivenUp> {
         let offset = self.context.checker().commits(partition);
         let asked =
@@ -219,7 +218,7 @@ impl Member {
     }
 }
 
-/// Reads a topic, and keeps a state that each task writes down in a topic of the group's own.
+/// Returns a topology with one source topic and one state store with a changelog topic.
 fn topology(brokers: usize) -> Topology {
     let changelog = TopicInfo {
         name: CHANGELOG.to_owned(),

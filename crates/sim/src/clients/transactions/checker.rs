@@ -1,11 +1,11 @@
-//! What is known of all transactions of a run: what each has written, whether its producer has asked to commit it, and what
-//! readers of committed data were given. It judges every answer, and in the end whether each transaction has one outcome.
+//! Tracks what each transaction has written, whether its commit was requested, and what `read_committed` consumers have
+//! received. Checks every response, and finally that each transaction is atomic.
 use std::collections::BTreeMap;
 use std::ops::Range;
 
 use super::PARTITIONS;
 
-/// One record: the number of its transaction, and its place among the transaction's records of this partition.
+/// Identifies a record by its transaction and its index among that transaction's records in the partition.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub struct RecordId {
     pub transaction: usize,
@@ -27,27 +27,27 @@ impl RecordId {
     }
 }
 
-/// What may become of a transaction.
+/// What the clients know about the outcome of a transaction.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 enum CommitState {
-    /// Nobody has asked to commit it, or that was refused: no reader of committed data may see it.
+    /// No commit was requested, or it was refused, so no `read_committed` consumer may see the records.
     NotCommitted,
-    /// The answer to its commit is not known.
+    /// A commit was requested, and its outcome is unknown.
     CommitRequested,
     Committed,
 }
 
 #[derive(Clone, Debug)]
 struct Transaction {
-    /// The transactional id.
+    /// The index of the transactional id.
     id: usize,
-    /// How many records each partition was sent.
+    /// The number of records sent to each partition.
     records: [u32; PARTITIONS],
     has_offsets: bool,
     fate: CommitState,
 }
 
-/// What readers of committed data were given of one partition.
+/// The records that `read_committed` consumers have received from one partition.
 #[derive(Clone, Debug, Default)]
 struct ReadRecords {
     records: BTreeMap<i64, RecordId>,
@@ -55,11 +55,11 @@ struct ReadRecords {
     end: i64,
 }
 
-/// How often producers have asked for a transactional id.
+/// Counts the InitProducerId requests for one transactional id.
 #[derive(Clone, Copy, Debug, Default)]
 struct Takeovers {
     asked: u64,
-    /// Questions without an answer.
+    /// The number of InitProducerId requests in flight.
     waiting: u64,
 }
 
@@ -86,23 +86,21 @@ impl std::ops::AddAssign for TransactionCounts {
 pub struct TransactionChecker {
     transactions: Vec<Transaction>,
     given: [ReadRecords; PARTITIONS],
-    /// By transactional id.
+    /// The InitProducerId counts of each transactional id.
     takeovers: BTreeMap<usize, Takeovers>,
-    /// The producer ids and epochs that were given out, and what for.
+    /// Each producer id and epoch that the coordinator has issued, with the request that got it.
     pairs: BTreeMap<(i64, i16), String>,
     pub counts: TransactionCounts,
 }
 
 impl TransactionChecker {
-    // What producers tell.
-
-    /// A producer asks for the transactional id. As long as [`TransactionChecker::takeovers`] returns the same number, nobody else
-    /// can have got the id later.
+    /// Records an InitProducerId request. While [`TransactionChecker::takeovers`] equals the returned number, no other
+    /// producer can have fenced this one.
     pub fn init_producer_id_sent(&mut self, id: usize) -> u64 {
         let takeovers = self.takeovers.entry(id).or_default();
         takeovers.asked += 1;
         takeovers.waiting += 1;
-        // A question that is on its way already may arrive behind this one.
+        // Another request that is already in flight may arrive after this one.
         takeovers.asked - u64::from(takeovers.waiting > 1)
     }
 
@@ -110,7 +108,7 @@ impl TransactionChecker {
         self.takeovers.entry(id).or_default().waiting -= 1;
     }
 
-    /// A question that nobody waits for may still arrive.
+    /// Records that an InitProducerId request on a broken connection may still reach the coordinator.
     pub fn init_producer_id_lost(&mut self, id: usize) {
         self.takeovers.entry(id).or_default().asked += 1;
     }
@@ -155,12 +153,12 @@ impl TransactionChecker {
         self.counts.committed += 1;
     }
 
-    /// The coordinator has said that the transaction was aborted.
+    /// Records that the coordinator refused the commit because the transaction was aborted.
     pub fn is_refused(&mut self, transaction: usize) {
         self.transactions[transaction].fate = CommitState::NotCommitted;
     }
 
-    /// A group has this offset, which is the number of the transaction that has committed it.
+    /// Checks a group's committed offset, which is the number of the transaction that committed it.
     pub fn check_offset(&mut self, id: usize, offset: usize) {
         let transaction = self.transactions.get_mut(offset).filter(|there| there.id == id && there.has_offsets);
         let transaction = transaction.unwrap_or_else(|| panic!("offset {offset} was never committed for id {id}"));
@@ -172,14 +170,12 @@ impl TransactionChecker {
         transaction.fate = CommitState::Committed;
     }
 
-    // What readers tell.
-
     /// The offset up to which a partition was read. A reader may begin anywhere below.
     pub fn end(&self, partition: usize) -> i64 {
         self.given[partition].end
     }
 
-    /// A reader of committed data got these records, and no others, for this range of offsets.
+    /// Checks and records everything that a `read_committed` consumer has received for this range of offsets.
     pub fn read(&mut self, partition: usize, offsets: Range<i64>, records: &[(i64, RecordId)]) {
         let given = &mut self.given[partition];
         assert!(offsets.start <= given.end, "a reader has left something out");
@@ -205,8 +201,9 @@ impl TransactionChecker {
         given.end = given.end.max(offsets.end);
     }
 
-    /// Nothing may be open, and all partitions must be read to their ends. Each transaction must be there as a whole or
-    /// not at all, in order, and committed ones must be there. Returns the offset of each transactional id's group.
+    /// Checks that each transaction is in the log completely and in order, or not at all, and that no committed one is
+    /// missing. All partitions must have been read to their ends. Returns the expected offset of each transactional
+    /// id's group.
     pub fn verify_atomicity(&self, ids: usize) -> Vec<Option<usize>> {
         let mut found: BTreeMap<usize, [u32; PARTITIONS]> = BTreeMap::new();
         for (partition, given) in self.given.iter().enumerate() {

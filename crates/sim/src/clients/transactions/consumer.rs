@@ -1,5 +1,5 @@
-//! Reads what is committed, as Kafka's consumers do: up to the last stable offset, and without the transactions that the
-//! answer names as aborted.
+//! A `read_committed` consumer, which reads up to the last stable offset and skips aborted transactions as Kafka's
+//! does.
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -22,7 +22,7 @@ pub struct CommittedConsumer {
 }
 
 impl CommittedConsumer {
-    /// Follows all partitions, and now and then begins at an earlier offset.
+    /// Consumes all partitions, and occasionally seeks back to an earlier offset.
     pub async fn run(mut self) {
         while self.context.shared.phase() != Phase::Over {
             let partition = self.chance.index(PARTITIONS);
@@ -38,7 +38,7 @@ impl CommittedConsumer {
     }
 }
 
-/// How far a partition was read, and how far it could be.
+/// A partition's next fetch offset, last stable offset and high watermark after a Fetch.
 pub struct ReadPosition {
     pub next: i64,
     pub last_stable: i64,
@@ -46,7 +46,7 @@ pub struct ReadPosition {
 }
 
 impl TransactionContext {
-    /// Reads a part of a partition, and has it judged.
+    /// Sends one `read_committed` Fetch, and passes its records to the checker.
     pub async fn read(
         &self,
         calls: &mut RetryingClient,
@@ -65,7 +65,7 @@ impl TransactionContext {
         Ok(ReadPosition { next, last_stable, high_watermark })
     }
 
-    /// All batches of a partition, with the markers among them.
+    /// Fetches all batches of a partition, including transaction markers.
     pub async fn log(&self, calls: &mut RetryingClient, partition: usize) -> Result<Vec<BatchSummary>, GivenUp> {
         let mut log: Vec<BatchSummary> = Vec::new();
         loop {
@@ -80,7 +80,7 @@ impl TransactionContext {
     }
 }
 
-/// The records that a consumer would be given from this offset on, and where it would go on.
+/// Returns the next fetch offset, and the records from `from` on that are not aborted.
 fn committed(found: &PartitionData, from: i64) -> (i64, Vec<(i64, RecordId)>) {
     let Some(Records::Here(bytes)) = &found.records else { return (from, Vec::new()) };
     let mut aborted = found.aborted_transactions.clone().unwrap_or_default();

@@ -1,6 +1,6 @@
-//! A producer with a transactional id. It writes to several partitions, commits the offset of a group with them, and
-//! ends the transaction, or just stops. After a fatal error it begins anew, like an application that starts again. Now
-//! and then another producer with the same id takes its place.
+//! A transactional producer. It writes to several partitions, commits a group's offset, and then commits, aborts or
+//! abandons the transaction. It restarts after a fatal error, and is sometimes fenced by another producer with the same
+//! id.
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::time::Duration;
@@ -31,9 +31,9 @@ const WRITES_MAX: usize = 5;
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Protocol {
-    /// The client names the partitions beforehand, and its epoch stays from transaction to transaction.
+    /// Transaction protocol V1: the client sends AddPartitionsToTxn, and keeps its epoch across transactions.
     V1,
-    /// Each transaction has an epoch of its own.
+    /// Transaction protocol V2 (KIP-890): each transaction has its own producer epoch.
     V2,
 }
 
@@ -53,15 +53,15 @@ pub struct ProducerSession {
     producer_id: i64,
     epoch: i16,
     sequences: BTreeMap<usize, i32>,
-    /// How often the transactional id had been taken over when the producer got it.
+    /// How often the transactional id had been initialized when this producer got it.
     takeovers: u64,
 }
 
-/// Why a transaction does not go on.
+/// The reason why a transaction stops before its commit.
 enum Interruption {
-    /// The transaction is to be aborted. Its producer goes on with the next one.
+    /// The transaction must be aborted, and the producer continues with the next one.
     Abort,
-    /// Another producer has taken over, or the run is over.
+    /// The producer was fenced, or the run is over.
     Leave,
 }
 
@@ -93,7 +93,8 @@ impl Producer {
         Destination::CoordinatorOfTransactions(transactional_id(self.id))
     }
 
-    /// Takes over the transactional id: whoever had it before is fenced, and what it left open is ended.
+    /// Sends InitProducerId, which fences the previous producer with this transactional id and ends its open
+    /// transaction.
     pub async fn begin(&mut self) -> Result<(), GivenUp> {
         let request = InitProducerIdRequest {
             transactional_id: Some(transactional_id(self.id)),
@@ -112,19 +113,18 @@ impl Producer {
             checker.check_new_producer_epoch((producer_id, epoch), "InitProducerId".to_owned());
             checker.init_producer_id_answered(self.id);
             if self.calls.lost > lost {
-                checker.init_producer_id_lost(self.id); // One of its own questions may still arrive, and fence it.
+                checker.init_producer_id_lost(self.id); // An earlier attempt may still arrive and fence this producer.
             }
         }
         self.session = ProducerSession { producer_id, epoch, takeovers, sequences: BTreeMap::new() };
-        // An application would go on reading at this offset. A coordinator that was replaced and does not know it may
-        // tell an earlier one.
+        // An application would resume consuming at this offset. A stale coordinator may return an older one.
         if let Some(offset) = self.context.offset(&mut self.calls, self.id).await? {
             self.context.checker().check_offset(self.id, offset);
         }
         Ok(())
     }
 
-    /// One transaction, from its first write to its end. After an error the producer has to begin anew.
+    /// Runs one transaction. After an error the producer must send InitProducerId again.
     async fn transaction(&mut self) -> Result<(), GivenUp> {
         let transaction = self.context.checker().begins(self.id);
         let began = self.calls.now();
@@ -219,7 +219,7 @@ impl Producer {
         Ok(())
     }
 
-    /// Commits the number of the transaction as the offset, so that the group tells which one was committed last.
+    /// Commits the transaction's number as the group's offset, which thus shows the last committed transaction.
     async fn write_offset(&mut self, transaction: usize, began: Instant) -> Result<(), Interruption> {
         if self.protocol == Protocol::V1 {
             let request = AddOffsetsToTxnRequest {
@@ -268,7 +268,7 @@ impl Producer {
         let (_, error) = self.calls.retry(whom, request, version, u64::MAX, error_of).await?;
         match error {
             ErrorCode::None => return Ok(()),
-            // The broker's clock has jumped. An application ends the transaction, and goes on.
+            // After a jump of the broker's clock, an application would abort the transaction and continue.
             ErrorCode::InvalidTimestamp => return Err(Interruption::Abort),
             ErrorCode::InvalidProducerEpoch
             | ErrorCode::InvalidTxnState
@@ -297,7 +297,7 @@ impl Producer {
             self.context.checker().commit_requested(transaction);
         }
         let version = if self.protocol == Protocol::V1 { 4 } else { 5 };
-        // Some applications end with their connection.
+        // Some producers crash when their connection breaks, instead of retrying.
         let lost_max = if self.chance.happens(0.4) { 1 } else { u64::MAX };
         let whom = self.coordinator();
         let asked = self.calls.retry(&whom, &request, version, lost_max, |answer| answer.error_code);
@@ -326,8 +326,8 @@ impl Producer {
         Ok(())
     }
 
-    /// Checks that the producer was fenced for a reason: another one has taken its id, or its transaction took too
-    /// long.
+    /// Checks that the producer was fenced for a reason: another has taken its transactional id, or its transaction
+    /// timed out.
     fn may_be_fenced(&self, began: Instant, error: ErrorCode) {
         self.context.checker().counts.fenced += 1;
         let is_taken_over = self.context.checker().takeovers(self.id) > self.session.takeovers;

@@ -1,4 +1,4 @@
-//! The faults that strike a cluster at random, and their ends.
+//! Chooses random faults for a cluster, injects them, and schedules their ends.
 use std::time::Duration;
 
 use env::sim::Disk;
@@ -49,7 +49,7 @@ const FAULTS: [ClusterFault; 17] = [
 #[derive(Clone, Copy, Debug)]
 pub enum FaultEnd {
     Boot(BrokerId),
-    /// The network is whole again, all of it.
+    /// Ends all network faults.
     Heal,
 
     Resume(BrokerId),
@@ -72,7 +72,7 @@ impl ClusterRun {
         let (others, peers) = (different(&all), different(&self.cluster.ids()));
         let other = if others.is_empty() { one } else { *self.chance.pick(&others) };
         let is_alone = peers.is_empty();
-        // Faults of the network may also strike the way to a spared broker.
+        // Network faults may also hit the link to a sole controller, which is spared all other faults.
         let peer = if is_alone { one } else { *self.chance.pick(&peers) };
         match strike {
             ClusterFault::ClockJump => {
@@ -137,7 +137,7 @@ impl ClusterRun {
                 self.cluster.slow_down(one, peer, Duration::from_millis(1)..Duration::from_millis(most));
                 self.ends_later(FaultEnd::Heal);
             }
-            _ => return, // This fault cannot strike this cluster, or not now.
+            _ => return, // This fault is not possible in the cluster's current state.
         }
         self.cluster.world.note(&format!("{strike:?} of {one}"));
         tracing::info!(?strike, broker = %one, %peer, "injecting a fault");
