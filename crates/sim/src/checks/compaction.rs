@@ -188,7 +188,7 @@ impl CompactedPartition {
             let expired = |sent: &SentRecord| horizon.has_passed(sent.at, sent.value_bytes.is_none());
             let what = if sent.value_bytes.is_some() { "value" } else { "tombstone" };
             match last.get(key) {
-                Some(last) if *last >= known => {} // A newer record may have had no response.
+                Some(last) if *last >= known => {} // A newer record may be unacknowledged.
                 None if and_newer.any(|(_, sent)| expired(sent)) => {}
                 Some(last) => {
                     return Err(format!("key {key} ends with {last}, and the {what} {known} at {offset} is gone"));

@@ -39,7 +39,8 @@ impl InvariantMonitor {
         let mut invariants = self.invariants.lock().unwrap_or_else(PoisonError::into_inner);
         let places = self.shared.checker().places();
         for place in places {
-            self.nodes.inspect(place, &mut |snapshot| {
+            let is_relaxed = self.shared.checker().topic(place.0).was_relaxed;
+            self.nodes.inspect(place, is_relaxed, &mut |snapshot| {
                 if let Err(broken) = invariants.see(&Observation::Partition(snapshot)) {
                     panic!("{broken} (partition {} of {})", place.1, place.0);
                 }

@@ -4,7 +4,9 @@ use std::time::Duration;
 
 use env::Env;
 use env::sim::Chance;
-use protocol::create_topics_request::{CreatableTopic, CreatableTopicConfig, CreateTopicsRequest};
+use protocol::create_topics_request::{
+    CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig, CreateTopicsRequest,
+};
 use protocol::delete_records_request::{DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic};
 use protocol::delete_topics_request::{DeleteTopicState, DeleteTopicsRequest};
 use protocol::incremental_alter_configs_request::{
@@ -57,6 +59,8 @@ pub struct Admin {
     chance: Chance,
     wire: Option<BrokerConnection>,
     broker: usize,
+    /// The brokers that get the replicas of new topics. If it is empty, the controller chooses.
+    pub replicas: Vec<i32>,
 }
 
 /// An operation that an admin client performs while the producers are running.
@@ -75,7 +79,7 @@ pub const ADMIN_ACTIONS: [&[AdminAction]; 2] = [
 
 impl Admin {
     pub fn new(env: Env, shared: ClientContext, chance: Chance) -> Self {
-        Self { env, shared, chance, wire: None, broker: 0 }
+        Self { env, shared, chance, wire: None, broker: 0, replicas: Vec::new() }
     }
 
     pub async fn run(mut self, plans: Vec<TopicPlan>, acts: &[AdminAction]) {
@@ -144,13 +148,25 @@ impl Admin {
             value: Some(value.clone()),
             ..Default::default()
         });
-        let topic = CreatableTopic {
+        let mut topic = CreatableTopic {
             name: plan.name.to_owned(),
             num_partitions: plan.partitions as i32,
             replication_factor: self.shared.addresses.len().min(REPLICAS_MAX) as i16,
             configs: configs.collect(),
             ..Default::default()
         };
+        if !self.replicas.is_empty() {
+            (topic.num_partitions, topic.replication_factor) = (-1, -1);
+            for partition_index in 0..plan.partitions as i32 {
+                self.replicas.rotate_left(1);
+                let broker_ids = self.replicas.clone();
+                topic.assignments.push(CreatableReplicaAssignment {
+                    partition_index,
+                    broker_ids,
+                    ..Default::default()
+                });
+            }
+        }
         let request = CreateTopicsRequest { topics: vec![topic], ..Default::default() };
         let made = self
             .retry(&request, CREATE_TOPICS_VERSION, |response| {

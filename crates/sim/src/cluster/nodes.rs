@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use controller::Handle;
 use env::sim::{Chance, Machine};
 use metadata::Image;
-use metadata::configs::Durability;
+
 use node::config::{Config, Profile, Sources};
 use node::{Node, Tuning};
 use record::{BrokerId, Offset, TopicId};
@@ -52,13 +52,14 @@ struct NodesState {
 }
 
 impl Nodes {
-    pub fn new(controllers: usize, chance: &mut Chance) -> Self {
+    pub fn new(controllers: usize, has_short_timeouts: bool, chance: &mut Chance) -> Self {
         let settings = crate::single::settings(chance);
-        let session_ms = *chance.pick(&[600, 2_000, 9_000]);
+        let choices = if has_short_timeouts { 1 } else { 3 };
+        let session_ms = *chance.pick(&[600, 2_000, 9_000][..choices]);
         let times = [
             ("broker.session.timeout.ms", session_ms),
             ("broker.heartbeat.interval.ms", session_ms / 4),
-            ("replica.lag.time.max.ms", *chance.pick(&[500, 2_000, 30_000])),
+            ("replica.lag.time.max.ms", *chance.pick(&[500, 2_000, 30_000][..choices.max(2)])),
             ("replica.fetch.wait.max.ms", *chance.pick(&[20, 500])),
             ("group.share.record.lock.duration.ms", *chance.pick(&[1_000, 3_000])),
         ];
@@ -202,21 +203,18 @@ impl Nodes {
     }
 
     /// Calls `show` with the present state of the partition on all running brokers.
-    pub fn inspect(&self, place: TopicIdPartition, show: &mut dyn FnMut(&PartitionSnapshot<'_>)) {
+    pub fn inspect(&self, place: TopicIdPartition, is_relaxed: bool, show: &mut dyn FnMut(&PartitionSnapshot<'_>)) {
         let (Some(image), Some(partition_metadata)) = (self.image(), self.partition_metadata(place)) else { return };
         let Some(topic) = image.topics.by_id(TopicId(place.0.0)) else { return };
         let NodesState { followers, replicas, logs, .. } = &mut *self.state();
-        let mut is_relaxed = false;
+
         let mut running: Vec<(BrokerId, i64, Arc<Partition>, Vec<BrokerId>)> = Vec::new();
         for (&broker, (_, replicas)) in replicas.iter().filter(|(_, (machine, _))| machine.is_up()) {
             let Some(replicas) = replicas.upgrade() else { continue };
             let partition = replicas.partition(&topic.name, place.1 as i32).filter(|partition| !partition.is_offline());
             let epoch = followers[&broker].image().brokers.find(broker).map(|broker| broker.epoch);
             let (Some(partition), Some(epoch)) = (partition, epoch) else { continue };
-            if running.is_empty() {
-                is_relaxed = image.topic_config(&topic.name, broker, replicas.broker_configs()).durability
-                    == Durability::Relaxed;
-            }
+
             update_summaries(logs.entry((broker, place)).or_default(), &partition.log());
             let awaited = partition.awaited_replicas();
             running.push((broker, epoch, partition, awaited));

@@ -31,6 +31,9 @@ pub struct ClusterPlan {
     pub seed: u64,
     pub brokers: usize,
     pub strikes: usize,
+    /// Whether the run concentrates on leader and ISR changes. It then has a light load, short timeouts and longer
+    /// faults, and an extra broker without replicas is the controller.
+    pub failovers: bool,
     pub extra_clients: ExtraClients,
 }
 
@@ -65,6 +68,7 @@ const HEALED_MAX: Duration = Duration::from_secs(30);
 
 struct ClusterRun {
     cluster: Cluster,
+    failovers: bool,
     /// The brokers that faults may hit. A single controller is spared.
     targets: Vec<BrokerId>,
     /// The voters, whose disks are not replaced: a voter with a new disk would have to be added to the quorum again.
@@ -92,12 +96,15 @@ pub fn world_settings(seed: u64) -> env::sim::Settings {
 
 pub async fn run(world: World, plan: ClusterPlan) -> ClusterSummary {
     let mut chance = Chance::new(plan.seed ^ 0x0057_0a51_b00c_0002);
-    let controllers = if plan.brokers >= 3 && plan.seed.is_multiple_of(2) { 3 } else { 1 };
-    let nodes = Nodes::new(controllers, &mut Chance::new(plan.seed ^ 0x5eed_0004));
-    let cluster = Cluster::start(&world, plan.brokers, nodes.clone());
+    let controllers = if plan.brokers >= 3 && plan.seed.is_multiple_of(2) && !plan.failovers { 3 } else { 1 };
+    let nodes = Nodes::new(controllers, plan.failovers, &mut Chance::new(plan.seed ^ 0x5eed_0004));
+    let cluster = Cluster::start(&world, plan.brokers + usize::from(plan.failovers), nodes.clone());
     let watch = InvariantMonitor::new(&cluster.shared, nodes.clone());
     ConnectionPool::new(world.env(), cluster.shared.addresses.clone()).formed().await;
     let mut admin = Admin::new(world.env(), cluster.shared.clone(), chance.fork());
+    if plan.failovers {
+        admin.replicas = cluster.ids().iter().skip(1).map(|broker| broker.0).collect();
+    }
     for topic in topics(plan.brokers) {
         admin.create(&topic).await;
     }
@@ -116,8 +123,19 @@ pub async fn run(world: World, plan: ClusterPlan) -> ClusterSummary {
     world.env().spawn.task("watch", Box::pin(watch.clone().run(INSPECTION_INTERVAL)));
     let targets = cluster.ids().into_iter().skip(usize::from(controllers == 1)).collect();
     let (voters, done, ends) = (nodes.voters(), ClusterSummary::default(), Vec::new());
-    let mut storm =
-        ClusterRun { cluster, targets, voters, chance, watch, share_groups, streams_groups, transactions, done, ends };
+    let mut storm = ClusterRun {
+        cluster,
+        failovers: plan.failovers,
+        targets,
+        voters,
+        chance,
+        watch,
+        share_groups,
+        streams_groups,
+        transactions,
+        done,
+        ends,
+    };
     storm.load();
     for _ in 0..plan.strikes {
         let pause = Duration::from_millis(storm.chance.in_range(FAULT_INTERVAL_MS));
@@ -151,7 +169,7 @@ fn topics(brokers: usize) -> Vec<TopicPlan> {
     ]
 }
 
-fn producers(chance: &mut Chance) -> Vec<ProducerPlan> {
+fn producers(chance: &mut Chance, is_light: bool) -> Vec<ProducerPlan> {
     let mut plan = |topics: &[&str], version| ProducerPlan {
         topics: topics.iter().map(|topic| (*topic).to_owned()).collect(),
         acks: -1,
@@ -161,20 +179,24 @@ fn producers(chance: &mut Chance) -> Vec<ProducerPlan> {
         version,
         keys: 0..1,
     };
+    if is_light {
+        let (pause_probability, pause_max) = (0.7, Duration::from_millis(300));
+        return vec![ProducerPlan { depth: 5, pause_probability, pause_max, ..plan(&["orders", "events"], 13) }];
+    }
     vec![plan(&["orders"], 13), plan(&["orders"], 12), plan(&["orders", "events"], 13)]
 }
 
 impl ClusterRun {
     fn load(&mut self) {
         let (world, shared) = (&self.cluster.world, &self.cluster.shared);
-        for plan in producers(&mut self.chance) {
+        for plan in producers(&mut self.chance, self.failovers) {
             let env = world.machine("producer").env();
             for pipeline in producer::pipelines(&env, shared, self.chance.fork(), plan) {
                 env.spawn.task("producer", Box::pin(pipeline.run()));
             }
         }
         let (env, leaders) = (world.machine("consumer").env(), LeaderCache::new(shared.addresses.len()));
-        for broker in 0..shared.addresses.len() {
+        for broker in (0..shared.addresses.len()).filter(|_| !self.failovers) {
             let (chance, leaders) = (self.chance.fork(), leaders.clone());
             let consumer = Consumer { env: env.clone(), shared: shared.clone(), chance, leaders, broker };
             env.spawn.task("consumer", Box::pin(consumer.run()));

@@ -23,6 +23,9 @@ pub struct Options {
     /// How many faults are injected.
     #[arg(long, default_value_t = STRIKES)]
     strikes: usize,
+    /// Concentrates on leader and ISR changes, with a light load, short timeouts and an extra broker as the controller.
+    #[arg(long)]
+    failovers: bool,
     /// Adds share group members to the clients.
     #[arg(long)]
     share_groups: bool,
@@ -45,9 +48,10 @@ type Outcome = Result<(ClusterSummary, Report), String>;
 
 impl Options {
     fn command(&self, seed: u64) -> String {
-        let Options { brokers, strikes, share_groups, streams_groups, transactions, group_bug, bug } = self;
+        let Options { brokers, strikes, failovers, share_groups, streams_groups, transactions, group_bug, bug } = self;
         let mut options = format!("--brokers {brokers} --strikes {strikes}");
         for (is_set, option) in [
+            (*failovers, " --failovers"),
             (*share_groups, " --share-groups"),
             (*streams_groups, " --streams-groups"),
             (*transactions, " --transactions"),
@@ -60,9 +64,10 @@ impl Options {
     }
 
     fn outcome(&self, settings: env::sim::Settings) -> Outcome {
-        let Options { share_groups, streams_groups, transactions, strikes, .. } = *self;
+        let Options { share_groups, streams_groups, transactions, strikes, failovers, .. } = *self;
         let extra_clients = ExtraClients { share_groups, streams_groups, transactions };
-        let plan = ClusterPlan { seed: settings.seed, brokers: self.brokers as usize, strikes, extra_clients };
+        let plan =
+            ClusterPlan { seed: settings.seed, brokers: self.brokers as usize, strikes, failovers, extra_clients };
         coordinator::plant(self.group_bug);
         ClusterBug::plant(self.bug);
         caught(|| simulate(settings, |world| scenario::run(world, plan)))

@@ -46,6 +46,20 @@ const FAULTS: [ClusterFault; 17] = [
     ClusterFault::Stop,
 ];
 
+/// The faults that most often change a leader or an ISR.
+const FAILOVER_FAULTS: [ClusterFault; 10] = [
+    ClusterFault::DiskStall,
+    ClusterFault::DiskWiped,
+    ClusterFault::Isolation,
+    ClusterFault::Isolation,
+    ClusterFault::Isolation,
+    ClusterFault::Kill,
+    ClusterFault::NetworkPartition,
+    ClusterFault::OneWayPartition,
+    ClusterFault::PowerLoss,
+    ClusterFault::SlowLink,
+];
+
 #[derive(Clone, Copy, Debug)]
 pub enum FaultEnd {
     Boot(BrokerId),
@@ -58,16 +72,21 @@ pub enum FaultEnd {
 /// How long most faults last.
 const SHORT_MS: std::ops::Range<u64> = 1..300;
 const LONG_MS: std::ops::Range<u64> = 300..6_000;
+const FAILOVER_MS: std::ops::Range<u64> = 300..4_500;
 const CLOCK_JUMP_MAX_MS: i64 = 3_600_000;
 
 impl ClusterRun {
     pub async fn strike(&mut self) {
-        let strike = *self.chance.pick(&FAULTS);
+        let strike = *self.chance.pick(if self.failovers { &FAILOVER_FAULTS[..] } else { &FAULTS });
         let all = self.targets.clone();
         if all.is_empty() {
             return;
         }
-        let one = *self.chance.pick(&all);
+        let mut one = *self.chance.pick(&all);
+        if self.failovers && self.chance.happens(0.5) {
+            let place = *self.chance.pick(&self.cluster.places());
+            one = self.cluster.nodes.partition_metadata(place).and_then(|partition| partition.leader).unwrap_or(one);
+        }
         let different = |ids: &[BrokerId]| ids.iter().copied().filter(|other| *other != one).collect::<Vec<_>>();
         let (others, peers) = (different(&all), different(&self.cluster.ids()));
         let other = if others.is_empty() { one } else { *self.chance.pick(&others) };
@@ -145,11 +164,24 @@ impl ClusterRun {
     }
 
     fn span(&mut self) -> Duration {
-        let range = if self.chance.happens(0.6) { SHORT_MS } else { LONG_MS };
+        let range = if self.failovers {
+            FAILOVER_MS
+        } else if self.chance.happens(0.6) {
+            SHORT_MS
+        } else {
+            LONG_MS
+        };
         Duration::from_millis(self.chance.in_range(range))
     }
 
     fn ends_later(&mut self, end: FaultEnd) {
+        // `Heal` ends all network faults, so a second one would often end the first fault before it causes a failover.
+        if self.failovers
+            && matches!(end, FaultEnd::Heal)
+            && self.ends.iter().any(|(_, end)| matches!(end, FaultEnd::Heal))
+        {
+            return;
+        }
         let at = self.now() + self.span();
         self.ends.push((at, end));
     }
