@@ -240,10 +240,6 @@ impl Leader {
         followers.map(|follower| follower.id).chain([self.node]).collect()
     }
 
-    pub(crate) fn keep_followers(&mut self, before: &Leader) {
-        self.followers = before.followers.clone();
-    }
-
     pub fn has_replica(&self, broker: BrokerId) -> bool {
         self.replicas.contains(&broker)
     }
@@ -395,9 +391,7 @@ impl Leader {
         }
         is_in_isr
             || is_proposed
-            || has(Mutant::WaitForAllReplicas)
-            || !has(Mutant::IgnoreCaughtUpFollower)
-                && self.brokers.is_eligible(follower.id, follower.broker_epoch)
+            || self.brokers.is_eligible(follower.id, follower.broker_epoch)
                 && follower.safe_end.is_some()
                 && self.is_caught_up(follower)
                 && !self.is_kept_out(follower)

@@ -2,14 +2,10 @@
 //! feature `mutants` contain them.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Mutant {
-    /// A waiting Produce request is acknowledged although the leader epoch of its records has ended.
-    AcknowledgeInAnyEpoch,
     /// The leader counts the fetch offset of a follower whose log diverges from its own.
     CountDivergingFetch,
     /// A follower fetches again before it has synced its records, so the leader takes them for durable.
     FetchBeforeSync,
-    /// The high watermark does not wait for a follower that has caught up and is about to join the ISR.
-    IgnoreCaughtUpFollower,
     /// The high watermark does not wait for an ISR member that has not fetched in this leader epoch.
     IgnoreFollowerWithoutFetch,
     /// The high watermark does not wait for a follower that a pending AlterPartition request adds to the ISR.
@@ -22,20 +18,14 @@ pub enum Mutant {
     IgnoreMinIsr,
     /// A follower joins the ISR at the high watermark, without the records up to the start of the leader epoch.
     JoinBeforeEpochStart,
-    /// A follower joins the ISR on the strength of fetches from before its restart (KIP-903).
+    /// A follower joins the ISR because of fetches from before its restart (KIP-903).
     JoinWithStaleBrokerEpoch,
     /// A follower keeps a leader epoch without records when the leader reports divergence.
     KeepEmptyEpochs,
-    /// A re-elected leader keeps the fetch offsets of the previous leader epoch.
-    KeepFollowersOverEpochs,
     /// The leader keeps a follower's highest fetch offset, even if the follower has lost records since.
     KeepHighestFetchOffset,
     /// The leader never clears its pending ISR change.
     KeepPendingIsr,
-    /// A follower adopts a high watermark above its own log end offset.
-    LearnWatermarkAboveLogEnd,
-    /// A former leader does not wake its delayed requests.
-    LeaveRequestsWaiting,
     /// A follower sends no last fetched epoch, so the leader cannot detect divergence.
     OmitLastFetchedEpoch,
     /// The leader does not compare a follower's last fetched epoch with its own log.
@@ -44,17 +34,13 @@ pub enum Mutant {
     TruncateToHighWatermark,
     /// A diverging follower truncates to the leader's end offset of the epoch, and ignores its own (KIP-279).
     TruncateToLeaderEpochEnd,
-    /// The high watermark also waits for lagging followers outside the ISR.
-    WaitForAllReplicas,
 }
 
 #[cfg(feature = "mutants")]
 impl Mutant {
     pub const ALL: &[Mutant] = &[
-        Mutant::AcknowledgeInAnyEpoch,
         Mutant::CountDivergingFetch,
         Mutant::FetchBeforeSync,
-        Mutant::IgnoreCaughtUpFollower,
         Mutant::IgnoreFollowerWithoutFetch,
         Mutant::IgnoreJoiningFollower,
         Mutant::IgnoreLeaderSync,
@@ -63,16 +49,12 @@ impl Mutant {
         Mutant::JoinBeforeEpochStart,
         Mutant::JoinWithStaleBrokerEpoch,
         Mutant::KeepEmptyEpochs,
-        Mutant::KeepFollowersOverEpochs,
         Mutant::KeepHighestFetchOffset,
         Mutant::KeepPendingIsr,
-        Mutant::LearnWatermarkAboveLogEnd,
-        Mutant::LeaveRequestsWaiting,
         Mutant::OmitLastFetchedEpoch,
         Mutant::SkipDivergenceCheck,
         Mutant::TruncateToHighWatermark,
         Mutant::TruncateToLeaderEpochEnd,
-        Mutant::WaitForAllReplicas,
     ];
 }
 

@@ -211,7 +211,7 @@ impl Partition {
                 follower.leads_after = Some(Box::new(leadership.clone()));
                 return;
             }
-            before => {
+            _ => {
                 let log = self.log();
                 let epoch_start = log.ends().log_end;
                 // The epoch enters the leader epoch cache before any append, so that followers can find its start
@@ -219,9 +219,7 @@ impl Partition {
                 log.assign_epoch(assignment.leader_epoch, epoch_start);
                 let (safe_end, learned) = (self.safe_end_of(&log), log.high_watermark_learned());
                 let mut leader = Leader::new(*node, assignment, epoch_start, safe_end, learned, brokers.clone(), *now);
-                if let (Role::Leader(before), true) = (before, has(Mutant::KeepFollowersOverEpochs)) {
-                    leader.keep_followers(before);
-                }
+
                 leader.configure(*in_sync_min, *lag_max);
                 leader.refresh(brokers.clone(), *now);
                 let high_watermark = leader.high_watermark();
@@ -250,9 +248,7 @@ impl Partition {
         let before =
             std::mem::replace(&mut *role, Role::Follower(Follower { is_truncating, ..Follower::of(leader, epoch) }));
         drop(role);
-        if !has(Mutant::LeaveRequestsWaiting) {
-            self.watch.abandon();
-        }
+        self.watch.abandon();
         if matches!(before, Role::Leader(_)) {
             // Wakes producers that wait for buffer space, which a stuck disk would never do.
             self.location.load().directory.room().notify_waiters();

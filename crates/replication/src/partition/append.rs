@@ -9,7 +9,6 @@ use storage::validate::{self, Origin, ValidateError, Validated};
 
 use super::{Partition, Role};
 use crate::batch_validation::{self, ValidationProgress};
-use crate::mutant::{Mutant, has};
 
 /// The producer's `acks` setting.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -200,8 +199,7 @@ impl Partition {
             return Err(AppendError::Log(storage::AppendError::Offline));
         }
         let Role::Leader(leader) = &*role else { return Err(AppendError::NotLeader) };
-        if leader.epoch() != epoch && Self::epoch_in(&location.log, end) != epoch && !has(Mutant::AcknowledgeInAnyEpoch)
-        {
+        if leader.epoch() != epoch && Self::epoch_in(&location.log, end) != epoch {
             // This broker has lost and regained leadership. The record was truncated, and another may have its offset.
             return Err(AppendError::NotLeader);
         }

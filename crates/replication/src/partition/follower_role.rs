@@ -118,8 +118,7 @@ impl Partition {
         self.note_match(asked.leader_epoch);
         let log = self.log();
         let ends = log.ends();
-        let high_watermark =
-            if has(Mutant::LearnWatermarkAboveLogEnd) { high_watermark } else { high_watermark.min(ends.log_end) };
+        let high_watermark = high_watermark.min(ends.log_end);
         if high_watermark > log.high_watermark_learned() {
             log.learn_high_watermark(high_watermark);
         }

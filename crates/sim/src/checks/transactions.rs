@@ -56,13 +56,14 @@ mod tests {
 
     /// Returns a log of one producer, whose batches have these producer epochs and kinds.
     fn log(entries: &[(i16, BatchKind)]) -> Vec<BatchSummary> {
-        let stamps =
-            sketch::log("1abcdefgh").iter().zip(entries).enumerate().map(|(at, (stamp, (producer_epoch, content)))| {
+        let stamps = test_fixtures::log("1abcdefgh").iter().zip(entries).enumerate().map(
+            |(at, (stamp, (producer_epoch, content)))| {
                 let data =
                     entries[..at].iter().filter(|before| before.0 == *producer_epoch && before.1 != BatchKind::Marker);
                 let key = BatchKey { producer_id: 7, producer_epoch: *producer_epoch, sequence: data.count() as i32 };
                 BatchSummary { key: Some(key), content: *content, ..stamp.clone() }
-            });
+            },
+        );
         stamps.collect()
     }
 
