@@ -11,12 +11,12 @@ use storage::validate::Rules;
 use storage::{Log, LogDir};
 
 use crate::batch_validation::DecompressionPermits;
+use crate::future_replica::FutureLog;
 use crate::leader::{LagMax, Leader};
 use crate::live_brokers::LiveBrokers;
-use crate::moving::FutureLog;
 use crate::mutant::{Mutant, has};
-use crate::traffic::Traffic;
-use crate::watch::{Registration, Until, Waiting, Watch};
+use crate::purgatory::{Registration, Until, Waiting, Watch};
+use crate::topic_metrics::Traffic;
 
 mod append;
 mod delete_records;

@@ -14,19 +14,19 @@ use record::{BrokerId, TopicPartition};
 use rustc_hash::FxHashMap;
 use storage::{CreateError, Log, LogConfig, LogDir, LogDirs};
 
+use crate::alter_partition::{self, Controller, IsrChanges, PartitionQueue};
 use crate::batch_validation::DecompressionPermits;
 use crate::damaged_replicas;
 use crate::fetcher::{ClusterView, FetchSettings, Fetchers};
-use crate::in_sync::{self, Controller, IsrChanges, PartitionQueue};
+use crate::future_replica::{MoveError, Moves};
 use crate::leader::{FollowerFetch, LagMax};
 use crate::live_brokers::LiveBrokers;
-use crate::moving::{MoveError, Moves};
 use crate::partition::{FetchEffects, Leadership, Location, Partition};
 use crate::placement::{Missing, Placement, Replica, ReplicaPlace};
 use crate::stalled_followers;
-use crate::strays;
+use crate::stray_logs;
 use crate::topic_config;
-use crate::traffic::{TrafficByTopic, TrafficSums};
+use crate::topic_metrics::{TrafficByTopic, TrafficSums};
 
 pub struct Replicas {
     env: Env,
@@ -117,7 +117,8 @@ impl Replicas {
     /// Starts the background tasks that maintain the ISRs and repair corrupt replicas.
     pub fn start(self: &Arc<Self>, controller: Arc<dyn Controller>) {
         let (env, replicas) = (self.env.clone(), Arc::downgrade(self));
-        let told = in_sync::send_alter_partition(env.clone(), replicas.clone(), controller, self.isr_changes.clone());
+        let told =
+            alter_partition::send_alter_partition(env.clone(), replicas.clone(), controller, self.isr_changes.clone());
         env.clone().spawn.task("alter partition", Box::pin(told));
         env.spawn
             .task("damaged replicas", Box::pin(damaged_replicas::check_periodically(env.clone(), replicas.clone())));
@@ -127,7 +128,7 @@ impl Replicas {
         }
         env.clone()
             .spawn
-            .task("followers", Box::pin(in_sync::watch_followers(env, replicas, self.settings.lag_max.time)));
+            .task("followers", Box::pin(alter_partition::watch_followers(env, replicas, self.settings.lag_max.time)));
     }
 
     pub(crate) fn isr_checks(&self) -> Arc<PartitionQueue> {
@@ -236,7 +237,7 @@ impl Replicas {
 
     /// Uses the first metadata image after startup to keep or delete stray logs, which belong to no assigned replica.
     pub fn settle_strays(&self, image: &Image) {
-        let interrupted_moves = strays::settle(image, self.node_id, self.directories());
+        let interrupted_moves = stray_logs::settle(image, self.node_id, self.directories());
         self.interrupted_moves.lock().extend(interrupted_moves);
         let lost = self.lost_with_directories(image);
         if lost > 0 {
@@ -344,7 +345,7 @@ impl Replicas {
         partition.follow(None, partition.leader_epoch());
         partition.abandon_move();
         match reason_to_keep {
-            Some(reason) => strays::keep(&partition.directory(), &partition.log(), reason),
+            Some(reason) => stray_logs::keep(&partition.directory(), &partition.log(), reason),
             None => drop(partition.directory().delete_log(&partition.log())),
         }
     }

@@ -8,7 +8,7 @@ use env::Env;
 use protocol::Uuid;
 use record::BrokerId;
 
-use crate::in_sync::PartitionQueue;
+use crate::alter_partition::PartitionQueue;
 use crate::leader::STALL_CHECKS;
 use crate::{Partition, Replicas};
 

@@ -18,7 +18,7 @@ use record::{
     BatchBuilder, BrokerId, Compression, Decompressor, LeaderEpoch, Offset, ProducerEpoch, ProducerId, Sequence,
     Timestamp, TopicId,
 };
-use replication::acknowledged::{Outcome, PendingAppend, acknowledged};
+use replication::delayed_produce::{Outcome, PendingAppend, acknowledged};
 use replication::partition::{Acks, AppendError, Fetch, Fetched, ReadError, Visibility};
 use replication::{Partition, Replicas, ReplicationSettings};
 use storage::validate::Origin;

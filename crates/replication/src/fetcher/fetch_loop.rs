@@ -12,7 +12,7 @@ use super::session::FetchSessionHandler;
 use super::{FetchSettings, Fetcher, PartitionKey};
 use crate::Partition;
 use crate::partition::FetchPosition;
-use crate::watch::{Registration, Until, Waiting};
+use crate::purgatory::{Registration, Until, Waiting};
 
 const PURPOSE: &str = "replica-fetcher";
 

@@ -6,7 +6,7 @@ use env::{Clock, Instant};
 use record::Offset;
 
 use super::{Partition, ReadError, Role};
-use crate::watch::{Until, Waiting};
+use crate::purgatory::{Until, Waiting};
 
 #[derive(Debug)]
 pub enum DeleteRecordsError {

@@ -7,7 +7,7 @@ use record::{LeaderEpoch, Offset};
 use smallvec::SmallVec;
 
 use crate::partition::{Acks, AppendError, Partition};
-use crate::watch::{Registration, Until, Waiting};
+use crate::purgatory::{Registration, Until, Waiting};
 
 /// An append that may have to wait, and its outcome.
 pub struct PendingAppend {
