@@ -7,7 +7,7 @@ use record::{LeaderEpoch, Offset};
 use smallvec::SmallVec;
 
 use crate::partition::{Acks, AppendError, Partition};
-use crate::purgatory::{Registration, Until, Waiting};
+use crate::purgatory::{DelayedRequest, Registration, WaitCondition};
 
 /// An append that may have to wait, and its outcome.
 pub struct PendingAppend {
@@ -24,18 +24,18 @@ pub enum Outcome {
     Failed(AppendError),
     /// The append is not acknowledged yet. At the deadline the response is REQUEST_TIMED_OUT, and the records stay in
     /// the log.
-    Waits,
+    Pending,
 }
 
-/// Returns when no outcome is [`Outcome::Waits`] any more, or at the deadline.
+/// Returns when no outcome is [`Outcome::Pending`] any more, or at the deadline.
 pub async fn acknowledged(appended: &mut [PendingAppend], acks: Acks, clock: &dyn Clock, deadline: Instant) {
     loop {
         update_outcomes(appended, acks);
-        let missing = appended.iter().filter(|one| matches!(one.outcome, Outcome::Waits)).count();
+        let missing = appended.iter().filter(|one| matches!(one.outcome, Outcome::Pending)).count();
         if missing == 0 {
             return;
         }
-        let waiting = Waiting::new(missing);
+        let waiting = DelayedRequest::new(missing);
         let _registrations: SmallVec<[Registration; 1]> =
             appended.iter_mut().filter_map(|one| register(one, acks, &waiting)).collect();
         if !waiting.until(clock, deadline).await {
@@ -45,23 +45,23 @@ pub async fn acknowledged(appended: &mut [PendingAppend], acks: Acks, clock: &dy
 }
 
 fn update_outcomes(appended: &mut [PendingAppend], acks: Acks) {
-    for one in appended.iter_mut().filter(|one| matches!(one.outcome, Outcome::Waits)) {
+    for one in appended.iter_mut().filter(|one| matches!(one.outcome, Outcome::Pending)) {
         one.outcome = match one.partition.is_acknowledged(acks, one.end, one.epoch) {
             Ok(true) => Outcome::Acknowledged,
-            Ok(false) => Outcome::Waits,
+            Ok(false) => Outcome::Pending,
             Err(error) => Outcome::Failed(error),
         };
     }
 }
 
 /// Registers the waiter and then checks the condition again, since an advance before the registration wakes nobody.
-fn register(one: &mut PendingAppend, acks: Acks, waiting: &Arc<Waiting>) -> Option<Registration> {
-    if !matches!(one.outcome, Outcome::Waits) {
+fn register(one: &mut PendingAppend, acks: Acks, waiting: &Arc<DelayedRequest>) -> Option<Registration> {
+    if !matches!(one.outcome, Outcome::Pending) {
         return None;
     }
     let until = match acks {
-        Acks::All => Until::Committed(one.end),
-        Acks::Leader | Acks::None => Until::Durable(one.end),
+        Acks::All => WaitCondition::Committed(one.end),
+        Acks::Leader | Acks::None => WaitCondition::Durable(one.end),
     };
     let registration = one.partition.register(until, waiting);
     if let Ok(false) = one.partition.is_acknowledged(acks, one.end, one.epoch) {

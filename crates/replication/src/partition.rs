@@ -15,7 +15,7 @@ use crate::future_replica::FutureLog;
 use crate::leader::{LagMax, Leader};
 use crate::live_brokers::LiveBrokers;
 use crate::mutant::{Mutant, has};
-use crate::purgatory::{Registration, Until, Waiting, Watch};
+use crate::purgatory::{DelayedRequest, Purgatory, Registration, WaitCondition};
 use crate::topic_metrics::Traffic;
 
 mod append;
@@ -42,7 +42,7 @@ pub struct Partition {
     is_paused: AtomicBool,
     /// Whether this replica has been in the ISR of a partition with a leader since the broker started.
     was_in_isr: AtomicBool,
-    watch: Arc<Watch>,
+    watch: Arc<Purgatory>,
     rules: ArcSwap<Rules>,
     permits: Arc<DecompressionPermits>,
     traffic: Arc<Traffic>,
@@ -282,7 +282,7 @@ impl Partition {
         }
     }
 
-    pub fn register(&self, until: Until, waiting: &Arc<Waiting>) -> Registration {
+    pub fn register(&self, until: WaitCondition, waiting: &Arc<DelayedRequest>) -> Registration {
         self.watch.register(until, waiting)
     }
 

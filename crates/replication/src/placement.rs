@@ -47,13 +47,13 @@ pub enum ReplicaPlace {
 
 /// Decides whether a log that is not found may be created.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum Missing {
+pub enum MissingLog {
     /// The partition is new, so its log is created.
-    IsMade,
+    Create,
     /// The log should exist, and may be in an offline directory.
-    WasThere,
+    Expected,
     /// The partition has no leader, so no log is created.
-    StaysAway,
+    Skip,
 }
 
 impl Placement {
@@ -98,14 +98,14 @@ impl Placement {
     /// Finds the replica's log, or a directory for a new one. `assigned` is the directory in the metadata, which
     /// prevails after an interrupted move. If it no longer exists, the caller reports the new directory only once the
     /// replica has caught up, so that it cannot become leader earlier.
-    pub fn place(&self, name: &TopicPartition, topic_id: TopicId, assigned: Uuid, missing: Missing) -> ReplicaPlace {
+    pub fn place(&self, name: &TopicPartition, topic_id: TopicId, assigned: Uuid, missing: MissingLog) -> ReplicaPlace {
         let replica = (topic_id, name.partition);
         let is_gone = self.is_gone(assigned);
         if !directory_id::is_reserved(assigned) && !is_gone {
             let Some(directory) = self.online_by_id(assigned) else { return ReplicaPlace::Nowhere };
             return match directory.log(topic_id, name.partition) {
                 Some(log) => ReplicaPlace::Here(directory, log),
-                None if missing == Missing::StaysAway => ReplicaPlace::Nowhere,
+                None if missing == MissingLog::Skip => ReplicaPlace::Nowhere,
                 None => ReplicaPlace::New(directory),
             };
         }
@@ -140,12 +140,12 @@ impl Placement {
             return ReplicaPlace::Here(directory, log);
         }
         match missing {
-            Missing::StaysAway => ReplicaPlace::Nowhere,
-            Missing::WasThere if self.directories.offline_count() > 0 => {
+            MissingLog::Skip => ReplicaPlace::Nowhere,
+            MissingLog::Expected if self.directories.offline_count() > 0 => {
                 tell(directory_id::LOST);
                 ReplicaPlace::Nowhere
             }
-            Missing::IsMade | Missing::WasThere => {
+            MissingLog::Create | MissingLog::Expected => {
                 let preferred = self.preferences.lock().remove(name).and_then(|id| self.online_by_id(Uuid(id.0)));
                 match preferred.or_else(|| self.emptiest()) {
                     Some(directory) => {
@@ -186,7 +186,7 @@ impl Assignments {
         self.assigned.notify_one();
     }
 
-    /// Waits for assignments to report to the controller, and returns at most `max`. `tell_again` requeues them after a
+    /// Waits for assignments to report to the controller, and returns at most `max`. `requeue` requeues them after a
     /// failure.
     pub async fn next(&self, max: usize) -> Vec<(Replica, Uuid)> {
         loop {
@@ -203,7 +203,7 @@ impl Assignments {
         }
     }
 
-    pub fn tell_again(&self, assignments: Vec<(Replica, Uuid)>) {
+    pub fn requeue(&self, assignments: Vec<(Replica, Uuid)>) {
         let mut waiting = self.waiting.lock();
         for (replica, directory) in assignments {
             waiting.entry(replica).or_insert(directory); // A newer assignment takes precedence.

@@ -11,7 +11,7 @@ use tokio::sync::Notify;
 
 /// The waiters of one partition, ordered by the offset each waits for.
 #[derive(Default)]
-pub struct Watch {
+pub struct Purgatory {
     state: Mutex<WaitQueues>,
     /// The number of waiters for an append. While it is zero, an append need not take the lock.
     wait_for_append: AtomicUsize,
@@ -26,11 +26,11 @@ struct WaitQueues {
     deleted: Queue,
 }
 
-type Queue = BTreeMap<(Offset, u64), Arc<Waiting>>;
+type Queue = BTreeMap<(Offset, u64), Arc<DelayedRequest>>;
 
 /// The condition that a delayed request waits for.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum Until {
+pub enum WaitCondition {
     /// The log end offset reaches this offset. A caught-up follower waits for this.
     Appended(Offset),
     /// The local log is durable up to this offset. An acks=1 Produce waits for this.
@@ -43,21 +43,21 @@ pub enum Until {
 
 /// One delayed request, which is ready once enough of its registrations have fired. It must then check its condition
 /// again, since a partition that loses its leadership also wakes all its waiters.
-pub struct Waiting {
+pub struct DelayedRequest {
     missing: AtomicUsize,
     ready: Notify,
 }
 
 /// A waiter's entry in one partition's wait queue. Dropping it removes the entry.
 pub struct Registration {
-    watch: Arc<Watch>,
-    until: Until,
+    watch: Arc<Purgatory>,
+    until: WaitCondition,
     id: u64,
 }
 
-impl Watch {
+impl Purgatory {
     /// Registers a waiter. The caller must check its condition again afterwards, since an earlier advance wakes nobody.
-    pub fn register(self: &Arc<Self>, until: Until, waiting: &Arc<Waiting>) -> Registration {
+    pub fn register(self: &Arc<Self>, until: WaitCondition, waiting: &Arc<DelayedRequest>) -> Registration {
         let mut state = self.state.lock();
         let id = state.next_id;
         state.next_id += 1;
@@ -116,17 +116,17 @@ impl Watch {
 }
 
 impl WaitQueues {
-    fn queue(&mut self, until: Until) -> (&mut Queue, Offset) {
+    fn queue(&mut self, until: WaitCondition) -> (&mut Queue, Offset) {
         match until {
-            Until::Appended(offset) => (&mut self.appended, offset),
-            Until::Durable(offset) => (&mut self.durable, offset),
-            Until::Committed(offset) => (&mut self.committed, offset),
-            Until::Deleted(offset) => (&mut self.deleted, offset),
+            WaitCondition::Appended(offset) => (&mut self.appended, offset),
+            WaitCondition::Durable(offset) => (&mut self.durable, offset),
+            WaitCondition::Committed(offset) => (&mut self.committed, offset),
+            WaitCondition::Deleted(offset) => (&mut self.deleted, offset),
         }
     }
 }
 
-impl Waiting {
+impl DelayedRequest {
     /// Creates a waiter that is ready after `missing` registrations have fired, or at once for 0.
     pub fn new(missing: usize) -> Arc<Self> {
         Arc::new(Self { missing: AtomicUsize::new(missing), ready: Notify::new() })
@@ -171,7 +171,7 @@ impl Registration {
         }
     }
 
-    fn leave(&self) -> Option<Arc<Waiting>> {
+    fn leave(&self) -> Option<Arc<DelayedRequest>> {
         let mut state = self.watch.state.lock();
         let (queue, offset) = state.queue(self.until);
         let left = queue.remove(&(offset, self.id));
@@ -190,16 +190,16 @@ impl Drop for Registration {
 mod tests {
     use super::*;
 
-    fn watch() -> Arc<Watch> {
+    fn watch() -> Arc<Purgatory> {
         Arc::default()
     }
 
     #[test]
     fn an_advance_wakes_exactly_the_waiters_it_satisfies() {
         let watch = watch();
-        let (low, high) = (Waiting::new(1), Waiting::new(1));
-        let _low = watch.register(Until::Committed(Offset(5)), &low);
-        let _high = watch.register(Until::Committed(Offset(6)), &high);
+        let (low, high) = (DelayedRequest::new(1), DelayedRequest::new(1));
+        let _low = watch.register(WaitCondition::Committed(Offset(5)), &low);
+        let _high = watch.register(WaitCondition::Committed(Offset(6)), &high);
         watch.committed_advanced(Offset(5));
         assert!(low.is_ready());
         assert!(!high.is_ready());
@@ -208,9 +208,9 @@ mod tests {
     #[test]
     fn a_durable_end_wakes_nobody_who_waits_for_the_high_watermark() {
         let watch = watch();
-        let (one, all) = (Waiting::new(1), Waiting::new(1));
-        let _one = watch.register(Until::Durable(Offset(5)), &one);
-        let _all = watch.register(Until::Committed(Offset(5)), &all);
+        let (one, all) = (DelayedRequest::new(1), DelayedRequest::new(1));
+        let _one = watch.register(WaitCondition::Durable(Offset(5)), &one);
+        let _all = watch.register(WaitCondition::Committed(Offset(5)), &all);
         watch.durable_advanced(Offset(9));
         assert!(one.is_ready());
         assert!(!all.is_ready());
@@ -219,9 +219,9 @@ mod tests {
     #[test]
     fn a_request_over_two_partitions_waits_for_both() {
         let (first, second) = (watch(), watch());
-        let waiting = Waiting::new(2);
-        let _first = first.register(Until::Committed(Offset(1)), &waiting);
-        let _second = second.register(Until::Committed(Offset(1)), &waiting);
+        let waiting = DelayedRequest::new(2);
+        let _first = first.register(WaitCondition::Committed(Offset(1)), &waiting);
+        let _second = second.register(WaitCondition::Committed(Offset(1)), &waiting);
         first.committed_advanced(Offset(1));
         first.committed_advanced(Offset(2));
         assert!(!waiting.is_ready());
@@ -232,8 +232,8 @@ mod tests {
     #[test]
     fn a_dropped_registration_leaves_the_queue() {
         let watch = watch();
-        let waiting = Waiting::new(1);
-        drop(watch.register(Until::Committed(Offset(1)), &waiting));
+        let waiting = DelayedRequest::new(1);
+        drop(watch.register(WaitCondition::Committed(Offset(1)), &waiting));
         assert!(watch.is_empty());
         watch.committed_advanced(Offset(1));
         assert!(!waiting.is_ready());
@@ -242,9 +242,9 @@ mod tests {
     #[test]
     fn a_lost_leadership_wakes_everyone() {
         let watch = watch();
-        let waiting = Waiting::new(2);
-        let _first = watch.register(Until::Committed(Offset(100)), &waiting);
-        let _second = watch.register(Until::Durable(Offset(100)), &waiting);
+        let waiting = DelayedRequest::new(2);
+        let _first = watch.register(WaitCondition::Committed(Offset(100)), &waiting);
+        let _second = watch.register(WaitCondition::Durable(Offset(100)), &waiting);
         watch.abandon();
         assert!(waiting.is_ready());
     }

@@ -22,7 +22,7 @@ use crate::future_replica::{MoveError, Moves};
 use crate::leader::{FollowerFetch, LagMax};
 use crate::live_brokers::LiveBrokers;
 use crate::partition::{FetchEffects, Leadership, Location, Partition};
-use crate::placement::{Missing, Placement, Replica, ReplicaPlace};
+use crate::placement::{MissingLog, Placement, Replica, ReplicaPlace};
 use crate::stalled_followers;
 use crate::stray_logs;
 use crate::topic_config;
@@ -142,7 +142,7 @@ impl Replicas {
 
     /// Whether a follower's broker epoch is not stale according to the metadata (KIP-903). -1 means that the Fetch has
     /// none.
-    pub fn is_present(&self, follower: BrokerId, broker_epoch: i64) -> bool {
+    pub fn is_current_broker_epoch(&self, follower: BrokerId, broker_epoch: i64) -> bool {
         broker_epoch == -1 || broker_epoch >= self.brokers.load().epoch_of(follower)
     }
 
@@ -436,9 +436,9 @@ impl Replicas {
         let is_first = self.expects_logs.load(Ordering::Relaxed);
         let was_there = is_first || self.not_found.lock().contains(&(topic.id, index));
         let missing = match (wanted.leader, was_there) {
-            (None, _) => Missing::StaysAway,
-            (Some(_), true) => Missing::WasThere,
-            (Some(_), false) => Missing::IsMade,
+            (None, _) => MissingLog::Skip,
+            (Some(_), true) => MissingLog::Expected,
+            (Some(_), false) => MissingLog::Create,
         };
         let assigned = wanted.directory_of(self.node_id)?;
         let is_gone = self.placement.is_gone(assigned);

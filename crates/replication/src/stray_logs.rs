@@ -26,7 +26,7 @@ pub struct FoundLog {
 
 /// The action that startup takes on a stray log, with the reason.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum Fate {
+pub enum StrayAction {
     /// The log is the future log of an interrupted directory move, which will be resumed.
     Copy,
     Deleted(&'static str),
@@ -34,7 +34,7 @@ pub enum Fate {
 }
 
 /// Classifies the logs found on one broker as replicas, future logs or stray logs.
-pub struct Judge<'a> {
+pub struct LogClassifier<'a> {
     image: &'a Image,
     removed: BTreeSet<TopicId>,
     node_id: BrokerId,
@@ -42,7 +42,7 @@ pub struct Judge<'a> {
     newest: BTreeMap<(TopicId, TopicId, i32), FoundLog>,
 }
 
-impl<'a> Judge<'a> {
+impl<'a> LogClassifier<'a> {
     /// `logs` lists the logs of all readable log directories.
     pub fn new(image: &'a Image, node_id: BrokerId, logs: impl IntoIterator<Item = FoundLog>) -> Self {
         let mut newest: BTreeMap<_, FoundLog> = BTreeMap::new();
@@ -56,14 +56,14 @@ impl<'a> Judge<'a> {
     }
 
     /// Returns the action for a stray log, or `None` if the log is or may be an assigned replica.
-    pub fn fate(&self, log: &FoundLog) -> Option<Fate> {
+    pub fn fate(&self, log: &FoundLog) -> Option<StrayAction> {
         let newest = self.newest_in(log.directory, log).filter(|newest| newest.log_id != log.log_id);
         let assigned = match self.image.place_of(log.topic_id, log.partition, self.node_id) {
             Ok(assigned) => Some(TopicId(assigned.0)),
             Err(Unplaced::Topic) if self.removed.contains(&log.topic_id) => {
-                return Some(Fate::Deleted("its topic is gone"));
+                return Some(StrayAction::Deleted("its topic is gone"));
             }
-            Err(unplaced) if newest.is_none() => return Some(Fate::Kept(unplaced.reason())),
+            Err(unplaced) if newest.is_none() => return Some(StrayAction::Kept(unplaced.reason())),
             Err(_) => None,
         };
         let replica = assigned.and_then(|assigned| self.newest_in(assigned, log));
@@ -73,12 +73,12 @@ impl<'a> Judge<'a> {
         // No decision is made while the replica's assigned directory is offline.
         let replica = replica.filter(|replica| replica.directory != log.directory)?;
         Some(if log.is_copy {
-            Fate::Copy
+            StrayAction::Copy
         } else if replica.log_end >= log.log_end {
             // A future log is promoted only when complete, so the old log is redundant.
-            Fate::Deleted("its replica is in another log directory")
+            StrayAction::Deleted("its replica is in another log directory")
         } else {
-            Fate::Kept("its replica is in another log directory, and ends before this one does")
+            StrayAction::Kept("its replica is in another log directory, and ends before this one does")
         })
     }
 
@@ -88,14 +88,14 @@ impl<'a> Judge<'a> {
 }
 
 /// Returns the action for a log that is superseded by a newer one of the same partition in the same directory.
-fn fate_of_hidden(log: &FoundLog, newest: &FoundLog, replica: Option<&FoundLog>) -> Fate {
+fn fate_of_hidden(log: &FoundLog, newest: &FoundLog, replica: Option<&FoundLog>) -> StrayAction {
     match replica.filter(|replica| log.is_copy && replica.log_end >= log.log_end) {
         // A restarted move has two future logs until the new one is marked on disk.
         Some(replica) if replica.directory == newest.directory || newest.is_copy => {
-            Fate::Deleted("the copy was restarted")
+            StrayAction::Deleted("the copy was restarted")
         }
-        Some(_) => Fate::Copy,
-        None => Fate::Kept("the partition was created again without it"),
+        Some(_) => StrayAction::Copy,
+        None => StrayAction::Kept("the partition was created again without it"),
     }
 }
 
@@ -115,30 +115,31 @@ pub(crate) fn settle(image: &Image, node_id: BrokerId, directories: &LogDirs) ->
         let with_facts = |log: Arc<Log>| (found(directory, &log, !is_alone(&log) && directory.is_copy(&log)), log);
         all.push((directory, logs.into_iter().map(with_facts).collect::<Vec<_>>()));
     }
-    let judge = Judge::new(image, node_id, all.iter().flat_map(|(_, logs)| logs.iter().map(|(found, _)| *found)));
+    let judge =
+        LogClassifier::new(image, node_id, all.iter().flat_map(|(_, logs)| logs.iter().map(|(found, _)| *found)));
     let mut interrupted_moves = Vec::new();
     for (directory, logs) in all {
         let drops = directory.is_to_drop_strays();
         for (found, log) in logs {
             let fate = match judge.fate(&found) {
-                Some(Fate::Deleted(_))
+                Some(StrayAction::Deleted(_))
                     if !found.is_copy && diverges_from_replica(image, node_id, directories, &log) =>
                 {
-                    Some(Fate::Kept("its replica is in another log directory, and has other records"))
+                    Some(StrayAction::Kept("its replica is in another log directory, and has other records"))
                 }
                 fate => fate,
             };
             let reason = match fate {
                 None => continue,
-                Some(Fate::Copy) => {
+                Some(StrayAction::Copy) => {
                     interrupted_moves.push(Location { directory: directory.clone(), log });
                     continue;
                 }
-                Some(Fate::Kept(reason)) if !drops => {
+                Some(StrayAction::Kept(reason)) if !drops => {
                     keep(directory, &log, reason);
                     continue;
                 }
-                Some(Fate::Deleted(reason) | Fate::Kept(reason)) => reason,
+                Some(StrayAction::Deleted(reason) | StrayAction::Kept(reason)) => reason,
             };
             tracing::info!(partition = %log.name(), topic_id = %log.topic_id(), "a stray log is deleted: {reason}");
             // The deletion is not awaited: after a crash the next startup makes the same decision.

@@ -68,7 +68,7 @@ impl Replica {
 
     async fn acknowledged(&self, partition: &Arc<Partition>, acks: Acks, end: Offset, within: Duration) -> Outcome {
         let epoch = partition.epoch_before(end);
-        let mut waits = [PendingAppend { partition: partition.clone(), end, epoch, outcome: Outcome::Waits }];
+        let mut waits = [PendingAppend { partition: partition.clone(), end, epoch, outcome: Outcome::Pending }];
         acknowledged(&mut waits, acks, &*self.env.clock, self.env.clock.now() + within).await;
         let [appended] = waits;
         appended.outcome
@@ -217,7 +217,7 @@ fn a_timeout_leaves_the_data_where_it_is() {
         let partition = replica.partition();
         let appended = append(&partition, &batch(0), Acks::All).expect("it leads");
         let outcome = replica.acknowledged(&partition, Acks::All, appended.end, Duration::ZERO).await;
-        assert!(matches!(outcome, Outcome::Waits), "{outcome:?}");
+        assert!(matches!(outcome, Outcome::Pending), "{outcome:?}");
         assert_eq!(partition.log().ends().log_end, Offset(1));
     });
 }

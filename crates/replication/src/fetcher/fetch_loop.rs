@@ -12,7 +12,7 @@ use super::session::FetchSessionHandler;
 use super::{FetchSettings, Fetcher, PartitionKey};
 use crate::Partition;
 use crate::partition::FetchPosition;
-use crate::purgatory::{Registration, Until, Waiting};
+use crate::purgatory::{DelayedRequest, Registration, WaitCondition};
 
 const PURPOSE: &str = "replica-fetcher";
 
@@ -72,9 +72,9 @@ struct FetchPlan {
 
 /// Waits until the logs are durable up to these offsets, or never will be because a log is offline or was truncated.
 async fn until_safe(appended: &[(Arc<Partition>, Offset)]) {
-    let waiting = Waiting::new(appended.len());
+    let waiting = DelayedRequest::new(appended.len());
     let register = |(partition, end): &(Arc<Partition>, Offset)| {
-        let registration = partition.register(Until::Durable(*end), &waiting);
+        let registration = partition.register(WaitCondition::Durable(*end), &waiting);
         match partition.is_safe_up_to(*end) {
             true => {
                 registration.holds();

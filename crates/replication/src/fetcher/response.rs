@@ -100,7 +100,7 @@ impl Fetcher {
         response: &Response<FetchRequest>,
     ) -> Result<(), FollowerError> {
         if let Some(records) = data.records.filter(|records| !records.is_empty()) {
-            partition.room_for(records.len()).await.map_err(FollowerError::of_no_space)?;
+            partition.wait_for_space(records.len()).await.map_err(FollowerError::of_no_space)?;
             let now = Timestamp(self.common.env.clock.wall_ms());
             let records = response.body().slice_ref(records);
             partition.append_fetched(asked, &records, now).await?;

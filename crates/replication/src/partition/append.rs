@@ -35,12 +35,12 @@ pub enum AppendError {
 /// An append that has either completed at once, as most do, or must be awaited.
 enum AppendProgress<'a> {
     Done(AppendedBatch),
-    Waits(Pin<Box<dyn Future<Output = Result<AppendedBatch, AppendError>> + Send + 'a>>),
+    Pending(Pin<Box<dyn Future<Output = Result<AppendedBatch, AppendError>> + Send + 'a>>),
 }
 
 impl Partition {
     /// Applies back-pressure before an append: waits until the log directory can buffer this many more bytes.
-    pub async fn room_for(&self, bytes: usize) -> Result<(), AppendError> {
+    pub async fn wait_for_space(&self, bytes: usize) -> Result<(), AppendError> {
         match self.has_capacity_for(bytes)? {
             true => Ok(()),
             // The rare wait is boxed, to keep the future of an append small.
@@ -48,8 +48,8 @@ impl Partition {
         }
     }
 
-    /// Like [`Self::room_for`], but returns `NotLeader` if leadership moves away while the disk is full or stuck.
-    pub async fn room_to_produce(&self, bytes: usize) -> Result<(), AppendError> {
+    /// Like [`Self::wait_for_space`], but returns `NotLeader` if leadership moves away while the disk is full or stuck.
+    pub async fn wait_for_space_to_produce(&self, bytes: usize) -> Result<(), AppendError> {
         match self.has_capacity_for(bytes) {
             Ok(true) => Ok(()),
             _ => Box::pin(self.wait_for_capacity(bytes, || self.is_offline() || self.is_leader())).await,
@@ -94,7 +94,7 @@ impl Partition {
     ) -> Result<AppendedBatch, AppendError> {
         let appended = match self.begin_append(bytes, origin, acks, now, decompressor) {
             Ok(AppendProgress::Done(appended)) => return Ok(appended),
-            Ok(AppendProgress::Waits(appended)) => appended,
+            Ok(AppendProgress::Pending(appended)) => appended,
             Err(error) => return Err(error),
         };
         appended.await
@@ -113,11 +113,11 @@ impl Partition {
         Ok(match checked.map_err(AppendError::Invalid)? {
             ValidationProgress::Now(batch) => match self.append_validated(&batch, bytes, acks, now) {
                 Err(AppendError::Log(storage::AppendError::Paused)) => {
-                    AppendProgress::Waits(Box::pin(self.append_once_open(batch, bytes, acks, now)))
+                    AppendProgress::Pending(Box::pin(self.append_once_open(batch, bytes, acks, now)))
                 }
                 appended => AppendProgress::Done(appended?),
             },
-            ValidationProgress::Later(batch) => AppendProgress::Waits(Box::pin(async move {
+            ValidationProgress::Later(batch) => AppendProgress::Pending(Box::pin(async move {
                 let batch = batch.await.map_err(AppendError::Invalid)?;
                 self.append_once_open(batch, bytes, acks, now).await
             })),

@@ -6,7 +6,7 @@ use env::{Clock, Instant};
 use record::Offset;
 
 use super::{Partition, ReadError, Role};
-use crate::purgatory::{Until, Waiting};
+use crate::purgatory::{DelayedRequest, WaitCondition};
 
 #[derive(Debug)]
 pub enum DeleteRecordsError {
@@ -20,8 +20,8 @@ impl Partition {
     /// this broker is no longer the leader.
     pub async fn until_deleted(&self, offset: Offset, clock: &dyn Clock, deadline: Instant) -> Option<Offset> {
         loop {
-            let waiting = Waiting::new(1);
-            let _registration = self.register(Until::Deleted(offset), &waiting);
+            let waiting = DelayedRequest::new(1);
+            let _registration = self.register(WaitCondition::Deleted(offset), &waiting);
             let log_start = self.ends(None).ok()?.log_start;
             let low_watermark = match &*self.role.lock() {
                 Role::Leader(leader) => leader.low_watermark(log_start),

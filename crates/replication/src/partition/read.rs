@@ -74,7 +74,7 @@ pub struct LeaderEnds {
 impl LeaderEnds {
     /// Whether the high watermark may be returned as the latest offset. Until it reaches the start of the leader epoch,
     /// clients may have seen a higher one from the previous leader (KIP-207).
-    pub fn are_settled(&self) -> bool {
+    pub fn is_high_watermark_current(&self) -> bool {
         self.high_watermark >= self.epoch_start
     }
 }
