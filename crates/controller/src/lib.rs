@@ -22,6 +22,7 @@ mod features;
 mod handle;
 pub mod log;
 mod metadata_loader;
+mod mutant;
 mod mutation_quota;
 mod options;
 mod partitions;
@@ -42,6 +43,8 @@ pub use delegation_tokens::{TokenOptions, token_hmac};
 pub use event_loop::start;
 pub use handle::{ControllerHandle, ControllerMetrics};
 pub use metadata_loader::OnUpdate;
+#[cfg(feature = "mutants")]
+pub use mutant::{Mutant, plant};
 pub use mutation_quota::MutationQuota;
 pub use options::{CheckBroker, ControllerOptions, ControllerTimeouts, Placement, SnapshotPolicy, TopicDefaults};
 pub use partitions::{attempt, set_attempt};

@@ -1,5 +1,5 @@
-//! All partitions of this node: makes, leads, configures and deletes their replicas as the image of the cluster says.
-//! Knows no controller: whoever has a new image brings it.
+//! All replicas on this broker, like Kafka's `ReplicaManager`: creates, configures and deletes them, and makes them
+//! leaders or followers, according to the metadata updates that the caller passes in.
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -14,19 +14,19 @@ use record::{BrokerId, TopicPartition};
 use rustc_hash::FxHashMap;
 use storage::{CreateError, Log, LogConfig, LogDir, LogDirs};
 
-use crate::brokers::LiveBrokers;
-use crate::config;
-use crate::fetcher::{Cluster, FetchSettings, Fetchers};
-use crate::in_sync::{self, Controller, Doubtful, IsrChanges};
+use crate::alter_partition::{self, Controller, IsrChanges, PartitionQueue};
+use crate::batch_validation::DecompressionPermits;
+use crate::damaged_replicas;
+use crate::fetcher::{ClusterView, FetchSettings, Fetchers};
+use crate::future_replica::{MoveError, Moves};
 use crate::leader::{FollowerFetch, LagMax};
-use crate::mending;
-use crate::moving::{MoveError, Moves};
+use crate::live_brokers::LiveBrokers;
 use crate::partition::{FetchEffects, Leadership, Location, Partition};
-use crate::placement::{Missing, Placement, Replica, ReplicaPlace};
+use crate::placement::{MissingLog, Placement, Replica, ReplicaPlace};
 use crate::stalled_followers;
-use crate::strays;
-use crate::traffic::{TrafficByTopic, TrafficSums};
-use crate::validating::Turns;
+use crate::stray_logs;
+use crate::topic_config;
+use crate::topic_metrics::{TrafficByTopic, TrafficSums};
 
 pub struct Replicas {
     env: Env,
@@ -34,32 +34,33 @@ pub struct Replicas {
     settings: ReplicationSettings,
     placement: Placement,
     fetchers: Fetchers,
-    /// The newest image that was applied.
+    /// The newest metadata image that was applied.
     image: ArcSwap<Image>,
     brokers: ArcSwap<LiveBrokers>,
-    doubtful: Arc<Doubtful>,
+    isr_checks: Arc<PartitionQueue>,
     /// Partitions whose high watermark waits for a follower.
-    waiting: Arc<Doubtful>,
+    waiting: Arc<PartitionQueue>,
     isr_changes: Arc<IsrChanges>,
     broker_configs: BrokerConfigs,
     topics: RwLock<FxHashMap<Arc<str>, ByIndex>>,
-    turns: Arc<Turns>,
+    permits: Arc<DecompressionPermits>,
     traffic: TrafficByTopic,
     moves: Moves,
-    /// Copies of moves that were under way when the last process ended.
-    cut_short: Mutex<Vec<Location>>,
-    /// True until the image of a start was seen: a log that is missing by then should be there.
+    /// The future logs of directory moves that were in progress when the broker last stopped.
+    interrupted_moves: Mutex<Vec<Location>>,
+    /// True until the first metadata image after startup is applied. Logs of replicas in that image should already
+    /// exist.
     expects_logs: AtomicBool,
-    /// Replicas of that image whose logs were not found, and that nobody led: they may lie in a directory that is offline.
+    /// Replicas whose logs were not found at startup. They may be in an offline log directory.
     not_found: Mutex<BTreeSet<Replica>>,
     #[cfg(feature = "mutants")]
     pub watermark_over_received: bool,
-    /// Another process has this node's id, and the cluster means that one.
+    /// Another process has registered with this broker's id and replaced it.
     is_replaced: AtomicBool,
     has_had_relaxed_logs: AtomicBool,
 }
 
-/// How replicas of several brokers work together.
+/// The broker's settings for replication.
 #[derive(Clone, Debug)]
 pub struct ReplicationSettings {
     /// `inter.broker.listener.name`
@@ -75,7 +76,7 @@ impl Default for ReplicationSettings {
     }
 }
 
-/// The partitions of one topic that are here.
+/// This broker's partitions of one topic, by partition index.
 type ByIndex = BTreeMap<i32, Arc<Partition>>;
 
 impl Replicas {
@@ -94,18 +95,18 @@ impl Replicas {
             settings,
             image: ArcSwap::default(),
             brokers: ArcSwap::default(),
-            doubtful: Arc::default(),
+            isr_checks: Arc::default(),
             waiting: Arc::default(),
             isr_changes: Arc::default(),
             placement: Placement::new(directories),
             broker_configs,
             topics: RwLock::default(),
-            turns: Arc::default(),
+            permits: Arc::default(),
             traffic: TrafficByTopic::default(),
             is_replaced: AtomicBool::new(false),
             has_had_relaxed_logs: AtomicBool::new(false),
             moves: Moves::default(),
-            cut_short: Mutex::default(),
+            interrupted_moves: Mutex::default(),
             expects_logs: AtomicBool::new(true),
             not_found: Mutex::default(),
             #[cfg(feature = "mutants")]
@@ -113,53 +114,55 @@ impl Replicas {
         }
     }
 
-    /// From now on changes of in-sync sets are brought to the controller.
+    /// Starts the background tasks that maintain the ISRs and repair corrupt replicas.
     pub fn start(self: &Arc<Self>, controller: Arc<dyn Controller>) {
         let (env, replicas) = (self.env.clone(), Arc::downgrade(self));
-        let told = in_sync::tell_controller(env.clone(), replicas.clone(), controller, self.isr_changes.clone());
-        env.clone().spawn.task("in-sync sets", Box::pin(told));
-        env.spawn.task("damaged replicas", Box::pin(mending::look(env.clone(), replicas.clone())));
+        let told =
+            alter_partition::send_alter_partition(env.clone(), replicas.clone(), controller, self.isr_changes.clone());
+        env.clone().spawn.task("alter partition", Box::pin(told));
+        env.spawn
+            .task("damaged replicas", Box::pin(damaged_replicas::check_periodically(env.clone(), replicas.clone())));
         if let Some(timeout) = self.settings.lag_max.stall {
             let watch = stalled_followers::watch(env.clone(), replicas.clone(), self.waiting.clone(), timeout);
             env.spawn.task("stalled followers", Box::pin(watch));
         }
         env.clone()
             .spawn
-            .task("followers", Box::pin(in_sync::watch_followers(env, replicas, self.settings.lag_max.time)));
+            .task("followers", Box::pin(alter_partition::watch_followers(env, replicas, self.settings.lag_max.time)));
     }
 
-    pub(crate) fn doubtful(&self) -> Arc<Doubtful> {
-        self.doubtful.clone()
+    pub(crate) fn isr_checks(&self) -> Arc<PartitionQueue> {
+        self.isr_checks.clone()
     }
 
-    /// This node, and the epoch of its registration.
+    /// Returns this broker's id and broker epoch.
     pub(crate) fn node_and_epoch(&self) -> (BrokerId, i64) {
         (self.node_id, self.brokers.load().epoch_of(self.node_id))
     }
 
-    /// Whether a Fetch of this broker is of its living process, as far as the metadata knows (KIP-903). -1 stands for a
-    /// follower that names no epoch.
-    pub fn is_present(&self, follower: BrokerId, broker_epoch: i64) -> bool {
+    /// Whether a follower's broker epoch is not stale according to the metadata (KIP-903). -1 means that the Fetch has
+    /// none.
+    pub fn is_current_broker_epoch(&self, follower: BrokerId, broker_epoch: i64) -> bool {
         broker_epoch == -1 || broker_epoch >= self.brokers.load().epoch_of(follower)
     }
 
-    /// A follower has fetched from this partition.
+    /// Records a follower's Fetch, and schedules any ISR or stall check that it makes necessary.
     pub fn follower_fetched(&self, partition: &Arc<Partition>, fetch: &FollowerFetch) {
         let FetchEffects { may_join, awaits_others } = partition.follower_fetched(fetch);
         if may_join {
-            self.doubtful.push(partition);
+            self.isr_checks.push(partition);
         }
         if awaits_others {
             self.waiting.push(partition);
         }
     }
 
-    /// Time has passed: some followers may be late.
-    pub(crate) fn look_at_followers(&self) {
+    /// Schedules an ISR check of every led partition, since followers may have fallen behind.
+    pub(crate) fn check_followers(&self) {
         let (brokers, now) = (self.brokers.load_full(), self.env.clock.now());
         for partition in self.all().into_iter().filter(|partition| partition.has_followers()) {
-            partition.look(&brokers, now);
-            self.doubtful.push(&partition);
+            partition.refresh(&brokers, now);
+            self.isr_checks.push(&partition);
         }
     }
 
@@ -175,22 +178,22 @@ impl Replicas {
         self.topics.read().get(topic)?.get(&index).cloned()
     }
 
-    /// The partitions of one topic that are here, by index.
+    /// Returns this broker's partitions of one topic, ordered by index.
     pub fn partitions(&self, topic: &str) -> Vec<Arc<Partition>> {
         self.topics.read().get(topic).map(|partitions| partitions.values().cloned().collect()).unwrap_or_default()
     }
 
-    /// What went through each topic that has partitions here, by name, and through all there ever were.
+    /// Returns the traffic counters of each hosted topic, sorted by name, and the totals including deleted topics.
     pub fn traffic(&self) -> (Vec<(Arc<str>, TrafficSums)>, TrafficSums) {
         self.traffic.read()
     }
 
-    /// Changes of in-sync sets since this process began.
+    /// Counts the ISR shrinks and expansions since the broker started.
     pub fn isr_changes(&self) -> &IsrChanges {
         &self.isr_changes
     }
 
-    /// Names of the topics that have partitions here, in order.
+    /// Returns the sorted names of the topics that have partitions on this broker.
     pub fn topics(&self) -> Vec<Arc<str>> {
         let mut names: Vec<Arc<str>> = self.topics.read().keys().cloned().collect();
         names.sort();
@@ -222,7 +225,7 @@ impl Replicas {
         self.topics.read().is_empty()
     }
 
-    /// How many partitions nobody leads because this node no longer has their log directory.
+    /// Counts the partitions that are leaderless because this broker no longer has their log directory.
     pub fn lost_with_directories(&self, image: &Image) -> usize {
         let is_lost = |partition: &metadata::Partition| {
             let directory = partition.directory_of(self.node_id);
@@ -232,10 +235,10 @@ impl Replicas {
         partitions.filter(|(_, partition)| is_lost(partition)).count()
     }
 
-    /// Takes the first image after a start, and decides what becomes of logs that are no replicas.
+    /// Uses the first metadata image after startup to keep or delete stray logs, which belong to no assigned replica.
     pub fn settle_strays(&self, image: &Image) {
-        let cut_short = strays::settle(image, self.node_id, self.directories());
-        self.cut_short.lock().extend(cut_short);
+        let interrupted_moves = stray_logs::settle(image, self.node_id, self.directories());
+        self.interrupted_moves.lock().extend(interrupted_moves);
         let lost = self.lost_with_directories(image);
         if lost > 0 {
             tracing::error!(
@@ -247,7 +250,7 @@ impl Replicas {
     }
 
     fn resume_moves(&self, image: &Image) {
-        for copy in std::mem::take(&mut *self.cut_short.lock()) {
+        for copy in std::mem::take(&mut *self.interrupted_moves.lock()) {
             let topic = image.topics.by_id(copy.log.topic_id());
             let partition = topic.and_then(|topic| self.partition(&topic.name, copy.log.name().partition));
             let Some(partition) = partition else {
@@ -256,7 +259,7 @@ impl Replicas {
             };
             tracing::info!(
                 partition = %partition.name(), to = %copy.directory.path().display(),
-                "the move of this replica to another log directory goes on"
+                "resuming the move of this replica to another log directory"
             );
             match partition.resume_move(copy) {
                 Ok(_) => self.moves.push(&partition),
@@ -267,7 +270,7 @@ impl Replicas {
         }
     }
 
-    /// AlterReplicaLogDirs: begins to move a replica to another directory, or ends a move by naming where it is.
+    /// AlterReplicaLogDirs: starts moving a replica to another directory. Naming its current directory cancels a move.
     pub fn move_replica(&self, partition: &Arc<Partition>, wanted: &LogDir) -> Result<(), MoveError> {
         if partition.move_to(wanted, self.directories().offline_count() > 0)? {
             self.moves.push(partition);
@@ -279,13 +282,13 @@ impl Replicas {
         &self.moves
     }
 
-    /// Sets whether the cluster means another process by this node's id. If so, nothing is led or followed here, once
-    /// everything is applied anew. Returns whether that has changed.
+    /// Sets whether another process has taken over this broker's id, and returns whether the flag changed. Once the
+    /// full image is applied again, a replaced broker leads and follows nothing.
     pub fn set_replaced(&self, is_replaced: bool) -> bool {
         self.is_replaced.swap(is_replaced, Ordering::Relaxed) != is_replaced
     }
 
-    /// Does what a change of the cluster asks of this node. Blocks for nothing.
+    /// Applies a metadata update to the local replicas, without blocking.
     pub fn apply(&self, update: &Update) {
         self.image.store(update.image.clone());
         if !update.delta.brokers.is_empty() || update.delta.features {
@@ -313,11 +316,11 @@ impl Replicas {
         let disks = self.placement.failing_disks().clone();
         let brokers = Arc::new(LiveBrokers::of(image, &self.settings.inter_broker_listener).with_disks(disks));
         self.brokers.store(brokers.clone());
-        self.fetchers.cluster_changed(Cluster { brokers, metadata_version: image.metadata_version() });
-        self.look_at_followers();
+        self.fetchers.cluster_changed(ClusterView { brokers, metadata_version: image.metadata_version() });
+        self.check_followers();
     }
 
-    /// The cluster no longer counts on this replica: the partition has moved to other brokers, or the replica is damaged.
+    /// Removes a replica that was reassigned to other brokers or is corrupt.
     fn remove_replica(&self, topic: &Topic, index: i32, wanted: &metadata::Partition) {
         self.not_found.lock().remove(&(topic.id, index));
         let mut topics = self.topics.write();
@@ -336,18 +339,19 @@ impl Replicas {
         self.delete(&partition, partition.may_have_only_copy(wanted).then_some(reason));
     }
 
-    /// Ends the replica. Its log is deleted, unless there is a reason to keep it as a stray.
+    /// Stops the replica and deletes its log. With a `reason_to_keep`, the log stays on disk as a stray log.
     fn delete(&self, partition: &Arc<Partition>, reason_to_keep: Option<&str>) {
         self.fetchers.forget(partition);
         partition.follow(None, partition.leader_epoch());
         partition.abandon_move();
         match reason_to_keep {
-            Some(reason) => strays::keep(&partition.directory(), &partition.log(), reason),
+            Some(reason) => stray_logs::keep(&partition.directory(), &partition.log(), reason),
             None => drop(partition.directory().delete_log(&partition.log())),
         }
     }
 
-    /// The topic is not in the image any more. Its logs are deleted only on proof that the topic was.
+    /// Removes a topic that is no longer in the metadata. Its logs are deleted only if the metadata proves that the
+    /// topic was deleted.
     fn delete_topic(&self, topic: &Topic, is_proven: bool) {
         for directory in self.directories().online().filter(|_| is_proven) {
             let strays = directory.strays().into_iter().filter(|log| log.topic_id() == topic.id);
@@ -355,7 +359,7 @@ impl Replicas {
         }
         self.not_found.lock().retain(|(topic_id, _)| *topic_id != topic.id);
         let mut topics = self.topics.write();
-        // The name may be another topic's by now.
+        // The topic may have been recreated under the same name.
         let is_this = |partition: &Arc<Partition>| partition.topic_id() == topic.id;
         let Some(partitions) = topics.get(&topic.name).filter(|partitions| partitions.values().all(is_this)) else {
             return;
@@ -369,7 +373,7 @@ impl Replicas {
     }
 
     fn apply_partition(&self, image: &Image, topic: &Topic, index: i32) {
-        // Metadata that was recovered from an older copy may lack a partition that is here. The next start keeps its log.
+        // Metadata recovered from an older copy may lack a local partition. The next startup keeps its log as a stray.
         let Some(wanted) = topic.partitions.find(index) else { return };
         if !wanted.replicas.contains(&self.node_id) {
             return self.remove_replica(topic, index, wanted);
@@ -405,7 +409,7 @@ impl Replicas {
         }
     }
 
-    /// The replica with its log, which is found or made now.
+    /// Returns the local replica, after finding or creating its log if necessary.
     fn replica(
         &self,
         topic: &Topic,
@@ -416,25 +420,25 @@ impl Replicas {
         if let Some(partition) = self.partition(&topic.name, index)
             && partition.topic_id() == topic.id
         {
-            if mending::is_given_up(&partition, wanted, self.node_id) {
+            if damaged_replicas::is_given_up(&partition, wanted, self.node_id) {
                 self.remove_replica(topic, index, wanted);
                 return self.replica(topic, index, wanted, config);
             }
             if let Some(assigned) = wanted.directory_of(self.node_id)
                 && partition.take_over(assigned)
             {
-                partition.log().configure(config::of_log(partition.name(), config));
+                partition.log().configure(topic_config::log_config_of(partition.name(), config));
             }
             return Some(partition);
         }
         let name = TopicPartition::new(topic.name.clone(), index);
-        let log_config = config::of_log(&name, config);
+        let log_config = topic_config::log_config_of(&name, config);
         let is_first = self.expects_logs.load(Ordering::Relaxed);
         let was_there = is_first || self.not_found.lock().contains(&(topic.id, index));
         let missing = match (wanted.leader, was_there) {
-            (None, _) => Missing::StaysAway,
-            (Some(_), true) => Missing::WasThere,
-            (Some(_), false) => Missing::IsMade,
+            (None, _) => MissingLog::Skip,
+            (Some(_), true) => MissingLog::Expected,
+            (Some(_), false) => MissingLog::Create,
         };
         let assigned = wanted.directory_of(self.node_id)?;
         let is_gone = self.placement.is_gone(assigned);
@@ -458,12 +462,17 @@ impl Replicas {
                 return None;
             }
         };
-        let partition =
-            Partition::new(directory, log, config::of_rules(config), self.turns.clone(), self.traffic.of(&topic.name));
+        let partition = Partition::new(
+            directory,
+            log,
+            topic_config::validation_rules_of(config),
+            self.permits.clone(),
+            self.traffic.of(&topic.name),
+        );
         if is_gone {
             tracing::warn!(
                 partition = %partition.name(), directory = %partition.directory().path().display(),
-                "the log directory of this replica is gone; it is filled anew from its leader"
+                "the log directory of this replica is gone; refetching it from the leader"
             );
             let (assignments, replica) = (self.placement.assignments().clone(), (topic.id, index));
             let directory = Uuid(partition.directory().id().0);
@@ -494,8 +503,8 @@ impl Replicas {
         let Some(topic) = image.topics.by_name(name) else { return };
         let config = image.topic_config(name, self.node_id, &self.broker_configs);
         for partition in self.partitions(name) {
-            partition.set_rules(config::of_rules(&config));
-            partition.log().configure(config::of_log(partition.name(), &config));
+            partition.set_rules(topic_config::validation_rules_of(&config));
+            partition.log().configure(topic_config::log_config_of(partition.name(), &config));
             self.apply_partition(image, topic, partition.name().partition);
         }
     }

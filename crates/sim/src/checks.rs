@@ -1,21 +1,26 @@
-//! The invariants of a cluster, which hold whatever happens to it. Observers tell [`Fact`]s. A fact that contradicts itself
-//! or an earlier one is an error that names the invariant. Knows no broker, no request and no disk.
-mod nodes;
+//! The safety invariants of a cluster, which must hold under any fault. An [`Observation`] that contradicts itself or
+//! an earlier one gives an error that names the violated invariant.
+pub mod broker_history;
+pub mod compaction;
+mod epochs_and_images;
+pub mod group_epochs;
+pub mod monitor;
+pub mod partition_state;
 mod partitions;
+pub mod records;
 #[cfg(test)]
-mod sketch;
+mod test_fixtures;
 mod transactions;
 
 use std::fmt;
-use std::time::Duration;
 
 use env::Instant;
 use record::{BrokerId, OffsetAndEpoch};
 
-use self::nodes::Nodes;
-use self::partitions::Partitions;
-use self::transactions::Transactions;
-use crate::witness::{Stamp, Standings, TopicIdPartition};
+use self::epochs_and_images::EpochChecker;
+use self::partitions::PartitionChecker;
+use self::transactions::MarkerChecker;
+use crate::checks::partition_state::{BatchSummary, PartitionSnapshot, TopicIdPartition};
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Invariant {
@@ -36,100 +41,74 @@ pub enum Invariant {
 }
 
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub struct Broken {
+pub struct Violation {
     pub invariant: Invariant,
     pub why: String,
 }
 
 #[derive(Clone, Copy, Debug)]
-pub enum Fact<'a> {
-    /// How one partition stands at one moment, with all its replicas.
-    Partition(&'a Standings<'a>),
-    /// The committed part of a log, or only its new end.
-    Log { place: TopicIdPartition, now: Instant, log: &'a [Stamp] },
-    /// The metadata up to a position, as a node has it.
+pub enum Observation<'a> {
+    /// A snapshot of one partition with all its running replicas.
+    Partition(&'a PartitionSnapshot<'a>),
+    /// The committed batches of a log, or those committed since the last observation.
+    Log { place: TopicIdPartition, now: Instant, log: &'a [BatchSummary] },
+    /// A hash of one node's metadata image at a position of the metadata log.
     Image { broker: BrokerId, position: OffsetAndEpoch, digest: u64 },
 }
 
-/// Rules that differ from cluster to cluster.
-#[derive(Clone, Copy, Debug)]
-pub struct Rules {
-    /// How many of the last eligible replicas must be known once none is eligible: 1 in Kafka 4.4, which elects the
-    /// last leader. `None` stands for the least in-sync set, if elections compare replicas.
-    pub recovery_quorum: Option<usize>,
-    /// A transaction that is open for longer hangs. Covers its timeout, and the time for ending it.
-    pub transaction_max: Duration,
-}
-
-impl Default for Rules {
-    fn default() -> Self {
-        Self { recovery_quorum: Some(1), transaction_max: Duration::from_secs(90) }
-    }
-}
-
-/// Remembers what was seen, as far as any invariant needs it.
+/// Checks each observation of the cluster against the earlier ones.
 #[derive(Default)]
-pub struct Judge {
-    partitions: Partitions,
-    transactions: Transactions,
-    nodes: Nodes,
+pub struct InvariantChecker {
+    partitions: PartitionChecker,
+    transactions: MarkerChecker,
+    nodes: EpochChecker,
 }
 
-impl Judge {
-    pub fn new(rules: Rules) -> Self {
-        Self { partitions: Partitions::new(rules), transactions: Transactions::new(rules), ..Self::default() }
-    }
-
-    pub fn see(&mut self, fact: &Fact<'_>) -> Result<(), Broken> {
+impl InvariantChecker {
+    pub fn see(&mut self, fact: &Observation<'_>) -> Result<(), Violation> {
         match fact {
-            Fact::Partition(standings) => {
-                self.nodes.see_epochs(standings)?;
-                let committed = self.partitions.see(standings)?;
-                self.transactions.see(standings.place, standings.now, committed)
+            Observation::Partition(snapshot) => {
+                self.nodes.check_epochs(snapshot)?;
+                self.partitions.see(snapshot)
             }
-            Fact::Log { place, now, log } => self.transactions.see(*place, *now, log),
-            Fact::Image { broker, position, digest } => self.nodes.see_image(*broker, *position, *digest),
+            Observation::Log { place, now, log } => self.transactions.see(*place, *now, log),
+            Observation::Image { broker, position, digest } => self.nodes.check_image(*broker, *position, *digest),
         }
-    }
-
-    /// The greatest committed end that was ever seen of a partition.
-    pub fn committed_end(&self, place: TopicIdPartition) -> i64 {
-        self.partitions.committed_end(place)
     }
 }
 
 impl Invariant {
-    pub fn says(self) -> &'static str {
+    pub fn description(self) -> &'static str {
         match self {
-            Invariant::OneLeader => "an epoch has one leader, and no epoch goes back",
-            Invariant::LeaderCompleteness => "a leader holds all that is committed",
-            Invariant::CandidateCompleteness => "every replica that may be elected holds all that is committed",
+            Invariant::OneLeader => "each epoch has one leader, and epochs never decrease",
+            Invariant::LeaderCompleteness => "a leader has all committed records",
+            Invariant::CandidateCompleteness => "every ISR and ELR member has all committed records",
             Invariant::LogMatching => "replicas are equal below the high watermark",
-            Invariant::QuorumSuperset => "a leader counts every replica that the controller may elect",
+            Invariant::QuorumSuperset => "the high watermark waits for every ISR and ELR member",
             Invariant::UncleanExclusion => "a replica that has lost records in a restart may not be elected",
             Invariant::NothingLost => "all committed records are on some disk",
             Invariant::ConsistentRead => "an offset always has the same batch",
-            Invariant::MetadataMatching => "one log of metadata makes one image, everywhere",
+            Invariant::MetadataMatching => "all nodes build the same image from the metadata log",
             Invariant::RecoveryQuorum => "the last eligible replicas are known once none is eligible",
-            Invariant::Watermark => "the high watermark does not fall, and below it all is durable",
+            Invariant::Watermark => "the high watermark never decreases, and all records below it are durable",
             Invariant::Producers => "the batches of a producer are there once, in their order",
-            Invariant::Transactions => "a transaction ends everywhere, in time, and for good",
+            Invariant::Transactions => "every transaction ends in time, and has no records after its marker",
             Invariant::DurableProof => "a record is acknowledged only once all in-sync replicas have it on disk",
         }
     }
 
-    pub fn check(self, holds: bool, why: impl FnOnce() -> String) -> Result<(), Broken> {
-        if holds { Ok(()) } else { Err(Broken { invariant: self, why: why() }) }
+    pub fn check(self, holds: bool, why: impl FnOnce() -> String) -> Result<(), Violation> {
+        if holds { Ok(()) } else { Err(Violation { invariant: self, why: why() }) }
     }
 }
 
 impl fmt::Display for Invariant {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.write_str(self.says())
+        formatter.write_str(self.description())
     }
 }
 
-impl fmt::Display for Broken {
+impl fmt::Display for Violation {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(formatter, "{}: {}", self.invariant, self.why)
     }

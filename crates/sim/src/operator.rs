@@ -1,36 +1,36 @@
-//! A cluster of real nodes in the hands of an operator, who stops them, swaps their disks and moves them, while clients
-//! write. A seed is a few incidents. Each begins and ends with a whole cluster, and two promises must hold in it:
+//! Simulates a cluster whose operator stops nodes, swaps their disks and moves them, while clients write. Each seed has
+//! a few incidents, which begin and end with a healthy cluster. Two guarantees are checked:
 //!
-//! 1. No acknowledged record is lost if a replica that has it comes back within the wait (`history`).
-//! 2. Once a majority of the controllers and a replica run, the partition has a leader, or health names the one
-//!    command that gives it one.
+//! 1. No acknowledged record is lost if a replica that has it returns before the controller stops waiting for it.
+//! 2. Once a majority of the controllers and one replica run, the partition has a leader, or `ottla cluster health`
+//!    names the command that elects one.
 mod client;
 mod commands;
-mod history;
+mod event_log;
 mod hosts;
 mod incident;
-mod load;
-mod process;
-mod story;
+mod service_manager;
+mod workload;
+mod write_history;
 
 use std::time::Duration;
 
 use env::sim::{Chance, Disk, World};
 
 use self::client::Client;
-use self::history::{History, Place};
+pub use self::event_log::{EventLog, Failure};
 use self::hosts::{Hosts, Layout};
-use self::incident::{Absence, Backup, DiskFault, Incident, Outage, Return, Stop};
-pub use self::story::{Failure, Story};
+use self::incident::{Backup, DiskFault, Incident, NodeOutage, Outage, ReturnDisk, StopMethod};
+use self::write_history::{PartitionName, WriteHistory};
 
-/// The cluster forms, or becomes whole again, within this time once all nodes run and no fault is left.
-const WHOLE_MAX: Duration = Duration::from_secs(90);
+/// The cluster must be healthy within this time once all nodes run and all faults have ended.
+const HEALTHY_MAX: Duration = Duration::from_secs(90);
 /// An election that needs no command is over after this time: the controllers wait 10 s for each other, a broker's
 /// session lasts 9 s, and the controller waits 15 s for absent replicas.
 const ELECTION_MAX: Duration = Duration::from_secs(45);
-/// A command takes effect, and a leader serves what it has, within this time.
+/// A command must take effect, and a new leader serve its records, within this time.
 const EFFECT_MAX: Duration = Duration::from_secs(15);
-/// Two sound brokers take over from one with a faulty disk within this time.
+/// Two healthy brokers must take over from one with a faulty disk within this time.
 const TAKEOVER_MAX: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 const INCIDENTS: usize = 2;
@@ -54,46 +54,46 @@ struct Operator {
     chance: Chance,
     hosts: Hosts,
     client: Client,
-    history: History,
-    story: Story,
+    history: WriteHistory,
+    event_log: EventLog,
 }
 
-/// Runs one seed, and writes what happens into `story`.
-pub async fn run(world: World, seed: u64, story: Story) -> Result<(), Failure> {
+/// Runs one seed, and writes what happens into `event_log`.
+pub async fn run(world: World, seed: u64, event_log: EventLog) -> Result<(), Failure> {
     let mut chance = Chance::new(seed ^ 0x5eed_0005);
     let layout = *chance.pick(&[Layout::Combined, Layout::Combined, Layout::Grown, Layout::Separate]);
-    story.note(&world, format!("layout: {layout:?}"), "");
-    let hosts = Hosts::new(&world, layout, &story, &mut chance);
+    event_log.note(&world, format!("layout: {layout:?}"), "");
+    let hosts = Hosts::new(&world, layout, &event_log, &mut chance);
     let client = Client::new(&world, &hosts, chance.fork());
-    let mut operator = Operator { world, chance, hosts, client, history: History::default(), story };
+    let mut operator = Operator { world, chance, hosts, client, history: WriteHistory::default(), event_log };
     let result = operator.run().await;
-    // A second cluster explains whatever else has gone wrong.
+    // Nodes with different cluster ids would explain any other failure, so that check is reported first.
     operator.hosts.check_cluster_ids().and(result)
 }
 
 impl Operator {
     async fn run(&mut self) -> Result<(), Failure> {
         self.hosts.all().into_iter().for_each(|node| self.hosts.start(node));
-        within!(self, WHOLE_MAX, self.client.create_topics().await).map_err(|why| self.failure("no start", &why))?;
-        self.until_whole().await?;
-        load::start(&self.world, &self.hosts, &self.history, &mut self.chance);
+        within!(self, HEALTHY_MAX, self.client.create_topics().await).map_err(|why| self.failure("no start", &why))?;
+        self.until_healthy().await?;
+        workload::start(&self.world, &self.hosts, &self.history, &mut self.chance);
         for _ in 0..INCIDENTS {
             self.pause(500..3_000).await;
             let incident = Incident::random(&self.hosts, &mut self.chance);
-            self.go_through(&incident).await?;
-            self.until_whole().await?;
+            self.run_incident(&incident).await?;
+            self.until_healthy().await?;
             self.check_data().await?;
         }
         Ok(())
     }
 
-    async fn go_through(&mut self, incident: &Incident) -> Result<(), Failure> {
+    async fn run_incident(&mut self, incident: &Incident) -> Result<(), Failure> {
         for absence in incident.outage.iter().flat_map(|outage| &outage.absences) {
             self.back_up(absence).await?;
         }
-        // The idle partition gets its last record behind the backups, and then nothing moves its high watermark.
+        // The idle partition gets its last record after the backups, and then nothing advances its high watermark.
         if self.chance.happens(0.6) {
-            load::write(&mut self.client, &self.history, history::IDLE).await;
+            workload::write(&mut self.client, &self.history, write_history::IDLE).await;
         }
         if let Some((node, by_ms)) = incident.wrong_clock {
             let what = if by_ms > 0 { "fault: clock ahead" } else { "fault: clock behind" };
@@ -102,7 +102,7 @@ impl Operator {
             self.pause(1_000..8_000).await;
         }
         if let Some((node, fault)) = incident.disk_fault {
-            self.spoil_disk(node, fault, incident.outage.is_none()).await?;
+            self.break_disk(node, fault, incident.outage.is_none()).await?;
         }
         self.pause(0..3_000).await;
         if let Some(outage) = &incident.outage {
@@ -122,28 +122,28 @@ impl Operator {
         Ok(())
     }
 
-    /// Takes the copy with which the node is to come back.
-    async fn back_up(&mut self, absence: &Absence) -> Result<(), Failure> {
+    /// Takes the disk backup from which the node will later be restored.
+    async fn back_up(&mut self, absence: &NodeOutage) -> Result<(), Failure> {
         let node = absence.node;
         match absence.disk {
-            Return::Copy(Backup::Running) => self.hosts.back_up(node, self.chance.happens(0.5)),
-            Return::Copy(Backup::Stopped) => {
+            ReturnDisk::Copy(Backup::Running) => self.hosts.back_up(node, self.chance.happens(0.5)),
+            ReturnDisk::Copy(Backup::Stopped) => {
                 self.note("maintenance for a backup", format!("node {node}"));
-                self.hosts.stop(node, Stop::Sigterm);
+                self.hosts.stop(node, StopMethod::Sigterm);
                 self.hosts.until_stopped(node).await;
                 self.hosts.back_up(node, false);
                 self.hosts.start(node);
-                self.until_whole().await?;
+                self.until_healthy().await?;
             }
-            Return::Copy(Backup::Earlier) | Return::Empty | Return::Own => {}
+            ReturnDisk::Copy(Backup::Earlier) | ReturnDisk::Empty | ReturnDisk::Own => {}
         }
         Ok(())
     }
 
-    /// If the fault is the only one, the other brokers must go on without this disk.
-    async fn spoil_disk(&mut self, node: i32, fault: DiskFault, is_alone: bool) -> Result<(), Failure> {
+    /// Injects a disk fault. If it is the only fault, the other brokers must keep accepting writes.
+    async fn break_disk(&mut self, node: i32, fault: DiskFault, is_alone: bool) -> Result<(), Failure> {
         self.note(format!("fault: disk {fault:?}"), format!("node {node}"));
-        self.hosts.spoil_disk(node, fault);
+        self.hosts.break_disk(node, fault);
         self.pause(1_000..8_000).await;
         if is_alone {
             within!(self, TAKEOVER_MAX, self.write_everywhere().await)
@@ -153,8 +153,8 @@ impl Operator {
     }
 
     async fn write_everywhere(&mut self) -> Result<(), String> {
-        for place in history::BUSY {
-            if !load::write(&mut self.client, &self.history, place).await {
+        for place in write_history::BUSY {
+            if !workload::write(&mut self.client, &self.history, place).await {
                 return Err(format!("{place} takes no record"));
             }
         }
@@ -170,16 +170,16 @@ impl Operator {
         for absence in &outage.absences {
             self.hosts.until_stopped(absence.node).await;
         }
-        // Responses that are on their way arrive.
+        // Let responses that are in flight arrive.
         self.pause(50..2_000).await;
     }
 
     async fn bring_back(&mut self, outage: &Outage) -> Result<(), Failure> {
         self.change_hardware(outage);
-        let (late, prompt): (Vec<&Absence>, Vec<&Absence>) = outage.absences.iter().partition(|one| one.is_late);
+        let (late, prompt): (Vec<&NodeOutage>, Vec<&NodeOutage>) = outage.absences.iter().partition(|one| one.is_late);
         let is_late = |node: &i32| late.iter().any(|absence| absence.node == *node);
-        let has_own_disk = |node: &&i32| outage.disk_of(**node) == Return::Own;
-        let is_voter_still = |node: &&i32| outage.disk_of(**node) != Return::Empty;
+        let has_own_disk = |node: &&i32| outage.disk_of(**node) == ReturnDisk::Own;
+        let is_voter_still = |node: &&i32| outage.disk_of(**node) != ReturnDisk::Empty;
         let (mut brokers, mut voters) = (self.hosts.brokers(), self.hosts.voters());
 
         let is_majority_lost = voters.iter().filter(is_voter_still).count() < 2;
@@ -187,7 +187,7 @@ impl Operator {
             let survivor = *voters.iter().find(is_voter_still).expect("one controller keeps its disk");
             self.recover_quorum(survivor, outage).await?;
         }
-        // The wait for absent replicas begins only when a majority and a replica run.
+        // The controller starts waiting for absent replicas only once a quorum and one replica are running.
         let has_majority = is_majority_lost || voters.iter().filter(is_voter_still).filter(|v| !is_late(v)).count() > 1;
         let wait_runs_out = !late.is_empty() && has_majority && !brokers.iter().all(is_late);
         if wait_runs_out {
@@ -197,7 +197,7 @@ impl Operator {
         // Any two brokers include a member of the ISR or ELR, and any two voters have all committed metadata.
         let is_intact = [&brokers, &voters].iter().all(|nodes| nodes.iter().filter(has_own_disk).count() > 1);
         let disks: Vec<(i32, Disk)> = self.hosts.brokers().into_iter().map(|id| (id, self.hosts.disk(id))).collect();
-        self.history.take_stock(&disks, &brokers, is_intact);
+        self.history.note_holders(&disks, &brokers, is_intact);
 
         self.start_nodes(&prompt).await;
         if wait_runs_out {
@@ -212,15 +212,15 @@ impl Operator {
         self.admit_replacements(outage).await
     }
 
-    /// A controller with an empty disk at another address may be a second node with the same id, so it takes the old
-    /// voter's place only at its second start.
+    /// Restarts controllers that came back with an empty disk at a new address. Such a node might be a duplicate of the
+    /// old voter, so it replaces that voter only at its second start.
     async fn admit_replacements(&mut self, outage: &Outage) -> Result<(), Failure> {
         for node in self.hosts.voters() {
-            if outage.moved.contains(&node) && outage.disk_of(node) == Return::Empty {
-                within!(self, WHOLE_MAX, self.hosts.has_started(node).then_some(()).ok_or(()))
-                    .map_err(|()| self.failure("not whole again", &format!("node {node} has not started")))?;
+            if outage.moved.contains(&node) && outage.disk_of(node) == ReturnDisk::Empty {
+                within!(self, HEALTHY_MAX, self.hosts.has_started(node).then_some(()).ok_or(()))
+                    .map_err(|()| self.failure("not healthy again", &format!("node {node} has not started")))?;
                 self.note("second start of a controller with a new disk and address", format!("node {node}"));
-                self.hosts.stop(node, Stop::Sigterm);
+                self.hosts.stop(node, StopMethod::Sigterm);
                 self.hosts.until_stopped(node).await;
                 self.hosts.start(node);
             }
@@ -228,19 +228,19 @@ impl Operator {
         Ok(())
     }
 
-    /// Follows the manual for a majority of controllers that is lost. Some brokers are forgotten: they must name the
-    /// command themselves.
+    /// Follows the documented recovery from a lost controller quorum. Some brokers are left out on purpose, and must
+    /// then log the command that they need.
     async fn recover_quorum(&mut self, survivor: i32, outage: &Outage) -> Result<(), Failure> {
         let mut running = self.hosts.all();
         running.retain(|node| outage.absences.iter().all(|absence| absence.node != *node));
-        running.iter().for_each(|node| self.hosts.stop(*node, Stop::Sigterm));
+        running.iter().for_each(|node| self.hosts.stop(*node, StopMethod::Sigterm));
         for node in &running {
             self.hosts.until_stopped(*node).await;
         }
         self.note("command: quorum recover", format!("node {survivor}"));
         self.hosts.launch(survivor).recover().await.map_err(|error| self.failure("a command fails", &error.0))?;
         for node in self.hosts.brokers() {
-            if node != survivor && outage.disk_of(node) != Return::Empty && self.chance.happens(0.8) {
+            if node != survivor && outage.disk_of(node) != ReturnDisk::Empty && self.chance.happens(0.8) {
                 self.note("command: quorum rejoin", format!("node {node}"));
                 self.hosts.launch(node).rejoin().await.map_err(|error| self.failure("a command fails", &error.0))?;
             }
@@ -250,7 +250,7 @@ impl Operator {
     }
 
     fn change_hardware(&mut self, outage: &Outage) {
-        for Absence { node, disk, is_late, .. } in &outage.absences {
+        for NodeOutage { node, disk, is_late, .. } in &outage.absences {
             let when = if *is_late { "late" } else { "in time" };
             self.note(format!("return {when}: {disk:?}"), format!("node {node}"));
             self.hosts.change_disk(*node, *disk);
@@ -262,7 +262,7 @@ impl Operator {
         }
     }
 
-    async fn start_nodes(&mut self, absences: &[&Absence]) {
+    async fn start_nodes(&mut self, absences: &[&NodeOutage]) {
         let (mut absences, began) = (absences.to_vec(), self.world.now());
         absences.sort_by_key(|absence| absence.starts_after);
         for absence in absences {
@@ -272,10 +272,12 @@ impl Operator {
         }
     }
 
-    /// The second promise. If the cluster `is_intact`, it must keep it without a command.
+    /// Checks that every partition gets a leader. If the cluster `is_intact`, that must happen without an operator
+    /// command.
     async fn check_leaders(&mut self, is_intact: bool) -> Result<(), Failure> {
         let Err(leaderless) = within!(self, ELECTION_MAX, self.client.check_leaders().await) else { return Ok(()) };
-        let names = |places: &[Place]| places.iter().map(Place::to_string).collect::<Vec<_>>().join(", ");
+        let names =
+            |places: &[PartitionName]| places.iter().map(PartitionName::to_string).collect::<Vec<_>>().join(", ");
         if self.hosts.serving().is_empty() {
             return Err(self.failure("no broker serves", "a majority of the controllers runs"));
         }
@@ -291,25 +293,26 @@ impl Operator {
     }
 
     /// Waits until all nodes serve, all replicas are in the ISR, and all controllers vote with their present disks.
-    async fn until_whole(&mut self) -> Result<(), Failure> {
-        within!(self, WHOLE_MAX, self.client.check_whole().await)
-            .map_err(|why| self.failure("not whole again", &why))?;
-        self.note("whole", "");
+    async fn until_healthy(&mut self) -> Result<(), Failure> {
+        within!(self, HEALTHY_MAX, self.client.check_healthy().await)
+            .map_err(|why| self.failure("not healthy again", &why))?;
+        self.note("healthy", "");
         Ok(())
     }
 
-    /// The first promise. A new leader's high watermark and the markers of transactions may take a moment.
+    /// Checks that no acknowledged write is lost. It retries, since a new high watermark or transaction marker may take
+    /// a moment.
     async fn check_data(&mut self) -> Result<(), Failure> {
         let expected = self.history.expected();
         let verdict = within!(
             self,
             EFFECT_MAX,
             match self.client.read_all(&expected.groups()).await {
-                Ok(found) => self.history.judge(&expected, &found, &|node| self.hosts.disk(node)),
+                Ok(found) => self.history.verify(&expected, &found, &|node| self.hosts.disk(node)),
                 Err(why) => Err(self.failure("unreadable", &why)),
             }
         )?;
-        self.history.settle(verdict, &self.story);
+        self.history.settle(verdict, &self.event_log);
         Ok(())
     }
 
@@ -318,7 +321,7 @@ impl Operator {
     }
 
     fn note(&self, what: impl Into<String>, details: impl AsRef<str>) {
-        self.story.note(&self.world, what, details.as_ref());
+        self.event_log.note(&self.world, what, details.as_ref());
     }
 
     fn failure(&self, kind: &'static str, why: &str) -> Failure {

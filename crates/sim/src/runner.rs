@@ -1,4 +1,7 @@
 //! Runs seeds on all cores, and prints their results.
+pub mod clusters;
+pub mod operators;
+
 use std::cell::RefCell;
 use std::io::{ErrorKind, Write as _};
 use std::ops::Range;
@@ -9,10 +12,10 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use env::sim::{Report, Settings, simulate};
 use env::{Disk, Next, Worker};
-use sim::bugs::{self, Bug};
-use sim::progress::Progress;
-use sim::scenario::{Plan, world_settings};
-use sim::summary::Summary;
+use sim::planted_bugs::{self, Bug};
+use sim::single::progress::Progress;
+use sim::single::summary::Summary;
+use sim::single::{Plan, world_settings};
 use tracing_subscriber::filter::LevelFilter;
 use tracing_subscriber::fmt::format::Writer;
 use tracing_subscriber::fmt::time::FormatTime;
@@ -21,30 +24,30 @@ use tracing_subscriber::{Layer, Registry};
 
 thread_local! {
     /// The message of the last panic of this thread.
-    static SAID: RefCell<String> = const { RefCell::new(String::new()) };
-    /// The event that is under way in this thread's world.
-    static HAPPENS: RefCell<String> = const { RefCell::new(String::new()) };
+    static PANIC_MESSAGE: RefCell<String> = const { RefCell::new(String::new()) };
+    /// The simulation event that this thread is currently processing.
+    static CURRENT_EVENT: RefCell<String> = const { RefCell::new(String::new()) };
 }
 
 /// The summary of a seed, or why it has failed.
 type Outcome = Result<(Summary, Report), String>;
 
 fn outcome(plan: Plan, settings: Settings) -> Outcome {
-    let (summary, report) = caught(|| simulate(settings, |world| sim::scenario::run(world, plan)))?;
-    if_enough(plan, summary, report)
+    let (summary, report) = caught(|| simulate(settings, |world| sim::single::run(world, plan)))?;
+    check_minimums(plan, summary, report)
 }
 
-/// A run that did too little has failed, whatever it found.
-fn if_enough(plan: Plan, summary: Summary, report: Report) -> Outcome {
-    match &summary.shortcomings(&plan)[..] {
+/// Fails a run that has exercised too little, even if it found no error.
+fn check_minimums(plan: Plan, summary: Summary, report: Report) -> Outcome {
+    match &summary.missed_minimums(&plan)[..] {
         [] => Ok((summary, report)),
         short => Err(format!("too little was done: {}\n{summary:#?}", short.join("; "))),
     }
 }
 
 /// Keeps the message of a panic instead of printing it.
-pub fn catch_what_panics_say() {
-    std::panic::set_hook(Box::new(|panic| SAID.with(|said| *said.borrow_mut() = panic.to_string())));
+pub fn capture_panic_messages() {
+    std::panic::set_hook(Box::new(|panic| PANIC_MESSAGE.with(|said| *said.borrow_mut() = panic.to_string())));
 }
 
 fn command(plan: Plan) -> String {
@@ -56,41 +59,42 @@ fn command(plan: Plan) -> String {
     format!("cargo run --profile sim -p sim -- seed {}{bug}{acknowledged}", plan.seed)
 }
 
-/// Prints what happens, what the brokers say, or both.
+/// Enables printing of the simulation's events, the brokers' logs, or both.
 pub fn show(settings: &mut Settings, trace: bool, log: bool) {
     if log {
         tracing_subscriber::registry().with(log_layer()).init();
     }
     if trace || log {
-        let mut out = std::io::LineWriter::new(std::io::stdout()); // No line is missing after a panic.
+        // Output is line-buffered, so that no line is lost in a panic.
+        let mut out = std::io::LineWriter::new(std::io::stdout());
         settings.trace = Some(Box::new(move |line| {
             if trace {
                 writeln!(out, "{line}").expect("somebody reads the trace");
             }
-            HAPPENS.with(|happens| line.clone_into(&mut happens.borrow_mut()));
+            CURRENT_EVENT.with(|happens| line.clone_into(&mut happens.borrow_mut()));
         }));
     }
 }
 
-/// Prints what the nodes log.
+/// Returns a tracing layer that prints the nodes' logs to stderr.
 pub fn log_layer() -> impl Layer<Registry> {
-    let format = tracing_subscriber::fmt::layer().with_timer(Happening).with_writer(std::io::stderr);
+    let format = tracing_subscriber::fmt::layer().with_timer(EventTimestamp).with_writer(std::io::stderr);
     format.with_filter(LevelFilter::DEBUG)
 }
 
-/// Puts the present event before each line of a log: its time, and the thread and the machine.
-struct Happening;
+/// Prefixes each log line with the current simulation event: its time, thread and host.
+struct EventTimestamp;
 
-impl FormatTime for Happening {
+impl FormatTime for EventTimestamp {
     fn format_time(&self, writer: &mut Writer<'_>) -> std::fmt::Result {
-        HAPPENS.with(|happens| writer.write_str(&happens.borrow()))
+        CURRENT_EVENT.with(|happens| writer.write_str(&happens.borrow()))
     }
 }
 
 pub fn one(plan: Plan, trace: bool, log: bool) -> bool {
     let mut settings = world_settings(plan.seed);
     show(&mut settings, trace, log);
-    catch_what_panics_say();
+    capture_panic_messages();
     match outcome(plan, settings) {
         Ok((summary, report)) => {
             println!("seed {} passed: {report:?}\n{summary:#?}", plan.seed);
@@ -105,11 +109,11 @@ pub fn one(plan: Plan, trace: bool, log: bool) -> bool {
 
 /// After this many seeds their results are added up, and the progress is saved.
 const SEEDS_AT_ONCE: u64 = 200;
-/// A progress file has some kilobytes.
+/// The size limit for reading a progress file, which normally has a few kilobytes.
 const PROGRESS_BYTES_MAX: u64 = 16 << 20;
 const FAILURES_SHOWN_MAX: usize = 10;
 
-/// Runs these seeds. If `kept` has their progress, runs only those that have failed or have not run yet.
+/// Runs these seeds. With a progress file `kept`, only seeds that have failed or have not run yet are run.
 pub fn seeds(seeds: Range<u64>, acknowledged_min: u64, bug: Option<Bug>, kept: Option<&Path>) -> bool {
     let env = env::real::Runtime::new(1).expect("threads").env();
     let began = env.clock.now();
@@ -162,7 +166,7 @@ pub fn seeds(seeds: Range<u64>, acknowledged_min: u64, bug: Option<Bug>, kept: O
     failed.is_empty()
 }
 
-/// Reads the progress of these seeds. The first time there is no file.
+/// Reads the progress file of these seeds. A missing file means that none has run yet.
 fn read(disk: &dyn Disk, path: &Path, seeds: &Range<u64>) -> Result<Progress, String> {
     let progress: Progress = match env::disk::read_file(disk, path, PROGRESS_BYTES_MAX) {
         Ok(bytes) => String::from_utf8_lossy(&bytes).parse().map_err(|why| format!("{}: {why}", path.display()))?,
@@ -180,14 +184,13 @@ fn read(disk: &dyn Disk, path: &Path, seeds: &Range<u64>) -> Result<Progress, St
     }
 }
 
-/// How many seeds may look for a bug that is met by chance only.
+/// The maximum number of seeds that are tried for one planted bug.
 const SEEDS_PER_BUG_MAX: u64 = 120;
 
-/// Plants each bug in turn. A seed finds the bug if it fails with it and passes without it. If none of these seeds
-/// finds the bug, more seeds look for it.
+/// Plants each bug in turn, and tries seeds until one fails with the bug and passes without it.
 pub fn bugs(seeds: Range<u64>, acknowledged_min: u64) -> bool {
     let mut passed = true;
-    for bug in bugs::ALL {
+    for bug in planted_bugs::ALL {
         if let Some((why, test)) = bug.out_of_reach() {
             println!("{:>30}: out of reach of one broker, {why}: crates/storage/tests/{test} finds it", bug.name());
             continue;
@@ -218,41 +221,47 @@ pub fn bugs(seeds: Range<u64>, acknowledged_min: u64) -> bool {
     passed
 }
 
-struct Runs<P, T> {
+struct SeedWorker<P, T> {
     plans: Arc<Vec<P>>,
     run: fn(&P) -> T,
+    is_last: fn(&P, &T) -> bool,
     next: Arc<AtomicU64>,
     outcomes: Arc<Mutex<Vec<(u64, T)>>>,
 }
 
-impl<P: Send + Sync, T: Send> Worker for Runs<P, T> {
+impl<P: Send + Sync, T: Send> Worker for SeedWorker<P, T> {
     fn step(&mut self) -> Next {
         let index = self.next.fetch_add(1, Ordering::Relaxed);
         let Some(plan) = self.plans.get(index as usize) else { return Next::Stop };
         let outcome = (self.run)(plan);
+        if (self.is_last)(plan, &outcome) {
+            self.next.store(self.plans.len() as u64, Ordering::Relaxed);
+        }
         self.outcomes.lock().unwrap_or_else(PoisonError::into_inner).push((index, outcome));
         Next::Again
     }
 }
 
 fn run_all(plans: Vec<Plan>) -> Vec<(Plan, Outcome)> {
-    on_all_cores(plans, |plan| outcome(*plan, world_settings(plan.seed)))
+    on_all_cores(plans, |plan| outcome(*plan, world_settings(plan.seed)), |_, _| false)
 }
 
-/// Runs all plans, one at a time on each core, and returns the results in the order of the plans.
-pub fn on_all_cores<P, T>(plans: Vec<P>, run: fn(&P) -> T) -> Vec<(P, T)>
+/// Runs all plans, one at a time on each core, and returns the results in the order of the plans. No further plan is
+/// started after a result for which `is_last` holds.
+pub fn on_all_cores<P, T>(plans: Vec<P>, run: fn(&P) -> T, is_last: fn(&P, &T) -> bool) -> Vec<(P, T)>
 where
     P: Send + Sync + 'static,
     T: Send + 'static,
 {
-    catch_what_panics_say();
+    capture_panic_messages();
     let plans = Arc::new(plans);
     let (next, outcomes) = (Arc::<AtomicU64>::default(), Arc::<Mutex<Vec<(u64, T)>>>::default());
     let runtime = env::real::Runtime::new(1).expect("threads");
     let env = runtime.env();
     let threads: Vec<_> = (0..env::real::cores())
         .map(|_| {
-            let runs = Runs { plans: plans.clone(), run, next: next.clone(), outcomes: outcomes.clone() };
+            let runs =
+                SeedWorker { plans: plans.clone(), run, is_last, next: next.clone(), outcomes: outcomes.clone() };
             env.spawn.worker("seeds", Box::new(runs))
         })
         .collect();
@@ -269,7 +278,7 @@ where
 
 /// Calls `run`. If it panics, returns the message.
 pub fn caught<T>(run: impl FnOnce() -> T) -> Result<T, String> {
-    catch_unwind(AssertUnwindSafe(run)).map_err(|_| SAID.with(RefCell::take))
+    catch_unwind(AssertUnwindSafe(run)).map_err(|_| PANIC_MESSAGE.with(RefCell::take))
 }
 
 #[cfg(test)]
@@ -277,10 +286,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_seed_below_a_floor_fails() {
+    fn a_seed_below_a_minimum_fails() {
         let plan = Plan { seed: 1, acknowledged_min: 20_000, bug: None };
         let report = Report { events: 1, now: env::Instant(0), digest: 0 };
-        let why = if_enough(plan, Summary::default(), report).expect_err("it did nothing");
+        let why = check_minimums(plan, Summary::default(), report).expect_err("it did nothing");
         assert!(why.starts_with("too little was done: acknowledged batches: 0, fewer than 20000"), "{why}");
     }
 }

@@ -11,6 +11,7 @@ use record::BrokerId;
 use crate::api_error::ApiError;
 use crate::controller_state::ControllerState;
 use crate::decision::{Decision, ImageDraft, SoftStateUpdate};
+use crate::mutant::{Mutant, has};
 use crate::partitions::{ShutdownKind, leave};
 
 /// What is known about the previous process with the same broker id.
@@ -42,7 +43,7 @@ pub fn register(
     let same = known.filter(|known| known.incarnation == request.incarnation_id);
     let mut draft = ImageDraft::of(&state.image);
     let mut has_lost_records = same.is_some_and(|same| same.has_lost_records);
-    if same.is_none() {
+    if same.is_none() && !has(Mutant::KeepLeadershipOverRestart) {
         let shutdown = known.map_or(ShutdownKind::Unclean, |known| judge_last_run(known, &LastRun::of(request)));
         let reports_logs = request.features.iter().any(|feature| feature.name == replica_log::FEATURE);
         has_lost_records = shutdown == ShutdownKind::Unclean && !state.is_elr_enabled() && reports_logs;
@@ -85,6 +86,9 @@ pub fn register(
 
 /// Classifies a broker's last shutdown, by whether it still has all records from its `known` registration.
 fn judge_last_run(known: &Broker, last_run: &LastRun) -> ShutdownKind {
+    if has(Mutant::TrustRestoredDisk) {
+        return ShutdownKind::Clean;
+    }
     if let Some(directory) = last_run.positions.rolled_back_from(&known.journal_positions) {
         tracing::warn!(
             broker = %known.id, %directory,

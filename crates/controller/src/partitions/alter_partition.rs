@@ -10,6 +10,7 @@ use super::PartitionUpdater;
 use super::disk_demotion::adds_demoted;
 use crate::controller_state::ControllerState;
 use crate::decision::{Decision, ImageDraft, SoftStateUpdate};
+use crate::mutant::{Mutant, has};
 
 /// The tagged field in which an Ottla broker sends the request's sequence number. Kafka controllers ignore it.
 const ATTEMPT_TAG: u32 = 0x0774_6c61;
@@ -42,7 +43,7 @@ pub fn alter(state: &ControllerState, request: &AlterPartitionRequest) -> Decisi
     }
     let number = attempt(request);
     let seen = state.attempts.get(&broker).filter(|(seen_epoch, _)| *seen_epoch == epoch).map(|(_, number)| *number);
-    if number.is_some_and(|number| seen.is_some_and(|seen| number < seen)) {
+    if number.is_some_and(|number| seen.is_some_and(|seen| number < seen)) && !has(Mutant::AcceptLateAlterPartition) {
         return Decision::nothing(alter_refused(request, ErrorCode::OperationNotAttempted));
     }
     let mut draft = ImageDraft::of(&state.image);

@@ -45,7 +45,7 @@ fn assignment(isr: &[BrokerId], partition_epoch: i32) -> Partition {
     }
 }
 
-/// Leads from offset 10 on, with a minimum of 2 in sync.
+/// Returns a leader whose epoch starts at offset 10, with `min.insync.replicas=2`.
 fn leader(isr: &[BrokerId]) -> Leader {
     let mut leader = Leader::new(LEADER, &assignment(isr, 0), Offset(10), Offset(10), Offset(7), brokers(&[]), at(100));
     leader.configure(2, LagMax::default());
@@ -66,7 +66,7 @@ fn members(change: &IsrChange) -> Vec<BrokerId> {
 fn a_leader_alone_commits_what_it_holds() {
     let alone = Partition { replicas: [LEADER].into_iter().collect(), ..assignment(&[LEADER], 0) };
     let mut leader = Leader::new(LEADER, &alone, Offset(10), Offset(10), Offset(7), brokers(&[]), at(0));
-    leader.configure(2, LagMax::default()); // A lone replica need not be two.
+    leader.configure(2, LagMax::default()); // The minimum ISR is capped at the one replica.
     assert_eq!(leader.local_advanced(Offset(12)), Some(Offset(12)));
     assert_eq!(leader.local_advanced(Offset(11)), None);
     assert_eq!(leader.high_watermark(), Offset(12));
@@ -90,7 +90,7 @@ fn what_the_leader_itself_has_not_synced_is_not_committed() {
 }
 
 #[test]
-fn high_watermark_stands_still_below_the_minimum_and_goes_on_when_a_follower_is_back() {
+fn high_watermark_stops_below_min_isr_and_advances_when_a_follower_is_back() {
     let mut leader = leader(&[LEADER]);
     assert!(!leader.is_enough_in_sync());
     assert_eq!(leader.local_advanced(Offset(20)), None);
@@ -100,7 +100,7 @@ fn high_watermark_stands_still_below_the_minimum_and_goes_on_when_a_follower_is_
     assert_eq!(change.isr[1].1, 2, "the epoch that it fetches with");
     assert_eq!(leader.next_isr_change(), None, "one at a time");
     leader.assign(&assignment(&[LEADER, FIRST], 1));
-    assert_eq!(leader.look(brokers(&[]), at(102)), Some(Offset(20)));
+    assert_eq!(leader.refresh(brokers(&[]), at(102)), Some(Offset(20)));
 }
 
 #[test]
@@ -113,21 +113,21 @@ fn a_newcomer_counts_from_the_moment_in_which_it_is_proposed_and_a_leaver_until_
     leader.local_advanced(Offset(30));
     assert_eq!(fetch(&mut leader, FIRST, 30, 30, 102), None, "SECOND may be in sync already");
     leader.isr_change_answered(0, IsrOutcome::Awaited);
-    assert_eq!(leader.look(brokers(&[]), at(103)), None, "nobody has said that it is not");
+    assert_eq!(leader.refresh(brokers(&[]), at(103)), None, "nobody has said that it is not");
     leader.isr_change_answered(0, IsrOutcome::Refused);
-    assert_eq!(leader.look(brokers(&[SECOND]), at(103)), Some(Offset(30)), "SECOND is fenced");
-    // FIRST falls silent.
+    assert_eq!(leader.refresh(brokers(&[SECOND]), at(103)), Some(Offset(30)), "SECOND is fenced");
+    // The follower FIRST stops fetching.
     leader.local_advanced(Offset(40));
-    leader.look(brokers(&[SECOND]), at(140));
+    leader.refresh(brokers(&[SECOND]), at(140));
     assert_eq!(members(&leader.next_isr_change().expect("FIRST is late")), [LEADER]);
-    assert_eq!(leader.look(brokers(&[SECOND]), at(141)), None, "FIRST counts until the metadata says otherwise");
+    assert_eq!(leader.refresh(brokers(&[SECOND]), at(141)), None, "FIRST counts until the metadata says otherwise");
 }
 
 #[test]
 fn a_follower_joins_only_with_all_that_was_there_when_the_epoch_began() {
     let mut leader = leader(&[LEADER, FIRST]);
     leader.local_advanced(Offset(12));
-    // High watermark 7 and epoch start 10: 8 is enough for neither.
+    // The high watermark is 7 and the epoch starts at 10, so offsets 8 and 9 are not enough to join the ISR.
     fetch(&mut leader, SECOND, 8, 12, 101);
     fetch(&mut leader, SECOND, 9, 12, 101);
     assert_eq!(leader.next_isr_change(), None);
@@ -146,7 +146,8 @@ fn a_fetch_of_an_earlier_process_of_the_follower_says_nothing() {
     assert_eq!(leader.high_watermark(), Offset(12));
 }
 
-/// Anybody can name a replica in a Fetch. With a broker epoch that is not the follower's it says nothing, and hides nothing.
+/// Any client can put a replica id into a Fetch. With a wrong broker epoch the Fetch is ignored and does not displace
+/// the real follower.
 #[test]
 fn a_fetch_with_a_broker_epoch_that_nobody_has_does_not_hide_the_follower() {
     let mut leader = leader(&[LEADER, FIRST]);
@@ -164,14 +165,15 @@ fn a_follower_under_steady_load_is_in_sync_though_it_never_reaches_the_end() {
     for step in 0..100 {
         let end = 100 * (step + 2);
         leader.local_advanced(Offset(end));
-        fetch(&mut leader, FIRST, end - 100, end, 101 + step as u64); // Always what was the end the last time.
+        // The follower fetches at the previous log end offset.
+        fetch(&mut leader, FIRST, end - 100, end, 101 + step as u64);
         assert_eq!(leader.next_isr_change(), None, "at {step} s");
     }
     assert_eq!(leader.high_watermark(), Offset(10_000));
 }
 
 #[test]
-fn who_stands_still_leaves_after_the_limit_although_it_goes_on_fetching() {
+fn a_follower_without_progress_leaves_the_isr_although_it_keeps_fetching() {
     let mut leader = leader(&[LEADER, FIRST]);
     leader.local_advanced(Offset(20));
     for second in 101..131 {
@@ -215,7 +217,7 @@ fn what_is_deleted_is_gone_once_no_living_replica_has_it() {
     assert_eq!(leader.low_watermark(Offset(5)), Offset::ZERO, "the second has not shown where it begins");
     begins(&mut leader, SECOND, 3);
     assert_eq!(leader.low_watermark(Offset(5)), Offset(3));
-    leader.look(brokers(&[SECOND]), at(102));
+    leader.refresh(brokers(&[SECOND]), at(102));
     assert_eq!(leader.low_watermark(Offset(5)), Offset(5), "one that is away deletes when it is back");
 }
 
@@ -231,7 +233,7 @@ fn a_follower_may_be_so_many_records_behind_if_somebody_wants_that() {
     assert_eq!(leader.next_isr_change().map(|change| members(&change)), Some(vec![LEADER]));
 }
 
-/// Has all of 20 records on itself and on `FIRST`, while `SECOND` has fetched 10 and stops. The stall timeout is 2 s.
+/// Returns a leader that has 20 records, as has `FIRST`, while `SECOND` has stopped at 10. The stall timeout is 2 s.
 fn leader_with_silent_follower(isr: &[BrokerId], in_sync_min: usize) -> Leader {
     let mut leader = leader(isr);
     leader.configure(in_sync_min, LagMax { stall: Some(Duration::from_secs(2)), ..LagMax::default() });
@@ -241,7 +243,7 @@ fn leader_with_silent_follower(isr: &[BrokerId], in_sync_min: usize) -> Leader {
     leader
 }
 
-/// Makes the checks of a whole timeout, and returns the followers that they find stalled.
+/// Runs as many stall checks as make up one timeout, and returns the followers found stalled.
 fn stalled(leader: &mut Leader, is_own_disk_stalling: bool, seconds: u64) -> Vec<BrokerId> {
     (0..=STALL_CHECKS).flat_map(|_| leader.check_stalls(is_own_disk_stalling, at(seconds)).stalled).collect()
 }
@@ -251,9 +253,9 @@ fn a_silent_follower_leaves_early_and_rejoins_after_a_backoff() {
     let mut leader = leader_with_silent_follower(&[LEADER, FIRST, SECOND], 2);
     assert_eq!(stalled(&mut leader, false, 102), [SECOND]);
     assert_eq!(members(&leader.next_isr_change().expect("it leaves")), [LEADER, FIRST]);
-    assert_eq!(leader.look(brokers(&[]), at(102)), None, "it counts until the metadata says otherwise");
+    assert_eq!(leader.refresh(brokers(&[]), at(102)), None, "it counts until the metadata says otherwise");
     leader.assign(&assignment(&[LEADER, FIRST], 1));
-    assert_eq!(leader.look(brokers(&[]), at(110)), Some(Offset(20)));
+    assert_eq!(leader.refresh(brokers(&[]), at(110)), Some(Offset(20)));
     fetch(&mut leader, SECOND, 20, 20, 110);
     assert_eq!(leader.next_isr_change(), None);
     fetch(&mut leader, SECOND, 20, 20, 112);
@@ -286,5 +288,5 @@ fn a_silent_follower_outside_the_isr_stops_holding_back_the_high_watermark() {
     let mut leader = leader_with_silent_follower(&[LEADER, FIRST], 2);
     assert_eq!(leader.high_watermark(), Offset(10), "SECOND had caught up");
     assert_eq!(stalled(&mut leader, false, 102), [SECOND]);
-    assert_eq!(leader.look(brokers(&[]), at(102)), Some(Offset(20)));
+    assert_eq!(leader.refresh(brokers(&[]), at(102)), Some(Offset(20)));
 }

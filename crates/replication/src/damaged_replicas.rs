@@ -1,0 +1,73 @@
+//! Repairs corrupt replicas. If all other replicas are in sync, the broker reports its replica as lost, the controller
+//! removes it from the ISR, and [`Replicas::apply`] recreates it empty to be refetched from the leader. Otherwise the
+//! replica stays and serves its readable records.
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use env::Env;
+use metadata::{Partition as Assignment, directory_id};
+use protocol::Uuid;
+use record::BrokerId;
+
+use crate::partition::Partition;
+use crate::replicas::Replicas;
+
+const CHECK_INTERVAL: Duration = Duration::from_secs(10);
+/// One check gives up at most this many replicas: a bad disk may have corrupted all, and each must be refetched in
+/// full.
+const GIVEN_UP_MAX: usize = 8;
+
+pub(crate) async fn check_periodically(env: Env, replicas: Weak<Replicas>) {
+    loop {
+        env.clock.sleep_until(env.clock.now() + CHECK_INTERVAL).await;
+        let Some(replicas) = replicas.upgrade() else { return };
+        replicas.give_up_damaged();
+    }
+}
+
+impl Replicas {
+    /// Reports corrupt replicas to the controller by assigning them to the `LOST` directory.
+    pub fn give_up_damaged(&self) {
+        let (image, (node, _)) = (self.image(), self.node_and_epoch());
+        let is_damaged =
+            |partition: &Arc<Partition>| !partition.is_offline() && !partition.log().faulty_ranges().is_empty();
+        let mut given_up = 0;
+        for partition in self.all().into_iter().filter(is_damaged) {
+            let replica = (partition.topic_id(), partition.name().partition);
+            let Some(wanted) = image.topics.partition(replica) else { continue };
+            let here = Uuid(partition.directory().id().0);
+            if wanted.directory_of(node) == Some(directory_id::LOST) {
+                // The other replicas have fallen behind meanwhile and there is no leader, so this replica may have to
+                // lead.
+                if wanted.leader.is_none() {
+                    self.placement().assignments().tell(replica, here);
+                }
+                continue;
+            }
+            let config = image.topic_config(&partition.name().topic, node, self.broker_configs());
+            if given_up < GIVEN_UP_MAX && others_have_all(wanted, node, config.min_insync_replicas as usize) {
+                given_up += 1;
+                tracing::warn!(
+                    partition = %partition.name(),
+                    "this replica is corrupt and the others are in sync, so it will be deleted and refetched from the leader"
+                );
+                self.placement().assignments().tell(replica, directory_id::LOST);
+            }
+        }
+    }
+}
+
+fn others_have_all(wanted: &Assignment, node: BrokerId, in_sync_min: usize) -> bool {
+    let others = wanted.replicas.iter().filter(|replica| **replica != node);
+    let in_sync = others.clone().filter(|replica| wanted.isr.contains(replica)).count();
+    in_sync > 0 && in_sync >= in_sync_min && in_sync == others.count()
+}
+
+/// Whether this corrupt replica may be deleted: it is marked as lost, and is neither the leader nor in the ISR or ELR.
+pub(crate) fn is_given_up(partition: &Partition, wanted: &Assignment, node: BrokerId) -> bool {
+    wanted.directory_of(node) == Some(directory_id::LOST)
+        && wanted.leader.is_some_and(|leader| leader != node)
+        && !wanted.isr.contains(&node)
+        && !wanted.elr.contains(&node)
+        && !partition.log().faulty_ranges().is_empty()
+}

@@ -1,0 +1,60 @@
+//! The registered brokers according to the metadata: which are eligible for an ISR, and their inter-broker endpoints.
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use metadata::{Endpoint, Image};
+use protocol::Uuid;
+use record::BrokerId;
+
+use crate::failing_disks::FailingDisks;
+
+#[derive(Clone, Debug, Default)]
+pub struct LiveBrokers(BTreeMap<BrokerId, LiveBroker>, Arc<FailingDisks>);
+
+#[derive(Clone, Debug)]
+struct LiveBroker {
+    epoch: i64,
+    /// The broker is neither fenced nor in controlled shutdown.
+    is_active: bool,
+    /// The endpoint of the broker's inter-broker listener.
+    endpoint: Option<Endpoint>,
+}
+
+impl LiveBrokers {
+    pub fn of(image: &Image, inter_broker_listener: &str) -> Self {
+        let live = |broker: &Arc<metadata::Broker>| {
+            let endpoint = broker.endpoint(inter_broker_listener).cloned();
+            (broker.id, LiveBroker { epoch: broker.epoch, is_active: broker.is_active(), endpoint })
+        };
+        Self(image.brokers.iter().map(live).collect(), Arc::default())
+    }
+
+    /// Attaches the list of failing disks, which changes independently of the metadata.
+    pub fn with_disks(self, disks: Arc<FailingDisks>) -> Self {
+        Self(self.0, disks)
+    }
+
+    /// Whether the controller keeps the replica that `broker` has in `directory` out of the ISR because of its disk.
+    pub fn is_demoted(&self, broker: BrokerId, directory: Uuid) -> bool {
+        self.1.is_demoted(broker, directory)
+    }
+
+    /// Whether a follower that fetches with this broker epoch may join the ISR (`Partition.isReplicaIsrEligible`). -1
+    /// means that the Fetch has no broker epoch.
+    pub fn is_eligible(&self, broker: BrokerId, epoch: i64) -> bool {
+        self.0.get(&broker).is_some_and(|live| live.is_active && (epoch == -1 || epoch == live.epoch))
+    }
+
+    pub fn is_active(&self, broker: BrokerId) -> bool {
+        self.0.get(&broker).is_some_and(|live| live.is_active)
+    }
+
+    /// Returns the broker epoch, or -1 if the broker is not registered.
+    pub fn epoch_of(&self, broker: BrokerId) -> i64 {
+        self.0.get(&broker).map_or(-1, |live| live.epoch)
+    }
+
+    pub fn endpoint_of(&self, broker: BrokerId) -> Option<&Endpoint> {
+        self.0.get(&broker)?.endpoint.as_ref()
+    }
+}

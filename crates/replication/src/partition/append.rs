@@ -1,0 +1,224 @@
+//! Appends on the leader: back-pressure, batch validation, and the conditions for acknowledgement.
+use std::pin::{Pin, pin};
+use std::sync::atomic::Ordering;
+
+use bytes::Bytes;
+use record::{Decompressor, LeaderEpoch, Offset, Timestamp};
+use storage::AppendedBatch;
+use storage::validate::{self, Origin, ValidateError, Validated};
+
+use super::{Partition, Role};
+use crate::batch_validation::{self, ValidationProgress};
+
+/// The producer's `acks` setting.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum Acks {
+    None,
+    Leader,
+    All,
+}
+
+#[derive(Debug)]
+pub enum AppendError {
+    Invalid(ValidateError),
+    Log(storage::AppendError),
+    NotEnoughReplicas {
+        in_sync_min: usize,
+    },
+    /// The records were appended, but the ISR has shrunk below `min.insync.replicas`.
+    NotEnoughReplicasAfterAppend,
+    NotLeader,
+    /// The file system is full, so appends are rejected for now.
+    OutOfSpace,
+}
+
+/// An append that has either completed at once, as most do, or must be awaited.
+enum AppendProgress<'a> {
+    Done(AppendedBatch),
+    Pending(Pin<Box<dyn Future<Output = Result<AppendedBatch, AppendError>> + Send + 'a>>),
+}
+
+impl Partition {
+    /// Applies back-pressure before an append: waits until the log directory can buffer this many more bytes.
+    pub async fn wait_for_space(&self, bytes: usize) -> Result<(), AppendError> {
+        match self.has_capacity_for(bytes)? {
+            true => Ok(()),
+            // The rare wait is boxed, to keep the future of an append small.
+            false => Box::pin(self.wait_for_capacity(bytes, || true)).await,
+        }
+    }
+
+    /// Like [`Self::wait_for_space`], but returns `NotLeader` if leadership moves away while the disk is full or stuck.
+    pub async fn wait_for_space_to_produce(&self, bytes: usize) -> Result<(), AppendError> {
+        match self.has_capacity_for(bytes) {
+            Ok(true) => Ok(()),
+            _ => Box::pin(self.wait_for_capacity(bytes, || self.is_offline() || self.is_leader())).await,
+        }
+    }
+
+    fn has_capacity_for(&self, bytes: usize) -> Result<bool, AppendError> {
+        let location = self.location.load();
+        if location.directory.is_offline() {
+            return Err(AppendError::Log(storage::AppendError::Offline));
+        }
+        if location.directory.refuses_produce() {
+            return Err(AppendError::OutOfSpace);
+        }
+        Ok(location.directory.admits(bytes))
+    }
+
+    async fn wait_for_capacity(&self, bytes: usize, may_append: impl Fn() -> bool) -> Result<(), AppendError> {
+        loop {
+            let directory = self.directory();
+            let mut room = pin!(directory.room().notified());
+            room.as_mut().enable();
+            if !may_append() {
+                return Err(AppendError::NotLeader);
+            }
+            if self.has_capacity_for(bytes)? {
+                return Ok(());
+            }
+            room.await;
+        }
+    }
+
+    /// Like [`Self::append`], but yields while validating a large compressed batch, and waits while the log is paused
+    /// for a truncation or a change of durability.
+    pub async fn append_when_open(
+        &self,
+        bytes: &Bytes,
+        origin: Origin,
+        acks: Acks,
+        now: Timestamp,
+        decompressor: &mut Decompressor,
+    ) -> Result<AppendedBatch, AppendError> {
+        let appended = match self.begin_append(bytes, origin, acks, now, decompressor) {
+            Ok(AppendProgress::Done(appended)) => return Ok(appended),
+            Ok(AppendProgress::Pending(appended)) => appended,
+            Err(error) => return Err(error),
+        };
+        appended.await
+    }
+
+    fn begin_append<'a>(
+        &'a self,
+        bytes: &'a Bytes,
+        origin: Origin,
+        acks: Acks,
+        now: Timestamp,
+        decompressor: &'a mut Decompressor,
+    ) -> Result<AppendProgress<'a>, AppendError> {
+        self.traffic.produce_requests.add(1);
+        let checked = batch_validation::validated(&self.permits, bytes, &self.rules.load(), origin, now, decompressor);
+        Ok(match checked.map_err(AppendError::Invalid)? {
+            ValidationProgress::Now(batch) => match self.append_validated(&batch, bytes, acks, now) {
+                Err(AppendError::Log(storage::AppendError::Paused)) => {
+                    AppendProgress::Pending(Box::pin(self.append_once_open(batch, bytes, acks, now)))
+                }
+                appended => AppendProgress::Done(appended?),
+            },
+            ValidationProgress::Later(batch) => AppendProgress::Pending(Box::pin(async move {
+                let batch = batch.await.map_err(AppendError::Invalid)?;
+                self.append_once_open(batch, bytes, acks, now).await
+            })),
+        })
+    }
+
+    async fn append_once_open(
+        &self,
+        batch: Validated,
+        bytes: &Bytes,
+        acks: Acks,
+        now: Timestamp,
+    ) -> Result<AppendedBatch, AppendError> {
+        loop {
+            let directory = self.directory();
+            let mut room = pin!(directory.room().notified());
+            room.as_mut().enable();
+            match self.append_validated(&batch, bytes, acks, now) {
+                Err(AppendError::Log(storage::AppendError::Paused)) => room.await,
+                appended => return appended,
+            }
+        }
+    }
+
+    /// Appends one batch as the leader. [`Self::is_acknowledged`] tells when the response may be sent.
+    pub fn append(
+        &self,
+        bytes: &Bytes,
+        origin: Origin,
+        acks: Acks,
+        now: Timestamp,
+        decompressor: &mut Decompressor,
+    ) -> Result<AppendedBatch, AppendError> {
+        let batch =
+            validate::validate(bytes, &self.rules.load(), origin, now, decompressor).map_err(AppendError::Invalid)?;
+        self.append_validated(&batch, bytes, acks, now)
+    }
+
+    fn append_validated(
+        &self,
+        batch: &Validated,
+        bytes: &Bytes,
+        acks: Acks,
+        now: Timestamp,
+    ) -> Result<AppendedBatch, AppendError> {
+        let mut role = self.role.lock();
+        let location = self.location.load();
+        if location.directory.is_offline() {
+            return Err(AppendError::Log(storage::AppendError::Offline));
+        }
+        let Role::Leader(leader) = &mut *role else { return Err(AppendError::NotLeader) };
+        if acks == Acks::All && !leader.is_enough_in_sync() {
+            return Err(AppendError::NotEnoughReplicas { in_sync_min: leader.in_sync_min() });
+        }
+        if self.is_paused.load(Ordering::Relaxed) {
+            return Err(AppendError::Log(storage::AppendError::Paused));
+        }
+        let appended = location.log.append(batch, bytes, leader.epoch(), now).map_err(|error| {
+            tracing::debug!(partition = %self.name, leader_epoch = leader.epoch().0, ?error, "an append is rejected");
+            AppendError::Log(error)
+        })?;
+        let advanced = leader.local_advanced(self.safe_end_of(&location.log));
+        drop(role);
+        self.watch.appended(appended.end);
+        self.traffic.messages_in.add((appended.last_offset.next().0 - appended.base_offset.0) as u64);
+        self.traffic.bytes_in.add(bytes.len() as u64);
+        if let Some(high_watermark) = advanced {
+            self.committed(high_watermark);
+        }
+        Ok(appended)
+    }
+
+    /// Whether `acks` is satisfied for the records below `end`, which were appended in `epoch`. Fails if it may never
+    /// be.
+    pub fn is_acknowledged(&self, acks: Acks, end: Offset, epoch: LeaderEpoch) -> Result<bool, AppendError> {
+        let role = self.role.lock();
+        let location = self.location.load();
+        if location.directory.is_offline() {
+            return Err(AppendError::Log(storage::AppendError::Offline));
+        }
+        let Role::Leader(leader) = &*role else { return Err(AppendError::NotLeader) };
+        if leader.epoch() != epoch && Self::epoch_in(&location.log, end) != epoch {
+            // This broker has lost and regained leadership. The record was truncated, and another may have its offset.
+            return Err(AppendError::NotLeader);
+        }
+        match acks {
+            Acks::None => Ok(true),
+            Acks::Leader => Ok(self.safe_end_of(&location.log) >= end),
+            Acks::All if leader.high_watermark() < end => Ok(false),
+            Acks::All if leader.was_enough_in_sync() => Ok(true),
+            Acks::All => Err(AppendError::NotEnoughReplicasAfterAppend),
+        }
+    }
+
+    /// The leader epoch of the record before `end`, for [`Self::is_acknowledged`]. It is -1 if the record has been
+    /// deleted, which can happen when a producer retries an old batch.
+    pub fn epoch_before(&self, end: Offset) -> LeaderEpoch {
+        Self::epoch_in(&self.log(), end)
+    }
+
+    fn epoch_in(log: &storage::Log, end: Offset) -> LeaderEpoch {
+        log.epoch_at(end - 1).unwrap_or(LeaderEpoch::NONE)
+    }
+}

@@ -1,0 +1,187 @@
+//! Handles stray logs: logs found at startup that the metadata does not assign to this broker or directory. Such a log
+//! is deleted only if its topic is known to be deleted, or if it is the leftover of a completed move. Any other is kept
+//! for the operator, like Kafka's `-stray` directories, since the metadata may be an older copy or another cluster's.
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use metadata::{Image, Unplaced};
+use record::{BrokerId, Offset, TopicId};
+use storage::{Log, LogDir, LogDirs};
+
+use crate::partition::{Location, last_record_epoch};
+
+/// A log that was found on disk at startup.
+#[derive(Clone, Copy, Debug)]
+pub struct FoundLog {
+    /// The id of the log directory that contains the log.
+    pub directory: TopicId,
+    /// Log ids increase, so the newer of two logs has the greater id.
+    pub log_id: u64,
+    pub topic_id: TopicId,
+    pub partition: i32,
+    pub log_end: Offset,
+    /// Whether this is a future log, which is being copied from another log directory.
+    pub is_copy: bool,
+}
+
+/// The action that startup takes on a stray log, with the reason.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum StrayAction {
+    /// The log is the future log of an interrupted directory move, which will be resumed.
+    Copy,
+    Deleted(&'static str),
+    Kept(&'static str),
+}
+
+/// Classifies the logs found on one broker as replicas, future logs or stray logs.
+pub struct LogClassifier<'a> {
+    image: &'a Image,
+    removed: BTreeSet<TopicId>,
+    node_id: BrokerId,
+    /// The newest log of each partition in each directory. Startup opens only that one.
+    newest: BTreeMap<(TopicId, TopicId, i32), FoundLog>,
+}
+
+impl<'a> LogClassifier<'a> {
+    /// `logs` lists the logs of all readable log directories.
+    pub fn new(image: &'a Image, node_id: BrokerId, logs: impl IntoIterator<Item = FoundLog>) -> Self {
+        let mut newest: BTreeMap<_, FoundLog> = BTreeMap::new();
+        for log in logs {
+            let newer = newest.entry((log.directory, log.topic_id, log.partition)).or_insert(log);
+            if log.log_id > newer.log_id {
+                *newer = log;
+            }
+        }
+        Self { image, removed: image.removed.iter().collect(), node_id, newest }
+    }
+
+    /// Returns the action for a stray log, or `None` if the log is or may be an assigned replica.
+    pub fn fate(&self, log: &FoundLog) -> Option<StrayAction> {
+        let newest = self.newest_in(log.directory, log).filter(|newest| newest.log_id != log.log_id);
+        let assigned = match self.image.place_of(log.topic_id, log.partition, self.node_id) {
+            Ok(assigned) => Some(TopicId(assigned.0)),
+            Err(Unplaced::Topic) if self.removed.contains(&log.topic_id) => {
+                return Some(StrayAction::Deleted("its topic is gone"));
+            }
+            Err(unplaced) if newest.is_none() => return Some(StrayAction::Kept(unplaced.reason())),
+            Err(_) => None,
+        };
+        let replica = assigned.and_then(|assigned| self.newest_in(assigned, log));
+        if let Some(newest) = newest {
+            return Some(fate_of_hidden(log, newest, replica));
+        }
+        // No decision is made while the replica's assigned directory is offline.
+        let replica = replica.filter(|replica| replica.directory != log.directory)?;
+        Some(if log.is_copy {
+            StrayAction::Copy
+        } else if replica.log_end >= log.log_end {
+            // A future log is promoted only when complete, so the old log is redundant.
+            StrayAction::Deleted("its replica is in another log directory")
+        } else {
+            StrayAction::Kept("its replica is in another log directory, and ends before this one does")
+        })
+    }
+
+    fn newest_in(&self, directory: TopicId, log: &FoundLog) -> Option<&FoundLog> {
+        self.newest.get(&(directory, log.topic_id, log.partition))
+    }
+}
+
+/// Returns the action for a log that is superseded by a newer one of the same partition in the same directory.
+fn fate_of_hidden(log: &FoundLog, newest: &FoundLog, replica: Option<&FoundLog>) -> StrayAction {
+    match replica.filter(|replica| log.is_copy && replica.log_end >= log.log_end) {
+        // A restarted move has two future logs until the new one is marked on disk.
+        Some(replica) if replica.directory == newest.directory || newest.is_copy => {
+            StrayAction::Deleted("the copy was restarted")
+        }
+        Some(_) => StrayAction::Copy,
+        None => StrayAction::Kept("the partition was created again without it"),
+    }
+}
+
+/// Keeps or deletes all stray logs, and returns the future logs of interrupted directory moves.
+pub(crate) fn settle(image: &Image, node_id: BrokerId, directories: &LogDirs) -> Vec<Location> {
+    let logs_of = |directory: &LogDir| [directory.strays(), directory.logs()].concat();
+    let logs_by_directory: Vec<(&LogDir, Vec<Arc<Log>>)> =
+        directories.online().map(|directory| (directory, logs_of(directory))).collect();
+    let mut counts: BTreeMap<(TopicId, i32), usize> = BTreeMap::new();
+    for log in logs_by_directory.iter().flat_map(|(_, logs)| logs) {
+        *counts.entry((log.topic_id(), log.name().partition)).or_default() += 1;
+    }
+    // The future log mark is read from disk only for partitions with several logs, to keep startup fast.
+    let is_alone = |log: &Log| counts[&(log.topic_id(), log.name().partition)] == 1;
+    let mut all = Vec::new();
+    for (directory, logs) in logs_by_directory {
+        let with_facts = |log: Arc<Log>| (found(directory, &log, !is_alone(&log) && directory.is_copy(&log)), log);
+        all.push((directory, logs.into_iter().map(with_facts).collect::<Vec<_>>()));
+    }
+    let judge =
+        LogClassifier::new(image, node_id, all.iter().flat_map(|(_, logs)| logs.iter().map(|(found, _)| *found)));
+    let mut interrupted_moves = Vec::new();
+    for (directory, logs) in all {
+        let drops = directory.is_to_drop_strays();
+        for (found, log) in logs {
+            let fate = match judge.fate(&found) {
+                Some(StrayAction::Deleted(_))
+                    if !found.is_copy && diverges_from_replica(image, node_id, directories, &log) =>
+                {
+                    Some(StrayAction::Kept("its replica is in another log directory, and has other records"))
+                }
+                fate => fate,
+            };
+            let reason = match fate {
+                None => continue,
+                Some(StrayAction::Copy) => {
+                    interrupted_moves.push(Location { directory: directory.clone(), log });
+                    continue;
+                }
+                Some(StrayAction::Kept(reason)) if !drops => {
+                    keep(directory, &log, reason);
+                    continue;
+                }
+                Some(StrayAction::Deleted(reason) | StrayAction::Kept(reason)) => reason,
+            };
+            tracing::info!(partition = %log.name(), topic_id = %log.topic_id(), "a stray log is deleted: {reason}");
+            // The deletion is not awaited: after a crash the next startup makes the same decision.
+            drop(directory.delete_log(&log));
+        }
+        if drops {
+            directory.has_dropped_strays();
+        }
+    }
+    interrupted_moves
+}
+
+/// Keeps the log on disk as a stray log, and logs an error for the operator.
+pub(crate) fn keep(directory: &LogDir, log: &Log, reason: &str) {
+    directory.keep_stray(log);
+    let ends = log.ends();
+    tracing::error!(
+        partition = %log.name(), topic_id = %log.topic_id(), directory = %log.directory().display(),
+        log_start = ends.log_start.0, log_end = ends.log_end.0,
+        "a stray log is kept and not served: {reason}. `ottla log dump` reads it, and a start with metadata that counts it \
+         as the replica serves it again; to delete it, make a file named drop-strays in the log directory and start again"
+    );
+}
+
+/// Whether the local replica has a different leader epoch at this log's last offset. That happens if the replica was
+/// refetched from a leader that lacked this log's records.
+fn diverges_from_replica(image: &Image, node_id: BrokerId, directories: &LogDirs, log: &Log) -> bool {
+    let (topic_id, index) = (log.topic_id(), log.name().partition);
+    let assigned = image.place_of(topic_id, index, node_id).ok();
+    let replica = assigned.and_then(|assigned| directories.by_id(TopicId(assigned.0))?.log(topic_id, index));
+    let (Some(replica), Some(epoch)) = (replica, last_record_epoch(log)) else { return false };
+    let last = Offset(log.ends().log_end.0 - 1);
+    last >= replica.ends().log_start && replica.epoch_at(last) != Some(epoch)
+}
+
+fn found(directory: &LogDir, log: &Log, is_copy: bool) -> FoundLog {
+    FoundLog {
+        directory: directory.id(),
+        log_id: log.log_id(),
+        topic_id: log.topic_id(),
+        partition: log.name().partition,
+        log_end: log.ends().log_end,
+        is_copy,
+    }
+}

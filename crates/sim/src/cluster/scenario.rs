@@ -1,0 +1,326 @@
+//! One cluster simulation. First clients run while faults are injected, and every response is checked. Then all faults
+//! end, and the cluster must recover within a time limit.
+mod random_faults;
+
+use std::collections::BTreeMap;
+
+use std::time::Duration;
+
+use env::sim::{Chance, World};
+use env::{Env, Instant};
+use record::BrokerId;
+
+use self::random_faults::{ClusterFault, FaultEnd};
+use crate::checks::monitor::InvariantMonitor;
+use crate::checks::partition_state::TopicIdPartition;
+use crate::checks::records::{Guarantee, RecordCounts};
+use crate::clients::admin::{Admin, TopicPlan};
+use crate::clients::connection_pool::ConnectionPool;
+use crate::clients::consumer::{Consumer, Extent, verify_on_leader};
+use crate::clients::context::Phase;
+use crate::clients::leader_cache::LeaderCache;
+use crate::clients::producer::{self, ProducerPlan};
+use crate::clients::share_groups::{self, ShareGroups};
+use crate::clients::streams_groups::{self, StreamsGroups};
+use crate::clients::transactions::{self, Transactions};
+use crate::cluster::nodes::Nodes;
+use crate::cluster::{Cluster, MIN_IN_SYNC};
+
+#[derive(Clone, Copy)]
+pub struct ClusterPlan {
+    pub seed: u64,
+    pub brokers: usize,
+    pub strikes: usize,
+    /// Whether the run concentrates on leader and ISR changes. It then has a light load, short timeouts and longer
+    /// faults, and an extra broker without replicas is the controller.
+    pub failovers: bool,
+    pub extra_clients: ExtraClients,
+}
+
+/// The workloads that run in addition to the plain producers and consumers.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct ExtraClients {
+    pub share_groups: bool,
+    pub streams_groups: bool,
+    pub transactions: bool,
+}
+
+#[derive(Clone, Debug, Default)]
+pub struct ClusterSummary {
+    pub counts: RecordCounts,
+    pub share_groups: share_groups::ShareGroupCounts,
+    pub streams_groups: streams_groups::StreamsGroupCounts,
+    pub transactions: transactions::TransactionCounts,
+    pub strikes: BTreeMap<ClusterFault, u64>,
+    /// The sum of the leader epochs of all partitions.
+    pub elections: u64,
+    /// The time from the end of all faults until all replicas were in the ISR.
+    pub healed_in: Duration,
+    pub simulated: Duration,
+}
+
+/// The interval between two checks of the cluster's invariants.
+const INSPECTION_INTERVAL: Duration = Duration::from_millis(5);
+/// The range of the random interval between two faults.
+const FAULT_INTERVAL_MS: std::ops::Range<u64> = 20..1_500;
+/// Within this time after the last fault, all ISRs must be full, all partitions writable, and all requests answered.
+const HEALED_MAX: Duration = Duration::from_secs(30);
+
+struct ClusterRun {
+    cluster: Cluster,
+    failovers: bool,
+    /// The brokers that faults may hit. A single controller is spared.
+    targets: Vec<BrokerId>,
+    /// The voters, whose disks are not replaced: a voter with a new disk would have to be added to the quorum again.
+    voters: Vec<BrokerId>,
+    chance: Chance,
+    watch: InvariantMonitor,
+    share_groups: Option<ShareGroups>,
+    streams_groups: Option<StreamsGroups>,
+    transactions: Option<Transactions>,
+    done: ClusterSummary,
+    /// The scheduled ends of the active faults.
+    ends: Vec<(Instant, FaultEnd)>,
+}
+
+/// Chooses the disk and network latencies for a seed.
+pub fn world_settings(seed: u64) -> env::sim::Settings {
+    let mut chance = Chance::new(seed ^ 0x5eed_0003);
+    env::sim::Settings {
+        network_hiccup_probability: *chance.pick(&[0.0005, 0.002, 0.01]),
+        slow_sync_probability: *chance.pick(&[0.003, 0.01, 0.05]),
+        events_max: 20_000_000,
+        ..env::sim::Settings::seed(seed)
+    }
+}
+
+pub async fn run(world: World, plan: ClusterPlan) -> ClusterSummary {
+    let mut chance = Chance::new(plan.seed ^ 0x0057_0a51_b00c_0002);
+    let controllers = if plan.brokers >= 3 && plan.seed.is_multiple_of(2) && !plan.failovers { 3 } else { 1 };
+    let nodes = Nodes::new(controllers, plan.failovers, &mut Chance::new(plan.seed ^ 0x5eed_0004));
+    let cluster = Cluster::start(&world, plan.brokers + usize::from(plan.failovers), nodes.clone());
+    let watch = InvariantMonitor::new(&cluster.shared, nodes.clone());
+    ConnectionPool::new(world.env(), cluster.shared.addresses.clone()).formed().await;
+    let mut admin = Admin::new(world.env(), cluster.shared.clone(), chance.fork());
+    if plan.failovers {
+        admin.replicas = cluster.ids().iter().skip(1).map(|broker| broker.0).collect();
+    }
+    for topic in topics(plan.brokers) {
+        admin.create(&topic).await;
+    }
+    let (env, shared, mut transactions) = (world.env(), cluster.shared.clone(), None);
+    if plan.extra_clients.transactions {
+        transactions = Some(Transactions::prepare(&env, &shared, &mut admin, chance.fork()).await);
+    }
+    let mut share_groups = None;
+    if plan.extra_clients.share_groups {
+        share_groups = Some(ShareGroups::prepare(&env, &shared, nodes.clone(), &mut admin, chance.fork()).await);
+    }
+    let mut streams_groups = None;
+    if plan.extra_clients.streams_groups {
+        streams_groups = Some(StreamsGroups::prepare(&env, &shared, &mut admin, chance.fork()).await);
+    }
+    world.env().spawn.task("watch", Box::pin(watch.clone().run(INSPECTION_INTERVAL)));
+    let targets = cluster.ids().into_iter().skip(usize::from(controllers == 1)).collect();
+    let (voters, done, ends) = (nodes.voters(), ClusterSummary::default(), Vec::new());
+    let mut storm = ClusterRun {
+        cluster,
+        failovers: plan.failovers,
+        targets,
+        voters,
+        chance,
+        watch,
+        share_groups,
+        streams_groups,
+        transactions,
+        done,
+        ends,
+    };
+    storm.load();
+    for _ in 0..plan.strikes {
+        let pause = Duration::from_millis(storm.chance.in_range(FAULT_INTERVAL_MS));
+        storm.advance_time(pause).await;
+        storm.strike().await;
+    }
+    storm.advance_time(Duration::from_secs(1)).await;
+    storm.heal().await;
+    storm.verify().await;
+    // All records must also survive a power loss of the whole cluster.
+    let all = storm.cluster.ids();
+    storm.cluster.power_loss(all.iter().copied());
+    storm.cluster.boot(all);
+    storm.verify().await;
+    storm.finish()
+}
+
+fn topics(brokers: usize) -> Vec<TopicPlan> {
+    let min_in_sync = ("min.insync.replicas", MIN_IN_SYNC.min(brokers).to_string());
+    let plan = |name, partitions, promise, configs| TopicPlan {
+        name,
+        partitions,
+        promise,
+        retention: None,
+        delete_retention: None,
+        configs,
+    };
+    vec![
+        plan("orders", 3, Guarantee::Durable, vec![min_in_sync.clone()]),
+        plan("events", 2, Guarantee::Relaxed, vec![min_in_sync, ("durability", "relaxed".to_owned())]),
+    ]
+}
+
+fn producers(chance: &mut Chance, is_light: bool) -> Vec<ProducerPlan> {
+    let mut plan = |topics: &[&str], version| ProducerPlan {
+        topics: topics.iter().map(|topic| (*topic).to_owned()).collect(),
+        acks: -1,
+        depth: 1 + chance.index(5),
+        pause_probability: *chance.pick(&[0.3, 0.9]),
+        pause_max: Duration::from_millis(chance.in_range(2..40)),
+        version,
+        keys: 0..1,
+    };
+    if is_light {
+        let (pause_probability, pause_max) = (0.7, Duration::from_millis(300));
+        return vec![ProducerPlan { depth: 5, pause_probability, pause_max, ..plan(&["orders", "events"], 13) }];
+    }
+    vec![plan(&["orders"], 13), plan(&["orders"], 12), plan(&["orders", "events"], 13)]
+}
+
+impl ClusterRun {
+    fn load(&mut self) {
+        let (world, shared) = (&self.cluster.world, &self.cluster.shared);
+        for plan in producers(&mut self.chance, self.failovers) {
+            let env = world.machine("producer").env();
+            for pipeline in producer::pipelines(&env, shared, self.chance.fork(), plan) {
+                env.spawn.task("producer", Box::pin(pipeline.run()));
+            }
+        }
+        let (env, leaders) = (world.machine("consumer").env(), LeaderCache::new(shared.addresses.len()));
+        for broker in (0..shared.addresses.len()).filter(|_| !self.failovers) {
+            let (chance, leaders) = (self.chance.fork(), leaders.clone());
+            let consumer = Consumer { env: env.clone(), shared: shared.clone(), chance, leaders, broker };
+            env.spawn.task("consumer", Box::pin(consumer.run()));
+        }
+        if let Some(transactions) = &mut self.transactions {
+            transactions.load(world);
+        }
+        if let Some(share_groups) = &mut self.share_groups {
+            share_groups.load(world);
+        }
+        if let Some(streams_groups) = &mut self.streams_groups {
+            streams_groups.load(world);
+        }
+    }
+
+    fn now(&self) -> Instant {
+        self.cluster.world.now()
+    }
+
+    /// Advances the simulated time, and ends the faults that are due meanwhile.
+    async fn advance_time(&mut self, span: Duration) {
+        let until = self.now() + span;
+        loop {
+            let next = (0..self.ends.len()).min_by_key(|at| self.ends[*at].0);
+            match next.filter(|at| self.ends[*at].0 <= until) {
+                Some(at) => {
+                    let (at, end) = self.ends.swap_remove(at);
+                    self.cluster.world.sleep(at - self.now()).await;
+                    self.end(end);
+                }
+                None => return self.cluster.world.sleep(until - self.now()).await,
+            }
+        }
+    }
+
+    /// Ends all faults, and waits until the ISRs are full, producers make progress, and pending requests complete.
+    async fn heal(&mut self) {
+        self.ends.clear();
+        self.cluster.recover();
+        let (began, places) = (self.now(), self.cluster.places());
+        let ends: Vec<i64> = places.iter().map(|place| self.known_end(*place)).collect();
+        while !self.are_all_in_sync() {
+            self.wait(began, "an ISR is still not full").await;
+        }
+        self.done.healed_in = self.now() - began;
+        while places.iter().zip(&ends).any(|(place, end)| self.known_end(*place) <= *end) {
+            self.wait(began, "a partition accepts no new records").await;
+        }
+        self.cluster.shared.set_phase(Phase::Drain);
+        while self.cluster.shared.clients_at_work() > 0 {
+            self.wait(began, "some batches never get a response").await;
+        }
+        let env = self.env();
+        if let Some(transactions) = &mut self.transactions {
+            transactions.settle(&env).await;
+        }
+        if let Some(share_groups) = &mut self.share_groups {
+            share_groups.settle(&env).await;
+        }
+    }
+
+    async fn wait(&self, since: Instant, for_what: &str) {
+        let waited = self.now() - since;
+        assert!(waited < HEALED_MAX, "{waited:?} after the last fault, {for_what}");
+        self.cluster.world.sleep(Duration::from_millis(5)).await;
+    }
+
+    fn known_end(&self, (topic, partition): TopicIdPartition) -> i64 {
+        self.cluster.shared.checker().known_end(topic, partition)
+    }
+
+    fn is_in_sync(&self, place: TopicIdPartition) -> bool {
+        let partition_metadata = self.cluster.nodes.partition_metadata(place);
+        partition_metadata.is_some_and(|partition_metadata| {
+            partition_metadata.leader.is_some() && partition_metadata.in_sync.len() == partition_metadata.replicas.len()
+        })
+    }
+
+    /// Whether every partition has a leader and a full ISR, including those of the extra workloads.
+    fn are_all_in_sync(&self) -> bool {
+        let places = [
+            self.share_groups.as_ref().map(ShareGroups::places),
+            self.streams_groups.as_ref().map(StreamsGroups::places),
+            self.transactions.as_ref().map(Transactions::places),
+        ];
+        let others = places.into_iter().flatten().flatten().copied();
+        self.cluster.places().into_iter().chain(others).all(|place| self.is_in_sync(place))
+    }
+
+    /// Fetches every log from its leader and verifies it.
+    async fn verify(&mut self) {
+        let shared = self.cluster.shared.clone();
+        let mut reach = ConnectionPool::new(self.env(), shared.addresses.clone());
+        for place in self.cluster.places() {
+            verify_on_leader(&mut reach, &shared, place, Extent::Whole).await;
+        }
+        let env = self.env();
+        if let Some(transactions) = &mut self.transactions {
+            transactions.verify(&env).await;
+        }
+        if let Some(share_groups) = &mut self.share_groups {
+            share_groups.verify(&env).await;
+        }
+        if let Some(streams_groups) = &mut self.streams_groups {
+            streams_groups.verify(&env).await;
+        }
+        self.watch.inspect();
+    }
+
+    fn env(&self) -> Env {
+        self.cluster.world.env()
+    }
+
+    fn finish(mut self) -> ClusterSummary {
+        let shared = &self.cluster.shared;
+        shared.set_phase(Phase::Over);
+        let partition_metadata =
+            self.cluster.places().into_iter().filter_map(|place| self.cluster.nodes.partition_metadata(place));
+        self.done.elections = partition_metadata.map(|partition_metadata| partition_metadata.leader_epoch as u64).sum();
+        self.done.counts = shared.checker().counts;
+        self.done.share_groups = self.share_groups.as_ref().map(ShareGroups::counts).unwrap_or_default();
+        self.done.streams_groups = self.streams_groups.as_ref().map(StreamsGroups::counts).unwrap_or_default();
+        self.done.transactions = self.transactions.as_ref().map(Transactions::counts).unwrap_or_default();
+        self.done.simulated = self.now() - Instant(0);
+        self.done
+    }
+}

@@ -1,0 +1,296 @@
+//! Tracks all client writes and verifies them after an incident. Each write carries a unique id, by which the simulated
+//! disks report whether they hold it.
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use env::sim::Disk;
+use protocol::ErrorCode;
+
+use super::{EventLog, Failure};
+
+/// A topic name and a partition index.
+#[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
+pub struct PartitionName(pub &'static str, pub i32);
+
+pub const COMPACTED: PartitionName = PartitionName("latest", 0);
+pub const BUSY: [PartitionName; 3] = [PartitionName("orders", 0), PartitionName("orders", 1), COMPACTED];
+/// This partition gets a record before some incidents, and none during them.
+pub const IDLE: PartitionName = PartitionName("idle", 0);
+pub const TRANSACTIONAL: PartitionName = PartitionName("payments", 0);
+pub const OFFSETS: PartitionName = PartitionName("__consumer_offsets", 0);
+pub const TRANSACTION_STATE: PartitionName = PartitionName("__transaction_state", 0);
+pub const PARTITIONS: [PartitionName; 7] =
+    [BUSY[0], BUSY[1], COMPACTED, IDLE, TRANSACTIONAL, OFFSETS, TRANSACTION_STATE];
+
+/// The unique id of one produced record or one offset commit. No write is retried with the same id.
+#[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
+pub struct WriteId(pub u64);
+
+pub const MARK_PREFIX: [u8; 8] = *b"~record-";
+const MARK_BYTES: usize = 16;
+const KEYS: u64 = 4;
+
+/// The writes of all clients. Clones share the same history.
+#[derive(Clone, Default)]
+pub struct WriteHistory(Arc<Mutex<HistoryState>>);
+
+#[derive(Default)]
+struct HistoryState {
+    /// The partition of each write that was sent, indexed by write id.
+    sent: Vec<PartitionName>,
+    /// The acknowledged writes, except those that were allowed to be lost and were.
+    acknowledged: BTreeMap<WriteId, AcknowledgedWrite>,
+    /// The outcome of each transaction, keyed by the id of its single record.
+    transactions: BTreeMap<WriteId, TransactionOutcome>,
+    /// Whether this incident may lose transaction state, which cannot be tracked on disk.
+    excuses_transactions: bool,
+}
+
+#[derive(Clone)]
+struct AcknowledgedWrite {
+    place: PartitionName,
+    offset: i64,
+    /// The brokers whose disks held the write when the nodes came back.
+    holders: Vec<i32>,
+    /// Why the write may be lost in this incident.
+    excuse: Option<&'static str>,
+}
+
+/// The coordinator's response to EndTxn.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum TransactionOutcome {
+    Aborted,
+    Committed,
+    Pending,
+    Refused(ErrorCode),
+}
+
+/// The writes and transaction outcomes that were acknowledged before the logs were read.
+pub struct ExpectedData {
+    writes: BTreeMap<WriteId, AcknowledgedWrite>,
+    transactions: BTreeMap<WriteId, TransactionOutcome>,
+}
+
+/// The records and committed offsets that were read back from the cluster.
+#[derive(Default)]
+pub struct ReadBack {
+    /// The partition and offset of each record. A committed offset has the offset 0 in [`OFFSETS`].
+    pub writes: BTreeMap<WriteId, (PartitionName, i64)>,
+    /// The marker that follows each transactional record.
+    pub endings: BTreeMap<WriteId, TransactionOutcome>,
+}
+
+/// The result of a successful verification: the permitted losses, and counts for the summary.
+#[derive(Default)]
+pub struct Verdict {
+    excused: Vec<WriteId>,
+    counts: BTreeMap<&'static str, u64>,
+}
+
+impl WriteHistory {
+    fn state(&self) -> MutexGuard<'_, HistoryState> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub fn next_mark(&self, place: PartitionName) -> WriteId {
+        let mut state = self.state();
+        state.sent.push(place);
+        WriteId(state.sent.len() as u64 - 1)
+    }
+
+    pub fn acknowledged(&self, mark: WriteId, offset: i64) {
+        let mut state = self.state();
+        let write = AcknowledgedWrite { place: state.sent[mark.0 as usize], offset, holders: Vec::new(), excuse: None };
+        state.acknowledged.insert(mark, write);
+    }
+
+    pub fn transaction_began(&self, mark: WriteId) {
+        self.state().transactions.insert(mark, TransactionOutcome::Pending);
+    }
+
+    pub fn transaction_ended(&self, mark: WriteId, ending: TransactionOutcome) {
+        self.state().transactions.entry(mark).and_modify(|before| *before = ending);
+    }
+
+    /// Records which disks hold each write, after all stops and disk changes. `in_time` lists the brokers that are
+    /// running or will return before the controller stops waiting.
+    pub fn note_holders(&self, disks: &[(i32, Disk)], in_time: &[i32], is_intact: bool) {
+        let mut state = self.state();
+        state.excuses_transactions = !is_intact;
+        for (mark, write) in &mut state.acknowledged {
+            let holders = disks.iter().filter(|(_, disk)| disk.is_mark_durable(mark.on_disk()));
+            write.holders = holders.map(|(broker, _)| *broker).collect();
+            // Of any two intact brokers, one must have synced the write, so it must not be lost.
+            write.excuse = match write.holders.iter().any(|holder| in_time.contains(holder)) || is_intact {
+                true => None,
+                false if write.holders.is_empty() => Some("writes excused: no disk held them any more"),
+                false => Some("writes excused: their replicas came back late"),
+            };
+        }
+    }
+
+    pub fn expected(&self) -> ExpectedData {
+        let state = self.state();
+        ExpectedData { writes: state.acknowledged.clone(), transactions: state.transactions.clone() }
+    }
+
+    pub fn verify(
+        &self,
+        expected: &ExpectedData,
+        found: &ReadBack,
+        disk_of: &dyn Fn(i32) -> Disk,
+    ) -> Result<Verdict, Failure> {
+        let state = self.state();
+        let replaces = |later: &WriteId, mark: &WriteId| {
+            [later, mark].iter().all(|mark| state.sent[mark.0 as usize] == COMPACTED) && later.key() == mark.key()
+        };
+        let mut verdict = Verdict::default();
+        let mut count = |what| *verdict.counts.entry(what).or_default() += 1;
+        let (mut lost, mut excused) = (Vec::new(), Vec::new());
+        for (mark, write) in &expected.writes {
+            let is_compacted = || found.writes.iter().any(|(later, at)| replaces(later, mark) && at.1 > write.offset);
+            if found.writes.get(mark) == Some(&(write.place, write.offset)) {
+                count(match write.holders.len() {
+                    1 => "writes found: only one disk held them",
+                    _ => "writes found",
+                });
+            } else if is_compacted() {
+                count("writes found: compacted");
+            } else if let Some(excuse) = write.excuse {
+                count(excuse);
+                excused.push(*mark);
+            } else {
+                lost.push(format!("{mark} at {} of {}, held by {:?}", write.offset, write.place, write.holders));
+            }
+        }
+        fail_if_any("acknowledged writes are lost", &lost)?;
+
+        let mut set_aside = BTreeMap::new();
+        for (mark, write) in excused.iter().map(|mark| (mark, &expected.writes[mark])) {
+            for holder in &write.holders {
+                let kept = set_aside.entry(*holder).or_insert_with(|| marks_set_aside(&disk_of(*holder)));
+                match kept.range(mark..).any(|later| later == mark || replaces(later, mark)) {
+                    true => count("writes found in set-aside"),
+                    false => lost.push(format!("{mark} at {} of {} on broker {holder}", write.offset, write.place)),
+                }
+            }
+        }
+        fail_if_any("dropped writes are not set aside", &lost)?;
+
+        for (mark, ending) in expected.transactions.iter().filter(|(_, ending)| **ending != TransactionOutcome::Pending)
+        {
+            match found.endings.get(mark) {
+                Some(marker) if marker == ending => count("transactions found as they ended"),
+                _ if state.excuses_transactions => count("transactions excused: fewer than two intact nodes"),
+                marker => lost.push(format!("the transaction of {mark} was {ending:?}, and has the marker {marker:?}")),
+            }
+        }
+        fail_if_any("transactions have another outcome", &lost)?;
+        verdict.excused = excused;
+        Ok(verdict)
+    }
+
+    /// Ends an incident: forgets the permitted losses, and requires all other writes from now on.
+    pub fn settle(&self, verdict: Verdict, event_log: &EventLog) {
+        verdict.counts.into_iter().for_each(|(what, times)| event_log.count(what, times));
+        let mut state = self.state();
+        verdict.excused.iter().for_each(|mark| drop(state.acknowledged.remove(mark)));
+        state.acknowledged.values_mut().for_each(|write| (write.holders, write.excuse) = (Vec::new(), None));
+        if std::mem::take(&mut state.excuses_transactions) {
+            state.transactions.clear();
+        }
+    }
+}
+
+fn fail_if_any(kind: &'static str, cases: &[String]) -> Result<(), Failure> {
+    const NAMED_MAX: usize = 5;
+    match cases.len() {
+        0 => Ok(()),
+        all => Err(Failure::new(kind, format!("{all} in all: {}", cases[..all.min(NAMED_MAX)].join("; ")))),
+    }
+}
+
+fn marks_set_aside(disk: &Disk) -> BTreeSet<WriteId> {
+    let paths = disk.files().into_iter().map(|(path, _)| path).filter(|path| path.contains("/set-aside/"));
+    let files = paths.filter_map(|path| disk.visible(path));
+    files.flat_map(|bytes| bytes.windows(MARK_BYTES).filter_map(WriteId::parse).collect::<Vec<_>>()).collect()
+}
+
+impl ExpectedData {
+    /// The groups with acknowledged commits. Each commit uses its own group, named after the write id.
+    pub fn groups(&self) -> Vec<WriteId> {
+        self.writes.iter().filter(|(_, write)| write.place == OFFSETS).map(|(mark, _)| *mark).collect()
+    }
+}
+
+impl WriteId {
+    pub fn parse(bytes: &[u8]) -> Option<Self> {
+        str::from_utf8(bytes.strip_prefix(&MARK_PREFIX)?).ok()?.parse().ok().map(Self)
+    }
+
+    /// The record key that this write uses.
+    pub fn key(self) -> u64 {
+        self.0 % KEYS
+    }
+
+    /// The id's eight ASCII digits as one number, which is how the simulated disk tracks it.
+    fn on_disk(self) -> u64 {
+        u64::from_be_bytes(self.to_string().as_bytes()[MARK_PREFIX.len()..].try_into().expect("eight digits"))
+    }
+}
+
+impl fmt::Display for WriteId {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "{}{:08}", MARK_PREFIX.escape_ascii(), self.0)
+    }
+}
+
+impl fmt::Display for PartitionName {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "{}-{}", self.0, self.1)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::IoSlice;
+    use std::path::Path;
+
+    use env::{Disk as _, OpenOptions};
+
+    use super::*;
+
+    /// Returns a disk with one synced file in `/data/<directory>` that contains these write ids.
+    fn disk_with(directory: &str, marks: &[WriteId]) -> Disk {
+        let disk = Disk::new(0);
+        disk.watch_marks(MARK_PREFIX);
+        let directory = Path::new("/data").join(directory);
+        disk.create_dir(Path::new("/data")).unwrap();
+        disk.create_dir(&directory).unwrap();
+        let file =
+            disk.open(&directory.join("0.log"), OpenOptions { create_new: true, write: true, ..OpenOptions::READ });
+        let (file, text) = (file.unwrap(), marks.iter().map(WriteId::to_string).collect::<String>());
+        file.write_all_at(&[IoSlice::new(text.as_bytes())], 0).unwrap();
+        file.sync_data().unwrap();
+        directory.ancestors().for_each(|directory| disk.sync_dir(directory).unwrap());
+        disk
+    }
+
+    /// Verifies the loss of a record that only broker 1 held, and that it afterwards has in `directory`.
+    fn verify_loss(in_time: &[i32], directory: &str) -> Result<(), &'static str> {
+        let history = WriteHistory::default();
+        let mark = history.next_mark(IDLE);
+        history.acknowledged(mark, 0);
+        history.note_holders(&[(1, disk_with("log", &[mark])), (2, disk_with("log", &[]))], in_time, false);
+        let verdict = history.verify(&history.expected(), &ReadBack::default(), &|_| disk_with(directory, &[mark]));
+        verdict.map(drop).map_err(|failure| failure.kind)
+    }
+
+    #[test]
+    fn a_loss_is_excused_only_if_the_replica_was_late_and_has_set_the_record_aside() {
+        assert_eq!(verify_loss(&[1, 2], "set-aside"), Err("acknowledged writes are lost"));
+        assert_eq!(verify_loss(&[2], "log"), Err("dropped writes are not set aside"));
+        assert_eq!(verify_loss(&[2], "set-aside"), Ok(()));
+    }
+}
