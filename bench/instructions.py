@@ -134,7 +134,7 @@ def measure(binary, bench, *load, few, many):
     less, more = (profile(binary, bench, *load, requests) for requests in (few, many))
     functions, allocations = more.per_request(less, many - few)
     crates = by_crate(functions)
-    ours = {path.name for path in (ROOT / "crates").iterdir()}
+    ours = {path.name.replace("-", "_") for path in (ROOT / "crates").iterdir()}
     figures = {
         "ours": round(sum(spent for crate, spent in crates.items() if crate in ours)),
         "all": round(sum(crates.values())),

@@ -9,13 +9,13 @@ use crate::{cargo_metadata, cycles, test_modules, tested_keys};
 
 /// The layers, bottom up. A crate may use only crates of lower layers (ARCHITECTURE.md).
 const LAYERS: &[&[&str]] = &[
-    &["env", "tally"],
+    &["env", "counters"],
     &["configs", "protocol", "record", "security", "tls"],
-    &["storage", "machine", "client", "providers"],
+    &["storage", "coordinator-runtime", "client", "providers"],
     &["quorum", "oauth"],
     &["metadata"],
     &["replication", "coordinator", "controller", "format1", "node-config"],
-    &["network", "admin"],
+    &["network", "http-server"],
     &["broker"],
     &["handlers"],
     &["metrics"],

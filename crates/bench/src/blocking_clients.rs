@@ -1,7 +1,7 @@
 //! Runs clients that each have one request in flight, on one thread per client.
 use std::time::Instant;
 
-use tally::Latencies;
+use counters::Latencies;
 
 use crate::Span;
 use crate::connection::Error;

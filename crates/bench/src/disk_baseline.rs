@@ -4,7 +4,7 @@ use std::os::unix::fs::FileExt;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use tally::Latencies;
+use counters::Latencies;
 
 use crate::Span;
 use crate::connection::Error;

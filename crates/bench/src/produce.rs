@@ -9,7 +9,7 @@ use protocol::produce_request::{PartitionProduceData, ProduceRequest, TopicProdu
 use protocol::produce_response::ProduceResponseView;
 use protocol::{ApiKey, Records, View, decode_response_header, encode_request};
 use record::{BatchBuilder, Compression, Timestamp};
-use tally::Latencies;
+use counters::Latencies;
 
 use crate::connection::{Connection, Error};
 use crate::event_loop::{self, Exchange};

@@ -9,7 +9,7 @@ use protocol::consumer_group_heartbeat_request::{ConsumerGroupHeartbeatRequest, 
 use protocol::join_group_request::{JoinGroupRequest, JoinGroupRequestProtocol};
 use protocol::sync_group_request::{SyncGroupRequest, SyncGroupRequestAssignment};
 use protocol::{ErrorCode, Request};
-use tally::Latencies;
+use counters::Latencies;
 
 use crate::Topic;
 use crate::connection::{Connection, Error, TIMEOUT, without_error};

@@ -13,7 +13,7 @@ use network::audit::{Audit, Event};
 use protocol::access_control_entry_record::AccessControlEntryRecord;
 use protocol::{ApiKey, ErrorCode};
 use security::Principal;
-use tally::Counter;
+use counters::Counter;
 
 use crate::permissions::{self, On, RequiredPermission};
 

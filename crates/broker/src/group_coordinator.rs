@@ -8,7 +8,7 @@ use coordinator::group::{
 };
 use coordinator::transaction::Producer;
 use env::Env;
-use machine::Now;
+use coordinator_runtime::Now;
 use metadata::{Image, Resource, Update};
 use parking_lot::Mutex;
 use protocol::{ErrorCode, Uuid};

@@ -60,7 +60,7 @@ use protocol::update_features_request::UpdateFeaturesRequest;
 use protocol::update_features_response::UpdateFeaturesResponse;
 use record::BrokerId;
 use security::Principal;
-use tally::{Counter, Histogram};
+use counters::{Counter, Histogram};
 use tokio::sync::{Semaphore, mpsc, oneshot};
 
 use crate::broker_sessions::BrokerSessions;

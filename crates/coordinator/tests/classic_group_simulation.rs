@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use coordinator::{GroupConfig, GroupRecord, GroupRequest, GroupResponse, Responses};
-use machine::AppendError;
+use coordinator_runtime::AppendError;
 use protocol::ErrorCode;
 use protocol::join_group_response::JoinGroupResponse;
 use protocol::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};

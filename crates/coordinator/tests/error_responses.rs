@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use coordinator::{GroupConfig, GroupRequest, GroupResponse, GroupShard};
-use machine::{AppendError, Now};
+use coordinator_runtime::{AppendError, Now};
 use protocol::ErrorCode;
 use protocol::join_group_request::{JoinGroupRequest, JoinGroupRequestProtocol};
 use protocol::leave_group_request::MemberIdentity;

@@ -3,7 +3,7 @@
 use coordinator::share_state::{
     ShareKey, ShareStateRecord, Snapshot, StateChange, StateOperation, StateSummary, Update,
 };
-use machine::AppendError;
+use coordinator_runtime::AppendError;
 use protocol::ErrorCode;
 use record::Offset;
 

@@ -8,7 +8,7 @@ use coordinator::transaction::{
     TransactionShard, TransactionState, TxnMarkers,
 };
 use env::Instant;
-use machine::{AppendError, Now, PartitionWriter};
+use coordinator_runtime::{AppendError, Now, PartitionWriter};
 use protocol::ErrorCode;
 use record::{Offset, ProducerEpoch, ProducerId};
 

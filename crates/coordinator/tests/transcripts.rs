@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use coordinator::group::MigrationPolicy;
 use coordinator::{DeletedTopic, GroupConfig, GroupRequest, Responses};
-use machine::AppendError;
+use coordinator_runtime::AppendError;
 use protocol::Uuid;
 use protocol::consumer_protocol_subscription::{ConsumerProtocolSubscription, TopicPartition};
 use protocol::encode_with_version;

@@ -2,8 +2,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use admin::WriteMetrics;
-use admin::prometheus_format::{MetricsPage, ScraperGone};
+use http_server::WriteMetrics;
+use http_server::prometheus_format::{MetricsPage, ScraperGone};
 use env::Env;
 use parking_lot::Mutex;
 

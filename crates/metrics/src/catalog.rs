@@ -1,5 +1,5 @@
 //! The name, type, labels and help text of every metric. Names from other exporters match their dashboards exactly.
-use admin::prometheus_format::MetricKind::{Counter, Gauge, Histogram, Summary};
+use http_server::prometheus_format::MetricKind::{Counter, Gauge, Histogram, Summary};
 
 use crate::metric_family::{Family, exporter, lag_exporter, own, strimzi};
 

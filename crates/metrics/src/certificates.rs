@@ -1,5 +1,5 @@
 //! Writes the expiry times of the listeners' certificates.
-use admin::prometheus_format::ScraperGone;
+use http_server::prometheus_format::ScraperGone;
 
 use crate::source::NodeProbe;
 use crate::writer::MetricsWriter;

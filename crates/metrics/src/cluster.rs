@@ -1,5 +1,5 @@
 //! Writes the metrics of the cluster as this node sees it, of the controller and quorum, and of the process.
-use admin::prometheus_format::ScraperGone;
+use http_server::prometheus_format::ScraperGone;
 use controller::Handle;
 use env::{Clock, ClusterTime};
 use quorum::kraft::Quorum;

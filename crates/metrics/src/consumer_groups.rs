@@ -1,7 +1,7 @@
 //! Writes the metrics of consumer groups: counts by state, committed offsets, and lag in records and in seconds.
 use std::sync::Arc;
 
-use admin::prometheus_format::ScraperGone;
+use http_server::prometheus_format::ScraperGone;
 use coordinator::group::{GroupState, GroupSummary};
 use server::broker::Broker;
 use server::together::breathe;

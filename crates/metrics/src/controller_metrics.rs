@@ -1,8 +1,8 @@
 //! Writes the metrics of a controller-only node.
 use std::sync::Arc;
 
-use admin::WriteMetrics;
-use admin::prometheus_format::ScraperGone;
+use http_server::WriteMetrics;
+use http_server::prometheus_format::ScraperGone;
 use controller::Handle;
 use env::Clock;
 use quorum::kraft::Quorum;

@@ -1,5 +1,5 @@
 //! The description of a metric family: its names, type, labels and help text. `catalog` lists all families.
-pub use admin::prometheus_format::MetricKind;
+pub use http_server::prometheus_format::MetricKind;
 
 pub struct Family {
     /// The name of the samples, with `_total` if this is a counter.

@@ -2,7 +2,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use admin::prometheus_format::ScraperGone;
+use http_server::prometheus_format::ScraperGone;
 use record::BrokerId;
 use replication::in_sync::IsrChanges;
 use replication::traffic::TrafficSums;

@@ -1,13 +1,13 @@
 //! Writes the metrics of requests and connections: counts, errors, latencies and throttling.
 use std::time::Duration;
 
-use admin::prometheus_format::ScraperGone;
+use http_server::prometheus_format::ScraperGone;
 use protocol::ApiKey;
 use server::admission::ListenerCounts;
 use server::api::{FETCH_FOLLOWER, SERVED};
 use server::quotas::{KINDS, QuotaKind, Throttled};
 use server::request_times::{ApiDistributions, PARTS, RequestPhase};
-use tally::Distribution;
+use counters::Distribution;
 
 use crate::source::{MetricsSource, Reading};
 use crate::writer::{Column, MetricsWriter, Number};

@@ -1,5 +1,5 @@
 //! Writes the metrics of share groups: share sessions, and the in-flight records of the partitions led here.
-use admin::prometheus_format::ScraperGone;
+use http_server::prometheus_format::ScraperGone;
 use server::broker::Broker;
 use server::share_partitions::Standing;
 

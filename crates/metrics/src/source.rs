@@ -12,7 +12,7 @@ use server::broker::Broker;
 use server::memory::FrameMemory;
 use server::request_times::ApiDistributions;
 use storage::LogDir;
-use tally::Distribution;
+use counters::Distribution;
 use tokio::sync::Semaphore;
 
 /// Provides the values that are kept in the `node` crate, which this crate cannot import.

@@ -1,5 +1,5 @@
 //! Writes the metrics of the storage engine: log directories, commits, checkpoints, compaction and memory.
-use admin::prometheus_format::ScraperGone;
+use http_server::prometheus_format::ScraperGone;
 use metadata::disks::DiskState;
 use storage::{Counters, LogDir};
 

@@ -1,5 +1,5 @@
 //! Writes the transaction coordinator's metrics: transactional ids by state, and the oldest transaction's age.
-use admin::prometheus_format::ScraperGone;
+use http_server::prometheus_format::ScraperGone;
 use coordinator::transaction::TransactionState;
 use server::broker::Broker;
 

@@ -10,7 +10,7 @@ use std::time::Duration;
 use env::Instant;
 use parking_lot::Mutex;
 use rustc_hash::FxHashMap;
-use tally::{Counter, Level};
+use counters::{Counter, Level};
 use tokio::sync::Notify;
 
 pub(crate) use self::connection_handle::{CloseSignal, ConnectionHandle};

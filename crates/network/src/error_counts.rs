@@ -3,7 +3,7 @@
 use std::sync::OnceLock;
 
 use protocol::{ErrorCode, Message};
-use tally::Counter;
+use counters::Counter;
 
 pub struct ErrorCounts {
     by_api: Box<[OnceLock<Box<Counts>>]>,

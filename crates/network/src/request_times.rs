@@ -2,7 +2,7 @@
 use std::sync::OnceLock;
 use std::time::Duration;
 
-use tally::{Distribution, Histogram, Level};
+use counters::{Distribution, Histogram, Level};
 
 use crate::connection::RequestTimestamps;
 

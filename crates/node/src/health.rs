@@ -2,7 +2,7 @@
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 
-use admin::{Health, Status, WriteMetrics};
+use http_server::{Health, Status, WriteMetrics};
 use client::Links;
 use env::tls::CertificateLifetime;
 use env::{Clock, Env, Listening};
@@ -122,7 +122,7 @@ pub(crate) async fn begin(env: &Env, config: &Config, metadata: &ClusterMetadata
     let local = listener.local_address();
     let (clock, served, login) = (env.clock.clone(), status.clone(), wanted.login.clone());
     let serving = async move {
-        if let Err(error) = admin::serve(listener, clock, served, login).await {
+        if let Err(error) = http_server::serve(listener, clock, served, login).await {
             tracing::error!(%error, "HTTP has stopped");
         }
     };

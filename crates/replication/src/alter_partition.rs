@@ -10,7 +10,7 @@ use protocol::alter_partition_request::{AlterPartitionRequest, BrokerState, Part
 use protocol::alter_partition_response::AlterPartitionResponse;
 use protocol::{ErrorCode, Uuid};
 use record::{BrokerId, TopicId};
-use tally::Counter;
+use counters::Counter;
 use tokio::sync::Notify;
 
 use crate::leader::{IsrChange, IsrOutcome};

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use rustc_hash::FxHashMap;
-use tally::Counter;
+use counters::Counter;
 
 /// The counters of one topic, shared by its partitions.
 #[derive(Debug, Default)]

@@ -6,7 +6,7 @@ use std::sync::{Arc, OnceLock, Weak};
 
 use env::{Env, WorkerHandle};
 use parking_lot::Mutex;
-use tally::{Counter, Distribution, Histogram};
+use counters::{Counter, Distribution, Histogram};
 use tokio::sync::Notify;
 
 use crate::disk_activity::DiskObservations;

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use coordinator::partition_for;
 use env::{Env, Instant};
-use machine::Now;
+use coordinator_runtime::Now;
 use metadata::Update;
 use parking_lot::Mutex;
 use replication::{Partition, Replicas};

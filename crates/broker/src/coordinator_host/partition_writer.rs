@@ -2,7 +2,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use machine::{AppendError, MachineLog};
+use coordinator_runtime::{AppendError, MachineLog};
 use record::{Decompressor, LeaderEpoch, Offset, Timestamp};
 use replication::Partition;
 use replication::partition::{Acks, AppendError as PartitionError};

@@ -3,7 +3,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use env::{Clock, Instant};
-use machine::Now;
+use coordinator_runtime::Now;
 use parking_lot::Mutex;
 use record::{BatchView, LeaderEpoch, Offset, Record};
 use replication::Partition;

@@ -1,6 +1,6 @@
 //! The interface between a coordinator's state machine and the host that runs it.
 use env::Instant;
-use machine::Now;
+use coordinator_runtime::Now;
 use record::{BatchView, Offset, Record};
 use tokio::sync::oneshot;
 

@@ -6,7 +6,7 @@ use coordinator::share_state::{
     ShareStateAnswer, ShareStateConfig, ShareStateError, ShareStateRecord, ShareStateRequest, ShareStateShard,
 };
 use env::Env;
-use machine::Now;
+use coordinator_runtime::Now;
 use metadata::{SHARE_GROUP_STATE_TOPIC, Update};
 use protocol::{ErrorCode, Uuid};
 use record::{BatchBuilder, BatchView, Compression, Offset, Record, Timestamp};

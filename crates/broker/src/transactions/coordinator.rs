@@ -7,7 +7,7 @@ use coordinator::transaction::{
     Partitions, Producer, Transaction, TransactionAnswer, TransactionConfig, TransactionRecord, TransactionRequest,
     TransactionShard,
 };
-use machine::Now;
+use coordinator_runtime::Now;
 use metadata::{TRANSACTION_STATE_TOPIC, Update};
 use protocol::ErrorCode;
 use record::{BatchBuilder, BatchView, Compression, Offset, Record, Timestamp};

@@ -3,7 +3,7 @@ use std::time::Duration;
 
 use env::Instant;
 use serde_json::{Value, json};
-use tally::Latencies;
+use counters::Latencies;
 
 use crate::console::Console;
 use crate::failure::Failure;

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use machine::Step;
+use coordinator_runtime::Step;
 use protocol::ErrorCode;
 use protocol::delete_groups_response::DeletableGroupResult;
 use protocol::describe_groups_response::{DescribedGroup, DescribedGroupMember};

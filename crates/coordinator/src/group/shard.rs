@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use env::{Instant, Rng};
-use machine::{CoordinatorRuntime, Now, PartitionWriter, RuntimeLimits, StateMachine, Step, TooManyRequests};
+use coordinator_runtime::{CoordinatorRuntime, Now, PartitionWriter, RuntimeLimits, StateMachine, Step, TooManyRequests};
 use metadata::Image;
 use protocol::ErrorCode;
 use protocol::join_group_response::JoinGroupResponse;

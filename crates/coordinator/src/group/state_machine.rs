@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use env::{Instant, Rng};
-use machine::{Now, StateMachine, Step, Timers, WriteFailure};
+use coordinator_runtime::{Now, StateMachine, Step, Timers, WriteFailure};
 use metadata::Image;
 use protocol::ErrorCode;
 use protocol::heartbeat_request::HeartbeatRequest;

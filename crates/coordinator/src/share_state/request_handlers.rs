@@ -1,6 +1,6 @@
 //! Handles the requests that initialize, read, write and delete share state. The checks and their order are those of
 //! Kafka's `ShareCoordinatorShard`.
-use machine::{Now, Step};
+use coordinator_runtime::{Now, Step};
 use record::Offset;
 
 use super::batch_combiner::merge;

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use env::Instant;
-use machine::{CoordinatorRuntime, Now, PartitionWriter, RuntimeLimits, Step, TooManyRequests};
+use coordinator_runtime::{CoordinatorRuntime, Now, PartitionWriter, RuntimeLimits, Step, TooManyRequests};
 use protocol::{ErrorCode, Uuid};
 use record::Offset;
 
@@ -44,7 +44,7 @@ impl<T> ShareStateShard<T> {
         match replayed.inspect_err(|error| tracing::error!(%offset, ?error, "a share group's state cannot be read"))? {
             Some(record) => {
                 states.next_offset = offset;
-                machine::StateMachine::apply(states, &record);
+                coordinator_runtime::StateMachine::apply(states, &record);
             }
             None => tracing::warn!(%offset, "skipped a record of an unknown type"),
         }

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use env::Instant;
-use machine::{CoordinatorRuntime, Now, PartitionWriter, RuntimeLimits, StateMachine, TooManyRequests};
+use coordinator_runtime::{CoordinatorRuntime, Now, PartitionWriter, RuntimeLimits, StateMachine, TooManyRequests};
 use protocol::ErrorCode;
 use record::{Offset, ProducerId};
 

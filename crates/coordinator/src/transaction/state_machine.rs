@@ -5,7 +5,7 @@ use std::marker::PhantomData;
 use std::sync::Arc;
 
 use env::Instant;
-use machine::{Now, StateMachine, Step, Timers, WriteFailure};
+use coordinator_runtime::{Now, StateMachine, Step, Timers, WriteFailure};
 use record::ProducerId;
 
 use super::expiration::Timer;

@@ -16,7 +16,7 @@ use coordinator::group::ShareGroupResponse;
 use coordinator::{Caller, GroupConfig, GroupRecord, GroupRequest, GroupResponse, GroupShard, Responses};
 use env::{Instant, Rng};
 pub use log_model::LogEntry;
-use machine::{AppendError, Now, PartitionWriter};
+use coordinator_runtime::{AppendError, Now, PartitionWriter};
 use metadata::Image;
 use record::Offset;
 

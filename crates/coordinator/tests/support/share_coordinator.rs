@@ -8,7 +8,7 @@ use coordinator::share_state::{
     StateBatch, StateOperation, StateSummary, WriteState,
 };
 use env::Instant;
-use machine::{AppendError, Now, PartitionWriter};
+use coordinator_runtime::{AppendError, Now, PartitionWriter};
 use protocol::{ErrorCode, Uuid};
 use record::Offset;
 

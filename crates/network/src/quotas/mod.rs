@@ -10,7 +10,7 @@ use env::Instant;
 use metadata::{Limit, QuotaEntity, QuotaEntityPart};
 use parking_lot::Mutex;
 use rustc_hash::FxHashMap;
-use tally::Counter;
+use counters::Counter;
 
 pub(crate) use self::rate::Rate;
 use self::rate::TokenBucket;

@@ -3,7 +3,7 @@ use std::sync::Arc;
 
 use coordinator::share_partition::{AcknowledgeType, Acknowledgement};
 use record::TopicPartition;
-use tally::Counter;
+use counters::Counter;
 
 use super::share_partition::LeaderSharePartition;
 

@@ -12,7 +12,7 @@ use protocol::ErrorCode;
 use record::{LeaderEpoch, Offset, TopicId};
 use replication::Partition;
 use replication::watch::{Registration, Until, Waiting, Watch};
-use tally::Counter;
+use counters::Counter;
 
 #[derive(Clone, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub struct SharePartitionKey {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use machine::Timers;
+use coordinator_runtime::Timers;
 use protocol::consumer_protocol_subscription::ConsumerProtocolSubscriptionView;
 use protocol::group_metadata_value::{GroupMetadataValue, MemberMetadata};
 use protocol::join_group_request::JoinGroupRequestProtocol;

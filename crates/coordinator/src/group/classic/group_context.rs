@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use env::Rng;
-use machine::{Now, Step, Timers};
+use coordinator_runtime::{Now, Step, Timers};
 use protocol::ErrorCode;
 use protocol::join_group_response::JoinGroupResponse;
 use protocol::sync_group_response::SyncGroupResponse;

@@ -1,6 +1,6 @@
 //! Deletes the records of a consumer group, but not its offsets.
 
-use machine::Step;
+use coordinator_runtime::Step;
 
 use super::ConsumerGroup;
 use super::record::ConsumerChange;

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use machine::{Now, Step, Timers};
+use coordinator_runtime::{Now, Step, Timers};
 use protocol::consumer_group_heartbeat_request::ConsumerGroupHeartbeatRequest;
 use protocol::consumer_group_heartbeat_response::ConsumerGroupHeartbeatResponse;
 

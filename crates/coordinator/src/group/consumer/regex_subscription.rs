@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use machine::{Now, Step};
+use coordinator_runtime::{Now, Step};
 use metadata::Image;
 use protocol::consumer_group_regular_expression_value::ConsumerGroupRegularExpressionValue;
 

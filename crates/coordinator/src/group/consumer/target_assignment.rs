@@ -1,6 +1,6 @@
 //! Computes the target assignment of a consumer group, like Kafka's `TargetAssignmentBuilder`.
 
-use machine::Now;
+use coordinator_runtime::Now;
 use metadata::Image;
 
 use super::assignor::Assignor;

@@ -4,7 +4,7 @@
 use std::borrow::Cow;
 use std::ops::Deref;
 
-use machine::{StateMachine, Step};
+use coordinator_runtime::{StateMachine, Step};
 
 use crate::group::GroupRecord;
 

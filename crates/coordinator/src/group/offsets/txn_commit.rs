@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use machine::{Now, Step};
+use coordinator_runtime::{Now, Step};
 use protocol::ErrorCode;
 use protocol::offset_commit_value::OffsetCommitValue;
 use protocol::txn_offset_commit_request::TxnOffsetCommitRequest;

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use machine::Step;
+use coordinator_runtime::Step;
 use protocol::{ErrorCode, Uuid};
 use record::TopicId;
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use env::Instant;
-use machine::Now;
+use coordinator_runtime::Now;
 use protocol::list_groups_response::ListedGroup;
 
 use super::record::ShareChange;

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use machine::{Now, Step};
+use coordinator_runtime::{Now, Step};
 use metadata::Image;
 use protocol::Uuid;
 use protocol::share_group_heartbeat_request::ShareGroupHeartbeatRequest;

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use machine::Step;
+use coordinator_runtime::Step;
 use metadata::Image;
 use protocol::Uuid;
 use record::{Offset, TopicId};

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use machine::{Now, Step};
+use coordinator_runtime::{Now, Step};
 use protocol::alter_share_group_offsets_request::AlterShareGroupOffsetsRequest;
 use protocol::alter_share_group_offsets_response::{
     AlterShareGroupOffsetsResponse, AlterShareGroupOffsetsResponsePartition, AlterShareGroupOffsetsResponseTopic,

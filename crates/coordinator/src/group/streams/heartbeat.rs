@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use machine::{Now, Step, Timers};
+use coordinator_runtime::{Now, Step, Timers};
 use metadata::Image;
 use protocol::streams_group_heartbeat_request::StreamsGroupHeartbeatRequest;
 use protocol::streams_group_member_metadata_value::{Endpoint, KeyValue, StreamsGroupMemberMetadataValue};

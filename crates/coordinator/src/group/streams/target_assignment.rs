@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use machine::{Now, Step};
+use coordinator_runtime::{Now, Step};
 
 use super::assignor::{AssignorInput, MemberSpec, Targets};
 use super::config::STANDBY_REPLICAS;

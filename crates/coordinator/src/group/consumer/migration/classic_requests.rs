@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use machine::{Now, Step};
+use coordinator_runtime::{Now, Step};
 use protocol::heartbeat_request::HeartbeatRequest;
 use protocol::leave_group_request::MemberIdentity;
 use protocol::leave_group_response::MemberResponse;

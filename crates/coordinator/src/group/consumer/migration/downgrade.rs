@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use machine::{Now, Step};
+use coordinator_runtime::{Now, Step};
 use metadata::Image;
 
 use super::consumer_protocol::write_assignment;

@@ -1,7 +1,7 @@
 //! Upgrades a non-empty classic group to a consumer group when the first member joins with the consumer protocol. The
 //! classic members keep their assignments, and rejoin once there is a new target assignment.
 
-use machine::Step;
+use coordinator_runtime::Step;
 use metadata::Image;
 use protocol::consumer_group_member_metadata_value::{
     ClassicMemberMetadata, ClassicProtocol, ConsumerGroupMemberMetadataValue,

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use env::Instant;
-use machine::{
+use coordinator_runtime::{
     AppendError, CoordinatorRuntime, Now, PartitionWriter, Response, RuntimeLimits, StateMachine, Step, Timers,
     TooManyRequests, WriteFailure,
 };
