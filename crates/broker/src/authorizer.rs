@@ -5,6 +5,7 @@ use std::fmt;
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use counters::Counter;
 use metadata::{
     ANY_NAME, ANY_PRINCIPAL, Acls, Host, Image, MetadataVersion, Operation, PatternType, Permission, ResourceType,
     of_principal,
@@ -13,7 +14,6 @@ use network::audit::{Audit, Event};
 use protocol::access_control_entry_record::AccessControlEntryRecord;
 use protocol::{ApiKey, ErrorCode};
 use security::Principal;
-use counters::Counter;
 
 use crate::permissions::{self, On, RequiredPermission};
 
@@ -133,7 +133,7 @@ fn of_client<'a>(
     let everybody = ANY_PRINCIPAL.split_once(':').expect("it is a principal");
     let own = of_principal(entries, (&who.principal.kind, &who.principal.name));
     let named = own.iter().chain(of_principal(entries, everybody));
-    named.filter(|entry| who.host.is_meant_by(&entry.host)).map(|entry| &**entry)
+    named.filter(|entry| who.host.matches(&entry.host)).map(|entry| &**entry)
 }
 
 /// Whether some ALLOW ACL has a resource pattern that no DENY ACL covers completely.

@@ -2,7 +2,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use controller::Handle;
+use controller::ControllerHandle;
 use env::Env;
 use env::tls::Secret;
 use metadata::{Endpoint, Image, Topic};
@@ -38,7 +38,7 @@ pub struct Broker {
     pub node_id: BrokerId,
     pub cluster_id: String,
     /// This node's view of the cluster metadata, and its controller while that is the active one.
-    pub controller: Handle,
+    pub controller: ControllerHandle,
     pub controller_channel: Arc<ControllerChannel>,
     pub quorum: Quorum,
     pub replicas: Arc<Replicas>,

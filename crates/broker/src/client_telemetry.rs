@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use env::Instant;
 use metadata::Configs;
-use metadata::configs::{Subscribed, subscribed};
+use metadata::configs::{MetricsSubscription, subscribed};
 use parking_lot::Mutex;
 use protocol::{ErrorCode, Uuid};
 use record::{Compression, Decompressor};
@@ -37,7 +37,7 @@ struct ClientInstances {
 /// The telemetry state of one client instance.
 struct Instance {
     client: ClientAttributes,
-    subscribed: Subscribed,
+    subscribed: MetricsSubscription,
     subscription_id: i32,
     version: u64,
     subscribed_at: Option<Instant>,
@@ -60,7 +60,7 @@ pub type ClientAttributes = BTreeMap<&'static str, String>;
 #[derive(Clone, Debug)]
 pub struct Subscription {
     pub id: i32,
-    pub subscribed: Subscribed,
+    pub subscribed: MetricsSubscription,
 }
 
 pub struct Client<'c> {
@@ -229,7 +229,7 @@ impl Instance {
 }
 
 /// Hashes a subscription into its id. When the id changes, the client requests the subscription again.
-fn subscription_id(id: Uuid, subscribed: &Subscribed) -> i32 {
+fn subscription_id(id: Uuid, subscribed: &MetricsSubscription) -> i32 {
     use std::hash::{Hash, Hasher};
     let mut hasher = FxHasher::default();
     (id, &subscribed.metrics, subscribed.interval_ms).hash(&mut hasher);

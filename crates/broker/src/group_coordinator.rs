@@ -3,19 +3,19 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use coordinator::group::{
-    Caller, DeletedTopic, GroupAnswer, GroupConfig, GroupRecord, GroupRequest, GroupShard, GroupSummary,
-    Initialization, Matched, Unmatched,
+    Caller, DeletedTopic, GroupConfig, GroupRecord, GroupRequest, GroupResponse, GroupShard, GroupSummary,
+    PatternMatches, ShareInitialization, UnresolvedPatterns,
 };
 use coordinator::transaction::Producer;
-use env::Env;
 use coordinator_runtime::Now;
+use env::Env;
 use metadata::{Image, Resource, Update};
 use parking_lot::Mutex;
 use protocol::{ErrorCode, Uuid};
 use record::control::EndTxnMarker;
 use record::{BatchBuilder, BatchView, Compression, Offset, Record, Sequence, Timestamp};
 use replication::Replicas;
-use storage::Guard;
+use storage::VerificationGuard;
 use storage::validate::Origin;
 use tokio::sync::oneshot;
 
@@ -28,7 +28,7 @@ use crate::transaction_marker::Marker;
 
 pub const OFFSETS_TOPIC: &str = "__consumer_offsets";
 
-type StateMachine = GroupShard<oneshot::Sender<GroupAnswer>>;
+type StateMachine = GroupShard<oneshot::Sender<GroupResponse>>;
 
 /// The group coordinators of this broker. Clones share the same coordinators.
 #[derive(Clone)]
@@ -49,7 +49,8 @@ impl GroupCoordinators {
         let make = Box::new(move || GroupShard::new(config.clone(), rng.clone(), newest.lock().clone()));
         let around = env.clone();
         let after_use = Box::new(move |shard: &Arc<Shard<StateMachine>>| {
-            let unmatched = shard.with(&*around.clock, |machine, _, _| (machine.take_unmatched(), Vec::new()));
+            let unmatched =
+                shard.with(&*around.clock, |machine, _, _| (machine.take_unresolved_patterns(), Vec::new()));
             for group in unmatched.into_iter().flatten() {
                 around
                     .spawn
@@ -92,7 +93,7 @@ impl GroupCoordinators {
     }
 
     /// Sends a request to the coordinator of a group. The response may take as long as a rebalance.
-    pub async fn request(&self, group_id: &str, caller: &Caller, request: GroupRequest) -> GroupAnswer {
+    pub async fn request(&self, group_id: &str, caller: &Caller, request: GroupRequest) -> GroupResponse {
         match self.host.shard_of(group_id) {
             Some(shard) => self.submit(&shard, caller, request).await,
             None => request.refused(ErrorCode::NotCoordinator),
@@ -100,7 +101,7 @@ impl GroupCoordinators {
     }
 
     /// Sends the same request to every group coordinator on this broker.
-    pub async fn request_all(&self, caller: &Caller, request: GroupRequest) -> Vec<GroupAnswer> {
+    pub async fn request_all(&self, caller: &Caller, request: GroupRequest) -> Vec<GroupResponse> {
         let shards = self.host.shards();
         let mut answers = Vec::with_capacity(shards.len());
         for shard in shards {
@@ -109,7 +110,7 @@ impl GroupCoordinators {
         answers
     }
 
-    async fn submit(&self, shard: &Arc<Shard<StateMachine>>, caller: &Caller, request: GroupRequest) -> GroupAnswer {
+    async fn submit(&self, shard: &Arc<Shard<StateMachine>>, caller: &Caller, request: GroupRequest) -> GroupResponse {
         let refused = request.refused(ErrorCode::NotCoordinator);
         let asked =
             self.host.submit(shard, |machine, log, ticket, now| machine.request(log, caller, request, ticket, now));
@@ -137,7 +138,7 @@ impl GroupCoordinators {
     }
 
     /// Notifies a share group that the share coordinators have initialized the state of its partitions.
-    pub fn share_initialized(&self, initialization: &Initialization) {
+    pub fn share_initialized(&self, initialization: &ShareInitialization) {
         if let Some(shard) = self.host.shard_of(&initialization.group_id) {
             self.host.with(&shard, |machine, log, now| ((), note_initialized(machine, log, initialization, true, now)));
         }
@@ -165,26 +166,26 @@ impl GroupCoordinators {
 }
 
 /// Resolves a group's regular expression subscriptions. It yields after each topic so that other tasks can run.
-async fn match_patterns(env: Env, shard: Arc<Shard<StateMachine>>, group: Unmatched) {
-    let mut matched = Matched::new();
+async fn match_patterns(env: Env, shard: Arc<Shard<StateMachine>>, group: UnresolvedPatterns) {
+    let mut matched = PatternMatches::new();
     for pattern in group.patterns {
         let (compiled, mut topics) = (metadata::Pattern::new(&pattern), BTreeSet::new());
         for topic in group.image.topics.iter() {
-            if compiled.matches_whole(&topic.name) && group.sight.has(&topic.name) {
+            if compiled.matches_whole(&topic.name) && group.visible_topics.contains(&topic.name) {
                 topics.insert(topic.name.to_string());
             }
             yield_now().await;
         }
         matched.insert(pattern, topics);
     }
-    shard.with(&*env.clock, |machine, log, now| ((), machine.patterns_matched(log, &group.group_id, &matched, now)));
+    shard.with(&*env.clock, |machine, log, now| ((), machine.patterns_resolved(log, &group.group_id, &matched, now)));
 }
 
 async fn initialize(
     env: Env,
     shard: Arc<Shard<StateMachine>>,
     persister: SharePersister,
-    initialization: Initialization,
+    initialization: ShareInitialization,
 ) {
     let failed = persister.initialize_all(&initialization).await;
     if let Some(((topic_id, index), error)) = failed.first_key_value() {
@@ -199,7 +200,7 @@ async fn initialize(
 fn note_initialized(
     machine: &mut StateMachine,
     log: &mut PartitionLog,
-    initialization: &Initialization,
+    initialization: &ShareInitialization,
     is_done: bool,
     now: Now,
 ) -> Responses<StateMachine> {
@@ -219,7 +220,7 @@ fn concerns_groups(before: &Image, update: &Update) -> bool {
 
 impl Coordinator for StateMachine {
     type Record = GroupRecord;
-    type Response = GroupAnswer;
+    type Response = GroupResponse;
 
     const TOPIC: &'static str = OFFSETS_TOPIC;
     const SERVES: &'static str = "groups";
@@ -258,7 +259,7 @@ impl CoordinatorRecord for GroupRecord {
             }
             [GroupRecord::TransactionalOffsetCommit { producer, .. }, ..] => {
                 batch = batch.with_producer(producer.id, producer.epoch, Sequence::NONE, true);
-                origin = Origin::Verified { produce_version: None, guard: Guard(producer.guard) };
+                origin = Origin::Verified { produce_version: None, guard: VerificationGuard(producer.guard) };
             }
             _ => {}
         }

@@ -87,7 +87,7 @@ mod tests {
     #[test]
     fn a_response_waits_until_the_suspected_broker_is_fenced_or_the_timeout() {
         simulate(Settings::seed(1), |world| async move {
-            let env = world.machine("broker").env();
+            let env = world.host("broker").env();
             let (dead, suspected_brokers) = (BrokerId(3), Arc::new(SuspectedBrokers::default()));
             let newest = Arc::new(Mutex::new(image(dead, false)));
             let waited = async |is_asked_for: bool| {

@@ -9,9 +9,9 @@ use std::time::Duration;
 use client::{Credentials, SecuritySettings};
 use env::Env;
 use env::tls::{Secret, TlsSettings};
-use oauth::{OwnToken, TokenSettings, TokenSource};
+use oauth::{TokenRefresher, TokenSettings, TokenSource};
 use providers::Host;
-use security::jaas::{self, CLIENT_SECTION, JaasFile, Module};
+use security::jaas::{self, CLIENT_SECTION, JaasFile, LoginModule};
 use security::sasl::Mechanism;
 use security::tls::tls_settings;
 
@@ -115,12 +115,12 @@ fn credentials(env: &Env, host: Host<'_>, properties: &ClientProperties) -> Resu
     if let (Some(user), Some(password)) = (given("sasl.username"), given("sasl.password")) {
         return Ok(Credentials::Password { mechanism, user: user.to_owned(), password: Secret::new(password) });
     }
-    let module = if mechanism == Mechanism::Plain { Module::Plain } else { Module::Scram };
+    let module = if mechanism == Mechanism::Plain { LoginModule::Plain } else { LoginModule::Scram };
     let login = match given("sasl.jaas.config") {
         Some(text) => parse(text)?,
         None => login_in_jaas_file(host, module)?,
     };
-    let (user, password) = login.own().ok_or("the JAAS login module has no username or no password")?;
+    let (user, password) = login.credentials().ok_or("the JAAS login module has no username or no password")?;
     let (user, password) = (user.to_owned(), password.clone());
     let is_token = login.option("tokenauth").is_some_and(|value| value.reveal().eq_ignore_ascii_case("true"));
     Ok(match is_token && mechanism != Mechanism::Plain {
@@ -129,12 +129,12 @@ fn credentials(env: &Env, host: Host<'_>, properties: &ClientProperties) -> Resu
     })
 }
 
-fn parse(text: &str) -> Result<jaas::Login, String> {
-    jaas::Login::parse(text).map_err(|why| format!("sasl.jaas.config is not valid: {why}"))
+fn parse(text: &str) -> Result<jaas::JaasConfig, String> {
+    jaas::JaasConfig::parse(text).map_err(|why| format!("sasl.jaas.config is not valid: {why}"))
 }
 
 /// Finds a login module in the JAAS file that `KAFKA_OPTS` names. It is used only if `sasl.jaas.config` is not set.
-fn login_in_jaas_file(host: Host<'_>, module: Module) -> Result<jaas::Login, String> {
+fn login_in_jaas_file(host: Host<'_>, module: LoginModule) -> Result<jaas::JaasConfig, String> {
     let missing = "sasl.jaas.config is missing, or sasl.username and sasl.password";
     let file = host.variable("KAFKA_OPTS").and_then(|options| JaasFile::named_in(options, |path| host.read_text(path)));
     let file = file.ok_or(missing)?;
@@ -173,7 +173,7 @@ fn token(env: &Env, host: Host<'_>, properties: &ClientProperties) -> Result<Cre
     };
     let login = match given("sasl.jaas.config") {
         Some(text) => parse(text)?,
-        None => login_in_jaas_file(host, Module::OAuthBearer).or_else(|_| parse(TOKEN_LOGIN))?,
+        None => login_in_jaas_file(host, LoginModule::OAuthBearer).or_else(|_| parse(TOKEN_LOGIN))?,
     };
     let settings = TokenSettings::read(&value, &login);
     let mut settings = settings.map_err(|(key, rule, remedy)| format!("{key} {rule}; {remedy}"))?;
@@ -185,10 +185,10 @@ fn token(env: &Env, host: Host<'_>, properties: &ClientProperties) -> Result<Cre
     if let TokenSource::Provider(endpoint) = &mut settings.source {
         endpoint.tls.truststore =
             pem_stores::truststore(properties, "https.ca", host).or(endpoint.tls.truststore.take());
-        endpoint.time_max = endpoint.time_max.min(TOKEN_REQUEST_TIMEOUT);
-        endpoint.attempts_max = endpoint.attempts_max.min(TOKEN_RETRIES_TIMEOUT);
+        endpoint.timeout = endpoint.timeout.min(TOKEN_REQUEST_TIMEOUT);
+        endpoint.retry_timeout = endpoint.retry_timeout.min(TOKEN_RETRIES_TIMEOUT);
     }
-    Ok(OwnToken::start(env, settings.with_proxies(&oauth::Proxies::of(&env::process::variables()))).credentials())
+    Ok(TokenRefresher::start(env, settings.with_proxies(&oauth::Proxies::of(&env::process::variables()))).credentials())
 }
 
 #[cfg(test)]

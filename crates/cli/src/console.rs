@@ -57,7 +57,7 @@ impl Console {
         console.output_is_terminal = env::process::stdout_is_terminal();
         console.errors_are_terminal = env::process::stderr_is_terminal();
         console.handles_interrupts = handles_interrupts;
-        console.output_is_unread = env::process::stdout_is_unread;
+        console.output_is_unread = env::process::stdout_is_closed;
         console.variables = env::process::variables();
         Ok(console)
     }

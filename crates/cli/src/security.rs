@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
 use env::disk::create_dir_all;
-use env::tls::{Secret, WantedCertificate};
+use env::tls::{CertificateRequest, Secret};
 use env::{Env, OpenOptions};
 use serde_json::json;
 
@@ -78,20 +78,20 @@ impl Init {
             let what = format!("{} is not empty: it has {}", directory.display(), found.name);
             return Err(Failure::new(what).remedy("name another directory; nothing is ever overwritten"));
         }
-        let of_host = |host: &String| WantedCertificate { common_name: host.clone(), hosts: vec![host.clone()] };
-        let mut wanted: Vec<WantedCertificate> = self.hosts.iter().map(of_host).collect();
-        wanted.push(WantedCertificate { common_name: self.user.clone(), hosts: Vec::new() });
+        let of_host = |host: &String| CertificateRequest { common_name: host.clone(), hosts: vec![host.clone()] };
+        let mut wanted: Vec<CertificateRequest> = self.hosts.iter().map(of_host).collect();
+        wanted.push(CertificateRequest { common_name: self.user.clone(), hosts: Vec::new() });
         let issued = tls.issue("Ottla", &wanted).map_err(Failure::new)?;
         let mut random = [0; PASSWORD_BYTES];
         env.rng.fill(&mut random);
         let password = Secret::new(random.map(|byte| format!("{byte:02x}")).concat());
 
         let mut files: Vec<NewFile> = vec![
-            ("the CA certificate: copy it to every broker and client", "authority.pem".into(), issued.authority),
+            ("the CA certificate: copy it to every broker and client", "authority.pem".into(), issued.ca),
             (
                 "the CA's key, which signs more certificates: keep it away from brokers",
                 "authority-key.pem".into(),
-                issued.authority_key.reveal().to_owned(),
+                issued.ca_key.reveal().to_owned(),
             ),
         ];
         let mut certificates = issued.certificates.iter().map(|certificate| certificate.reveal().to_owned());

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use env::sim::{Settings, World, simulate};
-use env::{BoxFuture, Env, Listener, Listening, Net};
+use env::{BoxFuture, Env, ListenOptions, Listener, Net};
 use parking_lot::Mutex;
 use protocol::ErrorCode;
 use tracing::{Event, Level, Metadata, Subscriber, span};
@@ -22,7 +22,7 @@ struct FakeDns {
 }
 
 impl Net for FakeDns {
-    fn listen(&self, address: SocketAddr, wanted: Listening) -> io::Result<Box<dyn Listener>> {
+    fn listen(&self, address: SocketAddr, wanted: ListenOptions) -> io::Result<Box<dyn Listener>> {
         self.net.listen(address, wanted)
     }
 
@@ -47,10 +47,10 @@ struct Hosts {
 
 fn with_hosts<F: Future<Output = ()> + Send + 'static>(test: impl FnOnce(Hosts) -> F + Send + 'static) {
     simulate(Settings::seed(1), |world: World| async move {
-        let [client, alive, dead] = ["client", "alive", "dead"].map(|name| world.machine(name));
-        world.part(&client, &dead);
+        let [client, alive, dead] = ["client", "alive", "dead"].map(|name| world.host(name));
+        world.partition(&client, &dead);
         let [alive_at, dead_at] = [&alive, &dead].map(|machine| SocketAddr::new(machine.ip(), 9092));
-        let _listener = alive.env().net.listen(alive_at, Listening::with_backlog(16)).unwrap();
+        let _listener = alive.env().net.listen(alive_at, ListenOptions::with_backlog(16)).unwrap();
         let addresses = Arc::new(Mutex::new(vec![dead_at]));
         let env =
             Env { net: Arc::new(FakeDns { net: client.env().net, addresses: addresses.clone() }), ..client.env() };

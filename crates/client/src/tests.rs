@@ -1,7 +1,7 @@
 //! Tests connections against fake brokers, both correct and faulty ones.
 use std::time::Duration;
 
-use env::{Env, Listener, Listening};
+use env::{Env, ListenOptions, Listener};
 use protocol::api_versions_response::{ApiVersion, ApiVersionsResponse};
 use protocol::fetch_response::{FetchResponse, FetchableTopicResponse, PartitionData};
 use protocol::list_groups_request::ListGroupsRequest;
@@ -32,7 +32,7 @@ struct FakeBroker {
 impl FakeBroker {
     /// Starts a fake broker, which calls `script` for each request to decide how to react.
     fn start(env: &Env, script: fn(RequestFrame<'_>, u16) -> Reaction) -> FakeBroker {
-        let mut listener = env.net.listen("127.0.0.1:0".parse().unwrap(), Listening::with_backlog(16)).unwrap();
+        let mut listener = env.net.listen("127.0.0.1:0".parse().unwrap(), ListenOptions::with_backlog(16)).unwrap();
         let port = listener.local_address().port();
         let env_of_tasks = env.clone();
         let accept = async move {
@@ -215,7 +215,7 @@ async fn a_client_finds_brokers_and_shares_connections() {
     let env = env::real::env();
     let broker = FakeBroker::start(&env, well_behaved);
     let dead = {
-        let listener = env.net.listen("127.0.0.1:0".parse().unwrap(), Listening::with_backlog(1)).unwrap();
+        let listener = env.net.listen("127.0.0.1:0".parse().unwrap(), ListenOptions::with_backlog(1)).unwrap();
         Address::new("127.0.0.1", listener.local_address().port())
     };
     let client = Client::new(env.clone(), vec![dead.clone(), broker.address.clone()], options());
@@ -237,7 +237,7 @@ async fn a_client_finds_brokers_and_shares_connections() {
 #[test]
 fn a_frozen_first_broker_does_not_hold_up_the_others() {
     env::sim::simulate(env::sim::Settings::seed(7), |world| async move {
-        let env = world.machine("all").env();
+        let env = world.host("all").env();
         let bootstrap = [FakeBroker::start(&env, |_, _| Reaction::NoResponse), FakeBroker::start(&env, well_behaved)];
         let client = Client::new(env, bootstrap.map(|broker| broker.address).to_vec(), ConnectionOptions::default());
         let began = world.now();
@@ -286,7 +286,7 @@ struct ShortLivedNet {
 }
 
 impl env::Net for ShortLivedNet {
-    fn listen(&self, address: std::net::SocketAddr, wanted: Listening) -> std::io::Result<Box<dyn Listener>> {
+    fn listen(&self, address: std::net::SocketAddr, wanted: ListenOptions) -> std::io::Result<Box<dyn Listener>> {
         self.net.listen(address, wanted)
     }
 
@@ -307,7 +307,7 @@ impl env::Net for ShortLivedNet {
 #[test]
 fn a_socket_whose_sasl_session_expires_is_replaced_between_two_requests() {
     env::sim::simulate(env::sim::Settings::seed(7), |world| async move {
-        let own = world.machine("both").env();
+        let own = world.host("both").env();
         let asked = std::sync::Arc::<std::sync::atomic::AtomicUsize>::default();
         let net = ShortLivedNet { connections: asked.clone(), net: own.net.clone(), clock: own.clock.clone() };
         let broker = FakeBroker::start(&own, well_behaved);

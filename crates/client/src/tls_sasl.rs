@@ -6,14 +6,14 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use env::net::{Listener, Listening};
+use env::net::{ListenOptions, Listener};
 use env::tls::Secret;
 use env::{BoxFuture, Env, Net, TlsClient};
 use parking_lot::Mutex;
 use protocol::sasl_authenticate_request::SaslAuthenticateRequest;
 use protocol::sasl_handshake_request::SaslHandshakeRequest;
 use protocol::{ErrorCode, Request, View, decode_response_header};
-use security::sasl::{ClientExchange, Mechanism};
+use security::sasl::{Mechanism, SaslClient};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 /// The TLS and SASL settings of outgoing connections.
@@ -56,17 +56,15 @@ impl Credentials {
         }
     }
 
-    async fn exchange(&self) -> io::Result<ClientExchange> {
+    async fn exchange(&self) -> io::Result<SaslClient> {
         match self {
-            Self::Password { mechanism, user, password } => {
-                Ok(ClientExchange::new(*mechanism, user, password.reveal()))
-            }
+            Self::Password { mechanism, user, password } => Ok(SaslClient::new(*mechanism, user, password.reveal())),
             Self::DelegationToken { mechanism, id, hmac } => {
-                Ok(ClientExchange::with_delegation_token(*mechanism, id, hmac.reveal()))
+                Ok(SaslClient::with_delegation_token(*mechanism, id, hmac.reveal()))
             }
             Self::Token { current, extensions } => {
                 let token = current().await.map_err(refused)?;
-                Ok(ClientExchange::with_token(token.reveal(), extensions))
+                Ok(SaslClient::with_token(token.reveal(), extensions))
             }
         }
     }
@@ -100,7 +98,7 @@ const AUTHENTICATE_VERSION: i16 = 1;
 const HANDSHAKE_VERSION: i16 = 1;
 
 impl Net for SecuredNet {
-    fn listen(&self, address: SocketAddr, wanted: Listening) -> io::Result<Box<dyn Listener>> {
+    fn listen(&self, address: SocketAddr, wanted: ListenOptions) -> io::Result<Box<dyn Listener>> {
         self.env.net.listen(address, wanted)
     }
 
@@ -144,7 +142,7 @@ impl Net for SecuredNet {
 /// Runs the SASL handshake and authentication. Returns the session lifetime, if the broker limits it.
 async fn authenticate(
     connection: &mut env::Connection,
-    mut exchange: ClientExchange,
+    mut exchange: SaslClient,
     mechanism: Mechanism,
     random: [u8; 24],
 ) -> io::Result<Option<Duration>> {

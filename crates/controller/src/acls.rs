@@ -47,7 +47,7 @@ pub fn create(state: &ControllerState, request: &CreateAclsRequest) -> Decision<
         let outcome = checked.and_then(|()| check(&state.image, wanted)).map(|()| {
             let entry = entry(wanted);
             let is_too_much = draft.records().len() > RECORDS_MAX;
-            if !is_too_much && !draft.image().acls.says(&entry) {
+            if !is_too_much && !draft.image().acls.contains_equivalent(&entry) {
                 let id = new_id(state, draft.image());
                 draft.push(AccessControlEntryRecord { id, ..entry });
             }

@@ -7,7 +7,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use env::Instant;
-use metadata::disks::{DiskReport, DiskState, FailingDisk, may_hold};
+use metadata::disk_health::{DiskReport, DiskState, FailingDisk, may_hold};
 use metadata::{Broker, Image};
 use protocol::Uuid;
 use record::BrokerId;

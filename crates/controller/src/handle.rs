@@ -6,9 +6,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
+use counters::{Counter, Histogram};
 use env::{Clock, Instant};
 use metadata::Image;
-use metadata::disks::DiskReport;
+use metadata::disk_health::DiskReport;
 use protocol::ErrorCode;
 use protocol::allocate_producer_ids_request::AllocateProducerIdsRequest;
 use protocol::allocate_producer_ids_response::AllocateProducerIdsResponse;
@@ -60,7 +61,6 @@ use protocol::update_features_request::UpdateFeaturesRequest;
 use protocol::update_features_response::UpdateFeaturesResponse;
 use record::BrokerId;
 use security::Principal;
-use counters::{Counter, Histogram};
 use tokio::sync::{Semaphore, mpsc, oneshot};
 
 use crate::broker_sessions::BrokerSessions;

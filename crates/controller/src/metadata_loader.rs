@@ -91,7 +91,7 @@ impl MetadataLoader {
             self.counts.unclean_elections.add(1);
         }
         match self.loader.replay(record) {
-            Err(error) if self.stops_on_replay_error => Err(LoadError::DoesNotFit(error)),
+            Err(error) if self.stops_on_replay_error => Err(LoadError::Inconsistent(error)),
             Err(error) => {
                 tracing::error!(%error, offset = offset.value(), "a metadata record cannot be replayed; this broker skips it");
                 Ok(())
@@ -111,7 +111,7 @@ impl MetadataLoader {
             {
                 return;
             }
-            self.loader.tell_all();
+            self.loader.mark_all_changed();
         }
         let Some(update) = self.loader.take_update() else { return };
         self.has_published = true;

@@ -22,7 +22,8 @@ pub fn place(
 ) -> Result<Vec<Replicas>, ApiError> {
     let brokers = state.image.brokers.iter().map(|broker| &**broker);
     // A stopped broker keeps its controlled shutdown flag, but counts like any other fenced broker.
-    let usable = brokers.filter(|broker| (broker.fenced || !broker.in_controlled_shutdown) && broker.takes_replicas());
+    let usable =
+        brokers.filter(|broker| (broker.fenced || !broker.in_controlled_shutdown) && broker.has_uncordoned_directory());
     let usable: Vec<&Broker> = usable.collect();
     let demoted = with_demoted_as_fenced(state, &usable);
     let usable = demoted.as_ref().map_or(usable, |brokers| brokers.iter().collect());

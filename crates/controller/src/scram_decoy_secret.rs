@@ -1,7 +1,7 @@
 //! The random secret from which all nodes derive the same fake SCRAM salts for unknown users. Only a cluster with SCRAM
 //! credentials gets one, and no client can read or change it.
 
-use metadata::own_configs::config_record;
+use metadata::ottla_configs::config_record;
 use metadata::{Resource, ScramCredentials};
 use protocol::ErrorCode;
 

@@ -6,7 +6,8 @@ use std::collections::BTreeMap;
 use controller::{ControllerHandle, RequestOrigin};
 use env::sim::{Settings, simulate};
 use metadata::Resource;
-use metadata::configs::{BrokerConfigs, ConfigSelection, describe};
+use metadata::configs::describe;
+use metadata::configs::{BrokerConfigs, ConfigSelection};
 use protocol::alter_configs_request as alter;
 use protocol::create_partitions_request as grow;
 use protocol::create_topics_request as create;
@@ -311,7 +312,7 @@ async fn without_eligible_leader_replicas(handle: &ControllerHandle) {
 #[test]
 fn every_response_is_kafka_s() {
     simulate(Settings::seed(1), |world| async move {
-        let machine = world.machine("broker");
+        let machine = world.host("broker");
         let (handle, _) = support::start(&machine.env(), &Quorum::default(), options(2)).await;
         without_eligible_leader_replicas(&handle).await;
         let mut client = Client { handle, ids: BTreeMap::new() };

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use controller::{ControllerHandle, OldProcess};
-use env::sim::{Machine, Settings, simulate};
+use env::sim::{Host, Settings, simulate};
 use protocol::create_topics_request::{CreatableTopic, CreateTopicsRequest};
 use protocol::delete_topics_request::DeleteTopicsRequest;
 use protocol::{ErrorCode, Uuid};
@@ -40,7 +40,7 @@ fn delete(name: &str) -> DeleteTopicsRequest {
 #[test]
 fn a_topic_is_made_served_deleted_and_stays_so_after_a_restart() {
     simulate(Settings::seed(1), |world| async move {
-        let (machine, quorum) = (world.machine("broker"), Quorum::default());
+        let (machine, quorum) = (world.host("broker"), Quorum::default());
         let (handle, updates) = start(&machine.env(), &quorum).await;
         let created = handle.create_topics(create("flights", 3)).await.topics.remove(0);
         assert_eq!(created.error_code, 0, "{:?}", created.error_message);
@@ -108,7 +108,7 @@ fn assert_kept(handle: &ControllerHandle, acknowledged: &[String], requested: &[
 fn what_was_acknowledged_survives_power_losses_and_nothing_is_there_in_part() {
     for seed in 0..30 {
         simulate(Settings::seed(seed), move |world| async move {
-            let (machine, quorum): (Machine, Quorum) = (world.machine("broker"), Quorum::default());
+            let (machine, quorum): (Host, Quorum) = (world.host("broker"), Quorum::default());
             let (mut acknowledged, mut requested) = (Vec::new(), Vec::new());
             for start_number in 0..4 {
                 let env = if start_number == 0 { machine.env() } else { machine.boot() };
@@ -129,7 +129,7 @@ fn what_was_acknowledged_survives_power_losses_and_nothing_is_there_in_part() {
 #[test]
 fn producer_ids_are_never_given_twice() {
     simulate(Settings::seed(3), |world| async move {
-        let (machine, quorum) = (world.machine("broker"), Quorum::default());
+        let (machine, quorum) = (world.host("broker"), Quorum::default());
         let mut next = 0;
         for start_number in 0..3 {
             let env = if start_number == 0 { machine.env() } else { machine.boot() };
@@ -150,7 +150,7 @@ fn producer_ids_are_never_given_twice() {
 #[test]
 fn a_snapshot_is_what_the_log_was() {
     simulate(Settings::seed(4), |world| async move {
-        let (machine, quorum) = (world.machine("broker"), Quorum::default());
+        let (machine, quorum) = (world.host("broker"), Quorum::default());
         let (handle, _) = start(&machine.env(), &quorum).await;
         for number in 0..200 {
             handle.create_topics(create(&format!("topic-{number}"), 5)).await;
@@ -181,7 +181,7 @@ fn a_snapshot_is_what_the_log_was() {
 fn a_response_that_depends_on_uncommitted_records_waits_for_them() {
     for seed in 0..20 {
         simulate(Settings::seed(seed), |world| async move {
-            let (handle, _) = start(&world.machine("broker").env(), &Quorum::default()).await;
+            let (handle, _) = start(&world.host("broker").env(), &Quorum::default()).await;
             let first = async {
                 let response = handle.create_topics(create("flights", 1)).await.topics.remove(0);
                 assert_eq!(response.error_code, 0);
@@ -199,7 +199,7 @@ fn a_response_that_depends_on_uncommitted_records_waits_for_them() {
 #[test]
 fn a_disk_that_fails_ends_the_controller_and_nobody_waits_for_ever() {
     simulate(Settings::seed(5), |world| async move {
-        let (env, quorum) = (world.machine("broker").env(), Quorum::default());
+        let (env, quorum) = (world.host("broker").env(), Quorum::default());
         let (handle, _) = start(&env, &quorum).await;
         quorum.pause_commits(true);
         let fail = async {
@@ -219,7 +219,7 @@ fn topics_may_not_be_deleted_where_that_is_switched_off() {
     simulate(Settings::seed(7), |world| async move {
         let mut options = options(1);
         options.defaults.delete_enabled = false;
-        let (handle, _) = support::start(&world.machine("broker").env(), &Quorum::default(), options).await;
+        let (handle, _) = support::start(&world.host("broker").env(), &Quorum::default(), options).await;
         handle.create_topics(create("flights", 1)).await;
         let response = handle.delete_topics(delete("flights")).await.responses.remove(0);
         assert_eq!(response.error_code, ErrorCode::TopicDeletionDisabled.code());
@@ -230,7 +230,7 @@ fn topics_may_not_be_deleted_where_that_is_switched_off() {
 #[test]
 fn a_new_controller_lets_a_restarted_broker_take_the_place_of_its_old_process() {
     simulate(Settings::seed(1), |world| async move {
-        let (machine, quorum) = (world.machine("controller"), Quorum::default());
+        let (machine, quorum) = (world.host("controller"), Quorum::default());
         let (handle, _) = start(&machine.env(), &quorum).await;
         let broker = BrokerId(NODE.value() + 1);
         let register = async |incarnation: u8, directory: Uuid| {

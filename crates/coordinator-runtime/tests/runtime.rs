@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use env::Instant;
 use coordinator_runtime::{
     AppendError, CoordinatorRuntime, Now, PartitionWriter, Response, RuntimeLimits, StateMachine, Step, Timers,
     TooManyRequests, WriteFailure,
 };
+use env::Instant;
 use record::Offset;
 
 #[derive(Default)]

@@ -1,6 +1,6 @@
 //! The lifecycle of a coordinator shard: loading, active and unloaded. All coordinators share it.
-use env::Instant;
 use coordinator_runtime::{CoordinatorRuntime, Now, PartitionWriter, Responses, StateMachine, Step};
+use env::Instant;
 use record::Offset;
 
 pub(crate) enum ShardState<L, M: StateMachine> {

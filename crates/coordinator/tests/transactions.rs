@@ -7,8 +7,8 @@ use coordinator::transaction::{
     Partitions, Producer, TransactionConfig, TransactionRecord, TransactionRequest, TransactionResponse,
     TransactionShard, TransactionState, TxnMarkers,
 };
-use env::Instant;
 use coordinator_runtime::{AppendError, Now, PartitionWriter};
+use env::Instant;
 use protocol::ErrorCode;
 use record::{Offset, ProducerEpoch, ProducerId};
 

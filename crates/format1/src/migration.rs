@@ -10,9 +10,9 @@ use metadata::{Delta, Image, MetadataVersion, RemovedTopics, ReplayError, Resour
 use protocol::config_record::ConfigRecord;
 use protocol::feature_level_record::FeatureLevelRecord;
 use protocol::fence_broker_record::FenceBrokerRecord;
-use quorum::kraft::Beginning;
+use quorum::kraft::InitialSnapshot;
 use record::{BrokerId, LeaderEpoch, Offset, OffsetAndEpoch};
-use storage::{Held, Identity, LogDir, OpenError};
+use storage::{Identity, LockedLogDir, LogDir, OpenError};
 
 use crate::entries::Payload;
 use crate::log_reader::inspect;
@@ -66,24 +66,24 @@ impl Migration {
 
     /// Migrates the directories, and blocks until that is done. Changes nothing if the old log is rejected.
     pub fn run(&self) -> Result<(), MigrationError> {
-        let held = Held::take(&self.env, &self.directory, &self.identity).map_err(MigrationError::Storage)?;
+        let held = LockedLogDir::take(&self.env, &self.directory, &self.identity).map_err(MigrationError::Storage)?;
         let Some(held) = held else { return Ok(()) };
-        if held.facts().has_old_format() {
+        if held.properties().has_old_format() {
             let Some(old) = self.read_old()? else { return Ok(()) };
             let others = self.hold_others()?;
             let topics = old.image.topics.len();
-            if let Err(error) = self.write_next(&held.facts().cluster_id, old) {
+            if let Err(error) = self.write_next(&held.properties().cluster_id, old) {
                 // Free the disk space. If this fails, the next startup removes what is left.
                 let _ = remove_dir_all(&*self.env.disk, &self.directory.join(NEXT));
                 return Err(error);
             }
             for other in others {
-                if let Err(error) = other.raise_format() {
+                if let Err(error) = other.upgrade_format() {
                     tracing::warn!(%error, "the log directory keeps its old format for now");
                 }
             }
             // This is the commit point of the migration: from here on the new log is the valid one.
-            held.raise_format().map_err(|error| MigrationError::Storage(error.into()))?;
+            held.upgrade_format().map_err(|error| MigrationError::Storage(error.into()))?;
             tracing::info!(
                 directory = %self.directory.display(), topics,
                 "the metadata log now has Kafka's records; earlier builds of Ottla refuse this directory from here on"
@@ -163,10 +163,10 @@ impl Migration {
     }
 
     /// Locks the other log directories. An offline one is upgraded when it comes back.
-    fn hold_others(&self) -> Result<Vec<Held>, MigrationError> {
+    fn hold_others(&self) -> Result<Vec<LockedLogDir>, MigrationError> {
         let mut others = Vec::new();
         for path in &self.others {
-            match Held::take(&self.env, path, &self.identity) {
+            match LockedLogDir::take(&self.env, path, &self.identity) {
                 Ok(held) => others.extend(held),
                 Err(error @ OpenError::Locked { .. }) => return Err(MigrationError::Storage(error)),
                 Err(error) => tracing::warn!(%error, "the log directory keeps its old format for now"),
@@ -186,7 +186,8 @@ impl Migration {
         }
         let OldLog { image, end } = old;
         let removed = image.removed.to_lines();
-        let beginning = Beginning { node_id: BrokerId(self.identity.node_id), cluster_id: cluster_id.to_owned(), end };
+        let beginning =
+            InitialSnapshot { node_id: BrokerId(self.identity.node_id), cluster_id: cluster_id.to_owned(), end };
         let pieces = Box::new(metadata::batches(image).flatten());
         beginning.write(&self.env, &next, pieces).map_err(|error| MigrationError::Other(error.to_string()))?;
         replace_file(disk, &next.join(RemovedTopics::FILE), removed.as_bytes()).map_err(io)

@@ -93,7 +93,7 @@ fn with_next_epochs(partition: Partition) -> Partition {
 
 /// The partition's new state after its broker has reported its online directories, or `None` if nothing changes.
 fn with_directories(partition: &Partition, broker: &Broker) -> Option<Partition> {
-    let is_online = broker.has_online(partition.directory_of(broker.id)?);
+    let is_online = broker.has_online_directory(partition.directory_of(broker.id)?);
     let is_last = partition.isr.is_empty() || partition.isr[..] == [broker.id];
     let (leader, isr) = match (partition.leader, is_online) {
         (Some(leader), false) if leader == broker.id && is_last => (None, Replicas::new()),

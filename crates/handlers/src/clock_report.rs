@@ -55,7 +55,7 @@ pub(crate) fn fields_for(
     }
     let mut value = Vec::new();
     value.put_i32(node_id.0);
-    value.put_i64(clock.machine_ms());
+    value.put_i64(clock.host_wall_ms());
     value.put_i64(match clock.cluster_time() {
         ClusterTime::Confirmed { now_ms } => now_ms,
         ClusterTime::Disputed { confirmed_ms, .. } => confirmed_ms.unwrap_or(NONE),

@@ -2,9 +2,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use env::Env;
 use http_server::WriteMetrics;
 use http_server::prometheus_format::{MetricsPage, ScraperGone};
-use env::Env;
 use parking_lot::Mutex;
 
 use crate::consumer_groups::GroupMetrics;

@@ -1,7 +1,7 @@
 //! Writes the metrics of the cluster as this node sees it, of the controller and quorum, and of the process.
-use http_server::prometheus_format::ScraperGone;
-use controller::Handle;
+use controller::ControllerHandle;
 use env::{Clock, ClusterTime};
+use http_server::prometheus_format::ScraperGone;
 use quorum::kraft::Quorum;
 
 use crate::source::{MetricsSource, NodeProbe, Reading};
@@ -52,7 +52,7 @@ pub async fn write(
 /// Writes the controller's counts of brokers, topics and partitions, and this node's state in the KRaft quorum.
 pub async fn write_controller(
     report: &mut MetricsWriter,
-    controller: &Handle,
+    controller: &ControllerHandle,
     quorum: &Quorum,
 ) -> Result<(), ScraperGone> {
     let (image, role) = (controller.image(), quorum.role());

@@ -1,10 +1,10 @@
 //! Writes the metrics of consumer groups: counts by state, committed offsets, and lag in records and in seconds.
 use std::sync::Arc;
 
-use http_server::prometheus_format::ScraperGone;
+use broker::Broker;
+use broker::futures::yield_now;
 use coordinator::group::{GroupState, GroupSummary};
-use server::broker::Broker;
-use server::together::breathe;
+use http_server::prometheus_format::ScraperGone;
 
 use crate::lag_time::{LagTimes, PartitionOffset};
 use crate::writer::{MetricsWriter, Number, Samples};
@@ -58,7 +58,7 @@ impl GroupMetrics {
             for summary in broker.groups.summaries(shard) {
                 groups.add(broker, report, summary);
             }
-            breathe().await;
+            yield_now().await;
         }
         groups.find_lag_times(broker, lag_times).await;
         groups

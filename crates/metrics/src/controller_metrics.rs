@@ -1,10 +1,10 @@
 //! Writes the metrics of a controller-only node.
 use std::sync::Arc;
 
+use controller::ControllerHandle;
+use env::Clock;
 use http_server::WriteMetrics;
 use http_server::prometheus_format::ScraperGone;
-use controller::Handle;
-use env::Clock;
 use quorum::kraft::Quorum;
 
 use crate::cluster::{write_clock, write_controller, write_process};
@@ -14,7 +14,7 @@ use crate::writer::MetricsWriter;
 use crate::{certificates, storage_metrics};
 
 pub struct ControllerMetrics {
-    pub controller: Handle,
+    pub controller: ControllerHandle,
     pub quorum: Quorum,
     pub clock: Arc<dyn Clock>,
     pub cluster_id: String,

@@ -2,12 +2,12 @@
 //! read from the log once per committed offset, and cached from one scrape to the next.
 use std::sync::Arc;
 
+use broker::Broker;
 use parking_lot::Mutex;
 use record::{Batches, Offset, TimestampType};
 use replication::Partition;
 use replication::partition::{Fetch, Visibility};
 use rustc_hash::FxHashMap;
-use server::broker::Broker;
 use storage::Slice;
 
 #[derive(Clone, Debug, Eq, Hash, PartialEq)]

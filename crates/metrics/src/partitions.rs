@@ -2,12 +2,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use broker::Broker;
+use broker::futures::yield_now;
 use http_server::prometheus_format::ScraperGone;
 use record::BrokerId;
-use replication::in_sync::IsrChanges;
-use replication::traffic::TrafficSums;
-use server::broker::Broker;
-use server::together::breathe;
+use replication::alter_partition::IsrChanges;
+use replication::topic_metrics::TrafficSums;
 
 use crate::writer::{Column, MetricsWriter, Samples};
 
@@ -76,7 +76,7 @@ pub async fn rows(broker: &Broker) -> Vec<PartitionRow> {
             };
             rows.push(row);
             if rows.len() % ROWS_AT_ONCE == 0 {
-                breathe().await;
+                yield_now().await;
             }
         }
     }

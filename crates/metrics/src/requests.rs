@@ -1,13 +1,13 @@
 //! Writes the metrics of requests and connections: counts, errors, latencies and throttling.
 use std::time::Duration;
 
-use http_server::prometheus_format::ScraperGone;
-use protocol::ApiKey;
-use server::admission::ListenerCounts;
-use server::api::{FETCH_FOLLOWER, SERVED};
-use server::quotas::{KINDS, QuotaKind, Throttled};
-use server::request_times::{ApiDistributions, PARTS, RequestPhase};
 use counters::Distribution;
+use handlers::broker_apis::{FETCH_FOLLOWER, SERVED};
+use http_server::prometheus_format::ScraperGone;
+use network::connection_quotas::ListenerCounts;
+use network::quotas::{KINDS, QuotaKind, Throttled};
+use network::request_times::{ApiDistributions, PARTS, RequestPhase};
+use protocol::ApiKey;
 
 use crate::source::{MetricsSource, Reading};
 use crate::writer::{Column, MetricsWriter, Number};
@@ -110,7 +110,7 @@ pub async fn write(
 
 /// Writes the errors of each API. Like Kafka, it counts all fetches together.
 async fn write_errors(report: &mut MetricsWriter, source: &MetricsSource) -> Result<(), ScraperGone> {
-    let of_api = |(index, served): (usize, &server::api::Served)| {
+    let of_api = |(index, served): (usize, &handlers::broker_apis::ServedApi)| {
         let request = served.key.name();
         source.broker.error_counts.read(index).into_iter().map(move |(error, count)| (request, error.name(), count))
     };
@@ -145,9 +145,11 @@ async fn write_connections(report: &mut MetricsWriter, source: &MetricsSource) -
     let kafka: &[Column<ListenerCounts, Number>] = &[
         ("kafka_server_socket_server_metrics_connection_count", |counts| counts.open.value().into()),
         ("kafka_server_socket_server_metrics_successful_authentication_total", |counts| {
-            counts.logged_in.value().into()
+            counts.authenticated.value().into()
         }),
-        ("kafka_server_socket_server_metrics_failed_authentication_total", |counts| counts.turned_away.value().into()),
+        ("kafka_server_socket_server_metrics_failed_authentication_total", |counts| {
+            counts.failed_authentications.value().into()
+        }),
     ];
     for (name, value) in kafka {
         report
@@ -184,7 +186,7 @@ async fn write_connections(report: &mut MetricsWriter, source: &MetricsSource) -
             samples.add(&[("quota", quota)], throttle_time.as_secs_f64());
         })
         .await?;
-    report.one("ottla_answer_memory_bytes", source.broker.answer_memory.bytes()).await?;
+    report.one("ottla_answer_memory_bytes", source.broker.response_memory.bytes()).await?;
     report.one("ottla_request_memory_bytes", source.frame_memory.bytes()).await?;
     let sessions = source.broker.fetch_sessions.len();
     report.one("kafka_server_fetchsessioncache_numincrementalfetchsessions", sessions).await

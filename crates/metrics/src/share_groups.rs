@@ -1,7 +1,7 @@
 //! Writes the metrics of share groups: share sessions, and the in-flight records of the partitions led here.
+use broker::Broker;
+use broker::share::partitions::SharePartitionMetrics;
 use http_server::prometheus_format::ScraperGone;
-use server::broker::Broker;
-use server::share_partitions::Standing;
 
 use crate::writer::{Column, MetricsWriter, Samples};
 
@@ -17,15 +17,15 @@ pub async fn write(report: &mut MetricsWriter, broker: &Broker) -> Result<(), Sc
             }
         })
         .await?;
-    let standings = broker.share_partitions.standings();
+    let standings = broker.share_partitions.metrics();
     if !report.selection.shows_partitions(standings.len()) {
         return Ok(());
     }
-    let add = |samples: &mut Samples<'_>, standing: &Standing, value: u64| {
+    let add = |samples: &mut Samples<'_>, standing: &SharePartitionMetrics, value: u64| {
         let (topic, partition) = (&standing.partition.topic, standing.partition.partition.to_string());
         samples.add(&[("group", &standing.group_id), ("topic", topic), ("partition", &partition)], value);
     };
-    let columns: &[Column<Standing, u64>] = &[
+    let columns: &[Column<SharePartitionMetrics, u64>] = &[
         ("kafka_server_sharepartitionmetrics_inflightmessagecount", |row| row.in_flight),
         ("kafka_server_sharepartitionmetrics_inflightbatchcount", |row| row.batches),
         ("kafka_server_sharepartitionmetrics_acquisitionlocktimeout_total", |row| row.expired),

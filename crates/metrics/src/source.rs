@@ -1,18 +1,18 @@
 //! The parts of a node from which metrics are read, and a timed reading of their counters.
 use std::sync::Arc;
 
-use env::Instant;
-use env::spawn::Busy;
-use env::tls::CertificateLifetime;
-use metadata::disks::DiskState;
-use record::Offset;
-use server::admission::ListenerCounts;
-use server::api::FETCH_FOLLOWER;
-use server::broker::Broker;
-use server::memory::FrameMemory;
-use server::request_times::ApiDistributions;
-use storage::LogDir;
+use broker::Broker;
 use counters::Distribution;
+use env::Instant;
+use env::spawn::ThreadUsage;
+use env::tls::CertificateLifetime;
+use handlers::broker_apis::FETCH_FOLLOWER;
+use metadata::disk_health::DiskState;
+use network::connection_quotas::ListenerCounts;
+use network::request_memory::RequestMemory;
+use network::request_times::ApiDistributions;
+use record::Offset;
+use storage::LogDir;
 use tokio::sync::Semaphore;
 
 /// Provides the values that are kept in the `node` crate, which this crate cannot import.
@@ -36,7 +36,7 @@ pub struct DiskSample {
 pub struct MetricsSource {
     pub broker: Arc<Broker>,
     pub node: Arc<dyn NodeProbe>,
-    pub frame_memory: Arc<FrameMemory>,
+    pub frame_memory: Arc<RequestMemory>,
     /// This semaphore is closed when the node begins to stop.
     pub closing: Arc<Semaphore>,
     pub started_ms: i64,
@@ -52,7 +52,7 @@ impl MetricsSource {
 /// A snapshot of the cumulative counters from which recent quantiles, rates and ratios are computed.
 pub struct Reading {
     pub at: Instant,
-    pub busy: Option<Busy>,
+    pub busy: Option<ThreadUsage>,
     /// The latencies of each API, in the order of the table `SERVED`, followed by those of follower fetches.
     pub requests: Vec<Option<ApiDistributions>>,
     /// The fsync latencies of all log directories together.

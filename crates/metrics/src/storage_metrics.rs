@@ -1,6 +1,6 @@
 //! Writes the metrics of the storage engine: log directories, commits, checkpoints, compaction and memory.
 use http_server::prometheus_format::ScraperGone;
-use metadata::disks::DiskState;
+use metadata::disk_health::DiskState;
 use storage::{Counters, LogDir};
 
 use crate::source::{MetricsSource, NodeProbe, Reading};
@@ -60,11 +60,11 @@ async fn write_counters(report: &mut MetricsWriter, rows: &[DirectoryRow]) -> Re
     let counters: &[Column<Counters, u64>] = &[
         ("ottla_log_appended_batches_total", |counters| counters.appended_batches),
         ("ottla_log_appended_bytes_total", |counters| counters.appended_bytes),
-        ("ottla_log_groups_total", |counters| counters.groups),
-        ("ottla_log_lane_bytes_total", |counters| counters.lane_bytes),
-        ("ottla_log_pieces_total", |counters| counters.pieces),
-        ("ottla_log_piece_bytes_total", |counters| counters.piece_bytes),
-        ("ottla_log_direct_pieces_total", |counters| counters.direct_pieces),
+        ("ottla_log_groups_total", |counters| counters.commits),
+        ("ottla_log_lane_bytes_total", |counters| counters.journal_bytes),
+        ("ottla_log_pieces_total", |counters| counters.segment_writes),
+        ("ottla_log_piece_bytes_total", |counters| counters.segment_write_bytes),
+        ("ottla_log_direct_pieces_total", |counters| counters.direct_writes),
         ("ottla_log_segment_syncs_total", |counters| counters.segment_syncs),
         ("ottla_log_checkpoints_total", |counters| counters.checkpoints),
         ("ottla_log_recycled_files_total", |counters| counters.recycled_files),

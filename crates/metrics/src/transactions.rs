@@ -1,7 +1,7 @@
 //! Writes the transaction coordinator's metrics: transactional ids by state, and the oldest transaction's age.
-use http_server::prometheus_format::ScraperGone;
+use broker::Broker;
 use coordinator::transaction::TransactionState;
-use server::broker::Broker;
+use http_server::prometheus_format::ScraperGone;
 
 use crate::writer::MetricsWriter;
 

@@ -1,8 +1,8 @@
 //! Writes the samples of metric families to the response, under each selected name, and skips unselected families.
 use std::time::Duration;
 
-use http_server::prometheus_format::{MetricsPage, ScraperGone, Value};
 use counters::{Distribution, OCTAVES};
+use http_server::prometheus_format::{MetricsPage, ScraperGone, Value};
 
 use crate::catalog;
 use crate::selection::Selection;

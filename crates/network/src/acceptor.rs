@@ -7,11 +7,11 @@ use std::time::Duration;
 use env::{BoxFuture, Clock, Connection, Env, Instant, Listener};
 use parking_lot::Mutex;
 use security::Principal;
-use security::sasl::Proven;
+use security::sasl::Authenticated;
 use tokio::sync::Semaphore;
 
 use crate::audit::{Audit, AuthenticationAudit};
-use crate::authentication::{Authenticated, AuthenticationError, Authenticator, SaslSession, TLS};
+use crate::authentication::{AuthenticatedConnection, AuthenticationError, Authenticator, SaslSession, TLS};
 use crate::connection::{self, AppliedSignal, ConnectionSettings, Ended, RequestResult, RequestTimestamps, Service};
 use crate::connection_quotas::{
     CloseSignal, ConnectionCounts, ConnectionHandle, ConnectionLimits, ConnectionSlot, ListenerCounts, SlotOutcome,
@@ -150,7 +150,7 @@ async fn authenticate_and_serve<S: Service>(
     }
     // The authentication future is boxed, so that its memory is freed while the connection lives on.
     match Box::pin(security.authenticate(connection, service, &limits)).await {
-        Ok(Authenticated { connection, proven, session }) => {
+        Ok(AuthenticatedConnection { connection, proven, session }) => {
             counts.authenticated.add(1);
             let mechanism = session.as_ref().map_or(TLS, SaslSession::mechanism);
             audit.iter().for_each(|audit| audit.succeeded(&proven.principal, mechanism));
@@ -187,7 +187,7 @@ impl<S: Service> Service for TrackedService<S> {
         of_session.unwrap_or_else(|| self.service.begin(frame, applied))
     }
 
-    fn set_principal(&mut self, proven: &Proven) {
+    fn set_principal(&mut self, proven: &Authenticated) {
         self.service.set_principal(proven);
     }
 

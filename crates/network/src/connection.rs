@@ -8,7 +8,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use env::{BoxFuture, Clock, Instant, net};
-use security::sasl::Proven;
+use security::sasl::Authenticated;
 use tokio::sync::Semaphore;
 
 use crate::frame::{Frame, FrameError, FrameReader};
@@ -22,7 +22,7 @@ pub trait Service: Send + Sync + 'static {
     /// Starts to handle a request. The connection's next request starts once this one completes or signals `applied`.
     fn begin(&self, frame: Frame, applied: AppliedSignal) -> BoxFuture<RequestResult>;
     /// Sets the authenticated principal. It is called once, before any request other than ApiVersions.
-    fn set_principal(&mut self, _proven: &Proven) {}
+    fn set_principal(&mut self, _proven: &Authenticated) {}
     /// Returns the index under which [`Service::served`] records the metrics of this request.
     fn kind(&self, _frame: &[u8]) -> usize {
         0

@@ -7,10 +7,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use counters::{Counter, Gauge};
 use env::Instant;
 use parking_lot::Mutex;
 use rustc_hash::FxHashMap;
-use counters::{Counter, Level};
 use tokio::sync::Notify;
 
 pub(crate) use self::connection_handle::{CloseSignal, ConnectionHandle};
@@ -79,7 +79,7 @@ impl ConnectionLimits {
 /// The connection metrics of one listener.
 #[derive(Default)]
 pub struct ListenerCounts {
-    pub open: Level,
+    pub open: Gauge,
     pub opened: Counter,
     /// Connections that were closed at once because of `max.connections.per.ip`.
     pub refused: Counter,

@@ -2,8 +2,8 @@
 //! each occurrence in a response. An API's counters are allocated with its first response.
 use std::sync::OnceLock;
 
-use protocol::{ErrorCode, Message};
 use counters::Counter;
+use protocol::{ErrorCode, Message};
 
 pub struct ErrorCounts {
     by_api: Box<[OnceLock<Box<Counts>>]>,

@@ -2,13 +2,13 @@
 use std::sync::OnceLock;
 use std::time::Duration;
 
-use counters::{Distribution, Histogram, Level};
+use counters::{Distribution, Gauge, Histogram};
 
 use crate::connection::RequestTimestamps;
 
 pub struct RequestTimes {
     /// The number of requests that have been received but may not start yet.
-    pub queued: Level,
+    pub queued: Gauge,
     by_api: Box<[OnceLock<Box<ApiTimes>>]>,
 }
 
@@ -48,7 +48,7 @@ const RECORDED_MIN: Duration = Duration::from_nanos(250);
 
 impl RequestTimes {
     pub fn new(apis: usize) -> Self {
-        Self { queued: Level::new(), by_api: (0..apis).map(|_| OnceLock::new()).collect() }
+        Self { queued: Gauge::new(), by_api: (0..apis).map(|_| OnceLock::new()).collect() }
     }
 
     #[inline]

@@ -322,8 +322,9 @@ impl SecurityConfigs {
 fn unknown_listener_warnings(settings: &Settings, listeners: &[Listener], of_controllers: &[String]) -> Vec<String> {
     let names = listeners.iter().map(|listener| &listener.name).chain(of_controllers);
     let known: Vec<String> = names.map(|name| name.to_lowercase()).collect();
-    let is_there =
-        |name: &str| configs::of_listener(name).is_some_and(|(listener, _)| known.iter().any(|one| one == listener));
+    let is_there = |name: &str| {
+        configs::split_listener_key(name).is_some_and(|(listener, _)| known.iter().any(|one| one == listener))
+    };
     let unknown = settings.of_listeners().filter(|(name, ..)| !is_there(name));
     unknown
         .map(|(name, _, source)| format!("{}: {name} has no effect: there is no such listener", settings.place(source)))

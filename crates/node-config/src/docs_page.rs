@@ -1,7 +1,9 @@
 //! Generates `docs/configuration.md` from the key tables, so that the page always matches the code.
 use std::fmt::Write as _;
 
-use configs::{ConfigKey, Effect, Rule, Unit, UpdateMode, broker_areas, client_metrics_keys, group_keys, topic_keys};
+use configs::{
+    ConfigKey, Effect, Rule, Unit, UpdateMode, broker_sections, client_metrics_keys, group_keys, topic_keys,
+};
 
 use crate::default_profiles::DEVIATIONS;
 
@@ -24,7 +26,7 @@ pub fn configuration_page() -> String {
     }
     line(&mut page, "\n## Every key of brokers\n".to_owned());
     line(&mut page, legend());
-    for area in broker_areas() {
+    for area in broker_sections() {
         line(&mut page, format!("\n### {}\n", area.heading));
         line(&mut page, table(&area.keys, "at runtime", |key| at_runtime(key).to_owned()));
     }
@@ -40,7 +42,7 @@ pub fn configuration_page() -> String {
 
 fn legend() -> String {
     let count = |of: fn(&Effect) -> bool| {
-        broker_areas().iter().flat_map(|area| &area.keys).filter(|key| of(&key.effect)).count()
+        broker_sections().iter().flat_map(|area| &area.keys).filter(|key| of(&key.effect)).count()
     };
     let served = count(|effect| matches!(effect, Effect::Served));
     let without = count(|effect| matches!(effect, Effect::WithoutEffect(_)));

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use configs::{Effect, broker_key, of_listener, served_of_listener};
+use configs::{Effect, broker_key, listener_override_key, split_listener_key};
 use env::tls::ClientAuth;
 use metadata::Overrides;
 
@@ -116,13 +116,13 @@ impl Config {
         }
         let mut settings = self.settings.clone();
         for (name, text) in security_configs(dynamic, &listener.name) {
-            if of_listener(name).is_some_and(|(listener, _)| listener != listener.to_lowercase()) {
+            if split_listener_key(name).is_some_and(|(listener, _)| listener != listener.to_lowercase()) {
                 return Err(format!("{name} has no effect; write the listener's name in lower case"));
             }
             if text.contains("${") {
                 return Err(format!("{name} refers to a config provider, which only the configuration file can do"));
             }
-            let Some(key) = broker_key(name).or(served_of_listener(name)) else {
+            let Some(key) = broker_key(name).or(listener_override_key(name)) else {
                 match name.ends_with(".class") {
                     true => return Err(format!("{name} names a Java class, which Ottla cannot load; delete it")),
                     false => continue,
@@ -170,7 +170,7 @@ pub fn fixed_security_configs(dynamic: &Overrides, listener: &str) -> Overrides 
 fn security_configs<'d>(dynamic: &'d Overrides, listener: &'d str) -> impl Iterator<Item = (&'d str, &'d str)> {
     let is_security =
         |name: &str| ["sasl.", "ssl.", "principal.", "connections.max.reauth"].iter().any(|part| name.contains(part));
-    dynamic.iter().filter(move |(name, _)| match of_listener(name) {
+    dynamic.iter().filter(move |(name, _)| match split_listener_key(name) {
         Some((of, base)) => of.eq_ignore_ascii_case(listener) && is_security(base),
         None => is_security(name) && broker_key(name).is_some_and(|key| key.effect == Effect::Served),
     })

@@ -1,7 +1,7 @@
 //! Translates environment variables into config keys and values, as Kafka's Docker images do.
 use configs::properties;
 use security::MappingRules;
-use security::jaas::Login;
+use security::jaas::JaasConfig;
 
 use crate::docker_secrets;
 
@@ -43,8 +43,8 @@ pub(crate) fn value(key: &str, written: &str) -> String {
         unescaped()
     } else if PEM_KEYS.iter().any(|pem| key.ends_with(pem)) {
         Some(written.replace("\\r", "\r").replace("\\n", "\n"))
-    } else if key.ends_with("sasl.jaas.config") && Login::parse(written).is_err() {
-        unescaped().filter(|text| Login::parse(text).is_ok())
+    } else if key.ends_with("sasl.jaas.config") && JaasConfig::parse(written).is_err() {
+        unescaped().filter(|text| JaasConfig::parse(text).is_ok())
     } else if key.ends_with(MAPPING_RULES) && MappingRules::parse(written.trim()).is_err() {
         unescaped().filter(|text| MappingRules::parse(text.trim()).is_ok())
     } else {

@@ -93,8 +93,8 @@ pub(crate) fn unsupported_by(settings: &Settings, listeners: &[&Listener], remot
     let of_all = of_all
         .filter_map(|setting| foreign(setting.key.name, setting.key.name, setting.value?, setting.source, settings));
     let of_listeners = settings.of_listeners().filter_map(|(name, class, source)| {
-        configs::of_listener(name).filter(|(listener, _)| is_used(listener))?;
-        foreign(name, configs::served_of_listener(name)?.name, class, source, settings)
+        configs::split_listener_key(name).filter(|(listener, _)| is_used(listener))?;
+        foreign(name, configs::listener_override_key(name)?.name, class, source, settings)
     });
     let mut problems: Vec<Problem> = of_all.chain(of_listeners).collect();
     for problem in listeners.iter().flat_map(|listener| foreign_login_modules(settings, listener)) {
@@ -122,7 +122,7 @@ fn foreign_login_modules(settings: &Settings, listener: &Listener) -> Vec<Proble
     }
     let section = file.server_section(&listener.name);
     let subject = |class| format!("the login module {class} ({}, section {section})", file.path);
-    file.foreign_modules(&section).map(subject).map(problem).collect()
+    file.unknown_modules(&section).map(subject).map(problem).collect()
 }
 
 fn problem(subject: String) -> Problem {

@@ -9,9 +9,9 @@ use configs::broker_key;
 use env::tls::{ClientAuth, Secret, TlsSettings};
 use oauth::{TokenSettings, provider_tls};
 use security::MappingRules;
-use security::jaas::{Login, Module};
+use security::jaas::{JaasConfig, LoginModule};
 use security::sasl::Mechanism;
-use security::tls::{WrongValue, tls_settings};
+use security::tls::{InvalidConfig, tls_settings};
 
 use crate::errors::Problem;
 use crate::listeners::{Listener, SecurityProtocol};
@@ -111,7 +111,7 @@ impl<'s> ListenerValues<'s> {
         self.own(key).or_else(|| self.settings.text(key)).filter(|value| !value.is_empty())
     }
 
-    fn tls(&self) -> Result<TlsSettings, WrongValue> {
+    fn tls(&self) -> Result<TlsSettings, InvalidConfig> {
         tls_settings(&|key| self.own(key).or_else(|| self.settings.text(key)).map(str::to_owned))
     }
 
@@ -125,7 +125,7 @@ impl<'s> ListenerValues<'s> {
         Duration::from_millis(value.max(0) as u64)
     }
 
-    fn problem(&self, (key, rule, remedy): WrongValue) -> Problem {
+    fn problem(&self, (key, rule, remedy): InvalidConfig) -> Problem {
         let name = format!("listener.name.{}.{key}", self.listener);
         let subject = match self.settings.of_listener(&name) {
             Some(_) => name,
@@ -138,7 +138,7 @@ impl<'s> ListenerValues<'s> {
     }
 
     /// The JAAS entry of a mechanism: the listener's `sasl.jaas.config`, or else that of the JAAS file, as in Kafka.
-    fn login(&self, mechanism: Mechanism) -> Result<Option<Login>, Problem> {
+    fn login(&self, mechanism: Mechanism) -> Result<Option<JaasConfig>, Problem> {
         let name = format!("listener.name.{}.{}.sasl.jaas.config", self.listener, mechanism.name().to_lowercase());
         let Some(text) = self.settings.of_listener(&name) else {
             let file = self.settings.jaas_file.as_ref();
@@ -149,7 +149,7 @@ impl<'s> ListenerValues<'s> {
             rule,
             remedy: format!("write {name}={} required username=\"...\" password=\"...\";", module_name(mechanism)),
         };
-        let login = Login::parse(text).map_err(|why| wrong(format!("is not a valid JAAS entry: {why}")))?;
+        let login = JaasConfig::parse(text).map_err(|why| wrong(format!("is not a valid JAAS entry: {why}")))?;
         match login.module == module(mechanism) {
             true => Ok(Some(login)),
             false => Err(wrong(format!("names a login module that is not for {mechanism}"))),
@@ -157,11 +157,11 @@ impl<'s> ListenerValues<'s> {
     }
 }
 
-fn module(mechanism: Mechanism) -> Module {
+fn module(mechanism: Mechanism) -> LoginModule {
     match mechanism {
-        Mechanism::OAuthBearer => Module::OAuthBearer,
-        Mechanism::Plain => Module::Plain,
-        Mechanism::Scram(_) => Module::Scram,
+        Mechanism::OAuthBearer => LoginModule::OAuthBearer,
+        Mechanism::Plain => LoginModule::Plain,
+        Mechanism::Scram(_) => LoginModule::Scram,
     }
 }
 
@@ -189,7 +189,7 @@ impl ListenerSecurity {
     }
 }
 
-fn served_tls(values: &ListenerValues<'_>, protocol: SecurityProtocol) -> Result<TlsSettings, WrongValue> {
+fn served_tls(values: &ListenerValues<'_>, protocol: SecurityProtocol) -> Result<TlsSettings, InvalidConfig> {
     let settings = values.tls()?;
     if settings.keystore.is_none() {
         let rule = "must be set, as the listener uses TLS".to_owned();
@@ -267,7 +267,7 @@ fn mechanisms(values: &ListenerValues<'_>) -> Result<Vec<Mechanism>, Problem> {
 }
 
 impl TokenConfig {
-    fn of(values: &ListenerValues<'_>, login: Option<&Login>) -> Result<Self, WrongValue> {
+    fn of(values: &ListenerValues<'_>, login: Option<&JaasConfig>) -> Result<Self, InvalidConfig> {
         let mechanism = Mechanism::OAuthBearer;
         let required = |key: &'static str, what: &str| match values.of_mechanism(mechanism, key) {
             Some(value) => Ok(value.to_owned()),
@@ -354,7 +354,7 @@ impl OutboundSecurity {
             OutboundCredentials::Token(TokenSettings::read(&value, &login).map_err(|wrong| values.problem(wrong))?)
         } else {
             let rule = "must have a username and a password: with them this node authenticates to other nodes";
-            let own = login.as_ref().and_then(Login::own);
+            let own = login.as_ref().and_then(JaasConfig::credentials);
             let (user, password) = own.ok_or_else(|| missing(rule, " username=\"...\" password=\"...\""))?;
             OutboundCredentials::Password { mechanism, user: user.to_owned(), password: password.clone() }
         };

@@ -1,6 +1,6 @@
 //! Reads config values from the file, the environment variables and the command line, resolves config provider
 //! placeholders, and validates each value by itself. `validation.rs` checks the rules between keys.
-use configs::{ConfigKey, Effect, Foreign, Wrong, properties};
+use configs::{ConfigKey, Effect, InvalidValue, UnsupportedKey, properties};
 use providers::{Host, Providers};
 
 use crate::default_profiles::Profile;
@@ -57,7 +57,7 @@ impl SourceFindings {
         let providers = Providers::new(host, entries.iter().map(|entry| (entry.name.as_str(), entry.text.as_str())));
         for (index, entry) in entries.iter().enumerate() {
             let is_overridden = || entries[index + 1..].iter().any(|later| later.name == entry.name);
-            match configs::broker_key(&entry.name).or_else(|| configs::served_of_listener(&entry.name)) {
+            match configs::broker_key(&entry.name).or_else(|| configs::listener_override_key(&entry.name)) {
                 // A placeholder in an overridden value is not resolved, so its file or variable need not exist.
                 Some(_) if providers::has_placeholder(&entry.text) && is_overridden() => {}
                 Some(key) => given.take(key, entry, &providers, settings),
@@ -131,7 +131,7 @@ impl SourceFindings {
         match value {
             Ok(value) if name != key.name => settings.set_of_listener(name, value, source.clone()),
             Ok(value) => settings.set(name, java_classes::with_assignor_names(name, value), source.clone()),
-            Err(Wrong { rule, remedy }) => {
+            Err(InvalidValue { rule, remedy }) => {
                 let shown = if key.is_sensitive() { "***" } else { text.as_str() };
                 self.problems.push(Problem { subject: format!("{name}={shown} ({place})"), rule, remedy });
             }
@@ -139,11 +139,13 @@ impl SourceFindings {
     }
 
     fn unknown(&mut self, name: &str, place: &str, strict: bool) {
-        match configs::foreign(name) {
-            Some(Foreign::Removed(why)) => {
+        match configs::unsupported_key(name) {
+            Some(UnsupportedKey::Removed(why)) => {
                 self.notes.push(format!("{place}: {name} is no key of Kafka 4 any more: {why}"));
             }
-            Some(Foreign::WithoutEffect(why)) => self.notes.push(format!("{place}: {name} has no effect: {why}")),
+            Some(UnsupportedKey::WithoutEffect(why)) => {
+                self.notes.push(format!("{place}: {name} has no effect: {why}"))
+            }
             None => {
                 let near = configs::nearest(name, configs::broker_keys().iter().map(|key| key.name));
                 let meant = near.map_or(String::new(), |near| format!("; did you mean {near}?"));
@@ -192,8 +194,8 @@ impl SourceFindings {
 }
 
 /// Adds the key's default to the advice in the error about an invalid value.
-fn with_default(key: &ConfigKey, wrong: Wrong) -> Wrong {
+fn with_default(key: &ConfigKey, wrong: InvalidValue) -> InvalidValue {
     let Some(default) = key.default.filter(|default| !default.is_empty()) else { return wrong };
     let remedy = wrong.remedy.trim_end_matches(", or take it out");
-    Wrong { remedy: format!("{remedy}, or take it out: the default is {default}"), rule: wrong.rule }
+    InvalidValue { remedy: format!("{remedy}, or take it out: the default is {default}"), rule: wrong.rule }
 }

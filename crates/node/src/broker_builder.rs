@@ -1,25 +1,25 @@
 //! Constructs the components of a broker and wires them together into the [`Broker`] that request handlers use.
 use std::sync::Arc;
 
+use broker::auto_topic_creation::AutoCreation;
+use broker::channels::broker_channel::BrokerChannel;
+use broker::client_telemetry::Telemetry;
+use broker::fetch_session::FetchSessions;
+use broker::group_coordinator::GroupCoordinators;
+use broker::producer_ids::ProducerIds;
+use broker::share::coordinator::ShareCoordinators;
+use broker::share::latest_offsets::LatestOffsets;
+use broker::share::partitions::{DeadLetterQueue, SharePartitions};
+use broker::share::persister::{self, SharePersister};
+use broker::share::sessions::ShareSessions;
+use broker::transactions::{self, TransactionCoordinators};
+use broker::{Broker, Settings};
+use handlers::broker_apis::{FETCH_FOLLOWER, SERVED};
+use network::error_counts::ErrorCounts;
+use network::request_times::RequestTimes;
+use network::response_memory::ResponseMemory;
 use record::BrokerId;
 use replication::Replicas;
-use server::answer_memory::AnswerMemory;
-use server::api::{FETCH_FOLLOWER, SERVED};
-use server::auto_creation::AutoCreation;
-use server::broker::{Broker, Settings};
-use server::error_counts::ErrorCounts;
-use server::fetch_session::FetchSessions;
-use server::groups::GroupCoordinators;
-use server::latest_offsets::LatestOffsets;
-use server::producer_ids::ProducerIds;
-use server::request_times::RequestTimes;
-use server::share_partitions::{DeadLetterOffice, SharePartitions};
-use server::share_persister::{self, SharePersister};
-use server::share_sessions::ShareSessions;
-use server::share_states::ShareStates;
-use server::telemetry::Telemetry;
-use server::to_brokers::ToBrokers;
-use server::transactions::{self, Transactions};
 use storage::LogDirs;
 
 use crate::cluster::cluster_metadata::ClusterMetadata;
@@ -53,8 +53,9 @@ pub(crate) fn build_broker(shared: &SharedServer, cluster_id: String, logs: &Log
         replicas.watermark_over_received = tuning.watermark_over_received;
     }
     let replicas = Arc::new(replicas);
-    let share_states = ShareStates::new(env.clone(), replicas.clone(), component_settings::share_state_config(config));
-    let to_brokers = Arc::new(ToBrokers::new(
+    let share_states =
+        ShareCoordinators::new(env.clone(), replicas.clone(), component_settings::share_state_config(config));
+    let to_brokers = Arc::new(BrokerChannel::new(
         to_others.clone(),
         links.clone(),
         node_id,
@@ -62,13 +63,13 @@ pub(crate) fn build_broker(shared: &SharedServer, cluster_id: String, logs: &Log
         config.inter_broker_listener.clone(),
         config.replication.request_timeout,
     ));
-    let share_persister = SharePersister::new(share_persister::Parts {
+    let share_persister = SharePersister::new(persister::PersisterContext {
         env: env.clone(),
         node_id,
         controller: controller.clone(),
         states: share_states.clone(),
-        to_brokers: to_brokers.clone(),
-        to_controller: to_controller.clone(),
+        broker_channel: to_brokers.clone(),
+        controller_channel: to_controller.clone(),
         internal_topics: component_settings::internal_topics(config),
     });
     let groups = GroupCoordinators::new(
@@ -84,27 +85,27 @@ pub(crate) fn build_broker(shared: &SharedServer, cluster_id: String, logs: &Log
         node_id,
         controller.clone(),
         Arc::new(share_persister.clone()),
-        DeadLetterOffice {
+        DeadLetterQueue {
             env: env.clone(),
             node_id,
             controller: controller.clone(),
-            to_brokers: to_brokers.clone(),
-            to_controller: to_controller.clone(),
+            broker_channel: to_brokers.clone(),
+            controller_channel: to_controller.clone(),
             settings: component_settings::dead_letter_settings(config),
         },
         share_settings,
     );
     let producer_ids = Arc::new(ProducerIds::new(to_controller.clone()));
-    let around = transactions::Parts {
+    let around = transactions::TransactionContext {
         env: env.clone(),
         node_id,
         controller: controller.clone(),
         replicas: replicas.clone(),
         groups: groups.clone(),
         producer_ids: producer_ids.clone(),
-        to_brokers: to_brokers.clone(),
+        broker_channel: to_brokers.clone(),
     };
-    let transactions = Transactions::new(around, component_settings::transaction_config(config));
+    let transactions = TransactionCoordinators::new(around, component_settings::transaction_config(config));
     let telemetry = Arc::new(Telemetry::new(config.network.telemetry_bytes_max));
     replicas.start(Arc::new(AlterPartitionSender::new(to_controller.clone())));
 
@@ -113,7 +114,7 @@ pub(crate) fn build_broker(shared: &SharedServer, cluster_id: String, logs: &Log
         node_id,
         cluster_id,
         controller: controller.clone(),
-        to_controller: to_controller.clone(),
+        controller_channel: to_controller.clone(),
         quorum: quorum.clone(),
         authorizer: socket_server.authorizer.clone(),
         audit: socket_server.audit.clone(),
@@ -121,23 +122,23 @@ pub(crate) fn build_broker(shared: &SharedServer, cluster_id: String, logs: &Log
             node_id,
             controller: controller.clone(),
             replicas: replicas.clone(),
-            to_brokers,
+            broker_channel: to_brokers,
         },
         replicas,
         groups,
         marker_writer: transactions.marker_writer(),
         share_partitions,
         share_sessions,
-        share_states,
+        share_coordinators: share_states,
         share_persister,
         transactions,
         fetch_sessions: FetchSessions::new(config.fetch.session_slots),
-        answer_memory: AnswerMemory::new(memory.responses_bytes),
+        response_memory: ResponseMemory::new(memory.responses_bytes),
         loggers: socket_server.loggers.clone(),
         quotas: socket_server.quotas.clone(),
         telemetry,
         auto_creation: AutoCreation::default(),
-        doubts: doubts.clone(),
+        suspected_brokers: doubts.clone(),
         request_times: RequestTimes::new(FETCH_FOLLOWER + 1),
         error_counts: ErrorCounts::new(SERVED.len()),
         producer_ids,

@@ -3,12 +3,12 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use controller::Handle;
+use broker::loggers::Loggers;
+use controller::ControllerHandle;
 use env::Env;
 use env::disk::Lock;
 use metrics::ControllerMetrics;
 use node_config::Config;
-use server::loggers::Loggers;
 use storage::Identity;
 
 use crate::cluster_time::clock::ClusterClock;
@@ -26,7 +26,7 @@ use crate::start_error::StartError;
 pub struct ControllerOnlyNode {
     /// The lock that keeps other processes out of the metadata directory.
     _lock: Box<dyn Lock>,
-    controller: Handle,
+    controller: ControllerHandle,
     services: Services,
     socket_server: Arc<SocketServer>,
     addresses: Vec<(String, SocketAddr)>,

@@ -2,16 +2,16 @@
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 
-use http_server::{Health, Status, WriteMetrics};
 use client::Links;
 use env::tls::CertificateLifetime;
-use env::{Clock, Env, Listening};
+use env::{Clock, Env, ListenOptions};
+use http_server::{Health, Status, WriteMetrics};
 use metadata::Image;
 use metrics::{BrokerMetrics, ControllerMetrics, DiskSample, NodeProbe};
+use network::connection_quotas::ListenerCounts;
 use node_config::Config;
 use quorum::kraft::Quorum;
 use record::BrokerId;
-use server::admission::ListenerCounts;
 use storage::LogDir;
 
 use crate::auth::certificates::Certificates;
@@ -108,7 +108,7 @@ pub(crate) async fn begin(env: &Env, config: &Config, metadata: &ClusterMetadata
     };
     let addresses = env.net.resolve(&wanted.host, wanted.port).await.map_err(failed)?;
     let address = addresses.first().ok_or_else(|| StartError(format!("{} has no address", wanted.host)))?;
-    let listener = match env.net.listen(*address, Listening::with_backlog(64)) {
+    let listener = match env.net.listen(*address, ListenOptions::with_backlog(64)) {
         Err(error) if error.kind() == std::io::ErrorKind::AddrInUse && wanted.is_default => {
             tracing::warn!(
                 %address,

@@ -2,10 +2,10 @@
 //! this process registered are skipped: in them this broker may still be a leader, in an epoch of its earlier process.
 use std::sync::Arc;
 
+use broker::Broker;
 use metadata::{Delta, Update};
 use record::BrokerId;
 use replication::Replicas;
-use server::broker::Broker;
 
 use crate::cluster::broker_lifecycle::BrokerLifecycle;
 use crate::cluster::cluster_metadata::ClusterMetadata;

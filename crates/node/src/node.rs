@@ -4,10 +4,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use broker::Broker;
 use env::Env;
 use metrics::{BrokerMetrics, MetricsSource};
 use node_config::Config;
-use server::broker::Broker;
 use storage::LogDirs;
 
 use crate::broker_builder::{Tuning, build_broker};
@@ -161,7 +161,7 @@ impl Node {
 
     /// Whether the previous shutdown was clean, so that no log directory needed recovery.
     pub fn was_clean(&self) -> bool {
-        self.directories().opened().all(|directory| directory.facts().was_clean)
+        self.directories().opened().all(|directory| directory.properties().was_clean)
     }
 
     /// Waits until the metadata log or the last log directory has failed, and returns why. Kafka halts then too.

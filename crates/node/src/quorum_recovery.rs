@@ -9,9 +9,9 @@ use env::{Disk, Env};
 use metadata::{Delta, Image, Loader, MetadataVersion, Partition, RemovedTopics, ReplayError};
 use node_config::Config;
 use protocol::fence_broker_record::FenceBrokerRecord;
-use quorum::kraft::{self, Beginning, Inspected, RECOVERY_EPOCH_GAP, Said};
+use quorum::kraft::{self, BatchContent, InitialSnapshot, InspectedLog, RECOVERY_EPOCH_GAP};
 use record::{BrokerId, LeaderEpoch, OffsetAndEpoch, ProducerId, Timestamp};
-use storage::{Held, Identity};
+use storage::{Identity, LockedLogDir};
 
 use crate::blocking_work::on_worker;
 use crate::cluster::deleted_topics::DeletedTopicsFile;
@@ -98,11 +98,12 @@ impl StoppedNode {
     }
 
     /// Locks both the directory and the metadata log, since a node that awaits its cluster has locked only the latter.
-    fn lock(&self) -> Result<(Option<Held>, Option<storage::inspect::Held>), StartError> {
+    fn lock(&self) -> Result<(Option<LockedLogDir>, Option<storage::inspect::InspectionLock>), StartError> {
         let disk = &*self.env.disk;
-        let directory = Held::take(&self.env, &self.directory, &self.identity).map_err(|error| in_use(&error))?;
+        let directory =
+            LockedLogDir::take(&self.env, &self.directory, &self.identity).map_err(|error| in_use(&error))?;
         let has_log = exists(disk, &self.log()).map_err(|error| failed(&self.log(), &error))?;
-        let log = has_log.then(|| storage::inspect::hold(disk, &self.log())).transpose();
+        let log = has_log.then(|| storage::inspect::lock(disk, &self.log())).transpose();
         Ok((directory, log.map_err(|error| in_use(&error))?))
     }
 
@@ -147,14 +148,14 @@ impl StoppedNode {
         };
         if !dry_run {
             let image = DeletedTopicsFile::open(&self.env.disk, source).complete(&image);
-            let beginning = Beginning { node_id: BrokerId(self.identity.node_id), cluster_id, end };
+            let beginning = InitialSnapshot { node_id: BrokerId(self.identity.node_id), cluster_id, end };
             recovery.old_log = self.replace_log(&beginning, image).map_err(|error| failed(&self.directory, &error))?;
         }
         Ok(recovery)
     }
 
     /// Replaces the metadata log atomically: after a power loss there is either the old log or the complete new one.
-    fn replace_log(&self, beginning: &Beginning, image: Image) -> io::Result<Option<PathBuf>> {
+    fn replace_log(&self, beginning: &InitialSnapshot, image: Image) -> io::Result<Option<PathBuf>> {
         let disk = &*self.env.disk;
         let (unfinished, next) = (self.directory.join(UNFINISHED), self.directory.join(NEXT));
         for leftover in [&unfinished, &next] {
@@ -196,11 +197,11 @@ impl StoppedNode {
 
 /// Replays the snapshot and the batches up to the first gap. Returns the image and the time of the last batch. Batches
 /// that this node did not know to be committed are included, since they may have been.
-fn replay(found: &Inspected) -> Result<(Image, Option<Timestamp>), metadata::LoadError> {
+fn replay(found: &InspectedLog) -> Result<(Image, Option<Timestamp>), metadata::LoadError> {
     let mut loader = Loader::default();
-    let mut load = |said: &Said| match said {
-        Said::Records(values) => values.iter().try_for_each(|value| loader.load(value)),
-        Said::EpochBegan | Said::Quorum => Ok(()),
+    let mut load = |said: &BatchContent| match said {
+        BatchContent::Records(values) => values.iter().try_for_each(|value| loader.load(value)),
+        BatchContent::EpochBegan | BatchContent::Quorum => Ok(()),
     };
     let (mut position, mut last_written) = (OffsetAndEpoch::default(), None);
     if let Some((id, batches)) = &found.snapshot {
@@ -211,7 +212,7 @@ fn replay(found: &Inspected) -> Result<(Image, Option<Timestamp>), metadata::Loa
         if batch.base != position.offset || batch.epoch < position.epoch {
             break;
         }
-        load(&batch.said)?;
+        load(&batch.content)?;
         (position, last_written) = (OffsetAndEpoch { epoch: batch.epoch, offset: batch.end }, Some(batch.append_time));
     }
     Ok((Image { position, ..loader.stable_image().clone() }, last_written))

@@ -3,16 +3,16 @@
 //! To add one, implement [`Service`] here and give it a place in [`Services::of_broker`] or [`Services::of_controller`].
 use std::sync::Arc;
 
+use broker::Broker;
+use broker::client_telemetry::Telemetry;
+use broker::group_coordinator::GroupCoordinators;
+use broker::share::coordinator::ShareCoordinators;
+use broker::share::partitions::SharePartitions;
+use broker::transactions::TransactionCoordinators;
 use metadata::{Resource, Update};
 use parking_lot::Mutex;
 use protocol::Uuid;
 use replication::Replicas;
-use server::broker::Broker;
-use server::groups::GroupCoordinators;
-use server::share_partitions::SharePartitions;
-use server::share_states::ShareStates;
-use server::telemetry::Telemetry;
-use server::transactions::Transactions;
 use tokio::sync::Semaphore;
 
 use crate::cluster::broker_lifecycle::BrokerLifecycle;
@@ -63,13 +63,13 @@ impl Services {
             Arc::new(Coordinators {
                 groups: broker.groups.clone(),
                 share_partitions: broker.share_partitions.clone(),
-                share_states: broker.share_states.clone(),
+                share_states: broker.share_coordinators.clone(),
                 transactions: broker.transactions.clone(),
             }),
             Arc::new(FailureHandler {
                 env: shared.env.clone(),
                 controller: broker.controller.clone(),
-                to_controller: broker.to_controller.clone(),
+                to_controller: broker.controller_channel.clone(),
                 lifecycle: lifecycle.clone(),
                 node_id: broker.node_id,
                 replicas: replicas.clone(),
@@ -160,8 +160,8 @@ impl Service for Replication {
 struct Coordinators {
     groups: GroupCoordinators,
     share_partitions: SharePartitions,
-    share_states: ShareStates,
-    transactions: Transactions,
+    share_states: ShareCoordinators,
+    transactions: TransactionCoordinators,
 }
 
 impl Service for Coordinators {

@@ -3,13 +3,13 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use broker::channels::controller_channel::{ControllerChannel, FindActive};
 use env::Env;
+use handlers::controller_apis::ControllerNode;
 use metadata::Update;
+use network::audit::Audit;
 use node_config::Config;
 use record::BrokerId;
-use server::audit::Audit;
-use server::controller_api::ControllerNode;
-use server::to_controller::{FindActive, ToController};
 
 use crate::auth::audit_log::AuditLog;
 use crate::auth::connection_security::{ListenerSecurities, OutboundEnvs};
@@ -36,7 +36,7 @@ pub(crate) struct SharedServer {
     pub to_brokers: Env,
     pub socket_server: Arc<SocketServer>,
     pub metadata: ClusterMetadata,
-    pub to_controller: Arc<ToController>,
+    pub to_controller: Arc<ControllerChannel>,
     pub http_endpoints: HttpEndpoints,
     pub clock_sync: Arc<ClockSync>,
     /// The status of the node's disks. It is empty until the disk monitor has started.
@@ -70,7 +70,7 @@ impl SharedServer {
             config,
             Arc::new(move |image, changes, all| checking.check(image, changes, all)),
         );
-        options.first_records.clone_from(&place.prepared.first_records);
+        options.bootstrap_records.clone_from(&place.prepared.first_records);
         let metadata = ClusterMetadata::open(env, &outbound, config, place, endpoints.clone(), options).await?;
         let renewing = configs.clone();
         metadata.subscribers.subscribe(Box::new(move |update: &Update| renewing.renew_certificates(update)));
@@ -134,12 +134,12 @@ fn controller_channel(
     config: &Config,
     metadata: &ClusterMetadata,
     here: Option<Arc<ControllerNode>>,
-) -> ToController {
+) -> ControllerChannel {
     let (quorum, listener) = (metadata.quorum.clone(), config.cluster.controller_listener());
     let find_active: Box<FindActive> = Box::new(move || {
         let role = quorum.role();
         Some((role.leader_id?, role.leader_endpoints.of(&listener).cloned()))
     });
     let (links, node_id) = (metadata.links.clone(), BrokerId(config.node_id));
-    ToController::new(env.clone(), links, node_id, here, find_active, config.cluster.request_timeout)
+    ControllerChannel::new(env.clone(), links, node_id, here, find_active, config.cluster.request_timeout)
 }

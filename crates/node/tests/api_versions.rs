@@ -2,6 +2,7 @@
 //! request of an unserved version closes the connection.
 
 use bytes::Bytes;
+use handlers::broker_apis::SERVED;
 use protocol::api_versions_request::ApiVersionsRequest;
 use protocol::api_versions_response::ApiVersionsResponse;
 use protocol::create_topics_request::{CreatableTopic, CreatableTopicConfig, CreateTopicsRequest};
@@ -19,7 +20,6 @@ use protocol::offset_fetch_request::{
 use protocol::produce_request::{PartitionProduceData, ProduceRequest, TopicProduceData};
 use protocol::{ApiKey, ErrorCode, Message, Records, Uuid};
 use record::{BatchBuilder, Compression, ProducerEpoch, ProducerId, Sequence, Timestamp};
-use server::api::SERVED;
 
 use crate::test_client::{TestConnection, with_broker};
 
@@ -342,7 +342,7 @@ fn a_transaction_s_batch_is_refused_without_its_transaction() {
         let mut batch = BatchBuilder::new(Compression::None).with_producer(producer_id, epoch, Sequence(0), true);
         batch.append(Timestamp(1), None, Some(b"v"));
         let mut request = produce(9, id);
-        request.topic_data[0].partition_data[0].records = Some(Records::Here(batch.build().into()));
+        request.topic_data[0].partition_data[0].records = Some(Records::InMemory(batch.build().into()));
         let error = |response: protocol::produce_response::ProduceResponse| {
             ErrorCode::from_code(response.responses[0].partition_responses[0].error_code)
         };
@@ -382,7 +382,7 @@ fn a_compacted_topic_wants_keys() {
             let mut batch = BatchBuilder::new(Compression::None);
             batch.append(Timestamp(1), key, Some(b"v"));
             let mut request = produce(13, id);
-            request.topic_data[0].partition_data[0].records = Some(Records::Here(batch.build().into()));
+            request.topic_data[0].partition_data[0].records = Some(Records::InMemory(batch.build().into()));
             let response = wire.ask(&request, 13).await.expect("a response");
             assert_eq!(response.responses[0].partition_responses[0].error_code, expected.code(), "{key:?}");
         }
@@ -433,7 +433,8 @@ async fn find_group(wire: &mut TestConnection) {
 fn produce(version: i16, id: Uuid) -> ProduceRequest {
     let mut batch = BatchBuilder::new(Compression::None);
     batch.append(Timestamp(1), Some(b"key"), Some(b"value"));
-    let partition = PartitionProduceData { records: Some(Records::Here(batch.build().into())), ..Default::default() };
+    let partition =
+        PartitionProduceData { records: Some(Records::InMemory(batch.build().into())), ..Default::default() };
     let by_id = version >= 13;
     let topic = TopicProduceData {
         name: if by_id { String::new() } else { TOPIC.to_owned() },

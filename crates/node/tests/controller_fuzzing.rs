@@ -4,10 +4,10 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use broker::permissions::{OF_CONTROLLERS, UNFORWARDED};
 use node_config::{Config, Profile, Sources};
 use protocol::api_versions_request::ApiVersionsRequest;
 use protocol::{ApiKey, MessageKind};
-use server::rights::{OF_CONTROLLERS, UNFORWARDED};
 
 use crate::broker_host::{self, BrokerHost};
 use crate::test_client::TestConnection;
@@ -97,7 +97,7 @@ fn a_controller_survives_any_request() {
         apis.dedup();
         let (mut answered, mut closed, mut late) = (0, 0, 0);
         for api in apis {
-            let name = format!("{}Request", api.facts().name);
+            let name = format!("{}Request", api.spec().name);
             let kind = MessageKind::ALL.iter().copied().find(|kind| kind.name() == name).expect("a request");
             for version in api.stable_versions() {
                 for _ in 0..CASES_PER_VERSION {

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use env::sim::{Machine, Settings, World};
+use env::sim::{Host, Settings, World};
 use node::{Node, Resources};
 use node_config::{Config, Profile, Sources};
 use protocol::create_topics_request::{CreatableReplicaAssignment, CreatableTopic, CreateTopicsRequest};
@@ -23,8 +23,8 @@ fn seconds(seconds: u64) -> Duration {
 /// The cluster under test. Node `i` is at index `i` of `machines` and of `nodes`.
 struct Cluster {
     world: World,
-    client: Machine,
-    machines: Vec<Machine>,
+    client: Host,
+    machines: Vec<Host>,
     nodes: Vec<Node>,
     /// The index of the node into which the fault is injected.
     victim: usize,
@@ -43,7 +43,7 @@ fn with_cluster<F: Future<Output = ()> + Send + 'static>(keys: &'static [&'stati
 
 impl Cluster {
     async fn start(world: World, keys: &[&str], after_controller: usize) -> Cluster {
-        let machines: Vec<Machine> = (0..3).map(|id| world.machine(&format!("node-{id}"))).collect();
+        let machines: Vec<Host> = (0..3).map(|id| world.host(&format!("node-{id}"))).collect();
         let voters: Vec<String> = (0..3).map(|id| format!("{id}@{}:9093", machines[id].ip())).collect();
         let start = async |id: usize| {
             let ip = machines[id].ip();
@@ -74,7 +74,7 @@ impl Cluster {
         let nodes: Vec<Node> = <[Node; 3]>::from(tokio::join!(biased; start(0), start(1), start(2))).into();
         let controller = nodes[0].broker().quorum.role().leader_id.expect("a controller has unfenced the brokers");
         let victim = (controller.0 as usize + after_controller) % 3;
-        Cluster { client: world.machine("client"), world, machines, nodes, victim, written: Vec::new() }
+        Cluster { client: world.host("client"), world, machines, nodes, victim, written: Vec::new() }
     }
 
     /// The index of the node that comes `places` after the faulty one, wrapping around.

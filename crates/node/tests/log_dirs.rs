@@ -370,7 +370,7 @@ fn the_node_cannot_go_on_without_the_directory_of_the_metadata_log_nor_without_a
 fn directories_that_do_not_belong_together_are_refused() {
     scenario(|home| async move {
         let node = home.try_start(&["/a", "/b"]).await.expect("it starts");
-        let ids: Vec<_> = node.directories().opened().map(|directory| directory.facts().clone()).collect();
+        let ids: Vec<_> = node.directories().opened().map(|directory| directory.properties().clone()).collect();
         assert_eq!(ids[0].cluster_id, ids[1].cluster_id);
         assert_ne!(ids[0].directory_id, ids[1].directory_id);
         node.stop().await;

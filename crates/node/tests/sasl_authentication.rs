@@ -5,8 +5,8 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
 use std::time::Duration;
 
-use env::Listening;
-use env::sim::Machine;
+use env::ListenOptions;
+use env::sim::Host;
 use node::{ControllerOnlyNode, Resources};
 use node_config::{Config, Profile, Sources};
 use protocol::alter_user_scram_credentials_request::{AlterUserScramCredentialsRequest, ScramCredentialUpsertion};
@@ -60,12 +60,12 @@ fn load(lines: &[&str]) -> Config {
     Config::load(&sources).unwrap_or_else(|errors| panic!("{errors}"))
 }
 
-pub async fn connect_unauthenticated(home: &BrokerHost, at: &Machine) -> TestConnection {
+pub async fn connect_unauthenticated(home: &BrokerHost, at: &Host) -> TestConnection {
     let address = SocketAddr::new(at.ip(), GUARDED_PORT);
     TestConnection::new(home.client.env().net.connect(address).await.expect("it listens"))
 }
 
-async fn begin_authentication(home: &BrokerHost, at: &Machine) -> TestConnection {
+async fn begin_authentication(home: &BrokerHost, at: &Host) -> TestConnection {
     let mut wire = connect_unauthenticated(home, at).await;
     handshake(&mut wire, "PLAIN").await;
     wire
@@ -209,10 +209,10 @@ fn requests_behind_an_unfinished_authentication_are_not_executed() {
 #[test]
 fn keys_of_tokens_come_from_the_address_that_is_configured_and_from_no_other() {
     broker_host::scenario(|home| async move {
-        let issuer = home.world.machine("issuer");
+        let issuer = home.world.host("issuer");
         let listen = |port| {
             let address = SocketAddr::new(Ipv4Addr::UNSPECIFIED.into(), port);
-            issuer.env().net.listen(address, Listening::with_backlog(9)).expect("a free port")
+            issuer.env().net.listen(address, ListenOptions::with_backlog(9)).expect("a free port")
         };
         let (mut asked, mut other) = (listen(80), listen(81));
         let url = format!("sasl.oauthbearer.jwks.endpoint.url=http://{}/keys", issuer.ip());
@@ -262,7 +262,7 @@ fn keys_of_tokens_come_from_the_address_that_is_configured_and_from_no_other() {
 #[test]
 fn a_broker_only_node_authenticates_to_its_controller_by_scram() {
     broker_host::scenario(|home| async move {
-        let machine = home.world.machine("controller");
+        let machine = home.world.host("controller");
         let voters = format!("controller.quorum.voters=1@{}:{GUARDED_PORT}", machine.ip());
         let listeners = format!("listeners=CONTROLLER://{}:{GUARDED_PORT}", machine.ip());
         let common = [voters.as_str(), "controller.listener.names=CONTROLLER"];

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use env::Listening;
+use env::ListenOptions;
 use parking_lot::Mutex;
 use protocol::ErrorCode;
 use protocol::create_delegation_token_request::CreateDelegationTokenRequest;
@@ -131,9 +131,9 @@ fn a_delegation_token_lives_as_long_as_configured() {
 /// Serves `KEYS` at `http://issuer/`, or the status 503 for the requests with these numbers. Returns the milliseconds
 /// between each request and the one before it, rounded to hundreds.
 fn serve_keys(home: &BrokerHost, failing: &'static [usize]) -> impl Fn() -> Vec<u128> + use<> {
-    let (env, times) = (home.world.machine("issuer").env(), Arc::new(Mutex::new(Vec::new())));
+    let (env, times) = (home.world.host("issuer").env(), Arc::new(Mutex::new(Vec::new())));
     let address = SocketAddr::new(Ipv4Addr::UNSPECIFIED.into(), 80);
-    let mut listener = env.net.listen(address, Listening::with_backlog(9)).expect("a free port");
+    let mut listener = env.net.listen(address, ListenOptions::with_backlog(9)).expect("a free port");
     let (clock, noted) = (env.clock.clone(), times.clone());
     let serve = async move {
         while let Ok(mut connection) = listener.accept().await {

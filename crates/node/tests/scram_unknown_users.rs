@@ -3,7 +3,7 @@ use std::collections::BTreeSet;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
-use env::sim::Machine;
+use env::sim::Host;
 use metadata::ScramCredentials;
 use node::{Node, Resources};
 use protocol::ErrorCode;
@@ -29,7 +29,7 @@ async fn add_user(home: &BrokerHost, name: &str, salt: &[u8], iterations: i32) {
 }
 
 /// Begins a SCRAM exchange, and returns the salt and the iteration count that the broker sends.
-async fn challenge(home: &BrokerHost, at: &Machine, bits: u16, user: &str, extension: &str) -> (Vec<u8>, u32) {
+async fn challenge(home: &BrokerHost, at: &Host, bits: u16, user: &str, extension: &str) -> (Vec<u8>, u32) {
     let mut wire = connect_unauthenticated(home, at).await;
     handshake(&mut wire, &format!("SCRAM-SHA-{bits}")).await;
     let response = authenticate(&mut wire, &format!("n,,n={user},r=abc{extension}")).await;
@@ -42,7 +42,7 @@ async fn challenge(home: &BrokerHost, at: &Machine, bits: u16, user: &str, exten
 fn an_unknown_user_has_the_same_salt_on_every_broker_and_after_a_restart() {
     broker_host::scenario(|home| async move {
         let voters = format!("controller.quorum.voters=1@{}:9094", home.machine.ip());
-        let of_node = |id: i32, machine: &Machine, roles: &str, more: &str| {
+        let of_node = |id: i32, machine: &Host, roles: &str, more: &str| {
             let ip = machine.ip();
             config(&[
                 SCRAM,
@@ -62,7 +62,7 @@ fn an_unknown_user_has_the_same_salt_on_every_broker_and_after_a_restart() {
         let decoy = challenge(&home, &home.machine, 512, "eve", "").await;
         add_user(&home, "alice", b"0a2zq0x7k3m5c1v8b4n6l2j0h", 4096).await;
 
-        let other = home.world.machine("other");
+        let other = home.world.host("other");
         let resources = Resources { memory_bytes: 1 << 30, open_files_max: 1 << 12 };
         let second = Node::start(other.env(), &of_node(2, &other, "broker", ""), resources).await.expect("it joins");
         assert_eq!(challenge(&home, &other, 512, "eve", "").await, decoy);

@@ -23,8 +23,8 @@ fn a_slow_disk_is_waited_for_as_long_as_a_client_waits() {
     let read_ns = READ.as_nanos() as u64;
     let settings = Settings { cold_read_ns: read_ns..read_ns + 1, ..Settings::seed(5) };
     env::sim::simulate(settings, |world: World| async move {
-        let machine = world.machine("broker");
-        let home = BrokerHost { client: world.machine("client"), machine, world };
+        let machine = world.host("broker");
+        let home = BrokerHost { client: world.host("client"), machine, world };
         let config = Config::for_tests_at("/data", "0.0.0.0", 9092);
         let node = home.start_with(&config).await.expect("it starts");
         let mut wire = home.connect().await;
@@ -54,7 +54,7 @@ fn a_slow_disk_is_waited_for_as_long_as_a_client_waits() {
 async fn write(wire: &mut TestConnection) {
     wire.create("slow", PARTITIONS, &[]).await;
     let partition = |index| {
-        let records = Some(Records::Here(batch_of("a value").build().into()));
+        let records = Some(Records::InMemory(batch_of("a value").build().into()));
         PartitionProduceData { index, records, ..Default::default() }
     };
     let data = (0..PARTITIONS).map(partition).collect();

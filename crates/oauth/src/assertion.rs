@@ -92,7 +92,7 @@ mod tests {
     #[test]
     fn a_template_adds_claims_and_cannot_change_the_times() {
         simulate(Settings::seed(3), |world| async move {
-            let env = world.machine("node").env();
+            let env = world.host("node").env();
             let write = |path: &str, text: &str| replace_file(&*env.disk, Path::new(path), text.as_bytes()).unwrap();
             write("/good", r#"{"header": {"kid": "one", "alg": "none"}, "payload": {"aud": "other", "exp": 1}}"#);
             write("/bad", r#"{"payload": 7}"#);

@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
-use env::sim::{Machine, Settings, World, simulate};
+use env::sim::{Host, Settings, World, simulate};
 use env::tls::Secret;
-use env::{BoxFuture, Connection, Env, Listener, Listening, Net};
+use env::{BoxFuture, Connection, Env, ListenOptions, Listener, Net};
 use oauth::{AssertionSource, Endpoint, Grant, Proxies, RefreshSettings, TokenRefresher, TokenSettings, TokenSource};
 use security::jaas::JaasConfig;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -19,10 +19,10 @@ const SECOND: Duration = Duration::from_secs(1);
 type Requests = Arc<Mutex<Vec<String>>>;
 
 /// Starts a simulated identity provider. `answer` builds each response from the request number and the time.
-fn provide(machine: &Machine, answer: fn(usize, i64) -> String) -> Requests {
+fn provide(machine: &Host, answer: fn(usize, i64) -> String) -> Requests {
     let (requests, env) = (Requests::default(), machine.env());
     let address = SocketAddr::new(Ipv4Addr::UNSPECIFIED.into(), 80);
-    let mut listener = env.net.listen(address, Listening::with_backlog(9)).expect("a free port");
+    let mut listener = env.net.listen(address, ListenOptions::with_backlog(9)).expect("a free port");
     let (notes, clock) = (requests.clone(), env.clock.clone());
     let serve = async move {
         while let Ok(mut connection) = listener.accept().await {
@@ -66,7 +66,7 @@ fn given(number: usize, now_ms: i64) -> String {
     http_response("200 OK", &format!(r#"{{"access_token":"{}","token_type":"Bearer"}}"#, token(number, now_ms)))
 }
 
-fn settings(provider: &Machine, grant: Grant) -> TokenSettings {
+fn settings(provider: &Host, grant: Grant) -> TokenSettings {
     let endpoint = Endpoint {
         url: format!("http://{}/oauth/token?of=kafka", provider.ip()),
         tls: Default::default(),
@@ -94,9 +94,9 @@ fn subject(token: &Secret) -> String {
     String::from_utf8(claims).expect("text").split('"').nth(3).expect("a subject").to_owned()
 }
 
-fn scenario<F: Future<Output = ()> + Send + 'static>(test: impl FnOnce(World, Machine, Machine) -> F + Send + 'static) {
+fn scenario<F: Future<Output = ()> + Send + 'static>(test: impl FnOnce(World, Host, Host) -> F + Send + 'static) {
     simulate(Settings::seed(5), |world| async move {
-        let (node, provider) = (world.machine("node"), world.machine("provider"));
+        let (node, provider) = (world.host("node"), world.host("provider"));
         test(world, node, provider).await;
     });
 }
@@ -170,7 +170,7 @@ fn a_provider_that_is_down_is_retried_and_one_that_refuses_is_not() {
             (useless, "not a JSON web token"),
             (expired, "has expired"),
         ] {
-            let other = world.machine(&format!("provider that says {why}"));
+            let other = world.host(&format!("provider that says {why}"));
             let requests = provide(&other, answer);
             let own = TokenRefresher::start(&node.env(), settings(&other, by_secret()));
             let error = own.get().await.expect_err(why);
@@ -179,7 +179,7 @@ fn a_provider_that_is_down_is_retried_and_one_that_refuses_is_not() {
             world.sleep(11 * SECOND).await;
             assert_eq!(requests.lock().unwrap().len(), 2, "it is retried after ten seconds");
         }
-        let silent = world.machine("nobody");
+        let silent = world.host("nobody");
         let error = TokenRefresher::start(&node.env(), settings(&silent, by_secret()))
             .get()
             .await
@@ -257,7 +257,7 @@ fn the_keys_of_timeouts_and_retries_say_when_a_request_fails() {
         TokenRefresher::start(&node.env(), configured(&retries)).get().await.expect_err("the provider is down");
         assert_eq!((requests.lock().unwrap().len(), (world.now() - began).as_secs()), (4, 5));
 
-        world.part(&node, &provider);
+        world.partition(&node, &provider);
         let timeouts = [("sasl.login.connect.timeout.ms", "1000"), ("sasl.login.read.timeout.ms", "2000"), NO_RETRY];
         let began = world.now();
         TokenRefresher::start(&node.env(), configured(&timeouts)).get().await.expect_err("nothing arrives");
@@ -269,8 +269,8 @@ fn the_keys_of_timeouts_and_retries_say_when_a_request_fails() {
 fn a_proxy_gets_the_request_and_one_that_fails_is_left_out() {
     scenario(|world, node, provider| async move {
         let direct = provide(&provider, given);
-        let through = provide(&world.machine("proxy"), given);
-        provide(&world.machine("strict"), |_, _| http_response("407 Proxy Authentication Required", ""));
+        let through = provide(&world.host("proxy"), given);
+        provide(&world.host("strict"), |_, _| http_response("407 Proxy Authentication Required", ""));
         let token = async |variable: &str, value: &str| {
             let proxies = Proxies::of(&[(variable.to_owned(), value.to_owned())]);
             TokenRefresher::start(&node.env(), configured(&[NO_RETRY]).with_proxies(&proxies)).get().await
@@ -290,7 +290,7 @@ fn a_proxy_gets_the_request_and_one_that_fails_is_left_out() {
         }
         assert_eq!((through.lock().unwrap().len(), direct.lock().unwrap().len()), (1, 4));
 
-        world.part(&node, &provider);
+        world.partition(&node, &provider);
         let error = token("KAFKA_OPTS", "-Dhttp.proxyHost=strict").await.expect_err("there is no way");
         assert!(error.contains("the proxy strict:80 responds with the status 407; without a proxy:"), "{error}");
     });
@@ -308,7 +308,7 @@ fn a_redirect_is_followed_within_the_server_and_named_otherwise() {
             3 => redirect(307, "http://other/token?key=s3cret"),
             _ => redirect(307, "/again"),
         });
-        let other = provide(&world.machine("other"), given);
+        let other = provide(&world.host("other"), given);
         let token = async || TokenRefresher::start(&node.env(), configured(&[NO_RETRY])).get().await;
         token().await.expect("a token");
         assert!(requests.lock().unwrap()[1].starts_with("POST /new "));
@@ -322,7 +322,7 @@ fn a_redirect_is_followed_within_the_server_and_named_otherwise() {
 struct Resolving(Arc<dyn Net>, Vec<SocketAddr>);
 
 impl Net for Resolving {
-    fn listen(&self, address: SocketAddr, wanted: Listening) -> io::Result<Box<dyn Listener>> {
+    fn listen(&self, address: SocketAddr, wanted: ListenOptions) -> io::Result<Box<dyn Listener>> {
         self.0.listen(address, wanted)
     }
 
@@ -339,8 +339,8 @@ impl Net for Resolving {
 fn an_address_that_never_responds_does_not_hold_up_the_next() {
     scenario(|world, node, provider| async move {
         provide(&provider, given);
-        let (silent, refusing) = (world.machine("silent"), world.machine("refusing"));
-        world.part(&node, &silent);
+        let (silent, refusing) = (world.host("silent"), world.host("refusing"));
+        world.partition(&node, &silent);
         let addresses = [&silent, &refusing, &provider].map(|machine| SocketAddr::new(machine.ip(), 80));
         let env = Env { net: Arc::new(Resolving(node.env().net, addresses.to_vec())), ..node.env() };
         let began = world.now();

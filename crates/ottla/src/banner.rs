@@ -3,7 +3,7 @@ use std::io::Write;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use node::Node;
-use node::config::{Config, Profile};
+use node_config::{Config, Profile};
 
 pub fn print(node: &Node, config: &Config) {
     log_addresses(node.addresses(), node.http());

@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use client::{Address, Client, ConnectionOptions, Topics};
-use env::child::{self, Ended, Handle};
+use env::child_process::{self, ChildExit, Handle};
 use env::real::Runtime;
 use env::{Disk, Env, Instant, OpenOptions};
 use tokio::sync::mpsc;
@@ -59,7 +59,7 @@ struct Brokers {
     env: Env,
     all: Vec<Broker>,
     /// Receives the index in `all` and the exit status of each broker process that has exited.
-    ends: mpsc::Sender<(usize, Ended)>,
+    ends: mpsc::Sender<(usize, ChildExit)>,
 }
 
 pub fn run(cluster: Cluster) -> ExitCode {
@@ -195,13 +195,13 @@ impl Brokers {
 
     fn start(&mut self, place: usize) -> Result<(), String> {
         let broker = &mut self.all[place];
-        let child = child::start(&broker.arguments, &broker.log)
+        let child = child_process::start(&broker.arguments, &broker.log)
             .map_err(|error| format!("broker {} cannot be started: {error}", broker.number))?;
         broker.process = Some(child.handle());
         broker.starts_at = None;
         let ends = self.ends.clone();
         let wait = async move {
-            let how = child.ended().await.unwrap_or(Ended::Killed);
+            let how = child.ended().await.unwrap_or(ChildExit::Killed);
             let _ = ends.send((place, how)).await; // The receiver is gone only after all brokers have been stopped.
         };
         self.env.spawn.task("broker", Box::pin(wait));
@@ -228,10 +228,10 @@ impl Brokers {
 
     /// Handles the exit of a broker. A killed one is restarted later; one that has failed by itself ends the whole
     /// cluster.
-    fn ended(&mut self, place: usize, how: Ended) -> Result<(), String> {
+    fn ended(&mut self, place: usize, how: ChildExit) -> Result<(), String> {
         let broker = &mut self.all[place];
         broker.process = None;
-        if how == Ended::Killed {
+        if how == ChildExit::Killed {
             eprintln!("Broker {} was killed. It starts again in {} s.", broker.number, RESTART_DELAY.as_secs());
             broker.starts_at = Some(self.env.clock.now() + RESTART_DELAY);
             return Ok(());

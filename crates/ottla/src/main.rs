@@ -12,7 +12,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::{Args, CommandFactory, Parser, Subcommand};
-use node::config::Profile;
+use node_config::Profile;
 
 /// A distributed log that speaks Apache Kafka's protocol. Without a command: `ottla dev`.
 #[derive(Debug, Parser)]
@@ -75,7 +75,7 @@ struct SettingsArgs {
 }
 
 fn main() -> ExitCode {
-    match cli::completions::answer(Ottla::command, env::process::arguments()) {
+    match cli::completions::print_candidates(Ottla::command, env::process::arguments()) {
         Ok(false) => {}
         Ok(true) => return ExitCode::SUCCESS,
         // Shell completion prints no error, since it would end up in the user's command line.
@@ -135,6 +135,6 @@ fn run_command(command: impl AsyncFnOnce(env::Env, cli::Console) -> u8) -> ExitC
             }
         }
     });
-    runtime.leave();
+    runtime.shutdown_in_background();
     ExitCode::from(code)
 }

@@ -5,8 +5,8 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand};
 use cli::{Console, Failure};
 use env::Env;
-use node::config::{Config, Profile};
 use node::quorum_recovery::{self, Recovery};
+use node_config::{Config, Profile};
 
 use crate::server_command;
 

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use env::real::Runtime;
 use env::{Disk, Env, Rng};
-use node::config::{Config, Profile, Sources};
-use node::{MereController, Node, Resources};
+use node::{ControllerOnlyNode, Node, Resources};
+use node_config::{Config, Profile, Sources};
 
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::layer::SubscriberExt;
@@ -49,7 +49,7 @@ enum Failure {
 pub fn run(start: ServerOptions) -> ExitCode {
     let log = start_log();
     if start.ends_with_parent
-        && let Err(error) = env::child::end_with_parent()
+        && let Err(error) = env::child_process::end_with_parent()
     {
         tracing::warn!(%error, "this process may outlive the one that has started it");
     }
@@ -164,7 +164,7 @@ fn resources() -> Resources {
     let memory_bytes = env::process::memory_bytes();
     if memory_bytes < LITTLE_MEMORY_BYTES {
         allocator::release_memory_eagerly();
-        env::process::keep_pages_small();
+        env::process::disable_huge_pages();
     }
     Resources { memory_bytes, open_files_max: open_files_max.unwrap_or(u64::MAX) }
 }
@@ -173,7 +173,7 @@ fn resources() -> Resources {
 async fn serve_controller(env: Env, config: &Config, log: Log) -> Result<(), Failure> {
     let mut signals = Signals::listen(&env)
         .map_err(|error| Failure::Start(format!("signal handlers cannot be installed: {error}")))?;
-    let started = MereController::start(env.clone(), config, resources()).await;
+    let started = ControllerOnlyNode::start(env.clone(), config, resources()).await;
     signals.enable_graceful_stop();
     let node = started.map_err(|error| Failure::Start(error.to_string()))?;
     node.loggers().connect(&log.directives, log.change);

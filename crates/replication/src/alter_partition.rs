@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use counters::Counter;
 use env::{BoxFuture, Env};
 use parking_lot::Mutex;
 use protocol::alter_partition_request::{AlterPartitionRequest, BrokerState, PartitionData, TopicData};
 use protocol::alter_partition_response::AlterPartitionResponse;
 use protocol::{ErrorCode, Uuid};
 use record::{BrokerId, TopicId};
-use counters::Counter;
 use tokio::sync::Notify;
 
 use crate::leader::{IsrChange, IsrOutcome};

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
-use metadata::disks::FailingDisk;
+use metadata::disk_health::FailingDisk;
 use protocol::Uuid;
 use record::BrokerId;
 

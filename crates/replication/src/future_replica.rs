@@ -282,7 +282,7 @@ impl Partition {
                 }
                 continue;
             }
-            copy.log.remember_producers_of(&source.log);
+            copy.log.inherit_producers_of(&source.log);
             while !copy.log.has_durable_producers() {
                 if copy.directory.is_offline() {
                     return Err(offline());
@@ -328,7 +328,7 @@ impl Partition {
         replacements: u64,
         clock: &dyn Clock,
     ) -> Result<(), MoveAborted> {
-        let mut room = pin!(copy.directory.room().notified());
+        let mut room = pin!(copy.directory.capacity_changed().notified());
         room.as_mut().enable();
         let bytes_max = COPY_BYTES_MAX.min(copy.directory.memory_bytes_max() / COPY_MEMORY_SHARE);
         if !copy.directory.admits(bytes_max) && !copy.directory.is_offline() {

@@ -53,7 +53,7 @@ impl Replicas {
             Some(directory) if !directory.is_offline() => assigned,
             _ if directories.offline_count() > 0 => return None,
             _ if matches!(assigned, directory_id::UNASSIGNED | directory_id::MIGRATING) => assigned,
-            _ => Uuid(directories.emptiest(|_| true)?.id().0),
+            _ => Uuid(directories.with_fewest_logs(|_| true)?.id().0),
         };
         Some(ReplicaLog { directory, end: Offset::ZERO, high_watermark: Offset::ZERO, ..ReplicaLog::default() })
     }

@@ -172,7 +172,7 @@ impl Partition {
         let role = self.role.lock();
         self.is_paused.store(false, Ordering::Release);
         drop(role);
-        self.location.load().directory.room().notify_waiters();
+        self.location.load().directory.capacity_changed().notify_waiters();
     }
 
     /// Switches the replica to the fully copied log at `location`, and returns the old location.
@@ -189,7 +189,7 @@ impl Partition {
         self.is_paused.store(false, Ordering::Release);
         drop(role);
         self.safe_end_advanced();
-        before.directory.room().notify_waiters();
+        before.directory.capacity_changed().notify_waiters();
         before
     }
 
@@ -251,7 +251,7 @@ impl Partition {
         self.watch.abandon();
         if matches!(before, Role::Leader(_)) {
             // Wakes producers that wait for buffer space, which a stuck disk would never do.
-            self.location.load().directory.room().notify_waiters();
+            self.location.load().directory.capacity_changed().notify_waiters();
         }
     }
 

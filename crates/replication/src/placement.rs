@@ -163,8 +163,8 @@ impl Placement {
     fn emptiest(&self) -> Option<LogDir> {
         let is_free = |directory: &LogDir| !self.is_cordoned(directory.path());
         let is_good = |directory: &LogDir| is_free(directory) && !self.failing_disks.is_avoided(Uuid(directory.id().0));
-        let free = self.directories.emptiest(is_good).or_else(|| self.directories.emptiest(is_free));
-        free.or_else(|| self.directories.emptiest(|_| true)).cloned()
+        let free = self.directories.with_fewest_logs(is_good).or_else(|| self.directories.with_fewest_logs(is_free));
+        free.or_else(|| self.directories.with_fewest_logs(|_| true)).cloned()
     }
 
     fn online_by_id(&self, id: Uuid) -> Option<LogDir> {

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use arc_swap::ArcSwap;
 use env::Env;
 use metadata::configs::{BrokerConfigs, Durability, TopicConfig};
-use metadata::{Image, Resource, Topic, Unplaced, Update};
+use metadata::{Image, MissingReplica, Resource, Topic, Update};
 use parking_lot::{Mutex, RwLock};
 use protocol::Uuid;
 use record::{BrokerId, TopicPartition};
@@ -368,7 +368,7 @@ impl Replicas {
         topics.remove(&topic.name);
         drop(topics);
         self.traffic.forget(&topic.name);
-        let reason_to_keep = (!is_proven).then(|| Unplaced::Topic.reason());
+        let reason_to_keep = (!is_proven).then(|| MissingReplica::Topic.reason());
         partitions.iter().for_each(|partition| self.delete(partition, reason_to_keep));
     }
 

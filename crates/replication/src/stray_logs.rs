@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use metadata::{Image, Unplaced};
+use metadata::{Image, MissingReplica};
 use record::{BrokerId, Offset, TopicId};
 use storage::{Log, LogDir, LogDirs};
 
@@ -58,9 +58,9 @@ impl<'a> LogClassifier<'a> {
     /// Returns the action for a stray log, or `None` if the log is or may be an assigned replica.
     pub fn fate(&self, log: &FoundLog) -> Option<StrayAction> {
         let newest = self.newest_in(log.directory, log).filter(|newest| newest.log_id != log.log_id);
-        let assigned = match self.image.place_of(log.topic_id, log.partition, self.node_id) {
+        let assigned = match self.image.replica_directory(log.topic_id, log.partition, self.node_id) {
             Ok(assigned) => Some(TopicId(assigned.0)),
-            Err(Unplaced::Topic) if self.removed.contains(&log.topic_id) => {
+            Err(MissingReplica::Topic) if self.removed.contains(&log.topic_id) => {
                 return Some(StrayAction::Deleted("its topic is gone"));
             }
             Err(unplaced) if newest.is_none() => return Some(StrayAction::Kept(unplaced.reason())),
@@ -168,7 +168,7 @@ pub(crate) fn keep(directory: &LogDir, log: &Log, reason: &str) {
 /// refetched from a leader that lacked this log's records.
 fn diverges_from_replica(image: &Image, node_id: BrokerId, directories: &LogDirs, log: &Log) -> bool {
     let (topic_id, index) = (log.topic_id(), log.name().partition);
-    let assigned = image.place_of(topic_id, index, node_id).ok();
+    let assigned = image.replica_directory(topic_id, index, node_id).ok();
     let replica = assigned.and_then(|assigned| directories.by_id(TopicId(assigned.0))?.log(topic_id, index));
     let (Some(replica), Some(epoch)) = (replica, last_record_epoch(log)) else { return false };
     let last = Offset(log.ends().log_end.0 - 1);

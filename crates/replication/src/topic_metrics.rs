@@ -2,9 +2,9 @@
 //! the topic, but the totals never decrease.
 use std::sync::Arc;
 
+use counters::Counter;
 use parking_lot::Mutex;
 use rustc_hash::FxHashMap;
-use counters::Counter;
 
 /// The counters of one topic, shared by its partitions.
 #[derive(Debug, Default)]

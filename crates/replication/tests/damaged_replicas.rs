@@ -33,7 +33,7 @@ fn apply(replicas: &Replicas, image: &mut Image, directory: Uuid, isr: &[BrokerI
 #[test]
 fn a_damaged_replica_is_recreated_if_the_others_are_in_sync() {
     simulate(Settings::seed(1), |world| async move {
-        let env = world.machine("broker").env();
+        let env = world.host("broker").env();
         let identity = Identity { cluster_id: None, node_id: NODE.0 };
         let directory = LogDir::open(&env, "/data".as_ref(), &identity, storage::Settings::default()).expect("empty");
         let here = Uuid(directory.id().0);

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use env::Env;
 use env::sim::{Settings, World};
 use metadata::configs::BrokerConfigs;
-use metadata::own_configs::config_record;
+use metadata::ottla_configs::config_record;
 use metadata::{Delta, Image, MetadataVersion, Partition as Assignment, Resource, Update};
 use protocol::remove_topic_record::RemoveTopicRecord;
 use protocol::topic_record::TopicRecord;
@@ -37,7 +37,7 @@ struct Replica {
 
 impl Replica {
     fn start(world: &World, configs: &[(&str, &str)]) -> Self {
-        let env = world.machine("broker").env();
+        let env = world.host("broker").env();
         let identity = Identity { cluster_id: None, node_id: NODE.0 };
         let directory = LogDir::open(&env, "/data".as_ref(), &identity, storage::Settings::default()).expect("empty");
         let directories = LogDirs::new(vec![ConfiguredDir::new("/data".into(), Some(directory))]);

@@ -1,5 +1,5 @@
 //! Reads and cross-validates the `ssl.*` configs of brokers and clients, like Kafka's `DefaultSslEngineFactory`.
-use env::tls::{ClientAuth, MayDiffer, Secret, Store, StoreKind, StoreSource, TlsSettings};
+use env::tls::{AllowedChanges, ClientAuth, Secret, Store, StoreKind, StoreSource, TlsSettings};
 
 /// A config error: the key, the rule that its value breaks, and the remedy.
 pub type InvalidConfig = (&'static str, String, String);
@@ -57,7 +57,7 @@ pub fn tls_settings(value: &dyn Fn(&str) -> Option<String>) -> Result<TlsSetting
         client_auth: ClientAuth::None,
         checks_host: value("ssl.endpoint.identification.algorithm").is_some(),
         is_between_nodes: false,
-        may_differ: MayDiffer {
+        allowed_changes: AllowedChanges {
             subject: is_true("ssl.allow.dn.changes"),
             alternative_names: is_true("ssl.allow.san.changes"),
         },

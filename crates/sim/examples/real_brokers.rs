@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use env::Instant;
-use env::sim::Chance;
+use env::sim::SeededRng;
 use sim::checks::broker_history::BrokerHistory;
 use sim::checks::records::{Guarantee, RecordChecker};
 use sim::clients::admin::{ADMIN_ACTIONS, Admin, AdminAction, TopicPlan};
@@ -50,7 +50,7 @@ fn main() {
         let broker_history = BrokerHistory::new(brokers, 1, None);
         ClientContext::new(env.clone(), addresses.clone(), RecordChecker::new(broker_history, Duration::ZERO))
     };
-    let mut chance = Chance::new(1);
+    let mut chance = SeededRng::new(1);
     runtime.block_on(async {
         let mut admin = Admin::new(env.clone(), shared.clone(), chance.fork());
         let plans: Vec<TopicPlan> = ["orders", "switching", "reborn"]

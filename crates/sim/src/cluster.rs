@@ -7,7 +7,7 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use env::sim::{Machine, World};
+use env::sim::{Host, World};
 use protocol::Uuid;
 use record::BrokerId;
 use tokio::sync::Notify;
@@ -30,7 +30,7 @@ pub struct NodeIdentity {
 /// A simulated broker with its host, whether it is running or not.
 pub struct Broker {
     pub seat: NodeIdentity,
-    pub machine: Machine,
+    pub machine: Host,
     /// The broker's current process, or its last one.
     pub process: Process,
 }
@@ -63,13 +63,13 @@ pub fn id_of(place: usize) -> BrokerId {
     BrokerId(i32::try_from(place + 1).expect("a few brokers"))
 }
 
-pub fn addresses(machines: &[Machine]) -> Arc<[SocketAddr]> {
+pub fn addresses(machines: &[Host]) -> Arc<[SocketAddr]> {
     machines.iter().map(|machine| SocketAddr::new(machine.ip(), PORT)).collect()
 }
 
 impl NodeIdentity {
     /// Returns the identity of the only broker in a cluster.
-    pub fn alone(machine: &Machine) -> Self {
+    pub fn alone(machine: &Host) -> Self {
         Self { id: id_of(0), addresses: addresses(std::slice::from_ref(machine)) }
     }
 
@@ -81,7 +81,7 @@ impl NodeIdentity {
 
 impl Cluster {
     pub fn start(world: &World, brokers: usize, nodes: Nodes) -> Self {
-        let machines: Vec<Machine> = (1..=brokers).map(|number| world.machine(&format!("broker-{number}"))).collect();
+        let machines: Vec<Host> = (1..=brokers).map(|number| world.host(&format!("broker-{number}"))).collect();
         let (addresses, inspected) = (addresses(&machines), nodes.clone());
         let isr_of = Arc::new(move |place| Some(inspected.partition_metadata(place)?.in_sync));
         let broker_history = BrokerHistory::new(brokers, MIN_IN_SYNC.min(brokers), Some(isr_of));
@@ -104,7 +104,7 @@ impl Cluster {
         self.brokers.iter().map(|broker| broker.seat.id).collect()
     }
 
-    pub fn machine(&self, broker: BrokerId) -> &Machine {
+    pub fn machine(&self, broker: BrokerId) -> &Host {
         &self.of(broker).machine
     }
 

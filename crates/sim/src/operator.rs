@@ -15,7 +15,7 @@ mod write_history;
 
 use std::time::Duration;
 
-use env::sim::{Chance, Disk, World};
+use env::sim::{Disk, SeededRng, World};
 
 use self::client::Client;
 pub use self::event_log::{EventLog, Failure};
@@ -51,7 +51,7 @@ macro_rules! within {
 
 struct Operator {
     world: World,
-    chance: Chance,
+    chance: SeededRng,
     hosts: Hosts,
     client: Client,
     history: WriteHistory,
@@ -60,7 +60,7 @@ struct Operator {
 
 /// Runs one seed, and writes what happens into `event_log`.
 pub async fn run(world: World, seed: u64, event_log: EventLog) -> Result<(), Failure> {
-    let mut chance = Chance::new(seed ^ 0x5eed_0005);
+    let mut chance = SeededRng::new(seed ^ 0x5eed_0005);
     let layout = *chance.pick(&[Layout::Combined, Layout::Combined, Layout::Grown, Layout::Separate]);
     event_log.note(&world, format!("layout: {layout:?}"), "");
     let hosts = Hosts::new(&world, layout, &event_log, &mut chance);

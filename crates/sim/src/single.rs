@@ -16,10 +16,10 @@ use std::ops::Range;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use env::sim::{Chance, Disk, Machine, World, simulate};
+use env::sim::{Disk, Host, SeededRng, World, simulate};
 use env::{Env, Instant};
 use protocol::Uuid;
-use storage::{CompactionSettings, Rare, Reached, Settings};
+use storage::{CompactionSettings, RareState, RareStateCounts, Settings};
 
 use self::faults::{FAULTS, Fault, LOG_DIR_FAULTS};
 use crate::checks::broker_history::BrokerHistory;
@@ -78,7 +78,7 @@ struct SingleBrokerRun {
     shared: ClientContext,
     setup: BrokerSetup,
     observer: DiskObserver,
-    chance: Chance,
+    chance: SeededRng,
     summary: Summary,
     /// Whether the last process has ended by a loss of power.
     lost_power: bool,
@@ -88,7 +88,7 @@ struct SingleBrokerRun {
 
 /// Chooses the disk and network latencies for a seed.
 pub fn world_settings(seed: u64) -> env::sim::Settings {
-    let mut chance = Chance::new(seed ^ 0x5eed_0002);
+    let mut chance = SeededRng::new(seed ^ 0x5eed_0002);
     env::sim::Settings {
         hiccup_probability: *chance.pick(&[0.0005, 0.002, 0.01]),
         network_hiccup_probability: *chance.pick(&[0.0005, 0.002, 0.01]),
@@ -101,8 +101,8 @@ pub fn world_settings(seed: u64) -> env::sim::Settings {
 }
 
 pub async fn run(world: World, plan: Plan) -> Summary {
-    let mut chance = Chance::new(plan.seed ^ 0x0077_1a51_b00c_0001);
-    let machine = world.machine("broker");
+    let mut chance = SeededRng::new(plan.seed ^ 0x0077_1a51_b00c_0001);
+    let machine = world.host("broker");
     let observer = DiskObserver::default();
     observer.watch(&machine.disk());
     machine.disk().watch_marks(MARK_PREFIX);
@@ -138,7 +138,7 @@ pub async fn run(world: World, plan: Plan) -> Summary {
     let reached = &run.setup.settings.reached;
     summary.met.note_engine(reached);
     // Some reads have failed, but no file was damaged.
-    assert_eq!(reached.times(Rare::DamageFound), 0, "corruption was found although none was injected");
+    assert_eq!(reached.times(RareState::DamageFound), 0, "corruption was found although none was injected");
     let deleted =
         |checker: &RecordChecker| checker.topics.values().filter(|topic| topic.deletion == Deletion::Done).count();
     summary.simulated = run.world.now() - Instant(0);
@@ -147,18 +147,18 @@ pub async fn run(world: World, plan: Plan) -> Summary {
 }
 
 /// Chooses storage settings so small that a short run covers checkpoints, journal recycling, direct writes and flushes.
-pub fn settings(chance: &mut Chance) -> Settings {
+pub fn settings(chance: &mut SeededRng) -> Settings {
     let lane_file_bytes = *chance.pick(&[256 << 10, 512 << 10, 1 << 20]);
     Settings {
-        lane_file_bytes,
-        lane_bytes_max: *chance.pick(&[5, 16, 16]) * lane_file_bytes,
+        journal_file_bytes: lane_file_bytes,
+        journal_bytes_max: *chance.pick(&[5, 16, 16]) * lane_file_bytes,
         checkpoint_bytes: 2 * lane_file_bytes,
-        group_bytes_max: 200 << 10,
+        commit_bytes_max: 200 << 10,
         direct_bytes: *chance.pick(&[16 << 10, 64 << 10]),
         syncers: *chance.pick(&[0, 1, 3]),
         memory_bytes_max: *chance.pick(&[1 << 20, 8 << 20]),
-        piece_bytes: *chance.pick(&[8 << 10, 64 << 10]),
-        piece_age: Duration::from_millis(chance.in_range(5..100)),
+        segment_write_bytes: *chance.pick(&[8 << 10, 64 << 10]),
+        segment_write_delay: Duration::from_millis(chance.in_range(5..100)),
         compaction: CompactionSettings {
             backoff: Duration::from_millis(chance.in_range(10..300)),
             key_bytes_max: *chance.pick(&[1 << 10, 1 << 20]),
@@ -171,7 +171,7 @@ pub fn settings(chance: &mut Chance) -> Settings {
     }
 }
 
-fn topics(chance: &mut Chance) -> Vec<TopicPlan> {
+fn topics(chance: &mut SeededRng) -> Vec<TopicPlan> {
     let mut segment_ms = chance.fork();
     let mut segment = || ("segment.ms", segment_ms.in_range(40..400).to_string());
     let plan = |name, partitions, promise, configs| TopicPlan {
@@ -218,7 +218,7 @@ fn topics(chance: &mut Chance) -> Vec<TopicPlan> {
     ]
 }
 
-fn producers(chance: &mut Chance) -> Vec<ProducerPlan> {
+fn producers(chance: &mut SeededRng) -> Vec<ProducerPlan> {
     let mut keys = 0..0;
     // Producers to topics with a required minimum of batches pause rarely, or faster producers would crowd them out.
     let mut plan = |topics: &[&str], version, pauses: &[f64]| ProducerPlan {
@@ -252,19 +252,19 @@ impl SingleBrokerRun {
             admin.create(plan).await;
         }
         for acts in ADMIN_ACTIONS {
-            let env = self.world.machine("admin").env();
+            let env = self.world.host("admin").env();
             let admin = Admin::new(env.clone(), self.shared.clone(), self.chance.fork());
             let plans = plans.clone();
             env.spawn.task("admin", Box::pin(async move { admin.run(plans, acts).await }));
         }
         for plan in producers(&mut self.chance) {
-            let env = self.world.machine("producer").env();
+            let env = self.world.host("producer").env();
             for pipeline in producer::pipelines(&env, &self.shared, self.chance.fork(), plan) {
                 env.spawn.task("producer", Box::pin(pipeline.run()));
             }
         }
         for _ in 0..2 {
-            let env = self.world.machine("consumer").env();
+            let env = self.world.host("consumer").env();
             let (shared, chance, leaders) = (self.shared.clone(), self.chance.fork(), LeaderCache::new(1));
             let consumer = Consumer { env: env.clone(), shared, chance, leaders, broker: 0 };
             env.spawn.task("consumer", Box::pin(consumer.run()));
@@ -272,7 +272,7 @@ impl SingleBrokerRun {
         let hastening = self.admin().shorten_offsets_segments();
         self.world.env().spawn.task("admin", Box::pin(hastening));
         for id in GROUPS {
-            let env = self.world.machine("group").env();
+            let env = self.world.host("group").env();
             let (shared, chance) = (self.shared.clone(), self.chance.fork());
             let group = OffsetCommitter { env: env.clone(), shared, chance, id, broker: 0 };
             env.spawn.task("group", Box::pin(group.run()));
@@ -386,7 +386,7 @@ impl SingleBrokerRun {
             is_least && self.chance.happens(CORRUPT_CHECKPOINT_PROBABILITY) && self.corrupt_checkpoint(&image);
         if is_rotten {
             // This corruption is intended, so the storage coverage of its recovery is counted separately.
-            setup.settings.reached = Reached::default();
+            setup.settings.reached = RareStateCounts::default();
             self.shared.met("image: without one of two checkpoints");
         }
         self.summary.images_verified += 1;
@@ -406,7 +406,7 @@ impl SingleBrokerRun {
 }
 
 /// Breaks connections at random times, so that clients retry requests that may have arrived.
-async fn disturb(world: World, broker: Machine, shared: ClientContext, mut chance: Chance) {
+async fn disturb(world: World, broker: Host, shared: ClientContext, mut chance: SeededRng) {
     let pause_max_us = chance.in_range(8_000..100_000);
     while shared.phase() == Phase::Load {
         let pause = Duration::from_micros(chance.in_range(500..pause_max_us));
@@ -424,7 +424,7 @@ async fn verify_disk(
     now: Instant,
     extent: Extent,
 ) {
-    let machine = world.machine_with("judge", image);
+    let machine = world.host_with_disk("judge", image);
     let seat = NodeIdentity::alone(&machine);
     let _process = setup.start(&machine, &seat);
     let copy = CheckerCopy::new(&world, checker, now);

@@ -4,9 +4,9 @@ use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 
+use counters::{Counter, Distribution, Histogram};
 use env::{Env, WorkerHandle};
 use parking_lot::Mutex;
-use counters::{Counter, Distribution, Histogram};
 use tokio::sync::Notify;
 
 use crate::disk_activity::DiskObservations;

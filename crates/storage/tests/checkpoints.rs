@@ -1,7 +1,7 @@
 //! Tests that either checkpoint file may be corrupted: the other one and the journal still restore everything.
 
 use env::Disk as _;
-use env::sim::{Chance, Disk};
+use env::sim::{Disk, SeededRng};
 use storage::Settings;
 
 use crate::harness::{self, Harness, append, batch, contents, settings};
@@ -13,7 +13,7 @@ fn small_journal() -> Settings {
 
 /// Kills the engine at a random point, corrupts one checkpoint, and compares each log with what was appended.
 fn lose_one_checkpoint(seed: u64, settings: &Settings) {
-    let mut chance = Chance::new(seed);
+    let mut chance = SeededRng::new(seed);
     let test = Harness::new(settings.clone());
     let logs = ["a", "b", "c"].map(|topic| test.create(topic));
     for tag in 0..60 + chance.in_range(0..60) {

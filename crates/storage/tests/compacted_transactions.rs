@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use env::sim::Chance;
+use env::sim::SeededRng;
 use record::{Batches, Offset};
 use storage::producer_state::TransactionVersion;
 use storage::{Log, LogConfig, Settings};
@@ -19,7 +19,7 @@ fn quick() -> Settings {
 }
 
 fn compact_at_random(seed: u64) -> Coverage {
-    let mut chance = Chance::new(seed);
+    let mut chance = SeededRng::new(seed);
     // With frequent snapshots a truncation starts from a recent one. With few, it rereads compacted segments.
     let snapshot_bytes = *chance.pick(&[3 << 10, 60 << 10]);
     let version = if seed.is_multiple_of(3) { TransactionVersion::Legacy } else { TransactionVersion::V2 };

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use env::sim::Chance;
+use env::sim::SeededRng;
 use record::{Batches, LeaderEpoch, Offset, Records};
 use storage::{Log, LogConfig, LogListener, Settings, TruncateError};
 
@@ -87,7 +87,7 @@ fn the_newest_of_every_key_is_left_and_survives_every_end() {
     assert_ne!(names(&test, &log)[0], left[0], "the next generation");
     assert!(count(&after) < 60, "{} batches are left", count(&after));
     for kill in [true, false] {
-        let disk = if kill { test.disk.fork().kill() } else { test.disk.fork().power_loss(&mut Chance::new(7)) };
+        let disk = if kill { test.disk.fork().kill() } else { test.disk.fork().power_loss(&mut SeededRng::new(7)) };
         let again = Harness::on(disk, quick()).unwrap();
         assert!(contents(&again.log("a")) == after);
         again.process.end();
@@ -293,7 +293,7 @@ fn a_relaxed_log_is_compacted_too() {
     let after = contents(&log);
     assert_eq!(newest(&after), before);
     assert!(count(&after) < 60, "{}", count(&after));
-    let again = Harness::on(test.disk.power_loss(&mut Chance::new(3)), quick()).unwrap();
+    let again = Harness::on(test.disk.power_loss(&mut SeededRng::new(3)), quick()).unwrap();
     assert!(contents(&again.log("a")) == after);
 }
 

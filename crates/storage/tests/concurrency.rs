@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
 
-use env::sim::{Chance, Disk};
+use env::sim::{Disk, SeededRng};
 use parking_lot::Mutex;
 use record::{Batches, Offset, TopicPartition};
 use storage::{AppendError, Durability, Log, LogConfig, LogDir, LogListener, ReadError, Settings, Slice};
@@ -77,7 +77,7 @@ fn open(disk: &Disk, runtime: &env::real::Runtime) -> LogDir {
 }
 
 fn append_all(workload: &Workload, appender: u64) {
-    let mut chance = Chance::new(workload.seed * 1000 + appender);
+    let mut chance = SeededRng::new(workload.seed * 1000 + appender);
     for number in 0..BATCHES {
         let index = chance.index(TOPICS.len());
         let bytes = harness::batch(appender << 32 | number, 1, 8 + chance.index(3000));
@@ -114,7 +114,7 @@ const fn body_start() -> usize {
 }
 
 fn read_again_and_again(workload: &Workload, reader: u64) {
-    let mut chance = Chance::new(workload.seed * 1000 + 100 + reader);
+    let mut chance = SeededRng::new(workload.seed * 1000 + 100 + reader);
     while !workload.is_over.load(Ordering::SeqCst) {
         let index = chance.index(TOPICS.len());
         let log = &workload.logs[index];
@@ -159,7 +159,7 @@ fn read_again_and_again(workload: &Workload, reader: u64) {
 
 /// Repeatedly recovers a power-loss image of the disk, and checks that acknowledged data survives.
 fn fail_again_and_again(workload: &Workload, disk: &Disk) {
-    let mut chance = Chance::new(workload.seed * 1000 + 200);
+    let mut chance = SeededRng::new(workload.seed * 1000 + 200);
     let mut images = 0;
     while !workload.is_over.load(Ordering::SeqCst) || images == 0 {
         std::thread::sleep(Duration::from_millis(5));

@@ -9,7 +9,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use bytes::Bytes;
-use env::sim::{Chance, Disk};
+use env::sim::{Disk, SeededRng};
 use env::{Disk as _, OpenOptions};
 use record::{Batches, Offset, Timestamp};
 use storage::{AppendError, ReadError, Settings};
@@ -32,17 +32,17 @@ fn asked_part() -> Option<(u64, u64)> {
 }
 
 /// Whether to test this case: with a probability of 1 in `one_of`, or as `OTTLA_DAMAGE` selects.
-fn is_drawn(number: u64, chance: &mut Chance, one_of: u64) -> bool {
+fn is_drawn(number: u64, chance: &mut SeededRng, one_of: u64) -> bool {
     match asked_part() {
         Some((part, parts)) => number % parts == part,
         None => chance.index(one_of as usize) == 0,
     }
 }
 
-fn chance() -> Chance {
+fn chance() -> SeededRng {
     let seed = std::env::var("OTTLA_DAMAGE_SEED").ok().and_then(|text| text.parse().ok()).unwrap_or(7);
     println!("seed {seed}");
-    Chance::new(seed)
+    SeededRng::new(seed)
 }
 
 fn flip_bits(image: &Image) {
@@ -265,7 +265,7 @@ fn what_a_log_was_told_of_producers_is_durable_when_either_checkpoint_has_it() {
     log.inherit_producers_of(&whole);
     assert!(log.has_durable_producers(), "it knew");
     for damaged in [None, Some("checkpoint-0"), Some("checkpoint-1")] {
-        let disk = test.disk.fork().power_loss(&mut Chance::new(1));
+        let disk = test.disk.fork().power_loss(&mut SeededRng::new(1));
         if let Some(checkpoint) = damaged {
             corruption_harness::flip(&disk, checkpoint, 100, 1);
         }

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use env::sim::Chance;
+use env::sim::SeededRng;
 use env::sim::disk::{Call, Fault};
 use parking_lot::Mutex;
 use record::{LeaderEpoch, Offset, Timestamp};
@@ -62,7 +62,7 @@ fn everything_is_there_after_a_kill_and_after_a_power_loss() {
         }
         test.run();
         let before: Vec<Vec<u8>> = logs.iter().map(|log| contents(log)).collect();
-        let disk = if kill { test.disk.kill() } else { test.disk.power_loss(&mut Chance::new(7)) };
+        let disk = if kill { test.disk.kill() } else { test.disk.power_loss(&mut SeededRng::new(7)) };
         let test = Harness::on(disk, settings()).unwrap();
         let after: Vec<Vec<u8>> = ["a", "b"].iter().map(|topic| contents(&test.log(topic))).collect();
         assert_eq!(before, after);
@@ -109,7 +109,7 @@ fn a_log_rolls_reads_across_segments_and_comes_back_rolled() {
     }
     test.run_for(Duration::from_secs(2));
     let before = contents(&log);
-    let disk = test.disk.power_loss(&mut Chance::new(3));
+    let disk = test.disk.power_loss(&mut SeededRng::new(3));
     let test = Harness::on(disk, settings()).unwrap();
     assert_eq!(contents(&test.log("a")), before);
 }
@@ -124,14 +124,14 @@ fn a_clean_shutdown_leaves_nothing_to_replay() {
     let before = contents(&log);
     test.close();
     assert!(matches!(append(&log, &batch(1, 1, 1)), Err(AppendError::Offline)));
-    let test = Harness::on(test.disk.power_loss(&mut Chance::new(1)), settings()).unwrap();
+    let test = Harness::on(test.disk.power_loss(&mut SeededRng::new(1)), settings()).unwrap();
     assert!(test.dir.properties().was_clean);
     let log = test.log("a");
     assert_eq!(contents(&log), before);
     append(&log, &batch(21, 1, 500)).unwrap();
     test.run();
     let before = contents(&log);
-    let test = Harness::on(test.disk.power_loss(&mut Chance::new(2)), settings()).unwrap();
+    let test = Harness::on(test.disk.power_loss(&mut SeededRng::new(2)), settings()).unwrap();
     assert_eq!(contents(&test.log("a")), before);
 }
 
@@ -150,7 +150,7 @@ fn checkpoints_recycle_journal_files_and_the_log_goes_on() {
     let counters = test.dir.counters();
     assert!(counters.checkpoints >= 5 && counters.recycled_files >= 2, "{counters:?}");
     let before: Vec<Vec<u8>> = logs.iter().map(|log| contents(log)).collect();
-    let test = Harness::on(test.disk.power_loss(&mut Chance::new(11)), settings).unwrap();
+    let test = Harness::on(test.disk.power_loss(&mut SeededRng::new(11)), settings).unwrap();
     let after: Vec<Vec<u8>> = ["a", "b", "c"].iter().map(|topic| contents(&test.log(topic))).collect();
     assert!(before == after);
 }
@@ -166,7 +166,7 @@ fn a_duplicate_gets_the_original_offsets_also_after_a_restart() {
     assert_eq!((again.base_offset, again.end), (first.base_offset, first.end));
     assert!(matches!(append(&log, &idempotent_batch(9, 7, 5)), Err(AppendError::Producer(_))));
     test.run();
-    let test = Harness::on(test.disk.power_loss(&mut Chance::new(5)), settings()).unwrap();
+    let test = Harness::on(test.disk.power_loss(&mut SeededRng::new(5)), settings()).unwrap();
     let log = test.log("a");
     assert!(append(&log, &idempotent_batch(2, 7, 1)).unwrap().is_duplicate);
     assert_eq!(append(&log, &idempotent_batch(3, 7, 2)).unwrap().base_offset, Offset(2));
@@ -195,7 +195,7 @@ fn a_truncation_ends_at_a_batch_boundary_and_is_durable() {
     assert_eq!(append(&log, &batch(77, 1, 900)).unwrap().base_offset, Offset(20));
     test.run();
     let before = contents(&log);
-    let test = Harness::on(test.disk.power_loss(&mut Chance::new(5)), settings()).unwrap();
+    let test = Harness::on(test.disk.power_loss(&mut SeededRng::new(5)), settings()).unwrap();
     assert_eq!(contents(&test.log("a")), before);
 }
 
@@ -240,7 +240,7 @@ fn a_later_log_start_removes_segments_and_survives() {
     assert!(log.size_bytes() < size);
     assert!(matches!(log.read(Offset(10), 10, Offset(20), true), Err(ReadError::OutOfRange { .. })));
     let before = contents(&log);
-    let test = Harness::on(test.disk.power_loss(&mut Chance::new(5)), settings()).unwrap();
+    let test = Harness::on(test.disk.power_loss(&mut SeededRng::new(5)), settings()).unwrap();
     let log = test.log("a");
     assert_eq!(log.ends().log_start, Offset(11));
     assert_eq!(contents(&log), before);
@@ -258,7 +258,7 @@ fn a_deleted_topic_may_be_made_again_at_once() {
     append(&new, &batch(2, 1, 10)).unwrap();
     assert_eq!(test.wait(ticket), Ok(()));
     assert!(matches!(append(&log, &batch(1, 1, 1)), Err(AppendError::Deleted)));
-    let test = Harness::on(test.disk.power_loss(&mut Chance::new(5)), settings()).unwrap();
+    let test = Harness::on(test.disk.power_loss(&mut SeededRng::new(5)), settings()).unwrap();
     assert_eq!(test.dir.logs().len(), 1);
     assert_eq!(contents(&test.log("a2")).len(), batch(2, 1, 10).len());
 }
@@ -448,7 +448,7 @@ fn a_full_disk_refuses_produces_and_takes_them_again_when_there_is_space() {
     test.run_for(Duration::from_secs(5));
     assert!(test.dir.admits(1) && !test.dir.refuses_produce());
     assert_eq!(test.dir.memory_in_use(), 0, "what waited is written");
-    let test = Harness::on(test.disk.power_loss(&mut Chance::new(9)), settings()).unwrap();
+    let test = Harness::on(test.disk.power_loss(&mut SeededRng::new(9)), settings()).unwrap();
     assert_eq!(contents(&test.log("a")), before);
 }
 
@@ -470,7 +470,7 @@ fn a_journal_that_finds_no_space_waits_for_it() {
         assert!(!test.dir.is_offline() && !test.dir.refuses_produce());
     }
     let before = contents(&log);
-    let test = Harness::on(test.disk.power_loss(&mut Chance::new(5)), settings()).unwrap();
+    let test = Harness::on(test.disk.power_loss(&mut SeededRng::new(5)), settings()).unwrap();
     assert_eq!(contents(&test.log("a")), before);
 }
 
@@ -522,7 +522,7 @@ fn a_stop_with_many_tails_leaves_them_in_the_journal() {
     assert_eq!(test.dir.counters().segment_syncs, syncs_before);
 
     for round in 0..2 {
-        let test = Harness::on(test.disk.power_loss(&mut Chance::new(round)), settings.clone()).unwrap();
+        let test = Harness::on(test.disk.power_loss(&mut SeededRng::new(round)), settings.clone()).unwrap();
         assert!(test.dir.properties().was_clean);
         let log = |name: &str| test.log(name);
         let after: Vec<Vec<u8>> = names.iter().map(|name| contents(&log(name))).collect();
@@ -545,7 +545,7 @@ fn a_stop_that_cannot_write_its_files_in_time_leaves_them_in_the_journal() {
     // Segment writes find the disk full and wait. The checkpoint succeeds, since its file already exists.
     test.disk.inject(Fault::no_space(Call::CreateDir).times(u64::MAX));
     test.close();
-    let test = Harness::on(test.disk.power_loss(&mut Chance::new(4)), settings()).unwrap();
+    let test = Harness::on(test.disk.power_loss(&mut SeededRng::new(4)), settings()).unwrap();
     assert!(test.dir.properties().was_clean);
     assert_eq!(contents(&test.log("a")), before);
 }

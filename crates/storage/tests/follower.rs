@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use env::sim::Chance;
+use env::sim::SeededRng;
 use record::{Batches, LeaderEpoch, Offset};
 use storage::{AppendError, Log, LogConfig, TruncateError};
 
@@ -71,7 +71,7 @@ fn truncated_committed_records_are_set_aside_and_the_high_watermark_falls() {
         append(&log, &batch(77, 1, 1000)).unwrap();
         test.run();
         let after = contents(&log);
-        let again = Harness::on(test.disk.power_loss(&mut Chance::new(1)), settings()).unwrap();
+        let again = Harness::on(test.disk.power_loss(&mut SeededRng::new(1)), settings()).unwrap();
         let log = again.log("a");
         assert!(contents(&log) == after);
         assert_eq!(log.high_watermark_learned(), Offset(to));
@@ -92,7 +92,7 @@ fn records_above_the_high_watermark_are_set_aside_on_request_and_counted_until_t
         assert_eq!(test.wait(ticket), Ok(Offset(to)));
         assert_eq!(test.dir.set_aside_count(), 1);
 
-        let again = Harness::on(test.disk.power_loss(&mut Chance::new(1)), settings()).unwrap();
+        let again = Harness::on(test.disk.power_loss(&mut SeededRng::new(1)), settings()).unwrap();
         let kept = |topic| {
             let partition = record::TopicPartition::new(topic, 0);
             storage::set_aside::batches(&again.disk, harness::ROOT.as_ref(), &partition).unwrap()
@@ -156,7 +156,7 @@ fn a_reset_log_is_empty_and_begins_at_the_given_offset() {
         is_empty_at(&log, start);
         // If the reset removed any committed records, the whole log is backed up for the operator.
         assert!(set_aside(&test.disk) == if start < Offset(7) { before } else { Vec::new() }, "{start}");
-        let crashed = Harness::on(test.disk.fork().power_loss(&mut Chance::new(2)), settings()).unwrap();
+        let crashed = Harness::on(test.disk.fork().power_loss(&mut SeededRng::new(2)), settings()).unwrap();
         is_empty_at(&crashed.log("a"), start);
         crashed.process.end();
 

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use env::sim::Chance;
+use env::sim::SeededRng;
 use record::{
     BatchBuilder, BatchView, Compression, CompressionError, Decompressor, Offset, ProducerEpoch, ProducerId, Records,
     Sequence, Timestamp, TimestampType, TopicPartition,
@@ -26,7 +26,7 @@ fn kafka_s_log_gives_the_same_results() {
     let mut kafka = Oracle::start(&jars, &directory.0);
     let mut seen: BTreeMap<String, usize> = BTreeMap::new();
     for seed in 0..LOGS {
-        let mut chance = Chance::new(seed as u64);
+        let mut chance = SeededRng::new(seed as u64);
         let (rules, properties) = configuration(&mut chance);
         kafka.request_text(&[b"L", &sized(properties.as_bytes())[..]].concat());
         let partition = TopicPartition::new("t", seed as i32);
@@ -71,7 +71,7 @@ fn kafka_s_log_gives_the_same_results() {
 }
 
 /// Draws a random topic configuration, as Ottla's rules and as Kafka's properties.
-fn configuration(chance: &mut Chance) -> (Rules, String) {
+fn configuration(chance: &mut SeededRng) -> (Rules, String) {
     let mut rules = Rules::default();
     let mut lines = vec!["segment.bytes=1073741824".to_string()];
     if chance.happens(0.3) {
@@ -111,7 +111,7 @@ struct Producers {
 }
 
 impl Producers {
-    fn batch(&mut self, chance: &mut Chance, now: i64) -> Vec<u8> {
+    fn batch(&mut self, chance: &mut SeededRng, now: i64) -> Vec<u8> {
         if !self.sent.is_empty() && chance.happens(0.12) {
             // Resends a recent batch, as a producer's retry would.
             let newest = self.sent.len().saturating_sub(20);
@@ -165,7 +165,7 @@ impl Producers {
 }
 
 /// Corrupts a batch, and in most cases recomputes its CRC.
-fn corrupted(mut bytes: Vec<u8>, chance: &mut Chance) -> Vec<u8> {
+fn corrupted(mut bytes: Vec<u8>, chance: &mut SeededRng) -> Vec<u8> {
     let mut put = |at: usize, field: &[u8]| bytes[at..at + field.len()].copy_from_slice(field);
     match chance.index(15) {
         0 => put(0, &7i64.to_be_bytes()),

@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use env::sim::Chance;
+use env::sim::SeededRng;
 use record::builder::end_txn_marker;
 use record::control::EndTxnMarker;
 use record::{
@@ -34,7 +34,7 @@ fn kafka_s_cleaner_leaves_the_same() {
     let mut kafka = Oracle::start(&jars, &directory.0);
     let mut seen = BatchCounts::default();
     for seed in 0..2 * LOGS {
-        let mut chance = Chance::new(seed);
+        let mut chance = SeededRng::new(seed);
         let is_append_time = seed % 4 == 3;
         let mut both = LogPair::new(&mut kafka, is_append_time);
         both.has_transactions = seed >= LOGS;
@@ -153,7 +153,7 @@ impl<'a> LogPair<'a> {
         }
     }
 
-    fn append(&mut self, chance: &mut Chance) {
+    fn append(&mut self, chance: &mut SeededRng) {
         self.now += chance.in_range(0..5) as i64;
         if self.has_transactions && chance.happens(0.2) {
             self.end_transaction(chance.index(3), chance.happens(0.5));
@@ -163,7 +163,7 @@ impl<'a> LogPair<'a> {
         self.append_to_both(&bytes, &asked, Origin::Client { produce_version: 12 });
     }
 
-    fn end_transactions(&mut self, chance: &mut Chance) {
+    fn end_transactions(&mut self, chance: &mut SeededRng) {
         for index in 0..self.transactions.len() {
             if self.transactions[index].sequence > 0 {
                 self.end_transaction(index, chance.happens(0.5));
@@ -191,7 +191,7 @@ impl<'a> LogPair<'a> {
         self.log.append(&validated, bytes, LEADER_EPOCH, now).unwrap();
     }
 
-    fn batch(&mut self, chance: &mut Chance) -> Bytes {
+    fn batch(&mut self, chance: &mut SeededRng) -> Bytes {
         let mut builder = BatchBuilder::new(*chance.pick(&Compression::ALL));
         let producer = chance.index(5);
         let count = chance.in_range(1..6);

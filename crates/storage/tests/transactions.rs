@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use env::sim::Chance;
+use env::sim::SeededRng;
 use record::{BatchBuilder, Offset, ProducerEpoch, ProducerId, Sequence};
 use storage::producer_state::{ProducerBatch, ProducerError, TransactionVersion};
 use storage::validate::Origin;
@@ -34,7 +34,7 @@ struct History {
 }
 
 fn read_at_random(seed: u64, settings: &Settings) {
-    let mut chance = Chance::new(seed);
+    let mut chance = SeededRng::new(seed);
     let mut test = Harness::new(settings.clone());
     let config = LogConfig { segment_bytes: 6 << 10, ..LogConfig::default() };
     test.create_with("t", config.clone());
@@ -114,7 +114,7 @@ fn read_at_random(seed: u64, settings: &Settings) {
     test.process.end();
 }
 
-fn check(log: &Log, history: &History, chance: &mut Chance, seed: u64) {
+fn check(log: &Log, history: &History, chance: &mut SeededRng, seed: u64) {
     let start = log.ends().log_start;
     let from = start + chance.in_range(0..(log.ends().log_end.0 - start.0 + 1) as u64) as i64;
     let stable = log.first_unstable_offset().unwrap_or(log.ends().log_end);

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use env::Disk as _;
-use env::sim::Chance;
+use env::sim::SeededRng;
 use record::{LeaderEpoch, Offset};
 use storage::{Log, LogConfig, Settings};
 
@@ -21,7 +21,7 @@ fn producers(log: &Log) -> Vec<String> {
 /// Randomly interleaves appends of three producers, truncations and crashes. After each step, the producer state must
 /// be what it was when the log last had that end offset.
 fn truncate_at_random(seed: u64, settings: &Settings) {
-    let mut chance = Chance::new(seed);
+    let mut chance = SeededRng::new(seed);
     let snapshot_bytes = [0, 3 << 10, 1 << 30][chance.index(3)];
     let settings = Settings { snapshot_bytes, ..settings.clone() };
     let mut test = Harness::new(settings.clone());
@@ -165,7 +165,7 @@ fn a_log_may_be_deleted_during_its_truncation() {
             append(&log, &sized_idempotent_batch(1, 7, sequence, 1000)).unwrap();
         }
         test.run_for(Duration::from_secs(2));
-        let mut chance = Chance::new(steps);
+        let mut chance = SeededRng::new(steps);
         let truncation = log.truncate_to(Offset(9));
         for _ in 0..steps / 2 {
             let runnable = test.process.runnable();

@@ -1,7 +1,7 @@
 //! Generates a new CA and certificates signed by it, for a cluster that has no certificates yet.
 use std::time::{Duration, SystemTime};
 
-use env::tls::{IssuedCertificates, Secret, WantedCertificate};
+use env::tls::{CertificateRequest, IssuedCertificates, Secret};
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, Error, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
     KeyUsagePurpose, date_time_ymd,
@@ -11,14 +11,14 @@ const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 /// Generated certificates are valid for ten years.
 const VALID: Duration = DAY.saturating_mul(3652);
 
-pub fn issue(authority: &str, wanted: &[WantedCertificate]) -> Result<IssuedCertificates, Error> {
+pub fn issue(authority: &str, wanted: &[CertificateRequest]) -> Result<IssuedCertificates, Error> {
     let authority_key = KeyPair::generate()?;
     let mut of_authority = parameters(authority, Vec::new())?;
     of_authority.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     of_authority.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
     let certificate = of_authority.self_signed(&authority_key)?;
     let issuer = Issuer::new(of_authority, authority_key);
-    let sign = |wanted: &WantedCertificate| {
+    let sign = |wanted: &CertificateRequest| {
         let key = KeyPair::generate()?;
         let mut parameters = parameters(&wanted.common_name, wanted.hosts.clone())?;
         parameters.key_usages = vec![KeyUsagePurpose::DigitalSignature];
@@ -28,11 +28,7 @@ pub fn issue(authority: &str, wanted: &[WantedCertificate]) -> Result<IssuedCert
         Ok(Secret::new(key.serialize_pem() + &signed.pem()))
     };
     let certificates = wanted.iter().map(sign).collect::<Result<_, Error>>()?;
-    Ok(IssuedCertificates {
-        authority: certificate.pem(),
-        authority_key: Secret::new(issuer.key().serialize_pem()),
-        certificates,
-    })
+    Ok(IssuedCertificates { ca: certificate.pem(), ca_key: Secret::new(issuer.key().serialize_pem()), certificates })
 }
 
 fn parameters(common_name: &str, hosts: Vec<String>) -> Result<CertificateParams, Error> {

@@ -34,8 +34,8 @@ use std::io;
 use std::sync::{Arc, PoisonError, RwLock};
 
 use env::tls::{
-    Accepted, CertificateLifetime, IssuedCertificates, PublicKey, Reload, ReloadTrigger, Secret, TlsClient, TlsServer,
-    TlsSettings, TlsStores, WantedCertificate,
+    Accepted, CertificateLifetime, CertificateRequest, IssuedCertificates, PublicKey, Reload, ReloadTrigger, Secret,
+    TlsClient, TlsServer, TlsSettings, TlsStores,
 };
 use env::{BoxFuture, Connection, Disk, Tls};
 use rustls::client::UnbufferedClientConnection;
@@ -65,7 +65,7 @@ impl Tls for Provider {
         Ok(Arc::new(Endpoint::new(self.disk.clone(), settings::client(&*self.disk, settings)?)))
     }
 
-    fn issue(&self, authority: &str, wanted: &[WantedCertificate]) -> Result<IssuedCertificates, String> {
+    fn issue(&self, authority: &str, wanted: &[CertificateRequest]) -> Result<IssuedCertificates, String> {
         certificate_generation::issue(authority, wanted)
             .map_err(|error| format!("the certificates could not be generated: {error}"))
     }
@@ -132,9 +132,11 @@ impl TlsStores for Endpoint<ServerConfig> {
     fn prepare_reload(&self, settings: &TlsSettings, trigger: ReloadTrigger) -> Result<Reload<'_>, String> {
         let (old, new) = (self.loaded(), settings::server(&*self.disk, settings)?);
         match trigger {
-            ReloadTrigger::AlterConfigs => reload_checks::check_names(&old.stores, &new.stores, settings.may_differ)?,
+            ReloadTrigger::AlterConfigs => {
+                reload_checks::check_names(&old.stores, &new.stores, settings.allowed_changes)?
+            }
             ReloadTrigger::FileChange => {
-                reload_checks::check_changed_files(&old.stores, &new.stores, settings.may_differ)?
+                reload_checks::check_changed_files(&old.stores, &new.stores, settings.allowed_changes)?
             }
         }
         if settings.is_between_nodes && settings.client_auth == env::tls::ClientAuth::Required {
@@ -173,7 +175,7 @@ impl TlsStores for Endpoint<ClientConfig> {
     fn prepare_reload(&self, settings: &TlsSettings, trigger: ReloadTrigger) -> Result<Reload<'_>, String> {
         let (old, new) = (self.loaded(), settings::client(&*self.disk, settings)?);
         if trigger == ReloadTrigger::FileChange {
-            reload_checks::check_changed_files(&old.stores, &new.stores, settings.may_differ)?;
+            reload_checks::check_changed_files(&old.stores, &new.stores, settings.allowed_changes)?;
             reload_checks::check_own_trust(&old.stores, &new.stores)?;
             if settings.client_auth == env::tls::ClientAuth::Required {
                 reload_checks::check_client_usage(&old.stores, &new.stores)?;

@@ -1,5 +1,5 @@
 //! Checks whether a reloaded keystore and truststore may replace the ones in use.
-use env::tls::MayDiffer;
+use env::tls::AllowedChanges;
 use rustls::CertificateError;
 use rustls::pki_types::UnixTime;
 
@@ -9,7 +9,7 @@ use crate::settings::Stores;
 
 /// Applies Kafka's rules for a renewed certificate (`DynamicBrokerConfig`, `SslFactory`): it must keep the subject and
 /// the alternative names of the old one, so that clients still accept it.
-pub fn check_names(old: &Stores, new: &Stores, may_differ: MayDiffer) -> Result<(), String> {
+pub fn check_names(old: &Stores, new: &Stores, may_differ: AllowedChanges) -> Result<(), String> {
     let (Some(old), Some(new)) = (&old.identity, &new.identity) else { return Ok(()) };
     if old.entries != new.entries {
         return Err(format!(
@@ -35,7 +35,7 @@ pub fn check_names(old: &Stores, new: &Stores, may_differ: MayDiffer) -> Result<
 }
 
 /// Checks a keystore that changed on disk: Kafka's rules apply, and peers must be able to verify its certificate.
-pub fn check_changed_files(old: &Stores, new: &Stores, may_differ: MayDiffer) -> Result<(), String> {
+pub fn check_changed_files(old: &Stores, new: &Stores, may_differ: AllowedChanges) -> Result<(), String> {
     check_names(old, new, may_differ)?;
     let (Some(old), Some(new)) = (&old.identity, &new.identity) else { return Ok(()) };
     // An unchanged certificate is not checked, so that its expiry cannot block the reload of a truststore.

@@ -4,7 +4,7 @@ use std::cell::Cell;
 use std::io::IoSlice;
 use std::time::Duration;
 
-use env::tls::{ClientAuth, MayDiffer, TlsSettings};
+use env::tls::{AllowedChanges, ClientAuth, TlsSettings};
 use env::{Connection, OpenOptions};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
@@ -303,7 +303,7 @@ fn a_thousand_renewals_disturb_nobody() {
         };
         let is_over = Cell::new(false);
         let renewals = async {
-            let may_differ = MayDiffer { alternative_names: true, ..Default::default() };
+            let may_differ = AllowedChanges { alternative_names: true, ..Default::default() };
             for name in ["renewed.pem", "server.pem"].into_iter().cycle().take(RENEWALS) {
                 renew(&*serving, name, may_differ).unwrap();
                 assert!(renew(&*serving, "client.pem", may_differ).is_err(), "it is for somebody else");

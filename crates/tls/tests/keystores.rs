@@ -1,6 +1,6 @@
 //! Tests loading valid and invalid keystores in the formats that Java and OpenSSL write.
 
-use env::tls::{MayDiffer, Secret, Store, StoreKind, StoreSource, TlsSettings};
+use env::tls::{AllowedChanges, Secret, Store, StoreKind, StoreSource, TlsSettings};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::support::{self, client, handshake, provider, renew, run, server, store};
@@ -157,8 +157,8 @@ fn a_key_needs_its_own_certificate() {
 #[test]
 fn a_renewed_certificate_must_keep_its_names() {
     let serving = provider().server(&server("server.pem")).unwrap();
-    let strict = MayDiffer::default();
-    let lenient = MayDiffer { subject: true, alternative_names: true };
+    let strict = AllowedChanges::default();
+    let lenient = AllowedChanges { subject: true, alternative_names: true };
     renew(&*serving, "renewed.pem", strict).unwrap();
     let error = renew(&*serving, "server.pem", strict).unwrap_err();
     assert!(error.contains("ssl.allow.san.changes"), "{error}");

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use client::{Address, Attempt, CallError, Connection, ConnectionOptions, Links};
-use controller::Handle;
+use controller::ControllerHandle;
 use env::Env;
 use protocol::Request;
 use record::BrokerId;
@@ -15,7 +15,7 @@ pub struct BrokerChannel {
     env: Env,
     links: Links,
     node_id: BrokerId,
-    controller: Handle,
+    controller: ControllerHandle,
     inter_broker_listener: String,
     timeout: Duration,
     connections: parking_lot::Mutex<BTreeMap<(BrokerId, Purpose), Slot>>,
@@ -47,7 +47,7 @@ impl BrokerChannel {
         env: Env,
         links: Links,
         node_id: BrokerId,
-        controller: Handle,
+        controller: ControllerHandle,
         inter_broker_listener: String,
         timeout: Duration,
     ) -> Self {

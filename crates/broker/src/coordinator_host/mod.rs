@@ -11,8 +11,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use coordinator::partition_for;
-use env::{Env, Instant};
 use coordinator_runtime::Now;
+use env::{Env, Instant};
 use metadata::Update;
 use parking_lot::Mutex;
 use replication::{Partition, Replicas};
@@ -179,7 +179,7 @@ impl<C: Coordinator> HostInner<C> {
     /// Called after every use of a shard, because its deadline may have moved or a failed append may require a reload.
     fn after(self: &Arc<Self>, shard: &Arc<Shard<C>>) {
         (self.after_use)(shard);
-        if shard.is_lost() {
+        if shard.is_unloaded() {
             self.lead_or_resign(shard.index());
         }
         if shard.next_deadline().is_some_and(|deadline| deadline.0 < self.next_wakeup.load(Ordering::Acquire)) {
@@ -203,7 +203,7 @@ async fn run_timers<C: Coordinator>(inner: Arc<HostInner<C>>) {
             if shard.catch_up(clock) {
                 (inner.after_use)(shard);
             }
-            if shard.is_lost() {
+            if shard.is_unloaded() {
                 inner.lead_or_resign(shard.index());
             }
         }

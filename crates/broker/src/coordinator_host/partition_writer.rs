@@ -2,7 +2,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use coordinator_runtime::{AppendError, MachineLog};
+use coordinator_runtime::{AppendError, PartitionWriter};
 use record::{Decompressor, LeaderEpoch, Offset, Timestamp};
 use replication::Partition;
 use replication::partition::{Acks, AppendError as PartitionError};
@@ -48,7 +48,7 @@ impl PartitionLog {
                 tracing::debug!(partition = %self.partition.name(), %error, "a transaction's records are refused");
                 Err(match error {
                     ProducerError::NotInTransaction { .. } => AppendError::NotInTransaction,
-                    _ => AppendError::ProducerRefused,
+                    _ => AppendError::ProducerFenced,
                 })
             }
             Err(error @ (PartitionError::Invalid(_) | PartitionError::Log(_) | PartitionError::OutOfSpace)) => {
@@ -59,7 +59,7 @@ impl PartitionLog {
     }
 }
 
-impl<R: CoordinatorRecord> MachineLog<R> for PartitionLog {
+impl<R: CoordinatorRecord> PartitionWriter<R> for PartitionLog {
     fn append(&mut self, records: &[R], atomic: bool) -> Result<Offset, AppendError> {
         match self.append_batch(records) {
             Err(AppendError::TooLarge) if !atomic && records.len() > 1 => {

@@ -2,8 +2,8 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use env::{Clock, Instant};
 use coordinator_runtime::Now;
+use env::{Clock, Instant};
 use parking_lot::Mutex;
 use record::{BatchView, LeaderEpoch, Offset, Record};
 use replication::Partition;
@@ -45,7 +45,7 @@ impl<C: Coordinator> Shard<C> {
 
     /// Whether this shard is still the valid coordinator for the replica in its current leader epoch.
     pub(super) fn leads(&self, partition: &Arc<Partition>) -> bool {
-        Arc::ptr_eq(&self.partition, partition) && self.epoch == partition.leader_epoch() && !self.is_lost()
+        Arc::ptr_eq(&self.partition, partition) && self.epoch == partition.leader_epoch() && !self.is_unloaded()
     }
 
     pub(super) fn mark_committed(&self) {
@@ -82,8 +82,8 @@ impl<C: Coordinator> Shard<C> {
         self.read(Coordinator::next_deadline)?
     }
 
-    pub fn is_lost(&self) -> bool {
-        self.read(Coordinator::is_lost).unwrap_or(true)
+    pub fn is_unloaded(&self) -> bool {
+        self.read(Coordinator::is_unloaded).unwrap_or(true)
     }
 
     /// Reads from the state machine under its lock, which blocks the shard's requests meanwhile.

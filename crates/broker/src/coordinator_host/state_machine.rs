@@ -1,6 +1,6 @@
 //! The interface between a coordinator's state machine and the host that runs it.
-use env::Instant;
 use coordinator_runtime::Now;
+use env::Instant;
 use record::{BatchView, Offset, Record};
 use tokio::sync::oneshot;
 
@@ -26,7 +26,7 @@ pub trait Coordinator: Sized + Send + 'static {
     fn committed(&mut self, high_watermark: Offset) -> Responses<Self>;
     fn next_deadline(&self) -> Option<Instant>;
     fn tick(&mut self, log: &mut PartitionLog, now: Now) -> Responses<Self>;
-    fn is_lost(&self) -> bool;
+    fn is_unloaded(&self) -> bool;
     fn resign(self) -> Responses<Self>;
 }
 
@@ -42,8 +42,8 @@ macro_rules! delegate_to_shard {
         fn tick(&mut self, log: &mut PartitionLog, now: Now) -> Responses<Self> {
             Self::tick(self, log, now)
         }
-        fn is_lost(&self) -> bool {
-            Self::is_lost(self)
+        fn is_unloaded(&self) -> bool {
+            Self::is_unloaded(self)
         }
         fn resign(self) -> Responses<Self> {
             Self::resign(self)

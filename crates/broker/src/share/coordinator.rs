@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use coordinator::share_state::{
-    ShareStateAnswer, ShareStateConfig, ShareStateError, ShareStateRecord, ShareStateRequest, ShareStateShard,
+    ShareStateConfig, ShareStateError, ShareStateRecord, ShareStateRequest, ShareStateResponse, ShareStateShard,
 };
-use env::Env;
 use coordinator_runtime::Now;
+use env::Env;
 use metadata::{SHARE_GROUP_STATE_TOPIC, Update};
 use protocol::{ErrorCode, Uuid};
 use record::{BatchBuilder, BatchView, Compression, Offset, Record, Timestamp};
@@ -18,7 +18,7 @@ use crate::coordinator_host::{
     Coordinator, CoordinatorHost, CoordinatorRecord, PartitionLog, Responses, Shard, delegate_to_shard,
 };
 
-type StateMachine = ShareStateShard<oneshot::Sender<ShareStateAnswer>>;
+type StateMachine = ShareStateShard<oneshot::Sender<ShareStateResponse>>;
 
 /// The share coordinators of this broker. Clones share the same coordinators.
 #[derive(Clone)]
@@ -58,8 +58,8 @@ impl ShareCoordinators {
     }
 
     /// Sends a request to the share coordinator of its key. It fails with NOT_COORDINATOR if that is on another broker.
-    pub async fn request(&self, request: &ShareStateRequest) -> ShareStateAnswer {
-        let refused = request.refused(ShareStateError::Unserved(ErrorCode::NotCoordinator));
+    pub async fn request(&self, request: &ShareStateRequest) -> ShareStateResponse {
+        let refused = request.refused(ShareStateError::Coordinator(ErrorCode::NotCoordinator));
         let Some(shard) = self.host.shard_of(&request.share.to_string()) else { return refused };
         let answer = self.host.submit(&shard, |machine, log, ticket, now| machine.request(log, request, ticket, now));
         answer.await.unwrap_or(refused)
@@ -80,7 +80,7 @@ async fn prune(partition: Arc<Partition>, needed_from: Offset) {
 
 impl Coordinator for StateMachine {
     type Record = ShareStateRecord;
-    type Response = ShareStateAnswer;
+    type Response = ShareStateResponse;
 
     const TOPIC: &'static str = SHARE_GROUP_STATE_TOPIC;
     const SERVES: &'static str = "share states";

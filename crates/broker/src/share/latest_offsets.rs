@@ -2,7 +2,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use controller::Handle;
+use controller::ControllerHandle;
 use protocol::list_offsets_request::{ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic};
 use protocol::{ApiKey, ErrorCode};
 use record::{BrokerId, Offset};
@@ -17,7 +17,7 @@ pub type LatestEnds = BTreeMap<(String, i32), Result<Offset, ErrorCode>>;
 
 pub struct LatestOffsets {
     pub node_id: BrokerId,
-    pub controller: Handle,
+    pub controller: ControllerHandle,
     pub replicas: Arc<Replicas>,
     pub broker_channel: Arc<BrokerChannel>,
 }

@@ -2,8 +2,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use controller::Handle;
-use coordinator::transaction::{Partitions, TransactionAnswer, TransactionShard};
+use controller::ControllerHandle;
+use coordinator::transaction::{Partitions, TransactionResponse, TransactionShard};
 use env::Env;
 use protocol::ErrorCode;
 use record::{BrokerId, ProducerId};
@@ -14,7 +14,7 @@ use crate::channels::broker_channel::BrokerChannel;
 use crate::group_coordinator::GroupCoordinators;
 use crate::producer_ids::ProducerIds;
 
-pub(super) type StateMachine = TransactionShard<oneshot::Sender<TransactionAnswer>>;
+pub(super) type StateMachine = TransactionShard<oneshot::Sender<TransactionResponse>>;
 
 /// An error code for each partition, by topic name and partition index. `ErrorCode::None` means success.
 pub type PartitionErrors = BTreeMap<(String, i32), ErrorCode>;
@@ -23,7 +23,7 @@ pub type PartitionErrors = BTreeMap<(String, i32), ErrorCode>;
 pub struct TransactionContext {
     pub env: Env,
     pub node_id: BrokerId,
-    pub controller: Handle,
+    pub controller: ControllerHandle,
     pub replicas: Arc<Replicas>,
     pub groups: GroupCoordinators,
     pub producer_ids: Arc<ProducerIds>,

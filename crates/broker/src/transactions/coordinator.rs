@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use coordinator::transaction::{
-    Partitions, Producer, Transaction, TransactionAnswer, TransactionConfig, TransactionRecord, TransactionRequest,
+    Partitions, Producer, Transaction, TransactionConfig, TransactionRecord, TransactionRequest, TransactionResponse,
     TransactionShard,
 };
 use coordinator_runtime::Now;
@@ -83,7 +83,7 @@ impl TransactionCoordinators {
     }
 
     /// Sends a request to the coordinator of its transactional id, which must be on this broker.
-    pub async fn request(&self, request: TransactionRequest) -> TransactionAnswer {
+    pub async fn request(&self, request: TransactionRequest) -> TransactionResponse {
         let Some(shard) = self.host.shard_of(request.transactional_id()) else {
             let is_empty = request.transactional_id().is_empty();
             return request.refused(if is_empty { ErrorCode::InvalidRequest } else { ErrorCode::NotCoordinator });
@@ -92,7 +92,7 @@ impl TransactionCoordinators {
             let asked = request.clone();
             let answer = self.host.submit(&shard, |machine, log, ticket, now| machine.request(log, asked, ticket, now));
             match answer.await {
-                Some(TransactionAnswer::NeedsProducerId) => match self.context.next_producer_id().await {
+                Some(TransactionResponse::NeedsProducerId) => match self.context.next_producer_id().await {
                     Ok(id) => {
                         self.host.with(&shard, |machine, _, _| (machine.give_producer_id(id), Vec::new()));
                     }
@@ -225,7 +225,7 @@ async fn give_producer_id(context: Arc<TransactionContext>, shard: Arc<Shard<Sta
 
 impl Coordinator for StateMachine {
     type Record = TransactionRecord;
-    type Response = TransactionAnswer;
+    type Response = TransactionResponse;
 
     const TOPIC: &'static str = TRANSACTION_STATE_TOPIC;
     const SERVES: &'static str = "transactions";

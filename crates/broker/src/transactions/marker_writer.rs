@@ -5,12 +5,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use coordinator::transaction::{Markers, Partitions};
+use coordinator::transaction::{Partitions, TxnMarkers};
 use env::Instant;
 use protocol::ErrorCode;
 use protocol::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic, WriteTxnMarkersRequest};
 use record::{BrokerId, Decompressor, Timestamp};
-use replication::acknowledged::{Outcome, PendingAppend, acknowledged};
+use replication::delayed_produce::{Outcome, PendingAppend, acknowledged};
 use replication::partition::Acks;
 
 use super::context::{PartitionErrors, StateMachine, TransactionContext, each, same_for_all};
@@ -45,14 +45,14 @@ impl MarkerWriter {
         Arc::new(Self { context, remote })
     }
 
-    pub(super) async fn end(self: Arc<Self>, shard: Arc<Shard<StateMachine>>, markers: Markers) {
+    pub(super) async fn end(self: Arc<Self>, shard: Arc<Shard<StateMachine>>, markers: TxnMarkers) {
         let clock = self.context.env.clock.clone();
-        let Markers { producer, commits, version, .. } = markers;
+        let TxnMarkers { producer, commits, version, .. } = markers;
         let marker = Marker { producer, commits, version, coordinator_epoch: shard.epoch().0 };
         let mut left = markers.partitions.clone();
         let mut pause = BACKOFF_MIN;
         let gone_at = clock.now() + GONE_AFTER;
-        while !left.is_empty() && !shard.is_lost() {
+        while !left.is_empty() && !shard.is_unloaded() {
             left = match self.send_to_leaders(&marker, left, gone_at).await {
                 Ok(left) => left,
                 Err(error) => {
@@ -142,7 +142,7 @@ impl MarkerWriter {
             let error = match appended.outcome {
                 Outcome::Acknowledged => ErrorCode::None,
                 Outcome::Failed(error) => error_codes::of_append(&error),
-                Outcome::Waits => ErrorCode::RequestTimedOut,
+                Outcome::Pending => ErrorCode::RequestTimedOut,
             };
             verdicts.insert(key, error);
         }
@@ -155,7 +155,7 @@ impl MarkerWriter {
         let bytes = Bytes::from(marker.batch(now));
         let appended = partition.append(&bytes, marker.origin(), Acks::All, now, &mut Decompressor::default());
         let end = appended.map_err(|error| error_codes::of_append(&error))?.end;
-        Ok(PendingAppend { epoch: partition.epoch_before(end), partition, end, outcome: Outcome::Waits })
+        Ok(PendingAppend { epoch: partition.epoch_before(end), partition, end, outcome: Outcome::Pending })
     }
 }
 

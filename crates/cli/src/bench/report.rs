@@ -1,9 +1,9 @@
 //! Prints a benchmark's progress line while it runs, and one row of results at its end.
 use std::time::Duration;
 
+use counters::Latencies;
 use env::Instant;
 use serde_json::{Value, json};
-use counters::Latencies;
 
 use crate::console::Console;
 use crate::failure::Failure;

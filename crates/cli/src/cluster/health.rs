@@ -25,7 +25,7 @@ const NAMED_MAX: usize = 5;
 
 impl Health {
     pub async fn run(self, env: Env, console: &mut Console) -> Result<(), Failure> {
-        let decoders = TaggedFieldDecoders { failing_disks, set_aside: replication::set_aside_field::read };
+        let decoders = TaggedFieldDecoders { failing_disks, set_aside: replication::log_dir_notice::read };
         let report = health::check(&self.connect.session(&env, console)?, decoders).await?;
         match self.output {
             Output::Json => {
@@ -51,7 +51,7 @@ impl Health {
 }
 
 fn failing_disks(fields: &[TaggedField]) -> Vec<FailingDisk> {
-    let disks = metadata::disks::FailingDisk::from_fields(fields).into_iter().map(|disk| {
+    let disks = metadata::disk_health::FailingDisk::from_fields(fields).into_iter().map(|disk| {
         let problem = disk.problem().to_owned();
         FailingDisk { broker: disk.broker.0, directory: disk.path, problem, demoted: disk.is_demoted }
     });

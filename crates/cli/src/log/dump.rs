@@ -14,7 +14,7 @@ use env::{Disk, Env};
 use protocol::MetadataRecord;
 use record::Record;
 use serde_json::{Map, json};
-use storage::inspect::{self, Depth, Line, Value};
+use storage::inspect::{self, DumpDepth, Line, Value};
 use tokio::sync::mpsc;
 
 use super::on_a_thread;
@@ -54,7 +54,7 @@ enum DumpEvent {
 }
 
 pub async fn run(dump: Dump, env: Env, console: &mut Console) -> Result<(), Failure> {
-    let depth = Depth { records: dump.records || dump.contents, contents: dump.contents };
+    let depth = DumpDepth { records: dump.records || dump.contents, contents: dump.contents };
     let (disk, paths, output) = (env.disk.clone(), dump.paths, dump.output);
     let job = move |sender: &mpsc::Sender<DumpEvent>| {
         for path in paths {
@@ -99,7 +99,12 @@ fn to_json(file: &Path, line: &Line) -> serde_json::Value {
 }
 
 /// Dumps a file, or all files in a directory and below it, in the order of their names.
-fn dump_path(disk: &Arc<dyn Disk>, path: &Path, depth: Depth, sender: &mpsc::Sender<DumpEvent>) -> Result<(), Failure> {
+fn dump_path(
+    disk: &Arc<dyn Disk>,
+    path: &Path,
+    depth: DumpDepth,
+    sender: &mpsc::Sender<DumpEvent>,
+) -> Result<(), Failure> {
     if is_metadata(path) || path.parent().is_some_and(is_metadata) {
         let directory = if is_metadata(path) { path } else { path.parent().expect("just seen") };
         return match quorum::kraft::is_quorum(&**disk, directory) {
@@ -137,7 +142,12 @@ fn is_metadata(path: &Path) -> bool {
 }
 
 /// Dumps one file. Returns false if the file is not of a known kind.
-fn dump_file(disk: &dyn Disk, path: &Path, depth: Depth, sender: &mpsc::Sender<DumpEvent>) -> Result<bool, Failure> {
+fn dump_file(
+    disk: &dyn Disk,
+    path: &Path,
+    depth: DumpDepth,
+    sender: &mpsc::Sender<DumpEvent>,
+) -> Result<bool, Failure> {
     let mut file = Some(DumpEvent::File(path.to_owned()));
     let decode: inspect::Decode<'_> = match directory_name(path) {
         Some(name) if name.starts_with("__consumer_offsets-") => &decode_group_record,
@@ -227,17 +237,17 @@ fn dump_quorum(disk: &Arc<dyn Disk>, directory: &Path, sender: &mpsc::Sender<Dum
     if let Some((id, all)) = &found.snapshot {
         say(Line::new().text("snapshot", "").number("index", id.offset.0 - 1).number("term", id.epoch.0));
         for said in all {
-            if let quorum::kraft::Said::Records(values) = said {
+            if let quorum::kraft::BatchContent::Records(values) = said {
                 records(values);
             }
         }
     }
     for batch in &found.batches {
         let line = Line::new().number("index", batch.base.0).number("term", batch.epoch.0);
-        match &batch.said {
-            quorum::kraft::Said::EpochBegan => say(line.text("kind", "term-start")),
-            quorum::kraft::Said::Quorum => say(line.text("kind", "quorum")),
-            quorum::kraft::Said::Records(values) => {
+        match &batch.content {
+            quorum::kraft::BatchContent::EpochBegan => say(line.text("kind", "term-start")),
+            quorum::kraft::BatchContent::Quorum => say(line.text("kind", "quorum")),
+            quorum::kraft::BatchContent::Records(values) => {
                 say(line.text("kind", "records").number("size", batch.size_bytes as u64));
                 records(values);
             }
@@ -250,11 +260,11 @@ fn dump_quorum(disk: &Arc<dyn Disk>, directory: &Path, sender: &mpsc::Sender<Dum
 /// Dumps all files of a metadata log that has the older on-disk format 1.
 fn dump_format_1(disk: &dyn Disk, directory: &Path, sender: &mpsc::Sender<DumpEvent>) -> Result<(), Failure> {
     let _ = sender.blocking_send(DumpEvent::File(directory.to_owned()));
-    let found = quorum::inspect(disk, directory)
+    let found = format1::inspect(disk, directory)
         .map_err(|error| Failure { exit: Exit::Unhealthy, ..Failure::new(error.to_string()) })?;
     let say = |line| drop(sender.blocking_send(DumpEvent::Line(line)));
     let records = |bytes: &[u8]| {
-        for record in metadata::format1::decode(bytes) {
+        for record in format1::decode(bytes) {
             match record {
                 Ok(record) => say(Line::inner().text("record", format!("{record:?}"))),
                 Err(error) => say(Line::inner().text("damaged", error)),
@@ -268,8 +278,8 @@ fn dump_format_1(disk: &dyn Disk, directory: &Path, sender: &mpsc::Sender<DumpEv
     for entry in &found.entries {
         let line = Line::new().number("index", entry.id.index).number("term", entry.id.term);
         match &entry.payload {
-            quorum::Payload::TermStart => say(line.text("kind", "term-start")),
-            quorum::Payload::Records(bytes) => {
+            format1::Payload::TermStart => say(line.text("kind", "term-start")),
+            format1::Payload::Records(bytes) => {
                 say(line.text("kind", "records").number("size", bytes.len() as u64));
                 records(bytes);
             }

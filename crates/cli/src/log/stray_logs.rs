@@ -1,14 +1,14 @@
 //! Predicts what the broker's next start will do with stray logs, which the cluster metadata does not list as its
-//! replicas (`replication::strays`). Skips a log whose replica is in a directory that was not verified.
+//! replicas (`replication::stray_logs`). Skips a log whose replica is in a directory that was not verified.
 use metadata::Image;
 use record::BrokerId;
-use replication::strays::{Fate, FoundLog, Judge};
+use replication::stray_logs::{FoundLog, LogClassifier, StrayAction};
 use storage::inspect::{Finding, LogReport, Remedy, Report};
 
 /// Adds a finding for each stray log. `reports` has the report of each log directory of broker `node_id`.
 pub fn find(image: &Image, node_id: BrokerId, reports: &mut [&mut Report]) {
     let logs = reports.iter().flat_map(|report| report.logs.iter().filter_map(|log| found(report, log)));
-    let judge = Judge::new(image, node_id, logs);
+    let judge = LogClassifier::new(image, node_id, logs);
     for report in reports {
         let fates = report.logs.iter().filter_map(|log| Some((log, judge.fate(&found(report, log)?)?)));
         let findings: Vec<Finding> = fates.filter_map(|(log, fate)| finding(report, log, fate)).collect();
@@ -18,7 +18,7 @@ pub fn find(image: &Image, node_id: BrokerId, reports: &mut [&mut Report]) {
 
 fn found(report: &Report, log: &LogReport) -> Option<FoundLog> {
     Some(FoundLog {
-        directory: report.facts.as_ref()?.directory_id,
+        directory: report.properties.as_ref()?.directory_id,
         log_id: log.log_id,
         topic_id: log.topic_id,
         partition: log.name.partition,
@@ -27,14 +27,14 @@ fn found(report: &Report, log: &LogReport) -> Option<FoundLog> {
     })
 }
 
-fn finding(report: &Report, log: &LogReport, fate: Fate) -> Option<Finding> {
+fn finding(report: &Report, log: &LogReport, fate: StrayAction) -> Option<Finding> {
     let (reason, remedy) = match fate {
-        Fate::Copy => return None,
-        Fate::Deleted(why) => (format!("the next start deletes it: {why}"), Remedy::Nothing),
-        Fate::Kept(why) if report.drops_strays => {
+        StrayAction::Copy => return None,
+        StrayAction::Deleted(why) => (format!("the next start deletes it: {why}"), Remedy::Nothing),
+        StrayAction::Kept(why) if report.drops_strays => {
             (format!("the next start deletes it, as drop-strays asks: {why}"), Remedy::Nothing)
         }
-        Fate::Kept(why) => (why.to_owned(), Remedy::Stray),
+        StrayAction::Kept(why) => (why.to_owned(), Remedy::Stray),
     };
     Some(Finding {
         path: log.directory.clone(),

@@ -6,9 +6,9 @@ use std::sync::Arc;
 use clap::Args;
 use env::disk::read_file;
 use env::{Disk, Env};
-use metadata::format1::Format1;
+use format1::Format1;
 use metadata::{Image, Loader, RemovedTopics};
-use quorum::kraft::Said;
+use quorum::kraft::BatchContent;
 use record::BrokerId;
 use serde_json::{Value, json};
 use storage::inspect::{self, Finding, LogReport, Remedy, Report};
@@ -87,7 +87,7 @@ fn verify_directory(disk: &Arc<dyn Disk>, directory: &Path) -> Result<VerifiedDi
             failure.remedy("give a directory of the broker's log.dirs, which has meta.properties and checkpoints")
         );
     }
-    let held = inspect::hold(&**disk, directory).map_err(|error| failure(directory, &error))?;
+    let held = inspect::lock(&**disk, directory).map_err(|error| failure(directory, &error))?;
     let mut report = inspect::verify(disk, directory, &held).map_err(|error| failure(directory, &error))?;
     let path = directory.join(quorum::DIRECTORY);
     let metadata = match disk.read_dir(&path) {
@@ -102,19 +102,21 @@ fn verify_directory(disk: &Arc<dyn Disk>, directory: &Path) -> Result<VerifiedDi
 /// reports the reason.
 fn is_data_directory(disk: &dyn Disk, directory: &Path) -> bool {
     let Ok(entries) = disk.read_dir(directory) else { return true };
-    entries.iter().any(|entry| inspect::is_own(&entry.name))
+    entries.iter().any(|entry| inspect::is_log_dir_entry(&entry.name))
 }
 
 /// Adds findings for stray logs (logs that are no replicas in the metadata), for each broker whose metadata log was
 /// verified.
 fn find_strays(all: &mut [VerifiedDirectory]) {
-    let images: Vec<(MetaProperties, Image)> =
-        all.iter().filter_map(|one| Some((one.report.facts.clone()?, one.metadata.as_ref()?.image.clone()))).collect();
+    let images: Vec<(MetaProperties, Image)> = all
+        .iter()
+        .filter_map(|one| Some((one.report.properties.clone()?, one.metadata.as_ref()?.image.clone())))
+        .collect();
     for (facts, image) in images {
         let is_of_it =
             |found: &MetaProperties| (&found.cluster_id, found.node_id) == (&facts.cluster_id, facts.node_id);
         let reports = all.iter_mut().map(|one| &mut one.report);
-        let mut reports: Vec<_> = reports.filter(|report| report.facts.as_ref().is_some_and(is_of_it)).collect();
+        let mut reports: Vec<_> = reports.filter(|report| report.properties.as_ref().is_some_and(is_of_it)).collect();
         stray_logs::find(&image, BrokerId(facts.node_id), &mut reports);
     }
 }
@@ -132,7 +134,7 @@ fn wrong(path: &Path, reason: impl std::fmt::Display, remedy: Remedy) -> Finding
 
 fn verify_quorum(disk: &Arc<dyn Disk>, path: &Path, findings: &mut Vec<Finding>) -> Option<Metadata> {
     let refused = |error: &dyn std::fmt::Display| wrong(path, error, Remedy::Refused);
-    let checked = inspect::hold(&**disk, path).and_then(|held| inspect::verify(disk, path, &held));
+    let checked = inspect::lock(&**disk, path).and_then(|held| inspect::verify(disk, path, &held));
     match checked {
         Ok(report) => findings.extend(report.findings),
         Err(error) => findings.push(refused(&error)),
@@ -150,8 +152,8 @@ fn verify_quorum(disk: &Arc<dyn Disk>, path: &Path, findings: &mut Vec<Finding>)
     }
     let mut loader = Loader::default();
     let of_snapshot = found.snapshot.iter().flat_map(|(_, said)| said);
-    for said in of_snapshot.chain(found.batches.iter().map(|batch| &batch.said)) {
-        let Said::Records(records) = said else { continue };
+    for said in of_snapshot.chain(found.batches.iter().map(|batch| &batch.content)) {
+        let BatchContent::Records(records) = said else { continue };
         if let Err(error) = records.iter().try_for_each(|record| loader.load(record)) {
             findings.push(refused(&error));
             return None;
@@ -165,9 +167,9 @@ fn verify_quorum(disk: &Arc<dyn Disk>, path: &Path, findings: &mut Vec<Finding>)
 }
 
 fn verify_format_1(disk: &dyn Disk, path: &Path, findings: &mut Vec<Finding>) -> Option<Metadata> {
-    let found = match quorum::inspect(disk, path) {
+    let found = match format1::inspect(disk, path) {
         Ok(found) => found,
-        Err(quorum::OpenError::Damaged { path, what }) => {
+        Err(format1::OpenError::Damaged { path, what }) => {
             findings.push(wrong(&path, what, Remedy::Refused));
             return None;
         }
@@ -182,8 +184,8 @@ fn verify_format_1(disk: &dyn Disk, path: &Path, findings: &mut Vec<Finding>) ->
     }
     let pieces = found.snapshot.iter().flat_map(|snapshot| &snapshot.pieces);
     let entries = found.entries.iter().filter_map(|entry| match &entry.payload {
-        quorum::Payload::Records(records) => Some(records),
-        quorum::Payload::TermStart => None,
+        format1::Payload::Records(records) => Some(records),
+        format1::Payload::TermStart => None,
     });
     let mut log = Format1::default();
     for records in pieces.chain(entries) {
@@ -222,10 +224,10 @@ fn to_json(verified: &VerifiedDirectory) -> Value {
         json!({
             "topic": &*log.name.topic, "partition": log.name.partition, "log": format!("{:x}", log.log_id),
             "durability": durability(log.durability), "start": log.log_start.0, "end": log.log_end.0,
-            "segments": log.segments, "batches": log.batches, "bytes": log.size_bytes, "lane_bytes": log.lane_bytes,
+            "segments": log.segments, "batches": log.batches, "bytes": log.size_bytes, "lane_bytes": log.journal_bytes,
         })
     });
-    let facts = report.facts.as_ref();
+    let facts = report.properties.as_ref();
     json!({
         "directory": report.directory.display().to_string(),
         "cluster": facts.map(|facts| facts.cluster_id.clone()),
@@ -234,8 +236,8 @@ fn to_json(verified: &VerifiedDirectory) -> Value {
         "sound": !report.findings.iter().any(Finding::is_damage),
         "clean_stop": report.was_clean,
         "lane": {
-            "files": report.lane.files, "groups": report.lane.groups, "records": report.lane.records,
-            "bytes": report.lane.size_bytes,
+            "files": report.journal.files, "groups": report.journal.commits, "records": report.journal.records,
+            "bytes": report.journal.size_bytes,
         },
         "metadata_entries": metadata.as_ref().map(|metadata| metadata.entries),
         "logs": logs.collect::<Vec<_>>(),
@@ -270,18 +272,18 @@ fn durability(durability: Durability) -> &'static str {
 
 fn print(verified: &VerifiedDirectory, console: &mut Console) -> Result<(), Failure> {
     let VerifiedDirectory { report, metadata } = verified;
-    let whose = match &report.facts {
+    let whose = match &report.properties {
         Some(facts) => format!("node {} of cluster {}", facts.node_id, facts.cluster_id),
         None => "unknown node".to_owned(),
     };
     let stop = if report.was_clean { "stopped in order" } else { "not stopped in order" };
     console.print(&format!("{}: {whose}, {stop}", report.directory.display()))?;
-    let lane = &report.lane;
+    let lane = &report.journal;
     let entries = metadata.as_ref().map(|metadata| format!("; metadata log: {} entries", metadata.entries));
     let entries = entries.unwrap_or_default();
     console.print(&format!(
         "journal: {} files, {} commit batches, {} records, {} bytes{entries}",
-        lane.files, lane.groups, lane.records, lane.size_bytes
+        lane.files, lane.commits, lane.records, lane.size_bytes
     ))?;
     let mut table = Table::new(&["TOPIC", "PARTITION", "START", "END", "SEGMENTS", "BATCHES", "BYTES", "LANE_BYTES"]);
     let is_empty = |log: &&LogReport| log.segments == 0 && log.batches == 0 && log.log_end.0 == 0;
@@ -294,7 +296,7 @@ fn print(verified: &VerifiedDirectory, console: &mut Console) -> Result<(), Fail
             json!(log.segments),
             json!(log.batches),
             json!(log.size_bytes),
-            json!(log.lane_bytes),
+            json!(log.journal_bytes),
         ]);
     }
     table.print(Output::Table, console)?;

@@ -10,10 +10,10 @@ use clap::Parser;
 use client::producer::{Producer, ProducerConfig, ProducerRecord};
 use client::{Address, ConnectionOptions, Session};
 use env::net::{Connection, Receive};
-use env::sim::{Machine, Settings, World};
-use env::{Env, Instant, Listener, Listening};
+use env::sim::{Host, Settings, World};
+use env::{Env, Instant, ListenOptions, Listener};
 use node::Node;
-use node::config::Config;
+use node_config::Config;
 use parking_lot::Mutex;
 use protocol::produce_request::ProduceRequest;
 use protocol::produce_response::{PartitionProduceResponse, ProduceResponse, TopicProduceResponse};
@@ -72,7 +72,7 @@ fn without_sequences_nothing_follows_a_batch_before_it_is_acknowledged() {
 
 fn run_with_fault(is_idempotent: bool, fault: Fault) {
     env::sim::simulate(Settings::seed(3), move |world: World| async move {
-        let (broker, proxy, client) = (world.machine("broker"), world.machine("proxy"), world.machine("client"));
+        let (broker, proxy, client) = (world.host("broker"), world.host("proxy"), world.host("client"));
         let node = start(&broker, &proxy).await;
         let fault = Arc::new(Mutex::new(Some(fault)));
         open(&proxy, SocketAddr::new(broker.ip(), PORT), fault.clone());
@@ -93,7 +93,7 @@ fn run_with_fault(is_idempotent: bool, fault: Fault) {
 }
 
 /// Starts a broker that advertises the proxy's address.
-async fn start(machine: &Machine, proxy: &Machine) -> Node {
+async fn start(machine: &Host, proxy: &Host) -> Node {
     let mut config = Config::for_tests_at("/data", "0.0.0.0", PORT);
     config.listeners.iter_mut().for_each(|listener| listener.host = None);
     config.advertised.iter_mut().for_each(|advertised| advertised.host = Some(proxy.ip().to_string()));
@@ -122,9 +122,9 @@ async fn write(env: &Env, address: &Address, is_idempotent: bool) {
 }
 
 /// Starts the proxy, which accepts connections and forwards them to the broker.
-fn open(machine: &Machine, broker: SocketAddr, fault: Arc<Mutex<Option<Fault>>>) {
+fn open(machine: &Host, broker: SocketAddr, fault: Arc<Mutex<Option<Fault>>>) {
     let env = machine.env();
-    let mut listener = env.net.listen(SocketAddr::new(machine.ip(), PORT), Listening::with_backlog(16)).unwrap();
+    let mut listener = env.net.listen(SocketAddr::new(machine.ip(), PORT), ListenOptions::with_backlog(16)).unwrap();
     let accept = async move {
         while let Ok(client) = <dyn Listener>::accept(&mut *listener).await {
             let broker = env.net.connect(broker).await.unwrap();

@@ -29,8 +29,8 @@ pub fn bootstrap() -> &'static str {
             let home = unused_home();
             let _ = std::fs::remove_dir_all(&home);
             std::fs::create_dir_all(&home).unwrap();
-            let mut config = node::config::Config::for_tests(home.to_str().unwrap(), 0);
-            let access = node::config::AccessConfig { allows_without_acls: true, ..Default::default() };
+            let mut config = node_config::Config::for_tests(home.to_str().unwrap(), 0);
+            let access = node_config::AuthorizerConfig { allows_without_acls: true, ..Default::default() };
             config.access = Some(access);
             let env = runtime.env();
             let node = runtime.block_on(async { node::Node::start(env, &config, RESOURCES).await.unwrap() });

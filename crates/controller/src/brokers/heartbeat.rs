@@ -1,7 +1,7 @@
 //! Handles BrokerHeartbeat, which moves a broker between the fenced, unfenced and shutdown states
 //! (`BrokerHeartbeatManager.calculateNextBrokerState`).
 
-use metadata::disks::FailingDisk;
+use metadata::disk_health::FailingDisk;
 use metadata::{Broker, JournalPositions, PartitionId, replica_log};
 use protocol::broker_heartbeat_request::BrokerHeartbeatRequest;
 use protocol::broker_heartbeat_response::BrokerHeartbeatResponse;

@@ -8,7 +8,7 @@ mod operations;
 use std::collections::{BTreeMap, BTreeSet};
 
 use metadata::configs::{check_client_metrics, check_group, check_topic};
-use metadata::own_configs::config_record;
+use metadata::ottla_configs::config_record;
 use metadata::{Overrides, Resource};
 use protocol::alter_configs_request::AlterConfigsRequest;
 use protocol::alter_configs_response::{AlterConfigsResourceResponse as Altered, AlterConfigsResponse};

@@ -2,8 +2,8 @@
 //! leadership to ISR members on healthy disks, and leave the ISR if min ISR and at least two healthy replicas remain.
 //! They can still be elected if no other replica can.
 
-use metadata::disks::isr_floor;
-use metadata::{Partition, PartitionId, Replicas, Standing};
+use metadata::disk_health::isr_floor;
+use metadata::{Partition, PartitionId, ReplicaMembership, Replicas};
 use record::BrokerId;
 
 use super::{PartitionUpdater, can_lead};
@@ -19,7 +19,7 @@ pub fn demote(state: &ControllerState, draft: &mut ImageDraft, broker: BrokerId)
     }
     let image = draft.image().clone();
     let mut updater = PartitionUpdater::new(state, None);
-    for (id, _) in image.topics.of_broker(broker).filter(|(_, standing)| *standing == Standing::InSync) {
+    for (id, _) in image.topics.of_broker(broker).filter(|(_, standing)| *standing == ReplicaMembership::InSync) {
         let Some(partition) = image.topics.partition(id) else { continue };
         let directory = partition.directory_of(broker);
         if !directory.is_some_and(|directory| failing.iter().any(|disk| disk.demotes(broker, directory))) {

@@ -1,7 +1,7 @@
 //! Updates leaders and ISRs when a broker goes away, and elects leaders for offline partitions when one returns
 //! (`ReplicationControlManager.generateLeaderAndIsrUpdates`).
 
-use metadata::{PartitionId, Standing};
+use metadata::{PartitionId, ReplicaMembership};
 use record::BrokerId;
 
 use super::PartitionUpdater;
@@ -31,7 +31,9 @@ pub fn leave(
 ) {
     let of_broker = draft.image().topics.of_broker(broker);
     let held: Vec<PartitionId> = of_broker
-        .filter(|(id, standing)| (*standing == Standing::InSync || shutdown != ShutdownKind::Clean) && concerns(*id))
+        .filter(|(id, standing)| {
+            (*standing == ReplicaMembership::InSync || shutdown != ShutdownKind::Clean) && concerns(*id)
+        })
         .map(|(id, _)| id)
         .collect();
     let mut updater = PartitionUpdater::new(state, Some(broker));

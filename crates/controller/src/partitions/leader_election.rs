@@ -139,7 +139,7 @@ impl LeaderElector<'_> {
 
 /// The periodic task that moves leaderships back to the preferred replicas.
 pub fn elect_preferred(state: &ControllerState) -> Decision<TaskOutcome> {
-    let due = state.image.topics.not_led_as_preferred().filter(|id| !super::disk_demotion::prefers_demoted(state, *id));
+    let due = state.image.topics.imbalanced().filter(|id| !super::disk_demotion::prefers_demoted(state, *id));
     run_elections(state, due, |_| Some(Election::Preferred))
 }
 

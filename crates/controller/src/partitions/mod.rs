@@ -75,7 +75,9 @@ impl<'m> PartitionUpdater<'m> {
 /// Whether this broker's replica could lead: the broker is active, and the replica's log directory is online.
 pub fn can_lead(image: &Image, partition: &Partition, broker: BrokerId) -> bool {
     let serves = image.brokers.find(broker).filter(|broker| broker.is_active());
-    serves.is_some_and(|serves| partition.directory_of(broker).is_some_and(|directory| serves.has_online(directory)))
+    serves.is_some_and(|serves| {
+        partition.directory_of(broker).is_some_and(|directory| serves.has_online_directory(directory))
+    })
 }
 
 /// The log directory of a new replica (`ClusterControlManager.defaultDir`). A broker with several picks one itself.

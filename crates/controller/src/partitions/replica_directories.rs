@@ -32,7 +32,7 @@ pub fn assign(
     let mut updater = PartitionUpdater::new(state, None);
     let mut directories = Vec::new();
     for directory in &request.directories {
-        let is_online = state.image.brokers.find(id).is_some_and(|broker| broker.has_online(directory.id));
+        let is_online = state.image.brokers.find(id).is_some_and(|broker| broker.has_online_directory(directory.id));
         updater.gone = (!is_online).then_some(id);
         let mut topics = Vec::new();
         for topic in &directory.topics {

@@ -53,7 +53,8 @@ impl LeaderlessPartitions {
             let report = reports.and_then(|reports| reports.logs.get(&broker.id));
             let report = report.filter(|(epoch, _)| *epoch == broker.epoch).map(|(_, log)| log);
             lacks_report |= report.is_none();
-            let Some(log) = report.and_then(Option::as_ref).filter(|log| broker.has_online(log.directory)) else {
+            let Some(log) = report.and_then(Option::as_ref).filter(|log| broker.has_online_directory(log.directory))
+            else {
                 continue;
             };
             // Without ELR, the last ISR member stays in the ISR even if it has lost records.

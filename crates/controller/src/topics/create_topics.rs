@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use metadata::configs::{Layers, check_topic, create_topic_configs};
-use metadata::own_configs::config_record;
+use metadata::ottla_configs::config_record;
 use metadata::{Overrides, Replicas, Resource};
 use protocol::create_topics_request::{CreatableTopic, CreateTopicsRequest};
 use protocol::create_topics_response::{CreatableTopicResult, CreateTopicsResponse};

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use metadata::own_configs::{config_record, outlives_topic};
+use metadata::ottla_configs::{config_record, outlives_topic};
 use metadata::{Overrides, Resource};
 use protocol::delete_topics_request::{DeleteTopicState, DeleteTopicsRequest};
 use protocol::delete_topics_response::{DeletableTopicResult, DeleteTopicsResponse};

@@ -48,7 +48,7 @@ pub fn check_assignment(
                 "The manual partition assignment includes broker {id}, but no such broker is registered."
             ));
         };
-        if !broker.takes_replicas() {
+        if !broker.has_uncordoned_directory() {
             return refused(format!(
                 "The manual partition assignment includes broker {id}, but all its log directories are cordoned."
             ));

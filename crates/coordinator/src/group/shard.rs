@@ -4,8 +4,10 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
+use coordinator_runtime::{
+    CoordinatorRuntime, Now, PartitionWriter, RuntimeLimits, StateMachine, Step, TooManyRequests,
+};
 use env::{Instant, Rng};
-use coordinator_runtime::{CoordinatorRuntime, Now, PartitionWriter, RuntimeLimits, StateMachine, Step, TooManyRequests};
 use metadata::Image;
 use protocol::ErrorCode;
 use protocol::join_group_response::JoinGroupResponse;

@@ -4,8 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use env::{Instant, Rng};
 use coordinator_runtime::{Now, StateMachine, Step, Timers, WriteFailure};
+use env::{Instant, Rng};
 use metadata::Image;
 use protocol::ErrorCode;
 use protocol::heartbeat_request::HeartbeatRequest;

@@ -3,8 +3,8 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use env::Instant;
 use coordinator_runtime::{CoordinatorRuntime, Now, PartitionWriter, RuntimeLimits, Step, TooManyRequests};
+use env::Instant;
 use protocol::{ErrorCode, Uuid};
 use record::Offset;
 

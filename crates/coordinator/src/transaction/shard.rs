@@ -3,8 +3,8 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use env::Instant;
 use coordinator_runtime::{CoordinatorRuntime, Now, PartitionWriter, RuntimeLimits, StateMachine, TooManyRequests};
+use env::Instant;
 use protocol::ErrorCode;
 use record::{Offset, ProducerId};
 

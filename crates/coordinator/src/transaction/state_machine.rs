@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::marker::PhantomData;
 use std::sync::Arc;
 
-use env::Instant;
 use coordinator_runtime::{Now, StateMachine, Step, Timers, WriteFailure};
+use env::Instant;
 use record::ProducerId;
 
 use super::expiration::Timer;

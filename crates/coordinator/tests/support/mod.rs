@@ -14,9 +14,9 @@ use std::time::Duration;
 
 use coordinator::group::ShareGroupResponse;
 use coordinator::{Caller, GroupConfig, GroupRecord, GroupRequest, GroupResponse, GroupShard, Responses};
+use coordinator_runtime::{AppendError, Now, PartitionWriter};
 use env::{Instant, Rng};
 pub use log_model::LogEntry;
-use coordinator_runtime::{AppendError, Now, PartitionWriter};
 use metadata::Image;
 use record::Offset;
 

@@ -7,8 +7,8 @@ use coordinator::share_state::{
     ReadState, ShareKey, ShareStateConfig, ShareStateRecord, ShareStateRequest, ShareStateResponse, ShareStateShard,
     StateBatch, StateOperation, StateSummary, WriteState,
 };
-use env::Instant;
 use coordinator_runtime::{AppendError, Now, PartitionWriter};
+use env::Instant;
 use protocol::{ErrorCode, Uuid};
 use record::Offset;
 

@@ -2,7 +2,7 @@
 //! because Produce and Fetch check every partition.
 use broker::authorizer::{AclSubject, AuthorizationContext, cluster_operations, operations};
 use broker::permissions::{OF_BROKERS, On};
-use coordinator::group::Sight;
+use coordinator::group::VisibleTopics;
 use metadata::{Operation, ResourceType};
 use protocol::ErrorCode;
 
@@ -44,10 +44,10 @@ impl Call {
     }
 
     /// Returns a filter for the topics that the client may describe. It can be used after the request has ended.
-    pub fn topic_visibility(&self) -> Sight {
-        let Some(authorizer) = self.broker.authorizer.clone() else { return Sight::default() };
+    pub fn topic_visibility(&self) -> VisibleTopics {
+        let Some(authorizer) = self.broker.authorizer.clone() else { return VisibleTopics::default() };
         let (controller, peer) = (self.broker.controller.clone(), self.peer.clone());
-        Sight::of(move |topic| {
+        VisibleTopics::of(move |topic| {
             let who = AclSubject::new(&peer.principal, peer.address.ip());
             let resource = (ResourceType::Topic, topic);
             authorizer.rule(&controller.image(), &who, Operation::Describe, resource).is_allowed()

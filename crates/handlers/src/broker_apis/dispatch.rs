@@ -10,7 +10,7 @@ use network::connection::{AppliedSignal, Close, RequestResult, RequestTimestamps
 use network::frame::Frame;
 use network::quotas::Metered;
 use protocol::{ApiKey, RequestFrame};
-use security::sasl::Proven;
+use security::sasl::Authenticated;
 
 use super::call::{Call, QuotaUsage, ServedApi};
 use super::cluster::{
@@ -162,10 +162,10 @@ impl Service for BrokerConnection {
         frame.first_chunk().map_or(SERVED.len(), |key| index_of(i16::from_be_bytes(*key)))
     }
 
-    fn set_principal(&mut self, proven: &Proven) {
+    fn set_principal(&mut self, proven: &Authenticated) {
         let peer = Arc::get_mut(&mut self.peer).expect("no request is in flight before authentication");
         peer.principal = Arc::new(proven.principal.clone());
-        peer.is_by_token = proven.is_by_token;
+        peer.is_by_token = proven.is_token_authenticated;
     }
 
     fn is_held(&self, is_held: bool) {
@@ -188,7 +188,7 @@ impl Service for BrokerConnection {
         let Some(served) = SERVED.get(api_index) else {
             return closed(format!("{api_key:?} is not served"));
         };
-        let answered_at = parsed.answered_at(&served.versions);
+        let answered_at = parsed.response_version(&served.versions);
         let body_at = frame.bytes.len() - body.len();
         let (broker, peer) = (self.broker.clone(), self.peer.clone());
         let quota_usage = QuotaUsage::of(&broker, &peer.principal, parsed.client_id, frame.bytes.len());

@@ -25,7 +25,7 @@ pub async fn delete(call: ControllerCall) -> ControllerResult {
 }
 
 /// Returns the controller, or a handle that fails with SECURITY_DISABLED if there is no authorizer.
-fn acl_controller(call: &ControllerCall) -> controller::Handle {
+fn acl_controller(call: &ControllerCall) -> controller::ControllerHandle {
     match call.node.authorizer {
         Some(_) => call.controller(),
         None => call.node.controller.refusing(ErrorCode::SecurityDisabled),

@@ -2,7 +2,7 @@
 //! forwarded request is authorized for the original client.
 use broker::authorizer::{AclSubject, AuthorizationContext, cluster_operations};
 use broker::permissions::{OF_CONTROLLERS, On, UNFORWARDED};
-use controller::Handle;
+use controller::ControllerHandle;
 use metadata::Operation;
 use protocol::ErrorCode;
 
@@ -48,7 +48,7 @@ impl ControllerCall {
     }
 
     /// Authorizes the request on the cluster and returns the controller. If denied, the handle returns only that error.
-    pub fn controller(&self) -> Handle {
+    pub fn controller(&self) -> ControllerHandle {
         match self.check(On::Cluster) {
             Ok(()) => self.node.controller.clone(),
             Err(error) => self.node.controller.refusing(error),

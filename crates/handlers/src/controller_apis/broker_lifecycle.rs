@@ -9,7 +9,7 @@ pub async fn register(call: ControllerCall) -> ControllerResult {
     // This node's own broker holds the log directory locks, so its previous process is certainly gone, and the
     // registration need not wait for the old session to expire.
     let is_local = call.requester.is_local() && request.broker_id == call.node.node_id.0;
-    let old = if is_local { OldProcess::SurelyGone } else { OldProcess::MayLive };
+    let old = if is_local { OldProcess::Dead } else { OldProcess::MaybeAlive };
     call.reply(&call.controller().register_broker(request, old).await)
 }
 

@@ -9,7 +9,7 @@ pub use broker::channels::local_controller::ControllerResult;
 use broker::loggers::Loggers;
 use broker::peer::Requester;
 use bytes::Bytes;
-use controller::Handle;
+use controller::ControllerHandle;
 use env::{BoxFuture, Env};
 use metadata::Image;
 use network::audit::Audit;
@@ -23,7 +23,7 @@ use record::BrokerId;
 pub struct ControllerNode {
     pub env: Env,
     pub node_id: BrokerId,
-    pub controller: Handle,
+    pub controller: ControllerHandle,
     pub quorum: Quorum,
     /// The ACL authorizer. If there is none, all requests are allowed.
     pub authorizer: Option<Arc<Authorizer>>,

@@ -2,7 +2,7 @@
 use std::collections::BTreeMap;
 
 use broker::permissions::{self, On};
-use controller::Sender;
+use controller::RequestOrigin;
 use metadata::Resource;
 use protocol::ErrorCode;
 use protocol::alter_configs_request::AlterConfigsRequest;
@@ -51,8 +51,8 @@ pub async fn incremental_alter(call: ControllerCall) -> ControllerResult {
     call.reply(&response)
 }
 
-fn sender(call: &ControllerCall) -> Sender {
-    if call.requester.was_forwarded { Sender::Broker } else { Sender::Client }
+fn sender(call: &ControllerCall) -> RequestOrigin {
+    if call.requester.was_forwarded { RequestOrigin::Broker } else { RequestOrigin::Client }
 }
 
 /// Removes and returns the unauthorized resources. Duplicates and unknown types are left for the controller to reject.

@@ -7,7 +7,7 @@ use env::BoxFuture;
 use network::connection::{AppliedSignal, Handled, RequestResult, Service};
 use network::frame::Frame;
 use network::reply::Reply;
-use security::sasl::Proven;
+use security::sasl::Authenticated;
 
 use super::call::ControllerNode;
 
@@ -22,9 +22,9 @@ impl Service for ControllerConnection {
         false
     }
 
-    fn set_principal(&mut self, proven: &Proven) {
+    fn set_principal(&mut self, proven: &Authenticated) {
         self.requester.principal = Arc::new(proven.principal.clone());
-        self.requester.is_by_token = proven.is_by_token;
+        self.requester.is_by_token = proven.is_token_authenticated;
     }
 
     fn begin(&self, frame: Frame, _in_place: AppliedSignal) -> BoxFuture<RequestResult> {

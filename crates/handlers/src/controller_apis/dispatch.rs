@@ -83,7 +83,7 @@ impl LocalController for ControllerNode {
         let Some(served) = SERVED.iter().find(|served| served.key == api_key) else {
             return closed(format!("a controller does not serve {api_key:?}"));
         };
-        let answered_at = parsed.answered_at(&served.versions);
+        let answered_at = parsed.response_version(&served.versions);
         let body_at = frame.len() - body.len();
         let change = self.audit.as_ref().filter(|_| !requester.is_local()).and_then(|audit| {
             let subjects = changes_at_controller(&parsed)?;

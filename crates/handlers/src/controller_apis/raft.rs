@@ -9,13 +9,13 @@ use protocol::fetch_snapshot_response::FetchSnapshotResponse;
 use protocol::remove_raft_voter_response::RemoveRaftVoterResponse;
 use protocol::update_raft_voter_response::UpdateRaftVoterResponse;
 use protocol::vote_response::VoteResponse;
-use quorum::kraft::Through;
+use quorum::kraft::RequestContext;
 
 use super::call::{ControllerCall, ControllerResult};
 
 /// Returns the request's listener and version, which determine the leader endpoint in the response.
-fn through(call: &ControllerCall) -> Through<'_> {
-    Through { listener: &call.requester.listener, version: call.version }
+fn through(call: &ControllerCall) -> RequestContext<'_> {
+    RequestContext { listener: &call.requester.listener, version: call.version }
 }
 
 /// Returns from the handler with a top-level authorization error if the client lacks the cluster permission.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker::permissions::{self, On};
-use controller::{Allowance, Handle};
+use controller::{ControllerHandle, MutationQuota};
 use metadata::Operation;
 use network::quotas::Client;
 use parking_lot::Mutex;
@@ -168,7 +168,7 @@ pub async fn create_partitions(call: ControllerCall) -> ControllerResult {
 
 /// A controller handle that enforces the client's controller mutation quota.
 struct QuotaLimitedController {
-    controller: Handle,
+    controller: ControllerHandle,
     /// The longest throttle time that the quota has imposed during this request.
     throttle: Arc<Mutex<Duration>>,
 }
@@ -182,7 +182,7 @@ impl QuotaLimitedController {
         let (principal, client_id) = (call.requester.principal.clone(), call.client_id().to_owned());
         let (longest, is_strict) = (throttle.clone(), call.version >= refused_from);
         let controller = node.controller.clone();
-        let allowance = Allowance::new(move |partitions| {
+        let allowance = MutationQuota::new(move |partitions| {
             let (image, now) = (node.image(), node.env.clock.now());
             let client = Client { user: &principal.name, client_id: &client_id };
             let (is_allowed, throttle) =
@@ -191,7 +191,7 @@ impl QuotaLimitedController {
             *longest = longest.max(throttle);
             is_allowed
         });
-        Self { controller: controller.within(allowance), throttle }
+        Self { controller: controller.with_quota(allowance), throttle }
     }
 
     fn reply<M: Message>(&self, call: &ControllerCall, response: &M) -> ControllerResult {

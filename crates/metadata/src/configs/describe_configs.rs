@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use configs::{
-    ConfigKey, UpdateMode, broker_key, broker_keys, client_metrics_keys, group_keys, of_listener, topic_keys,
+    ConfigKey, UpdateMode, broker_key, broker_keys, client_metrics_keys, group_keys, split_listener_key, topic_keys,
 };
 use protocol::ErrorCode;
 use protocol::create_topics_response::CreatableTopicConfigs;
@@ -240,7 +240,7 @@ fn of_all_brokers(set: Option<&Overrides>, selection: &ConfigSelection<'_>) -> D
 
 /// The broker config that a listener-prefixed `name` overrides. Some also have a SASL mechanism as a prefix.
 fn key_of_listener(name: &str) -> Option<&'static ConfigKey> {
-    let (_, base) = of_listener(name)?;
+    let (_, base) = split_listener_key(name)?;
     broker_key(LISTENER_MECHANISM_CONFIGS.into_iter().find(|key| base.ends_with(key)).unwrap_or(base))
 }
 

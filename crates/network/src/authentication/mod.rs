@@ -2,7 +2,7 @@
 //! `SslTransportLayer` and `SaslServerAuthenticator`.
 pub(crate) mod failure;
 mod sasl_authenticator;
-mod sasl_server;
+mod sasl_context;
 mod sasl_session;
 mod scram_decoy;
 
@@ -12,11 +12,11 @@ use std::time::Duration;
 use env::net::Connection;
 use env::{Clock, TlsServer};
 use security::Principal;
-use security::sasl::Proven;
+use security::sasl::Authenticated;
 
 use self::failure::AuthenticationFailure;
 use self::sasl_authenticator::{NextAction, SaslAuthenticator};
-pub use self::sasl_server::{SaslServer, SaslSettings};
+pub use self::sasl_context::{SaslContext, SaslSettings};
 pub(crate) use self::sasl_session::SaslSession;
 use crate::connection::{AppliedSignal, Close, ConnectionSettings, Handled, Service};
 use crate::frame::{FrameError, FrameReader};
@@ -27,7 +27,7 @@ pub struct Authenticator {
     pub tls: Option<Arc<dyn TlsServer>>,
     /// Maps a certificate's subject to a user name by `ssl.principal.mapping.rules`, or to `None` if no rule matches.
     pub name_of: Box<NameOf>,
-    pub sasl: Option<Arc<SaslServer>>,
+    pub sasl: Option<Arc<SaslContext>>,
 }
 
 pub type NameOf = dyn Fn(&str) -> Option<String> + Send + Sync;
@@ -47,9 +47,9 @@ pub(crate) enum AuthenticationError {
 pub(crate) const TLS: &str = "TLS";
 
 /// An authenticated connection with its principal.
-pub(crate) struct Authenticated {
+pub(crate) struct AuthenticatedConnection {
     pub connection: Connection,
-    pub proven: Proven,
+    pub proven: Authenticated,
     /// The SASL session, if the client has authenticated with SASL.
     pub session: Option<SaslSession>,
 }
@@ -70,7 +70,7 @@ impl Authenticator {
         connection: Connection,
         service: &dyn Service,
         limits: &ConnectionSettings,
-    ) -> Result<Authenticated, AuthenticationError> {
+    ) -> Result<AuthenticatedConnection, AuthenticationError> {
         let clock = &*limits.clock;
         let refused =
             |reason| AuthenticationError::Refused(AuthenticationFailure { mechanism: TLS, user: None, reason });
@@ -101,8 +101,8 @@ impl Authenticator {
             }
             None => Principal::anonymous(),
         };
-        let proven = Proven { principal, is_by_token: false, expires_ms: None };
-        Ok(Authenticated { connection, proven, session: None })
+        let proven = Authenticated { principal, is_token_authenticated: false, expires_ms: None };
+        Ok(AuthenticatedConnection { connection, proven, session: None })
     }
 }
 
@@ -119,12 +119,12 @@ async fn within<T>(clock: &dyn Clock, done: &str, work: impl Future<Output = T>)
 }
 
 async fn authenticate_sasl(
-    sasl: &Arc<SaslServer>,
+    sasl: &Arc<SaslContext>,
     authenticator: &mut SaslAuthenticator,
     connection: Connection,
     service: &dyn Service,
     limits: &ConnectionSettings,
-) -> Result<Authenticated, AuthenticationError> {
+) -> Result<AuthenticatedConnection, AuthenticationError> {
     let Connection { receiver, mut sender, peer, local, renew_at } = connection;
     let (memory, clock) = (limits.memory.clone(), limits.clock.clone());
     let mut reader = FrameReader::new(receiver, memory, clock, sasl.settings.message_bytes_max);
@@ -177,7 +177,7 @@ async fn authenticate_sasl(
                 let connection =
                     Connection { receiver: reader.into_receiver().ok_or_else(ahead)?, sender, peer, local, renew_at };
                 let session = SaslSession::new(sasl.clone(), authenticator.mechanism(), proven.principal.clone(), ends);
-                return Ok(Authenticated { connection, proven, session: Some(session) });
+                return Ok(AuthenticatedConnection { connection, proven, session: Some(session) });
             }
         }
     }

@@ -10,10 +10,10 @@ use protocol::sasl_handshake_request::SaslHandshakeRequestView;
 use protocol::sasl_handshake_response::SaslHandshakeResponse;
 use protocol::{ApiKey, ErrorCode, Message, RequestFrame, View};
 use security::Principal;
-use security::sasl::{Attempt, Exchange, Mechanism, Proven, Step};
+use security::sasl::{Authenticated, AuthenticationAttempt, Mechanism, SaslServer, SaslStep};
 
 use super::failure::AuthenticationFailure;
-use super::sasl_server::SaslServer;
+use super::sasl_context::SaslContext;
 use crate::audit::truncated;
 use crate::reply::Reply;
 
@@ -22,7 +22,7 @@ pub(crate) struct SaslAuthenticator {
     mechanism: Option<Mechanism>,
     /// The connection's principal during re-authentication, which must not change it.
     principal: Option<Principal>,
-    attempt: Attempt,
+    attempt: AuthenticationAttempt,
 }
 
 enum SaslState {
@@ -32,7 +32,7 @@ enum SaslState {
     },
     /// The mechanism's messages are being exchanged. If `is_bare`, they are raw tokens without a request header.
     AwaitsMessage {
-        exchange: Exchange,
+        exchange: SaslServer,
         is_bare: bool,
     },
     /// The client is re-authenticating with a different mechanism than before, which is not allowed.
@@ -47,7 +47,7 @@ pub(crate) enum NextAction {
     Respond(Reply),
     Proven {
         answer: Reply,
-        proven: Proven,
+        proven: Authenticated,
         ends: Instant,
     },
     /// Close the connection, after sending the response if there is one. The reason is for the log.
@@ -66,13 +66,18 @@ impl NextAction {
 impl SaslAuthenticator {
     pub fn first() -> Self {
         let state = SaslState::AwaitsHandshake { has_api_versions: false };
-        Self { state, mechanism: None, principal: None, attempt: Attempt::default() }
+        Self { state, mechanism: None, principal: None, attempt: AuthenticationAttempt::default() }
     }
 
     /// Starts the re-authentication of a client that has authenticated with this mechanism and principal.
     pub fn again(mechanism: Mechanism, principal: Principal) -> Self {
         let state = SaslState::AwaitsHandshake { has_api_versions: true };
-        Self { state, mechanism: Some(mechanism), principal: Some(principal), attempt: Attempt::default() }
+        Self {
+            state,
+            mechanism: Some(mechanism),
+            principal: Some(principal),
+            attempt: AuthenticationAttempt::default(),
+        }
     }
 
     /// Returns the mechanism of a completed authentication.
@@ -82,12 +87,12 @@ impl SaslAuthenticator {
 
     /// Whether the client has sent a user name or a token.
     pub fn has_attempt(&self) -> bool {
-        self.attempt != Attempt::default()
+        self.attempt != AuthenticationAttempt::default()
     }
 
     /// Describes the failure of this authentication. A rejected token takes precedence over `reason`.
     pub fn failure(&self, reason: String) -> AuthenticationFailure {
-        let Attempt { user, token_error } = &self.attempt;
+        let AuthenticationAttempt { user, token_error } = &self.attempt;
         AuthenticationFailure {
             mechanism: self.mechanism.map_or("SASL", Mechanism::name),
             user: user.as_deref().map(truncated),
@@ -100,7 +105,7 @@ impl SaslAuthenticator {
     }
 
     /// Processes the client's next frame, which is passed without its length prefix.
-    pub fn take(&mut self, frame: &[u8], sasl: &SaslServer) -> NextAction {
+    pub fn take(&mut self, frame: &[u8], sasl: &SaslContext) -> NextAction {
         match std::mem::replace(&mut self.state, SaslState::Finished) {
             SaslState::AwaitsHandshake { has_api_versions } => self.begin(frame, has_api_versions, sasl),
             SaslState::AwaitsMessage { exchange, is_bare: true } => self.exchange_message(exchange, frame, sasl, None),
@@ -123,7 +128,7 @@ impl SaslAuthenticator {
         }
     }
 
-    fn begin(&mut self, frame: &[u8], has_api_versions: bool, sasl: &SaslServer) -> NextAction {
+    fn begin(&mut self, frame: &[u8], has_api_versions: bool, sasl: &SaslContext) -> NextAction {
         let request = match RequestFrame::parse(frame) {
             Ok(request) => request,
             Err(error) => return NextAction::closed(error.to_string()),
@@ -154,7 +159,7 @@ impl SaslAuthenticator {
         };
         self.state = match self.mechanism.replace(mechanism) {
             Some(before) if before != mechanism => SaslState::MechanismChanged,
-            _ => SaslState::AwaitsMessage { exchange: Exchange::new(mechanism), is_bare: request.api_version == 0 },
+            _ => SaslState::AwaitsMessage { exchange: SaslServer::new(mechanism), is_bare: request.api_version == 0 },
         };
         reply(&request, &response)
             .map_or_else(|| NextAction::closed("the response cannot be encoded"), NextAction::Respond)
@@ -163,9 +168,9 @@ impl SaslAuthenticator {
     /// Processes one message of the mechanism. If `request` is `None`, the response is a raw token without a header.
     fn exchange_message(
         &mut self,
-        mut exchange: Exchange,
+        mut exchange: SaslServer,
         message: &[u8],
-        sasl: &SaslServer,
+        sasl: &SaslContext,
         request: Option<&RequestFrame<'_>>,
     ) -> NextAction {
         let answer = |response: SaslAuthenticateResponse| match request {
@@ -173,22 +178,24 @@ impl SaslAuthenticator {
             None => Some(bare(&response.auth_bytes)),
         };
         let unwritten = || NextAction::closed("the response cannot be encoded");
-        let step = match (exchange.answer(message, &sasl.judge()), &self.principal) {
-            (Step::Proven { proven, .. }, Some(before)) if proven.principal != *before => Step::Failed(format!(
-                "This connection is that of {before} and cannot become that of {}",
-                proven.principal
-            )),
+        let step = match (exchange.evaluate(message, &sasl.judge()), &self.principal) {
+            (SaslStep::Authenticated { authenticated: proven, .. }, Some(before)) if proven.principal != *before => {
+                SaslStep::Failed(format!(
+                    "This connection is that of {before} and cannot become that of {}",
+                    proven.principal
+                ))
+            }
             (step, _) => step,
         };
         self.attempt.clone_from(exchange.attempt());
         match step {
-            Step::Challenge(bytes) => {
+            SaslStep::Challenge(bytes) => {
                 self.state = SaslState::AwaitsMessage { exchange, is_bare: request.is_none() };
                 let auth_bytes = bytes.into();
                 answer(SaslAuthenticateResponse { auth_bytes, ..Default::default() })
                     .map_or_else(unwritten, NextAction::Respond)
             }
-            Step::Proven { answer: bytes, proven } => {
+            SaslStep::Authenticated { response: bytes, authenticated: proven } => {
                 let (lifetime_ms, ends) = sasl.lifetime(exchange.mechanism(), &proven);
                 // SaslAuthenticate version 0 has no session lifetime field.
                 let has_lifetime = request.is_some_and(|request| request.api_version > 0);
@@ -196,7 +203,7 @@ impl SaslAuthenticator {
                 let response = SaslAuthenticateResponse { auth_bytes, session_lifetime_ms, ..Default::default() };
                 answer(response).map_or_else(unwritten, |answer| NextAction::Proven { answer, proven, ends })
             }
-            Step::Failed(text) => {
+            SaslStep::Failed(text) => {
                 let response = SaslAuthenticateResponse {
                     error_code: ErrorCode::SaslAuthenticationFailed.code(),
                     error_message: Some(text.clone()),

@@ -9,12 +9,12 @@ use security::Principal;
 use security::sasl::Mechanism;
 
 use super::sasl_authenticator::{NextAction, SaslAuthenticator};
-use super::sasl_server::SaslServer;
+use super::sasl_context::SaslContext;
 use crate::audit::AuthenticationAudit;
 use crate::connection::{Close, Handled, RequestResult};
 
 pub(crate) struct SaslSession {
-    sasl: Arc<SaslServer>,
+    sasl: Arc<SaslContext>,
     mechanism: Mechanism,
     principal: Principal,
     state: Mutex<SessionState>,
@@ -33,7 +33,7 @@ struct SessionState {
 const REAUTHENTICATION_INTERVAL_MIN: Duration = Duration::from_secs(1);
 
 impl SaslSession {
-    pub fn new(sasl: Arc<SaslServer>, mechanism: Mechanism, principal: Principal, ends: Instant) -> Self {
+    pub fn new(sasl: Arc<SaslContext>, mechanism: Mechanism, principal: Principal, ends: Instant) -> Self {
         let began = sasl.env.clock.now();
         Self {
             sasl,

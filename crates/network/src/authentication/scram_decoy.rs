@@ -2,7 +2,7 @@
 //! so it is the same on all nodes and after a restart, and it resembles the challenges of real users.
 use metadata::{ScramCredentials, ScramMechanism, ScramShape};
 use security::sasl::scram::ITERATIONS_MIN;
-use security::sasl::{Decoy, ScramHash};
+use security::sasl::{DecoyCredential, ScramHash};
 
 /// The maximum number of shapes (iteration count and salt length) to imitate. It bounds unauthenticated work.
 const SHAPES_MAX: usize = 64;
@@ -15,7 +15,7 @@ pub fn decoy(
     mechanism: ScramMechanism,
     user: &str,
     is_by_token: bool,
-) -> Decoy {
+) -> DecoyCredential {
     let secret = credentials.decoy_secret().map_or(own_secret, str::as_bytes);
     // Real salts differ per mechanism and between users and token ids, so fake salts must differ in the same way.
     let name = [&[mechanism.code() as u8, u8::from(is_by_token)], user.as_bytes()].concat();
@@ -31,7 +31,7 @@ pub fn decoy(
         Some(bytes) => blocks.flatten().take(bytes.min(SALT_BYTES_MAX)).collect(),
         None => salt_of_java(blocks.flatten().take(17).collect()),
     };
-    Decoy { salt, iterations }
+    DecoyCredential { salt, iterations }
 }
 
 /// Picks a credential shape, weighted by how many users have it. A new user changes the pick for few values of `drawn`.

@@ -20,7 +20,7 @@ use crate::reply::Reply;
 
 struct Fixture {
     clock: Arc<ManualClock>,
-    sasl: Arc<SaslServer>,
+    sasl: Arc<SaslContext>,
     _runtime: env::real::Runtime,
 }
 
@@ -38,7 +38,7 @@ fn fixture(session_max: Option<Duration>) -> Fixture {
         message_bytes_max: 1000,
         failure_delay: Duration::from_millis(100),
     };
-    let sasl = Arc::new(SaslServer::new(env, settings, Box::new(Default::default)));
+    let sasl = Arc::new(SaslContext::new(env, settings, Box::new(Default::default)));
     Fixture { clock, sasl, _runtime: runtime }
 }
 

@@ -6,11 +6,11 @@ pub(crate) mod usage_map;
 
 use std::time::Duration;
 
+use counters::Counter;
 use env::Instant;
 use metadata::{Limit, QuotaEntity, QuotaEntityPart};
 use parking_lot::Mutex;
 use rustc_hash::FxHashMap;
-use counters::Counter;
 
 pub(crate) use self::rate::Rate;
 use self::rate::TokenBucket;

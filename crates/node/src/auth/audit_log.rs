@@ -6,10 +6,10 @@ use std::path::Path;
 use std::sync::{Arc, OnceLock};
 
 use env::{Clock, Disk, Env, File, Next, OpenOptions, Worker, WorkerHandle};
+use network::audit::{Audit, Event};
 use parking_lot::Mutex;
 use security::Principal;
 use serde_json::{Value, json};
-use server::audit::{Audit, Event};
 
 /// The maximum size of the queue of lines that wait to be written.
 const WAITING_BYTES_MAX: usize = 4 << 20;
@@ -46,7 +46,7 @@ fn open_or_make(disk: &dyn Disk, path: &Path) -> io::Result<Arc<dyn File>> {
 }
 
 impl Audit for AuditLog {
-    fn note(&self, who: &Principal, address: IpAddr, event: &Event<'_>) {
+    fn record(&self, who: &Principal, address: IpAddr, event: &Event<'_>) {
         let mut line = to_json(event);
         line["time_ms"] = json!(self.clock.wall_ms());
         line["principal"] = json!(who.to_string());
@@ -66,10 +66,10 @@ impl Audit for AuditLog {
 
 fn to_json(event: &Event<'_>) -> Value {
     match *event {
-        Event::Login { listener, mechanism, failure: None, .. } => {
+        Event::Authentication { listener, mechanism, failure: None, .. } => {
             json!({ "event": "login", "listener": listener, "mechanism": mechanism })
         }
-        Event::Login { listener, mechanism, failure, user } => {
+        Event::Authentication { listener, mechanism, failure, user } => {
             json!({
                 "event": "login failed", "listener": listener, "mechanism": mechanism, "user": user, "failure": failure
             })

@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use client::{Credentials, Login};
+use client::{Credentials, SecuritySettings};
 use env::{Env, TlsServer};
 use metadata::Image;
+use network::authentication::{Authenticator, SaslContext, SaslSettings};
 use node_config::{Config, ListenerSecurity, OutboundCredentials, OutboundSecurity, SaslConfig};
-use oauth::OwnToken;
-use security::token::TokenRules;
-use server::login::{Entrance, SaslServer, SaslSettings};
+use oauth::TokenRefresher;
+use security::jwt::JwtValidator;
 
 use crate::auth::certificates::Certificates;
 use crate::auth::jwks;
@@ -23,7 +23,7 @@ pub(crate) struct ListenerSecurities {
 struct LoadedSecurity {
     security: ListenerSecurity,
     tls: Option<Arc<dyn TlsServer>>,
-    tokens: Option<Arc<TokenRules>>,
+    tokens: Option<Arc<JwtValidator>>,
 }
 
 impl ListenerSecurities {
@@ -47,20 +47,20 @@ impl ListenerSecurities {
     }
 
     /// Builds a listener's TLS and SASL setup. `image` provides the SCRAM credentials and delegation tokens.
-    pub fn of(&self, listener: &str, image: impl Fn() -> Arc<Image> + Send + Sync + 'static) -> Arc<Entrance> {
+    pub fn of(&self, listener: &str, image: impl Fn() -> Arc<Image> + Send + Sync + 'static) -> Arc<Authenticator> {
         let Some(LoadedSecurity { security, tls, tokens }) = self.by_listener.get(listener) else {
-            return Arc::new(Entrance::open());
+            return Arc::new(Authenticator::plaintext());
         };
         let sasl = security.sasl.as_ref().map(|sasl| {
             let settings = settings(sasl, tokens.clone());
-            Arc::new(SaslServer::new(self.env.clone(), settings, Box::new(image)))
+            Arc::new(SaslContext::new(self.env.clone(), settings, Box::new(image)))
         });
         let rules = security.principal_rules.clone();
-        Arc::new(Entrance { tls: tls.clone(), name_of: Box::new(move |subject| rules.map(subject)), sasl })
+        Arc::new(Authenticator { tls: tls.clone(), name_of: Box::new(move |subject| rules.map(subject)), sasl })
     }
 }
 
-fn settings(sasl: &SaslConfig, tokens: Option<Arc<TokenRules>>) -> SaslSettings {
+fn settings(sasl: &SaslConfig, tokens: Option<Arc<JwtValidator>>) -> SaslSettings {
     SaslSettings {
         mechanisms: sasl.mechanisms.clone(),
         plain_users: sasl.plain_users.clone(),
@@ -106,7 +106,7 @@ async fn credentials(env: &Env, config: &Config, login: &OutboundSecurity) -> Re
             Some(Credentials::Password { mechanism: *mechanism, user: user.clone(), password: password.clone() })
         }
         Some(OutboundCredentials::Token(settings)) => {
-            let token = OwnToken::start(env, settings.clone().with_proxies(&config.proxies));
+            let token = TokenRefresher::start(env, settings.clone().with_proxies(&config.proxies));
             // A bad OAuth configuration stops the startup, as in Kafka, except on a single node, which needs no token.
             if !config.cluster.is_alone(config.node_id) {
                 token.get().await.map_err(failed)?;
@@ -127,5 +127,5 @@ fn outbound_env(
         Some(settings) => Some(certificates.client(env, &login.listener, settings).map_err(failed)?),
         None => None,
     };
-    Ok(Login { tls, sasl }.secure(env))
+    Ok(SecuritySettings { tls, sasl }.secure(env))
 }

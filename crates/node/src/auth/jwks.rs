@@ -3,14 +3,14 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use broker::logging_rate_limit::LogLimit;
 use env::Env;
 use env::disk::read_file;
 use node_config::TokenConfig;
-use oauth::http::{self, Question};
+use oauth::http::{self, HttpRequest};
 use oauth::{Proxies, file_of_url};
 use parking_lot::Mutex;
-use security::token::{KeySet, TokenRules};
-use server::log_limit::LogLimit;
+use security::jwt::{JsonWebKeySet, JwtValidator};
 use tokio::sync::Notify;
 
 /// Tokens with unknown keys trigger at most one refresh per interval, because unauthenticated clients can send them.
@@ -43,8 +43,8 @@ pub(crate) async fn token_rules(
     config: &TokenConfig,
     proxies: &Proxies,
     failures: &RenewalFailures,
-) -> Result<Arc<TokenRules>, String> {
-    let mut rules = TokenRules::new(
+) -> Result<Arc<JwtValidator>, String> {
+    let mut rules = JwtValidator::new(
         config.audiences.clone(),
         config.issuer.clone(),
         config.subject_claim.clone(),
@@ -69,7 +69,7 @@ struct JwksSource {
 
 impl JwksSource {
     /// Fetches the key set, retrying with backoff until `keys_retry_max` has passed, as Kafka's `Retry` does.
-    async fn read_at_start(&self) -> Result<KeySet, String> {
+    async fn read_at_start(&self) -> Result<JsonWebKeySet, String> {
         let clock = &self.env.clock;
         let (mut backoff, deadline) = (self.config.keys_retry, clock.now() + self.config.keys_retry_max);
         let is_http = self.config.keys_url.starts_with("http");
@@ -83,7 +83,7 @@ impl JwksSource {
         }
     }
 
-    async fn follow(self, rules: Weak<TokenRules>, unknown_key: Arc<Notify>, failure: Arc<Failure>) {
+    async fn follow(self, rules: Weak<JwtValidator>, unknown_key: Arc<Notify>, failure: Arc<Failure>) {
         let (clock, config, warnings) = (&self.env.clock, &self.config, LogLimit::default());
         let (mut interval, mut backoff) = (config.keys_refresh, config.keys_retry);
         let mut unknown_key_counts_at = clock.now();
@@ -133,18 +133,18 @@ impl JwksSource {
             return Err("it must begin with https://, http:// or file:".to_owned());
         }
         let question =
-            Question { url, headers: &[], form: None, tls, proxies: &self.proxies, time_max: http::TIME_MAX };
-        let answer = http::ask(&self.env, question).await?;
+            HttpRequest { url, headers: &[], form: None, tls, proxies: &self.proxies, timeout: http::DEFAULT_TIMEOUT };
+        let answer = http::send(&self.env, question).await?;
         match answer.status {
             200 => Ok(answer.body),
             other => Err(format!("the response has the HTTP status {other}")),
         }
     }
 
-    fn parse(&self, fetched: Result<Vec<u8>, String>) -> Result<KeySet, String> {
-        fetched.and_then(|text| KeySet::parse(&text)).map_err(|error| {
+    fn parse(&self, fetched: Result<Vec<u8>, String>) -> Result<JsonWebKeySet, String> {
+        fetched.and_then(|text| JsonWebKeySet::parse(&text)).map_err(|error| {
             let url = &self.config.keys_url;
-            let shown = file_of_url(url).map_or_else(|| http::shown(url), |path| path.display().to_string());
+            let shown = file_of_url(url).map_or_else(|| http::redacted(url), |path| path.display().to_string());
             format!("the key set {shown} cannot be read: {error}")
         })
     }
@@ -166,7 +166,7 @@ mod tests {
     #[test]
     fn an_unknown_key_is_looked_for_at_once_and_then_at_most_every_ten_seconds() {
         simulate(Settings::seed(1), |world| async move {
-            let env = world.machine("node").env();
+            let env = world.host("node").env();
             let publish = |id: &str| {
                 let keys = format!(r#"{{"keys":[{{"kty":"RSA","kid":"{id}","n":"AQAB","e":"AQAB"}}]}}"#);
                 replace_file(&*env.disk, Path::new("/keys"), keys.as_bytes()).unwrap();

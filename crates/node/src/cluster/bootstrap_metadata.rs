@@ -2,18 +2,18 @@
 //! voters, the feature levels and the SCRAM credentials.
 use std::path::Path;
 
+use broker::features::FEATURES;
 use env::Env;
 use node_config::Config;
 use protocol::MetadataRecord;
-use quorum::kraft::{self, Founder};
-use server::features::FEATURES;
+use quorum::kraft::{self, InitialVoter};
 
 use crate::start_error::StartError;
 
 #[derive(Default)]
 pub(crate) struct BootstrapMetadata {
     /// The initial voters of the quorum. Empty if the format tool was not given any.
-    pub founders: Vec<Founder>,
+    pub founders: Vec<InitialVoter>,
     pub first_records: Vec<MetadataRecord>,
 }
 
@@ -31,14 +31,15 @@ impl BootstrapMetadata {
             ))
         };
         let log = directory.join(quorum::DIRECTORY);
-        let found = kraft::Prepared::read(&*env.disk, directory, &log).map_err(|error| refused(error.to_string()))?;
+        let found = kraft::BootstrapCheckpoint::read(&*env.disk, directory, &log)
+            .map_err(|error| refused(error.to_string()))?;
         let listener = config.cluster.controller_listener();
         let mut founders = Vec::new();
         for voter in found.voters.iter() {
             let id = voter.key.id;
             let address = voter.endpoints.of(&listener).cloned();
             let address = address.ok_or_else(|| refused(format!("controller {id} has no listener {listener}")))?;
-            founders.push(Founder { id, address });
+            founders.push(InitialVoter { id, address });
         }
         let decode = |value: &bytes::Bytes| MetadataRecord::decode(value).map_err(|error| refused(error.to_string()));
         let first_records: Vec<MetadataRecord> = found.records.iter().map(decode).collect::<Result<_, _>>()?;

@@ -4,17 +4,17 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
+use broker::channels::controller_channel::{ControllerChannel, Purpose};
 use client::CallError;
 use env::{Env, Instant};
 use metadata::Image;
-use metadata::disks::FailingDisk;
+use metadata::disk_health::FailingDisk;
 use parking_lot::Mutex;
 use protocol::broker_heartbeat_request::BrokerHeartbeatRequest;
 use protocol::broker_heartbeat_response::BrokerHeartbeatResponse;
 use protocol::broker_registration_request::BrokerRegistrationRequest;
 use protocol::{ErrorCode, TaggedField, Uuid};
 use record::BrokerId;
-use server::to_controller::{Purpose, ToController};
 use tokio::sync::Notify;
 
 use crate::cluster::controller_contact::{ControllerContact, ELECTION_MAX, cause_of_failure, cause_of_refusal};
@@ -118,7 +118,7 @@ impl BrokerLifecycle {
     }
 
     /// Registers this broker, retrying until the controller accepts it or `registration_max` has passed.
-    pub async fn register(&self, controller: &ToController) -> Result<(), StartError> {
+    pub async fn register(&self, controller: &ControllerChannel) -> Result<(), StartError> {
         let clock = &self.env.clock;
         let give_up_at = clock.now() + self.times.registration_max;
         let mut backoff = RETRY_MIN;
@@ -142,7 +142,7 @@ impl BrokerLifecycle {
     }
 
     /// Sends one registration request. A failure has the controller's error code, if it responded, and a description.
-    async fn register_once(&self, controller: &ToController) -> Result<(), (Option<ErrorCode>, String)> {
+    async fn register_once(&self, controller: &ControllerChannel) -> Result<(), (Option<ErrorCode>, String)> {
         self.contact.lock().sending(self.env.clock.now());
         let (error, cause) = match controller.call(Purpose::Heartbeat, &self.registration).await {
             Ok(answer) => match error_of(answer.error_code) {
@@ -164,7 +164,7 @@ impl BrokerLifecycle {
     }
 
     /// Sends heartbeats until the controller allows the shutdown. A later one could disturb the next process.
-    pub async fn run(self: Arc<Self>, controller: Arc<ToController>) {
+    pub async fn run(self: Arc<Self>, controller: Arc<ControllerChannel>) {
         let mut backoff = RETRY_MIN;
         loop {
             let next = match self.send_heartbeat(&controller).await {
@@ -191,7 +191,7 @@ impl BrokerLifecycle {
         }
     }
 
-    async fn send_heartbeat(&self, controller: &ToController) -> Option<BrokerHeartbeatResponse> {
+    async fn send_heartbeat(&self, controller: &ControllerChannel) -> Option<BrokerHeartbeatResponse> {
         let (mut request, offline_reported) = {
             let state = self.state.lock();
             let request = BrokerHeartbeatRequest {

@@ -3,16 +3,17 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use broker::suspected_brokers::SuspectedBrokers;
 use client::{Address, Links, SetupTimeout};
-use controller::{Handle, Options};
+use controller::{ControllerHandle, ControllerOptions};
 use env::Env;
 use metadata::Update;
 use node_config::{ClusterConfig, Config, Voter};
 use quorum::kraft::{
-    Alone, Founder, Members, OpenError, Quorum, Reason, ReplicaKey, Settings, Sockets, Timing, Waiting,
+    BlockerReason, FormationBlocker, InitialVoter, Members, OpenError, Quorum, ReplicaKey, Settings, SocketNetwork,
+    Standalone, Timing,
 };
 use record::BrokerId;
-use server::doubts::Doubts;
 
 use crate::auth::connection_security::OutboundEnvs;
 use crate::cluster::deleted_topics::DeletedTopicsFile;
@@ -24,10 +25,10 @@ use crate::start_error::StartError;
 
 pub(crate) struct ClusterMetadata {
     pub quorum: Quorum,
-    pub controller: Handle,
+    pub controller: ControllerHandle,
     pub subscribers: Arc<Subscribers>,
     pub removed_topics: Arc<DeletedTopicsFile>,
-    pub doubts: Arc<Doubts>,
+    pub doubts: Arc<SuspectedBrokers>,
     pub links: Links,
 }
 
@@ -49,18 +50,18 @@ impl ClusterMetadata {
         config: &Config,
         directory: &MetadataDir,
         endpoints: Vec<metadata::Endpoint>,
-        options: Options,
+        options: ControllerOptions,
     ) -> Result<ClusterMetadata, StartError> {
         let settings = settings(config, directory, endpoints);
         let links = Links::new(setup_timeout(config));
         let network =
-            Arc::new(Sockets::new(&outbound.to_controllers, settings.node_id, &settings.listener, links.clone()));
+            Arc::new(SocketNetwork::new(&outbound.to_controllers, settings.node_id, &settings.listener, links.clone()));
         let opened = Quorum::open_with(&outbound.to_controllers, &directory.log(), settings, network).await;
         let (quorum, events) = opened.map_err(|error| refused(&error))?;
         let subscribers = Arc::new(Subscribers::default());
         let removed_topics = Arc::new(DeletedTopicsFile::open(&env.disk, &directory.log()));
         let (log, events) = metadata_log::open(env, &quorum, events, &subscribers, &removed_topics);
-        let doubts = Arc::new(Doubts::default());
+        let doubts = Arc::new(SuspectedBrokers::default());
         let failure_detector = (!config.cluster.is_alone(config.node_id)).then(|| {
             let (node_id, listener) = (BrokerId(config.node_id), &config.inter_broker_listener);
             FailureDetector::new(
@@ -138,7 +139,7 @@ pub(crate) fn log_ended(quorum: &Quorum) -> StartError {
 }
 
 /// Logs why the quorum has no leader, whenever the reason changes and otherwise once a minute.
-async fn log_notices(env: Env, quorum: Quorum, controller: Handle) {
+async fn log_notices(env: Env, quorum: Quorum, controller: ControllerHandle) {
     let mut ended = std::pin::pin!(controller.ended());
     let (mut logged, mut repeat_at) = (None, env.clock.now());
     loop {
@@ -180,24 +181,26 @@ fn settings(config: &Config, directory: &MetadataDir, endpoints: Vec<metadata::E
 
 fn members(config: &Config, directory: &MetadataDir) -> Members {
     let ClusterConfig { voters, bootstrap_servers, .. } = &config.cluster;
-    let founder = |voter: &Voter| Founder { id: BrokerId(voter.id), address: voter.address.clone() };
+    let founder = |voter: &Voter| InitialVoter { id: BrokerId(voter.id), address: voter.address.clone() };
     if config.cluster.is_alone(config.node_id) {
         // A leader contacts an idle voter twice per fetch timeout, and followers request votes when that expires.
         let calls_within = (config.cluster.quorum.fetch_timeout * 3 / 2).min(LISTEN_MAX);
         let listen_for = if may_have_peers(config) { calls_within } else { Duration::ZERO };
-        return Members::Alone(Alone { listen_for, has_configured_cluster_id: config.cluster_id.is_some() });
+        return Members::Standalone(Standalone { listen_for, has_configured_cluster_id: config.cluster_id.is_some() });
     }
     let prepared = &directory.prepared.founders;
     match voters.is_empty() {
-        true if prepared.iter().any(|founder| founder.id.0 == config.node_id) => Members::Founders(prepared.clone()),
-        true => Members::Known(bootstrap_servers.clone()),
+        true if prepared.iter().any(|founder| founder.id.0 == config.node_id) => {
+            Members::InitialVoters(prepared.clone())
+        }
+        true => Members::BootstrapServers(bootstrap_servers.clone()),
         false if !config.cluster.is_controller => Members::Static(voters.iter().map(founder).collect()),
         // This node has lost its metadata log. The other voters may still have it, so it must not bootstrap a new
         // cluster.
         false if directory.has_lost_its_log() => {
-            Members::Known(voters.iter().map(|voter| voter.address.clone()).collect())
+            Members::BootstrapServers(voters.iter().map(|voter| voter.address.clone()).collect())
         }
-        false => Members::Founders(voters.iter().map(founder).collect()),
+        false => Members::InitialVoters(voters.iter().map(founder).collect()),
     }
 }
 
@@ -220,22 +223,26 @@ fn refused(error: &OpenError) -> StartError {
 }
 
 /// Formats the nodes that this one is waiting for, each with the reason.
-pub(crate) struct AwaitedNodes(pub Vec<Waiting>);
+pub(crate) struct AwaitedNodes(pub Vec<FormationBlocker>);
 
 impl std::fmt::Display for AwaitedNodes {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         if self.0.is_empty() {
             return write!(f, "the controllers are electing a leader");
         }
-        for (place, Waiting { address, reason }) in self.0.iter().enumerate() {
+        for (place, FormationBlocker { address, reason }) in self.0.iter().enumerate() {
             let comma = if place == 0 { "" } else { ", " };
             write!(f, "{comma}{}:{} ", address.host, address.port)?;
             match reason {
-                Reason::NoAnswer => write!(f, "does not respond")?,
-                Reason::OtherNode { answers } => write!(f, "is node {} and should be another one", answers.id)?,
-                Reason::OtherCluster { cluster_id } => write!(f, "belongs to the cluster {cluster_id}")?,
-                Reason::NoCluster => write!(f, "has no cluster either (a new cluster needs controller.quorum.voters)")?,
-                Reason::SeesOthers { seen } => {
+                BlockerReason::NoResponse => write!(f, "does not respond")?,
+                BlockerReason::OtherNode { replica: answers } => {
+                    write!(f, "is node {} and should be another one", answers.id)?
+                }
+                BlockerReason::OtherCluster { cluster_id } => write!(f, "belongs to the cluster {cluster_id}")?,
+                BlockerReason::NoCluster => {
+                    write!(f, "has no cluster either (a new cluster needs controller.quorum.voters)")?
+                }
+                BlockerReason::SeesOthers { seen } => {
                     let seen: Vec<String> = seen.iter().map(|ReplicaKey { id, .. }| id.to_string()).collect();
                     write!(f, "has reached only the nodes {} so far", seen.join(", "))?;
                 }

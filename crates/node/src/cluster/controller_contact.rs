@@ -2,10 +2,10 @@
 //! can do about it. The log, `/health/ready` and the controlled shutdown all use this.
 use std::time::Duration;
 
+use broker::logging_rate_limit::LogLimit;
 use client::CallError;
 use env::Instant;
 use protocol::ErrorCode;
-use server::log_limit::LogLimit;
 
 /// A shorter loss of contact with the controller is not reported, because a controller election may take this long.
 pub(crate) const ELECTION_MAX: Duration = client::LASTING_AFTER;

@@ -2,23 +2,23 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use broker::channels::controller_channel::{ControllerChannel, Purpose};
 use env::BoxFuture;
 use protocol::alter_partition_request::AlterPartitionRequest;
 use protocol::alter_partition_response::AlterPartitionResponse;
 use protocol::assign_replicas_to_dirs_request::{AssignReplicasToDirsRequest, DirectoryData, PartitionData, TopicData};
 use protocol::{ErrorCode, Uuid};
-use replication::in_sync::Controller;
+use replication::alter_partition::Controller;
 use replication::placement::Replica;
-use server::to_controller::{Purpose, ToController};
 
 pub(crate) struct AlterPartitionSender {
-    controller: Arc<ToController>,
+    controller: Arc<ControllerChannel>,
     /// Numbers the requests, so that the controller ignores a delayed one that this broker has given up on.
     tries: AtomicU64,
 }
 
 impl AlterPartitionSender {
-    pub fn new(controller: Arc<ToController>) -> Self {
+    pub fn new(controller: Arc<ControllerChannel>) -> Self {
         Self { controller, tries: AtomicU64::new(0) }
     }
 }
@@ -38,7 +38,7 @@ pub(crate) const ASSIGNMENTS_MAX: usize = 2250;
 
 /// Sends AssignReplicasToDirs to the controller. Returns the assignments that must be sent again.
 pub(crate) async fn assign(
-    controller: &ToController,
+    controller: &ControllerChannel,
     (broker_id, broker_epoch): (i32, i64),
     assignments: Vec<(Replica, Uuid)>,
 ) -> Vec<(Replica, Uuid)> {

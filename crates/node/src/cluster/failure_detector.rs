@@ -5,13 +5,13 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use broker::suspected_brokers::SuspectedBrokers;
 use client::{Address, CallError, ConnectFailure, Links};
-use controller::Handle;
+use controller::ControllerHandle;
 use env::Env;
 use metadata::Image;
 use parking_lot::Mutex;
 use record::BrokerId;
-use server::doubts::Doubts;
 use tokio::io::AsyncReadExt;
 use tokio::sync::oneshot;
 
@@ -22,8 +22,8 @@ pub(crate) struct FailureDetector {
     node_id: BrokerId,
     /// The value of `inter.broker.listener.name`.
     listener: String,
-    controller: OnceLock<Handle>,
-    doubts: Arc<Doubts>,
+    controller: OnceLock<ControllerHandle>,
+    doubts: Arc<SuspectedBrokers>,
     connections: Mutex<BTreeMap<BrokerId, LivenessConnection>>,
 }
 
@@ -41,13 +41,13 @@ const BACKOFF_MIN: Duration = Duration::from_millis(20);
 const BACKOFF_MAX: Duration = Duration::from_secs(1);
 
 impl FailureDetector {
-    pub fn new(env: &Env, links: Links, node_id: BrokerId, listener: &str, doubts: Arc<Doubts>) -> Arc<Self> {
+    pub fn new(env: &Env, links: Links, node_id: BrokerId, listener: &str, doubts: Arc<SuspectedBrokers>) -> Arc<Self> {
         let (listener, controller, connections) = (listener.to_owned(), OnceLock::new(), Mutex::default());
         Arc::new(Self { env: env.clone(), links, node_id, listener, controller, doubts, connections })
     }
 
     /// Sets the controller to which crashed brokers are reported.
-    pub fn report_to(&self, controller: Handle) {
+    pub fn report_to(&self, controller: ControllerHandle) {
         drop(self.controller.set(controller));
     }
 

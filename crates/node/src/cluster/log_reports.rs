@@ -41,7 +41,7 @@ impl LogReports {
         let is_whole = directories.offline_count() == 0 && !directories.online().any(may_have_lost_an_end);
         let last_run = LastRun {
             broker_epoch: noted.filter(|_| is_whole).map_or(-1, |noted| noted.epoch),
-            has_crashed: !directories.online().all(|directory| directory.facts().was_clean),
+            has_crashed: !directories.online().all(|directory| directory.properties().was_clean),
             positions: positions(&replicas, LogDir::recovered_journal_position),
         };
         // Kafka's `previous_broker_epoch` claims that no log lost data, which a crash with unsynced logs rules out.

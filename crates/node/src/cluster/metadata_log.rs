@@ -5,7 +5,7 @@ use std::task::{Context, Poll};
 use bytes::Bytes;
 use controller::log::{self, Batches, MetadataLog};
 use env::{BoxFuture, Env};
-use quorum::kraft::{self, ProposeError, Quorum, SnapshotPieces};
+use quorum::kraft::{self, ProposeError, Quorum, SnapshotStream};
 use record::{BrokerId, LeaderEpoch, Offset, OffsetAndEpoch};
 use tokio::sync::mpsc;
 
@@ -46,7 +46,7 @@ async fn forward_events(mut events: kraft::Events, sender: mpsc::Sender<log::Eve
             }
             kraft::Event::Leading { epoch, .. } => log::Event::Leading { epoch },
             kraft::Event::Resigned { epoch } => log::Event::Resigned { epoch },
-            kraft::Event::Snapshot { id, pieces } => match read_snapshot(pieces).await {
+            kraft::Event::Snapshot { id, records: pieces } => match read_snapshot(pieces).await {
                 Ok(batches) => log::Event::Snapshot { id, batches: Box::new(batches.into_iter()) },
                 Err(error) => {
                     return tracing::error!(%error, at = id.offset.0, "a snapshot of the metadata is unreadable");
@@ -61,7 +61,7 @@ async fn forward_events(mut events: kraft::Events, sender: mpsc::Sender<log::Eve
 }
 
 /// Reads a whole snapshot into memory. That is acceptable, because the image built from it must fit as well.
-async fn read_snapshot(mut pieces: SnapshotPieces) -> std::io::Result<Vec<Vec<Bytes>>> {
+async fn read_snapshot(mut pieces: SnapshotStream) -> std::io::Result<Vec<Vec<Bytes>>> {
     let mut batches = Vec::new();
     while let Some(batch) = pieces.next().await {
         batches.push(batch?);

@@ -4,7 +4,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use controller::Handle;
+use broker::channels::controller_channel::{ControllerChannel, Purpose};
+use broker::features::FEATURES;
+use broker::logging_rate_limit::LogLimit;
+use controller::ControllerHandle;
 use env::Env;
 use metadata::MetadataVersion;
 use node_config::Config;
@@ -12,9 +15,6 @@ use protocol::broker_registration_request::{self, BrokerRegistrationRequest};
 use protocol::controller_registration_request::{ControllerRegistrationRequest, Feature, Listener};
 use protocol::{ErrorCode, Uuid};
 use record::BrokerId;
-use server::features::FEATURES;
-use server::log_limit::LogLimit;
-use server::to_controller::{Purpose, ToController};
 use storage::LogDirs;
 
 use crate::disks::log_dirs;
@@ -35,7 +35,7 @@ pub(crate) fn controller_request(
         security_protocol: endpoint.security_protocol,
         ..Default::default()
     };
-    let feature = |feature: &server::features::Feature| Feature {
+    let feature = |feature: &broker::features::Feature| Feature {
         name: feature.name.to_owned(),
         min_supported_version: *feature.versions.start(),
         max_supported_version: *feature.versions.end(),
@@ -53,8 +53,8 @@ pub(crate) fn controller_request(
 /// Registers this controller whenever the metadata lacks a registration with its current incarnation id.
 pub(crate) async fn keep_controller_registered(
     env: Env,
-    controller: Handle,
-    to_controller: Arc<ToController>,
+    controller: ControllerHandle,
+    to_controller: Arc<ControllerChannel>,
     request: ControllerRegistrationRequest,
 ) {
     let (mut backoff, warnings) = (BACKOFF_MIN, LogLimit::default());
@@ -98,7 +98,7 @@ pub(crate) fn broker_request(
         security_protocol: endpoint.security_protocol,
         ..Default::default()
     };
-    let feature = |feature: &server::features::Feature| broker_registration_request::Feature {
+    let feature = |feature: &broker::features::Feature| broker_registration_request::Feature {
         name: feature.name.to_owned(),
         min_supported_version: *feature.versions.start(),
         max_supported_version: *feature.versions.end(),

@@ -31,7 +31,7 @@ impl ClusterClock {
     pub(super) fn update(&self, responses: &[Response]) {
         let mut current = self.verdict.lock();
         let now = self.now();
-        let verdict = majority_rule::decide(offset_of(self.machine_ms(), now), current.0, responses);
+        let verdict = majority_rule::decide(offset_of(self.host_wall_ms(), now), current.0, responses);
         let offset = match verdict {
             TimeVerdict::Confirmed(offset) | TimeVerdict::Disputed { latest: offset, .. } => offset,
             TimeVerdict::Unchecked | TimeVerdict::Unknown => NO_OFFSET,
@@ -43,7 +43,7 @@ impl ClusterClock {
     }
 
     fn time_of(&self, offset: i64) -> i64 {
-        let (machine_ms, carried_ms) = (self.machine_ms(), offset.saturating_add(milliseconds(self.now())));
+        let (machine_ms, carried_ms) = (self.host_wall_ms(), offset.saturating_add(milliseconds(self.now())));
         if machine_ms.abs_diff(carried_ms) <= TOLERANCE_MS { machine_ms } else { carried_ms }
     }
 }
@@ -55,7 +55,7 @@ impl Clock for ClusterClock {
 
     fn wall_ms(&self) -> i64 {
         match self.timestamp_offset.load(Ordering::Relaxed) {
-            NO_OFFSET => self.machine_ms(),
+            NO_OFFSET => self.host_wall_ms(),
             offset => self.time_of(offset),
         }
     }
@@ -64,7 +64,7 @@ impl Clock for ClusterClock {
         self.machine.sleep_until(at)
     }
 
-    fn machine_ms(&self) -> i64 {
+    fn host_wall_ms(&self) -> i64 {
         self.machine.wall_ms()
     }
 
@@ -97,7 +97,7 @@ const UNKNOWN_NOTICE_AFTER: Duration = Duration::from_secs(10);
 
 /// How far the host's clock is ahead of the time that this node uses, or 0 if the two agree.
 pub(crate) fn skew_ms(clock: &dyn Clock) -> i64 {
-    let skew_ms = clock.machine_ms().saturating_sub(clock.wall_ms());
+    let skew_ms = clock.host_wall_ms().saturating_sub(clock.wall_ms());
     if skew_ms.unsigned_abs() > TOLERANCE_MS { skew_ms } else { 0 }
 }
 

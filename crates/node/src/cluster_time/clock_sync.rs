@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use client::{Address, Connection, ConnectionOptions, Links};
 use env::{Clock, ClusterTime, Env, Instant};
+use handlers::clock_report::ClockReport;
 use metadata::{Image, Update};
 use node_config::Config;
 use parking_lot::Mutex;
 use quorum::kraft::Quorum;
 use record::BrokerId;
-use server::clock_report::ClockReport;
 use tokio::sync::Notify;
 
 use super::clock::{ClusterClock, notice, offset_of};

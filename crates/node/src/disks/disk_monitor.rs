@@ -5,10 +5,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use controller::Handle;
+use controller::ControllerHandle;
 use env::disk::Space;
 use env::{Env, Instant};
-use metadata::disks::{DiskReport, DiskState, FailingDisk};
+use metadata::disk_health::{DiskReport, DiskState, FailingDisk};
 use node_config::Config;
 use parking_lot::Mutex;
 use protocol::Uuid;
@@ -51,7 +51,7 @@ pub(crate) struct MonitoredBroker {
 struct DiskMonitor {
     env: Env,
     node_id: BrokerId,
-    controller: Handle,
+    controller: ControllerHandle,
     quorum: Quorum,
     broker: Option<MonitoredBroker>,
     /// The value of `ottla.replica.stall.timeout.ms`, or `None` if it is disabled.
@@ -83,7 +83,7 @@ struct Journal {
 pub(crate) fn start(
     env: &Env,
     config: &Config,
-    controller: &Handle,
+    controller: &ControllerHandle,
     quorum: &Quorum,
     broker: Option<MonitoredBroker>,
     health: Arc<DiskHealth>,

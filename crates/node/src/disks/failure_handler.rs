@@ -4,12 +4,12 @@
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use controller::Handle;
+use broker::channels::controller_channel::ControllerChannel;
+use controller::ControllerHandle;
 use env::Env;
 use protocol::Uuid;
 use record::BrokerId;
 use replication::{Partition, Replicas};
-use server::to_controller::ToController;
 use storage::LogDir;
 use tokio::sync::Semaphore;
 
@@ -48,8 +48,8 @@ impl FatalFailure {
 pub(crate) struct FailureHandler {
     pub env: Env,
     /// The local controller, which provides the latest metadata and stops when the metadata log has failed.
-    pub controller: Handle,
-    pub to_controller: Arc<ToController>,
+    pub controller: ControllerHandle,
+    pub to_controller: Arc<ControllerChannel>,
     pub lifecycle: Arc<BrokerLifecycle>,
     pub node_id: BrokerId,
     pub replicas: Arc<Replicas>,
@@ -118,7 +118,7 @@ impl FailureHandler {
             let assignments = waiting.next(ASSIGNMENTS_MAX).await;
             let left = assign(&self.to_controller, self.broker(), assignments).await;
             if !left.is_empty() {
-                waiting.tell_again(left);
+                waiting.requeue(left);
                 self.env.clock.sleep_until(self.env.clock.now() + RETRY_BACKOFF).await;
             }
         }

@@ -110,7 +110,7 @@ pub(crate) async fn open(
     let directories = open_without_migration(env, config, metadata, cluster_id, settings).await?;
     // A directory still has format 1 if it was offline during the migration, or there was no metadata log to migrate.
     for directory in directories.logs.online() {
-        if let Err(error) = directory.raise_format() {
+        if let Err(error) = directory.upgrade_format() {
             tracing::warn!(%error, "the log directory keeps its old format until the next start");
         }
     }
@@ -199,7 +199,7 @@ async fn open_all(
     let opening: Vec<_> = config
         .log_dirs
         .iter()
-        .map(|path| (path, LogDir::open_beside(env, path.clone(), identity.clone(), settings.clone())))
+        .map(|path| (path, LogDir::open_in_background(env, path.clone(), identity.clone(), settings.clone())))
         .collect();
     let (mut all, mut fatal, mut last) = (Vec::new(), None, None);
     for (path, ticket) in opening {

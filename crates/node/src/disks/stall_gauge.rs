@@ -1,8 +1,8 @@
 //! Derives the state of a disk and its recent commit times from periodic readings of a log directory's counters.
 use std::time::Duration;
 
-use metadata::disks::DiskState;
-use storage::Activity;
+use metadata::disk_health::DiskState;
+use storage::DiskActivity;
 
 /// The number of measurement windows over which commit times are evaluated.
 const WINDOWS: usize = 3;
@@ -13,7 +13,7 @@ const BYTES_PER_SECOND_MIN: f64 = (20 << 20) as f64;
 /// Measures how long the commits of one log directory have made no progress.
 #[derive(Debug, Default)]
 pub struct StallGauge {
-    last: Option<Activity>,
+    last: Option<DiskActivity>,
     stuck_for: Duration,
     full_for: Duration,
     /// How much longer the disk is reported as stalling, so that a stall of all disks shows until each has recovered.
@@ -22,7 +22,7 @@ pub struct StallGauge {
 
 impl StallGauge {
     /// Takes a reading. `interval` is the planned time since the last one, so a process pause is no disk stall.
-    pub fn read(&mut self, activity: Activity, is_full: bool, interval: Duration, timeout: Duration) -> DiskState {
+    pub fn read(&mut self, activity: DiskActivity, is_full: bool, interval: Duration, timeout: Duration) -> DiskState {
         let has_stalled = self.last.replace(activity) == Some(activity) && activity.has_work;
         self.stuck_for = if has_stalled { self.stuck_for + interval } else { Duration::ZERO };
         self.full_for = if is_full { self.full_for + interval } else { Duration::ZERO };
@@ -101,7 +101,7 @@ mod tests {
         let (mut gauge, mut groups) = (StallGauge::default(), 0);
         let read = |reading: char| {
             groups += u64::from(reading == 'c');
-            let activity = Activity { groups, has_work: matches!(reading, 'c' | 'w') };
+            let activity = DiskActivity { commits: groups, has_work: matches!(reading, 'c' | 'w') };
             match gauge.read(activity, reading == 'f', Duration::from_millis(250), Duration::from_secs(2)) {
                 DiskState::Good => '.',
                 DiskState::Stalling => 's',

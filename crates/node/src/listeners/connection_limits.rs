@@ -6,9 +6,9 @@ use std::sync::Arc;
 
 use env::Env;
 use metadata::{Image, QuotaEntityPart};
+use network::connection_quotas::{ConnectionCounts, ConnectionLimits, ConnectionQuota};
 use node_config::per_ip_overrides;
 use parking_lot::Mutex;
-use server::admission::{ConnectionCounts, ConnectionLimits, Limits};
 
 use crate::settings::broker_configs::NodeConfigs;
 
@@ -28,8 +28,8 @@ struct LimitsState {
 
 #[derive(Clone, Debug, PartialEq)]
 struct ConfiguredLimits {
-    of_broker: Limits,
-    of_listeners: BTreeMap<Arc<str>, Limits>,
+    of_broker: ConnectionQuota,
+    of_listeners: BTreeMap<Arc<str>, ConnectionQuota>,
     per_ip_max: usize,
     overrides: String,
     created_per_second_and_ip_max: Option<f64>,
@@ -46,7 +46,7 @@ impl DynamicConnectionLimits {
     /// Starts without any limits. The first `refresh` sets them.
     pub fn new(env: Env, configs: Arc<NodeConfigs>, counts: Arc<ConnectionCounts>) -> Arc<Self> {
         let wanted = ConfiguredLimits {
-            of_broker: Limits::NONE,
+            of_broker: ConnectionQuota::NONE,
             of_listeners: BTreeMap::new(),
             per_ip_max: usize::MAX,
             overrides: String::new(),
@@ -81,7 +81,7 @@ impl DynamicConnectionLimits {
     }
 
     fn configured(&self, image: &Image) -> ConfiguredLimits {
-        let limits = |value: &dyn Fn(&str) -> Option<String>| Limits {
+        let limits = |value: &dyn Fn(&str) -> Option<String>| ConnectionQuota {
             connections_max: value("max.connections").and_then(|text| text.parse().ok()).unwrap_or(usize::MAX),
             created_per_second_max: value(CREATION_RATE).and_then(|text| text.parse().ok()).unwrap_or(f64::INFINITY),
         };

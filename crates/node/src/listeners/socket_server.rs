@@ -3,22 +3,24 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use broker::Broker;
+use broker::authorizer::Authorizer;
+use broker::loggers::Loggers;
+use broker::peer::Peer;
+use broker::peer::Requester;
 use env::Env;
+use handlers::broker_apis::BrokerConnection;
+use handlers::controller_apis::{ControllerConnection, ControllerNode};
+use network::acceptor::{Acceptor, accept};
+use network::audit::Audit;
+use network::authentication::Authenticator;
+use network::connection::ConnectionSettings;
+use network::connection_quotas::{ConnectionCounts, ListenerCounts};
+use network::quotas::{Quotas, Windows};
+use network::request_memory::RequestMemory;
 use node_config::{Config, QuotaConfig};
 use record::BrokerId;
 use security::Principal;
-use server::admission::{ConnectionCounts, ListenerCounts};
-use server::api::{Api, Peer};
-use server::audit::Audit;
-use server::authorizer::Authorizer;
-use server::broker::Broker;
-use server::connection::Limits;
-use server::controller_api::{Asker, ControllerConnection, ControllerNode};
-use server::listener::{Door, accept};
-use server::loggers::Loggers;
-use server::login::Entrance;
-use server::memory::FrameMemory;
-use server::quotas::{Quotas, Windows};
 use tokio::sync::{Semaphore, oneshot};
 
 use crate::auth::connection_security::ListenerSecurities;
@@ -38,9 +40,9 @@ pub(crate) struct SocketServer {
     pub counts: Arc<ConnectionCounts>,
     pub quotas: Arc<Quotas>,
     pub loggers: Arc<Loggers>,
-    pub limits: Limits,
+    pub limits: ConnectionSettings,
     /// The limits of the controller listeners, which stay open until this node has left the quorum.
-    pub of_controllers: Limits,
+    pub of_controllers: ConnectionSettings,
     windows: Windows,
     securities: ListenerSecurities,
 }
@@ -64,10 +66,10 @@ impl SocketServer {
     ) -> Self {
         let windows = windows(&config.quotas);
         let counts = ConnectionCounts::new(windows);
-        let limits = Limits {
+        let limits = ConnectionSettings {
             frame_bytes_max: config.network.request_bytes_max,
             idle_max: config.network.connections_max_idle.unwrap_or(Duration::MAX),
-            memory: FrameMemory::new(frames_bytes),
+            memory: RequestMemory::new(frames_bytes),
             clock: env.clock.clone(),
             closing: Arc::new(Semaphore::new(0)),
         };
@@ -83,7 +85,7 @@ impl SocketServer {
             counts,
             quotas: Arc::new(Quotas::new(windows, mutations)),
             loggers: Arc::default(),
-            of_controllers: Limits { closing: Arc::new(Semaphore::new(0)), ..limits.clone() },
+            of_controllers: ConnectionSettings { closing: Arc::new(Semaphore::new(0)), ..limits.clone() },
             limits,
             windows,
             securities,
@@ -115,14 +117,14 @@ impl SocketServer {
             let entrance = self.securities.of(&name, move || controller.image());
             let door = self.door(name, &counts, &Arc::default(), entrance);
             let service = move |connection: &env::Connection| {
-                let asker = Asker {
+                let asker = Requester {
                     principal: Arc::new(Principal::anonymous()),
                     is_by_token: false,
                     address: connection.peer.ip(),
                     listener: listener_name.clone(),
                     was_forwarded: false,
                 };
-                ControllerConnection { node: node.clone(), asker }
+                ControllerConnection { node: node.clone(), requester: asker }
             };
             let accepting = accept(listener, self.env.clone(), door, self.of_controllers.clone(), service);
             self.env.spawn.task("listener", Box::pin(accepting));
@@ -145,7 +147,7 @@ impl SocketServer {
             let controller = broker.controller.clone();
             let entrance = added.unwrap_or(&self.securities).of(&name, move || controller.image());
             let door = self.door(name.clone(), &self.counts, &acceptors.counts, entrance);
-            let service = move |connection: &env::Connection| Api {
+            let service = move |connection: &env::Connection| BrokerConnection {
                 broker: broker.clone(),
                 peer: Arc::new(Peer::new(Arc::new(Principal::anonymous()), connection.peer, name.clone())),
             };
@@ -178,15 +180,15 @@ impl SocketServer {
         name: Arc<str>,
         counts: &Arc<ConnectionCounts>,
         of_listener: &Arc<ListenerCounts>,
-        entrance: Arc<Entrance>,
-    ) -> Door {
+        entrance: Arc<Authenticator>,
+    ) -> Acceptor {
         let connection_limits = self.connection_limits.clone();
         let present = Box::new(move || connection_limits.now());
-        Door {
+        Acceptor {
             name,
             counts: counts.clone(),
             of_listener: of_listener.clone(),
-            entrance,
+            security: entrance,
             audit: self.audit.clone(),
             limits: present,
         }

@@ -1,7 +1,7 @@
 //! Binds the sockets of the configured listeners, and computes the endpoints to advertise.
 use std::net::SocketAddr;
 
-use env::{Env, Listener, Listening};
+use env::{Env, ListenOptions, Listener};
 use node_config::{Config, Endpoint};
 
 use crate::start_error::StartError;
@@ -40,7 +40,7 @@ fn cannot_listen(listener: &str, error: &std::io::Error) -> StartError {
 /// that clients try another broker instead of waiting for this one.
 pub async fn bind(env: &Env, config: &Config, all: &[node_config::Listener]) -> Result<Listeners, StartError> {
     let mut listeners = Vec::new();
-    let listening = Listening {
+    let listening = ListenOptions {
         backlog: config.network.backlog,
         receive_buffer_bytes: config.network.receive_buffer_bytes,
         send_buffer_bytes: config.network.send_buffer_bytes,
@@ -77,14 +77,14 @@ fn loopback(env: &Env, port: u16) -> Vec<SocketAddr> {
     let v4 = SocketAddr::from((std::net::Ipv4Addr::LOCALHOST, port));
     let v6 = SocketAddr::from((std::net::Ipv6Addr::LOCALHOST, port));
     let has_v6 =
-        env.net.listen(SocketAddr::from((std::net::Ipv6Addr::LOCALHOST, 0)), Listening::with_backlog(1)).is_ok();
+        env.net.listen(SocketAddr::from((std::net::Ipv6Addr::LOCALHOST, 0)), ListenOptions::with_backlog(1)).is_ok();
     if has_v6 && port != 0 { vec![v4, v6] } else { vec![v4] }
 }
 
 /// The IPv6 wildcard address, which accepts IPv4 too, or the IPv4 wildcard on a host without IPv6.
 fn every_interface(env: &Env, port: u16) -> SocketAddr {
     let v6 = SocketAddr::from((std::net::Ipv6Addr::UNSPECIFIED, 0));
-    match env.net.listen(v6, Listening::with_backlog(1)) {
+    match env.net.listen(v6, ListenOptions::with_backlog(1)) {
         Ok(_) => SocketAddr::from((std::net::Ipv6Addr::UNSPECIFIED, port)),
         Err(_) => SocketAddr::from((std::net::Ipv4Addr::UNSPECIFIED, port)),
     }
@@ -123,7 +123,7 @@ mod tests {
     struct TwoAddresses(Arc<dyn Net>);
 
     impl Net for TwoAddresses {
-        fn listen(&self, address: SocketAddr, wanted: Listening) -> io::Result<Box<dyn Listener>> {
+        fn listen(&self, address: SocketAddr, wanted: ListenOptions) -> io::Result<Box<dyn Listener>> {
             self.0.listen(address, wanted)
         }
 

@@ -2,7 +2,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use controller::{CheckBroker, Options, Placement, Snapshots, Times, TokenOptions, TopicDefaults};
+use broker::authorizer::Authorizer;
+use broker::auto_topic_creation::InternalTopics;
+use broker::features::FEATURES;
+use broker::share::partitions::{Bounded, DeadLetterSettings, ShareGroupSettings};
+use controller::{
+    CheckBroker, ControllerOptions, ControllerTimeouts, Placement, SnapshotPolicy, TokenOptions, TopicDefaults,
+};
 use coordinator::group::{
     Assignor, ConsumerGroupConfig, GroupConfig, MigrationPolicy, ShareGroupConfig, StreamsGroupConfig,
 };
@@ -10,15 +16,11 @@ use coordinator::share_state::ShareStateConfig;
 use coordinator::transaction::TransactionConfig;
 use metadata::configs::BrokerConfigs;
 use metrics::{Detail, Selection, Vocabulary};
+use network::audit::Audit;
 use node_config::{AuthorizerConfig, Config, SHARE_GROUP_BOUNDS, Source};
 use record::BrokerId;
 use replication::leader::LagMax;
 use replication::{FetchSettings, ReplicationSettings};
-use server::audit::Audit;
-use server::authorizer::Authorizer;
-use server::auto_creation::InternalTopics;
-use server::features::FEATURES;
-use server::share_partitions::{Bounded, DeadLetterSettings, ShareGroupSettings};
 
 use crate::settings::memory_budget::MemoryBudget;
 
@@ -36,7 +38,7 @@ pub(crate) fn settings(config: &Config, memory: &MemoryBudget, open_files_max: u
     let of_one_directory = open_files_max / 4 * 3 / config.log_dirs.len().max(1) as u64;
     storage::Settings {
         memory_bytes_max: memory.tails_bytes,
-        group_bytes_max: memory.commit_batch_bytes,
+        commit_bytes_max: memory.commit_batch_bytes,
         open_segments_max: of_one_directory.clamp(OPEN_SEGMENTS_MIN, OPEN_SEGMENTS_MAX) as usize,
         retention_check: config.log.retention_check_interval,
         producer_expiration_check: config.log.producer_expiration_check_interval,
@@ -184,20 +186,20 @@ pub(crate) fn transaction_config(config: &Config) -> TransactionConfig {
     }
 }
 
-pub(crate) fn controller(config: &Config, check_broker: Arc<CheckBroker>) -> Options {
+pub(crate) fn controller(config: &Config, check_broker: Arc<CheckBroker>) -> ControllerOptions {
     let quorum = &config.cluster.quorum;
     // The quorum manages `kraft.version`.
     let features = FEATURES.iter().filter(|feature| feature.name != "kraft.version");
-    Options {
+    ControllerOptions {
         node_id: BrokerId(config.node_id),
-        may_lead: config.cluster.is_controller,
+        is_controller: config.cluster.is_controller,
         defaults: topic_defaults(config),
         placement: placement(config),
         broker_configs: broker_configs(config),
         check_broker,
         features: features.map(|feature| (feature.name, feature.versions.clone())).collect(),
-        first_records: Vec::new(),
-        times: Times {
+        bootstrap_records: Vec::new(),
+        times: ControllerTimeouts {
             session_max: config.cluster.session_max,
             idle_max: quorum.idle_max,
             rebalance_interval: config.cluster.rebalance_interval,
@@ -210,7 +212,7 @@ pub(crate) fn controller(config: &Config, check_broker: Arc<CheckBroker>) -> Opt
             lifetime_max_ms: config.settings.number("delegation.token.max.lifetime.ms"),
             renewal_ms: config.settings.number("delegation.token.expiry.time.ms"),
         },
-        snapshots: Snapshots { after_bytes: quorum.snapshot_after_bytes, after: quorum.snapshot_after },
+        snapshots: SnapshotPolicy { after_bytes: quorum.snapshot_after_bytes, after: quorum.snapshot_after },
         requests_max: CONTROLLER_REQUESTS_MAX,
     }
 }

@@ -2,7 +2,7 @@
 //! `ConfigDef`. A key that Ottla reads only at startup is rejected, since a change would have no effect.
 use std::collections::BTreeSet;
 
-use configs::{ConfigKey, ConfigType, Effect, UpdateMode, broker_key, of_listener};
+use configs::{ConfigKey, ConfigType, Effect, UpdateMode, broker_key, split_listener_key};
 use metadata::Image;
 use node_config::listener_reconfiguration::{self, invalid_dynamic};
 use node_config::per_ip_overrides;
@@ -84,7 +84,7 @@ const WITHOUT_LISTENER: Forbidden = Forbidden {
     text: "These security configs can be dynamically updated only per-listener using the listener prefix",
 };
 const OF_ONE_BROKER: Forbidden = Forbidden {
-    is_of: |name| match of_listener(name) {
+    is_of: |name| match split_listener_key(name) {
         Some((_, base)) => !ALSO_FOR_ALL.contains(&base),
         None => broker_key(name).is_some_and(|key| key.update_mode == UpdateMode::PerBroker),
     },
@@ -115,7 +115,7 @@ fn check_no_providers(changes: &[(&str, Option<&str>)]) -> Result<(), Refused> {
 
 /// Checks that the value has the key's type and lies in its valid range.
 fn check_value(name: &str, value: &str) -> Result<(), Refused> {
-    let base = of_listener(name).map_or(name, |(_, base)| base);
+    let base = split_listener_key(name).map_or(name, |(_, base)| base);
     match broker_key(base) {
         Some(key) if key.update_mode != UpdateMode::ReadOnly => {
             parse(key, value).map_err(|text| (ErrorCode::InvalidRequest, text))
@@ -141,7 +141,7 @@ fn check(
         false => Ok(()),
     };
     let Some(value) = value else { return check_in_sync() };
-    if of_listener(name).is_some() {
+    if split_listener_key(name).is_some() {
         return check_of_listener(configs, name, value).or_else(&invalid);
     }
     let Some(key) = broker_key(name) else { return Ok(()) };
@@ -160,7 +160,7 @@ fn check(
 
 /// Checks a listener-prefixed config. As in Kafka, an unknown listener is accepted, because it may be added later.
 fn check_of_listener(configs: &NodeConfigs, name: &str, value: &str) -> Result<(), String> {
-    let Some((listener, base)) = of_listener(name) else { return Ok(()) };
+    let Some((listener, base)) = split_listener_key(name) else { return Ok(()) };
     if !configs.has_listener(listener) {
         return Ok(());
     }
@@ -185,7 +185,7 @@ fn check_of_listener(configs: &NodeConfigs, name: &str, value: &str) -> Result<(
 /// Test-loads each affected listener's new keystore and truststore, before any of the changes is written.
 fn check_certificates(configs: &NodeConfigs, image: &Image, changes: &[(&str, Option<&str>)]) -> Result<(), String> {
     let of_stores =
-        changes.iter().filter_map(|(name, _)| of_listener(name).filter(|(_, base)| PER_LISTENER.contains(base)));
+        changes.iter().filter_map(|(name, _)| split_listener_key(name).filter(|(_, base)| PER_LISTENER.contains(base)));
     let listeners: BTreeSet<&str> = of_stores.map(|(listener, _)| listener).collect();
     let value_of = |listener: &str, name: &str| configs.changed_value_of_listener(image, changes, listener, name);
     listeners.into_iter().try_for_each(|listener| {

@@ -2,9 +2,10 @@
 //! Kafka's tools set them. `node-config` warns about such keys in the static configuration.
 use std::collections::BTreeSet;
 
+use configs::nearest;
 use configs::{
-    ConfigKey, Effect, broker_key, broker_keys, client_metrics_keys, group_keys, nearest, of_listener,
-    served_of_listener, topic_key,
+    ConfigKey, Effect, broker_key, broker_keys, client_metrics_keys, group_keys, listener_override_key,
+    split_listener_key, topic_key,
 };
 use metadata::{Resource, Update};
 use record::BrokerId;
@@ -51,13 +52,13 @@ impl IgnoredConfigWarnings {
 fn is_unknown(resource: &Resource, name: &str) -> bool {
     matches!(resource, Resource::Broker(_) | Resource::BrokerDefault)
         && !name.starts_with("ottla.scram.")
-        && broker_key(of_listener(name).map_or(name, |(_, key)| key)).is_none()
-        && served_of_listener(name).is_none()
+        && broker_key(split_listener_key(name).map_or(name, |(_, key)| key)).is_none()
+        && listener_override_key(name).is_none()
 }
 
 /// Returns the key's definition and the reason, if setting this config has no effect.
 fn without_effect(resource: &Resource, name: &str) -> Option<(&'static ConfigKey, &'static str)> {
-    let listener_key = of_listener(name).map(|(_, key)| key);
+    let listener_key = split_listener_key(name).map(|(_, key)| key);
     let key = match resource {
         Resource::Broker(_) | Resource::BrokerDefault => broker_key(listener_key.unwrap_or(name)),
         Resource::ClientMetrics(_) => client_metrics_keys().iter().find(|key| key.name == name),
@@ -66,7 +67,7 @@ fn without_effect(resource: &Resource, name: &str) -> Option<(&'static ConfigKey
     }?;
     match key.effect {
         Effect::WithoutEffect(reason) => Some((key, reason)),
-        _ if listener_key.is_some() && served_of_listener(name).is_none() => {
+        _ if listener_key.is_some() && listener_override_key(name).is_none() => {
             Some((key, "this key cannot be set per listener"))
         }
         Effect::Served | Effect::Refused(_) => None,

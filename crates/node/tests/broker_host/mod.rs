@@ -2,7 +2,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use env::sim::{Machine, Settings, World};
+use env::sim::{Host, Settings, World};
 use node::{Node, Resources, StartError};
 use node_config::Config;
 
@@ -12,8 +12,8 @@ const RESOURCES: Resources = Resources { memory_bytes: 1 << 30, open_files_max: 
 
 pub struct BrokerHost {
     pub world: World,
-    pub machine: Machine,
-    pub client: Machine,
+    pub machine: Host,
+    pub client: Host,
 }
 
 pub fn scenario<F: Future<Output = ()> + Send + 'static>(test: impl FnOnce(BrokerHost) -> F + Send + 'static) {
@@ -25,8 +25,8 @@ pub fn scenario_with_seed<F: Future<Output = ()> + Send + 'static>(
     test: impl FnOnce(BrokerHost) -> F + Send + 'static,
 ) {
     env::sim::simulate(Settings::seed(seed), |world: World| async move {
-        let machine = world.machine("broker");
-        test(BrokerHost { client: world.machine("client"), machine, world }).await;
+        let machine = world.host("broker");
+        test(BrokerHost { client: world.host("client"), machine, world }).await;
     });
 }
 

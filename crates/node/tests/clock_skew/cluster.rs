@@ -3,7 +3,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use env::sim::{Machine, Settings, World};
+use env::sim::{Host, Settings, World};
 use node::{Node, Resources};
 use node_config::{Config, Profile, Sources};
 use protocol::{Message, Request};
@@ -38,8 +38,8 @@ pub struct Cluster {
     /// Additional configs for all nodes, each as `key=value`.
     pub keys: Vec<&'static str>,
     pub running: BTreeMap<i32, Node>,
-    pub machines: BTreeMap<i32, Machine>,
-    client: Machine,
+    pub machines: BTreeMap<i32, Host>,
+    client: Host,
 }
 
 pub fn with_cluster<T, F: Future<Output = T> + Send + 'static>(test: impl FnOnce(Cluster) -> F + Send + 'static) -> T
@@ -47,8 +47,8 @@ where
     T: Send + 'static,
 {
     let scenario = |world: World| async move {
-        let machines = NODES.into_iter().map(|id| (id, world.machine(&format!("node-{id}")))).collect();
-        let client = world.machine("client");
+        let machines = NODES.into_iter().map(|id| (id, world.host(&format!("node-{id}")))).collect();
+        let client = world.host("client");
         test(Cluster { world, voters: 3, keys: Vec::new(), running: BTreeMap::new(), machines, client }).await
     };
     env::sim::simulate(Settings::seed(1), scenario).0

@@ -173,7 +173,7 @@ impl Cluster {
             // Before Fetch version 11, only the leader serves a consumer.
             let response = self.ask(&FetchRequest { topics, ..Default::default() }, 10).await;
             let bytes = match &response.responses[0].partitions[0].records {
-                Some(Records::Here(bytes)) if !bytes.is_empty() => bytes,
+                Some(Records::InMemory(bytes)) if !bytes.is_empty() => bytes,
                 _ => return records,
             };
             for batch in Batches::new(bytes).map(|batch| batch.expect("whole batches")) {

@@ -189,7 +189,7 @@ async fn fetch(cluster: &Cluster, fetch_offset: i64) -> Result<Vec<u8>, ErrorCod
     let request = FetchRequest { max_bytes: 1 << 20, topics, ..Default::default() };
     let partition = cluster.ask_until(&request, 11, |_| true).await.responses.remove(0).partitions.remove(0);
     match (code(partition.error_code), partition.records) {
-        (ErrorCode::None, Some(Records::Here(bytes))) => Ok(bytes.to_vec()),
+        (ErrorCode::None, Some(Records::InMemory(bytes))) => Ok(bytes.to_vec()),
         (ErrorCode::None, _) => Ok(Vec::new()),
         (error, _) => Err(error),
     }

@@ -1,7 +1,7 @@
 //! Tests the configs that limit clients: their connections, requests, fetches, quotas and telemetry.
 use std::time::Duration;
 
-use env::sim::Machine;
+use env::sim::Host;
 use metadata::Resource;
 use protocol::ErrorCode;
 use protocol::alter_client_quotas_request::{AlterClientQuotasRequest, EntityData, EntryData, OpData};
@@ -26,7 +26,7 @@ use ConnectionOutcome::{Closed, Served, Waits};
 
 impl Cluster {
     /// Opens connections one after the other, and returns the outcome of a request on each while all are open.
-    async fn outcomes(&self, client: &Machine, connections: usize) -> Vec<ConnectionOutcome> {
+    async fn outcomes(&self, client: &Host, connections: usize) -> Vec<ConnectionOutcome> {
         let (mut open, mut outcomes) = (Vec::new(), Vec::new());
         for _ in 0..connections {
             let mut wire = self.connect_from(client, 1).await;
@@ -96,7 +96,7 @@ fn a_connection_beyond_the_limit_waits() {
 #[test]
 fn a_connection_beyond_the_limit_of_its_address_is_closed() {
     with_nodes(0, &["max.connections.per.ip=2"], |mut cluster| async move {
-        let other = cluster.world.machine("other");
+        let other = cluster.world.host("other");
         cluster.keys.push(format!("max.connections.per.ip.overrides={}:1", other.ip()));
         cluster.start([1]).await.unwrap();
         assert_eq!(cluster.outcomes(&cluster.client, 3).await, [Served, Served, Closed]);

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use env::sim::{Machine, Settings, World};
+use env::sim::{Host, Settings, World};
 use metadata::Image;
 use node::{Node, Resources, StartError};
 use node_config::{Config, Profile, Sources};
@@ -34,8 +34,8 @@ pub struct Cluster {
     pub keys: Vec<String>,
     pub running: BTreeMap<i32, Node>,
     pub recorder: Recorder,
-    pub client: Machine,
-    machines: BTreeMap<i32, Machine>,
+    pub client: Host,
+    machines: BTreeMap<i32, Host>,
 }
 
 /// Starts the nodes with the ids up to `nodes`, and runs `test` once they are serving. Node 1 is the only voter.
@@ -46,8 +46,8 @@ pub fn with_nodes<T: Send + 'static, F: Future<Output = T> + Send + 'static>(
 ) -> T {
     let keys = keys.iter().map(|key| (*key).to_owned()).collect();
     let scenario = |world: World| async move {
-        let machines = (1..=3).map(|id| (id, world.machine(&format!("node-{id}")))).collect();
-        let (client, running, recorder) = (world.machine("client"), BTreeMap::new(), Recorder::default());
+        let machines = (1..=3).map(|id| (id, world.host(&format!("node-{id}")))).collect();
+        let (client, running, recorder) = (world.host("client"), BTreeMap::new(), Recorder::default());
         let mut cluster = Cluster { world, voters: 1, keys, running, recorder, client, machines };
         cluster.start(1..=nodes).await.expect("the nodes start");
         test(cluster).await
@@ -115,7 +115,7 @@ impl Cluster {
         self.connect_from(&self.client, id).await
     }
 
-    pub async fn connect_from(&self, client: &Machine, id: i32) -> TestConnection {
+    pub async fn connect_from(&self, client: &Host, id: i32) -> TestConnection {
         let address = SocketAddr::new(self.machines[&id].ip(), BROKER_PORT);
         TestConnection::new(client.env().net.connect(address).await.expect("it listens"))
     }

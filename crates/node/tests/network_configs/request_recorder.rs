@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use env::{BoxFuture, Connection, Env, File, Instant, Listener, Listening, Net};
+use env::{BoxFuture, Connection, Env, File, Instant, ListenOptions, Listener, Net};
 use parking_lot::Mutex;
 use protocol::{ApiKey, Request, RequestFrame};
 use tokio::io::{AsyncWrite, AsyncWriteExt};
@@ -112,7 +112,7 @@ impl RecordedNet {
 }
 
 impl Net for RecordedNet {
-    fn listen(&self, address: SocketAddr, wanted: Listening) -> io::Result<Box<dyn Listener>> {
+    fn listen(&self, address: SocketAddr, wanted: ListenOptions) -> io::Result<Box<dyn Listener>> {
         self.env.net.listen(address, wanted)
     }
 

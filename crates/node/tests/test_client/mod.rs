@@ -3,7 +3,7 @@ pub mod records;
 
 use std::net::SocketAddr;
 
-use env::sim::{Machine, Settings, World};
+use env::sim::{Host, Settings, World};
 use env::{Connection, Env};
 use node::{Node, Resources};
 use node_config::Config;
@@ -15,11 +15,11 @@ const RESOURCES: Resources = Resources { memory_bytes: 1 << 30, open_files_max: 
 /// Runs `test` against a broker that has just started.
 pub fn with_broker<F: Future<Output = ()> + Send + 'static>(test: impl FnOnce(World, Broker) -> F + Send + 'static) {
     env::sim::simulate(Settings::seed(1), |world: World| async move {
-        let machine = world.machine("broker");
+        let machine = world.host("broker");
         let config = Config::for_tests_at("/data", "0.0.0.0", 9092);
         let node = Node::start(machine.env(), &config, RESOURCES).await.expect("the node starts");
         let address = SocketAddr::new(machine.ip(), 9092);
-        let broker = Broker { client: world.machine("client").env(), address, _machine: machine };
+        let broker = Broker { client: world.host("client").env(), address, _machine: machine };
         test(world, broker).await;
         node.stop().await;
     });
@@ -28,7 +28,7 @@ pub fn with_broker<F: Future<Output = ()> + Send + 'static>(test: impl FnOnce(Wo
 pub struct Broker {
     client: Env,
     address: SocketAddr,
-    _machine: Machine,
+    _machine: Host,
 }
 
 impl Broker {

@@ -23,7 +23,7 @@ pub fn batch_of(value: &str) -> BatchBuilder {
 
 /// Builds a Produce request that writes a batch to one partition with acks=all.
 pub fn produce_request(topic: &str, index: i32, batch: BatchBuilder) -> ProduceRequest {
-    let records = Some(Records::Here(batch.build().into()));
+    let records = Some(Records::InMemory(batch.build().into()));
     let partition = PartitionProduceData { index, records, ..Default::default() };
     let topic = TopicProduceData { name: topic.to_owned(), partition_data: vec![partition], ..Default::default() };
     ProduceRequest { acks: -1, timeout_ms: 10_000, topic_data: vec![topic], ..Default::default() }
@@ -34,7 +34,7 @@ pub fn fetched(partition: &PartitionData) -> Result<Vec<(i64, String)>, ErrorCod
     if partition.error_code != 0 {
         return Err(code(partition.error_code));
     }
-    let Some(Records::Here(bytes)) = &partition.records else { return Ok(Vec::new()) };
+    let Some(Records::InMemory(bytes)) = &partition.records else { return Ok(Vec::new()) };
     let mut decompressor = Decompressor::default();
     let mut read = Vec::new();
     for batch in Batches::new(bytes) {

@@ -36,7 +36,7 @@ fn apis_page_says_what_a_node_advertises() {
             None if in_kafka => "not advertised".to_owned(),
             None => String::new(),
         };
-        let listeners = key.facts().listeners;
+        let listeners = key.spec().listeners;
         let (broker, controller) = (cell(&of_broker, listeners.broker), cell(&of_controller, listeners.controller));
         writeln!(table, "| {} | {key} | {broker} | {controller} |", key.code()).unwrap();
     }

@@ -27,7 +27,7 @@ fn write_round(wire: &mut RawClient, round: usize) {
         batch.append(Timestamp(1), Some(format!("key-{key}").as_bytes()), Some(value.as_bytes()));
     }
     let mut request = produce("");
-    request.topic_data[0].partition_data[0].records = Some(Records::Here(batch.build().into()));
+    request.topic_data[0].partition_data[0].records = Some(Records::InMemory(batch.build().into()));
     assert_eq!(wire.ask(&request, 9).unwrap().responses[0].partition_responses[0].error_code, 0);
 }
 
@@ -39,7 +39,7 @@ fn read(wire: &mut RawClient) -> (usize, BTreeMap<String, usize>) {
         let response = wire.ask(&fetch(from, 0), 12).unwrap();
         let partition = &response.responses[0].partitions[0];
         assert_eq!(partition.error_code, 0);
-        let Some(Records::Here(bytes)) = &partition.records else { panic!("records are never null") };
+        let Some(Records::InMemory(bytes)) = &partition.records else { panic!("records are never null") };
         assert!(!bytes.is_empty(), "nothing at {from}, below the end");
         for batch in Batches::new(bytes) {
             let batch = batch.unwrap();

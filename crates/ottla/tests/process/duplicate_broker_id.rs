@@ -27,7 +27,7 @@ fn start(home: &TestDir, id: u8, directory: &str, roles: &str, listeners: &str, 
 fn produce(broker: &Broker) -> Vec<ErrorCode> {
     let mut batch = BatchBuilder::new(Compression::None);
     batch.append(Timestamp(0), None, Some(b"dear sister"));
-    let records = || Some(Records::Here(batch.build().into()));
+    let records = || Some(Records::InMemory(batch.build().into()));
     let partition = |index| PartitionProduceData { index, records: records(), ..Default::default() };
     let topic = TopicProduceData {
         name: "letters".to_owned(),

@@ -72,7 +72,7 @@ fn read_all(wire: &mut RawClient, batches_min: usize) {
         let response = wire.ask(&request, 12).unwrap();
         let answered = &response.responses[0].partitions[0];
         assert_eq!(answered.error_code, 0, "{TOPIC}-{partition}");
-        let Some(Records::Here(bytes)) = &answered.records else { panic!("records are never null") };
+        let Some(Records::InMemory(bytes)) = &answered.records else { panic!("records are never null") };
         assert!(Batches::new(bytes).count() >= batches_min, "{TOPIC}-{partition}");
     }
 }

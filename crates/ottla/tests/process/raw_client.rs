@@ -73,7 +73,7 @@ impl RawClient {
             let response = self.ask(&fetch(values.len() as i64, 0), 12).unwrap();
             let partition = &response.responses[0].partitions[0];
             assert_eq!(partition.error_code, 0);
-            let Some(Records::Here(bytes)) = &partition.records else { panic!("records are never null") };
+            let Some(Records::InMemory(bytes)) = &partition.records else { panic!("records are never null") };
             let before = values.len();
             for batch in Batches::new(bytes) {
                 let batch = batch.unwrap();
@@ -93,7 +93,7 @@ impl RawClient {
 pub fn produce(value: &str) -> ProduceRequest {
     let mut batch = BatchBuilder::new(Compression::None);
     batch.append(Timestamp(1), None, Some(value.as_bytes()));
-    let records = Some(Records::Here(batch.build().into()));
+    let records = Some(Records::InMemory(batch.build().into()));
     let partition_data = vec![PartitionProduceData { records, ..Default::default() }];
     let topic_data = vec![TopicProduceData { name: TOPIC.to_owned(), partition_data, ..Default::default() }];
     ProduceRequest { acks: -1, timeout_ms: 30_000, topic_data, ..Default::default() }

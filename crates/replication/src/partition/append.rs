@@ -70,7 +70,7 @@ impl Partition {
     async fn wait_for_capacity(&self, bytes: usize, may_append: impl Fn() -> bool) -> Result<(), AppendError> {
         loop {
             let directory = self.directory();
-            let mut room = pin!(directory.room().notified());
+            let mut room = pin!(directory.capacity_changed().notified());
             room.as_mut().enable();
             if !may_append() {
                 return Err(AppendError::NotLeader);
@@ -133,7 +133,7 @@ impl Partition {
     ) -> Result<AppendedBatch, AppendError> {
         loop {
             let directory = self.directory();
-            let mut room = pin!(directory.room().notified());
+            let mut room = pin!(directory.capacity_changed().notified());
             room.as_mut().enable();
             match self.append_validated(&batch, bytes, acks, now) {
                 Err(AppendError::Log(storage::AppendError::Paused)) => room.await,

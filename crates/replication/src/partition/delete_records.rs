@@ -46,7 +46,7 @@ impl Partition {
             }
             let location = self.location();
             let moved = location.log.advance_log_start(offset).await;
-            let mut room = pin!(location.directory.room().notified());
+            let mut room = pin!(location.directory.capacity_changed().notified());
             room.as_mut().enable();
             if self.is_paused() && !location.directory.is_offline() {
                 // A future replica is being promoted and may have missed the new log start offset, so retry afterwards.

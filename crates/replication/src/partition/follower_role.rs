@@ -57,7 +57,7 @@ impl Partition {
             // The leader's log start offset lies inside a batch (DeleteRecords), so this empty log restarts at that
             // batch's base offset (`Partition.appendRecordsToFollowerOrFutureReplica`). The next response corrects the
             // log start offset.
-            Err(FollowerError::Append(storage::AppendError::NotNext { found, .. }))
+            Err(FollowerError::Append(storage::AppendError::NotContiguous { found, .. }))
                 if asked.log_start == asked.from =>
             {
                 self.begin_at_leader_start(asked, found).await?;
@@ -160,7 +160,7 @@ impl Partition {
         let cut = match truncation.await {
             // The log cannot be truncated at this offset, which never happens in an ordinary failover. It is emptied
             // and refetched.
-            Ok(Err(TruncateError::OnlyReset)) => log.reset_and_set_aside(to.min(ends.log_start)).await,
+            Ok(Err(TruncateError::ResetRequired)) => log.reset_and_set_aside(to.min(ends.log_start)).await,
             cut => cut,
         };
         self.end_truncation(cut.unwrap_or(Err(TruncateError::Offline)))

@@ -20,7 +20,7 @@ struct Broker {
 
 impl Broker {
     fn new(world: &World) -> Self {
-        let env = world.machine("broker").env();
+        let env = world.host("broker").env();
         let identity = Identity { cluster_id: None, node_id: NODE.0 };
         let open = |path: &str| LogDir::open(&env, path.as_ref(), &identity, storage::Settings::default()).unwrap();
         let directories = ["/a", "/b"].map(open);

@@ -3,7 +3,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use env::Env;
-use env::sim::Chance;
+use env::sim::SeededRng;
 use protocol::create_topics_request::{
     CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig, CreateTopicsRequest,
 };
@@ -56,7 +56,7 @@ impl TopicPlan {
 pub struct Admin {
     env: Env,
     shared: ClientContext,
-    chance: Chance,
+    chance: SeededRng,
     wire: Option<BrokerConnection>,
     broker: usize,
     /// The brokers that get the replicas of new topics. If it is empty, the controller chooses.
@@ -78,7 +78,7 @@ pub const ADMIN_ACTIONS: [&[AdminAction]; 2] = [
 ];
 
 impl Admin {
-    pub fn new(env: Env, shared: ClientContext, chance: Chance) -> Self {
+    pub fn new(env: Env, shared: ClientContext, chance: SeededRng) -> Self {
         Self { env, shared, chance, wire: None, broker: 0, replicas: Vec::new() }
     }
 

@@ -4,7 +4,7 @@ use std::ops::Range;
 use std::sync::LazyLock;
 
 use bytes::Bytes;
-use env::sim::Chance;
+use env::sim::SeededRng;
 use record::{BatchBuilder, BatchView, Compression, ProducerEpoch, ProducerId, Sequence, Timestamp};
 
 use crate::checks::compaction::KeyedRecord;
@@ -37,7 +37,7 @@ static FILLER: LazyLock<Vec<u8>> = LazyLock::new(|| {
 const VALUE_BYTES_MAX: usize = 120_000;
 
 /// Builds one batch. `marks` returns the serial number for each record.
-pub fn make(chance: &mut Chance, key: BatchKey, now_ms: i64, mut marks: impl FnMut() -> u64) -> BuiltBatch {
+pub fn make(chance: &mut SeededRng, key: BatchKey, now_ms: i64, mut marks: impl FnMut() -> u64) -> BuiltBatch {
     let (mut batch, compression) = begin(chance, key);
     // Most batches are small. Some are large enough, alone or together, to bypass the journal.
     let (records, value_bytes) = match chance.in_range(0..100) {
@@ -67,7 +67,7 @@ pub fn make(chance: &mut Chance, key: BatchKey, now_ms: i64, mut marks: impl FnM
 
 /// Builds one batch for a compacted topic: values and some tombstones, with keys that only this producer writes.
 pub fn make_keyed(
-    chance: &mut Chance,
+    chance: &mut SeededRng,
     key: BatchKey,
     now_ms: i64,
     keys: Range<u64>,
@@ -102,7 +102,7 @@ fn prefix(left: usize, compression: Compression) -> &'static [u8; 8] {
     if left == 0 && compression == Compression::None { &MARK_PREFIX } else { &UNTRACKED_PREFIX }
 }
 
-fn begin(chance: &mut Chance, key: BatchKey) -> (BatchBuilder, Compression) {
+fn begin(chance: &mut SeededRng, key: BatchKey) -> (BatchBuilder, Compression) {
     let compression = if chance.happens(0.06) { *chance.pick(&CODECS) } else { Compression::None };
     let batch = BatchBuilder::new(compression).with_producer(
         ProducerId(key.producer_id),

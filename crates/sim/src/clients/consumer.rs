@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use env::Env;
-use env::sim::Chance;
+use env::sim::SeededRng;
 use protocol::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
 use protocol::fetch_response::FetchResponseView;
 use protocol::list_offsets_request::{ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic};
@@ -110,7 +110,7 @@ pub fn show(
 pub struct Consumer {
     pub env: Env,
     pub shared: ClientContext,
-    pub chance: Chance,
+    pub chance: SeededRng,
     pub leaders: LeaderCache,
     pub broker: usize,
 }

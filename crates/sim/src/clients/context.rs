@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use env::{Env, Instant};
 use protocol::Uuid;
-use storage::Reached;
+use storage::RareStateCounts;
 
 use crate::checks::records::{Receipt, RecordChecker};
 use crate::single::coverage::Coverage;
@@ -113,7 +113,7 @@ impl ClientContext {
         self.state().met.note(scene);
     }
 
-    pub fn cover_storage(&self, reached: &Reached) {
+    pub fn cover_storage(&self, reached: &RareStateCounts) {
         self.state().met.note_engine(reached);
     }
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use env::Env;
-use env::sim::Chance;
+use env::sim::SeededRng;
 use protocol::find_coordinator_request::FindCoordinatorRequest;
 use protocol::offset_commit_request::{OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use protocol::offset_fetch_request::{OffsetFetchRequest, OffsetFetchRequestGroup, OffsetFetchRequestTopics};
@@ -29,7 +29,7 @@ const LATE_DELIVERY_MAX: Duration = Duration::from_millis(250);
 pub struct OffsetCommitter {
     pub env: Env,
     pub shared: ClientContext,
-    pub chance: Chance,
+    pub chance: SeededRng,
     pub id: &'static str,
     /// The broker that is believed to coordinate the group.
     pub broker: usize,

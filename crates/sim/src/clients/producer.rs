@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use env::Env;
-use env::sim::Chance;
+use env::sim::SeededRng;
 use protocol::init_producer_id_request::InitProducerIdRequest;
 use protocol::produce_request::{PartitionProduceData, ProduceRequest, TopicProduceData};
 use protocol::produce_response::ProduceResponse;
@@ -58,7 +58,7 @@ pub struct Pipeline {
 pub fn pipelines(
     env: &Env,
     shared: &ClientContext,
-    chance: Chance,
+    chance: SeededRng,
     plan: ProducerPlan,
 ) -> impl Iterator<Item = Pipeline> + use<> {
     let (env, shared, plan) = (env.clone(), shared.clone(), Arc::new(plan));
@@ -252,7 +252,7 @@ impl Pipeline {
     }
 
     fn put_in(&self, request: &mut ProduceRequest, (topic, partition): TopicIdPartition, bytes: bytes::Bytes) {
-        let records = Some(Records::Here(bytes));
+        let records = Some(Records::InMemory(bytes));
         let data = PartitionProduceData { index: partition as i32, records, ..Default::default() };
         match request.topic_data.iter_mut().find(|data| data.topic_id == topic) {
             Some(of_topic) => of_topic.partition_data.push(data),

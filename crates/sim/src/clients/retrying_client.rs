@@ -2,7 +2,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use env::sim::Chance;
+use env::sim::SeededRng;
 use env::{Env, Instant};
 use protocol::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
 use protocol::fetch_response::PartitionData;
@@ -45,7 +45,7 @@ pub struct RetryingClient {
     env: Env,
     shared: ClientContext,
     reach: ConnectionPool,
-    chance: Chance,
+    chance: SeededRng,
     /// The topic to which the partition index in [`Destination::Leader`] refers.
     topic: Uuid,
     known: BTreeMap<Destination, usize>,
@@ -54,7 +54,7 @@ pub struct RetryingClient {
 }
 
 impl RetryingClient {
-    pub fn new(env: Env, shared: ClientContext, chance: Chance, topic: Uuid) -> Self {
+    pub fn new(env: Env, shared: ClientContext, chance: SeededRng, topic: Uuid) -> Self {
         let reach = ConnectionPool::new(env.clone(), shared.addresses.clone());
         Self { env, shared, reach, chance, topic, known: BTreeMap::new(), lost: 0 }
     }

@@ -13,7 +13,7 @@ use std::time::Duration;
 use coordinator::partition_for;
 use coordinator::share_state::ShareKey;
 use env::Env;
-use env::sim::{Chance, World};
+use env::sim::{SeededRng, World};
 use protocol::read_share_group_state_summary_request::{
     PartitionData, ReadShareGroupStateSummaryRequest, ReadStateSummaryData,
 };
@@ -57,7 +57,7 @@ pub struct ShareGroupContext {
 
 pub struct ShareGroups {
     context: ShareGroupContext,
-    chance: Chance,
+    chance: SeededRng,
     places: Vec<TopicIdPartition>,
 }
 
@@ -75,7 +75,7 @@ impl ShareGroups {
         shared: &ClientContext,
         nodes: Nodes,
         admin: &mut Admin,
-        mut chance: Chance,
+        mut chance: SeededRng,
     ) -> Self {
         let topic = admin.make(&TopicPlan::durable(TOPIC, PARTITIONS, shared.addresses.len())).await;
         let deliveries_max = GROUPS.map(|_| *chance.pick(&[2, 3, 5]));
@@ -118,19 +118,19 @@ impl ShareGroups {
     }
 
     pub fn load(&mut self, world: &World) {
-        let env = world.machine("writer of parcels").env();
+        let env = world.host("writer of parcels").env();
         let writer =
             ShareGroupProducer { context: self.context.clone(), calls: self.calls(&env), chance: self.chance.fork() };
         env.spawn.task("writer of parcels", Box::pin(writer.run()));
         for group in 0..GROUPS.len() {
             for _ in 0..MEMBERS {
-                let env = world.machine("member of a share group").env();
+                let env = world.host("member of a share group").env();
                 let (calls, chance) = (self.calls(&env), self.chance.fork());
                 let member = Member::new(self.context.clone(), env.clone(), calls, chance, group);
                 env.spawn.task("member of a share group", Box::pin(member.run()));
             }
         }
-        let env = world.machine("reader of share states").env();
+        let env = world.host("reader of share states").env();
         let (context, calls, chance) = (self.context.clone(), self.calls(&env), self.chance.fork());
         env.spawn.task("reader of share states", Box::pin(context.follow(calls, chance)));
     }
@@ -187,7 +187,7 @@ impl ShareGroupContext {
     }
 
     /// Polls the share coordinators for the start offsets of random share partitions.
-    async fn follow(self, mut calls: RetryingClient, mut chance: Chance) {
+    async fn follow(self, mut calls: RetryingClient, mut chance: SeededRng) {
         while self.shared.phase() != Phase::Over {
             let share = (chance.index(GROUPS.len()), chance.index(PARTITIONS));
             if self.summary(&mut calls, share).await.is_err() {

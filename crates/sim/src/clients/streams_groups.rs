@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use env::Env;
-use env::sim::{Chance, World};
+use env::sim::{SeededRng, World};
 use protocol::offset_fetch_request::{OffsetFetchRequest, OffsetFetchRequestGroup, OffsetFetchRequestTopics};
 use protocol::{ErrorCode, Uuid};
 
@@ -47,12 +47,12 @@ pub struct StreamsGroupContext {
 
 pub struct StreamsGroups {
     context: StreamsGroupContext,
-    chance: Chance,
+    chance: SeededRng,
     places: Vec<TopicIdPartition>,
 }
 
 impl StreamsGroups {
-    pub async fn prepare(env: &Env, shared: &ClientContext, admin: &mut Admin, mut chance: Chance) -> Self {
+    pub async fn prepare(env: &Env, shared: &ClientContext, admin: &mut Admin, mut chance: SeededRng) -> Self {
         let topic = admin.make(&TopicPlan::durable(TOPIC, PARTITIONS, shared.addresses.len())).await;
         let standbys = *chance.pick(&["0", "1"]);
         admin.set_group_config(GROUP, "streams.num.standby.replicas", standbys).await;
@@ -81,7 +81,7 @@ impl StreamsGroups {
 
     pub fn load(&mut self, world: &World) {
         for number in 0..MEMBERS {
-            let env = world.machine("member of a streams group").env();
+            let env = world.host("member of a streams group").env();
             let (calls, chance) = (self.calls(&env), self.chance.fork());
             let member = Member::new(self.context.clone(), calls, chance, number % PROCESSES);
             env.spawn.task("member of a streams group", Box::pin(member.run()));

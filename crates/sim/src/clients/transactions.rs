@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use env::Env;
-use env::sim::{Chance, World};
+use env::sim::{SeededRng, World};
 use protocol::offset_fetch_request::{OffsetFetchRequest, OffsetFetchRequestGroup, OffsetFetchRequestTopics};
 use protocol::{ErrorCode, Uuid};
 
@@ -45,7 +45,7 @@ pub struct TransactionContext {
 
 pub struct Transactions {
     context: TransactionContext,
-    chance: Chance,
+    chance: SeededRng,
     places: Vec<TopicIdPartition>,
 }
 
@@ -58,7 +58,7 @@ fn group_of(id: usize) -> String {
 }
 
 impl Transactions {
-    pub async fn prepare(env: &Env, shared: &ClientContext, admin: &mut Admin, mut chance: Chance) -> Self {
+    pub async fn prepare(env: &Env, shared: &ClientContext, admin: &mut Admin, mut chance: SeededRng) -> Self {
         let topic = admin.make(&TopicPlan::durable(TOPIC, PARTITIONS, shared.addresses.len())).await;
         let context = TransactionContext { shared: shared.clone(), topic, checker: Arc::default() };
         // The first FindCoordinator request creates the coordinator's internal topic.
@@ -85,12 +85,12 @@ impl Transactions {
     pub fn load(&mut self, world: &World) {
         for (id, protocols) in IDS.iter().enumerate() {
             for protocol in protocols {
-                let env = world.machine("transactional producer").env();
+                let env = world.host("transactional producer").env();
                 let producer = self.producer(&env, id, *protocol);
                 env.spawn.task("transactional producer", Box::pin(producer.run()));
             }
         }
-        let env = world.machine("reader of committed data").env();
+        let env = world.host("reader of committed data").env();
         let reader =
             CommittedConsumer { context: self.context.clone(), calls: self.calls(&env), chance: self.chance.fork() };
         env.spawn.task("reader of committed data", Box::pin(reader.run()));

@@ -3,7 +3,7 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use env::sim::{Disk, Machine};
+use env::sim::{Disk, Host};
 use record::BrokerId;
 
 use super::Cluster;
@@ -15,15 +15,15 @@ const STOP_MAX: Duration = Duration::from_secs(30);
 impl Cluster {
     /// Kills the processes of these brokers. Their page caches survive.
     pub fn kill(&mut self, brokers: impl IntoIterator<Item = BrokerId>) {
-        self.go_down(brokers, Machine::kill, false);
+        self.go_down(brokers, Host::kill, false);
     }
 
     /// Cuts the power of these brokers. Only a random part of the unsynced data survives.
     pub fn power_loss(&mut self, brokers: impl IntoIterator<Item = BrokerId>) {
-        self.go_down(brokers, Machine::power_loss, true);
+        self.go_down(brokers, Host::power_loss, true);
     }
 
-    fn go_down(&mut self, brokers: impl IntoIterator<Item = BrokerId>, how: fn(&Machine), loses_power: bool) {
+    fn go_down(&mut self, brokers: impl IntoIterator<Item = BrokerId>, how: fn(&Host), loses_power: bool) {
         for broker in brokers {
             let (machine, now) = (self.machine(broker).clone(), self.shared.now());
             if machine.is_up() {
@@ -73,21 +73,21 @@ impl Cluster {
 
     // The hosts of all other brokers. Network partitions separate only brokers, never clients.
 
-    fn others(&self, broker: BrokerId) -> impl Iterator<Item = &Machine> {
+    fn others(&self, broker: BrokerId) -> impl Iterator<Item = &Host> {
         self.brokers.iter().filter(move |other| other.seat.id != broker).map(|other| &other.machine)
     }
 
     pub fn isolate(&self, broker: BrokerId) {
-        self.others(broker).for_each(|other| self.world.part(self.machine(broker), other));
+        self.others(broker).for_each(|other| self.world.partition(self.machine(broker), other));
     }
 
     pub fn part(&self, one: BrokerId, other: BrokerId) {
-        self.world.part(self.machine(one), self.machine(other));
+        self.world.partition(self.machine(one), self.machine(other));
     }
 
     /// Drops all traffic from `from` to `to`, but not in the other direction.
     pub fn cut(&self, from: BrokerId, to: BrokerId) {
-        self.world.cut(self.machine(from), self.machine(to));
+        self.world.partition_one_way(self.machine(from), self.machine(to));
     }
 
     pub fn slow_down(&self, one: BrokerId, other: BrokerId, by: Range<Duration>) {

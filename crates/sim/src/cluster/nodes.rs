@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
-use controller::Handle;
-use env::sim::{Chance, Machine};
+use controller::ControllerHandle;
+use env::sim::{Host, SeededRng};
 use metadata::Image;
 
-use node::config::{Config, Profile, Sources};
 use node::{Node, Tuning};
+use node_config::{Config, Profile, Sources};
 use record::{BrokerId, Offset, TopicId};
 use replication::{Partition, Replicas};
 use storage::{Log, Settings};
@@ -42,9 +42,9 @@ struct NodesState {
     /// Each node's parsed configuration, cached because parsing takes longer than many simulated startups.
     configs: BTreeMap<BrokerId, Arc<Config>>,
     /// The metadata handle of each node's last process. Its image stays readable after the process has ended.
-    followers: BTreeMap<BrokerId, Handle>,
+    followers: BTreeMap<BrokerId, ControllerHandle>,
     /// The replicas of each broker's last process.
-    replicas: BTreeMap<BrokerId, (Machine, Weak<Replicas>)>,
+    replicas: BTreeMap<BrokerId, (Host, Weak<Replicas>)>,
     /// The newest metadata image seen so far. A restarted node may have an older one.
     newest: Option<Arc<Image>>,
     /// Each replica's log at the last inspection.
@@ -52,7 +52,7 @@ struct NodesState {
 }
 
 impl Nodes {
-    pub fn new(controllers: usize, has_short_timeouts: bool, chance: &mut Chance) -> Self {
+    pub fn new(controllers: usize, has_short_timeouts: bool, chance: &mut SeededRng) -> Self {
         let settings = crate::single::settings(chance);
         let choices = if has_short_timeouts { 1 } else { 3 };
         let session_ms = *chance.pick(&[600, 2_000, 9_000][..choices]);
@@ -74,7 +74,7 @@ impl Nodes {
     /// The newest image of the metadata that any node has.
     fn image(&self) -> Option<Arc<Image>> {
         let mut state = self.state();
-        let images = state.followers.values().map(Handle::image).chain(state.newest.clone());
+        let images = state.followers.values().map(ControllerHandle::image).chain(state.newest.clone());
         state.newest = images.max_by_key(|image| image.position.offset);
         state.newest.clone()
     }
@@ -148,7 +148,7 @@ fn config(seat: &NodeIdentity, controllers: usize, times: &[String]) -> Config {
 }
 
 impl Nodes {
-    pub fn start(&self, machine: &Machine, seat: &NodeIdentity) -> Process {
+    pub fn start(&self, machine: &Host, seat: &NodeIdentity) -> Process {
         let process = Process::default();
         let (env, machine, nodes, ours) = (machine.env(), machine.clone(), self.clone(), process.clone());
         let (config, id) = (self.config(seat), seat.id);

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use std::time::Duration;
 
-use env::sim::{Chance, World};
+use env::sim::{SeededRng, World};
 use env::{Env, Instant};
 use record::BrokerId;
 
@@ -73,7 +73,7 @@ struct ClusterRun {
     targets: Vec<BrokerId>,
     /// The voters, whose disks are not replaced: a voter with a new disk would have to be added to the quorum again.
     voters: Vec<BrokerId>,
-    chance: Chance,
+    chance: SeededRng,
     watch: InvariantMonitor,
     share_groups: Option<ShareGroups>,
     streams_groups: Option<StreamsGroups>,
@@ -85,7 +85,7 @@ struct ClusterRun {
 
 /// Chooses the disk and network latencies for a seed.
 pub fn world_settings(seed: u64) -> env::sim::Settings {
-    let mut chance = Chance::new(seed ^ 0x5eed_0003);
+    let mut chance = SeededRng::new(seed ^ 0x5eed_0003);
     env::sim::Settings {
         network_hiccup_probability: *chance.pick(&[0.0005, 0.002, 0.01]),
         slow_sync_probability: *chance.pick(&[0.003, 0.01, 0.05]),
@@ -95,9 +95,9 @@ pub fn world_settings(seed: u64) -> env::sim::Settings {
 }
 
 pub async fn run(world: World, plan: ClusterPlan) -> ClusterSummary {
-    let mut chance = Chance::new(plan.seed ^ 0x0057_0a51_b00c_0002);
+    let mut chance = SeededRng::new(plan.seed ^ 0x0057_0a51_b00c_0002);
     let controllers = if plan.brokers >= 3 && plan.seed.is_multiple_of(2) && !plan.failovers { 3 } else { 1 };
-    let nodes = Nodes::new(controllers, plan.failovers, &mut Chance::new(plan.seed ^ 0x5eed_0004));
+    let nodes = Nodes::new(controllers, plan.failovers, &mut SeededRng::new(plan.seed ^ 0x5eed_0004));
     let cluster = Cluster::start(&world, plan.brokers + usize::from(plan.failovers), nodes.clone());
     let watch = InvariantMonitor::new(&cluster.shared, nodes.clone());
     ConnectionPool::new(world.env(), cluster.shared.addresses.clone()).formed().await;
@@ -169,7 +169,7 @@ fn topics(brokers: usize) -> Vec<TopicPlan> {
     ]
 }
 
-fn producers(chance: &mut Chance, is_light: bool) -> Vec<ProducerPlan> {
+fn producers(chance: &mut SeededRng, is_light: bool) -> Vec<ProducerPlan> {
     let mut plan = |topics: &[&str], version| ProducerPlan {
         topics: topics.iter().map(|topic| (*topic).to_owned()).collect(),
         acks: -1,
@@ -190,12 +190,12 @@ impl ClusterRun {
     fn load(&mut self) {
         let (world, shared) = (&self.cluster.world, &self.cluster.shared);
         for plan in producers(&mut self.chance, self.failovers) {
-            let env = world.machine("producer").env();
+            let env = world.host("producer").env();
             for pipeline in producer::pipelines(&env, shared, self.chance.fork(), plan) {
                 env.spawn.task("producer", Box::pin(pipeline.run()));
             }
         }
-        let (env, leaders) = (world.machine("consumer").env(), LeaderCache::new(shared.addresses.len()));
+        let (env, leaders) = (world.host("consumer").env(), LeaderCache::new(shared.addresses.len()));
         for broker in (0..shared.addresses.len()).filter(|_| !self.failovers) {
             let (chance, leaders) = (self.chance.fork(), leaders.clone());
             let consumer = Consumer { env: env.clone(), shared: shared.clone(), chance, leaders, broker };

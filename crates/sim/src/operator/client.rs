@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use env::Env;
-use env::sim::{Chance, World};
+use env::sim::{SeededRng, World};
 use protocol::create_topics_request::{CreatableTopic, CreatableTopicConfig, CreateTopicsRequest};
 use protocol::describe_quorum_request::{self, DescribeQuorumRequest};
 use protocol::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
@@ -34,13 +34,13 @@ const EARLIEST: i64 = -2;
 pub struct Client {
     env: Env,
     hosts: Hosts,
-    chance: Chance,
+    chance: SeededRng,
     wires: BTreeMap<i32, BrokerConnection>,
     leaders: BTreeMap<PartitionName, i32>,
 }
 
 impl Client {
-    pub fn new(world: &World, hosts: &Hosts, chance: Chance) -> Self {
+    pub fn new(world: &World, hosts: &Hosts, chance: SeededRng) -> Self {
         Self { env: world.env(), hosts: hosts.clone(), chance, wires: BTreeMap::new(), leaders: BTreeMap::new() }
     }
 
@@ -214,7 +214,7 @@ impl Client {
                 .call_leader(place, &request, FETCH_VERSION, |response| response.responses[0].partitions[0].error_code);
             let PartitionData { records, .. } = sent.await?.responses.remove(0).partitions.remove(0);
             let (from, bytes) =
-                (next, if let Some(Records::Here(bytes)) = records { bytes } else { Default::default() });
+                (next, if let Some(Records::InMemory(bytes)) = records { bytes } else { Default::default() });
             for batch in Batches::new(&bytes).map_while(Result::ok) {
                 next = batch.next_offset().value();
                 let mut decompressor = Decompressor::default();

@@ -5,8 +5,8 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use env::sim::{Chance, Disk, Machine, World};
-use node::config::{Config, Profile, Sources};
+use env::sim::{Disk, Host, SeededRng, World};
+use node_config::{Config, Profile, Sources};
 use storage::CompactionSettings;
 
 use super::incident::{DiskFault, ReturnDisk, StopMethod};
@@ -37,15 +37,15 @@ pub struct Hosts {
 }
 
 struct HostsState {
-    hosts: BTreeMap<i32, Host>,
+    hosts: BTreeMap<i32, NodeHost>,
     /// Whether the configuration files list all controllers.
     lists_all: bool,
     snapshot_after_bytes: u64,
-    chance: Chance,
+    chance: SeededRng,
 }
 
-struct Host {
-    machine: Machine,
+struct NodeHost {
+    machine: Host,
     service: Service,
     /// The parsed configuration file, cached because parsing takes longer than many simulated startups.
     config: Option<Arc<Config>>,
@@ -81,12 +81,12 @@ const KEYS: [&str; 17] = [
 ];
 
 impl Hosts {
-    pub fn new(world: &World, layout: Layout, event_log: &EventLog, chance: &mut Chance) -> Self {
+    pub fn new(world: &World, layout: Layout, event_log: &EventLog, chance: &mut SeededRng) -> Self {
         let controllers = SEPARATE_CONTROLLERS.into_iter().filter(|_| layout == Layout::Separate);
         let host = |node: i32| {
-            let machine = world.machine(&format!("node-{node}"));
+            let machine = world.host(&format!("node-{node}"));
             machine.disk().watch_marks(MARK_PREFIX);
-            (node, Host { machine, service: Service::default(), config: None, backup: None, clock_error_ms: 0 })
+            (node, NodeHost { machine, service: Service::default(), config: None, backup: None, clock_error_ms: 0 })
         };
         let state = HostsState {
             hosts: BROKERS.into_iter().chain(controllers).map(host).collect(),
@@ -95,10 +95,10 @@ impl Hosts {
             chance: chance.fork(),
         };
         let storage = storage::Settings {
-            lane_file_bytes: 128 << 10,
-            lane_bytes_max: 4 << 20,
+            journal_file_bytes: 128 << 10,
+            journal_bytes_max: 4 << 20,
             checkpoint_bytes: 256 << 10,
-            group_bytes_max: 64 << 10,
+            commit_bytes_max: 64 << 10,
             memory_bytes_max: 8 << 20,
             syncers: 0,
             retention_check: Duration::from_secs(2),
@@ -116,11 +116,11 @@ impl Hosts {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn with<T>(&self, node: i32, act: impl FnOnce(&mut Host) -> T) -> T {
+    fn with<T>(&self, node: i32, act: impl FnOnce(&mut NodeHost) -> T) -> T {
         act(self.state().hosts.get_mut(&node).expect("a node of this cluster"))
     }
 
-    fn machine(&self, node: i32) -> Machine {
+    fn machine(&self, node: i32) -> Host {
         self.with(node, |host| host.machine.clone())
     }
 
@@ -278,14 +278,14 @@ impl Hosts {
 
     /// Moves stopped nodes, with their disks and clocks, to new hosts or to each other's.
     pub fn move_nodes(&self, nodes: &[i32], swaps: bool) {
-        let mut machines: Vec<Machine> = nodes.iter().map(|node| self.machine(*node)).collect();
+        let mut machines: Vec<Host> = nodes.iter().map(|node| self.machine(*node)).collect();
         let errors_ms: Vec<i64> = nodes.iter().map(|node| self.set_clock(*node, 0)).collect();
-        machines.iter().for_each(Machine::kill);
+        machines.iter().for_each(Host::kill);
         let disks: Vec<Disk> = machines.iter().map(|machine| machine.disk().fork()).collect();
         if swaps {
             machines.rotate_left(1);
         } else {
-            machines = nodes.iter().map(|node| self.world.machine(&format!("node-{node}"))).collect();
+            machines = nodes.iter().map(|node| self.world.host(&format!("node-{node}"))).collect();
         }
         for (((node, machine), disk), error_ms) in nodes.iter().zip(machines).zip(disks).zip(errors_ms) {
             machine.kill();

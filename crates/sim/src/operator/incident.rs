@@ -2,7 +2,7 @@
 //! faulty disk, and one controller keeps its disk.
 use std::time::Duration;
 
-use env::sim::Chance;
+use env::sim::SeededRng;
 
 use super::hosts::Hosts;
 
@@ -73,7 +73,7 @@ const DAY_MS: i64 = 86_400_000;
 const CLOCK_ERRORS_MS: [i64; 7] = [5_000, -5_000, 40_000, 2 * DAY_MS, 30 * DAY_MS, 30 * DAY_MS, -30 * DAY_MS];
 
 impl Incident {
-    pub fn random(hosts: &Hosts, chance: &mut Chance) -> Self {
+    pub fn random(hosts: &Hosts, chance: &mut SeededRng) -> Self {
         let nodes = hosts.all();
         let (has_wrong_clock, has_disk_fault, has_outage) = match chance.index(10) {
             0 => (true, false, false),
@@ -90,7 +90,7 @@ impl Incident {
 }
 
 impl Outage {
-    fn random(hosts: &Hosts, chance: &mut Chance) -> Self {
+    fn random(hosts: &Hosts, chance: &mut SeededRng) -> Self {
         let mut nodes = hosts.all();
         for last in (1..nodes.len()).rev() {
             nodes.swap(last, chance.index(last + 1));
@@ -148,7 +148,7 @@ impl Outage {
     }
 
     /// Ensures that one controller returns in time with its own disk, unless two keep theirs anyway.
-    fn keep_one_controller(&mut self, voters: &[i32], chance: &mut Chance) {
+    fn keep_one_controller(&mut self, voters: &[i32], chance: &mut SeededRng) {
         let intact: Vec<i32> = voters.iter().copied().filter(|voter| self.disk_of(*voter) == ReturnDisk::Own).collect();
         if intact.len() < 2 {
             let kept = *intact.first().unwrap_or(chance.pick(voters));

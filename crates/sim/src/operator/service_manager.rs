@@ -3,11 +3,11 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use controller::Handle;
+use controller::ControllerHandle;
 use env::Env;
-use env::sim::{Machine, World};
-use node::config::Config;
-use node::{MereController, Node, StartError, Tuning, quorum_recovery};
+use env::sim::{Host, World};
+use node::{ControllerOnlyNode, Node, StartError, Tuning, quorum_recovery};
+use node_config::Config;
 use tokio::sync::{Notify, oneshot};
 
 use super::EventLog;
@@ -32,7 +32,7 @@ pub struct ServiceState {
     /// Whether a process runs, or is about to be started again.
     pub is_active: bool,
     /// The running broker's view of the metadata. It is `None` during startup and on a controller-only node.
-    pub metadata: Option<Handle>,
+    pub metadata: Option<ControllerHandle>,
     pub has_started: bool,
     /// The cluster id of each process that has started successfully.
     pub cluster_ids: Vec<String>,
@@ -44,7 +44,7 @@ pub struct ServiceState {
 /// The host, configuration and storage settings with which a node is started.
 #[derive(Clone)]
 pub struct LaunchConfig {
-    pub machine: Machine,
+    pub machine: Host,
     pub config: Arc<Config>,
     pub storage: storage::Settings,
 }
@@ -140,7 +140,7 @@ impl Service {
     async fn serve(self, env: Env, launch: LaunchConfig, sigterm: Arc<Notify>) -> Result<(), String> {
         let LaunchConfig { config, storage, .. } = launch;
         if !config.cluster.is_broker {
-            let node = MereController::start(env.clone(), &config, RESOURCES).await.map_err(|error| error.0)?;
+            let node = ControllerOnlyNode::start(env.clone(), &config, RESOURCES).await.map_err(|error| error.0)?;
             self.has_started(node.cluster_id(), None);
             tokio::select! { biased;
                 () = sigterm.notified() => {}
@@ -159,7 +159,7 @@ impl Service {
         stop_in_time(&env, node.stop()).await
     }
 
-    fn has_started(&self, cluster_id: &str, metadata: Option<Handle>) {
+    fn has_started(&self, cluster_id: &str, metadata: Option<ControllerHandle>) {
         let mut state = self.state();
         state.cluster_ids.push(cluster_id.to_owned());
         (state.has_started, state.metadata, state.last_error) = (true, metadata, None);

@@ -3,7 +3,7 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use env::sim::{Chance, World};
+use env::sim::{SeededRng, World};
 use protocol::end_txn_request::EndTxnRequest;
 use protocol::init_producer_id_request::InitProducerIdRequest;
 use protocol::offset_commit_request::{OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic};
@@ -29,10 +29,10 @@ struct Writer {
     world: World,
     client: Client,
     history: WriteHistory,
-    chance: Chance,
+    chance: SeededRng,
 }
 
-pub fn start(world: &World, hosts: &Hosts, history: &WriteHistory, chance: &mut Chance) {
+pub fn start(world: &World, hosts: &Hosts, history: &WriteHistory, chance: &mut SeededRng) {
     let mut writer = || {
         let client = Client::new(world, hosts, chance.fork());
         Writer { world: world.clone(), client, history: history.clone(), chance: chance.fork() }
@@ -63,7 +63,7 @@ async fn produce(
     let is_tombstone = place == COMPACTED && mark.0.is_multiple_of(5);
     let (key, value, text) = (mark.key().to_string(), (!is_tombstone).then_some(&b"value"[..]), mark.to_string());
     batch.append_with_headers(Timestamp(client.wall_ms()), Some(key.as_bytes()), value, &[(text.as_bytes(), None)]);
-    let records = Some(Records::Here(batch.build().into()));
+    let records = Some(Records::InMemory(batch.build().into()));
     let partition_data = vec![PartitionProduceData { index: place.1, records, ..Default::default() }];
     let request = ProduceRequest {
         transactional_id: transaction.map(|_| transactional_id(mark)),

@@ -1,9 +1,9 @@
 //! Configures and starts the broker of the single-broker simulation.
 use std::sync::LazyLock;
 
-use env::sim::Machine;
-use node::config::Config;
+use env::sim::Host;
 use node::{Node, Resources, Tuning};
+use node_config::Config;
 use storage::Settings;
 
 use crate::cluster::{NodeIdentity, PORT, Process};
@@ -36,7 +36,7 @@ pub struct BrokerSetup {
 }
 
 impl BrokerSetup {
-    pub fn start(&self, machine: &Machine, seat: &NodeIdentity) -> Process {
+    pub fn start(&self, machine: &Host, seat: &NodeIdentity) -> Process {
         let process = Process::default();
         let (env, machine, setup, ours) = (machine.env(), machine.clone(), self.clone(), process.clone());
         let id = seat.id;

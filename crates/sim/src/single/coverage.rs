@@ -2,7 +2,7 @@
 //! is untested.
 use std::collections::BTreeMap;
 
-use storage::{Rare, Reached};
+use storage::{RareState, RareStateCounts};
 
 /// The rare states that clients and fault injection report. Storage has its own list.
 pub const CLIENT_STATES: [&str; 27] = [
@@ -50,7 +50,7 @@ impl Coverage {
         *self.0.get_mut(scene).unwrap_or_else(|| panic!("{scene} is not in CLIENT_STATES")) += 1;
     }
 
-    pub fn note_engine(&mut self, reached: &Reached) {
+    pub fn note_engine(&mut self, reached: &RareStateCounts) {
         for rare in may_be_met() {
             *self.0.entry(engine_name(rare)).or_default() += reached.times(rare);
         }
@@ -62,12 +62,12 @@ impl Coverage {
 }
 
 /// The rare states of storage, except detected corruption, which is a failure in a normal run.
-fn may_be_met() -> impl Iterator<Item = Rare> {
-    Rare::ALL.into_iter().filter(|rare| *rare != Rare::DamageFound)
+fn may_be_met() -> impl Iterator<Item = RareState> {
+    RareState::ALL.into_iter().filter(|rare| *rare != RareState::DamageFound)
 }
 
 /// Formats a storage state's name for the report: `DamageFound` becomes "engine: damage found".
-fn engine_name(rare: Rare) -> String {
+fn engine_name(rare: RareState) -> String {
     let mut name = "engine:".to_owned();
     for letter in format!("{rare:?}").chars() {
         if letter.is_uppercase() {
@@ -88,6 +88,6 @@ mod tests {
         met.note("producer: began anew");
         let times = |wanted: &str| met.iter().find(|(name, _)| *name == wanted).expect("it is there").1;
         assert_eq!((times("producer: began anew"), times("engine: group torn")), (1, 0));
-        assert_eq!(met.iter().count(), CLIENT_STATES.len() + Rare::ALL.len() - 1);
+        assert_eq!(met.iter().count(), CLIENT_STATES.len() + RareState::ALL.len() - 1);
     }
 }

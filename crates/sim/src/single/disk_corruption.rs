@@ -9,9 +9,9 @@ use std::time::Duration;
 
 use env::Disk as _;
 use env::sim::disk::SECTOR;
-use env::sim::{Disk, Machine};
+use env::sim::{Disk, Host};
 use protocol::{ErrorCode, Uuid};
-use storage::Reached;
+use storage::RareStateCounts;
 use storage::inspect::{self, Finding, Remedy};
 
 use super::log_dir_failures::partitions_of;
@@ -35,10 +35,10 @@ const TRIES: usize = 40;
 
 impl SingleBrokerRun {
     pub(super) async fn verify_corrupted_disk(&mut self) {
-        let machine = self.world.machine_with("spoiled", self.broker.machine.disk().fork().kill());
+        let machine = self.world.host_with_disk("spoiled", self.broker.machine.disk().fork().kill());
         let mut setup = BrokerSetup { may_be_refused: true, ..self.setup.clone() };
         // This corruption is intended, so the storage coverage of its recovery is counted separately.
-        setup.settings.reached = Reached::default();
+        setup.settings.reached = RareStateCounts::default();
         let process = setup.start(&machine, &self.broker.seat);
         assert!(process.starts().await, "the broker does not start on an intact disk");
         let is_misdirected = self.chance.happens(MISDIRECTED_PROBABILITY);
@@ -80,10 +80,10 @@ impl SingleBrokerRun {
         let directory = Path::new(*self.chance.pick(self.setup.log_dirs));
         let disk: Arc<dyn env::Disk> = Arc::new(image.fork());
         let harms = |finding: &Finding| {
-            let is_made_anew = finding.remedy == Remedy::MadeAnew && !is_checkpoint(&finding.path);
+            let is_made_anew = finding.remedy == Remedy::Rebuilt && !is_checkpoint(&finding.path);
             finding.is_damage() && !is_made_anew
         };
-        let is_sound = inspect::hold(&*disk, directory)
+        let is_sound = inspect::lock(&*disk, directory)
             .and_then(|held| inspect::verify(&disk, directory, &held))
             .is_ok_and(|report| !report.findings.iter().any(harms));
         if !is_sound {
@@ -134,7 +134,7 @@ impl SingleBrokerRun {
             }
             4 => {
                 let shorter = self.chance.in_range(0..len);
-                disk.lie_about_len(&path, shorter);
+                disk.misreport_len(&path, shorter);
                 Some(format!("{path} is {shorter} bytes long, and was {len}"))
             }
             3 => {
@@ -145,7 +145,7 @@ impl SingleBrokerRun {
             }
             _ => {
                 let longer = len + 1 + self.chance.in_range(0..3 * 4096);
-                disk.lie_about_len(&path, longer);
+                disk.misreport_len(&path, longer);
                 Some(format!("{path} is {longer} bytes long, and was {len}"))
             }
         }
@@ -159,7 +159,7 @@ impl SingleBrokerRun {
     }
 
     /// Verifies what the broker serves from a corrupt disk, and returns whether no required record is missing.
-    async fn verify_served(&mut self, machine: &Machine) -> bool {
+    async fn verify_served(&mut self, machine: &Host) -> bool {
         let now = self.shared.now();
         let checker = self.shared.checker().as_if_power_was_lost(now);
         let partitions: Vec<(Uuid, usize)> = {

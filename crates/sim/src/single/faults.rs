@@ -2,7 +2,7 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use env::sim::Machine;
+use env::sim::Host;
 use env::sim::disk::{self, Call};
 
 use super::{FREE_BYTES_MIN, SingleBrokerRun, connect};
@@ -102,14 +102,14 @@ impl SingleBrokerRun {
             Fault::KillInCall => {
                 let (call, part) = *self.chance.pick(CALLS);
                 self.broker.machine.kill_in_call(call, part, self.chance.in_range(0..8));
-                if self.ended_by(Duration::from_secs(2), Machine::kill).await {
+                if self.ended_by(Duration::from_secs(2), Host::kill).await {
                     self.shared.met("crash: killed inside the call");
                 }
             }
             Fault::PowerLoss => self.broker.machine.power_loss(),
             Fault::PowerLossInCall => {
                 self.plan_power_loss(60, CALLS);
-                if self.ended_by(Duration::from_secs(2), Machine::power_loss).await {
+                if self.ended_by(Duration::from_secs(2), Host::power_loss).await {
                     self.shared.met("crash: power lost inside the call");
                 }
             }
@@ -212,7 +212,7 @@ impl SingleBrokerRun {
     }
 
     /// Waits for the scheduled crash and returns true. If it does not happen in time, calls `end` and returns false.
-    async fn ended_by(&self, patience: Duration, end: impl FnOnce(&Machine)) -> bool {
+    async fn ended_by(&self, patience: Duration, end: impl FnOnce(&Host)) -> bool {
         let patience = self.world.sleep(patience);
         tokio::select! {
             biased;
@@ -245,7 +245,7 @@ impl SingleBrokerRun {
                 10..40 => {
                     self.plan_power_loss(25, CALLS_OF_A_START);
                     self.start();
-                    if self.ended_by(Duration::from_millis(500), Machine::power_loss).await {
+                    if self.ended_by(Duration::from_millis(500), Host::power_loss).await {
                         self.shared.met("crash: inside a start");
                         crashes += 1;
                         if crashes == 2 {

@@ -7,7 +7,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use env::sim::disk::{Call, Fault as DiskFault};
-use env::sim::{Chance, Disk};
+use env::sim::{Disk, SeededRng};
 use record::{
     BatchBuilder, BatchView, Compression, Decompressor, LeaderEpoch, Offset, ProducerEpoch, ProducerId, Records,
     Sequence, Timestamp,
@@ -250,7 +250,7 @@ impl Fixture {
         for directory in [DIRECTORY, CLEANED] {
             env::Disk::create_dir(&disk, Path::new(directory)).unwrap();
         }
-        let mut chance = Chance::new(seed);
+        let mut chance = SeededRng::new(seed);
         let mut fixture = Fixture { disk, segments: Vec::new(), newest: BTreeMap::new() };
         let mut end = 0;
         for _ in 0..4 {

@@ -8,7 +8,7 @@ use std::sync::OnceLock;
 use std::time::Duration;
 
 use env::sim::disk::Tearing;
-use env::sim::{Chance, Disk};
+use env::sim::{Disk, SeededRng};
 use storage::Settings;
 
 use crate::harness::{self, Harness};
@@ -91,7 +91,7 @@ pub fn enumerate(ops: &[Op], length: u32, bounds: &Bounds, report: &mut Report) 
 }
 
 pub fn sample(ops: &[Op], length: usize, count: u64, bounds: &Bounds, report: &mut Report) {
-    let mut chance = Chance::new(bounds.seed * 1000 + length as u64);
+    let mut chance = SeededRng::new(bounds.seed * 1000 + length as u64);
     for _ in 0..count {
         let sequence: Vec<Op> = (0..length).map(|_| *chance.pick(ops)).collect();
         let pace = match chance.index(3) {
@@ -147,8 +147,8 @@ fn run(sequence: &[Op], pace: Pace, bounds: &Bounds, report: &mut Report) {
     let _told = PrintOnPanic(&label);
     let test = Harness::with_seed(disk, settings(), 5).unwrap();
     model.reopened(&test);
-    let mut chance = Chance::new(bounds.seed);
-    let mut order = Chance::new(if let Pace::Random(seed) = pace { seed } else { 0 });
+    let mut chance = SeededRng::new(bounds.seed);
+    let mut order = SeededRng::new(if let Pace::Random(seed) = pace { seed } else { 0 });
     let mut seen = None;
     let mut crash = |test: &Harness, model: &Model| {
         // A crash point is skipped if neither the disk nor the acknowledged state has changed since the last one.
@@ -199,7 +199,7 @@ impl Drop for PrintOnPanic<'_> {
     }
 }
 
-fn step(test: &Harness, order: &mut Chance) {
+fn step(test: &Harness, order: &mut SeededRng) {
     let runnable = test.process.runnable();
     if runnable.is_empty() {
         if let Some(at) = test.process.next_timer() {

@@ -1,6 +1,6 @@
 //! Crashes the engine, recovers it, and checks the recovered logs against the model.
 use env::Disk as _;
-use env::sim::{Chance, Disk};
+use env::sim::{Disk, SeededRng};
 use record::Offset;
 use storage::OpenError;
 
@@ -9,7 +9,7 @@ use super::{Bounds, Report, TEARING, contents, open};
 use crate::harness::{self, Harness, append};
 
 /// Recovers and checks the disk states that a kill or a power loss could leave at this moment.
-pub fn crash(test: &Harness, model: &Model, label: &str, bounds: &Bounds, chance: &mut Chance, report: &mut Report) {
+pub fn crash(test: &Harness, model: &Model, label: &str, bounds: &Bounds, chance: &mut SeededRng, report: &mut Report) {
     report.crash_points += 1;
     let killed = test.disk.fork().kill();
     without_a_checkpoint(&killed, model, label, chance.index(2), report);
@@ -54,7 +54,7 @@ fn recover(
     keeps_page_cache: bool,
     label: &str,
     bounds: &Bounds,
-    chance: &mut Chance,
+    chance: &mut SeededRng,
     report: &mut Report,
 ) {
     let case = || format!("{label}, {}", if keeps_page_cache { "kill" } else { "power loss" });
@@ -123,7 +123,7 @@ fn opened(image: Disk, case: &dyn Fn() -> String) -> Harness {
 }
 
 /// Simulates a power loss or kill at a random disk call of recovery. Returns `None` if recovery finished first.
-fn crash_inside_recovery(image: &Disk, chance: &mut Chance) -> (Option<Disk>, bool) {
+fn crash_inside_recovery(image: &Disk, chance: &mut SeededRng) -> (Option<Disk>, bool) {
     let disk = image.fork();
     disk.crash_at(disk.operations() + chance.in_range(0..24));
     match open(disk.clone(), chance.happens(0.5)) {

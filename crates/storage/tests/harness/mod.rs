@@ -9,7 +9,7 @@ use std::task::Wake;
 use std::time::Duration;
 
 use bytes::Bytes;
-use env::sim::{Chance, Disk};
+use env::sim::{Disk, SeededRng};
 use env::{BoxFuture, Clock, Connection, Env, Instant, Listener, Net, Next, Rng, Spawn, Worker, WorkerHandle};
 use parking_lot::Mutex;
 use record::{
@@ -32,7 +32,7 @@ pub struct Harness {
 pub struct SimProcess {
     now: AtomicU64,
     wall_ms: AtomicI64,
-    chance: Mutex<Chance>,
+    chance: Mutex<SeededRng>,
     workers: Mutex<Vec<WorkerSlot>>,
 }
 
@@ -242,7 +242,7 @@ impl SimProcess {
         Arc::new(SimProcess {
             now: AtomicU64::new(1),
             wall_ms: AtomicI64::new(NOW.0),
-            chance: Mutex::new(Chance::new(seed)),
+            chance: Mutex::new(SeededRng::new(seed)),
             workers: Mutex::default(),
         })
     }
@@ -362,7 +362,7 @@ impl Rng for SimProcess {
 struct NoNet;
 
 impl Net for NoNet {
-    fn listen(&self, _address: SocketAddr, _wanted: env::Listening) -> io::Result<Box<dyn Listener>> {
+    fn listen(&self, _address: SocketAddr, _wanted: env::ListenOptions) -> io::Result<Box<dyn Listener>> {
         Err(io::ErrorKind::Unsupported.into())
     }
 

@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use env::sim::Chance;
+use env::sim::SeededRng;
 use record::{Batches, Offset};
 use storage::producer_state::TransactionVersion;
 use storage::validate::Origin;
@@ -138,7 +138,7 @@ impl Model {
         &self.history.last().expect("it begins with the empty log").1
     }
 
-    pub fn write(&mut self, producer: Option<i64>, value: u64, chance: &mut Chance) {
+    pub fn write(&mut self, producer: Option<i64>, value: u64, chance: &mut SeededRng) {
         let written = Written {
             key: chance.in_range(0..KEYS) as u8,
             value: chance.happens(0.75).then_some(value),
@@ -195,7 +195,7 @@ impl Model {
         }
     }
 
-    pub fn crash(&mut self, truncate: Option<Offset>, chance: &mut Chance) {
+    pub fn crash(&mut self, truncate: Option<Offset>, chance: &mut SeededRng) {
         if truncate.is_none() && chance.happens(0.5) {
             self.test.run_for(Duration::from_secs(2));
         }
@@ -225,7 +225,7 @@ impl Model {
         self.found.crashes += 1;
     }
 
-    pub fn truncate(&mut self, chance: &mut Chance) {
+    pub fn truncate(&mut self, chance: &mut SeededRng) {
         let back = chance.index(self.history.len().min(40));
         let (to, _) = self.history[self.history.len() - 1 - back];
         if to >= self.high_watermark && to >= self.log().ends().log_start {
@@ -241,7 +241,7 @@ impl Model {
     }
 
     /// Advances the high watermark and the clock, which may trigger a compaction.
-    pub fn pass(&mut self, chance: &mut Chance) {
+    pub fn pass(&mut self, chance: &mut SeededRng) {
         self.test.run();
         let Range { start, end } = self.high_watermark.0..self.log().ends().durable_end.0;
         let to = if chance.happens(0.6) { end } else { start + chance.in_range(0..(end - start + 1) as u64) as i64 };
@@ -256,7 +256,7 @@ impl Model {
         self.log().learn_high_watermark(self.high_watermark);
     }
 
-    pub fn check(&mut self, chance: &mut Chance) {
+    pub fn check(&mut self, chance: &mut SeededRng) {
         let log = self.log();
         // After a restart the log knows only the high watermark of the last checkpoint.
         log.learn_high_watermark(self.high_watermark);
@@ -264,7 +264,7 @@ impl Model {
     }
 
     /// Reads the log from a random offset on, and checks what a consumer would get.
-    fn check_log(&self, log: &Log, chance: &mut Chance) {
+    fn check_log(&self, log: &Log, chance: &mut SeededRng) {
         let (start, log_end) = (self.log().ends().log_start, log.ends().log_end);
         if log.high_watermark_learned() == log_end {
             let is_open = self.decided().producers.values().any(|producer| !producer.open.is_empty());
@@ -286,7 +286,7 @@ impl Model {
 
     /// Replicates the log to a follower in two calls, with compaction in between. The follower learns about
     /// transactions only from the batches.
-    pub fn follow(&mut self, chance: &mut Chance) {
+    pub fn follow(&mut self, chance: &mut SeededRng) {
         if let Some((copy, since_ms)) = self.copy.take() {
             if self.wall_ms - since_ms < DELETE_RETENTION_MS {
                 self.copy_up_to(&copy, self.log().ends().log_end);
@@ -302,7 +302,7 @@ impl Model {
         }
     }
 
-    pub fn advance_log_start(&mut self, chance: &mut Chance) {
+    pub fn advance_log_start(&mut self, chance: &mut SeededRng) {
         let to = self.log().ends().log_start + chance.in_range(0..20) as i64;
         if to <= self.high_watermark {
             self.test.wait(self.log().advance_log_start(to)).unwrap();

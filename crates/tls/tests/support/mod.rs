@@ -6,9 +6,9 @@ use std::sync::Arc;
 
 use env::real::Runtime;
 use env::tls::{
-    Accepted, ClientAuth, MayDiffer, ReloadTrigger, Secret, Store, StoreKind, StoreSource, TlsSettings, TlsStores,
+    Accepted, AllowedChanges, ClientAuth, ReloadTrigger, Secret, Store, StoreKind, StoreSource, TlsSettings, TlsStores,
 };
-use env::{Connection, Env, Listening, Tls};
+use env::{Connection, Env, ListenOptions, Tls};
 
 pub fn path(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/stores").join(name)
@@ -46,8 +46,8 @@ pub fn client(keystore: Option<&str>) -> TlsSettings {
 }
 
 /// Reloads a server with another keystore, as an AlterConfigs request does.
-pub fn renew(serving: &dyn TlsStores, keystore: &str, may_differ: MayDiffer) -> Result<(), String> {
-    let settings = TlsSettings { may_differ, ..server(keystore) };
+pub fn renew(serving: &dyn TlsStores, keystore: &str, may_differ: AllowedChanges) -> Result<(), String> {
+    let settings = TlsSettings { allowed_changes: may_differ, ..server(keystore) };
     serving.prepare_reload(&settings, ReloadTrigger::AlterConfigs).map(|reload| reload())
 }
 
@@ -59,7 +59,7 @@ pub fn run<T>(test: impl AsyncFnOnce(Env) -> T) -> T {
 
 /// Opens a plaintext connection over loopback, and returns its server end and its client end.
 pub async fn plain(env: &Env) -> (Connection, Connection) {
-    let mut listener = env.net.listen("127.0.0.1:0".parse().unwrap(), Listening::with_backlog(1)).unwrap();
+    let mut listener = env.net.listen("127.0.0.1:0".parse().unwrap(), ListenOptions::with_backlog(1)).unwrap();
     let address = listener.local_address();
     let (accepted, connected) = tokio::join!(listener.accept(), env.net.connect(address));
     (accepted.unwrap(), connected.unwrap())

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use controller::Handle;
-use coordinator::share_partition::{Cause, DeadLetters};
+use controller::ControllerHandle;
+use coordinator::share_partition::{DeadLetterCause, DeadLetters};
 use env::Env;
 use metadata::{Image, Resource, Topic};
 use protocol::create_topics_request::CreateTopicsRequest;
@@ -24,7 +24,7 @@ use crate::peer::Requester;
 pub struct DeadLetterQueue {
     pub env: Env,
     pub node_id: BrokerId,
-    pub controller: Handle,
+    pub controller: ControllerHandle,
     pub broker_channel: Arc<BrokerChannel>,
     pub controller_channel: Arc<ControllerChannel>,
     pub settings: DeadLetterSettings,
@@ -160,8 +160,8 @@ impl DeadLetterQueue {
         let name = led.partition.name();
         let (partition, deliveries) = (led.key.partition.to_string(), letters.deliveries.to_string());
         let cause = match letters.cause {
-            Cause::DeliveriesExceeded => "The record was delivered as often as the group allows.",
-            Cause::Rejected => "A consumer has rejected the record.",
+            DeadLetterCause::DeliveriesExceeded => "The record was delivered as often as the group allows.",
+            DeadLetterCause::Rejected => "A consumer has rejected the record.",
         };
         let mut batch = BatchBuilder::new(Compression::None);
         for offset in offsets.start.0..offsets.end.0 {
@@ -190,7 +190,7 @@ impl DeadLetterQueue {
     ) -> Result<(), DeadLetterError> {
         let data = PartitionProduceData {
             index: partition,
-            records: Some(Records::Here(Bytes::from(batch))),
+            records: Some(Records::InMemory(Bytes::from(batch))),
             ..Default::default()
         };
         let data = TopicProduceData { topic_id: Uuid(topic.id.0), partition_data: vec![data], ..Default::default() };

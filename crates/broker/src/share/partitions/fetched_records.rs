@@ -3,7 +3,7 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 
 use bytes::Bytes;
-use coordinator::share_partition::{Acquired, LogBatch};
+use coordinator::share_partition::{AcquiredRecords, LogBatch};
 use network::reply::{Chunk, Chunks};
 use protocol::ErrorCode;
 use record::control::EndTxnMarker;
@@ -86,7 +86,7 @@ impl ReadRecords {
     }
 
     /// Returns the bytes of all batches from the first acquired record to the last one.
-    pub fn response_chunks(&self, acquired: &[Acquired]) -> Chunks {
+    pub fn response_chunks(&self, acquired: &[AcquiredRecords]) -> Chunks {
         let (Some(first), Some(last)) = (acquired.first(), acquired.last()) else { return Chunks::new() };
         let mut pieces: Vec<(usize, Range<usize>)> = Vec::new();
         for (batch, (chunk, place)) in self.batches.iter().zip(&self.places) {

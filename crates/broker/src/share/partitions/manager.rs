@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use controller::Handle;
-use coordinator::share_partition::{Acknowledgement, DeadLetters, MemberId, Rules, Write};
+use controller::ControllerHandle;
+use coordinator::share_partition::{Acknowledgement, DeadLetters, MemberId, SharePartitionConfig, StateWrite};
 use env::Env;
 use metadata::{Image, Update};
 use parking_lot::Mutex;
@@ -28,7 +28,7 @@ struct SharePartitionManager {
     env: Env,
     node_id: BrokerId,
     /// Provides the metadata image, which holds the group configs.
-    controller: Handle,
+    controller: ControllerHandle,
     persister: Arc<SharePersister>,
     dead_letters: DeadLetterQueue,
     settings: ShareGroupSettings,
@@ -57,7 +57,7 @@ impl SharePartitions {
     pub fn new(
         env: Env,
         node_id: BrokerId,
-        controller: Handle,
+        controller: ControllerHandle,
         persister: Arc<SharePersister>,
         dead_letters: DeadLetterQueue,
         settings: ShareGroupSettings,
@@ -85,7 +85,7 @@ impl SharePartitions {
         self.0.acknowledged.read()
     }
 
-    pub fn rules(&self, image: &Image, group_id: &str) -> Rules {
+    pub fn rules(&self, image: &Image, group_id: &str) -> SharePartitionConfig {
         self.0.settings.rules(image, group_id)
     }
 
@@ -120,7 +120,7 @@ impl SharePartitions {
         }
         led.loaded(loaded);
         let rules = self.rules(&inner.controller.image(), &led.key.group_id);
-        self.write_dead_letters(&led, led.with(|machine| machine.unburied(&rules)).unwrap_or_default());
+        self.write_dead_letters(&led, led.with(|machine| machine.pending_dead_letters(&rules)).unwrap_or_default());
     }
 
     /// Removes a share partition from the cache, so that the next fetch loads it again.
@@ -212,7 +212,7 @@ impl SharePartitions {
             let (this, led) = (self.clone(), led.clone());
             let write_dead_letters = async move {
                 this.0.dead_letters.write_dead_letters(&led, &letters).await;
-                if let Some(write) = led.with(|machine| machine.buried(&letters)).flatten() {
+                if let Some(write) = led.with(|machine| machine.dead_letters_written(&letters)).flatten() {
                     this.write(led, write, None);
                 }
             };
@@ -220,7 +220,7 @@ impl SharePartitions {
         }
     }
 
-    fn write_for(&self, led: Arc<LeaderSharePartition>, write: Write) -> Acknowledged {
+    fn write_for(&self, led: Arc<LeaderSharePartition>, write: StateWrite) -> Acknowledged {
         let (done, outcome) = oneshot::channel();
         self.write(led, write, Some(done));
         Acknowledged::Later(outcome)
@@ -230,7 +230,7 @@ impl SharePartitions {
     fn write(
         &self,
         led: Arc<LeaderSharePartition>,
-        write: Write,
+        write: StateWrite,
         done: Option<oneshot::Sender<Result<(), ErrorCode>>>,
     ) {
         let this = self.clone();

@@ -2,8 +2,8 @@
 use std::sync::Arc;
 
 use coordinator::share_partition::{AcknowledgeType, Acknowledgement};
-use record::TopicPartition;
 use counters::Counter;
+use record::TopicPartition;
 
 use super::share_partition::LeaderSharePartition;
 

@@ -1,5 +1,5 @@
 //! Persists the state changes of a share partition, and maps the share coordinator's errors to those for clients.
-use coordinator::share_partition::{StateBatch, Write};
+use coordinator::share_partition::{StateBatch, StateWrite};
 use coordinator::share_state::ShareKey;
 use protocol::{ErrorCode, Uuid};
 use record::Offset;
@@ -11,7 +11,11 @@ pub fn key_of(led: &LeaderSharePartition) -> ShareKey {
     persister::share_key(&led.key.group_id, (Uuid(led.key.topic.0), led.key.partition))
 }
 
-pub async fn write(persister: &SharePersister, led: &LeaderSharePartition, write: &Write) -> Result<(), ErrorCode> {
+pub async fn write(
+    persister: &SharePersister,
+    led: &LeaderSharePartition,
+    write: &StateWrite,
+) -> Result<(), ErrorCode> {
     let state = WriteState {
         state_epoch: write.state_epoch,
         leader_epoch: led.leader_epoch.0,

@@ -1,7 +1,7 @@
 //! The share group configs: the broker's `group.share.*` defaults and bounds, and the overrides of individual groups.
 use std::time::Duration;
 
-use coordinator::share_partition::Rules;
+use coordinator::share_partition::SharePartitionConfig;
 use metadata::configs::OffsetReset;
 use metadata::{Image, Resource};
 use replication::partition::Visibility;
@@ -42,7 +42,7 @@ impl Default for ShareGroupSettings {
 }
 
 impl ShareGroupSettings {
-    pub fn rules(&self, image: &Image, group_id: &str) -> Rules {
+    pub fn rules(&self, image: &Image, group_id: &str) -> SharePartitionConfig {
         let group = Resource::Group(group_id.into());
         let value = |name: &str| image.configs.value(&group, name).map(str::trim);
         let number = |name: &str, of_broker: Bounded| match value(name).and_then(|text| text.parse().ok()) {
@@ -51,7 +51,7 @@ impl ShareGroupSettings {
             None => of_broker.default,
         };
         let lock_ms = number("share.record.lock.duration.ms", self.lock_ms).unsigned_abs();
-        Rules {
+        SharePartitionConfig {
             allows_renewal: !value("share.renew.acknowledge.enable")
                 .is_some_and(|text| text.eq_ignore_ascii_case("false")),
             deliveries_max: i16::try_from(number("share.delivery.count.limit", self.deliveries_max))

@@ -4,15 +4,16 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI32, AtomicU64, Ordering};
 
 use coordinator::share_partition::{
-    AcknowledgeError, Acknowledgement, Acquired, Fetched, Rules, SharePartition, Wanted, Write,
+    AcknowledgeError, Acknowledgement, AcquireRequest, AcquiredRecords, FetchedBatches, SharePartition,
+    SharePartitionConfig, StateWrite,
 };
+use counters::Counter;
 use env::Instant;
 use parking_lot::Mutex;
 use protocol::ErrorCode;
 use record::{LeaderEpoch, Offset, TopicId};
 use replication::Partition;
-use replication::watch::{Registration, Until, Waiting, Watch};
-use counters::Counter;
+use replication::purgatory::{DelayedRequest, Purgatory, Registration, WaitCondition};
 
 #[derive(Clone, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub struct SharePartitionKey {
@@ -36,9 +37,9 @@ pub struct LeaderSharePartition {
     /// Incremented whenever records are released, a state write completes, or the state is loaded.
     changes_count: AtomicU64,
     /// Wakes the fetches that found no records to acquire.
-    changes: Arc<Watch>,
+    changes: Arc<Purgatory>,
     /// Wakes the fetches that are waiting for the fetch lock.
-    fetch_locks: Arc<Watch>,
+    fetch_locks: Arc<Purgatory>,
 }
 
 enum Phase {
@@ -125,7 +126,7 @@ impl LeaderSharePartition {
         }
     }
 
-    pub fn try_to_read(self: &Arc<Self>, rules: &Rules) -> ReadAttempt {
+    pub fn try_to_read(self: &Arc<Self>, rules: &SharePartitionConfig) -> ReadAttempt {
         let phase = self.phase.lock();
         let machine = match &*phase {
             Phase::Active { machine, .. } => machine,
@@ -143,13 +144,13 @@ impl LeaderSharePartition {
     }
 
     /// Wakes `waiting` at the next state change. The caller must then recheck [`Self::changes`] to avoid a race.
-    pub fn register_for_change(&self, waiting: &Arc<Waiting>) -> Registration {
-        self.changes.register(Until::Committed(Offset::default()), waiting)
+    pub fn register_for_change(&self, waiting: &Arc<DelayedRequest>) -> Registration {
+        self.changes.register(WaitCondition::Committed(Offset::default()), waiting)
     }
 
     /// Wakes `waiting` when the fetch lock is released. The caller must then recheck [`Self::is_being_read`].
-    pub fn register_for_unlock(&self, waiting: &Arc<Waiting>) -> Registration {
-        self.fetch_locks.register(Until::Committed(Offset::default()), waiting)
+    pub fn register_for_unlock(&self, waiting: &Arc<DelayedRequest>) -> Registration {
+        self.fetch_locks.register(WaitCondition::Committed(Offset::default()), waiting)
     }
 
     pub fn changes(&self) -> u64 {
@@ -167,7 +168,13 @@ impl LeaderSharePartition {
     }
 
     /// Acquires records for a member from the batches that were read under the fetch lock.
-    pub fn acquire(&self, wanted: &Wanted<'_>, fetched: &Fetched<'_>, rules: &Rules, now: Instant) -> Vec<Acquired> {
+    pub fn acquire(
+        &self,
+        wanted: &AcquireRequest<'_>,
+        fetched: &FetchedBatches<'_>,
+        rules: &SharePartitionConfig,
+        now: Instant,
+    ) -> Vec<AcquiredRecords> {
         self.with(|machine| machine.acquire(wanted, fetched, rules, now)).unwrap_or_default()
     }
 
@@ -175,9 +182,9 @@ impl LeaderSharePartition {
         &self,
         member: &str,
         acknowledgements: &[Acknowledgement],
-        rules: &Rules,
+        rules: &SharePartitionConfig,
         now: Instant,
-    ) -> Result<Option<Write>, ErrorCode> {
+    ) -> Result<Option<StateWrite>, ErrorCode> {
         let done = self.with(|machine| machine.acknowledge(member, acknowledgements, rules, now));
         done.unwrap_or(Err(AcknowledgeError::NotAcquired)).map_err(|error| match error {
             AcknowledgeError::BeyondAcquired => ErrorCode::InvalidRequest,

@@ -1,5 +1,5 @@
 //! Loads a share partition's state from the share coordinator, and applies `share.auto.offset.reset` if needed.
-use controller::Handle;
+use controller::ControllerHandle;
 use coordinator::share_partition::{RecordState, SharePartition, StateBatch};
 use env::Env;
 use metadata::configs::OffsetReset;
@@ -13,7 +13,7 @@ use crate::share::persister::{self, SharePersister};
 
 pub async fn load(
     env: &Env,
-    controller: &Handle,
+    controller: &ControllerHandle,
     persister: &SharePersister,
     led: &LeaderSharePartition,
 ) -> Result<SharePartition, ErrorCode> {
@@ -41,7 +41,7 @@ async fn first_offset(env: &Env, led: &LeaderSharePartition, reset: OffsetReset)
     match reset {
         OffsetReset::Earliest => Ok(ends.log_start),
         // A new leader's high watermark may still be behind that of the previous leader.
-        _ if !ends.are_settled() => Err(ErrorCode::OffsetNotAvailable),
+        _ if !ends.is_high_watermark_current() => Err(ErrorCode::OffsetNotAvailable),
         OffsetReset::Latest => Ok(ends.high_watermark),
         OffsetReset::Before(duration) => {
             let before_ms = i64::try_from(duration.as_millis()).unwrap_or(i64::MAX);

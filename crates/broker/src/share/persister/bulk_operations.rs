@@ -1,7 +1,7 @@
 //! Runs a persister operation for many partitions of a group, with bounded concurrency so that no queue overflows.
 use std::collections::BTreeMap;
 
-use coordinator::group::{Initialization, SharePartitions};
+use coordinator::group::{ShareInitialization, SharePartitions};
 use protocol::{ErrorCode, Uuid};
 
 use super::{SharePersister, share_key};
@@ -27,8 +27,8 @@ impl SharePersister {
     }
 
     /// Initializes the share state of all these partitions, and returns those that failed.
-    pub async fn initialize_all(&self, initialization: &Initialization) -> PerPartition<ErrorCode> {
-        let Initialization { group_id, state_epoch, partitions } = initialization;
+    pub async fn initialize_all(&self, initialization: &ShareInitialization) -> PerPartition<ErrorCode> {
+        let ShareInitialization { group_id, state_epoch, partitions } = initialization;
         let initialize = |id| self.initialize(share_key(group_id, id), *state_epoch, partitions[&id]);
         failed(self.each(partitions.keys().copied().collect(), initialize).await)
     }

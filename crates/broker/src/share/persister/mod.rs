@@ -6,9 +6,9 @@ mod remote_requests;
 use std::sync::Arc;
 use std::time::Duration;
 
-use controller::Handle;
-use coordinator::share_state::{Operation, ShareKey, ShareStateAnswer, ShareStateError, ShareStateRequest};
-pub use coordinator::share_state::{ReadState, StateBatch, Summary, WriteState};
+use controller::ControllerHandle;
+pub use coordinator::share_state::{ReadState, StateBatch, StateSummary, WriteState};
+use coordinator::share_state::{ShareKey, ShareStateError, ShareStateRequest, ShareStateResponse, StateOperation};
 use env::Env;
 use metadata::SHARE_GROUP_STATE_TOPIC;
 use protocol::{ErrorCode, Uuid};
@@ -27,7 +27,7 @@ use crate::peer::Requester;
 #[derive(Clone)]
 pub struct SharePersister {
     context: Arc<PersisterContext>,
-    remote: Arc<RequestBatcher<ShareStateRequest, ShareStateAnswer>>,
+    remote: Arc<RequestBatcher<ShareStateRequest, ShareStateResponse>>,
     /// Locked by the task that creates `__share_group_state`. It also rate-limits the warnings if that fails.
     creation: Arc<Mutex<LogLimit>>,
 }
@@ -36,7 +36,7 @@ pub struct SharePersister {
 pub struct PersisterContext {
     pub env: Env,
     pub node_id: BrokerId,
-    pub controller: Handle,
+    pub controller: ControllerHandle,
     pub states: ShareCoordinators,
     pub broker_channel: Arc<BrokerChannel>,
     pub controller_channel: Arc<ControllerChannel>,
@@ -52,7 +52,7 @@ impl SharePersister {
     pub fn new(context: PersisterContext) -> Self {
         let (env, broker_channel) = (context.env.clone(), context.broker_channel.clone());
         let send =
-            move |coordinator: BrokerId, requests: Vec<ShareStateRequest>| -> env::BoxFuture<Vec<ShareStateAnswer>> {
+            move |coordinator: BrokerId, requests: Vec<ShareStateRequest>| -> env::BoxFuture<Vec<ShareStateResponse>> {
                 Box::pin(remote_requests::send_all(broker_channel.clone(), coordinator, requests))
             };
         let remote = RequestBatcher::new(env, "share state requests", Box::new(send));
@@ -61,14 +61,14 @@ impl SharePersister {
 
     /// Reads the state of a share partition. The coordinator then rejects writes from earlier leader epochs.
     pub async fn read(&self, share: ShareKey, leader_epoch: i32) -> Result<ReadState, ErrorCode> {
-        let answer = self.submit(share, Operation::Read { leader_epoch }).await;
+        let answer = self.submit(share, StateOperation::Read { leader_epoch }).await;
         answer.into_read().map_err(ShareStateError::error_code)
     }
 
     /// Writes the state and waits until it is committed. FENCED_LEADER_EPOCH and FENCED_STATE_EPOCH mean that the
     /// caller's state is stale, because leadership has moved or the share partition was initialized again.
     pub async fn write(&self, share: ShareKey, state: WriteState) -> Result<(), ErrorCode> {
-        let answer = self.submit(share, Operation::Write(state)).await;
+        let answer = self.submit(share, StateOperation::Write(state)).await;
         answer.into_done().map_err(ShareStateError::error_code)
     }
 
@@ -79,22 +79,22 @@ impl SharePersister {
         state_epoch: i32,
         start_offset: Option<Offset>,
     ) -> Result<(), ErrorCode> {
-        let operation = Operation::Initialize { state_epoch, start_offset };
+        let operation = StateOperation::Initialize { state_epoch, start_offset };
         self.submit(share, operation).await.into_done().map_err(ShareStateError::error_code)
     }
 
     pub async fn delete(&self, share: ShareKey) -> Result<(), ErrorCode> {
-        let answer = self.submit(share, Operation::Delete).await;
+        let answer = self.submit(share, StateOperation::Delete).await;
         answer.into_done().map_err(ShareStateError::error_code)
     }
 
     /// Reads the state summary without fencing any leader. If there is no state, its offsets are unknown.
-    pub async fn read_summary(&self, share: ShareKey) -> Result<Summary, ErrorCode> {
-        let answer = self.submit(share, Operation::ReadSummary).await;
+    pub async fn read_summary(&self, share: ShareKey) -> Result<StateSummary, ErrorCode> {
+        let answer = self.submit(share, StateOperation::ReadSummary).await;
         answer.into_summary().map_err(ShareStateError::error_code)
     }
 
-    async fn submit(&self, share: ShareKey, operation: Operation) -> ShareStateAnswer {
+    async fn submit(&self, share: ShareKey, operation: StateOperation) -> ShareStateResponse {
         let clock = &*self.context.env.clock;
         let mut request = ShareStateRequest { share, is_known: false, operation };
         let give_up_at = clock.now() + RETRY_MAX;
@@ -109,7 +109,7 @@ impl SharePersister {
         }
     }
 
-    async fn submit_once(&self, request: &mut ShareStateRequest) -> ShareStateAnswer {
+    async fn submit_once(&self, request: &mut ShareStateRequest) -> ShareStateResponse {
         let context = &self.context;
         let name = request.share.to_string();
         if context.states.partition_of(&name).is_none() {
@@ -124,13 +124,13 @@ impl SharePersister {
         let leader =
             index.and_then(|index| image.topics.by_name(SHARE_GROUP_STATE_TOPIC)?.partitions.find(index)?.leader);
         match leader {
-            None => request.refused(ShareStateError::Unserved(ErrorCode::CoordinatorNotAvailable)),
+            None => request.refused(ShareStateError::Coordinator(ErrorCode::CoordinatorNotAvailable)),
             Some(leader) if leader == context.node_id => {
                 request.is_known = is_known(&image, &request.share);
                 context.states.request(request).await
             }
             Some(leader) => {
-                let unanswered = request.refused(ShareStateError::Unserved(ErrorCode::NetworkException));
+                let unanswered = request.refused(ShareStateError::Coordinator(ErrorCode::NetworkException));
                 self.remote.submit(leader, request.clone()).await.unwrap_or(unanswered)
             }
         }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use coordinator::share_state::{
-    Operation, ReadState, ShareStateAnswer, ShareStateError, ShareStateRequest, StateBatch, Summary,
+    ReadState, ShareStateError, ShareStateRequest, ShareStateResponse, StateBatch, StateOperation, StateSummary,
 };
 use protocol::delete_share_group_state_request::{self, DeleteShareGroupStateRequest, DeleteStateData};
 use protocol::initialize_share_group_state_request::{self, InitializeShareGroupStateRequest, InitializeStateData};
@@ -18,7 +18,7 @@ use crate::channels::broker_channel::{BrokerChannel, Purpose};
 use crate::futures::{BoxedFuture, join_all};
 
 /// The coordinator's results, by topic id and partition index.
-type PartitionResults = BTreeMap<(Uuid, i32), ShareStateAnswer>;
+type PartitionResults = BTreeMap<(Uuid, i32), ShareStateResponse>;
 
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
 enum OperationKind {
@@ -34,10 +34,10 @@ pub(super) async fn send_all(
     to: Arc<BrokerChannel>,
     coordinator: BrokerId,
     requests: Vec<ShareStateRequest>,
-) -> Vec<ShareStateAnswer> {
+) -> Vec<ShareStateResponse> {
     let unanswered =
-        |request: &ShareStateRequest| request.refused(ShareStateError::Unserved(ErrorCode::NetworkException));
-    let mut answers: Vec<ShareStateAnswer> = requests.iter().map(unanswered).collect();
+        |request: &ShareStateRequest| request.refused(ShareStateError::Coordinator(ErrorCode::NetworkException));
+    let mut answers: Vec<ShareStateResponse> = requests.iter().map(unanswered).collect();
     let mut left: Vec<usize> = (0..requests.len()).collect();
     while !left.is_empty() {
         let mut named = BTreeSet::new();
@@ -64,13 +64,13 @@ pub(super) async fn send_all(
     answers
 }
 
-fn kind(operation: &Operation) -> OperationKind {
+fn kind(operation: &StateOperation) -> OperationKind {
     match operation {
-        Operation::Delete => OperationKind::Delete,
-        Operation::Initialize { .. } => OperationKind::Initialize,
-        Operation::Read { .. } => OperationKind::Read,
-        Operation::ReadSummary => OperationKind::ReadSummary,
-        Operation::Write(_) => OperationKind::Write,
+        StateOperation::Delete => OperationKind::Delete,
+        StateOperation::Initialize { .. } => OperationKind::Initialize,
+        StateOperation::Read { .. } => OperationKind::Read,
+        StateOperation::ReadSummary => OperationKind::ReadSummary,
+        StateOperation::Write(_) => OperationKind::Write,
     }
 }
 
@@ -117,13 +117,13 @@ async fn submit(
                 partition: asked.share.partition,
                 ..Default::default()
             },
-            |result| ShareStateAnswer::Done(outcome(result.error_code))
+            |result| ShareStateResponse::Done(outcome(result.error_code))
         ),
         OperationKind::Initialize => exchange!(
             InitializeShareGroupStateRequest,
             InitializeStateData,
             |asked| {
-                let Operation::Initialize { state_epoch, start_offset } = asked.operation else { mismatch(asked) };
+                let StateOperation::Initialize { state_epoch, start_offset } = asked.operation else { mismatch(asked) };
                 initialize_share_group_state_request::PartitionData {
                     partition: asked.share.partition,
                     state_epoch,
@@ -131,17 +131,17 @@ async fn submit(
                     ..Default::default()
                 }
             },
-            |result| ShareStateAnswer::Done(outcome(result.error_code))
+            |result| ShareStateResponse::Done(outcome(result.error_code))
         ),
         OperationKind::Read => exchange!(
             ReadShareGroupStateRequest,
             ReadStateData,
             |asked| {
-                let Operation::Read { leader_epoch } = asked.operation else { mismatch(asked) };
+                let StateOperation::Read { leader_epoch } = asked.operation else { mismatch(asked) };
                 let partition = asked.share.partition;
                 read_share_group_state_request::PartitionData { partition, leader_epoch, ..Default::default() }
             },
-            |result| ShareStateAnswer::Read(outcome(result.error_code).map(|()| {
+            |result| ShareStateResponse::Read(outcome(result.error_code).map(|()| {
                 ReadState {
                     state_epoch: result.state_epoch,
                     start_offset: known_offset(result.start_offset),
@@ -165,7 +165,7 @@ async fn submit(
                 partition: asked.share.partition,
                 ..Default::default()
             },
-            |result| ShareStateAnswer::Summary(outcome(result.error_code).map(|()| Summary {
+            |result| ShareStateResponse::Summary(outcome(result.error_code).map(|()| StateSummary {
                 state_epoch: result.state_epoch,
                 leader_epoch: result.leader_epoch,
                 start_offset: known_offset(result.start_offset),
@@ -176,7 +176,7 @@ async fn submit(
             WriteShareGroupStateRequest,
             WriteStateData,
             |asked| {
-                let Operation::Write(write) = &asked.operation else { mismatch(asked) };
+                let StateOperation::Write(write) = &asked.operation else { mismatch(asked) };
                 let batch = |batch: &StateBatch| write_share_group_state_request::StateBatch {
                     first_offset: batch.first_offset.0,
                     last_offset: batch.last_offset.0,
@@ -194,7 +194,7 @@ async fn submit(
                     ..Default::default()
                 }
             },
-            |result| ShareStateAnswer::Done(outcome(result.error_code))
+            |result| ShareStateResponse::Done(outcome(result.error_code))
         ),
     }
 }
@@ -206,7 +206,7 @@ fn mismatch(request: &ShareStateRequest) -> ! {
 fn outcome(code: i16) -> Result<(), ShareStateError> {
     match ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError) {
         ErrorCode::None => Ok(()),
-        error => Err(ShareStateError::Unserved(error)),
+        error => Err(ShareStateError::Coordinator(error)),
     }
 }
 

@@ -1,7 +1,7 @@
 use std::time::Duration;
 
 use env::Instant;
-use metadata::disks::{DiskReport, DiskState};
+use metadata::disk_health::{DiskReport, DiskState};
 use metadata::{Broker, Delta, Image, MetadataVersion, Resource};
 use protocol::alter_partition_request::{AlterPartitionRequest, PartitionData, TopicData};
 use protocol::topic_record::TopicRecord;
@@ -58,7 +58,7 @@ fn cluster(replicas: &[i32], min_isr: usize) -> ControllerState {
     apply(TopicRecord { name: "flights".into(), topic_id: Uuid(ID.0.0), ..Default::default() }.into());
     apply(partition.to_record(ID.0, 0, version).into());
     let (topic, min_isr) = (Resource::topic("flights"), min_isr.to_string());
-    apply(metadata::own_configs::config_record(&topic, None, "min.insync.replicas", Some(&min_isr)).into());
+    apply(metadata::ottla_configs::config_record(&topic, None, "min.insync.replicas", Some(&min_isr)).into());
     let mut state = state(image);
     (1..=3).for_each(|broker| report(&mut state, broker, DiskState::Good));
     state

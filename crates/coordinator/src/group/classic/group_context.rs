@@ -3,8 +3,8 @@
 
 use std::sync::Arc;
 
-use env::Rng;
 use coordinator_runtime::{Now, Step, Timers};
+use env::Rng;
 use protocol::ErrorCode;
 use protocol::join_group_response::JoinGroupResponse;
 use protocol::sync_group_response::SyncGroupResponse;

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use metadata::Tree;
+use metadata::PersistentMap;
 
 use super::member::{CurrentAssignment, Member, Partition, Partitions};
 use super::record::ConsumerChange;
@@ -21,7 +21,7 @@ pub(crate) struct ConsumerGroup {
     pub assignment_epoch: i32,
     /// When the target assignment was computed, or 0 if the next one need not wait for the assignment interval.
     pub assignment_ms: i64,
-    targets: Tree<Arc<str>, Arc<Partitions>>,
+    targets: PersistentMap<Arc<str>, Arc<Partitions>>,
     pub patterns: BTreeMap<Box<str>, Arc<ResolvedPattern>>,
 }
 
@@ -58,7 +58,7 @@ impl Default for ConsumerGroup {
             members: Members::default(),
             assignment_epoch: 0,
             assignment_ms: 0,
-            targets: Tree::default(),
+            targets: PersistentMap::default(),
             patterns: BTreeMap::new(),
         }
     }

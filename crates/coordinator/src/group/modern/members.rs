@@ -3,7 +3,7 @@
 use std::ops::Deref;
 use std::sync::Arc;
 
-use metadata::Tree;
+use metadata::PersistentMap;
 
 use super::HeartbeatError;
 
@@ -17,9 +17,9 @@ pub(crate) trait ModernMember: Clone + Default {
 /// The members of a group. Cloning must be cheap, because every heartbeat that changes the group clones it.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Members<M> {
-    members: Tree<Arc<str>, Arc<M>>,
+    members: PersistentMap<Arc<str>, Arc<M>>,
     /// Maps the instance id of each static member to its id in `members`.
-    static_members: Tree<Box<str>, Arc<str>>,
+    static_members: PersistentMap<Box<str>, Arc<str>>,
 }
 
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -32,12 +32,12 @@ pub(crate) enum HeartbeatSender {
 
 impl<M> Default for Members<M> {
     fn default() -> Self {
-        Members { members: Tree::default(), static_members: Tree::default() }
+        Members { members: PersistentMap::default(), static_members: PersistentMap::default() }
     }
 }
 
 impl<M> Deref for Members<M> {
-    type Target = Tree<Arc<str>, Arc<M>>;
+    type Target = PersistentMap<Arc<str>, Arc<M>>;
 
     fn deref(&self) -> &Self::Target {
         &self.members
@@ -121,7 +121,7 @@ impl<M: ModernMember> Members<M> {
 }
 
 /// Removes the mapping of an instance id, unless it already points to another member.
-fn forget_instance(static_members: &mut Tree<Box<str>, Arc<str>>, instance_id: &str, member_id: &str) {
+fn forget_instance(static_members: &mut PersistentMap<Box<str>, Arc<str>>, instance_id: &str, member_id: &str) {
     if static_members.get(instance_id).is_some_and(|known| **known == *member_id) {
         static_members.remove(instance_id);
     }

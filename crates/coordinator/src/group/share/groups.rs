@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use env::Instant;
 use coordinator_runtime::Now;
+use env::Instant;
 use protocol::list_groups_response::ListedGroup;
 
 use super::record::ShareChange;

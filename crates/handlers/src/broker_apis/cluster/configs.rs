@@ -109,7 +109,7 @@ fn refused(error: ErrorCode, message: String) -> DescribeConfigsResult {
 pub async fn alter(call: Call) -> RequestResult {
     let mut request: AlterConfigsRequest = call.request::<AlterConfigsRequestView<'_>>()?.to_message();
     let order = RequestOrder::of(request.resources.iter().map(|asked| (asked.resource_type, &*asked.resource_name)));
-    let mut responses = call.broker.controller.as_asked_broker(|broker| broker.refuse_legacy(&mut request));
+    let mut responses = call.broker.controller.validate_as_broker(|broker| broker.refuse_legacy(&mut request));
     let mut throttle = Duration::ZERO;
     if !request.resources.is_empty() || responses.is_empty() {
         let (rest, of_controller) = forwarding::submit(&call, &request).await.map_err(unanswered)?;
@@ -126,7 +126,7 @@ pub async fn incremental_alter(call: Call) -> RequestResult {
     let order = RequestOrder::of(request.resources.iter().map(|asked| (asked.resource_type, &*asked.resource_name)));
     let mut responses =
         broker_loggers::alter_all(&call.broker.loggers, call.broker.node_id, &mut request, |on| call.check(on));
-    responses.extend(call.broker.controller.as_asked_broker(|broker| broker.refuse_incremental(&mut request)));
+    responses.extend(call.broker.controller.validate_as_broker(|broker| broker.refuse_incremental(&mut request)));
     let mut throttle = Duration::ZERO;
     if !request.resources.is_empty() || responses.is_empty() {
         let (rest, of_controller) = forwarding::submit(&call, &request).await.map_err(unanswered)?;

@@ -1,6 +1,6 @@
 //! Handles DescribeCluster on a broker listener, which lists the brokers for admin clients (KIP-700).
 use client::known_voters;
-use metadata::disks::FailingDisk;
+use metadata::disk_health::FailingDisk;
 use protocol::ErrorCode;
 use protocol::describe_cluster_request::DescribeClusterRequestView;
 use protocol::describe_cluster_response::{DescribeClusterBroker, DescribeClusterResponse};

@@ -1,7 +1,7 @@
 //! Handles ConsumerGroupHeartbeat and ConsumerGroupDescribe (KIP-848). They require `group.version` 1, and `consumer`
 //! in `group.coordinator.rebalance.protocols`.
 use broker::permissions::On;
-use coordinator::group::{GroupAnswer, GroupRequest};
+use coordinator::group::{GroupRequest, GroupResponse};
 use protocol::consumer_group_describe_request::ConsumerGroupDescribeRequestView;
 use protocol::consumer_group_describe_response::{ConsumerGroupDescribeResponse, DescribedGroup};
 use protocol::consumer_group_heartbeat_request::ConsumerGroupHeartbeatRequestView;
@@ -30,7 +30,7 @@ pub async fn describe(call: Call) -> RequestResult {
     let request = call.request::<ConsumerGroupDescribeRequestView<'_>>()?.to_message();
     let refused =
         |error: ErrorCode, group_id| DescribedGroup { error_code: error.code(), group_id, ..Default::default() };
-    let (is_served, described) = (call.serves_consumer_groups(), GroupAnswer::into_consumer_group_describe);
+    let (is_served, described) = (call.serves_consumer_groups(), GroupResponse::into_consumer_group_describe);
     let asked =
         call.describe_each(request.group_ids, is_served, GroupRequest::ConsumerGroupDescribe, described, refused);
     let mut groups = asked.await;

@@ -3,7 +3,7 @@ use std::collections::BTreeSet;
 
 use broker::features::{GROUP_VERSION, SHARE_VERSION, STREAMS_VERSION};
 use broker::permissions::On;
-use coordinator::group::{Caller, GroupAnswer, GroupRequest, ShareGroupAnswer, ShareGroupRequest};
+use coordinator::group::{Caller, GroupRequest, GroupResponse, ShareGroupRequest, ShareGroupResponse};
 use protocol::ErrorCode;
 
 use crate::broker_apis::call::Call;
@@ -14,15 +14,20 @@ pub const UNAUTHORIZED_TOPICS: &str = "The group has described topic(s) that the
 impl Call {
     pub fn caller(&self) -> Caller {
         let host = format!("/{}", self.peer.address.ip().to_canonical());
-        Caller { version: self.version, client_id: self.client_id().to_owned(), host, sight: self.topic_visibility() }
+        Caller {
+            version: self.version,
+            client_id: self.client_id().to_owned(),
+            host,
+            visible_topics: self.topic_visibility(),
+        }
     }
 
-    pub async fn send_to_group(&self, group_id: &str, request: GroupRequest) -> GroupAnswer {
+    pub async fn send_to_group(&self, group_id: &str, request: GroupRequest) -> GroupResponse {
         self.broker.groups.request(group_id, &self.caller(), request).await
     }
 
     /// Like `send_to_group`, but first checks that the client is authorized for the group.
-    pub async fn authorize_and_send(&self, group_id: &str, request: GroupRequest) -> GroupAnswer {
+    pub async fn authorize_and_send(&self, group_id: &str, request: GroupRequest) -> GroupResponse {
         match self.check(On::Group(group_id)) {
             Ok(()) => self.send_to_group(group_id, request).await,
             Err(error) => request.refused(error),
@@ -35,7 +40,7 @@ impl Call {
         group_ids: Vec<String>,
         is_served: bool,
         request: impl Fn(Vec<String>) -> GroupRequest,
-        described: impl Fn(GroupAnswer) -> Vec<D>,
+        described: impl Fn(GroupResponse) -> Vec<D>,
         refused: impl Fn(ErrorCode, String) -> D,
     ) -> Vec<D> {
         let mut groups = Vec::with_capacity(group_ids.len());
@@ -74,7 +79,7 @@ impl Call {
         level >= 1 && self.broker.groups.serves_consumer_protocol()
     }
 
-    pub async fn send_to_share_group(&self, group_id: &str, request: ShareGroupRequest) -> ShareGroupAnswer {
+    pub async fn send_to_share_group(&self, group_id: &str, request: ShareGroupRequest) -> ShareGroupResponse {
         self.send_to_group(group_id, GroupRequest::ShareGroup(request)).await.into_share_group()
     }
 

@@ -2,7 +2,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use broker::permissions::On;
-use coordinator::group::{GroupRequest, ShareGroupAnswer, ShareGroupRequest};
+use coordinator::group::{GroupRequest, ShareGroupRequest, ShareGroupResponse};
 use protocol::delete_groups_request::DeleteGroupsRequestView;
 use protocol::delete_groups_response::{DeletableGroupResult, DeleteGroupsResponse};
 use protocol::describe_groups_request::DescribeGroupsRequestView;
@@ -86,8 +86,8 @@ fn allowed<'n>(call: &Call, names: impl IntoIterator<Item = &'n str>) -> (Vec<&'
 /// Deletes the share state of these groups, which have the same coordinator. Returns the groups that failed.
 async fn forget_shares(call: &Call, groups: &[String]) -> BTreeMap<String, ErrorCode> {
     let begun = match call.send_to_share_group(&groups[0], ShareGroupRequest::Delete(groups.to_vec())).await {
-        ShareGroupAnswer::Delete(begun) => begun,
-        ShareGroupAnswer::Refused(error) => return groups.iter().map(|group_id| (group_id.clone(), error)).collect(),
+        ShareGroupResponse::Delete(begun) => begun,
+        ShareGroupResponse::Refused(error) => return groups.iter().map(|group_id| (group_id.clone(), error)).collect(),
         other => panic!("the coordinator's response is for another request type: {other:?}"),
     };
     let mut failed = BTreeMap::new();

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use broker::permissions::{self, On};
-use coordinator::group::{GroupAnswer, GroupRequest, StreamsHeartbeat};
+use coordinator::group::{GroupRequest, GroupResponse, StreamsHeartbeat};
 use metadata::Operation;
 use protocol::streams_group_describe_request::StreamsGroupDescribeRequestView;
 use protocol::streams_group_describe_response::{DescribedGroup, StreamsGroupDescribeResponse};
@@ -96,7 +96,7 @@ pub async fn describe(call: Call) -> RequestResult {
     let request = call.request::<StreamsGroupDescribeRequestView<'_>>()?.to_message();
     let refused =
         |error: ErrorCode, group_id| DescribedGroup { error_code: error.code(), group_id, ..Default::default() };
-    let (is_served, described) = (call.serves_streams_groups(), GroupAnswer::into_streams_group_describe);
+    let (is_served, described) = (call.serves_streams_groups(), GroupResponse::into_streams_group_describe);
     let asked =
         call.describe_each(request.group_ids, is_served, GroupRequest::StreamsGroupDescribe, described, refused);
     let mut groups = asked.await;

@@ -21,7 +21,7 @@ use protocol::{ErrorCode, Uuid};
 use record::Offset;
 use replication::leader::FollowerFetch;
 use replication::partition::Partition;
-use replication::watch::{Registration, Waiting};
+use replication::purgatory::{DelayedRequest, Registration};
 
 use self::partition::PartitionFetch;
 use self::reader::{Follower, Reader};
@@ -145,7 +145,7 @@ async fn read_enough(call: &Call, reader: &Reader, targets: &mut [PartitionFetch
                 Some((target.partition.as_ref().ok()?, reader.seen(fetched)))
             })
             .collect();
-        let waiting = Waiting::new(1);
+        let waiting = DelayedRequest::new(1);
         let watch = |(partition, seen): &(&Arc<Partition>, Offset)| partition.register(reader.more(*seen), &waiting);
         let _registrations: Vec<Registration> = seen.iter().map(watch).collect();
         // Check the offsets again, because records that arrived before the registration have triggered no wakeup.
@@ -163,7 +163,7 @@ fn note_follower(call: &Call, follower: Follower, targets: &mut [PartitionFetch]
     let replicas = &call.broker.replicas;
     for target in targets {
         let (Ok(partition), Ok(fetched)) = (&target.partition, &target.read) else { continue };
-        if !replicas.is_present(follower.id, follower.broker_epoch) {
+        if !replicas.is_current_broker_epoch(follower.id, follower.broker_epoch) {
             target.read = Err(ErrorCode::NotLeaderOrFollower); // The follower's broker epoch is stale.
             continue;
         }

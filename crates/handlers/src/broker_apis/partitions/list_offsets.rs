@@ -93,7 +93,7 @@ async fn find(
     let up_to = partition.visible_end(&ends, visibility).map_err(|error| error_codes::of_read(&error))?;
     let is_client = matches!(visibility, Visibility::Committed | Visibility::Uncommitted);
     let unsettled = match call.version {
-        _ if !is_client || ends.are_settled() => None,
+        _ if !is_client || ends.is_high_watermark_current() => None,
         5.. => Some(ErrorCode::OffsetNotAvailable),
         _ => Some(ErrorCode::LeaderNotAvailable),
     };

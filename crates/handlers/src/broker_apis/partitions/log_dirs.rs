@@ -12,7 +12,7 @@ use protocol::describe_log_dirs_response::{
     DescribeLogDirsPartition, DescribeLogDirsResponse, DescribeLogDirsResult, DescribeLogDirsTopic,
 };
 use record::TopicPartition;
-use replication::moving::MoveError;
+use replication::future_replica::MoveError;
 use storage::ConfiguredDir;
 
 use crate::broker_apis::call::{Call, RequestResult};
@@ -76,7 +76,7 @@ fn describe_one(
         topics: topics.collect(),
         total_bytes: i64::try_from(space.total_bytes).unwrap_or(i64::MAX),
         usable_bytes: i64::try_from(space.free_bytes).unwrap_or(i64::MAX),
-        unknown_tagged_fields: replication::set_aside_field::write(directory, call.version),
+        unknown_tagged_fields: replication::log_dir_notice::write(directory, call.version),
         ..Default::default()
     }
 }

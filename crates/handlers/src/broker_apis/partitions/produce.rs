@@ -17,7 +17,7 @@ use protocol::produce_response::{
     TopicProduceResponse,
 };
 use record::{BatchView, Decompressor, Timestamp};
-use replication::acknowledged::{Outcome as Acknowledgement, PendingAppend, acknowledged};
+use replication::delayed_produce::{Outcome as Acknowledgement, PendingAppend, acknowledged};
 use replication::partition::{Acks, AppendError, Partition};
 use smallvec::SmallVec;
 use storage::validate::ValidateError;
@@ -101,7 +101,7 @@ async fn append(call: &Call, request: &ProduceRequestView<'_>, produced: &mut Pr
                     response.log_start_offset = appended.log_start.0;
                     produced.places.push((produced.response.responses.len(), place));
                     let (end, epoch) = (appended.end, partition.epoch_before(appended.end));
-                    produced.waits.push(PendingAppend { partition, end, epoch, outcome: Acknowledgement::Waits });
+                    produced.waits.push(PendingAppend { partition, end, epoch, outcome: Acknowledgement::Pending });
                 }
                 Err(refused) => refused.fill(call, response, &mut produced.response.node_endpoints),
             }
@@ -148,7 +148,7 @@ impl Appender<'_> {
         let partition = broker.replica(&topic.name, index).map_err(Refused::Code)?;
         if !records.is_empty() {
             partition
-                .room_to_produce(records.len())
+                .wait_for_space_to_produce(records.len())
                 .await
                 .map_err(|error| Refused::Append(partition.clone(), error))?;
         }
@@ -277,7 +277,7 @@ async fn acknowledge(call: &Call, produced: &mut Produced) {
                 response.error_code = error_codes::of_append(error).code();
                 add_current_leader(call, response, &appended.partition, &mut produced.response.node_endpoints);
             }
-            Acknowledgement::Waits => response.error_code = ErrorCode::RequestTimedOut.code(),
+            Acknowledgement::Pending => response.error_code = ErrorCode::RequestTimedOut.code(),
         }
     }
 }

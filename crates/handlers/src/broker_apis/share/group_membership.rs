@@ -1,6 +1,6 @@
 //! Handles ShareGroupHeartbeat and ShareGroupDescribe (KIP-932). They require `share.version` 1.
 use broker::permissions::On;
-use coordinator::group::{GroupAnswer, GroupRequest};
+use coordinator::group::{GroupRequest, GroupResponse};
 use protocol::share_group_describe_request::ShareGroupDescribeRequestView;
 use protocol::share_group_describe_response::{DescribedGroup, ShareGroupDescribeResponse};
 use protocol::share_group_heartbeat_request::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatRequestView};
@@ -36,7 +36,7 @@ pub async fn describe(call: Call) -> RequestResult {
     let request = call.request::<ShareGroupDescribeRequestView<'_>>()?.to_message();
     let refused =
         |error: ErrorCode, group_id| DescribedGroup { error_code: error.code(), group_id, ..Default::default() };
-    let (is_served, described) = (call.serves_share_groups(), GroupAnswer::into_share_group_describe);
+    let (is_served, described) = (call.serves_share_groups(), GroupResponse::into_share_group_describe);
     let asked = call.describe_each(request.group_ids, is_served, GroupRequest::ShareGroupDescribe, described, refused);
     let mut groups = asked.await;
     for group in groups.iter_mut().filter(|group| request.include_authorized_operations && group.error_code == 0) {

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use broker::permissions::{self, On};
-use broker::share::persister::{Summary, share_key};
-use coordinator::group::{Initialization, ShareGroupAnswer, ShareGroupRequest, SharePartitions};
+use broker::share::persister::{StateSummary, share_key};
+use coordinator::group::{ShareGroupRequest, ShareGroupResponse, ShareInitialization, SharePartitions};
 use protocol::alter_share_group_offsets_request::{AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsRequestView};
 use protocol::alter_share_group_offsets_response::{
     AlterShareGroupOffsetsResponse, AlterShareGroupOffsetsResponsePartition, AlterShareGroupOffsetsResponseTopic,
@@ -56,7 +56,7 @@ fn failed_group(group_id: String, error: ErrorCode, text: Option<String>) -> Des
 }
 
 /// The share coordinator's state summary for each partition, or `None` if there is none.
-type Summaries = BTreeMap<(Uuid, i32), Option<Summary>>;
+type Summaries = BTreeMap<(Uuid, i32), Option<StateSummary>>;
 
 async fn describe_group(
     call: &Call,
@@ -81,14 +81,14 @@ async fn describe_group(
                 .send_to_share_group(&group_id, ShareGroupRequest::Partitions { group_id: group_id.clone() })
                 .await
             {
-                ShareGroupAnswer::Partitions(partitions) => {
+                ShareGroupResponse::Partitions(partitions) => {
                     asked = partitions;
                     asked.retain(|topic_id, _| {
                         let topic = image.topics.by_id(TopicId(topic_id.0));
                         topic.is_none_or(|topic| call.may(On::Topic(&topic.name)))
                     });
                 }
-                ShareGroupAnswer::Refused(error) => {
+                ShareGroupResponse::Refused(error) => {
                     return failed_group(group_id, error, message(error));
                 }
                 other => panic!("the coordinator's response is for another request type: {other:?}"),
@@ -130,7 +130,7 @@ async fn summaries(call: &Call, group_id: &str, asked: &SharePartitions) -> Summ
 }
 
 /// Returns the share partition's lag, or `None` if its start offset or delivery complete count is unknown.
-fn lag(summary: &Summary, end: i64) -> Option<i64> {
+fn lag(summary: &StateSummary, end: i64) -> Option<i64> {
     let start = summary.start_offset?.0;
     (summary.delivery_complete_count != -1).then(|| end - start - i64::from(summary.delivery_complete_count))
 }
@@ -138,7 +138,7 @@ fn lag(summary: &Summary, end: i64) -> Option<i64> {
 /// Describes one partition. As in OffsetFetch, an unknown offset is not an error.
 fn describe_partition(
     partition_index: i32,
-    summary: Option<Summary>,
+    summary: Option<StateSummary>,
     end: Option<Result<Offset, ErrorCode>>,
 ) -> DescribeShareGroupOffsetsResponsePartition {
     let summary = summary.unwrap_or_default();
@@ -190,8 +190,8 @@ pub async fn alter(call: Call) -> RequestResult {
         Some(error) => Err(error),
         None if group_id.is_empty() => Err(ErrorCode::InvalidGroupId),
         None => match call.send_to_share_group(&group_id, ShareGroupRequest::AlterOffsets(request)).await {
-            ShareGroupAnswer::AlterOffsets(response, initialization) => Ok((response, initialization)),
-            ShareGroupAnswer::Refused(error) => Err(error),
+            ShareGroupResponse::AlterOffsets(response, initialization) => Ok((response, initialization)),
+            ShareGroupResponse::Refused(error) => Err(error),
             other => panic!("the coordinator's response is for another request type: {other:?}"),
         },
     };
@@ -241,7 +241,7 @@ fn refuse_topics(call: &Call, request: &mut AlterShareGroupOffsetsRequest) -> Ve
 async fn initialize(
     call: &Call,
     mut response: AlterShareGroupOffsetsResponse,
-    initialization: Initialization,
+    initialization: ShareInitialization,
 ) -> AlterShareGroupOffsetsResponse {
     let failed = call.broker.share_persister.initialize_all(&initialization).await;
     if failed.is_empty() {
@@ -278,8 +278,8 @@ pub async fn delete(call: Call) -> RequestResult {
         Some(error) => Err(error),
         None if group_id.is_empty() => Err(ErrorCode::InvalidGroupId),
         None => match call.send_to_share_group(&group_id, ShareGroupRequest::DeleteOffsets(request)).await {
-            ShareGroupAnswer::DeleteOffsets(partitions, refused) => Ok((partitions, refused)),
-            ShareGroupAnswer::Refused(error) => Err(error),
+            ShareGroupResponse::DeleteOffsets(partitions, refused) => Ok((partitions, refused)),
+            ShareGroupResponse::Refused(error) => Err(error),
             other => panic!("the coordinator's response is for another request type: {other:?}"),
         },
     };
@@ -329,7 +329,7 @@ async fn forget(
     if !responses.is_empty() {
         let topics: BTreeSet<Uuid> = responses.iter().map(|topic| topic.topic_id).collect();
         let deleted = ShareGroupRequest::OffsetsDeleted { group_id: group_id.to_owned(), topics };
-        if let ShareGroupAnswer::Refused(error) = call.send_to_share_group(group_id, deleted).await {
+        if let ShareGroupResponse::Refused(error) = call.send_to_share_group(group_id, deleted).await {
             return Err(error);
         }
     }

@@ -6,7 +6,7 @@ use broker::futures::{BoxedFuture, join_all};
 use broker::permissions::On;
 use broker::share::persister::is_known;
 use coordinator::share_state::{
-    Operation, ShareKey, ShareStateAnswer, ShareStateError, ShareStateRequest, StateBatch, WriteState,
+    ShareKey, ShareStateError, ShareStateRequest, ShareStateResponse, StateBatch, StateOperation, WriteState,
 };
 use protocol::delete_share_group_state_request::DeleteShareGroupStateRequestView;
 use protocol::delete_share_group_state_response::{self, DeleteShareGroupStateResponse, DeleteStateResult};
@@ -62,10 +62,10 @@ macro_rules! serve {
 async fn submit(
     call: &Call,
     group_id: &str,
-    asked: BTreeMap<(Uuid, i32), Operation>,
-) -> impl Iterator<Item = ((Uuid, i32), ShareStateAnswer)> {
+    asked: BTreeMap<(Uuid, i32), StateOperation>,
+) -> impl Iterator<Item = ((Uuid, i32), ShareStateResponse)> {
     let image = call.broker.image();
-    let request = |((topic_id, partition), operation): ((Uuid, i32), Operation)| {
+    let request = |((topic_id, partition), operation): ((Uuid, i32), StateOperation)| {
         let share = ShareKey { group_id: group_id.into(), topic_id, partition };
         ShareStateRequest { is_known: is_known(&image, &share), share, operation }
     };
@@ -75,10 +75,10 @@ async fn submit(
         Ok(()) => {
             let answers = requests
                 .iter()
-                .map(|request| -> BoxedFuture<'_, ShareStateAnswer> { Box::pin(states.request(request)) });
+                .map(|request| -> BoxedFuture<'_, ShareStateResponse> { Box::pin(states.request(request)) });
             join_all(answers.collect()).await
         }
-        Err(error) => requests.iter().map(|request| request.refused(ShareStateError::Unserved(error))).collect(),
+        Err(error) => requests.iter().map(|request| request.refused(ShareStateError::Coordinator(error))).collect(),
     };
     requests.into_iter().map(|request| (request.share.topic_id, request.share.partition)).zip(answers)
 }
@@ -97,7 +97,7 @@ pub async fn initialize(call: Call) -> RequestResult {
         call,
         InitializeShareGroupStateRequestView,
         names_no_topic,
-        |partition| Operation::Initialize {
+        |partition| StateOperation::Initialize {
             state_epoch: partition.state_epoch,
             start_offset: Some(Offset(partition.start_offset)),
         },
@@ -112,7 +112,7 @@ pub async fn read(call: Call) -> RequestResult {
         call,
         ReadShareGroupStateRequestView,
         names_nothing,
-        |partition| Operation::Read { leader_epoch: partition.leader_epoch },
+        |partition| StateOperation::Read { leader_epoch: partition.leader_epoch },
         ReadShareGroupStateResponse,
         ReadStateResult,
         read_share_group_state_response,
@@ -144,7 +144,7 @@ pub async fn write(call: Call) -> RequestResult {
                 delivery_state: batch.delivery_state,
                 delivery_count: batch.delivery_count,
             });
-            Operation::Write(WriteState {
+            StateOperation::Write(WriteState {
                 state_epoch: partition.state_epoch,
                 leader_epoch: partition.leader_epoch,
                 start_offset: Offset(partition.start_offset),
@@ -163,7 +163,7 @@ pub async fn delete(call: Call) -> RequestResult {
         call,
         DeleteShareGroupStateRequestView,
         names_nothing,
-        |partition| Operation::Delete,
+        |partition| StateOperation::Delete,
         DeleteShareGroupStateResponse,
         DeleteStateResult,
         delete_share_group_state_response
@@ -175,7 +175,7 @@ pub async fn read_summary(call: Call) -> RequestResult {
         call,
         ReadShareGroupStateSummaryRequestView,
         names_nothing,
-        |partition| Operation::ReadSummary,
+        |partition| StateOperation::ReadSummary,
         ReadShareGroupStateSummaryResponse,
         ReadStateSummaryResult,
         read_share_group_state_summary_response,

@@ -14,7 +14,7 @@ use protocol::txn_offset_commit_response::{
 };
 use protocol::{ErrorCode, Uuid, View};
 use record::{ProducerEpoch, ProducerId, Sequence, TopicId};
-use storage::Guard;
+use storage::VerificationGuard;
 use storage::producer_state::ProducerBatch;
 
 use crate::broker_apis::call::{Call, RequestResult};
@@ -32,7 +32,7 @@ pub async fn handle(call: Call) -> RequestResult {
     let mut request = call.request::<TxnOffsetCommitRequestView<'_>>()?.to_message();
     let allowed = call.check(On::TransactionalId(&request.transactional_id));
     if let Err(error) = allowed.and_then(|()| call.check(On::Group(&request.group_id))) {
-        let asked = GroupRequest::TxnOffsetCommit { request, guard: Guard::NONE.0 };
+        let asked = GroupRequest::TxnOffsetCommit { request, guard: VerificationGuard::NONE.0 };
         return call.reply(&asked.refused(error).into_txn_offset_commit());
     }
     let image = call.broker.image();
@@ -104,14 +104,14 @@ async fn commit(call: &Call, request: TxnOffsetCommitRequest) -> TxnOffsetCommit
                 }
                 error => error,
             };
-            let asked = GroupRequest::TxnOffsetCommit { request, guard: Guard::NONE.0 };
+            let asked = GroupRequest::TxnOffsetCommit { request, guard: VerificationGuard::NONE.0 };
             asked.refused(error).into_txn_offset_commit()
         }
     }
 }
 
 /// Verifies the offsets partition with the transaction coordinator, and returns the verification guard for the append.
-async fn verify(call: &Call, request: &TxnOffsetCommitRequest) -> Result<Guard, ErrorCode> {
+async fn verify(call: &Call, request: &TxnOffsetCommitRequest) -> Result<VerificationGuard, ErrorCode> {
     let broker = &call.broker;
     if request.group_id.is_empty() {
         return Err(ErrorCode::InvalidGroupId);
@@ -129,7 +129,9 @@ async fn verify(call: &Call, request: &TxnOffsetCommitRequest) -> Result<Guard, 
     };
     let adds = call.version >= ADDS_SINCE;
     let begun = partition.log().begin_verification(&batch, adds);
-    let Some(guard) = begun.map_err(|error| error_codes::of_producer(&error))? else { return Ok(Guard::NONE) };
+    let Some(guard) = begun.map_err(|error| error_codes::of_producer(&error))? else {
+        return Ok(VerificationGuard::NONE);
+    };
     let partitions = Partitions::from([(OFFSETS_TOPIC.to_owned(), [index].into())]);
     let verdicts = broker.transactions.verify(&request.transactional_id, producer, partitions, adds).await;
     match verdicts.into_values().next().unwrap_or(ErrorCode::None) {

@@ -110,7 +110,7 @@ fn fetch(wire: &mut RawClient, topic: &str, partition: i32, from: i64) -> Vec<u8
     let answer = wire.ask(&request, 12).unwrap();
     let found = &answer.responses[0].partitions[0];
     assert_eq!(found.error_code, 0, "{topic}-{partition} at {from}");
-    let Some(Records::Here(bytes)) = &found.records else { panic!("records are never null") };
+    let Some(Records::InMemory(bytes)) = &found.records else { panic!("records are never null") };
     bytes.to_vec()
 }
 

@@ -107,7 +107,7 @@ pub fn end(wire: &mut RawClient, producer: &mut Producer) {
 
 /// Produces a batch, and returns the error code and the base offset of the response.
 pub fn produce(wire: &mut RawClient, topic: &str, partition: i32, batch: &BatchBuilder) -> (i16, i64) {
-    let records = Some(Records::Here(batch.build().into()));
+    let records = Some(Records::InMemory(batch.build().into()));
     let partition_data = vec![PartitionProduceData { index: partition, records, ..Default::default() }];
     let topic_data = vec![TopicProduceData { name: topic.to_owned(), partition_data, ..Default::default() }];
     let request = ProduceRequest { acks: -1, timeout_ms: 30_000, topic_data, ..Default::default() };

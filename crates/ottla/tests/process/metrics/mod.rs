@@ -70,7 +70,7 @@ fn batch(times: &[i64]) -> Option<Records> {
     times.iter().for_each(|time| {
         batch.append(Timestamp(*time), None, Some(b"hello"));
     });
-    Some(Records::Here(batch.build().into()))
+    Some(Records::InMemory(batch.build().into()))
 }
 
 fn produce(wire: &mut RawClient, topic: &str, records: Option<Records>) -> ErrorCode {
@@ -106,12 +106,12 @@ fn make_traffic(wire: &mut RawClient) {
         assert_eq!(wire.ask(&asked, 12).unwrap().responses[0].partitions[0].error_code, 0);
     }
     // The broker must count an invalid batch in its metrics.
-    let Some(Records::Here(bytes)) = batch(&[1, 2]) else { unreachable!() };
+    let Some(Records::InMemory(bytes)) = batch(&[1, 2]) else { unreachable!() };
     let mut wrong = bytes.to_vec();
     wrong[23..27].copy_from_slice(&7_i32.to_be_bytes()); // The batch claims more offsets than it has records.
     let crc = crc32c_of(&wrong[21..]);
     wrong[17..21].copy_from_slice(&crc.to_be_bytes());
-    assert_eq!(produce(wire, TOPICS[0], Some(Records::Here(wrong.into()))), ErrorCode::InvalidRecord);
+    assert_eq!(produce(wire, TOPICS[0], Some(Records::InMemory(wrong.into()))), ErrorCode::InvalidRecord);
     wire.ask(&MetadataRequest { topics: None, ..Default::default() }, 9).unwrap();
     commit(wire);
     join(wire);

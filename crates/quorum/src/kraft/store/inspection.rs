@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use env::{Disk, OpenOptions};
 use record::{Batches, LeaderEpoch, Offset, OffsetAndEpoch, Timestamp, TopicId};
-use storage::inspect::{hold, read_log};
+use storage::inspect::{lock, read_log};
 
 use super::recovery::OpenError;
 use super::snapshots::SnapshotFiles;
@@ -65,7 +65,7 @@ pub fn is_quorum(disk: &dyn Disk, directory: &Path) -> bool {
 pub fn inspect(disk: &Arc<dyn Disk>, directory: &Path) -> Result<InspectedLog, OpenError> {
     let io =
         |error: std::io::Error| OpenError::Io { directory: directory.display().to_string(), error: error.to_string() };
-    let held = hold(&**disk, directory).map_err(OpenError::Storage)?;
+    let held = lock(&**disk, directory).map_err(OpenError::Storage)?;
     let election = VoteFiles::read(&**disk, directory).map_err(io)?;
     let (epoch, cluster_id) = election.map_or((None, None), |election| (Some(election.epoch), election.cluster_id));
     let mut damage = Vec::new();

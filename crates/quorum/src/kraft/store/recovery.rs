@@ -47,11 +47,11 @@ pub enum OpenError {
 /// The storage settings for one small log. The journal is preallocated, so the log outlasts a full disk for a while.
 pub fn settings() -> Settings {
     Settings {
-        lane_file_bytes: 8 << 20,
-        lane_bytes_max: 64 << 20,
+        journal_file_bytes: 8 << 20,
+        journal_bytes_max: 64 << 20,
         checkpoint_bytes: 4 << 20,
         memory_bytes_max: 32 << 20,
-        piece_bytes: 64 << 10,
+        segment_write_bytes: 64 << 10,
         // An idle cluster writes twice a second, so the next write confirms each journal commit without an extra seal.
         seal_after: Duration::from_millis(700),
         // All writes go through the journal, and none directly to a segment.

@@ -235,7 +235,7 @@ pub fn fetch_response(response: QuorumResponse, records: Bytes, context: Request
         error_code: code(error),
         high_watermark: -1,
         current_leader: fetch_response::LeaderIdAndEpoch { leader_id, leader_epoch: epoch.0, ..Default::default() },
-        records: Some(Records::Here(records)),
+        records: Some(Records::InMemory(records)),
         ..Default::default()
     };
     if let ResponseBody::Fetched { log_start, high_watermark, found } = body {
@@ -299,7 +299,7 @@ pub fn fetch_snapshot_response(
             leader_epoch: epoch.0,
             ..Default::default()
         },
-        unaligned_records: Records::Here(bytes),
+        unaligned_records: Records::InMemory(bytes),
         ..Default::default()
     };
     if let (ErrorCode::None, ResponseBody::Snapshot { id, position, size_bytes }) = (error, body) {

@@ -228,8 +228,8 @@ pub fn fetch_response(mut response: FetchResponse, listener: &str) -> (QuorumRes
         return (unreadable(), Bytes::new());
     };
     let records = match partition.records.take() {
-        Some(Records::Here(bytes)) => bytes,
-        Some(Records::Elsewhere(_)) | None => Bytes::new(),
+        Some(Records::InMemory(bytes)) => bytes,
+        Some(Records::External(_)) | None => Bytes::new(),
     };
     let place = |epoch: i32, offset: i64| OffsetAndEpoch { epoch: LeaderEpoch(epoch), offset: Offset(offset) };
     let (diverging, snapshot) = (&partition.diverging_epoch, &partition.snapshot_id);
@@ -291,8 +291,8 @@ pub fn fetch_snapshot_response(mut response: FetchSnapshotResponse, listener: &s
         return (unreadable(), Bytes::new());
     };
     let bytes = match std::mem::take(&mut partition.unaligned_records) {
-        Records::Here(bytes) => bytes,
-        Records::Elsewhere(_) => Bytes::new(),
+        Records::InMemory(bytes) => bytes,
+        Records::External(_) => Bytes::new(),
     };
     let id = &partition.snapshot_id;
     let response = QuorumResponse::Partition {

@@ -11,7 +11,7 @@ use super::*;
 const EPOCH: LeaderEpoch = LeaderEpoch(3);
 
 fn follower(world: &World) -> Arc<Partition> {
-    follower_in(&world.machine("broker").env())
+    follower_in(&world.host("broker").env())
 }
 
 fn follower_in(env: &env::Env) -> Arc<Partition> {
@@ -109,7 +109,7 @@ fn truncated_records_are_set_aside_unless_only_ordinary_failovers_followed_them(
         ("the metadata is older than the records", 4, 0, true),
     ] {
         simulate(move |world| async move {
-            let env = world.machine("broker").env();
+            let env = world.host("broker").env();
             let partition = follower_in(&env);
             let (record_epoch, lossy_epoch) = (LeaderEpoch(record_epoch), LeaderEpoch(lossy_epoch));
             partition.note_elections(&metadata::Partition { lossy_epoch, ..Default::default() });
@@ -129,7 +129,7 @@ fn truncated_records_are_set_aside_unless_only_ordinary_failovers_followed_them(
 #[test]
 fn a_log_that_can_only_be_reset_is_set_aside_whole() {
     simulate(|world| async move {
-        let env = world.machine("broker").env();
+        let env = world.host("broker").env();
         let partition = follower_in(&env);
         let asked = partition.position(EPOCH).expect("it follows");
         partition.begin_at_leader_start(&asked, Offset(100)).await.expect("it follows in this epoch");

@@ -2,7 +2,7 @@
 //! checker must panic with the reason.
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use env::sim::{Chance, Disk};
+use env::sim::{Disk, SeededRng};
 use record::{BatchMut, Offset};
 
 use super::*;
@@ -39,7 +39,7 @@ fn heard(checker: &RecordChecker) -> Receipt {
 
 impl History {
     fn send(&mut self, batches: usize) {
-        let mut chance = Chance::new(1);
+        let mut chance = SeededRng::new(1);
         for _ in 0..batches {
             let sequence = self.sent.last().map_or(0, |made| sequence_after(made.key.sequence, made.records));
             let key = BatchKey { producer_id: 7, producer_epoch: 0, sequence };

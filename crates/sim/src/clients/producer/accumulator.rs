@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use env::Env;
-use env::sim::Chance;
+use env::sim::SeededRng;
 use protocol::Uuid;
 
 use super::ProducerPlan;
@@ -32,7 +32,7 @@ pub struct Accumulator {
     shared: ClientContext,
     leaders: LeaderCache,
     plan: Arc<ProducerPlan>,
-    pub chance: Chance,
+    pub chance: SeededRng,
     producer_id: i64,
     producer_epoch: i16,
     /// Whether a pipeline has an InitProducerId request in flight.
@@ -81,7 +81,13 @@ pub struct Duplicate {
 }
 
 impl Accumulator {
-    pub fn new(env: Env, shared: ClientContext, leaders: LeaderCache, plan: Arc<ProducerPlan>, chance: Chance) -> Self {
+    pub fn new(
+        env: Env,
+        shared: ClientContext,
+        leaders: LeaderCache,
+        plan: Arc<ProducerPlan>,
+        chance: SeededRng,
+    ) -> Self {
         let queues = BTreeMap::new();
         let (begins, ends) = (false, false);
         Self { env, shared, leaders, plan, chance, producer_id: -1, producer_epoch: -1, begins, ends, queues }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
 
-use env::sim::Chance;
+use env::sim::SeededRng;
 use env::{Env, Instant};
 use protocol::ErrorCode;
 use protocol::share_group_heartbeat_request::ShareGroupHeartbeatRequest;
@@ -22,7 +22,7 @@ pub struct Member {
     pub context: ShareGroupContext,
     pub env: Env,
     pub calls: RetryingClient,
-    pub chance: Chance,
+    pub chance: SeededRng,
     pub group: usize,
     pub incarnation: Incarnation,
 }
@@ -42,7 +42,7 @@ pub struct Incarnation {
 }
 
 impl Member {
-    pub fn new(context: ShareGroupContext, env: Env, calls: RetryingClient, chance: Chance, group: usize) -> Self {
+    pub fn new(context: ShareGroupContext, env: Env, calls: RetryingClient, chance: SeededRng, group: usize) -> Self {
         let incarnation = Incarnation::new(&context, &env);
         Self { context, env, calls, chance, group, incarnation }
     }

@@ -1,7 +1,7 @@
 //! Produces the records that share groups consume. Each value is a unique number.
 use std::time::Duration;
 
-use env::sim::Chance;
+use env::sim::SeededRng;
 use protocol::produce_request::{PartitionProduceData, ProduceRequest, TopicProduceData};
 use protocol::{ErrorCode, Records};
 use record::{BatchBuilder, Compression, Timestamp};
@@ -16,7 +16,7 @@ const RECORDS_MAX: usize = 12;
 pub struct ShareGroupProducer {
     pub context: ShareGroupContext,
     pub calls: RetryingClient,
-    pub chance: Chance,
+    pub chance: SeededRng,
 }
 
 impl ShareGroupProducer {
@@ -42,7 +42,7 @@ impl ShareGroupProducer {
         }
         let data = PartitionProduceData {
             index: partition as i32,
-            records: Some(Records::Here(batch.build().into())),
+            records: Some(Records::InMemory(batch.build().into())),
             ..Default::default()
         };
         let topic = TopicProduceData { name: TOPIC.to_owned(), partition_data: vec![data], ..Default::default() };

@@ -394,7 +394,7 @@ impl SentRequest {
 }
 
 pub fn values_of(records: &Records) -> BTreeMap<i64, u64> {
-    let Records::Here(bytes) = records else { return BTreeMap::new() };
+    let Records::InMemory(bytes) = records else { return BTreeMap::new() };
     let mut values = BTreeMap::new();
     for batch in Batches::new(bytes).map_while(Result::ok) {
         let mut decompressor = Decompressor::default();

@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use env::Instant;
-use env::sim::Chance;
+use env::sim::SeededRng;
 use protocol::ErrorCode;
 use protocol::offset_commit_request::{OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use protocol::streams_group_heartbeat_request::{
@@ -25,7 +25,7 @@ const REBALANCE_TIMEOUT: Duration = Duration::from_secs(60);
 pub struct Member {
     pub context: StreamsGroupContext,
     pub calls: RetryingClient,
-    pub chance: Chance,
+    pub chance: SeededRng,
     pub process: usize,
     incarnation: Incarnation,
 }
@@ -63,7 +63,7 @@ impl Incarnation {
 }
 
 impl Member {
-    pub fn new(context: StreamsGroupContext, calls: RetryingClient, chance: Chance, process: usize) -> Self {
+    pub fn new(context: StreamsGroupContext, calls: RetryingClient, chance: SeededRng, process: usize) -> Self {
         Self { context, calls, chance, process, incarnation: Incarnation::default() }
     }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use env::sim::Chance;
+use env::sim::SeededRng;
 use protocol::Records;
 use protocol::fetch_response::PartitionData;
 use record::control::{ControlKind, EndTxnMarker};
@@ -18,7 +18,7 @@ use crate::clients::retrying_client::{GivenUp, Isolation, RetryingClient};
 pub struct CommittedConsumer {
     pub context: TransactionContext,
     pub calls: RetryingClient,
-    pub chance: Chance,
+    pub chance: SeededRng,
 }
 
 impl CommittedConsumer {
@@ -71,7 +71,7 @@ impl TransactionContext {
         loop {
             let next = log.last().map_or(0, |stamp| stamp.offsets.end);
             let found = calls.fetch(partition, next, 1 << 20, Isolation::ReadUncommitted).await?;
-            let Some(Records::Here(bytes)) = &found.records else { return Ok(log) };
+            let Some(Records::InMemory(bytes)) = &found.records else { return Ok(log) };
             log.extend(Batches::new(bytes).map_while(Result::ok).map(|batch| BatchSummary::of(&batch)));
             if log.last().map_or(0, |stamp| stamp.offsets.end) == next {
                 return Ok(log);
@@ -82,7 +82,7 @@ impl TransactionContext {
 
 /// Returns the next fetch offset, and the records from `from` on that are not aborted.
 fn committed(found: &PartitionData, from: i64) -> (i64, Vec<(i64, RecordId)>) {
-    let Some(Records::Here(bytes)) = &found.records else { return (from, Vec::new()) };
+    let Some(Records::InMemory(bytes)) = &found.records else { return (from, Vec::new()) };
     let mut aborted = found.aborted_transactions.clone().unwrap_or_default();
     aborted.sort_by_key(|transaction| std::cmp::Reverse(transaction.first_offset));
     let (mut next, mut records) = (from, Vec::new());

@@ -6,7 +6,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use env::Instant;
-use env::sim::Chance;
+use env::sim::SeededRng;
 use protocol::add_offsets_to_txn_request::AddOffsetsToTxnRequest;
 use protocol::add_partitions_to_txn_request::{AddPartitionsToTxnRequest, AddPartitionsToTxnTopic};
 use protocol::end_txn_request::EndTxnRequest;
@@ -40,7 +40,7 @@ pub enum Protocol {
 pub struct Producer {
     pub context: TransactionContext,
     pub calls: RetryingClient,
-    pub chance: Chance,
+    pub chance: SeededRng,
     pub id: usize,
     pub protocol: Protocol,
     pub timeout: Duration,
@@ -196,7 +196,7 @@ impl Producer {
         }
         let data = PartitionProduceData {
             index: partition as i32,
-            records: Some(Records::Here(batch.build().into())),
+            records: Some(Records::InMemory(batch.build().into())),
             ..Default::default()
         };
         let topic = TopicProduceData { name: TOPIC.to_owned(), partition_data: vec![data], ..Default::default() };

@@ -1,6 +1,6 @@
 //! Tests of segments whose index files are corrupt, missing, or left over from an earlier segment.
 
-use env::sim::Chance;
+use env::sim::SeededRng;
 use record::{Offset, Timestamp};
 
 use super::super::*;
@@ -26,7 +26,7 @@ fn overwrite(model: &Model, kind: FileKind, change: impl FnOnce(&mut Vec<u8>)) {
 }
 
 /// Corrupts the bytes in a randomly chosen way.
-fn mangle(bytes: &mut Vec<u8>, chance: &mut Chance) {
+fn mangle(bytes: &mut Vec<u8>, chance: &mut SeededRng) {
     match chance.index(5) {
         0 => bytes.clear(),
         1 => chance.fill(bytes),

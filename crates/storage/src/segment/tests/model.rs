@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use env::sim::disk::Call;
-use env::sim::{Chance, Disk};
+use env::sim::{Disk, SeededRng};
 use record::{BatchBuilder, BatchMut, LeaderEpoch, Offset, Timestamp};
 
 use super::super::*;
@@ -15,7 +15,7 @@ use super::super::*;
 pub struct Model {
     pub disk: Disk,
     pub segment: Arc<Segment>,
-    pub chance: Chance,
+    pub chance: SeededRng,
     pub batches: Vec<Vec<u8>>,
     pub places: Vec<BatchPosition>,
     // How many batches have been written to the file.
@@ -44,7 +44,7 @@ impl Model {
         Model {
             disk,
             segment,
-            chance: Chance::new(seed),
+            chance: SeededRng::new(seed),
             batches: Vec::new(),
             places: Vec::new(),
             written: 0,

@@ -48,8 +48,8 @@ impl File for SyncedMeanwhile {
         self.file.start_writeback(range)
     }
 
-    fn forget_cached(&self, range: Range<u64>) -> io::Result<()> {
-        self.file.forget_cached(range)
+    fn evict_cached(&self, range: Range<u64>) -> io::Result<()> {
+        self.file.evict_cached(range)
     }
 
     fn modified_ms(&self) -> io::Result<i64> {

@@ -133,7 +133,7 @@ impl PartitionFetch {
     fn of_fetched(&self, fetched: &Fetched) -> PartitionData {
         let records = match self.size_bytes() {
             0 => Records::default(),
-            size_bytes => Records::Elsewhere(size_bytes as usize),
+            size_bytes => Records::External(size_bytes as usize),
         };
         let diverging = fetched.diverging.map(|(epoch, end_offset)| EpochEndOffset {
             epoch: epoch.0,

@@ -2,7 +2,7 @@
 use protocol::fetch_request::FetchRequestView;
 use record::{BrokerId, Offset};
 use replication::partition::{Fetched, LeaderEnds, Visibility};
-use replication::watch::Until;
+use replication::purgatory::WaitCondition;
 
 use crate::broker_apis::call::Call;
 
@@ -53,7 +53,11 @@ impl Reader {
         if self.follower.is_some() { ends.log_end } else { ends.high_watermark }
     }
 
-    pub fn more(&self, seen: Offset) -> Until {
-        if self.follower.is_some() { Until::Appended(seen.next()) } else { Until::Committed(seen.next()) }
+    pub fn more(&self, seen: Offset) -> WaitCondition {
+        if self.follower.is_some() {
+            WaitCondition::Appended(seen.next())
+        } else {
+            WaitCondition::Committed(seen.next())
+        }
     }
 }

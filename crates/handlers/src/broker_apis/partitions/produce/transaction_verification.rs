@@ -9,7 +9,7 @@ use coordinator::transaction::{Partitions, Producer};
 use protocol::ErrorCode;
 use protocol::produce_request::{ProduceRequestView, TopicProduceDataView};
 use record::BatchView;
-use storage::Guard;
+use storage::VerificationGuard;
 use storage::producer_state::ProducerBatch;
 use storage::validate::Origin;
 
@@ -24,7 +24,7 @@ const SAYS_ABORTABLE_SINCE: i16 = 11;
 /// The verification guard or error of each partition. It is empty for a non-transactional Produce.
 #[derive(Default)]
 pub struct Verified {
-    partitions: Option<BTreeMap<(String, i32), Result<Guard, ErrorCode>>>,
+    partitions: Option<BTreeMap<(String, i32), Result<VerificationGuard, ErrorCode>>>,
 }
 
 impl Verified {
@@ -32,7 +32,7 @@ impl Verified {
     pub fn origin(&self, topic: &str, index: i32, produce_version: i16) -> Result<Origin, ErrorCode> {
         let Some(partitions) = &self.partitions else { return Ok(Origin::Client { produce_version }) };
         // A partition has no guard if this broker did not lead it during the verification.
-        let guard = partitions.get(&(topic.to_owned(), index)).copied().unwrap_or(Ok(Guard::NONE))?;
+        let guard = partitions.get(&(topic.to_owned(), index)).copied().unwrap_or(Ok(VerificationGuard::NONE))?;
         Ok(Origin::Verified { produce_version: Some(produce_version), guard })
     }
 }
@@ -75,7 +75,7 @@ pub async fn verify(
                     partitions.entry(known.name.to_string()).or_default().insert(partition.index);
                     Ok(guard)
                 }
-                Ok(None) => Ok(Guard::NONE),
+                Ok(None) => Ok(VerificationGuard::NONE),
                 Err(error) => Err(error_codes::of_producer(&error)),
             };
             verified.insert((known.name.to_string(), partition.index), guard);

@@ -5,14 +5,16 @@ use broker::error_codes;
 use broker::permissions::On;
 use broker::share::partitions::{self, FetchLock, LeaderSharePartition, ReadAttempt, ReadRecords};
 use broker::share::sessions::{PartitionOutcome, RequestedSharePartition, SessionKey, SharePartitionId};
-use coordinator::share_partition::{AcquireMode, Acquired, Fetched as Read, Rules, Wanted};
+use coordinator::share_partition::{
+    AcquireMode, AcquireRequest, AcquiredRecords, FetchedBatches as Read, SharePartitionConfig,
+};
 use env::Instant;
 use network::reply::{Chunk, Chunks};
 use protocol::ErrorCode;
 use record::Offset;
 use replication::Partition;
 use replication::partition::{Fetch, Fetched, ReadError, Visibility};
-use replication::watch::{Registration, Until, Waiting};
+use replication::purgatory::{DelayedRequest, Registration, WaitCondition};
 
 use crate::broker_apis::call::Call;
 use crate::broker_apis::share::acknowledgements::key_of;
@@ -33,7 +35,7 @@ pub struct FetchLimits {
 pub struct PartitionResult {
     pub id: SharePartitionId,
     pub error: ErrorCode,
-    pub acquired: Vec<Acquired>,
+    pub acquired: Vec<AcquiredRecords>,
     pub records: Chunks,
 }
 
@@ -113,7 +115,7 @@ pub async fn fetch(
             return answers;
         }
         drop(readings);
-        let waiting = Waiting::new(1);
+        let waiting = DelayedRequest::new(1);
         let _registrations: Vec<Registration> = targets.iter().flat_map(|target| target.register(&waiting)).collect();
         // Check again, because a change before the registration has triggered no wakeup.
         if targets.iter().all(PartitionFetch::is_as_seen) {
@@ -142,7 +144,7 @@ fn find(
 async fn read_all(
     targets: &mut [PartitionFetch],
     limits: &FetchLimits,
-    rules: &Rules,
+    rules: &SharePartitionConfig,
     visibility: Visibility,
 ) -> Vec<Reading> {
     let mut fetch_locks = Vec::new();
@@ -190,13 +192,13 @@ impl PartitionFetch {
         Some(PartitionResult::of_error(self.id(), error))
     }
 
-    fn register(&self, waiting: &Arc<Waiting>) -> Vec<Registration> {
+    fn register(&self, waiting: &Arc<DelayedRequest>) -> Vec<Registration> {
         match self.seen {
             LastAttempt::Busy => vec![self.led.register_for_unlock(waiting)],
             LastAttempt::Nothing { .. } => vec![self.led.register_for_change(waiting)],
             LastAttempt::Read { high_watermark, .. } => vec![
                 self.led.register_for_change(waiting),
-                self.led.partition.register(Until::Committed(high_watermark.next()), waiting),
+                self.led.partition.register(WaitCondition::Committed(high_watermark.next()), waiting),
             ],
             LastAttempt::Failed(_) => Vec::new(), // A failed share partition is loaded again only by the next fetch.
         }
@@ -220,7 +222,7 @@ struct RecordAcquirer<'a> {
     call: &'a Call,
     session: &'a SessionKey,
     limits: &'a FetchLimits,
-    rules: &'a Rules,
+    rules: &'a SharePartitionConfig,
 }
 
 impl RecordAcquirer<'_> {
@@ -258,7 +260,7 @@ impl RecordAcquirer<'_> {
         id: SharePartitionId,
     ) -> PartitionResult {
         let FetchLimits { mode, batch_records, .. } = *self.limits;
-        let wanted = Wanted { member: &self.session.member, mode, batch_records, records_max };
+        let wanted = AcquireRequest { member: &self.session.member, mode, batch_records, records_max };
         let fetched = Read { from: fetch_lock.from, batches: &read.batches };
         let acquired = led.acquire(&wanted, &fetched, self.rules, self.call.broker.env.clock.now());
         self.call.broker.share_partitions.start_lock_timer(led);

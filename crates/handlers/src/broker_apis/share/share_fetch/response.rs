@@ -61,7 +61,7 @@ impl ResponseBuilder<'_> {
         });
         let records = match answer.size_bytes() {
             0 => Records::default(),
-            size_bytes => Records::Elsewhere(size_bytes as usize),
+            size_bytes => Records::External(size_bytes as usize),
         };
         let mut data = PartitionData {
             partition_index: answer.id.partition,

@@ -10,13 +10,15 @@ use env::tls::Secret;
 use env::{Clock, Env, Instant};
 use metadata::{Image, ScramMechanism};
 use security::Principal;
-use security::sasl::{Decoy, Judge, Mechanism, Proven, ScramCredential, ScramHash, TokenCredential};
-use security::token::TokenRules;
+use security::jwt::JwtValidator;
+use security::sasl::{
+    Authenticated, CredentialProvider, DecoyCredential, Mechanism, ScramCredential, ScramHash, TokenCredential,
+};
 use subtle::ConstantTimeEq;
 
 use super::scram_decoy::decoy;
 
-pub struct SaslServer {
+pub struct SaslContext {
     pub env: Env,
     pub settings: SaslSettings,
     /// Returns the latest metadata image.
@@ -31,7 +33,7 @@ pub struct SaslSettings {
     /// The users of the PLAIN mechanism, with their passwords.
     pub plain_users: BTreeMap<String, Secret>,
     /// The validation rules for OAUTHBEARER tokens.
-    pub tokens: Option<Arc<TokenRules>>,
+    pub tokens: Option<Arc<JwtValidator>>,
     /// `delegation.token.secret.key`
     pub token_key: Option<Secret>,
     /// `connections.max.reauth.ms` for each mechanism that has a session limit.
@@ -42,7 +44,7 @@ pub struct SaslSettings {
     pub failure_delay: Duration,
 }
 
-impl SaslServer {
+impl SaslContext {
     pub fn new(env: Env, settings: SaslSettings, image: Box<dyn Fn() -> Arc<Image> + Send + Sync>) -> Self {
         let mut decoy_key = [0; 32];
         env.rng.fill(&mut decoy_key);
@@ -50,12 +52,12 @@ impl SaslServer {
     }
 
     /// Returns a credential verifier that uses one consistent metadata image.
-    pub(super) fn judge(&self) -> impl Judge + '_ {
+    pub(super) fn judge(&self) -> impl CredentialProvider + '_ {
         CredentialChecks { server: self, image: (self.image)() }
     }
 
     /// Returns the session lifetime for the SaslAuthenticate response, and the time at which the session expires.
-    pub(super) fn lifetime(&self, mechanism: Mechanism, proven: &Proven) -> (i64, Instant) {
+    pub(super) fn lifetime(&self, mechanism: Mechanism, proven: &Authenticated) -> (i64, Instant) {
         let clock: &dyn Clock = &*self.env.clock;
         let credential_ms = proven.expires_ms.map(|expires_ms| (expires_ms - clock.wall_ms()).max(0));
         let session_ms = self.settings.session_max.get(&mechanism).map(|longest| longest.as_millis() as i64);
@@ -67,12 +69,12 @@ impl SaslServer {
 }
 
 struct CredentialChecks<'s> {
-    server: &'s SaslServer,
+    server: &'s SaslContext,
     image: Arc<Image>,
 }
 
-impl Judge for CredentialChecks<'_> {
-    fn is_password(&self, user: &str, password: &str) -> bool {
+impl CredentialProvider for CredentialChecks<'_> {
+    fn check_password(&self, user: &str, password: &str) -> bool {
         let known = self.server.settings.plain_users.get(user);
         known.is_some_and(|known| known.reveal().as_bytes().ct_eq(password.as_bytes()).into())
     }
@@ -96,12 +98,12 @@ impl Judge for CredentialChecks<'_> {
             return None;
         }
         let password = BASE64.encode(controller::token_hmac(key, id));
-        let Decoy { salt, iterations } = self.decoy(hash, id, true);
+        let DecoyCredential { salt, iterations } = self.decoy(hash, id, true);
         let credential = ScramCredential::of_password(hash, &password, salt, iterations);
         Some(TokenCredential { owner: token.owner.parse::<Principal>().ok()?, credential, expires_ms })
     }
 
-    fn bearer_token(&self, token: &str) -> Result<Proven, String> {
+    fn bearer_token(&self, token: &str) -> Result<Authenticated, String> {
         let env = &self.server.env;
         let rules = self.server.settings.tokens.as_ref().ok_or("no keys are configured")?;
         let tls = env.tls.as_ref().ok_or("this process has no cryptography")?;
@@ -119,7 +121,7 @@ impl Judge for CredentialChecks<'_> {
         self.server.env.rng.fill(bytes);
     }
 
-    fn decoy(&self, hash: ScramHash, user: &str, is_by_token: bool) -> Decoy {
+    fn decoy(&self, hash: ScramHash, user: &str, is_by_token: bool) -> DecoyCredential {
         decoy(&self.image.scram, &self.server.decoy_key, scram_mechanism(hash), user, is_by_token)
     }
 }
