@@ -1,4 +1,4 @@
-//! The log levels of this node, which can be changed at runtime (KIP-412). Each logger is named after a crate, and uses
+//! The log levels of this node, which can be changed at runtime (KIP-412). Each logger stands for some crates, and uses
 //! the root logger's level unless it has its own. A listener receives the resulting filter directives.
 use std::collections::BTreeMap;
 use std::str::FromStr;
@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 
 pub const ROOT: &str = "root";
 /// The names of the loggers other than the root logger.
-pub const CRATES: [&str; 9] =
+pub const LOGGERS: [&str; 9] =
     ["admin", "controller", "coordinator", "node", "ottla", "quorum", "replication", "server", "storage"];
 
 /// The log levels of Kafka's `LogLevelConfig`.
@@ -85,8 +85,8 @@ impl Loggers {
     /// Returns the effective level of each logger, starting with the root logger.
     pub fn levels(&self) -> Vec<(&'static str, Level)> {
         let state = self.0.lock();
-        let of_crates = CRATES.iter().map(|logger| (*logger, state.crates.get(logger).copied().unwrap_or(state.root)));
-        [(ROOT, state.root)].into_iter().chain(of_crates).collect()
+        let named = LOGGERS.iter().map(|logger| (*logger, state.crates.get(logger).copied().unwrap_or(state.root)));
+        [(ROOT, state.root)].into_iter().chain(named).collect()
     }
 
     /// Applies these level changes atomically. A level of `None` makes a logger inherit the root level.
@@ -103,7 +103,7 @@ impl Loggers {
 
 impl LoggerLevels {
     fn set(&mut self, name: &str, level: Option<Level>) {
-        let logger = CRATES.iter().find(|logger| **logger == name);
+        let logger = LOGGERS.iter().find(|logger| **logger == name);
         match (logger, level) {
             (Some(logger), Some(level)) => drop(self.crates.insert(logger, level)),
             (Some(logger), None) => drop(self.crates.remove(logger)),
@@ -119,7 +119,7 @@ impl LoggerLevels {
 }
 
 pub fn exists(name: &str) -> bool {
-    name == ROOT || CRATES.contains(&name)
+    name == ROOT || LOGGERS.contains(&name)
 }
 
 #[cfg(test)]

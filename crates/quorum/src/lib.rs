@@ -1,5 +1,5 @@
-//! The log of the cluster's metadata, which all nodes agree on ([`kraft`]). Entries are bytes here: `metadata` knows
-//! what they mean, and `controller` decides on them.
+//! The replicated metadata log, by Kafka's KRaft protocol ([`kraft`]). Records are opaque bytes here: `metadata`
+//! interprets them, and `controller` generates them.
 
 pub mod kraft;
 
