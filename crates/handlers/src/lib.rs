@@ -4,3 +4,4 @@ mod audit;
 pub mod broker_apis;
 pub mod clock_report;
 pub mod controller_apis;
+mod sasl_errors;

@@ -12,7 +12,7 @@ use protocol::{ApiKey, RequestFrame};
 use super::call::{ControllerCall, ControllerNode, ServedApi};
 use super::{
     acls, api_versions, broker_lifecycle, cluster, configs, describe_requests, envelope, partitions,
-    quotas_and_credentials, raft, topics,
+    quotas_and_credentials, raft, sasl, topics,
 };
 use crate::audit::controller_changes::changes_at_controller;
 use crate::audit::pending_change::PendingChange;
@@ -30,6 +30,7 @@ macro_rules! served {
 
 static SERVED: &[ServedApi] = served![
     Fetch 12..=18 => raft::fetch,
+    SaslHandshake 0..=1 => sasl::sasl_handshake,
     ApiVersions 0..=5 => |call| api_versions::handle(call, SERVED),
     CreateTopics 2..=7 => topics::create,
     DeleteTopics 1..=6 => topics::delete,
@@ -38,6 +39,7 @@ static SERVED: &[ServedApi] = served![
     DeleteAcls 1..=3 => acls::delete,
     DescribeConfigs 1..=4 => describe_requests::configs,
     AlterConfigs 0..=2 => configs::alter,
+    SaslAuthenticate 0..=2 => sasl::sasl_authenticate,
     CreatePartitions 0..=3 => topics::create_partitions,
     CreateDelegationToken 1..=3 => quotas_and_credentials::create_delegation_token,
     RenewDelegationToken 1..=2 => quotas_and_credentials::renew_delegation_token,

@@ -13,6 +13,7 @@ pub(crate) mod envelope;
 mod partitions;
 mod quotas_and_credentials;
 mod raft;
+mod sasl;
 mod topics;
 
 pub use self::call::ControllerNode;
