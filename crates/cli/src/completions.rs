@@ -115,7 +115,7 @@ pub async fn live(env: Env, bootstrap: &str, names: NameKind) -> Vec<String> {
     let deadline = env.clock.now() + TIME_MAX;
     let asked: BoxFuture<Result<Vec<String>, Error>> = Box::pin(async move {
         Ok(match names {
-            NameKind::Groups => groups::list(&session).await?.into_iter().map(|listing| listing.group).collect(),
+            NameKind::Groups => groups::names(&session).await?,
             NameKind::Topics => topics::list(&session, false).await?.into_iter().map(|listing| listing.topic).collect(),
             NameKind::TransactionalIds => transactions::ids(&session).await?,
         })

@@ -75,20 +75,27 @@ struct RecordPrinter<'a> {
     out: Vec<u8>,
 }
 
+impl RecordPrinter<'_> {
+    /// Empties the buffer even after an error, since a part of it may have been written.
+    fn write_out(&mut self) -> io::Result<()> {
+        let written = self.console.output().write_all(&self.out);
+        self.out.clear();
+        written
+    }
+}
+
 impl RecordSink for RecordPrinter<'_> {
     fn write(&mut self, partition: &TopicPartition, record: &Record<'_>) -> io::Result<Flow> {
         self.format.put(&partition.topic, partition.partition, record, &mut self.out);
         if self.out.len() >= OUT_BYTES {
-            self.console.output().write_all(&self.out)?;
-            self.out.clear();
+            self.write_out()?;
         }
         self.left = self.left.map(|left| left - 1);
         Ok(if self.left == Some(0) { Flow::Stop } else { Flow::Continue })
     }
 
     fn flush(&mut self) -> io::Result<()> {
-        self.console.output().write_all(&self.out)?;
-        self.out.clear();
+        self.write_out()?;
         self.console.flush_output()
     }
 

@@ -73,7 +73,7 @@ fn records() -> Vec<(ConsumerChange, &'static str, &'static str)> {
             "000002000000000000000100000000000000020300000000000000010000",
         ),
         (
-            ConsumerChange::CurrentAssignment {
+            ConsumerChange::Progress {
                 member_id: member_id(),
                 value: Some(ConsumerGroupCurrentMemberAssignmentValue {
                     member_epoch: 5,
@@ -120,7 +120,7 @@ fn a_record_without_a_value_takes_something_away() {
         ConsumerChange::Member { member_id: "m".to_owned(), value: None },
         ConsumerChange::TargetEpoch(None),
         ConsumerChange::Target { member_id: "m".to_owned(), value: None },
-        ConsumerChange::CurrentAssignment { member_id: "m".to_owned(), value: None },
+        ConsumerChange::Progress { member_id: "m".to_owned(), value: None },
         ConsumerChange::Pattern { pattern: "t.*".to_owned(), value: None },
     ];
     for (change, (_, key, _)) in tombstones.into_iter().zip(records()) {

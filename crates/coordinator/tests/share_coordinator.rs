@@ -216,7 +216,7 @@ fn records_are_written_and_read_as_kafka_does_it() {
     for (change, key, value) in [
         (StateChange::Snapshot(snapshot), SNAPSHOT_KEY, Some(SNAPSHOT)),
         (StateChange::Update(update), UPDATE_KEY, Some(UPDATE)),
-        (StateChange::Tombstone, SNAPSHOT_KEY, None),
+        (StateChange::Forget, SNAPSHOT_KEY, None),
     ] {
         let record = ShareStateRecord { share: share.clone(), change };
         assert_eq!(hex(&record.key()), key, "{record:?}");

@@ -340,7 +340,7 @@ impl Scenario {
                     assert!(!targets.contains(&member_id), "{member_id} goes before its target");
                     assert_ne!(members.remove(&member_id), Some(true), "{member_id} goes before what it has");
                 }
-                StreamsChange::CurrentAssignment { member_id, value } => _ = members.insert(member_id, value.is_some()),
+                StreamsChange::Progress { member_id, value } => _ = members.insert(member_id, value.is_some()),
                 StreamsChange::Target { member_id, value: Some(_) } => _ = targets.insert(member_id),
                 StreamsChange::Target { member_id, value: None } => _ = targets.remove(&member_id),
                 StreamsChange::TargetEpoch(value) => {

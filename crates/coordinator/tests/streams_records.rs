@@ -94,7 +94,7 @@ fn records() -> Vec<(StreamsChange, &'static str, &'static str)> {
             "0000020230030000000000000001000202310200000002000100",
         ),
         (
-            StreamsChange::CurrentAssignment {
+            StreamsChange::Progress {
                 member_id: member_id(),
                 value: Some(StreamsGroupCurrentMemberAssignmentValue {
                     member_epoch: 5,
@@ -138,7 +138,7 @@ fn a_record_without_a_value_takes_something_away() {
         StreamsChange::Member { member_id: "m".to_owned(), value: None },
         StreamsChange::TargetEpoch(None),
         StreamsChange::Target { member_id: "m".to_owned(), value: None },
-        StreamsChange::CurrentAssignment { member_id: "m".to_owned(), value: None },
+        StreamsChange::Progress { member_id: "m".to_owned(), value: None },
         StreamsChange::Topology(None),
     ];
     for (change, (_, key, _)) in tombstones.into_iter().zip(records()) {

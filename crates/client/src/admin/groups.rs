@@ -106,6 +106,18 @@ pub async fn list(session: &Session) -> Result<Vec<GroupListing>, Error> {
     Ok(groups.into_values().collect())
 }
 
+/// Lists the names of the groups that the brokers report at once. Unlike [`list`], it skips a broker that is still loading.
+pub async fn names(session: &Session) -> Result<Vec<String>, Error> {
+    let mut names = Vec::new();
+    for &broker in session.client.metadata(Topics::None).await?.brokers.keys() {
+        let response = session.call_broker(broker, &ListGroupsRequest::default(), 0..=5).await?;
+        names.extend(response.groups.into_iter().map(|group| group.group_id));
+    }
+    names.sort();
+    names.dedup();
+    Ok(names)
+}
+
 /// Deletes a group with its committed offsets. The inner error is the coordinator's refusal.
 pub async fn delete(session: &Session, name: &str) -> Result<Result<(), Error>, Error> {
     let request = DeleteGroupsRequest { groups_names: vec![name.to_owned()], ..Default::default() };

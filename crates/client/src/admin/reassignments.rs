@@ -29,7 +29,8 @@ pub async fn plan(session: &Session, names: &[String], wanted: usize) -> Partial
     }
     let mut spread = ReplicaPlacer::of(&cluster.brokers, cluster.topics.iter().flat_map(|topic| &topic.partitions));
     let (mut plan, mut errors) = (Vec::new(), Vec::new());
-    for name in names {
+    let mut seen = std::collections::BTreeSet::new();
+    for name in names.iter().filter(|name| seen.insert(*name)) {
         let Some(topic) = cluster.topic(name).filter(|topic| !topic.error.is_error()) else {
             errors.push(Error::from_code(name, ErrorCode::UnknownTopicOrPartition.code(), None));
             continue;

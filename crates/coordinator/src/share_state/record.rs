@@ -24,7 +24,8 @@ pub struct ShareStateRecord {
 
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum StateChange {
-    Tombstone,
+    /// A tombstone. `ottla log dump` prints the variant's name, so it must stay.
+    Forget,
     Snapshot(Snapshot),
     Update(Update),
 }
@@ -59,7 +60,7 @@ impl ShareStateRecord {
         let ShareKey { group_id, topic_id, partition } = self.share.clone();
         let group_id = group_id.to_string();
         match self.change {
-            StateChange::Tombstone | StateChange::Snapshot(_) => {
+            StateChange::Forget | StateChange::Snapshot(_) => {
                 key(SNAPSHOT, &ShareSnapshotKey { group_id, topic_id, partition, ..Default::default() })
             }
             StateChange::Update(_) => {
@@ -70,7 +71,7 @@ impl ShareStateRecord {
 
     pub fn value(&self) -> Option<Vec<u8>> {
         let encoded = match &self.change {
-            StateChange::Tombstone => return None,
+            StateChange::Forget => return None,
             StateChange::Snapshot(snapshot) => encode_with_version(&snapshot.to_message(), VERSION),
             StateChange::Update(update) => encode_with_version(&update.to_message(), VERSION),
         };
@@ -86,7 +87,7 @@ impl ShareStateRecord {
             SNAPSHOT => {
                 let key = ShareSnapshotKeyView::decode(0, key).map_err(ReplayError::BadKey)?;
                 let value = read::<ShareSnapshotValueView<'_>>(SNAPSHOT, value)?;
-                let change = value.map_or(StateChange::Tombstone, |value| Snapshot::of(value.to_message()));
+                let change = value.map_or(StateChange::Forget, |value| Snapshot::of(value.to_message()));
                 (key.group_id, key.topic_id, key.partition, change)
             }
             UPDATE => {

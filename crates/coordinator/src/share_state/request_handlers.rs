@@ -23,7 +23,7 @@ impl<T> ShareStates<T> {
         let answer = match &request.operation {
             StateOperation::Delete => ShareStateResponse::Done(known(is_known).map(|()| {
                 if self.entries.contains_key(share) {
-                    step.record(ShareStateRecord { share: share.clone(), change: StateChange::Tombstone });
+                    step.record(ShareStateRecord { share: share.clone(), change: StateChange::Forget });
                 }
             })),
             StateOperation::Initialize { state_epoch, start_offset } => {

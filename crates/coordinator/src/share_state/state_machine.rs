@@ -47,7 +47,7 @@ impl<T> StateMachine for ShareStates<T> {
         self.next_offset = at.next();
         let known = self.entries.get_mut(&record.share);
         match (&record.change, known) {
-            (StateChange::Tombstone, _) => drop(self.entries.remove(&record.share)),
+            (StateChange::Forget, _) => drop(self.entries.remove(&record.share)),
             (StateChange::Snapshot(snapshot), Some(entry)) => {
                 entry.state.clone_from(snapshot);
                 entry.snapshot_at = at;
@@ -111,7 +111,7 @@ impl<T> ShareStates<T> {
     pub fn delete_topics(&self, topics: &[Uuid], step: &mut Step<Self>) {
         step.set_non_atomic();
         for share in self.entries.keys().filter(|share| topics.contains(&share.topic_id)) {
-            step.record(ShareStateRecord { share: share.clone(), change: StateChange::Tombstone });
+            step.record(ShareStateRecord { share: share.clone(), change: StateChange::Forget });
         }
     }
 }

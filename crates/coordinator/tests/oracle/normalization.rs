@@ -117,7 +117,7 @@ fn sort_change(change: &mut ConsumerChange) {
             target.topic_partitions.sort_by_key(|topic| topic.topic_id);
             target.topic_partitions.iter_mut().for_each(|topic| topic.partitions.sort());
         }
-        ConsumerChange::CurrentAssignment { value: Some(progress), .. } => {
+        ConsumerChange::Progress { value: Some(progress), .. } => {
             for topics in [&mut progress.assigned_partitions, &mut progress.partitions_pending_revocation] {
                 topics.sort_by_key(|topic| topic.topic_id);
                 for topic in topics {

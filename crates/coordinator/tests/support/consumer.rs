@@ -172,7 +172,7 @@ pub fn change(group_id: &str, change: &ConsumerChange) -> String {
         ConsumerChange::Member { member_id, value: None } => format!("member {member_id} deleted"),
         ConsumerChange::Pattern { pattern, value: Some(value) } => format!("pattern {pattern} = {:?}", value.topics),
         ConsumerChange::Pattern { pattern, value: None } => format!("pattern {pattern} deleted"),
-        ConsumerChange::CurrentAssignment { member_id, value: Some(value) } => {
+        ConsumerChange::Progress { member_id, value: Some(value) } => {
             let of = |topics: &[protocol::consumer_group_current_member_assignment_value::TopicPartitions]| {
                 partitions(topics.iter().map(|topic| (&topic.topic_id, &topic.partitions)))
             };
@@ -185,7 +185,7 @@ pub fn change(group_id: &str, change: &ConsumerChange) -> String {
                 of(&value.partitions_pending_revocation)
             )
         }
-        ConsumerChange::CurrentAssignment { member_id, value: None } => format!("member {member_id} is nowhere"),
+        ConsumerChange::Progress { member_id, value: None } => format!("member {member_id} is nowhere"),
         ConsumerChange::Target { member_id, value: Some(value) } => {
             let topics = value.topic_partitions.iter().map(|topic| (&topic.topic_id, &topic.partitions));
             format!("target of {member_id} [{}]", partitions(topics))

@@ -140,12 +140,12 @@ pub fn change(group_id: &str, change: &ShareChange) -> String {
             format!("member {member_id} topics=[{}]", value.subscribed_topic_names.join(","))
         }
         ShareChange::Member { member_id, value: None } => format!("member {member_id} deleted"),
-        ShareChange::CurrentAssignment { member_id, value: Some(value) } => {
+        ShareChange::Progress { member_id, value: Some(value) } => {
             let topics = value.assigned_partitions.iter().map(|topic| (&topic.topic_id, &topic.partitions));
             let (epoch, previous) = (value.member_epoch, value.previous_member_epoch);
             format!("member {member_id} at epoch={epoch} previous={previous} has=[{}]", partitions(topics))
         }
-        ShareChange::CurrentAssignment { member_id, value: None } => format!("member {member_id} is nowhere"),
+        ShareChange::Progress { member_id, value: None } => format!("member {member_id} is nowhere"),
         ShareChange::Target { member_id, value: Some(value) } => {
             let topics = value.topic_partitions.iter().map(|topic| (&topic.topic_id, &topic.partitions));
             format!("target of {member_id} [{}]", partitions(topics))

@@ -198,7 +198,7 @@ pub fn change(group_id: &str, change: &StreamsChange) -> String {
             format!("member {member_id}{instance} of {:?} topology={}", value.process_id, value.topology_epoch)
         }
         StreamsChange::Member { member_id, value: None } => format!("member {member_id} deleted"),
-        StreamsChange::CurrentAssignment { member_id, value: Some(value) } => {
+        StreamsChange::Progress { member_id, value: Some(value) } => {
             let of = |lists: &[protocol::streams_group_current_member_assignment_value::TaskIds]| {
                 tasks(lists.iter().map(|ids| (&ids.subtopology_id, &ids.partitions)))
             };
@@ -213,7 +213,7 @@ pub fn change(group_id: &str, change: &StreamsChange) -> String {
                 value.member_epoch, value.previous_member_epoch, value.state
             )
         }
-        StreamsChange::CurrentAssignment { member_id, value: None } => format!("member {member_id} is nowhere"),
+        StreamsChange::Progress { member_id, value: None } => format!("member {member_id} is nowhere"),
         StreamsChange::Target { member_id, value: Some(value) } => {
             let of = |lists: &[protocol::streams_group_target_assignment_member_value::TaskIds]| {
                 tasks(lists.iter().map(|ids| (&ids.subtopology_id, &ids.partitions)))

@@ -17,7 +17,7 @@ impl ConsumerGroup {
     pub(super) fn end(&self) -> Vec<ConsumerChange> {
         let of_members = |end: fn(String) -> ConsumerChange| self.members.keys().map(move |id| end(id.to_string()));
         let patterns = self.patterns.keys().map(|pattern| pattern.to_string());
-        let current = of_members(|member_id| ConsumerChange::CurrentAssignment { member_id, value: None });
+        let current = of_members(|member_id| ConsumerChange::Progress { member_id, value: None });
         let targets = of_members(|member_id| ConsumerChange::Target { member_id, value: None });
         let members = of_members(|member_id| ConsumerChange::Member { member_id, value: None });
         let patterns = patterns.map(|pattern| ConsumerChange::Pattern { pattern, value: None });

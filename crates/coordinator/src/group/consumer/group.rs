@@ -119,10 +119,10 @@ impl ConsumerGroup {
                 self.patterns.insert(pattern.as_str().into(), Arc::new(resolved));
             }
             ConsumerChange::Pattern { pattern, value: None } => _ = self.patterns.remove(pattern.as_str()),
-            ConsumerChange::CurrentAssignment { member_id, value: Some(value) } => {
+            ConsumerChange::Progress { member_id, value: Some(value) } => {
                 self.members.change(member_id, |member| member.current = CurrentAssignment::from_record(value));
             }
-            ConsumerChange::CurrentAssignment { member_id, value: None } => {
+            ConsumerChange::Progress { member_id, value: None } => {
                 if self.members.contains_key(member_id.as_str()) {
                     self.members.change(member_id, |member| member.current = CurrentAssignment::default());
                 }

@@ -40,7 +40,8 @@ pub enum ConsumerChange {
         pattern: String,
         value: Option<ConsumerGroupRegularExpressionValue>,
     },
-    CurrentAssignment {
+    /// A member's current assignment. `ottla log dump` prints the variant's name, so it must stay.
+    Progress {
         member_id: String,
         value: Option<ConsumerGroupCurrentMemberAssignmentValue>,
     },
@@ -57,7 +58,7 @@ impl ConsumerChange {
             ConsumerChange::Group(value) => value.is_none(),
             ConsumerChange::Member { value, .. } => value.is_none(),
             ConsumerChange::Pattern { value, .. } => value.is_none(),
-            ConsumerChange::CurrentAssignment { value, .. } => value.is_none(),
+            ConsumerChange::Progress { value, .. } => value.is_none(),
             ConsumerChange::Target { value, .. } => value.is_none(),
             ConsumerChange::TargetEpoch(value) => value.is_none(),
         }
@@ -75,7 +76,7 @@ impl ConsumerChange {
                 let regular_expression = pattern.clone();
                 key(PATTERN, &ConsumerGroupRegularExpressionKey { group_id, regular_expression, ..Default::default() })
             }
-            ConsumerChange::CurrentAssignment { member_id, .. } => {
+            ConsumerChange::Progress { member_id, .. } => {
                 let member_id = member_id.clone();
                 key(
                     CURRENT_ASSIGNMENT,
@@ -97,7 +98,7 @@ impl ConsumerChange {
             ConsumerChange::Group(value) => encode_with_version(value.as_ref()?, VERSION),
             ConsumerChange::Member { value, .. } => encode_with_version(value.as_ref()?, VERSION),
             ConsumerChange::Pattern { value, .. } => encode_with_version(value.as_ref()?, VERSION),
-            ConsumerChange::CurrentAssignment { value, .. } => encode_with_version(value.as_ref()?, VERSION),
+            ConsumerChange::Progress { value, .. } => encode_with_version(value.as_ref()?, VERSION),
             ConsumerChange::Target { value, .. } => encode_with_version(value.as_ref()?, VERSION),
             ConsumerChange::TargetEpoch(value) => encode_with_version(value.as_ref()?, VERSION),
         })
@@ -130,7 +131,7 @@ impl ConsumerChange {
                 let key = ConsumerGroupCurrentMemberAssignmentKey::decode(0, key).map_err(ReplayError::BadKey)?;
                 (
                     key.group_id,
-                    ConsumerChange::CurrentAssignment { member_id: key.member_id, value: read_value(kind, value)? },
+                    ConsumerChange::Progress { member_id: key.member_id, value: read_value(kind, value)? },
                 )
             }
             PATTERN => {

@@ -38,7 +38,7 @@ impl GroupDraft<'_> {
 
     pub fn write_current_assignment(&mut self, member_id: &str, current: &CurrentAssignment) {
         let value = Some(current.to_record());
-        self.write(ConsumerChange::CurrentAssignment { member_id: member_id.to_owned(), value });
+        self.write(ConsumerChange::Progress { member_id: member_id.to_owned(), value });
     }
 
     pub fn write_target(&mut self, member_id: &str, target: &Partitions) {
@@ -60,7 +60,7 @@ impl GroupDraft<'_> {
     /// Writes a member's tombstones in the only order that Kafka can replay.
     pub fn remove_member(&mut self, member_id: &str) {
         let member_id = member_id.to_owned();
-        self.write(ConsumerChange::CurrentAssignment { member_id: member_id.clone(), value: None });
+        self.write(ConsumerChange::Progress { member_id: member_id.clone(), value: None });
         self.write(ConsumerChange::Target { member_id: member_id.clone(), value: None });
         self.write(ConsumerChange::Member { member_id, value: None });
     }

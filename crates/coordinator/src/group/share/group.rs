@@ -67,7 +67,7 @@ impl ModernGroup for ShareGroup {
                 self.change(member_id, |member| member.metadata = value.clone());
             }
             ShareChange::Member { member_id, value: None } => _ = self.members.remove(member_id.as_str()),
-            ShareChange::CurrentAssignment { member_id, value: Some(value) } => {
+            ShareChange::Progress { member_id, value: Some(value) } => {
                 let topics = value.assigned_partitions.iter();
                 let assigned = topics.flat_map(|topic| topic.partitions.iter().map(|&index| (topic.topic_id, index)));
                 let assigned = assigned.collect();
@@ -76,7 +76,7 @@ impl ModernGroup for ShareGroup {
                     member.assigned = assigned;
                 });
             }
-            ShareChange::CurrentAssignment { member_id, value: None } => {
+            ShareChange::Progress { member_id, value: None } => {
                 if self.members.contains_key(member_id.as_str()) {
                     let gone = |member: &mut Member| {
                         *member = Member { metadata: std::mem::take(&mut member.metadata), ..Member::default() };

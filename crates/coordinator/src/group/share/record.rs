@@ -35,7 +35,8 @@ pub enum ShareChange {
         member_id: String,
         value: Option<ShareGroupMemberMetadataValue>,
     },
-    CurrentAssignment {
+    /// A member's current assignment. `ottla log dump` prints the variant's name, so it must stay.
+    Progress {
         member_id: String,
         value: Option<ShareGroupCurrentMemberAssignmentValue>,
     },
@@ -53,7 +54,7 @@ impl ShareChange {
         match self {
             ShareChange::Group(value) => value.is_none(),
             ShareChange::Member { value, .. } => value.is_none(),
-            ShareChange::CurrentAssignment { value, .. } => value.is_none(),
+            ShareChange::Progress { value, .. } => value.is_none(),
             ShareChange::Target { value, .. } => value.is_none(),
             ShareChange::TargetEpoch(value) => value.is_none(),
             ShareChange::Topics(value) => value.is_none(),
@@ -68,7 +69,7 @@ impl ShareChange {
                 let member_id = member_id.clone();
                 key(MEMBER, &ShareGroupMemberMetadataKey { group_id, member_id, ..Default::default() })
             }
-            ShareChange::CurrentAssignment { member_id, .. } => {
+            ShareChange::Progress { member_id, .. } => {
                 let member_id = member_id.clone();
                 key(
                     CURRENT_ASSIGNMENT,
@@ -92,7 +93,7 @@ impl ShareChange {
         Some(match self {
             ShareChange::Group(value) => encode_with_version(value.as_ref()?, VERSION),
             ShareChange::Member { value, .. } => encode_with_version(value.as_ref()?, VERSION),
-            ShareChange::CurrentAssignment { value, .. } => encode_with_version(value.as_ref()?, VERSION),
+            ShareChange::Progress { value, .. } => encode_with_version(value.as_ref()?, VERSION),
             ShareChange::Target { value, .. } => encode_with_version(value.as_ref()?, VERSION),
             ShareChange::TargetEpoch(value) => encode_with_version(value.as_ref()?, VERSION),
             ShareChange::Topics(value) => encode_with_version(value.as_ref()?, VERSION),
@@ -118,7 +119,7 @@ impl ShareChange {
                 let key = ShareGroupCurrentMemberAssignmentKey::decode(0, key).map_err(ReplayError::BadKey)?;
                 (
                     key.group_id,
-                    ShareChange::CurrentAssignment { member_id: key.member_id, value: read_value(kind, value)? },
+                    ShareChange::Progress { member_id: key.member_id, value: read_value(kind, value)? },
                 )
             }
             TARGET => {

@@ -31,7 +31,7 @@ impl GroupDraft<'_> {
             assigned_partitions: topics.collect(),
             ..Default::default() // The member state is always Stable.
         };
-        self.write(ShareChange::CurrentAssignment { member_id: member_id.to_owned(), value: Some(value) });
+        self.write(ShareChange::Progress { member_id: member_id.to_owned(), value: Some(value) });
     }
 
     pub fn write_target(&mut self, member_id: &str, target: &Partitions) {
@@ -56,7 +56,7 @@ impl GroupDraft<'_> {
     /// Writes a member's tombstones in the only order that Kafka can replay.
     pub fn remove_member(&mut self, member_id: &str) {
         let member_id = member_id.to_owned();
-        self.write(ShareChange::CurrentAssignment { member_id: member_id.clone(), value: None });
+        self.write(ShareChange::Progress { member_id: member_id.clone(), value: None });
         self.write(ShareChange::Target { member_id: member_id.clone(), value: None });
         self.write(ShareChange::Member { member_id, value: None });
     }

@@ -127,10 +127,10 @@ impl StreamsGroup {
                 self.members.change(member_id, |member| member.metadata = value.clone());
             }
             StreamsChange::Member { member_id, value: None } => self.members.remove(member_id),
-            StreamsChange::CurrentAssignment { member_id, value: Some(value) } => {
+            StreamsChange::Progress { member_id, value: Some(value) } => {
                 self.members.change(member_id, |member| member.current = CurrentAssignment::from_record(value));
             }
-            StreamsChange::CurrentAssignment { member_id, value: None } => {
+            StreamsChange::Progress { member_id, value: None } => {
                 if self.members.contains_key(member_id.as_str()) {
                     self.members.change(member_id, |member| member.current = CurrentAssignment::default());
                 }

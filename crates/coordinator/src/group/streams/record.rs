@@ -32,7 +32,8 @@ const VERSION: i16 = 0;
 pub enum StreamsChange {
     Group(Option<StreamsGroupMetadataValue>),
     Member { member_id: String, value: Option<StreamsGroupMemberMetadataValue> },
-    CurrentAssignment { member_id: String, value: Option<StreamsGroupCurrentMemberAssignmentValue> },
+    /// A member's current assignment. `ottla log dump` prints the variant's name, so it must stay.
+    Progress { member_id: String, value: Option<StreamsGroupCurrentMemberAssignmentValue> },
     Target { member_id: String, value: Option<StreamsGroupTargetAssignmentMemberValue> },
     TargetEpoch(Option<StreamsGroupTargetAssignmentMetadataValue>),
     Topology(Option<StreamsGroupTopologyValue>),
@@ -43,7 +44,7 @@ impl StreamsChange {
         match self {
             StreamsChange::Group(value) => value.is_none(),
             StreamsChange::Member { value, .. } => value.is_none(),
-            StreamsChange::CurrentAssignment { value, .. } => value.is_none(),
+            StreamsChange::Progress { value, .. } => value.is_none(),
             StreamsChange::Target { value, .. } => value.is_none(),
             StreamsChange::TargetEpoch(value) => value.is_none(),
             StreamsChange::Topology(value) => value.is_none(),
@@ -58,7 +59,7 @@ impl StreamsChange {
                 let member_id = member_id.clone();
                 key(MEMBER, &StreamsGroupMemberMetadataKey { group_id, member_id, ..Default::default() })
             }
-            StreamsChange::CurrentAssignment { member_id, .. } => {
+            StreamsChange::Progress { member_id, .. } => {
                 let member_id = member_id.clone();
                 key(
                     CURRENT_ASSIGNMENT,
@@ -80,7 +81,7 @@ impl StreamsChange {
         Some(match self {
             StreamsChange::Group(value) => encode_with_version(value.as_ref()?, VERSION),
             StreamsChange::Member { value, .. } => encode_with_version(value.as_ref()?, VERSION),
-            StreamsChange::CurrentAssignment { value, .. } => encode_with_version(value.as_ref()?, VERSION),
+            StreamsChange::Progress { value, .. } => encode_with_version(value.as_ref()?, VERSION),
             StreamsChange::Target { value, .. } => encode_with_version(value.as_ref()?, VERSION),
             StreamsChange::TargetEpoch(value) => encode_with_version(value.as_ref()?, VERSION),
             StreamsChange::Topology(value) => encode_with_version(value.as_ref()?, VERSION),
@@ -114,7 +115,7 @@ impl StreamsChange {
                 let key = StreamsGroupCurrentMemberAssignmentKey::decode(0, key).map_err(ReplayError::BadKey)?;
                 (
                     key.group_id,
-                    StreamsChange::CurrentAssignment { member_id: key.member_id, value: read_value(kind, value)? },
+                    StreamsChange::Progress { member_id: key.member_id, value: read_value(kind, value)? },
                 )
             }
             TOPOLOGY => {
