@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use record::{LeaderEpoch, Offset, Timestamp};
+use record::{Batches, LeaderEpoch, Offset, Timestamp};
 use storage::{Log, TruncateError};
 
 use super::{AppendError, Follower, Partition, Role};
@@ -22,6 +22,8 @@ pub(crate) struct FetchPosition {
 #[derive(Debug)]
 pub(crate) enum FollowerError {
     Append(storage::AppendError),
+    /// The response has a batch of this leader epoch, which is above that of the request.
+    LaterEpoch(LeaderEpoch),
     /// The metadata or the log has changed since the request was sent, so the response is ignored.
     StaleResponse,
     OutOfSpace,
@@ -76,6 +78,12 @@ impl Partition {
         }
         if self.is_paused() {
             return Err(FollowerError::Append(storage::AppendError::Paused));
+        }
+        // A deposed leader may truncate and rewrite a file range before it has sent it (KAFKA-18723). Such batches have
+        // passed no divergence check, and their epoch would hide the divergence from the next leader.
+        let epochs = Batches::new(batches).map_while(Result::ok).map(|batch| batch.partition_leader_epoch());
+        if let Some(later) = epochs.max().filter(|epoch| *epoch > asked.leader_epoch) {
+            return Err(FollowerError::LaterEpoch(later));
         }
         let appended = location.log.append_as_follower(batches, now).map_err(FollowerError::Append)?;
         self.traffic.replication_bytes_in.add(batches.len() as u64);
@@ -228,6 +236,7 @@ impl std::fmt::Display for FollowerError {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Self::Append(error) => error.fmt(f),
+            Self::LaterEpoch(epoch) => write!(f, "a fetched batch has the later leader epoch {epoch}"),
             Self::StaleResponse => f.write_str("the fetch response is stale"),
             Self::OutOfSpace => f.write_str("the file system is full"),
             Self::Truncate(error) => error.fmt(f),

@@ -80,6 +80,24 @@ fn a_follower_begins_with_the_batch_within_which_the_leader_s_log_begins() {
     });
 }
 
+#[test]
+fn a_batch_of_a_later_epoch_is_refused_until_the_follower_fetches_in_that_epoch() {
+    simulate(|world| async move {
+        let (partition, later) = (follower(&world), LeaderEpoch(4));
+        take(&partition, &batch(0, 1)).await;
+        let asked = partition.position(EPOCH).expect("it follows");
+        let mixed = Bytes::from([batch(1, 1), batch_in(later, 2, 1)].concat());
+        for rewritten in [&batch_in(later, 1, 1), &mixed] {
+            let refused = partition.append_fetched(&asked, rewritten, Timestamp(1)).await;
+            assert!(matches!(refused, Err(FollowerError::LaterEpoch(LeaderEpoch(4)))), "{refused:?}");
+            assert_eq!(partition.position(EPOCH), Some(asked));
+        }
+        partition.follow(Some(BrokerId(3)), later);
+        let asked = partition.position(later).expect("it follows");
+        assert_eq!(partition.append_fetched(&asked, &mixed, Timestamp(1)).await.expect("they fit"), Offset(3));
+    });
+}
+
 /// After an unclean election the follower truncates committed records, but saves them to a separate directory.
 #[test]
 fn a_leader_that_lacks_committed_records_is_followed() {
@@ -115,7 +133,7 @@ fn truncated_records_are_set_aside_unless_only_ordinary_failovers_followed_them(
             partition.note_elections(&metadata::Partition { lossy_epoch, ..Default::default() });
             take(&partition, &batch_in(LeaderEpoch(0), 0, 2)).await;
             let dropped = batch_in(record_epoch, 2, 3);
-            take(&partition, &dropped).await;
+            partition.log().append_as_follower(&dropped, Timestamp(1)).expect("it continues the log");
             let asked = partition.position(EPOCH).expect("it follows");
             partition.truncate_to_leader(&asked, LeaderEpoch(0), Offset(2)).await.expect("it follows in this epoch");
             assert_eq!(partition.log().ends().log_end, Offset(2), "{case}");
