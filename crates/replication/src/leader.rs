@@ -296,7 +296,8 @@ impl Leader {
             let has_reached = |offset| follower.safe_end.is_some_and(|end| end >= offset);
             !self.isr.contains(&follower.id)
                 && has_reached(self.high_watermark)
-                && (has_reached(self.epoch_start) && self.is_caught_up(follower) || has(Mutant::JoinBeforeEpochStart))
+                && (has_reached(self.epoch_start) || has(Mutant::JoinBeforeEpochStart))
+                && self.is_caught_up(follower)
                 && self.brokers.is_eligible(
                     follower.id,
                     if has(Mutant::JoinWithStaleBrokerEpoch) { -1 } else { follower.broker_epoch },
