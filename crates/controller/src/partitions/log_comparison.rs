@@ -6,7 +6,7 @@ use std::cmp::Reverse;
 
 use metadata::Replicas;
 use metadata::replica_log::ReplicaLog;
-use record::BrokerId;
+use record::{BrokerId, LeaderEpoch};
 
 /// A replica on a live broker that has reported its log.
 #[derive(Clone, Copy)]
@@ -58,6 +58,11 @@ impl<'a> LogComparison<'a> {
     /// The best ISR or ELR member that shows no sign of a disk rollback.
     pub fn trusted(&self) -> Option<Candidate<'a>> {
         self.best(|candidate| self.is_trusted(candidate))
+    }
+
+    /// The highest leader epoch in any reported log.
+    pub fn latest_epoch(&self) -> Option<LeaderEpoch> {
+        self.candidates.iter().map(|candidate| candidate.log.position().0).max()
     }
 
     pub fn winner(&self, unclean: Unclean) -> Option<Winner<'a>> {

@@ -67,6 +67,15 @@ impl<'m> PartitionUpdater<'m> {
         let mut change = ChangeBuilder::of(&partition);
         want(&mut change, topic);
         let record = change.into_record(id, &rules)?;
+        // After a metadata rollback, logs may hold epochs that this metadata has not reached. The new leader's epoch must
+        // be above them, or its followers refuse those batches. Only a whole PartitionRecord can skip epochs.
+        let is_election = partition.leader.is_none() && record.leader >= 0;
+        let reported = is_election.then(rules.comparison).flatten().and_then(|logs| logs.latest_epoch());
+        if let Some(leader_epoch) = reported.filter(|epoch| *epoch > partition.leader_epoch) {
+            let partition_epoch = partition.partition_epoch.saturating_add(1);
+            let raised = Partition { leader_epoch, partition_epoch, ..Partition::clone(&partition) };
+            draft.push(raised.to_record(id.0, id.1, self.state.image.metadata_version()));
+        }
         draft.push(record.clone());
         Some(record)
     }

@@ -185,6 +185,16 @@ fn the_longest_log_leads_as_soon_as_all_replicas_have_reported() {
 }
 
 #[test]
+fn after_a_metadata_rollback_the_new_leader_epoch_is_above_all_epochs_in_the_logs() {
+    let mut cluster = Cluster::after_outage(&[]);
+    cluster.start(1, Disk::Crashed, up_to(100));
+    cluster.start(2, Disk::Crashed, log(&[(0, 0), (40, 100)], 200, 0));
+    cluster.start(3, Disk::Crashed, log(&[(0, 0), (40, 100)], 200, 0));
+    assert_eq!((cluster.leader(), cluster.partition().leader_epoch), (Some(2), LeaderEpoch(41)));
+    assert_eq!(cluster.partition().lossy_epoch, LeaderEpoch(41));
+}
+
+#[test]
 fn an_eligible_replica_leads_once_the_wait_for_an_absent_one_is_over() {
     let mut cluster = Cluster::after_outage(&[]);
     cluster.start(1, Disk::Stopped, up_to(100));

@@ -129,10 +129,7 @@ impl ConsumerChange {
             }
             CURRENT_ASSIGNMENT => {
                 let key = ConsumerGroupCurrentMemberAssignmentKey::decode(0, key).map_err(ReplayError::BadKey)?;
-                (
-                    key.group_id,
-                    ConsumerChange::Progress { member_id: key.member_id, value: read_value(kind, value)? },
-                )
+                (key.group_id, ConsumerChange::Progress { member_id: key.member_id, value: read_value(kind, value)? })
             }
             PATTERN => {
                 let key = ConsumerGroupRegularExpressionKey::decode(0, key).map_err(ReplayError::BadKey)?;

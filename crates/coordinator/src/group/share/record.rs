@@ -117,10 +117,7 @@ impl ShareChange {
             }
             CURRENT_ASSIGNMENT => {
                 let key = ShareGroupCurrentMemberAssignmentKey::decode(0, key).map_err(ReplayError::BadKey)?;
-                (
-                    key.group_id,
-                    ShareChange::Progress { member_id: key.member_id, value: read_value(kind, value)? },
-                )
+                (key.group_id, ShareChange::Progress { member_id: key.member_id, value: read_value(kind, value)? })
             }
             TARGET => {
                 let key = ShareGroupTargetAssignmentMemberKey::decode(0, key).map_err(ReplayError::BadKey)?;

@@ -31,10 +31,19 @@ const VERSION: i16 = 0;
 #[derive(Clone, Debug, PartialEq)]
 pub enum StreamsChange {
     Group(Option<StreamsGroupMetadataValue>),
-    Member { member_id: String, value: Option<StreamsGroupMemberMetadataValue> },
+    Member {
+        member_id: String,
+        value: Option<StreamsGroupMemberMetadataValue>,
+    },
     /// A member's current assignment. `ottla log dump` prints the variant's name, so it must stay.
-    Progress { member_id: String, value: Option<StreamsGroupCurrentMemberAssignmentValue> },
-    Target { member_id: String, value: Option<StreamsGroupTargetAssignmentMemberValue> },
+    Progress {
+        member_id: String,
+        value: Option<StreamsGroupCurrentMemberAssignmentValue>,
+    },
+    Target {
+        member_id: String,
+        value: Option<StreamsGroupTargetAssignmentMemberValue>,
+    },
     TargetEpoch(Option<StreamsGroupTargetAssignmentMetadataValue>),
     Topology(Option<StreamsGroupTopologyValue>),
 }
@@ -113,10 +122,7 @@ impl StreamsChange {
             }
             CURRENT_ASSIGNMENT => {
                 let key = StreamsGroupCurrentMemberAssignmentKey::decode(0, key).map_err(ReplayError::BadKey)?;
-                (
-                    key.group_id,
-                    StreamsChange::Progress { member_id: key.member_id, value: read_value(kind, value)? },
-                )
+                (key.group_id, StreamsChange::Progress { member_id: key.member_id, value: read_value(kind, value)? })
             }
             TOPOLOGY => {
                 let key = StreamsGroupTopologyKey::decode(0, key).map_err(ReplayError::BadKey)?;
