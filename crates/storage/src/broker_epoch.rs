@@ -14,7 +14,7 @@ const FILE_BYTES_MAX: u64 = 256;
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct BrokerEpoch {
     pub epoch: i64,
-    /// The broker had logs with `durability=relaxed`.
+    /// Whether the broker had logs with `durability=relaxed`, which acknowledge appends before the fsync.
     pub has_relaxed_logs: bool,
 }
 
@@ -40,7 +40,8 @@ impl LogDir {
         self.shared().read_later(move || replace_file(&*disk, &path, text.as_bytes()))
     }
 
-    /// The number of the next journal commit. All earlier ones are durable, so no restart finds a lower number.
+    /// The number of the next group commit to the journal (write-ahead log). All earlier commits are durable, so this
+    /// number is never lower after a restart.
     pub fn journal_position(&self) -> u64 {
         self.shared().journal.lock().published.number
     }

@@ -1,6 +1,6 @@
-//! The format of checkpoint files. A checkpoint records where journal replay begins and the state of each log at that
-//! point. Two files are written alternately, so a torn write leaves the other intact; the sequence number and checksum
-//! identify the newest valid one.
+//! The format of checkpoint files. A checkpoint records where replay of the journal (the write-ahead log shared by all
+//! partitions of a log directory) begins, and the state of each log at that point. Two files are written alternately,
+//! so a torn write leaves the other intact; the sequence number and checksum identify the newest valid one.
 use std::fmt;
 use std::ops::Range;
 
@@ -50,7 +50,7 @@ pub(crate) struct CheckpointEntry {
     pub synced: LogPosition,
     pub log_start: Offset,
     pub high_watermark: Offset,
-    /// The last journal commit whose non-append operations (such as truncations) this entry includes.
+    /// The number of the last journal commit whose non-append operations (such as truncations) this state reflects.
     pub lsn: u64,
     /// Everything below this offset has been compacted.
     pub compacted_end: Offset,
@@ -123,7 +123,7 @@ impl CheckpointBuilder {
     }
 }
 
-/// The same as [`CheckpointEntry`], borrowed from a log whose lock is held.
+/// The same as [`CheckpointEntry`] (one log's state in a checkpoint), but borrowed from the locked log.
 pub(crate) struct CheckpointEntryView<'a> {
     pub log_id: u64,
     pub topic_id: TopicId,

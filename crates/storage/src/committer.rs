@@ -1,6 +1,7 @@
 //! The committer: the thread that makes appends durable by group commit. It gathers the new data of all logs into a
-//! commit batch, writes that to the journal, syncs it, and notifies each log of its durable end. The next commit batch
-//! starts as soon as the sync returns; there is no linger time. Each step does at most one write or sync.
+//! commit batch, writes that to the journal (the write-ahead log shared by all partitions of a log directory), syncs
+//! it, and notifies each log of its durable end offset. The next commit batch starts as soon as the sync returns; there
+//! is no linger time. Each step does at most one write or sync.
 use std::io;
 use std::sync::Arc;
 use std::sync::Weak;
@@ -25,49 +26,50 @@ pub(crate) struct Committer {
     journal: JournalWriter,
     builder: CommitBatchBuilder,
     pub(crate) stage: CommitStage,
-    /// Logs with new data or operations that are waiting for a commit batch, oldest first.
+    /// Logs whose new data or operations (such as truncations) are waiting for a group commit, oldest first.
     pub(crate) backlog: Vec<Weak<Log>>,
     captured: Vec<CapturedLog>,
     pub(crate) direct: Vec<DirectWrite>,
     notifications: Vec<(Arc<dyn LogListener>, Offset)>,
     seal: Seal,
-    /// When the current commit batch was begun.
+    /// When the current group commit began.
     begun_at: Instant,
-    /// When the current commit batch was written to the journal.
+    /// When the current group commit was written to the journal.
     written_at: Instant,
 }
 
 pub(crate) enum CommitStage {
     /// Collecting the logs that have new data or operations.
     Gather,
-    /// Writing large data straight to segments. This comes first, so that the journal can take over on failure.
+    /// Writing large appends straight to their segments. This comes first, so that they can go into the journal instead
+    /// if the write fails.
     WriteDirect { next: usize },
-    /// The commit batch is complete and needs a position in the journal.
+    /// The group commit has been assembled and needs a position in the journal.
     Place { kind: CommitBatchKind },
-    /// The commit batch is waiting for the sync of an empty one that points to the next journal file.
+    /// The journal file is full. The group commit waits for the sync of an empty commit that points to the next file.
     SyncNextFile { kind: CommitBatchKind },
-    /// Writing the commit batch to the journal.
+    /// Writing the group commit to the journal.
     Write { kind: CommitBatchKind },
     /// Syncing the journal file.
     Sync,
-    /// Waiting for the syncs of the segments that were written directly.
+    /// Waiting for the syncs of the segment files that received data directly, bypassing the journal.
     SyncDirect,
 }
 
-/// Whether a seal is due. Recovery knows that a commit batch was durable only from the header of a later one, so an
-/// idle journal gets an empty commit batch: the seal.
+/// Whether a seal is due: an empty commit appended to an idle journal. Recovery knows that a commit was durable only
+/// from the header of a later one.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 enum Seal {
     Needed { at: Instant },
     Done,
 }
 
-/// One log's part of a commit batch.
+/// One log's part of a group commit.
 struct CapturedLog {
     log: Arc<Log>,
-    /// Offsets below this are in this commit batch or an earlier one. Only these are acknowledged.
+    /// The log's records below this offset are in this group commit or an earlier one, and are acknowledged with it.
     end: Offset,
-    /// Whether the log is acknowledged after the journal write, without waiting for the sync.
+    /// Whether the log's appends are acknowledged after the journal write, without waiting for the sync.
     is_relaxed: bool,
     operations: Vec<LogOperation>,
 }
@@ -110,7 +112,7 @@ impl Committer {
         self.build()
     }
 
-    /// Fills a commit batch from the waiting logs, and goes on to reserve journal space for it.
+    /// Assembles a group commit from the waiting logs, and goes on to reserve journal space for it.
     pub(crate) fn build(&mut self) -> Next {
         self.stage = CommitStage::Gather;
         self.builder.clear();
@@ -152,7 +154,7 @@ impl Committer {
         }
     }
 
-    /// Reserves journal space for the commit batch. If there is none, waits for a checkpoint or a new file.
+    /// Reserves journal space for the group commit. If there is none, waits for a checkpoint or a new journal file.
     fn place(&mut self) -> Next {
         let CommitStage::Place { kind } = self.stage else { unreachable!("only a complete commit batch is placed") };
         let bytes = (self.builder.size_bytes() as u64).next_multiple_of(BLOCK as u64);
@@ -244,7 +246,7 @@ impl Committer {
         Next::Again
     }
 
-    /// Finishes the commit batch after all its syncs have returned.
+    /// Finishes the group commit after all its syncs have returned.
     pub(crate) fn complete(&mut self) -> Next {
         let number = self.journal.next_number() - 1;
         assert!(self.journal.durable_commit < number, "a commit batch becomes durable once");
@@ -263,7 +265,7 @@ impl Committer {
         Next::Again
     }
 
-    /// Records the latency of a commit batch with data. Empty ones are not measured.
+    /// Records the latency of a group commit with data. Empty commits are not measured.
     fn record_times(&self, now: Instant) {
         let counters = &self.shared.counters;
         counters.commit_writes.record(self.written_at - self.begun_at);
@@ -282,7 +284,7 @@ impl Committer {
         self.notify_listeners();
     }
 
-    /// Acknowledges a durable commit batch, and applies its log operations.
+    /// Acknowledges the appends in a durable group commit, and applies its other operations, such as truncations.
     fn publish(&mut self, number: u64) {
         let mut ready = false;
         for captured in &mut self.captured {
@@ -354,7 +356,7 @@ impl Worker for Committer {
     }
 }
 
-/// Moves the pending data and operations of logs into a commit batch.
+/// Moves the pending appends and other operations of logs into a group commit.
 struct LogCapture<'a> {
     builder: &'a mut CommitBatchBuilder,
     commit_bytes_max: usize,
@@ -362,7 +364,7 @@ struct LogCapture<'a> {
 }
 
 impl LogCapture<'_> {
-    /// Adds as much of the log's data as fits, and then its operations if all the data was added.
+    /// Adds as much of the log's data to the group commit as fits and, if all of it did, the log's other operations.
     fn take(&mut self, log: &Arc<Log>) -> Option<CapturedLog> {
         let mut state = log.state();
         state.queues.leave_committer();
@@ -375,8 +377,8 @@ impl LogCapture<'_> {
         if state.gate() != AppendGate::Deleted {
             while self.take_next_record(log, &mut state) {}
         }
-        // A truncation or deletion must not share a commit batch with a direct segment write of the same log: recovery
-        // would take that write for torn until a later header confirms that the commit batch was durable.
+        // A truncation or deletion must not share a commit with data of the same log that was written straight to a
+        // segment: recovery would take that write for torn until a later header confirms that the commit was durable.
         let has_direct_write = self.direct.iter().any(|write| write.is_recorded && Arc::ptr_eq(&write.log, log));
         let is_all = state.ends().captured_end == state.tail_end() || state.gate() == AppendGate::Deleted;
         if is_all && (later.is_empty() || !has_direct_write) {
@@ -394,8 +396,8 @@ impl LogCapture<'_> {
         (self.builder.records() > records_before).then(|| CapturedLog { log: log.clone(), end, is_relaxed, operations })
     }
 
-    /// Adds one journal record: a direct segment write, or consecutive record batches of one segment. Returns false if
-    /// there is nothing to add or no space.
+    /// Adds one journal record to the group commit: consecutive record batches of one segment, or a reference to data
+    /// written straight to the segment. Returns false if there is nothing to add or no space.
     fn take_next_record(&mut self, log: &Arc<Log>, state: &mut LogState) -> bool {
         let from = state.ends().captured_end;
         let is_next = |write: &&mut DirectWrite| write.from == from && write.is_written && Arc::ptr_eq(&write.log, log);
@@ -414,7 +416,7 @@ impl LogCapture<'_> {
         let (mut count, mut size_bytes, mut end) = (0, 0, from);
         for batch in batches {
             let continues = batch.place.segment == place.segment && batch.base < stop;
-            // A commit batch takes at least one record batch, however large.
+            // A group commit takes at least one record batch, however large.
             let fits = CommitBatchBuilder::data_record_bytes(size_bytes + batch.bytes.len()) <= room;
             if !continues || !(fits || (self.builder.is_empty() && count == 0)) {
                 break;
@@ -482,7 +484,7 @@ fn apply(log: &Arc<Log>, state: &mut LogState, operation: LogOperation) {
             crate::log::resolve(sender, Ok(()));
             log.shared.give(FlusherJob::RemoveLog { log: log.clone() });
         }
-        // The faulty range was already marked in memory when the damage was found.
+        // The damaged offset range was already marked in memory when the damage was found.
         LogOperation::Faulty { .. } => {}
         LogOperation::LogStart { to } => {
             state.move_log_start(to);

@@ -1,4 +1,4 @@
-//! The state that the logs and worker threads of one log directory share: their queues, the memory budget, counters,
+//! The state that the logs and background threads of one log directory share: work queues, the memory budget, counters,
 //! and whether the directory is online.
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
@@ -29,9 +29,9 @@ pub(crate) struct LogDirContext {
     /// The current log cleaner settings. `settings` has the initial ones.
     pub compaction: Mutex<CompactionSettings>,
     pub budget: MemoryBudget,
-    /// The committer's work queue.
+    /// The work queue of the committer thread, which writes the journal.
     pub queue: Mutex<CommitQueue>,
-    /// The flusher's work queues.
+    /// The work queues of the flusher thread, which writes segments and checkpoints.
     pub work: Mutex<FlusherWork>,
     pub journal: Mutex<JournalFiles>,
     pub readers: ReadJobs,
@@ -40,7 +40,7 @@ pub(crate) struct LogDirContext {
     pub set_aside: set_aside::SetAsideCount,
     pub observed: DiskObservations,
     is_full: AtomicBool,
-    /// Whether the operator has accepted that records may be lost. The next checkpoint makes that permanent.
+    /// Whether the operator has accepted data loss with an `accept-loss` file. The next checkpoint records that.
     pub has_accepted_loss: AtomicBool,
     /// The file lock that keeps other processes out of the log directory.
     pub lock: Mutex<Option<Box<dyn env::disk::Lock>>>,
@@ -66,11 +66,11 @@ pub(crate) struct WorkerHandles {
 
 #[derive(Default)]
 pub(crate) struct CommitQueue {
-    /// Logs with data or operations for the next commit batch. Each appears at most once.
+    /// Logs with data or operations for the next group commit. Each appears at most once.
     pub touched: Vec<Weak<Log>>,
     /// Logs that may have enough pending data to write it straight to their segments.
     pub large: Vec<Weak<Log>>,
-    /// Set at shutdown, once the flusher is done: the committer must seal the journal and stop.
+    /// Set at shutdown, once the flusher thread is done: the committer thread must write a last, empty commit and stop.
     pub stops: bool,
 }
 
@@ -92,7 +92,7 @@ pub type Ticket<T> = tokio::sync::oneshot::Receiver<T>;
 /// The sending side of a [`Ticket`].
 pub(crate) type TicketSender<T> = tokio::sync::oneshot::Sender<T>;
 
-/// A log directory's counters since startup, and the current size of all in-memory tails.
+/// A log directory's counters since startup, and the memory now used by batches not yet written to segments.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub struct Counters {
     pub appended_batches: u64,
@@ -108,7 +108,7 @@ pub struct Counters {
     pub compactions: u64,
     /// The total size of the segments that compaction has replaced.
     pub compacted_bytes_before: u64,
-    /// The total size of the cleaned segments that replaced them.
+    /// The total size of the segments that compaction has produced.
     pub compacted_bytes_after: u64,
     pub tail_bytes: u64,
 }
@@ -128,11 +128,11 @@ pub(crate) struct LiveCounters {
     pub compactions: Counter,
     pub compacted_bytes_before: Counter,
     pub compacted_bytes_after: Counter,
-    /// The time from the start of a commit batch until it is written to the journal.
+    /// The time from the start of a group commit until it is written to the journal.
     pub commit_writes: Histogram,
-    /// The time from the journal write of a commit batch until its syncs have returned.
+    /// The time from the journal write of a group commit until its syncs have returned.
     pub commit_syncs: Histogram,
-    /// The time from the start of a commit batch until its syncs have returned.
+    /// The time from the start of a group commit until its syncs have returned.
     pub commit_times: Histogram,
 }
 
@@ -235,7 +235,7 @@ impl LogDirContext {
         self.health.load(Ordering::Acquire) == OFFLINE
     }
 
-    /// Whether the disk has space only for the data that was already admitted.
+    /// Whether the disk is full, apart from the space needed for produce requests that were already accepted.
     pub fn is_full(&self) -> bool {
         self.is_full.load(Ordering::Relaxed)
     }
@@ -254,7 +254,7 @@ impl LogDirContext {
         }
     }
 
-    /// Records that the committer has sealed the journal and will not write to it again.
+    /// Records that the committer thread has made its last write to the journal.
     pub fn set_committer_stopped(&self) {
         self.committer_has_stopped.store(true, Ordering::Release);
         self.wake_flusher();
@@ -291,7 +291,7 @@ impl LogDirContext {
         self.health.compare_exchange(IN_SERVICE, CLOSING, Ordering::AcqRel, Ordering::Acquire).is_ok()
     }
 
-    /// Takes the log directory offline after a failed sync or write (invariant 6). The workers stop at their next step.
+    /// Takes the log directory offline after a failed sync or write. Its background threads stop at their next step.
     pub fn go_offline(&self, what: &str, error: &dyn std::fmt::Display) {
         if self.health.swap(OFFLINE, Ordering::AcqRel) != OFFLINE {
             self.settings.reached(RareState::WentOffline);

@@ -1,6 +1,6 @@
-//! Direct writes: a large part of a commit batch is written straight to its log's segment, and the journal records only
-//! its position and checksum. The data is written once instead of twice, but the commit also waits for the segment's
-//! sync.
+//! Direct writes: a large append is written straight to its log's segment, and the journal (write-ahead log) records
+//! only its position and checksum. The data is written once instead of twice, but the group commit also waits for the
+//! segment's sync.
 use std::io::IoSlice;
 use std::sync::{Arc, Weak};
 
@@ -19,9 +19,9 @@ use crate::rare_states::RareState;
 use crate::segment::Segment;
 use crate::settings::Mutant;
 
-/// The most segment files that one commit batch waits for. Further data goes through the journal.
+/// The most segment files whose sync one group commit waits for. Further data goes through the journal.
 const DIRECT_WRITES_MAX: usize = 16;
-/// The size limit of a direct write, which bounds the latency of its commit batch.
+/// The size limit of one write straight to a segment, which bounds the latency of its group commit.
 const WRITE_BYTES_MAX: usize = 16 << 20;
 
 pub(crate) struct DirectWrite {
@@ -34,7 +34,7 @@ pub(crate) struct DirectWrite {
     parts: Vec<Bytes>,
     /// Whether the write to the segment succeeded.
     pub is_written: bool,
-    /// Whether the journal record for this write is in the commit batch.
+    /// Whether the journal record that refers to this segment write has been added to the group commit.
     pub is_recorded: bool,
 }
 
@@ -46,7 +46,7 @@ impl DirectWrite {
 }
 
 impl Committer {
-    /// Chooses which logs write their data straight to their segments in the next commit batch.
+    /// Chooses which logs write their data straight to their segments in the next group commit.
     pub(crate) fn plan_direct(&mut self, large: &[Weak<Log>]) {
         let bytes_min = self.shared.settings.direct_bytes;
         for log in large {
@@ -103,7 +103,8 @@ impl Committer {
     }
 }
 
-/// Plans a direct write of the log's next uncommitted batches, if they are large enough and their segment is ready.
+/// Plans writing the log's next unjournaled batches straight to their segment, if they are large enough and the
+/// segment's file is ready.
 fn plan(log: &Arc<Log>, state: &mut LogState, bytes_min: usize) -> Option<DirectWrite> {
     let from = state.ends().captured_end;
     let first = state.tail().from(from).next()?;

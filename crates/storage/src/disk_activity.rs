@@ -13,7 +13,7 @@ const LOW_SHARE: u64 = 10;
 /// A disk with this much free space is not nearly full, however large it is.
 const LOW_BYTES_MAX: u64 = 20 << 30;
 
-/// A reading of a log directory's journal commits. They have stalled if two readings have work and the same count.
+/// A sample of journal activity. The disk has stalled if two samples both have `has_work` and the same `commits`.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct DiskActivity {
     /// How many journal commits have become durable since startup.
@@ -50,7 +50,7 @@ impl LogDirContext {
     }
 }
 
-/// A disk that was nearly full must gain a quarter more space than the limit, so that the warning does not flap.
+/// Whether the disk is nearly full. If it was before, the limit is 25% higher, so that the warning does not flap.
 fn is_low(space: Space, was_low: bool) -> bool {
     let limit = (space.total_bytes / LOW_SHARE).min(LOW_BYTES_MAX);
     space.free_bytes < limit + if was_low { limit / 4 } else { 0 }

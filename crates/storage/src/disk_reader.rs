@@ -39,7 +39,7 @@ impl LogDirContext {
             let mut queue = self.readers.queue.lock();
             if queue.has_stopped {
                 self.settings.reached(RareState::ReadOfOffline);
-                return ticket; // Dropping `job` closes the ticket, which tells the caller that the read failed.
+                return ticket; // Dropping `job` closes its result channel, which tells the caller that the read failed.
             }
             queue.jobs.push_back(Box::new(job));
         }

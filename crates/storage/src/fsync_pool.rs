@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use crate::context::LogDirContext;
 use crate::segment::Segment;
 
-/// The thread that submitted a set of syncs. The committer's has priority, since acknowledgements wait for it.
+/// The thread that submitted a set of syncs. The committer's set has priority, since acknowledgements wait for it.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(crate) enum SyncOwner {
     Committer,
@@ -34,11 +34,11 @@ struct SyncSet {
     has_failed: bool,
 }
 
-/// The result of trying to sync the next file of a set.
+/// The result of trying to sync the next of the files that one thread has submitted.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(crate) enum SyncProgress {
     Synced,
-    /// Other threads are still syncing files of the set. The last to finish wakes the owner.
+    /// Other threads are still syncing submitted files. The last to finish wakes the thread that submitted them.
     Running,
     /// All submitted files have been synced.
     Nothing,
@@ -56,13 +56,13 @@ impl Syncs {
 }
 
 impl LogDirContext {
-    /// Submits a file and wakes a sync thread. That thread or the owner syncs it, whichever is free first.
+    /// Submits a file and wakes a sync thread. That thread or `owner` syncs the file, whichever is free first.
     pub fn sync_soon(&self, owner: SyncOwner, sync: SyncTarget) {
         let waiting = self.sync_later(owner, sync);
         self.wake_syncer(waiting);
     }
 
-    /// Submits a file without waking a sync thread, so that the owner syncs it. Returns the number of waiting files.
+    /// Submits a file without waking a sync thread, so that `owner` syncs it. Returns the number of waiting files.
     pub fn sync_later(&self, owner: SyncOwner, sync: SyncTarget) -> usize {
         let mut set = self.syncs.of(owner).lock();
         set.waiting.push(sync);
@@ -103,7 +103,7 @@ impl LogDirContext {
             let mut set = self.syncs.of(owner).lock();
             assert!(set.running > 0, "a sync ends once");
             set.running -= 1;
-            // The failure is recorded under the same lock, so that the owner cannot mistake the set for synced.
+            // The failure is recorded under the same lock, so that the submitter cannot mistake its files for synced.
             set.has_failed |= failed.is_some();
             set.running == 0 && set.waiting.is_empty()
         };

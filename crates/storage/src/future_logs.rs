@@ -18,7 +18,7 @@ impl LogDir {
         self.shared().env.disk.open(&log.directory().join(layout::COPY), OpenOptions::READ).is_ok()
     }
 
-    /// Marks the log as a future log. The ticket resolves when the marker file is durable. If the file cannot be
+    /// Marks the log as a future log. The result arrives when the marker file is durable. If the file cannot be
     /// created, the move continues without it.
     pub fn mark_copy(&self, log: &Arc<Log>) -> Ticket<Result<(), Offline>> {
         self.change_mark(log, |shared, log| {
@@ -27,7 +27,7 @@ impl LogDir {
             }
             let disk = &*shared.env.disk;
             let is_there = |error: &io::Error| error.kind() == ErrorKind::AlreadyExists;
-            // The flusher would create this directory only with the first segment. It accepts an existing one.
+            // The flusher would create the log's directory only with the first segment, and does not mind if it exists.
             disk.create_dir(&log.directory()).or_else(|error| if is_there(&error) { Ok(()) } else { Err(error) })?;
             match disk.open(&log.directory().join(layout::COPY), OpenOptions::CREATE_NEW) {
                 Err(error) if !is_there(&error) => Err(error),

@@ -12,14 +12,14 @@ pub(crate) const BROKER_EPOCH: &str = "broker-epoch";
 pub(crate) const ACCEPT_LOSS: &str = "accept-loss";
 /// The operator creates this file to delete logs that the cluster metadata does not know.
 pub(crate) const DROP_STRAYS: &str = "drop-strays";
-/// The subdirectory with the journal files.
+/// The subdirectory with the files of the journal, the write-ahead log shared by all partitions.
 pub(crate) const JOURNAL: &str = "lane";
 /// The marker file of a future log, which is being copied from another log directory.
 pub(crate) const COPY: &str = "copy";
 /// The subdirectory for orphaned logs and for committed records removed by truncation. Only operators read it.
 pub(crate) const SET_ASIDE: &str = "set-aside";
 
-/// Topic names are shortened to this, since a file name has at most 255 bytes and a topic name up to 249.
+/// Topic names in directory names are cut to this length: a file name has at most 255 bytes, a topic name up to 249.
 const TOPIC_BYTES_MAX: usize = 200;
 
 /// The name of a log's directory. Only the log id after the last dot identifies the log; the topic is informational.

@@ -17,7 +17,7 @@ pub struct EpochStart {
 /// The start offsets of all leader epochs in a log.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct LeaderEpochs {
-    // Epochs and offsets increase strictly and are not negative. They are shared, since every read clones them.
+    // Epochs and offsets increase strictly and are not negative. The `Arc` is there because every read clones the list.
     entries: Arc<Vec<EpochStart>>,
 }
 

@@ -4,7 +4,8 @@
 //! handled by higher layers.
 //!
 //! # Invariants
-//! Comments cite these by number. docs/format.md says what they mean for the files.
+//! docs/format.md says what these mean for the files. A commit batch is one group commit to the journal. A worker is a
+//! background thread, such as the committer (which writes the journal) or the flusher (segments and checkpoints).
 //!
 //! 1. A commit batch acknowledges only the data that it contains, and only when all its syncs have returned; for a
 //!    `relaxed` log, when it has been written.

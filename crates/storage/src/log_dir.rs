@@ -62,7 +62,7 @@ impl LogDir {
         *shared.lock.lock() = Some(lock);
         let (may_lack_logs, wants_checkpoint) = (recovered.may_lack_logs, recovered.wants_checkpoint);
         let has_accepted_loss = shared.has_accepted_loss.load(std::sync::atomic::Ordering::Relaxed);
-        // Recovery has written one journal commit of its own, which does not count.
+        // Recovery itself has written one journal commit, which is subtracted to get the position that it found.
         let recovered_journal_position = recovered.journal.next_number() - 1;
         let registry = Arc::new(recovered.registry);
         let flusher = Flusher::new(shared.clone(), registry.clone(), recovered.checkpoints);
@@ -135,12 +135,12 @@ impl LogDir {
         self.inner.properties.directory_id
     }
 
-    /// Whether journal damage may have lost the creation of logs, so that a missing log is lost and not new.
+    /// Whether damage to the journal may have erased the records that created logs, so that a missing log may be lost.
     pub fn may_lack_logs(&self) -> bool {
         self.inner.may_lack_logs
     }
 
-    /// Whether this startup found the operator's `accept-loss` file.
+    /// Whether this startup found the `accept-loss` file, with which the operator lets damaged logs take appends again.
     pub fn has_accepted_loss(&self) -> bool {
         self.inner.has_accepted_loss
     }
@@ -176,7 +176,7 @@ impl LogDir {
         self.inner.registry.find(topic_id, partition)
     }
 
-    /// Creates a log without waiting for the disk. The next commit batch journals the creation before any data.
+    /// Creates a log without waiting for the disk. The next group commit journals the creation before any data.
     pub fn create_log(
         &self,
         name: TopicPartition,
@@ -259,7 +259,7 @@ impl LogDir {
         Ok(log)
     }
 
-    /// Deletes a log. The ticket resolves when the deletion is durable, and the files are removed later. A log with the
+    /// Deletes a log. The result arrives when the deletion is durable, and the files are removed later. A log with the
     /// same name and a new topic id may be created at once.
     pub fn delete_log(&self, log: &Log) -> Ticket<Result<(), Offline>> {
         if self.inner.registry.hide(log) {
@@ -278,7 +278,7 @@ impl LogDir {
         self.inner.registry.keep_stray(log);
     }
 
-    /// The number of backups in `set-aside/`. Removals by the operator show within a few seconds.
+    /// The number of backups of truncated records in `set-aside/`. Removals by the operator show within a few seconds.
     pub fn set_aside_count(&self) -> usize {
         self.inner.shared.set_aside.get()
     }
@@ -291,9 +291,9 @@ impl LogDir {
         self.inner.registry.strays_count()
     }
 
-    /// Whether the operator has created the file `drop-strays`.
+    /// Whether the operator has created the file `drop-strays`, to delete logs that the cluster metadata does not know.
     pub fn is_to_drop_strays(&self) -> bool {
-        // If the directory cannot be read, nothing is dropped.
+        // If the log directory cannot be read, no stray log is deleted.
         self.inner.shared.has_marker_file(layout::DROP_STRAYS).unwrap_or(false)
     }
 
@@ -381,12 +381,12 @@ impl LogDir {
         })
     }
 
-    /// The memory used by the in-memory tails of all logs.
+    /// The memory used by all logs for batches that are not yet written to segments.
     pub fn memory_in_use(&self) -> usize {
         self.inner.shared.budget.used()
     }
 
-    /// The memory limit for the in-memory tails of all logs.
+    /// The limit on the memory for batches that are not yet written to segments, over all logs.
     pub fn memory_bytes_max(&self) -> usize {
         self.inner.shared.settings.memory_bytes_max
     }
@@ -422,7 +422,7 @@ impl LogDir {
         self.inner.shared.want_checkpoint();
     }
 
-    /// Shuts down cleanly: rejects appends, flushes, writes a checkpoint, stops the workers and releases the lock.
+    /// Shuts down cleanly: rejects appends, flushes, writes a checkpoint, stops the threads and unlocks the directory.
     pub fn close(&self) -> Ticket<Result<(), Offline>> {
         let shared = &self.inner.shared;
         let (sender, ticket) = oneshot::channel();
@@ -507,7 +507,7 @@ fn claim(
     Ok((properties, lock))
 }
 
-/// A worker that opens a log directory in a single step, however long recovery takes.
+/// A background task that opens a log directory in a single step, however long recovery takes.
 struct OpenWorker {
     env: Env,
     path: PathBuf,

@@ -1,5 +1,6 @@
-//! The logs of a log directory, by log id and by partition. A deleted log leaves the partition map at once, but keeps
-//! its id until the deletion is durable, so that no checkpoint omits it too early. Stray logs have only an id.
+//! The logs of a log directory, by log id and by partition. A deleted log leaves the partition map at once, but stays
+//! in the id map until the deletion is durable, so that no checkpoint omits it too early. Stray logs are only in the id
+//! map.
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -53,7 +54,7 @@ impl LogRegistry {
         let older = (*newest).min(log.log_id());
         *newest = (*newest).max(log.log_id());
         if older != *newest {
-            // The older log was a stray when this partition was created again.
+            // Two logs have the same partition: the older was already a stray when the newer was created.
             state.strays.insert(older);
         }
         state.by_id.insert(log.log_id(), log);

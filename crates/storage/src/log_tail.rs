@@ -15,7 +15,8 @@ const SLAB_BYTES_MAX: usize = 16 << 10;
 pub(crate) struct Tail {
     batches: VecDeque<TailBatch>,
     slab: BytesMut,
-    /// For each slab: the bytes charged to the memory budget, and the end offset of its last batch.
+    /// For each slab (a buffer of batches): the bytes charged to the memory budget, and the end offset of its last
+    /// batch.
     slabs: VecDeque<(usize, Offset)>,
     size_bytes: usize,
 }
@@ -26,7 +27,7 @@ pub(crate) struct TailBatch {
     pub next: Offset,
     pub place: SegmentPosition,
     pub bytes: Bytes,
-    /// Whether the batch was already written directly to its segment, possibly after a gap.
+    /// Whether the batch bypassed the journal and is already in its segment file, even if earlier batches are not.
     pub in_file: bool,
 }
 

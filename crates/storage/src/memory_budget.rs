@@ -1,5 +1,5 @@
-//! The memory limit for the in-memory tails of all logs, charged by allocated (not used) bytes. Only admission can be
-//! refused: an append that was admitted always gets its memory.
+//! The memory limit for batches not yet written to segments, over all logs, charged by allocated (not used) bytes. A
+//! request is checked against it once, by `admits`; after that its append always gets memory.
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use tokio::sync::Notify;
@@ -26,7 +26,7 @@ impl MemoryBudget {
         used == 0 || used.saturating_add(bytes) <= self.max
     }
 
-    /// Whether memory is so short that in-memory tails should be flushed to their segments early.
+    /// Whether memory is so short that buffered batches should be flushed to their segments early.
     pub fn is_under_pressure(&self) -> bool {
         self.used() > self.max / 2
     }

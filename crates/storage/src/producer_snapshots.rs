@@ -1,5 +1,5 @@
 //! Producer snapshot files (`<end offset>.snapshot`), which let truncation and recovery rebuild producer state without
-//! reading the whole log. They are derived data (invariant 10): a corrupt snapshot, or one from a diverged history, is
+//! reading the whole log. They can be derived from the log, so a corrupt snapshot, or one from a diverged history, is
 //! ignored.
 use std::io::{self, ErrorKind, IoSlice};
 use std::path::{Path, PathBuf};

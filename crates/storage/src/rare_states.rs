@@ -13,7 +13,7 @@ pub enum RareState {
     /// A log was deleted while a checkpoint was waiting for its end offset to become durable.
     DeletionDuringCheckpoint,
     DeletedLogInJournal,
-    /// After recovery, only a direct segment write lies between the recovery point and the end of the files.
+    /// After recovery, all data above the recovery point was written straight to its segment, bypassing the journal.
     DirectWriteAboveSynced,
     DirectWriteMadeDurable,
     DirectWriteFailed,

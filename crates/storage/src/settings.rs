@@ -9,23 +9,23 @@ use crate::rare_states::RareStateCounts;
 /// The settings of one log directory. Only the log cleaner's settings can change while it is open.
 #[derive(Clone, Debug)]
 pub struct Settings {
-    /// The size of a journal file. A commit batch never spans two files.
+    /// The size of one file of the journal (the shared write-ahead log). A group commit never spans two files.
     pub journal_file_bytes: u64,
     /// The size limit of the journal. It must exceed four times `checkpoint_bytes`, or commits wait for checkpoints.
     pub journal_bytes_max: u64,
     /// A checkpoint begins when this many bytes have been journaled since the last one.
     pub checkpoint_bytes: u64,
-    /// The size limit of a journal commit batch, unless a single record batch is larger.
+    /// The size limit of one group commit to the journal, unless a single record batch is larger.
     pub commit_bytes_max: usize,
-    /// The memory limit for the in-memory tails of all logs. Above it, [`crate::LogDir::admits`] returns false.
+    /// The memory limit for batches not yet written to segments. Above it, [`crate::LogDir::admits`] returns false.
     pub memory_bytes_max: usize,
-    /// A log's in-memory tail is written to its segment once it has this many bytes.
+    /// A log's buffered batches are written to their segment once they total this many bytes.
     pub segment_write_bytes: usize,
-    /// A smaller in-memory tail is written to its segment after this delay.
+    /// Buffered batches that total less than `segment_write_bytes` are written to their segment after this delay.
     pub segment_write_delay: Duration,
     /// A producer snapshot is written each time that this many bytes have been appended to a log.
     pub snapshot_bytes: u64,
-    /// After this much idle time, an empty commit batch is journaled to confirm that the last one is durable.
+    /// After this much idle time, an empty commit is journaled, to show recovery that the previous one is durable.
     pub seal_after: Duration,
     /// A log with this much pending data writes it straight to its segment, bypassing the journal. Syncing a growing
     /// file waits for data, inode and extents in turn, and costs as much CPU as writing 100 KiB twice.
@@ -48,7 +48,7 @@ pub struct Settings {
     /// A deliberately planted bug, which the tests must detect.
     #[cfg(feature = "mutants")]
     pub mutant: Option<Mutant>,
-    /// Coverage counters for the simulator.
+    /// Counts of the rare states that the engine has reached, which show the simulator's test coverage.
     #[cfg(feature = "mutants")]
     pub reached: RareStateCounts,
 }
@@ -143,8 +143,8 @@ pub enum Durability {
     /// After the journal has been synced.
     #[default]
     Flush,
-    /// After the journal has been written. Like Kafka's page cache this survives a process crash, but a power loss may
-    /// lose the last commit batch.
+    /// After the journal has been written, without a sync. Like Kafka's page cache this survives a process crash, but a
+    /// power loss may lose the last group commit.
     Relaxed,
 }
 
@@ -269,7 +269,7 @@ impl Mutant {
 }
 
 impl Settings {
-    /// The most segments with unsynced writes, each of which keeps a file open. Beyond it they are synced early.
+    /// The most segments with unsynced writes, each of which keeps a file open. Any more are synced early.
     pub(crate) fn dirty_segments_max(&self) -> usize {
         self.open_segments_max / 5 * 4
     }

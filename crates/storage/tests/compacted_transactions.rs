@@ -82,7 +82,7 @@ fn an_aborted_transaction_loses_its_records_then_its_list_entry_then_its_marker(
     let log = test.create_with("t", LogConfig { producer_expiration_ms: i64::MAX, ..config() });
     append(&log, transactional(1, 0, 0, Some(b"k"), Some(b"aborted")), CLIENT).unwrap();
     append(&log, end(1, 1, false), MARKER).unwrap();
-    // A later marker carries the producer's current epoch, so the first marker is not retained for that.
+    // A later marker carries the producer's current epoch, so the first marker is not needed to preserve the epoch.
     append(&log, end(1, 2, false), MARKER).unwrap();
     let mut seen = Vec::new();
     for pass in 0..12 {

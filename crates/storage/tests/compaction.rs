@@ -120,7 +120,7 @@ fn a_copy_of_a_compacted_log_knows_where_each_leader_began() {
 }
 
 /// Pauses a cleaner run after its first segment swap, and truncates at various offsets, with and without a crash.
-/// Unless the log demands a reset, it must still have each key's latest value as of the truncation offset.
+/// Unless the log demands a full truncation, it must still have each key's latest value as of the truncation offset.
 #[test]
 fn a_truncation_during_a_compaction_leaves_every_key_or_asks_for_a_reset() {
     for (crashes, to) in [false, true].into_iter().flat_map(|crashes| [1, 5, 30, 100, 119].map(|to| (crashes, to))) {
@@ -237,7 +237,7 @@ fn what_a_crash_has_left_of_a_compaction_is_removed() {
     test.run_for(Duration::from_millis(20));
     let before = contents(&log);
     test.dir.compact();
-    // Steps the workers until the cleaned segment's file exists.
+    // Steps the engine's background threads until the cleaned segment's file exists.
     let mut steps = 0;
     while !names(&test, &log).iter().any(|name| name.ends_with(".1.log")) {
         assert!(test.process.step_any() && steps < 1000);
@@ -317,7 +317,7 @@ fn a_future_log_is_not_resumed_if_its_source_was_compacted_even_after_a_policy_c
         assert_eq!(count(&contents(&source)) < 200, compacts);
         source.configure(LogConfig { compacts: false, ..config() });
         assert_eq!(test.dir.adopt_copy(&copy, &source, Arc::new(NoListener)), !compacts);
-        // The result is the same after a restart, when only the on-disk state is known.
+        // The future log gets the same verdict after a restart, when only the on-disk state is known.
         test.close();
         let again = Harness::on(test.disk.kill(), quick()).unwrap();
         let (source, copy) = (again.log("source"), again.log("copy"));

@@ -1,7 +1,7 @@
-//! Runs appenders, readers and all engine workers concurrently on real threads, while crash images of the simulated
-//! disk are checked. The crash enumeration treats a worker's step as atomic, so only this test finds races within a
-//! step. (`shuttle` could enumerate those, but would need every lock, atomic and channel behind a switch.) The test is
-//! bounded by the number of appends, not by time.
+//! Runs appenders, readers and the engine's background threads concurrently on real threads, while crash images of the
+//! simulated disk are checked. `crash_enumeration.rs` treats each step of a thread as atomic, so only this test finds
+//! races within a step. (`shuttle` could enumerate those, but would need every lock, atomic and channel behind a
+//! switch.) The test is bounded by the number of appends, not by time.
 
 use std::collections::BTreeMap;
 use std::path::Path;

@@ -134,7 +134,7 @@ fn any_flipped_bit_in_a_commit_of_several_logs_is_survived_or_reported() {
     let commits: Vec<usize> = (0..content.len()).step_by(4096).filter(of_commit).collect();
     for commit in commits {
         let size = u64::from_be_bytes(content[commit + 32..commit + 40].try_into().unwrap()) as usize;
-        // Covers enough of the commit batch to include its first few journal records.
+        // Flips enough bits of the journal commit to include its first few records.
         for bit in (commit + 512) * 8..(commit + size.min(1100)) * 8 {
             flip_bit(&image, &mut counts, &path, bit as u64);
         }
@@ -172,8 +172,8 @@ fn any_missing_file_is_survived_or_reported() {
     }
 }
 
-/// Losing the last journal file leaves no gap in the file numbers, but must be detected. The two cases create that file
-/// ahead of time, and only when a commit batch needs it.
+/// Losing the last journal file leaves no gap in the file numbers, but must be detected. One case creates that file
+/// ahead of time, the other only when a commit needs it.
 #[test]
 fn the_last_file_of_the_journal_is_missed() {
     for (journal_bytes_max, value_bytes) in [(64 << 10, 5000), (32 << 10, 40_000)] {
@@ -212,8 +212,8 @@ fn the_last_file_of_the_journal_is_missed() {
     }
 }
 
-/// After a shutdown that leaves data in the journal, recovery replays the truncation again. That must not remove a
-/// faulty range that was found later and is in the checkpoint.
+/// After a shutdown that leaves data in the journal, recovery replays the truncation. That must not remove the mark of
+/// damaged offsets that were found later and are in the checkpoint.
 #[test]
 fn a_faulty_range_found_after_a_truncation_survives_the_next_recovery() {
     let settings =

@@ -49,7 +49,7 @@ fn sampled_sequences_of_four_and_five_operations_survive() {
     print("four and five", &report);
 }
 
-/// Tests one sequence with many more crashes than the sampled ones get. `OTTLA_SEQUENCE` selects another.
+/// Tests one sequence of operations with many more crashes than the others get. `OTTLA_SEQUENCE` selects another.
 #[test]
 fn one_sequence_survives_many_crashes() {
     let asked = std::env::var("OTTLA_SEQUENCE").unwrap_or_else(|_| "Append Roll Truncate".to_owned());

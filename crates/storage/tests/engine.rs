@@ -199,7 +199,8 @@ fn a_truncation_ends_at_a_batch_boundary_and_is_durable() {
     assert_eq!(contents(&test.log("a")), before);
 }
 
-/// The commit batch with the new log start offset captures the end offset before the truncation, but syncs after it.
+/// The journal commit with the new log start offset notes the log end offset from before the truncation, but its sync
+/// returns after the truncation. That end offset must not be acknowledged.
 #[test]
 fn a_log_start_that_is_asked_for_during_a_truncation_acknowledges_nothing_that_comes_later() {
     let test = Harness::new(settings());
@@ -268,7 +269,8 @@ fn a_relaxed_log_acknowledges_what_is_written_and_another_what_is_synced() {
     let test = Harness::new(settings());
     let relaxed = LogConfig { durability: Durability::Relaxed, ..LogConfig::default() };
     let log = test.create_with("a", relaxed.clone());
-    // One commit batch holds the log's creation and its first batch. It is written in one step, and synced in the next.
+    // One journal commit holds the log's creation and its first batch. It is written in one step, and synced in the
+    // next.
     append(&log, &batch(1, 1, 100)).unwrap();
     assert_eq!(log.acknowledged_end(), Offset(0));
     test.process.step_named("committer");
@@ -517,7 +519,7 @@ fn a_stop_with_many_tails_leaves_them_in_the_journal() {
     test.disk.take_work();
     test.close();
     let syncs = test.disk.take_work().syncs;
-    // Only the commit batches, the journal's closing one and the checkpoint are synced, but no segment.
+    // Only the journal commits, including the final empty one, and the checkpoint are synced, but no segment.
     assert!(syncs < 12, "{syncs}");
     assert_eq!(test.dir.counters().segment_syncs, syncs_before);
 

@@ -1,5 +1,5 @@
 //! Tests of the log operations that followers use: appending fetched batches that may be corrupt or partial, truncating
-//! below the high watermark, and resetting the log to a new offset.
+//! below the high watermark, and emptying the log to restart it at a new offset.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -154,7 +154,7 @@ fn a_reset_log_is_empty_and_begins_at_the_given_offset() {
             assert_eq!((log.latest_epoch(), log.active_producers().len(), contents(log).len()), (None, 0, 0));
         };
         is_empty_at(&log, start);
-        // If the reset removed any committed records, the whole log is backed up for the operator.
+        // If the full truncation removed any committed records, the whole log is backed up for the operator.
         assert!(set_aside(&test.disk) == if start < Offset(7) { before } else { Vec::new() }, "{start}");
         let crashed = Harness::on(test.disk.fork().power_loss(&mut SeededRng::new(2)), settings()).unwrap();
         is_empty_at(&crashed.log("a"), start);

@@ -256,7 +256,8 @@ impl Ottla {
                 Ok(ProducerCheck::Append) => {}
                 Ok(ProducerCheck::Duplicate(original)) => {
                     let (first, last) = (original.first_offset().0, original.last_offset.0);
-                    // Kafka returns the original's timestamp here. For CreateTime topics the Produce response hides it.
+                    // Kafka returns the original batch's timestamp for a duplicate. For CreateTime topics the Produce
+                    // response hides it.
                     return Response::Duplicate { first, last, append_time: original.timestamp.0 };
                 }
                 Err(error) => return producer_refused(&error, partition),

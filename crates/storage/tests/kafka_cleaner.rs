@@ -220,7 +220,8 @@ impl<'a> LogPair<'a> {
         let asked = [b"C", &self.first_dirty.to_be_bytes()[..], &self.now.to_be_bytes()].concat();
         self.first_dirty = self.kafka.request_text(&asked).parse().unwrap();
         self.test.process.set_wall_ms(self.now);
-        // Two checkpoints must cover the whole log first, so that one run cleans as much as Kafka's does.
+        // The cleaner replaces only segments that both checkpoints have as synced, so two checkpoints are taken first.
+        // One run then cleans as much as Kafka's does.
         for _ in 0..2 {
             self.test.run_for(Duration::from_secs(2));
             self.test.dir.checkpoint();

@@ -1,5 +1,5 @@
-//! Mutation tests: the crash enumeration must detect each planted bug, and prints how many sequences that took.
-//! `OTTLA_MUTANT=RetrySyncAfterError` tests only that bug.
+//! Mutation tests: the exhaustive crash tests must detect each deliberately planted bug. Prints how many operation
+//! sequences that took. `OTTLA_MUTANT=RetrySyncAfterError` tests only that bug.
 #![cfg(feature = "mutants")]
 
 use std::panic::{AssertUnwindSafe, catch_unwind};

@@ -62,7 +62,7 @@ fn read_at_random(seed: u64, settings: &Settings) {
                 }
                 assert_eq!(test.wait(log.truncate_to(to)), Ok(to), "seed {seed}");
                 history.truncate(history.len() - back);
-                // The coordinator writes the markers again that the truncation removed.
+                // The coordinator resends the transaction markers that the truncation removed.
                 now = history.last().unwrap().1.clone();
                 for (&id, &epoch) in &epochs {
                     if now.producers.get(&id).is_none_or(|producer| producer.epoch < epoch) {

@@ -15,7 +15,8 @@ use crate::log::state::{AppendGate, LogState};
 use crate::segment::{Segment, SegmentSummary};
 use crate::settings::Mutant;
 
-/// After this many consecutive checkpoints, both checkpoint files cover every closed segment.
+/// After this many consecutive checkpoints, every closed segment is below the recovery point in both checkpoint files,
+/// so the cleaner may replace it.
 const CHECKPOINTS: u32 = 3;
 
 impl LogCleaner {
@@ -54,8 +55,8 @@ impl LogCleaner {
             let run = self.begin(log, &choice, now);
             self.stage = CleanerStage::Cleaning { log: log.clone(), run: Box::new(run) };
         } else if awaits_checkpoint {
-            // The due segments become replaceable after two checkpoints. If they do not, something else blocks them,
-            // and the cleaner must stop requesting checkpoints.
+            // Segments that are due for compaction become replaceable after two checkpoints. If they do not, something
+            // else blocks them, and the cleaner must stop requesting checkpoints.
             self.blocked_checks += 1;
             self.shared.compaction_waits.store(self.blocked_checks < CHECKPOINTS, Ordering::Release);
             self.shared.want_checkpoint();
@@ -84,7 +85,7 @@ impl LogCleaner {
         let config = state.config().clone();
         drop(state);
         let forgets = self.shared.settings.has(Mutant::ForgetTombstonesEarly);
-        // `now` is the lower bound of the true time. A new delete horizon must count from the upper bound.
+        // The wall clock is uncertain, and `now` is its lower bound. New delete horizons count from the upper bound.
         let uncertainty_ms = self.shared.env.clock.wall_ms().saturating_sub(now.0).max(0);
         let rules = CompactionRules {
             delete_retention_ms: if forgets { 0 } else { config.delete_retention_ms.saturating_add(uncertainty_ms) },
@@ -99,7 +100,7 @@ impl LogCleaner {
 
 /// Returns the log's cleanable range, or `None` if the log must not be compacted now.
 fn choice(log: &Log, state: &LogState, now: Timestamp) -> Option<CleanableRange> {
-    // A damaged range may have held the latest record of any key, so the log is not compacted.
+    // Damaged records may have included the latest one of any key, so a log that has some is not compacted.
     if !state.faulty.is_empty() {
         return None;
     }

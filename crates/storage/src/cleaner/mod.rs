@@ -32,11 +32,11 @@ pub(crate) struct LogCleaner {
     swept: BTreeSet<u64>,
     /// Ids of the logs whose compaction failed. As in Kafka, they are not retried until the next restart.
     uncleanable_logs: BTreeSet<u64>,
-    /// By log id: the log end offset when an aborted transaction was last forgotten, or at the first compaction since
-    /// startup. Older checkpoints and producer snapshots may still list that transaction. They are out of use once the
-    /// log is compacted up to here: both checkpoints are then newer, and no truncation goes back so far.
+    /// By log id: the log end offset when the cleaner last removed an entry from the log's aborted transaction list, or
+    /// at the first compaction since startup. Older checkpoints and producer snapshots may still have that entry. Once
+    /// the log is compacted up to this offset, neither recovery nor a truncation uses them any more.
     forgotten_at: BTreeMap<u64, Offset>,
-    /// How many consecutive checks found segments that were due but not yet covered by a checkpoint.
+    /// How many consecutive checks found segments due for compaction that had to wait for a checkpoint.
     blocked_checks: u32,
 }
 
@@ -113,7 +113,7 @@ impl LogCleaner {
         self.after(io_bytes)
     }
 
-    /// Syncs the directory with the new files, then asks the committer to journal the segment replacement.
+    /// Syncs the directory of the cleaned segment, then asks the committer thread to record the swap in the journal.
     fn sync_names(&mut self, log: Arc<Log>, run: Box<CleanerRun>, finished: CleanedSegment) -> Next {
         if let Some(marker) = finished.findings.dropped_marker
             && let Err(error) = self.remove_snapshots(&log, marker)
@@ -143,8 +143,8 @@ impl LogCleaner {
         }
     }
 
-    /// Removes the producer snapshots older than a marker that compaction drops. A state rebuilt from such a snapshot
-    /// would never see the end of the transaction.
+    /// Removes the producer snapshots older than a transaction marker that compaction drops. A state rebuilt from such
+    /// a snapshot would never see the end of the transaction.
     fn remove_snapshots(&self, log: &Log, marker: Offset) -> io::Result<()> {
         let disk = &*self.shared.env.disk;
         let ends = producer_snapshots::list(disk, &log.directory())?;
@@ -152,8 +152,8 @@ impl LogCleaner {
         older.try_for_each(|end| producer_snapshots::remove(disk, &log.directory(), end))
     }
 
-    /// Forgets aborted transactions of which only the markers remain. The markers stay for now, since recovery may
-    /// restore an older list.
+    /// Removes from the log's aborted transaction list those of which only the marker remains. The markers stay for
+    /// now, since recovery may restore an older list.
     fn forget_aborted(&mut self, log: &Log, findings: &TransactionFindings) {
         if !findings.marker_only.is_empty() {
             let mut state = log.state();
@@ -175,7 +175,7 @@ impl LogCleaner {
             CompactionError::Segment(error) if error.is_out_of_space() => {
                 tracing::warn!(log = %log.name(), "no space for a compaction");
             }
-            // An old segment fell below a new log start offset, and the flusher has removed it.
+            // A segment being compacted fell below a new log start offset, and the flusher thread has removed it.
             CompactionError::Segment(error) if error.io_kind() == Some(std::io::ErrorKind::NotFound) => {}
             CompactionError::Segment(error) if !error.is_damage() => {
                 self.shared.go_offline("a compaction failed", error);

@@ -22,7 +22,8 @@ impl LogCleaner {
 
     pub(super) fn begin_sweep(&mut self, log: &Arc<Log>) -> Next {
         self.swept.insert(log.log_id());
-        // The directory is listed before the segments, so that a file created meanwhile does not look like an orphan.
+        // The directory is listed before the log's segment list is read, so that a file created meanwhile does not look
+        // like an orphan.
         let Ok(entries) = self.shared.env.disk.read_dir(&log.directory()) else { return Next::Again };
         let (listed, compacted) = {
             let state = log.state();

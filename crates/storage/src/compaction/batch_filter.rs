@@ -34,7 +34,7 @@ pub struct RetainRules<'a> {
     /// followers learn epochs from batches, and a missing epoch could make an old leader's records look committed.
     /// Kafka's cleaner drops these batches.
     pub epoch_starts: &'a [Offset],
-    /// The end offset of the cleaner run. At least the header of its last batch is retained.
+    /// The offset at which this compaction stops. At least the header of the last batch before it is retained.
     pub end: Offset,
     pub delete_retention_ms: i64,
     pub now: Timestamp,
@@ -100,7 +100,7 @@ impl RetainRules<'_> {
         Timestamp(self.now.0.saturating_add(self.delete_retention_ms))
     }
 
-    /// Whether the record is retained. In the range of the offset map, records without a key are removed.
+    /// Whether the record is retained. Records without a key are removed, up to where the offset map ends.
     fn keeps(&self, batch: &BatchView<'_>, record: &Record<'_>) -> bool {
         if record.offset >= self.keys.end() {
             return true;
@@ -114,7 +114,7 @@ impl RetainRules<'_> {
         let last = self.last_batches.get(&batch.producer_id()).filter(|_| batch.has_producer_id());
         let is_last = last.is_some_and(|(offset, epoch)| match offset {
             Some(offset) => *offset == batch.last_offset(),
-            // The producer's current epoch consists only of a transaction marker.
+            // The producer has written nothing but a transaction marker in its current epoch.
             None => batch.is_control() && *epoch == batch.producer_epoch(),
         });
         let next_epoch = self.epoch_starts.partition_point(|start| *start < batch.base_offset());

@@ -17,7 +17,7 @@ pub struct LogToClean<'a> {
     pub compacted_end: Offset,
     /// The last stable offset: everything below is under the high watermark, and its transactions are decided.
     pub last_stable: Offset,
-    /// Segments from this offset on may not be replaced yet, because the checkpoints do not cover them.
+    /// Segments from this offset on may not be replaced yet, because journal replay could still write to them.
     pub replaceable_below: Offset,
 }
 
@@ -42,12 +42,12 @@ pub struct CleanableRange {
     /// Whether some dirty records are older than `max.compaction.lag.ms`.
     pub is_overdue: bool,
     pub is_due: bool,
-    /// Whether compaction would be due if the checkpoints covered more segments.
+    /// Whether compaction would be due if further checkpoints made more segments replaceable.
     pub awaits_checkpoint: bool,
 }
 
 pub fn find_cleanable(log: &LogToClean<'_>, rules: &CleanableRules, now: Timestamp) -> CleanableRange {
-    // If the compacted end lies outside the log, the log was reset or truncated, and all of it is dirty again.
+    // If the first dirty offset lies outside the log, the log was emptied or truncated, and all of it is dirty.
     let is_known = (log.log_start..=log.log_end).contains(&log.compacted_end);
     let first_dirty = if is_known { log.compacted_end } else { log.log_start };
     let active = log.segments.last().map_or(log.log_start, |active| active.base_offset);

@@ -22,15 +22,15 @@ pub struct CleanerInput {
     pub segments: Vec<Arc<Segment>>,
     /// The offset map is built from this offset on.
     pub first_dirty: Offset,
-    /// The base offset of the first segment that is not compacted.
+    /// Where compaction stops: the base offset of the first segment that is left untouched.
     pub end: Offset,
     pub last_batches: LastBatches,
     /// The start offsets of the log's leader epochs, in order, except for one at the log start offset.
     pub epoch_starts: Vec<Offset>,
     /// The aborted transactions that begin below `end`.
     pub aborted: Vec<AbortedTransaction>,
-    /// Whether recovery can no longer restore an aborted transaction that was removed from `aborted`. Until then, abort
-    /// markers are retained and no further entries are removed, so that the condition is eventually met.
+    /// Whether recovery can no longer restore an entry that was removed from the log's aborted transaction list. Until
+    /// then, abort markers are retained and no further entries are removed, so that this eventually becomes true.
     pub is_aborted_list_durable: bool,
 }
 
@@ -73,7 +73,7 @@ pub struct CleanerRun {
     decompressor: Decompressor,
     // The batches that the current step writes to the new segment.
     out: Vec<u8>,
-    // The positions of those batches in the new segment.
+    // The positions in the new segment of the batches in `out`.
     places: Vec<BatchPosition>,
     io_bytes: u64,
 }
@@ -110,8 +110,8 @@ pub enum CompactionError {
 
 /// How many bytes one step reads.
 const STEP_BYTES: u32 = 1 << 20;
-/// A batch that decompresses to more than this is retained unchanged and supersedes nothing. This guards against
-/// decompression bombs.
+/// A batch that decompresses to more than this is retained unchanged, and its keys are left out of the offset map. This
+/// guards against decompression bombs.
 const BODY_BYTES_MAX: usize = 64 << 20;
 
 impl CleanerRun {
@@ -186,7 +186,7 @@ impl CleanerRun {
         let summaries = || sources.iter().map(|source| source.summary());
         let (first, last) = (&sources[0], sources.last().expect("a group has segments"));
         let generation = summaries().map(|summary| summary.generation).max().unwrap_or(0) + 1;
-        // The creation time is inherited, because retention uses it if no record has a timestamp.
+        // The new segment inherits the old creation time, because retention uses it if no record has a timestamp.
         let summary =
             SegmentSummary { generation, ..SegmentSummary::empty(first.base_offset(), last.summary().created) };
         self.target = Some((self.make)(summary));
@@ -330,7 +330,7 @@ impl ReadCursor {
         }
     }
 
-    /// The most that the next step reads, unless a single batch is larger.
+    /// The most bytes that the next step reads, unless a single batch is larger.
     fn step_bytes(&self, sources: &[Arc<Segment>]) -> u32 {
         sources[self.source].summary().size_bytes.saturating_sub(self.written.position).min(STEP_BYTES)
     }

@@ -11,7 +11,7 @@ pub struct OffsetMap {
     bytes: usize,
     bytes_max: usize,
     start: Offset,
-    /// All records from `start` up to this offset have been added.
+    /// The keys of all records from `start` up to this offset have been added to the map.
     end: Offset,
 }
 
@@ -50,7 +50,7 @@ impl OffsetMap {
         Ok(true)
     }
 
-    /// Extends the map's range to `end` without adding keys.
+    /// Raises the offset at which the map ends to `end`, without adding keys.
     pub fn reach(&mut self, end: Offset) {
         self.end = self.end.max(end);
     }

@@ -215,7 +215,7 @@ fn what_is_due_goes_by_dirt_and_by_age() {
     assert_eq!(of(&log(200), &rules), (200, 400, 1200, true, false));
     assert_eq!(of(&log(300), &rules), (300, 400, 900, false, false));
     assert_eq!(of(&log(400), &rules), (400, 400, 0, false, false));
-    // The log was truncated below its compacted end, so all of it is dirty again.
+    // The log was truncated below its first dirty offset, so all of it counts as dirty.
     assert_eq!(of(&log(421), &rules).0, 0);
     // `max.compaction.lag.ms` makes the log due, whatever its dirty ratio.
     let overdue = CleanableRules { lag_ms_max: 6998, ..rules };
@@ -228,7 +228,7 @@ fn what_is_due_goes_by_dirt_and_by_age() {
     // A segment that contains the last stable offset is excluded as a whole.
     assert_eq!(of(&LogToClean { last_stable: Offset(399), ..log(0) }, &rules).1, 300);
     assert!(!find_cleanable(&LogToClean { last_stable: Offset(50), ..log(0) }, &rules, now).is_due);
-    // Segments that no checkpoint covers are left out. If the rest is not due, the log awaits a checkpoint.
+    // Segments above `replaceable_below` are left out. If the rest is not due, the log awaits a checkpoint.
     assert_eq!(of(&LogToClean { replaceable_below: Offset(350), ..log(0) }, &rules), (0, 300, 2100, true, false));
     assert_eq!(of(&LogToClean { replaceable_below: Offset(250), ..log(200) }, &rules), (200, 200, 0, false, true));
 }

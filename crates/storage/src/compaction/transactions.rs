@@ -19,7 +19,7 @@ pub struct CleanedTransactions {
     findings: TransactionFindings,
 }
 
-/// What cleaning found out about transactions, for the cleaner thread to apply to the log.
+/// What compaction found out about transactions, for the cleaner thread to apply to the log.
 #[derive(Debug, Default)]
 pub struct TransactionFindings {
     /// Aborted transactions of which only the marker remains, in marker order. Fetch responses need not list them.
@@ -34,7 +34,7 @@ pub struct TransactionFindings {
 pub enum TransactionRemains {
     /// Some batches remain, if only as headers. Without the marker, readers would see an open transaction.
     Batches,
-    /// The transaction is listed as aborted, or may be after recovery. Consumers skip records until its marker.
+    /// The transaction is in the log's aborted list, or may be after recovery. Consumers then need its marker.
     Listed,
     Nothing,
 }
@@ -86,7 +86,7 @@ impl CleanedTransactions {
         self.findings.dropped_marker = Some(marker.last_offset());
     }
 
-    /// Returns the findings since the last call.
+    /// Returns the transactions and markers that compaction has found obsolete since the last call.
     pub fn take_findings(&mut self) -> TransactionFindings {
         std::mem::take(&mut self.findings)
     }

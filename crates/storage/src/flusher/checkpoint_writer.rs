@@ -23,10 +23,10 @@ use crate::rare_states::RareState;
 use crate::segment::{Segment, SegmentSummary};
 use crate::settings::Mutant;
 
-/// The two checkpoint files, and where journal replay would begin for each.
+/// The two checkpoint files, which are written alternately, and where journal replay would begin for each.
 pub(crate) struct Checkpoints {
     pub files: [Arc<dyn File>; 2],
-    /// The first journal commit that each checkpoint needs, or 0 if the checkpoint is invalid.
+    /// For each checkpoint file, the journal commit at which replay begins, or 0 if the file is invalid.
     pub starts: [u64; 2],
     /// The index of the older file, which is overwritten next.
     pub older: usize,
@@ -49,15 +49,15 @@ struct CheckpointPlan {
 }
 
 enum CheckpointStage {
-    /// Flushes the in-memory tails that held durable data when the checkpoint began.
+    /// Writes to segments the data that was durable only in the journal when the checkpoint began.
     WriteOut { logs: VecDeque<Weak<Log>> },
     /// Syncs the segments that have unsynced data.
     Sync { segments: VecDeque<DirtySegment> },
     /// Syncs the directories in which files were created or removed.
     SyncNames { directories: Vec<Arc<Path>> },
-    /// Captures the state of each log. The logs in `waits` were captured with end offsets that are not yet durable.
+    /// Records each log's state in the checkpoint. The recorded end offsets of the logs in `waits` are not durable yet.
     Capture { after: Option<u64>, builder: CheckpointBuilder, waits: VecDeque<(Weak<Log>, Offset)> },
-    /// Waits until the captured end offsets are durable in the journal.
+    /// Waits until the log end offsets recorded in the checkpoint are durable in the journal.
     Wait { builder: CheckpointBuilder, waits: VecDeque<(Weak<Log>, Offset)> },
     /// Overwrites the older checkpoint file.
     Write { bytes: Vec<u8> },
@@ -77,7 +77,7 @@ pub(super) struct SegmentSync {
 
 /// The most files handed to the sync threads at once, about two per thread. The flusher waits for all of them.
 const SYNCS_MAX: usize = 16;
-/// The most logs captured for a checkpoint in one step.
+/// The most logs whose state is added to a checkpoint in one step.
 const CAPTURED_MAX: usize = 512;
 const WAIT: Duration = Duration::from_micros(500);
 
@@ -144,7 +144,7 @@ impl Flusher {
     }
 
     /// Abandons the current checkpoint to speed up a shutdown. Returns false if there is none, if it has begun to
-    /// capture logs, or if the journal needs it to free space.
+    /// record the state of logs, or if the journal needs it to free space.
     pub(super) fn abandon_checkpoint(&mut self) -> bool {
         let is_early = |checkpointing: &PendingCheckpoint| {
             matches!(
@@ -290,7 +290,7 @@ impl Flusher {
         let mut done = after;
         for log in logs {
             let mut state = log.state();
-            // A truncation is durable but not yet applied in memory, so the log is captured later.
+            // A truncation is durable but not yet applied in memory, so the log is added to the checkpoint later.
             if state.is_truncating() {
                 return CaptureProgress::Not { after: done };
             }
@@ -404,7 +404,7 @@ fn is_durable(log: &Weak<Log>, end: Offset) -> bool {
     if state.gate() == AppendGate::Deleted && !state.is_gone() && state.ends().durable_end < end {
         log.shared.settings.reached(RareState::DeletionDuringCheckpoint);
     }
-    // If the log was truncated or deleted since its capture, replay finds that record. A deletion that is not yet
-    // durable does not count: its record may be lost, and the journal must then reach the captured end offset.
+    // If the log was truncated or deleted after its state was recorded, replay finds that in the journal. A deletion
+    // that is not yet durable does not count: it may be lost, and the journal must then reach the recorded end offset.
     state.ends().durable_end >= end || state.ends().log_end < end || state.is_gone()
 }

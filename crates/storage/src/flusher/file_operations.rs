@@ -1,6 +1,6 @@
-//! The flusher's file operations: it removes deleted and replaced segments and deleted logs, and creates segment files
-//! for direct writes. Nothing is removed before its journal record is durable (invariant 3). Each disk call is one
-//! step.
+//! The flusher thread's file operations: it removes deleted and replaced segments and deleted logs, and creates segment
+//! files for appends that bypass the journal. Nothing is removed before the journal record of its removal is durable.
+//! Each disk call is one step.
 use std::collections::VecDeque;
 use std::io::ErrorKind;
 use std::sync::Arc;
@@ -27,13 +27,13 @@ pub(super) enum FileOperation {
 /// Segments dropped below the log start offset, and the checkpoint after which their files may be deleted.
 pub(super) struct Unlink {
     log: Arc<Log>,
-    /// Covers the dropped segments that begin below this offset. Later drops wait for a later checkpoint.
+    /// The files of dropped segments that begin below this offset are deleted. Others wait for a later checkpoint.
     below: Offset,
     sequence: u64,
 }
 
 impl Unlink {
-    /// Covers all segments that the log has dropped so far.
+    /// Schedules the file deletion for all segments that have fallen below the log start offset so far.
     pub fn new(log: Arc<Log>, sequence: u64) -> Self {
         let below = log.state().files().segments[0].base_offset();
         Self { log, below, sequence }
@@ -53,7 +53,7 @@ pub(super) enum RemoveStage {
 }
 
 const REPLACE_WAIT: Duration = Duration::from_micros(500);
-/// How long dropped segments wait for a checkpoint before the flusher starts one for them.
+/// How long the deletion of segment files waits for a checkpoint before the flusher starts one for that purpose.
 const UNLINK_WAIT: Duration = Duration::from_millis(500);
 
 impl Flusher {
@@ -106,13 +106,13 @@ impl Flusher {
         for segment in &dropped {
             self.dirty.remove(&(log.log_id(), segment.base_offset()));
         }
-        // A checkpoint in progress may have captured the log before the drop, so it does not count.
+        // A checkpoint in progress may still list the dropped segments, so it does not count.
         let under_way = u64::from(self.checkpointing.is_some());
         self.unlinks.push_back(Unlink::new(log, self.checkpoints.sequence + under_way + 2));
         self.unlink_checkpoint_at.get_or_insert(self.shared.env.clock.now() + UNLINK_WAIT);
     }
 
-    /// Starts deleting the files of dropped segments, once both checkpoints contain their producer state.
+    /// Starts deleting segment files below the log start offset, once both checkpoint files have their producer state.
     fn begin_unlink(&mut self) -> StepResult {
         if self.unlinks.front().is_some_and(|unlink| unlink.sequence <= self.checkpoints.sequence) {
             let Unlink { log, below, .. } = self.unlinks.pop_front().expect("checked above");

@@ -70,7 +70,7 @@ impl Flusher {
             let wanted = journal.wanted_bytes.unwrap_or(0).next_multiple_of(BLOCK as u64);
             let size_bytes = settings.journal_file_bytes.max(wanted);
             let is_bounded = journal.total_bytes + size_bytes <= settings.journal_bytes_max;
-            // The journal also exceeds its size limit for a commit batch that is larger than any file.
+            // The journal may also exceed its size limit for a group commit that is larger than any journal file.
             let is_needed = journal.wanted_bytes.is_some() && (may_exceed || wanted > settings.journal_file_bytes);
             let fits = journal.free.iter().any(|slot| slot.size_bytes >= wanted);
             let is_enough = fits && journal.gaps.is_empty();

@@ -1,6 +1,6 @@
-//! The flusher thread. It writes the in-memory tails of logs to their segments, truncates and removes files, creates
-//! journal files, and takes checkpoints. It does one thing at a time, with at most one write or sync per step, so its
-//! parts need no locks between them.
+//! The flusher thread. It writes the logs' in-memory tails (their newest batches) to segments, truncates and removes
+//! files, creates journal files, and takes checkpoints. It does one thing at a time, with at most one write or sync per
+//! step, so its parts need no locks between them.
 mod checkpoint_writer;
 mod file_operations;
 mod journal_files;
@@ -35,7 +35,7 @@ pub(crate) use truncation::{TruncationSender, TruncationTarget};
 /// The flusher's work queues.
 #[derive(Default)]
 pub(crate) struct FlusherWork {
-    /// Logs whose in-memory tails are due to be written to their segments. Each appears at most once.
+    /// Logs whose buffered batches are due to be written to their segments. Each appears at most once.
     pub ready: VecDeque<Weak<Log>>,
     /// Logs with little unwritten data, and the time at which it is written anyway. Each appears at most once.
     pub aging: VecDeque<(Instant, Weak<Log>)>,
@@ -46,13 +46,13 @@ pub(crate) struct FlusherWork {
 }
 
 pub(crate) enum FlusherJob {
-    /// Apply a truncation or reset whose journal record is durable.
+    /// Apply a partial or full truncation whose journal record is durable.
     Truncation { log: Arc<Log> },
     /// Drop the segments below the log start offset.
     DropSegments { log: Arc<Log> },
     /// Create the active segment's file and sync its directory.
     CreateFile { log: Arc<Log> },
-    /// Prepare a truncation or reset, back up the removed records if `sets_aside` is true, and journal the change.
+    /// Prepare a partial or full truncation, back up the removed records if `sets_aside` is true, and journal it.
     PlanTruncation { log: Arc<Log>, goal: TruncationTarget, sets_aside: bool, sender: TruncationSender },
     /// Remove the files and the directory of a deleted log.
     RemoveLog { log: Arc<Log> },
@@ -88,7 +88,7 @@ impl LogDirContext {
 pub(crate) struct Flusher {
     shared: Arc<LogDirContext>,
     registry: Arc<LogRegistry>,
-    /// The log whose in-memory tail is being written to its segments.
+    /// The log whose buffered batches are being written to its segments.
     writing: Option<Arc<Log>>,
     change: Option<FileOperation>,
     /// Truncations that are being prepared.
@@ -112,7 +112,7 @@ pub(crate) struct Flusher {
     space_at: Instant,
     retention_at: Instant,
     producer_expiration_at: Instant,
-    /// When the backups in `set-aside/` are next counted.
+    /// When the backups of truncated records in `set-aside/` are next counted.
     set_aside_at: Instant,
     /// Flips with each step, so that checkpoints and segment writes get priority alternately.
     turn: bool,
@@ -164,8 +164,8 @@ impl Flusher {
             if state.tail().is_empty() && state.take_unsynced_names() && state.files().directory.is_made {
                 dirty_directories.insert(log.directory());
             }
-            // Segments that were written directly need a sync too: only that advances the recovery point, and until
-            // then the journal must keep their records.
+            // Segments whose data bypassed the journal need a sync by the flusher too: only that advances the recovery
+            // point, and until then the journal must keep the records that refer to the data.
             let is_unsynced = |segment: &Segment| {
                 state.ends().synced.offset < state.ends().written.offset
                     && segment.base_offset() >= state.ends().synced.place.segment
@@ -269,7 +269,7 @@ impl Flusher {
         Ok(soonest.map_or(Work::Idle, Work::Later))
     }
 
-    /// Marks the disk as full, which rejects produce requests, if admitted data might not fit (invariant 6). If the
+    /// Marks the disk as full, which rejects produce requests, if data that was already accepted might not fit. If the
     /// free space is unknown, the disk counts as not full until a write fails.
     fn check_space(&mut self) {
         let now = self.now();

@@ -94,7 +94,8 @@ fn retain(log: &Arc<Log>, expiry: Option<Timestamp>, wall: Timestamp) {
         let to = state.files().segments[expired].base_offset();
         assert!(to <= view.high_watermark, "retention removes committed records only");
         if to <= state.ends().log_start {
-            // The log start offset has already passed these segments, but they were still being written at the time.
+            // The log start offset has already passed these segments, but they were kept then because writes were
+            // pending.
             drop(state);
             log.shared.give(FlusherJob::DropSegments { log: log.clone() });
             return;

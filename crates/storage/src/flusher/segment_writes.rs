@@ -44,7 +44,7 @@ impl Log {
                 self.shared.env.clock.now() + self.shared.settings.segment_write_delay,
                 Arc::downgrade(self),
             ));
-            // The flusher sleeps until the first log in the queue is due, so only the first needs to wake it.
+            // The flusher sleeps until the first log in the queue is due, so it is woken only if the queue was empty.
             return is_first || self.shared.budget.is_under_pressure();
         }
         self.shared.budget.is_under_pressure()
@@ -121,7 +121,7 @@ impl Flusher {
         false
     }
 
-    /// Makes the next disk call to write the log's in-memory tail to its segments, if anything is left to write.
+    /// Makes the next disk call to write the log's buffered batches to its segments, if any are left to write.
     pub(super) fn flush_tail(&mut self, log: &Arc<Log>) -> StepResult {
         let snapshot = log.state().take_snapshot(log.log_id(), self.shared.settings.snapshot_bytes);
         if let Some((producers, info)) = snapshot {
@@ -130,8 +130,8 @@ impl Flusher {
         }
         let next = {
             let mut state = log.state();
-            // A log is still written until its deletion is durable, since a crash could bring it back. After that its
-            // directory may be gone, so nothing is written or synced there.
+            // A log's data is flushed until the log's deletion is durable, since a crash could bring the log back.
+            // After that its directory may be gone, so nothing is written or synced there.
             if state.is_gone() {
                 return Ok(Work::Idle);
             }
@@ -141,7 +141,8 @@ impl Flusher {
             }
             let before = state.ends().written.place.segment;
             if state.step_over_direct(&self.shared.budget) {
-                // Direct writes are already synced, but only a sync by the flusher advances the recovery point.
+                // Data that bypassed the journal is already synced, but only a sync by the flusher advances the
+                // recovery point.
                 let segments = state.files().segments.iter().filter(|segment| segment.base_offset() >= before);
                 let passed = segments.take_while(|segment| segment.base_offset() <= state.ends().written.place.segment);
                 self.dirty.extend(passed.map(|segment| ((log.log_id(), segment.base_offset()), segment.clone())));
@@ -216,7 +217,8 @@ enum NextWrite {
     Nothing,
     /// Enough index entries are pending to be worth a write.
     Index(Arc<Segment>, FilePosition),
-    /// The segment is full and completely written. The offset is the base offset of the next one.
+    /// The segment is full and completely written, so its indexes can be finished. The offset is the next segment's
+    /// base.
     Seal(Arc<Segment>, Offset),
     /// Write these batches, which end at offset `end`, at this byte position of the segment.
     Write { segment: Arc<Segment>, position: u32, end: Offset, parts: Vec<Bytes> },

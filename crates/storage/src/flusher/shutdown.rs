@@ -1,6 +1,6 @@
-//! Clean shutdown: all appends become durable, the journal is sealed, a final checkpoint is written, and the worker
-//! threads stop. If only a few logs have unflushed data, it is written to their segments, so that the next startup has
-//! nothing to replay. Otherwise the data stays in the journal.
+//! Clean shutdown: all appends become durable, an empty commit ends the journal, a final checkpoint is written, and the
+//! background threads stop. If only a few logs have unflushed data, it is written to their segments, so that the next
+//! startup has nothing to replay. Otherwise the data stays in the journal.
 use std::time::Duration;
 
 use env::Instant;

@@ -1,6 +1,6 @@
-//! Log truncation and reset, in three phases. First the flusher computes the remaining last segment and producer state,
-//! and backs up committed records to `set-aside/`. Then the journal records the change. Once that record is durable,
-//! the log is changed in memory and on disk, and accepts appends again.
+//! Log truncation and reset (Kafka's `truncateFullyAndStartAt`), in three phases. First the flusher computes the
+//! remaining last segment and producer state, and backs up committed records to `set-aside/`. Then the journal records
+//! the change. Once that record is durable, the log is changed in memory and on disk, and accepts appends again.
 use std::collections::VecDeque;
 use std::io::ErrorKind;
 use std::ops::ControlFlow;
@@ -30,7 +30,7 @@ pub(crate) enum TruncationTarget {
     Reset { start: Offset },
 }
 
-/// The state of the log after the truncation or reset.
+/// The state of the log after a partial or full truncation.
 enum TruncationOutcome {
     /// `left` is the remaining last segment, and `producers` is the producer state at its end.
     Truncation { left: SegmentSummary, producers: ProducerState },
@@ -38,7 +38,7 @@ enum TruncationOutcome {
     Reset { start: Offset },
 }
 
-/// A truncation or reset that is being prepared and has not been handed to the committer yet.
+/// A partial or full truncation that is being prepared and has not been queued for the journal yet.
 pub(super) struct TruncationPlan {
     log: Arc<Log>,
     sender: TruncationSender,
@@ -51,14 +51,14 @@ pub(super) struct TruncationPlan {
     backup: Option<TruncationBackup>,
 }
 
-/// A truncation or reset whose journal record is not durable yet.
+/// A partial or full truncation whose journal record is not durable yet.
 pub(super) struct PlannedTruncation {
     outcome: TruncationOutcome,
     backup_dir: Option<PathBuf>,
     sender: TruncationSender,
 }
 
-/// A truncation or reset whose journal record is durable, and which is being applied to the files.
+/// A partial or full truncation whose journal record is durable, and which is being applied to the files.
 pub(super) struct Truncation {
     log: Arc<Log>,
     removed: VecDeque<Arc<Segment>>,
@@ -113,7 +113,8 @@ impl Flusher {
         let left = segment
             .plan_truncation(to.max(log_start), written, &mut unwritten.into_iter())
             .map_err(|error| fatal("a truncation cannot be planned", &error))?;
-        // A compacted segment takes no appends, and one may have been swapped in while this truncation was queued.
+        // A compacted segment takes no appends, so it cannot become the active one. The cleaner may have swapped one in
+        // while this truncation was queued.
         if left.end_offset < log_start || left.generation > 0 {
             log.open_gate(&mut log.state());
             resolve(sender, Err(TruncateError::ResetRequired));
@@ -197,8 +198,8 @@ impl Flusher {
         Ok(Work::Done)
     }
 
-    /// Applies a durable truncation or reset in memory, under one lock. The files are changed afterwards, before the
-    /// log accepts appends again.
+    /// Applies a durable truncation (partial or full) in memory, under one lock. The files are changed afterwards,
+    /// before the log accepts appends again.
     pub(super) fn begin_truncation(&mut self, log: Arc<Log>) -> Result<(), FlushError> {
         let Some(planned) = self.planned.remove(&log.log_id()) else {
             return Err(fatal("a truncation", &"recorded but never planned"));
@@ -300,7 +301,7 @@ impl Flusher {
 type ProducerReplay = (ProducerState, VecDeque<(Arc<Segment>, FilePosition, u32)>, Vec<TailBatch>);
 
 impl TruncationPlan {
-    /// The last segment after the truncation, or `None` for a reset.
+    /// The last segment after the truncation, or `None` if the whole log is emptied.
     fn left(&self) -> Option<&SegmentSummary> {
         match &self.outcome {
             TruncationOutcome::Truncation { left, .. } => Some(left),
@@ -320,7 +321,8 @@ impl TruncationPlan {
             })
             .map_err(|error| fatal("producers cannot be rebuilt", &error))?;
         match scanned.stop {
-            // The producers of the damaged part are taken from the current producer state instead.
+            // Producers that wrote to the damaged part of the segment are taken from the current producer state
+            // instead.
             Some(stop) => tracing::warn!(log = %self.log.name(), "producers cannot be read: {}", stop.fault),
             None if scanned.end.position < up_to => self.files.push_front((segment, scanned.end, up_to)),
             None => {}
@@ -328,7 +330,7 @@ impl TruncationPlan {
         Ok(true)
     }
 
-    /// Completes the producer state, and asks the committer to journal the truncation or reset.
+    /// Completes the rebuilt producer state, and asks the committer thread to journal the truncation.
     fn record(self) -> (Arc<Log>, PlannedTruncation) {
         let TruncationPlan { log, sender, mut outcome, tail, backup, .. } = self;
         let set_aside = backup.as_ref().map_or(0, |backup| backup.number);

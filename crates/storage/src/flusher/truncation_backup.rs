@@ -70,7 +70,7 @@ impl Flusher {
     }
 
     /// Makes the next disk call of the backup. Returns `None` once the backup is durable. `left` is the last segment
-    /// after the truncation, or `None` for a reset.
+    /// after the truncation, or `None` if the whole log is emptied.
     pub(super) fn advance_backup(
         &mut self,
         log: &Arc<Log>,

@@ -21,7 +21,7 @@ pub struct Finding {
 pub enum Remedy {
     /// The finding is only informational.
     Nothing,
-    /// The log is not damaged, but the cluster metadata does not know it.
+    /// The log is not damaged, but its partition is not in the cluster metadata.
     Stray,
     /// The broker rebuilds the file from other files.
     Rebuilt,

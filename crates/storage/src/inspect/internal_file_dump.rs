@@ -13,7 +13,7 @@ use crate::leader_epochs::EpochStart;
 use crate::producer_state::{BatchMetadata, ProducerEntry, ProducerState, Snapshot};
 use crate::segment::{FileKind, SegmentSummary, file_name};
 
-/// Prints every valid commit batch in a journal file, including stale ones from before the file was reused.
+/// Prints every valid group commit in a journal file, including stale ones from before the file was reused.
 pub(super) fn journal(file: &dyn File, slot: u32, out: &mut dyn FnMut(Line) -> bool) -> std::io::Result<()> {
     let len = file.len()?;
     let mut block = AlignedBuffer::new(BLOCK);
@@ -53,7 +53,7 @@ pub(super) fn journal(file: &dyn File, slot: u32, out: &mut dyn FnMut(Line) -> b
     Ok(())
 }
 
-/// Prints the journal records of a commit batch. Returns false if one is invalid.
+/// Prints the journal records of one group commit. Returns false if one is invalid.
 fn records(file: &dyn File, header: &CommitBatchHeader, out: &mut dyn FnMut(Line) -> bool) -> std::io::Result<bool> {
     let mut bytes = vec![0; header.size_bytes as usize];
     let read = file.read_at(&mut bytes, header.place.at)?;

@@ -73,7 +73,7 @@ pub(super) struct InspectedLog<'a> {
     files: Arc<OpenFiles>,
     directory: Arc<Path>,
     plan: &'a RecoveryPlan,
-    /// Whether the log was truncated, reset or compacted, so that earlier journal records need not match its files.
+    /// Whether the log was truncated, emptied or compacted, so that earlier journal records need not match its files.
     is_rewritten: bool,
 }
 
@@ -181,7 +181,7 @@ impl InspectedLog<'_> {
         }
     }
 
-    /// Lists the segments below the recovery point. After a truncation, only those entirely below it are listed.
+    /// Lists the segments below the recovery point. After a truncation, lists only those entirely below the truncation.
     fn known(&self) -> Result<Vec<ExpectedSegment>, OpenError> {
         let plan = self.plan;
         let entry = plan.entry.as_ref();
@@ -192,7 +192,7 @@ impl InspectedLog<'_> {
             .flat_map(|entry| &entry.segments)
             .map(|summary| (summary.base_offset, (summary.generation, Some(*summary))))
             .collect();
-        // Includes segments that were synced after the checkpoint captured the log.
+        // Includes segments that were synced after the checkpoint recorded the log's state.
         let youngest = bases.keys().next_back().copied();
         for base in self.files()?.filter(|base| youngest.is_none_or(|youngest| *base > youngest) && *base <= last) {
             bases.insert(base, (0, None));
@@ -207,7 +207,7 @@ impl InspectedLog<'_> {
             }
             let written = if *base == last {
                 if plan.truncated_to.is_some_and(|cut| cut <= plan.synced.offset) {
-                    continue; // The byte position of the truncation in this segment is not known yet.
+                    continue; // The byte position at which this segment was truncated is not known yet.
                 }
                 FilePosition { position, offset: plan.synced.offset }
             } else {

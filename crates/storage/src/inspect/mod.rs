@@ -233,7 +233,7 @@ fn scan(
     Ok(scanned)
 }
 
-/// Whether recovery restores this range from the journal.
+/// Whether recovery restores a range of offsets with this source from the journal.
 fn is_in_journal(source: &RangeSource) -> bool {
     matches!(source, RangeSource::Journal(_))
 }

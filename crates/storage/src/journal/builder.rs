@@ -1,5 +1,5 @@
-//! Builds one journal commit batch in a buffer aligned for O_DIRECT: a header sector, then the records. The buffer is
-//! reused, and grows only for a record batch larger than any before.
+//! Builds one commit batch (a group commit to the journal) in a buffer aligned for O_DIRECT: a header sector, then the
+//! records. The buffer is reused, and grows only for a record batch larger than any before.
 use ::record::Offset;
 use bytes::Bytes;
 use env::AlignedBuffer;
@@ -11,7 +11,7 @@ use super::{BLOCK, JournalPosition};
 pub(crate) struct CommitBatchBuilder {
     buffer: AlignedBuffer,
     len: usize,
-    /// The buffer is all zeros from this position on, so padding a small commit batch is cheap.
+    /// The buffer is all zeros from this position on, so padding a small commit is cheap.
     used: usize,
     records: u32,
     incarnation: u64,
@@ -34,7 +34,7 @@ impl CommitBatchBuilder {
         self.records == 0
     }
 
-    /// The size of the commit batch, including its header but not its padding.
+    /// The size of the group commit, including its header but not its padding.
     pub fn size_bytes(&self) -> usize {
         self.len
     }

@@ -1,5 +1,5 @@
-//! The header of a journal commit batch: one sector with its own checksum. It identifies the process incarnation that
-//! wrote it, the previous commit batch, its own size, and the newest commit batch known to be durable.
+//! The header of a commit batch (a group commit to the journal): one sector with its own checksum. It identifies the
+//! broker run that wrote it, the previous commit, its own size, and the newest commit known to be durable.
 use std::fmt;
 
 use super::BLOCK;
@@ -13,13 +13,13 @@ const CRC_AT: usize = SECTOR - 4;
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(crate) enum CommitBatchKind {
     Data,
-    /// The first commit batch after a startup. Its `previous_crc` is that of the last one that recovery accepted.
+    /// The first commit after a startup. Its `previous_crc` is that of the last commit that recovery accepted.
     Opening,
-    /// An empty commit batch that confirms that the previous one is durable. It needs no confirmation itself.
+    /// An empty commit that confirms that the previous one is durable. It needs no confirmation itself.
     Seal,
 }
 
-/// A position in the journal. Each commit batch header stores its own, so that a misplaced write is detected.
+/// A position in the journal. Each commit's header stores its position, so that a misplaced write is detected.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub(crate) struct JournalPosition {
     pub file_number: u32,
@@ -31,27 +31,27 @@ pub(crate) struct CommitBatchHeader {
     pub kind: CommitBatchKind,
     /// A random number drawn at each startup. It seeds the checksums of the journal records.
     pub incarnation: u64,
-    /// The commit number, which increases by one with each commit batch, also across restarts.
+    /// The commit number, which increases by one with each group commit, also across restarts.
     pub number: u64,
     /// The size of the header and records, without the padding to a whole block.
     pub size_bytes: u64,
     pub records: u32,
-    /// The checksum of the previous commit batch's header.
+    /// The checksum of the previous commit's header.
     pub previous_crc: u32,
-    /// The newest commit batch that was durable, with all earlier ones, when this header was built.
+    /// The number of the newest commit that was durable, with all earlier ones, when this header was built.
     pub durable_commit: u64,
     pub place: JournalPosition,
     pub next_location: NextLocation,
 }
 
-/// Where in the journal the next commit batch is.
+/// Where in the journal the next commit is.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub(crate) enum NextLocation {
-    /// Not recorded by early releases: it follows this one, or begins any other journal file.
+    /// Early releases did not record it: the next commit follows this one, or begins any other journal file.
     #[default]
     Unknown,
     Here,
-    /// At the start of the journal file with this number. Only the last commit batch of a file has this value.
+    /// At the start of the journal file with this number. Only the last commit of a file has this value.
     In(u32),
 }
 
@@ -135,7 +135,7 @@ impl CommitBatchHeader {
         (header.size_bytes >= SECTOR as u64).then_some((header, crc))
     }
 
-    /// The space that the commit batch occupies in its journal file, including padding.
+    /// The space that the commit occupies in its journal file, including padding.
     pub fn blocks_bytes(&self) -> u64 {
         self.size_bytes.next_multiple_of(BLOCK as u64)
     }

@@ -12,5 +12,5 @@ pub(crate) use builder::CommitBatchBuilder;
 pub(crate) use header::{CommitBatchKind, JournalPosition, NextLocation};
 pub(crate) use writer::{JournalCursor, JournalFiles, JournalWriter, Placement};
 
-/// Each commit batch begins on a new block of this size.
+/// Each group commit begins on a new block of this size.
 pub(crate) const BLOCK: usize = env::buffer::BLOCK;

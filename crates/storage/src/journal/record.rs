@@ -1,5 +1,6 @@
 //! The format of journal records. Each concerns one log, and carries that log's previous end offset so that replay
-//! detects gaps. Its checksum is seeded with the process incarnation, so stale records in a reused file are rejected.
+//! detects gaps. Its checksum is seeded with the incarnation (a random number drawn at each startup), so stale records
+//! in a reused file are rejected.
 use ::record::{LeaderEpoch, Offset, Timestamp, TopicId};
 
 use crate::segment::SegmentSummary;
@@ -38,8 +39,9 @@ pub(crate) enum Body<'a> {
     Faulty { from: Offset, to: Offset },
     /// The position and checksum of data that was written straight to its segment.
     DirectWrite { end: Offset, place: SegmentPosition, size_bytes: u32, crc: u32 },
-    /// The log is truncated. `left` describes its last segment afterwards. `epoch` is its latest leader epoch, and
-    /// `high_watermark` the value after the truncation. `set_aside` numbers the backup directory, or is 0 without one.
+    /// The log is truncated. `left` describes its last segment afterwards. `epoch` is the log's latest leader epoch,
+    /// and `high_watermark` the value after the truncation. `set_aside` numbers the directory with the backup of the
+    /// removed records, or is 0 without one.
     Truncation { to: Offset, epoch: LeaderEpoch, high_watermark: Offset, set_aside: u32, left: SegmentSummary },
     /// The log start offset advances.
     LogStart { to: Offset },
@@ -47,12 +49,12 @@ pub(crate) enum Body<'a> {
     /// Everything below `compacted_end` has then been compacted.
     Replace { from: Offset, to: Offset, compacted_end: Offset, summary: SegmentSummary },
     /// The log is emptied and restarts at a new offset. Its first segment begins at `base`, which may be below
-    /// `log_start` if that lies within a batch. `set_aside` numbers the backup directory, or is 0 without one.
+    /// `log_start` if that lies within a batch. `set_aside` is as in `Truncation`.
     Reset { log_start: Offset, base: Offset, set_aside: u32 },
     /// A log arrives from another log directory. The format reserves this kind, but no release writes it.
     SwapIn { entry: &'a [u8] },
-    /// Everything below `end` is in synced segments. Written once for a log that an earlier release kept outside the
-    /// journal (`durability=relaxed`); those releases wrote it regularly.
+    /// Everything below `end` is in synced segments. Earlier releases kept `durability=relaxed` logs outside the
+    /// journal, and wrote this record regularly. This release writes it once for each such log.
     Synced { end: Offset, place: SegmentPosition, durability: Durability },
     /// The truncation record of earlier releases.
     LegacyTruncation { to: Offset, epoch: LeaderEpoch },
@@ -76,7 +78,7 @@ impl Body<'_> {
         }
     }
 
-    /// Encodes the body, except for the record batches of a data record, which the commit batch builder copies itself.
+    /// Encodes the body, except for the record batches of a data record, which `CommitBatchBuilder` copies itself.
     pub fn encode(&self, out: &mut Vec<u8>) {
         match self {
             Body::Create { topic_id, partition, durability, log_start, topic } => {

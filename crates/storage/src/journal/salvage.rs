@@ -1,5 +1,5 @@
 //! Salvages a damaged part of the journal: finds the records that are still intact, and where the journal continues.
-//! Each record has its own checksum, seeded with the process incarnation, so it can be trusted on its own.
+//! Each record has its own checksum, seeded with a random number per startup, so it can be trusted on its own.
 use ::record::{BatchHeader, Offset};
 
 use super::BLOCK;
@@ -9,19 +9,19 @@ use super::scan::{JournalScanner, ScannedBody, ScannedRecord};
 use super::writer::JournalCursor;
 use crate::recovery::OpenError;
 
-/// The records recovered from a damaged commit batch, in order.
+/// The journal records recovered from a damaged group commit, in order.
 pub(super) struct SalvagedCommit {
     pub records: Vec<ScannedRecord>,
     /// Whether records were lost that cannot be attributed to any log.
     pub is_incomplete: bool,
-    /// The space that the commit batch occupies, in whole blocks.
+    /// The space that the commit occupies in its journal file, in whole blocks.
     pub blocks_bytes: u64,
 }
 
 impl JournalScanner<'_> {
     /// Finds the valid header with the lowest commit number above that of `end`: later in the same file, at the start
-    /// of another file, or after a damaged start. Only a torn commit batch's number is ever reused, so such a header
-    /// proves that the commit batches before it were durable.
+    /// of another file, or after a file's damaged start. Only a torn commit's number is ever reused, so such a header
+    /// proves that the commits before it were durable.
     pub(super) fn next_valid_header(
         &mut self,
         end: &JournalCursor,
@@ -63,7 +63,7 @@ impl JournalScanner<'_> {
         Ok(block.is_some_and(|block| block.iter().any(|byte| *byte != 0)))
     }
 
-    /// Salvages a commit batch whose header is valid.
+    /// Salvages the records of a group commit whose header is valid.
     pub(super) fn salvage(&mut self, header: &CommitBatchHeader) -> Result<SalvagedCommit, OpenError> {
         let blocks_bytes = header.blocks_bytes();
         let lost = SalvagedCommit { records: Vec::new(), is_incomplete: header.records > 0, blocks_bytes };
@@ -73,7 +73,7 @@ impl JournalScanner<'_> {
         Ok(SalvagedCommit { blocks_bytes, ..records_of(content, header.number, header.incarnation, header.place) })
     }
 
-    /// Salvages a commit batch whose header is damaged. It ends where `next` begins, if that is in the same file.
+    /// Salvages a group commit whose header is damaged. It ends where `next` begins, if that is in the same file.
     pub(super) fn salvage_headless(
         &mut self,
         end: &JournalCursor,
@@ -106,7 +106,7 @@ impl JournalScanner<'_> {
         let padding = used_bytes.next_multiple_of(BLOCK as u64) - used_bytes;
         let is_padded = rest.iter().take(padding as usize).all(|byte| *byte == 0);
         let ends_here = !is_bounded || used_bytes.next_multiple_of(BLOCK as u64) == len;
-        // A commit batch may have no records, but a block of zeros was never written.
+        // A commit may have no records, but an all-zero block means that no commit was written here.
         let has_begun = !records.is_empty() || bytes[..SECTOR].iter().any(|byte| *byte != 0);
         Ok(SalvagedCommit {
             records,
@@ -116,7 +116,7 @@ impl JournalScanner<'_> {
     }
 }
 
-/// Decodes the records of a commit batch. A damaged record is repaired if possible, or else reported as lost.
+/// Decodes the records of a group commit. A damaged record is repaired if possible, or else reported as lost.
 fn records_of(content: &[u8], commit: u64, incarnation: u64, place: JournalPosition) -> SalvagedCommit {
     let mut salvaged = SalvagedCommit { records: Vec::new(), is_incomplete: false, blocks_bytes: 0 };
     let mut rest = content;
@@ -131,8 +131,8 @@ fn records_of(content: &[u8], commit: u64, incarnation: u64, place: JournalPosit
             rest = behind;
             continue;
         }
-        // The damaged record's length is trusted if a valid record follows there. Otherwise the next valid record, or
-        // the end of the commit batch, bounds it.
+        // The damaged record's length is trusted if a valid record follows there. Otherwise the damaged record ends at
+        // the next valid record, or at the end of the commit.
         let claimed = claimed_size(rest)
             .filter(|size| *size == rest.len() || JournalRecord::decode(&rest[*size..], incarnation).is_some());
         let steps = || (ALIGN..rest.len()).step_by(ALIGN);

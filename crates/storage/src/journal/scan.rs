@@ -1,6 +1,6 @@
-//! Scans the journal during recovery, following the checksum chain up to the first incomplete commit batch. If that one
-//! or a later one was durable, the journal is damaged: the scan notes the loss and continues. Otherwise it is a torn
-//! write, and the journal ends before it.
+//! Scans the journal (write-ahead log) during recovery, following the checksum chain up to the first incomplete group
+//! commit. If that commit or a later one was durable, the journal is damaged: the scan notes the loss and continues.
+//! Otherwise it is a torn write, and the journal ends before it.
 use std::path::{Path, PathBuf};
 
 use ::record::{Offset, TopicId, TopicPartition};
@@ -18,24 +18,24 @@ use crate::settings::Durability;
 #[derive(Debug, Default)]
 pub(crate) struct JournalScan {
     pub commits: Vec<ScannedCommit>,
-    /// The records of all commit batches, in order.
+    /// The journal records of all scanned commits, in order.
     pub records: Vec<ScannedRecord>,
     /// Where the scan began.
     pub start: JournalCursor,
-    /// The point after the last commit batch.
+    /// The journal position after the last commit.
     pub end: JournalCursor,
-    /// The newest commit batch that is known to be durable.
+    /// The number of the newest commit that is known to be durable.
     pub durable_commit: u64,
-    /// Commit batches that were durable and are now damaged.
+    /// Commits that were durable and are now damaged.
     pub damage: Vec<JournalDamage>,
-    /// Whether the journal ends at a torn commit batch whose header is valid.
+    /// Whether the journal ends at a partly written commit whose header is valid.
     pub is_torn: bool,
 }
 
 /// A position at which acknowledged data is missing from the journal.
 #[derive(Clone, Debug)]
 pub(crate) struct JournalDamage {
-    /// The number of the last commit batch that is affected.
+    /// The number of the last commit that the damage affects.
     pub commit: u64,
     pub place: JournalPosition,
     /// Whether the lost records could belong to any log.
@@ -47,10 +47,10 @@ pub(crate) struct ScannedCommit {
     pub number: u64,
     pub place: JournalPosition,
     pub size_bytes: u64,
-    /// The point after this commit batch.
+    /// The journal position after this commit.
     pub point: JournalCursor,
     pub next_location: NextLocation,
-    /// The number of journal records scanned up to the end of this commit batch.
+    /// The number of journal records scanned up to the end of this commit.
     pub records_end: usize,
 }
 
@@ -79,8 +79,8 @@ pub(crate) enum ScannedBody {
     DirectWrite { end: Offset, place: SegmentPosition, size_bytes: u32, crc: u32 },
     /// The log start offset advances.
     LogStart { to: Offset },
-    /// A damaged record in a durable commit batch. Its log id and previous end offset are unverified.
-    /// `confirmed_end` is its end offset, if its record batches confirm it.
+    /// A damaged record in a durable commit. Its log id and previous end offset are unverified. `confirmed_end` is its
+    /// end offset, if its record batches confirm it.
     Lost { kind: u8, confirmed_end: Option<Offset> },
     /// A compacted segment replaces the segments whose base offsets are in `from..to`.
     Replace { from: Offset, to: Offset, compacted_end: Offset, summary: SegmentSummary },
@@ -122,12 +122,12 @@ impl JournalScan {
         self.damage.push(JournalDamage { commit: header.number, place: header.place, is_unattributed });
     }
 
-    /// Where the journal continues, according to the last commit batch.
+    /// Where the journal continues, according to the last commit's header.
     pub fn next_location(&self) -> NextLocation {
         self.commits.last().map_or(NextLocation::Unknown, |commit| commit.next_location)
     }
 
-    /// Keeps only the first `kept` commit batches. Returns the records that were discarded.
+    /// Keeps only the first `kept` commits. Returns the journal records that were discarded.
     pub fn end_before(&mut self, kept: usize) -> Vec<ScannedRecord> {
         let before = self.commits[..kept].last();
         self.end = before.map_or(self.start, |commit| commit.point);
@@ -162,7 +162,7 @@ impl<'a> JournalScanner<'a> {
     }
 
     /// Scans from `start`. `durable_commit` is the newest commit that the checkpoint knows to be durable. `keeps_torn`
-    /// enables a planted bug for tests, which accepts the intact records of a torn commit batch.
+    /// enables a deliberate bug for tests, which accepts the intact records of a torn commit.
     pub fn scan(
         &mut self,
         start: JournalCursor,
@@ -197,8 +197,8 @@ impl<'a> JournalScanner<'a> {
         Ok(scanned)
     }
 
-    /// Whether the scan may have ended too early, because the next commit batch could have been in a file that is
-    /// missing or too short. The journal moves to another file only when the current one is full.
+    /// Whether the scan may have ended too early, because the next commit could have been in a file that is missing or
+    /// too short. The journal moves to another file only when the current one is full.
     pub fn may_be_truncated(&self, scanned: &JournalScan, file_bytes: u64, commit_bytes: u64) -> bool {
         let end = &scanned.end;
         let is_short = |slot: &&JournalFile| slot.size_bytes < file_bytes / BLOCK as u64 * BLOCK as u64;
@@ -221,21 +221,21 @@ impl<'a> JournalScanner<'a> {
         })
     }
 
-    /// Called when no header continues the chain. If a later commit batch is valid or known to be durable, records the
-    /// damage and resumes at the next valid one. Returns false if the journal ends here.
+    /// Called when no header continues the checksum chain. If a later commit is valid or known to be durable, records
+    /// the damage and resumes at the next valid one. Returns false if the journal ends here.
     fn skip_damage(&mut self, scanned: &mut JournalScan) -> Result<bool, OpenError> {
         let end = scanned.end;
         let Some((next, crc)) = self.next_valid_header(&end)? else {
             if scanned.durable_commit >= end.number {
                 let (commit, place) = (scanned.durable_commit, end.place);
                 scanned.damage.push(JournalDamage { commit, place, is_unattributed: true });
-                // The next commit batch must not reuse the number of a lost one.
+                // The next commit must not reuse the number of a lost one.
                 scanned.end.number = scanned.durable_commit + 1;
             }
             return Ok(false);
         };
         let only_one = next.number == end.number + 1;
-        // If the process incarnation changes here, the lost commit batch was the empty one written at startup.
+        // If the broker restarted between the two valid commits, the lost one was the empty commit written at startup.
         let opens_incarnation = only_one && next.incarnation != end.incarnation;
         let mut is_unattributed = !only_one;
         let mut blocks_bytes = 0;
@@ -251,7 +251,7 @@ impl<'a> JournalScanner<'a> {
             let next_location = NextLocation::Unknown;
             scanned.commits.push(ScannedCommit { number, place, size_bytes, point: end, next_location, records_end });
         }
-        // The scan resumes as if it had just read the commit batch before `next`.
+        // The scan resumes as if it had just read the commit before `next`.
         scanned.end = JournalCursor {
             number: next.number,
             incarnation: next.incarnation,
@@ -266,7 +266,7 @@ impl<'a> JournalScanner<'a> {
         Ok(true)
     }
 
-    /// Whether this commit batch was durable: a header says so, or a later commit batch exists.
+    /// Whether this commit was durable: a header says so, or a later commit exists.
     fn is_durable(&mut self, scanned: &JournalScan, header: &CommitBatchHeader) -> Result<bool, OpenError> {
         if header.number <= scanned.durable_commit {
             return Ok(true);
@@ -275,8 +275,8 @@ impl<'a> JournalScanner<'a> {
         Ok(self.next_valid_header(&at)?.is_some())
     }
 
-    /// Finds the header that continues the chain, after the last commit batch or at the start of another file. If an
-    /// earlier recovery ended the journal here, its opening commit batch wins over the one that it discarded.
+    /// Finds the header that continues the checksum chain, after the last commit or at the start of another file. If an
+    /// earlier recovery ended the journal here, the commit that it wrote wins over the one that it discarded.
     fn next_header(&mut self, point: &JournalCursor) -> Result<Option<(CommitBatchHeader, u32)>, OpenError> {
         let here = self.header_at(point.place)?.filter(|(header, _)| continues(header, point));
         if here.is_some_and(|(header, _)| header.kind == CommitBatchKind::Opening) {
@@ -297,7 +297,7 @@ impl<'a> JournalScanner<'a> {
         Ok(block.and_then(CommitBatchHeader::decode).filter(|(header, _)| header.place == place))
     }
 
-    /// Appends the commit batch's records to `records`. Returns false if any is damaged or missing.
+    /// Appends the commit's journal records to `records`. Returns false if any is damaged or missing.
     fn take_records(
         &mut self,
         header: &CommitBatchHeader,
@@ -326,7 +326,7 @@ impl<'a> JournalScanner<'a> {
         Ok(bytes[skip..skip + size_bytes as usize].to_vec())
     }
 
-    /// Reads a whole commit batch, including its padding.
+    /// Reads a whole group commit, including its padding.
     pub fn commit_bytes(&mut self, commit: &ScannedCommit) -> Result<&[u8], OpenError> {
         let slot = self.slot(commit.place.file_number).expect("the scan has read this file");
         let len = commit.size_bytes.next_multiple_of(BLOCK as u64);
@@ -334,8 +334,8 @@ impl<'a> JournalScanner<'a> {
     }
 }
 
-/// Whether a commit batch continues the chain: it has the next number and the previous header's checksum, and either
-/// has the same process incarnation or opens a new one.
+/// Whether a commit follows `point`: it has the next number and the previous header's checksum, and was either written
+/// by the same broker run or is the first commit after a restart.
 fn continues(header: &CommitBatchHeader, point: &JournalCursor) -> bool {
     header.number == point.number
         && header.previous_crc == point.previous_crc

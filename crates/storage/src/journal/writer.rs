@@ -1,4 +1,4 @@
-//! Writing the journal: where the next commit batch goes, and which files may be reused. The committer owns the
+//! Writing the journal: where the next group commit goes, and which files may be reused. The committer thread owns the
 //! [`JournalWriter`], and shares the [`JournalFiles`] with the flusher, which creates files and takes checkpoints.
 use std::collections::{BTreeSet, VecDeque};
 use std::io;
@@ -10,16 +10,16 @@ use env::File;
 use super::header::{CommitBatchHeader, CommitBatchKind, JournalPosition, NextLocation};
 use super::{BLOCK, CommitBatchBuilder};
 
-/// A point between two commit batches: where a journal scan may begin, and what it must find there.
+/// A point between two group commits: where a journal scan may begin, and what it must find there.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub(crate) struct JournalCursor {
-    /// The number of the next commit batch.
+    /// The number of the next commit.
     pub number: u64,
-    /// The process incarnation that wrote the previous commit batch.
+    /// The random id of the broker run that wrote the previous commit.
     pub incarnation: u64,
-    /// The header checksum of the previous commit batch.
+    /// The header checksum of the previous commit.
     pub previous_crc: u32,
-    /// The position after the previous commit batch. The next one is there, or at the start of another file.
+    /// The position after the previous commit. The next one is there, or at the start of another file.
     pub place: JournalPosition,
 }
 
@@ -37,12 +37,12 @@ pub(crate) struct JournalFiles {
     pub free: VecDeque<JournalFile>,
     /// File numbers that are in use.
     pub taken: BTreeSet<u32>,
-    /// Numbers of missing files. New files get these first, since recovery takes a gap for a lost file.
+    /// Numbers of missing journal files. New files get these first, since recovery treats a gap as a lost file.
     pub gaps: BTreeSet<u32>,
     pub total_bytes: u64,
-    /// Files that are too short. They are not reused, and are removed when no checkpoint needs them.
+    /// Journal files below the minimum size. They are not reused, and are removed when no checkpoint needs them.
     pub short: Vec<JournalFile>,
-    /// The point after the newest commit batch that has been applied to the logs.
+    /// The journal position after the newest commit that has been applied to the logs.
     pub published: JournalCursor,
     /// Progress towards the next checkpoint: all bytes journaled, plus a quarter of those written directly to segments.
     pub written_bytes: u64,
@@ -62,7 +62,7 @@ impl JournalFiles {
         number
     }
 
-    /// Frees the files that hold only commit batches before `start`, which no checkpoint needs. Returns their count.
+    /// Frees the files that hold only commits before `start`, which no checkpoint needs. Returns their count.
     pub fn recycle(&mut self, start: u64) -> usize {
         let mut count = 0;
         while self.used.get(1).is_some_and(|(_, first_commit)| *first_commit <= start) {
@@ -102,26 +102,26 @@ pub(crate) fn parse_journal_file_name(name: &str) -> Option<u32> {
     (digits.len() == 5).then(|| digits.parse().ok())?
 }
 
-/// The space reserved at the end of a journal file for the commit batch that points to the next file.
+/// The space reserved at the end of a journal file for an empty commit that points to the next file.
 pub(crate) const KEPT_BYTES: u64 = BLOCK as u64;
 
 pub(crate) struct JournalWriter {
     pub incarnation: u64,
     slot: JournalFile,
     at: u64,
-    /// The number of the next commit batch.
+    /// The number of the next commit.
     number: u64,
     previous_crc: u32,
     pub durable_commit: u64,
-    /// The next journal file, once it has been chosen. The last commit batch of the current file points to it.
+    /// The next journal file, once it has been chosen. The last commit of the current file points to it.
     next_file: Option<u32>,
 }
 
-/// Where in the journal there is space for a commit batch.
+/// Where in the journal there is space for a group commit.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(crate) enum Placement {
     Here,
-    /// In the next file, after an empty commit batch at the end of the current file has pointed to it.
+    /// In the next file, after an empty commit at the end of the current file has pointed to it.
     NextFile,
     NoSpace,
 }
@@ -138,8 +138,8 @@ impl JournalWriter {
         self.number
     }
 
-    /// Finds space for a commit batch of this size. A durable pointer to the next file is written before that file is
-    /// used, so that recovery notices if the file with the newest commits is lost.
+    /// Finds space for a commit of this size. A durable pointer to the next file is written before that file is used,
+    /// so that recovery notices if the file with the newest commits is lost.
     pub fn reserve(&mut self, space: &mut JournalFiles, bytes: u64) -> Placement {
         let bytes = bytes + KEPT_BYTES;
         if let Some(next) = self.next_file.take()
@@ -173,7 +173,7 @@ impl JournalWriter {
         self.at = 0;
     }
 
-    /// Returns the header of the next commit batch, for the builder to complete, and its position.
+    /// Returns the header of the next commit, for `CommitBatchBuilder` to complete, and its position.
     pub fn next_header(&self, kind: CommitBatchKind) -> (CommitBatchHeader, JournalPosition) {
         assert!(self.durable_commit < self.number, "a header confirms only earlier commit batches");
         let place = JournalPosition { file_number: self.slot.number, at: self.at };
@@ -191,7 +191,7 @@ impl JournalWriter {
         (header, place)
     }
 
-    /// Writes a finished commit batch at the current position, and advances the position.
+    /// Writes a finished group commit at the current position, and advances the position.
     pub fn write(&mut self, bytes: &[u8], crc: u32) -> io::Result<()> {
         let end = self.at + bytes.len() as u64;
         assert!(end <= self.slot.size_bytes, "a commit batch fits into its preallocated file");
@@ -202,7 +202,7 @@ impl JournalWriter {
         Ok(())
     }
 
-    /// Writes a commit batch without records. Returns its size in bytes.
+    /// Writes a commit without records. Returns its size in bytes.
     pub fn write_empty(&mut self, kind: CommitBatchKind) -> io::Result<usize> {
         let mut builder = CommitBatchBuilder::new(self.incarnation, BLOCK);
         let (header, place) = self.next_header(kind);
@@ -216,7 +216,7 @@ impl JournalWriter {
         &self.slot.file
     }
 
-    /// The point after the newest commit batch.
+    /// The journal position after the newest commit.
     pub fn point(&self) -> JournalCursor {
         JournalCursor {
             number: self.number,

@@ -21,7 +21,8 @@ pub struct AppendedBatch {
     pub last_offset: Offset,
     pub log_append_time: Option<Timestamp>,
     pub log_start: Offset,
-    /// The produce response waits for this offset to be acknowledged: the end of the batch or of its original.
+    /// The produce response waits until the log is acknowledged up to here: the batch's end or, for a duplicate, the
+    /// end of the original.
     pub end: Offset,
     /// Whether the log already had this batch, so that nothing was appended.
     pub is_duplicate: bool,
@@ -45,13 +46,13 @@ pub enum AppendError {
     Paused,
     /// The batch has an invalid producer epoch, sequence number or transaction state.
     Producer(ProducerError),
-    /// Acknowledged records after this offset may have been lost, so their offsets must not be reused.
+    /// Disk damage may have lost acknowledged records after this offset, so their offsets must not be reused.
     UnknownEnd { end: Offset },
 }
 
 impl Log {
-    /// Appends a validated batch as the leader. Does not wait for the disk: the batch is safe once the acknowledged end
-    /// reaches [`AppendedBatch::end`].
+    /// Appends a validated batch as the leader. Does not wait for the disk: the batch is safe once
+    /// [`Self::acknowledged_end`] reaches [`AppendedBatch::end`].
     pub fn append(
         &self,
         batch: &Validated,
@@ -164,7 +165,7 @@ impl Log {
         }
     }
 
-    /// Adds the batch to the in-memory tail, after rolling a new segment if necessary.
+    /// Adds the batch to the log's in-memory buffer, after rolling a new segment if necessary.
     fn put(&self, state: &mut LogState, new: &NewBatch<'_>, now: Timestamp) {
         let incoming =
             IncomingBatch { size_bytes: new.size_bytes(), max_timestamp: new.max_timestamp, last_offset: new.last };
@@ -236,7 +237,7 @@ fn check_producer(state: &LogState, batch: &Validated, offset: Offset) -> Result
         ProducerCheck::Duplicate(original) => Ok(Some(AppendedBatch {
             base_offset: original.first_offset(),
             last_offset: original.last_offset,
-            // Kafka returns the original's timestamp, even if the producer set it (`UnifiedLog.append`).
+            // For a duplicate, Kafka returns the original batch's timestamp, even a CreateTime (`UnifiedLog.append`).
             log_append_time: Some(original.timestamp),
             log_start: state.ends().log_start,
             end: original.last_offset.next(),

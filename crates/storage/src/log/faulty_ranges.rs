@@ -1,5 +1,5 @@
-//! Faulty ranges: offsets whose records are damaged on disk (invariant 7). Reads within them fail, and the records
-//! around them are still served.
+//! Faulty ranges: offsets whose records are damaged on disk. They are never truncated away. Reads within them fail, and
+//! the records around them are still served.
 use std::io::ErrorKind;
 use std::ops::Range;
 use std::sync::Arc;
@@ -19,7 +19,7 @@ impl Log {
         self.state().faulty.clone()
     }
 
-    /// Marks the whole log as faulty, because its former content is unknown.
+    /// Marks all offsets of the log as damaged, because its former content is unknown.
     pub(crate) fn mark_lost(&self) {
         let mut state = self.state();
         let range = state.ends().log_start..Offset(i64::MAX);
@@ -74,7 +74,7 @@ impl Log {
         Ok(!found.is_empty())
     }
 
-    /// Runs `read` (blocking). If it hits damage, marks the faulty range and retries, which skips that range.
+    /// Runs `read` (blocking). If it hits damage, marks the damaged offsets and retries, which skips them.
     pub(super) fn read_skipping_damage<T>(
         &self,
         segment: &Arc<Segment>,
@@ -96,7 +96,7 @@ pub(super) fn is_damage(error: &SegmentError) -> bool {
 }
 
 impl LogState {
-    /// Whether acknowledged records may have been lost from the end of the log (invariant 8).
+    /// Whether acknowledged records may have been lost from the end of the log. Producers then cannot append.
     pub(super) fn has_unknown_end(&self) -> bool {
         self.faulty.last().is_some_and(|range| range.end == Offset(i64::MAX))
     }
@@ -105,12 +105,12 @@ impl LogState {
         self.faulty.iter().find(|range| range.contains(&offset))
     }
 
-    /// Returns the start of the first faulty range above `offset`, or `i64::MAX` if there is none.
+    /// Returns the start of the first damaged offset range above `offset`, or `i64::MAX` if there is none.
     pub(super) fn undamaged_end(&self, offset: Offset) -> Offset {
         self.faulty.iter().map(|range| range.start).find(|start| *start > offset).unwrap_or(Offset(i64::MAX))
     }
 
-    /// Forgets the faulty ranges below the log start offset, where nobody can read.
+    /// Forgets the damaged offset ranges below the log start offset, where nobody can read.
     pub(crate) fn unmark_below(&mut self, log_start: Offset) {
         self.faulty.retain_mut(|range| {
             range.start = range.start.max(log_start);

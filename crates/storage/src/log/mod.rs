@@ -40,7 +40,8 @@ pub trait LogListener: Send + Sync {
     }
 }
 
-/// The offsets of a log. `log_start <= durable_end <= log_end`, except briefly during a reset to a higher offset.
+/// The offsets of a log. `log_start <= durable_end <= log_end`, except briefly while the log is emptied and restarted
+/// at a higher offset.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct LogOffsets {
     pub log_start: Offset,
@@ -124,8 +125,8 @@ impl Log {
         state.acknowledged_end()
     }
 
-    /// Raises the log's high watermark. [`Self::truncate_to`] never goes below it (invariant 9), even after a restart,
-    /// since checkpoints store it.
+    /// Raises the log's high watermark. [`Self::truncate_to`] never goes below it, even after a restart, since
+    /// checkpoints store it.
     pub fn learn_high_watermark(&self, offset: Offset) {
         if offset <= self.high_watermark_learned() {
             return;
@@ -144,7 +145,7 @@ impl Log {
         Offset(self.high_watermark.load(Ordering::Relaxed))
     }
 
-    /// Replaces the configuration. It applies from the next commit, append, roll or retention check on.
+    /// Replaces the configuration. It applies from the next journal commit, append, roll or retention check on.
     pub fn configure(&self, mut config: LogConfig) {
         let mut state = self.state();
         if self.shared.settings.has(Mutant::SwitchWithoutSync) && state.is_relaxed() {
@@ -217,7 +218,8 @@ impl Log {
         self.state().compaction.set_being_copied(false);
     }
 
-    /// How many truncations, resets and compactions have changed the log. A copy must restart if this changes.
+    /// How many truncations (partial or full) and compactions have changed the log. A copy to another log directory
+    /// must restart if this changes.
     pub fn rewrites(&self) -> u64 {
         self.state().compaction.rewrites()
     }
@@ -245,8 +247,8 @@ impl Log {
         self.state().producers.first_unstable_offset()
     }
 
-    /// Returns the aborted transactions with records in the range, for `read_committed` fetches. Fails if the range
-    /// begins below the log start offset, where they are forgotten; the caller must then discard what it has read.
+    /// Returns the aborted transactions with records in `range`, for `read_committed` fetches. Fails if `range` begins
+    /// below the log start offset, where they are no longer known; the caller must then discard what it has read.
     pub fn aborted_transactions(&self, range: Range<Offset>) -> Result<Vec<AbortedTransaction>, ReadError> {
         let state = self.state();
         let LogOffsets { log_start, log_end, .. } = state.ends().public();
@@ -264,7 +266,7 @@ impl Log {
         is_written && !state.has_operations() && !state.queues.is_with_committer() && !state.is_truncating()
     }
 
-    /// Adds the log to the committer's queue. The caller holds the log's lock.
+    /// Queues the log for the next group commit to the journal. The caller holds the log's lock.
     pub(crate) fn enqueue(&self, state: &mut LogState) {
         let is_new = state.queues.join_committer();
         let is_large = state.queues.join_large(self.shared.settings.direct_bytes);

@@ -1,5 +1,6 @@
-//! Log operations other than appends: truncation, reset, advancing the log start offset, and deletion. Each is
-//! journaled first. Files are changed and the caller gets its result only when the journal record is durable.
+//! Log operations other than appends: truncation, reset (Kafka's `truncateFullyAndStartAt`), advancing the log start
+//! offset, and deletion. Each is first written to the journal (write-ahead log). Files are changed and the caller gets
+//! its result only when the journal record is durable.
 use std::collections::VecDeque;
 use std::fmt;
 use std::sync::Arc;
@@ -17,14 +18,14 @@ use crate::settings::Mutant;
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum TruncateError {
-    /// The offset is below this replica's high watermark, so nothing was truncated (invariant 9).
+    /// The offset is below this replica's high watermark, so nothing was truncated.
     BelowHighWatermark {
         high_watermark: Offset,
     },
     Deleted,
     Offline,
     /// The offset is below the log start offset, or compaction may have removed older values in favour of the records
-    /// that would be truncated. Nothing was truncated; the log must be reset instead.
+    /// that would be truncated. Nothing was truncated; the log must be emptied with [`Log::reset_to`] instead.
     ResetRequired,
     /// Another truncation is in progress.
     Paused,
@@ -39,7 +40,7 @@ pub enum LogStartError {
 
 impl Log {
     /// Removes the batch that contains `offset` and all later ones, with their leader epochs. Appends are paused until
-    /// the truncation is durable and applied. The ticket yields the new log end offset.
+    /// the truncation is durable and applied. The result is the new log end offset.
     pub fn truncate_to(&self, offset: Offset) -> Ticket<Result<Offset, TruncateError>> {
         let high_watermark = self.high_watermark_learned();
         if offset < high_watermark {
@@ -88,16 +89,17 @@ impl Log {
         if offset < state.compaction.compacted_end() || files.segments[files.index_of(offset)].generation() > 0 {
             return true;
         }
-        // Neither an unfinished cleaner run nor compaction on the leader records how far its offset map reached, but
-        // only committed records supersede others. After a crash the high watermark may be too low; the active segment
-        // is still safe, since the cleaner never reads it.
+        // It is unknown how far the offset map of an unfinished compaction, or of one on the leader, reached. But only
+        // committed records supersede others, so offsets from the high watermark on are safe. After a crash the high
+        // watermark may be too low; the active segment is still safe, since the cleaner never reads it.
         let is_compacted = state.config().compacts || state.compaction.is_replacing() || state.was_compacted();
         is_compacted
             && (offset < self.high_watermark_learned() || may_be_committed && offset < files.active().base_offset())
     }
 
-    /// Empties the log and restarts it at `start`, which also becomes its high watermark. Committed records at or above
-    /// `start` are backed up to `set-aside/`. Appends are paused until the reset is durable and applied.
+    /// Empties the log and restarts it at `start` (Kafka's `truncateFullyAndStartAt`), which also becomes its high
+    /// watermark. Committed records at or above `start` are backed up to `set-aside/`. Appends are paused until the
+    /// change is durable and applied.
     pub fn reset_to(&self, start: Offset) -> Ticket<Result<Offset, TruncateError>> {
         self.reset(start, false)
     }
@@ -178,7 +180,7 @@ impl Log {
         removed
     }
 
-    /// Applies a durable reset in memory. Returns all the old segments.
+    /// Empties the log in memory and restarts it at `start`, once that is durable. Returns all the old segments.
     pub(crate) fn restart(&self, start: Offset) -> VecDeque<Arc<Segment>> {
         let now = Timestamp(self.shared.env.clock.wall_ms());
         let mut state = self.state();
@@ -188,8 +190,8 @@ impl Log {
         removed
     }
 
-    /// Advances the log start offset, for DeleteRecords and retention. The ticket yields the log start offset once it
-    /// is durable. It never moves back.
+    /// Advances the log start offset, for DeleteRecords and retention. The result is the log start offset, once it is
+    /// durable. The offset never moves back.
     pub fn advance_log_start(&self, offset: Offset) -> Ticket<Result<Offset, LogStartError>> {
         let (sender, ticket) = oneshot::channel();
         let mut state = self.state();
@@ -226,14 +228,14 @@ impl Log {
         ticket
     }
 
-    /// Resumes appends after a pause.
+    /// Resumes the appends that a truncation has paused.
     pub(crate) fn open_gate(&self, state: &mut LogState) {
         state.resume();
         self.shared.budget.capacity_changed.notify_waiters();
     }
 }
 
-/// Resolves a ticket, if its receiver is still waiting.
+/// Sends the result of an operation, if its caller is still waiting.
 pub(crate) fn resolve<T>(sender: TicketSender<T>, with: T) {
     let _ = sender.send(with);
 }

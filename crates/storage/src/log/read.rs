@@ -64,7 +64,7 @@ pub enum ReadError {
     Corrupt { name: TopicPartition, position: u64, reason: String },
     /// The log has been deleted.
     Deleted,
-    /// The records in this range are damaged or lost.
+    /// The records in this range of offsets are damaged or lost.
     Faulty { name: TopicPartition, range: Range<Offset> },
     /// A segment file could not be read.
     Io(String),
@@ -127,7 +127,7 @@ impl Log {
             let found = match (read(), access) {
                 // Compaction or retention removed the segment during the read.
                 (Err(_), _) if !self.state().files().holds(&segment) => continue,
-                // The damage is now marked, so the next iteration fails for that range or reads around it.
+                // The damaged offsets are now marked, so the next iteration fails for them or reads around them.
                 (Err(error), Access::Blocking)
                     if is_damage(&error) && damage_scans < DAMAGE_SCANS_MAX && self.scan_for_damage(&segment)? =>
                 {

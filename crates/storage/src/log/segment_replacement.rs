@@ -15,8 +15,8 @@ use crate::settings::Mutant;
 
 impl Log {
     /// Starts replacing `sources` with `segment`, whose file and directory must already be synced. Returns `None` if
-    /// they can no longer be replaced; the caller then discards `segment`. The ticket resolves after the swap, or fails
-    /// if the log was deleted.
+    /// they can no longer be replaced; the caller then discards `segment`. The result arrives after the swap, and is an
+    /// error if the log was deleted.
     pub(crate) fn begin_replace(
         &self,
         sources: &[Arc<Segment>],
@@ -62,8 +62,8 @@ impl Log {
     }
 }
 
-/// Returns the offset range of `sources`, if they are consecutive segments of the log and old enough that replay from
-/// neither checkpoint writes to them.
+/// Returns the offset range of `sources`, if they are consecutive segments of the log and so old that journal replay
+/// would not write to them, whichever checkpoint it starts from.
 fn may_replace(state: &LogState, sources: &[Arc<Segment>]) -> Option<std::ops::Range<Offset>> {
     let first = sources.first()?.base_offset();
     let index = state.files().segments.partition_point(|segment| segment.base_offset() < first);

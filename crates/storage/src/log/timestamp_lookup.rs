@@ -75,7 +75,8 @@ impl Log {
         let mut decompressor = Decompressor::default();
         let mut best: Option<TimestampOffset> = None;
         for (segment, written) in &segments {
-            // The summary includes the in-memory tail, so its max timestamp is an upper bound for the file.
+            // The segment summary includes batches still in memory, so its max timestamp is an upper bound for the
+            // file.
             if best.is_some_and(|best| segment.summary().max_timestamp <= best.timestamp) {
                 continue;
             }

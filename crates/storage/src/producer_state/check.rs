@@ -19,7 +19,7 @@ pub enum ProducerCheck {
 /// The state kept while a transaction is verified with its coordinator (KIP-890).
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Verification {
-    /// The lowest sequence number seen in this epoch during verification. No higher one may be appended first.
+    /// The lowest sequence number seen in this epoch during verification. The first append must not have a higher one.
     pub lowest_sequence: Sequence,
     /// Whether the producer uses transaction version 2, in which a producer without state must begin at sequence 0.
     pub supports_epoch_bump: bool,

@@ -109,7 +109,8 @@ impl ProducerState {
         self.end = last.next();
     }
 
-    /// Applies a transaction marker at `offset`. Returns the transaction that it ended, unless that had no records.
+    /// Applies a transaction marker at `offset`. Returns the transaction that it ended, or `None` if that had no
+    /// records.
     pub fn apply_marker(
         &mut self,
         id: ProducerId,
@@ -190,7 +191,7 @@ impl ProducerState {
         self.transactions.first_unstable_offset()
     }
 
-    /// Returns the aborted transactions with records in the range, in the order of their markers.
+    /// Returns the aborted transactions with records in `range`, in the order of their markers.
     pub fn aborted_within(&self, range: Range<Offset>) -> Vec<AbortedTransaction> {
         self.transactions.aborted_within(range)
     }

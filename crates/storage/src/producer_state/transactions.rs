@@ -79,8 +79,8 @@ impl Transactions {
         });
     }
 
-    /// Returns exactly the aborted transactions with records in the range. An extra one would make the consumer skip
-    /// that producer's records until it sees an abort marker.
+    /// Returns exactly the aborted transactions with records in `range`. An extra one would make the consumer skip that
+    /// producer's records until it sees an abort marker.
     pub(super) fn aborted_within(&self, range: Range<Offset>) -> Vec<AbortedTransaction> {
         let ended = self.aborted.partition_point(|aborted| aborted.last_offset < range.start);
         let mut found = Vec::new();

@@ -11,8 +11,8 @@ use crate::journal::scan::{JournalScan, ScannedBody, ScannedRecord};
 use crate::layout;
 use crate::segment::{FileKind, file_name};
 
-/// Ends the journal before the first commit batch with a torn direct write, unless that batch is known to be durable.
-/// Returns the ids of the logs whose direct writes were discarded.
+/// Ends the journal before the first commit whose data was written straight to a segment and is torn there, unless that
+/// commit is known to be durable. Returns the ids of the logs whose segment writes were discarded.
 pub(crate) fn end_at_torn_direct_write(
     disk: &dyn Disk,
     root: &Path,

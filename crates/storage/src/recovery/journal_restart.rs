@@ -1,4 +1,4 @@
-//! Restarts the journal during recovery: makes the accepted commit batches durable, and opens a new incarnation.
+//! Restarts the journal during recovery: makes the replayed commits durable, and writes the first commit of this run.
 use std::collections::BTreeSet;
 use std::io::{ErrorKind, IoSlice};
 use std::path::Path;
@@ -17,8 +17,8 @@ use crate::rare_states::RareState;
 use crate::segment::{FileKind, file_name};
 use crate::settings::Mutant;
 
-/// Rewrites and syncs the commit batches not known to be durable, and their direct writes, since they may be only in
-/// the page cache. This must happen before any of their operations is applied.
+/// Rewrites and syncs the journal commits not known to be durable, and the segment data that they refer to, since both
+/// may be only in the page cache. This must happen before any of their operations is applied.
 pub(super) fn make_durable(
     shared: &LogDirContext,
     journal_files: &[JournalFile],
@@ -65,7 +65,7 @@ pub(super) fn make_durable(
     Ok(())
 }
 
-/// Writes the opening commit batch of this process incarnation, after which the journal accepts writes.
+/// Writes the empty commit that marks this startup, after which the journal accepts writes.
 pub(super) fn begin_incarnation(
     shared: &Arc<LogDirContext>,
     journal_files: &[JournalFile],
@@ -76,7 +76,7 @@ pub(super) fn begin_incarnation(
     let disk = &*shared.env.disk;
     let directory = shared.path.join(layout::JOURNAL);
     let io = |error: std::io::Error| io_error(&directory, &error);
-    // Foreign entries that are named like journal files occupy their numbers too.
+    // Unrelated files or directories that are named like journal files occupy those file numbers too.
     let entries = disk.read_dir(&directory).map_err(io)?;
     let number =
         |name: &str| parse_journal_file_name(name).or_else(|| parse_journal_file_name(name.strip_suffix(".new")?));
@@ -100,13 +100,13 @@ pub(super) fn begin_incarnation(
     let mut journal = JournalWriter::new(incarnation, current, scanned.end, next);
     let mut room = journal.reserve(&mut space, BLOCK as u64);
     if room == Placement::NoSpace {
-        // All journal files are full and still needed, so a new one is created for the opening commit batch.
+        // All journal files are full and still needed, so a new one is created for the commit that marks this startup.
         shared.settings.reached(RareState::JournalFileForOpening);
         let slot = create_journal_file(disk, &directory, shared.settings.journal_file_bytes, &mut space)?;
         space.free.push_back(slot);
         room = journal.reserve(&mut space, BLOCK as u64);
     }
-    // `Placement::NextFile` is fine too, since the opening commit batch itself points to the next file.
+    // `Placement::NextFile` is fine too, since the commit that marks this startup itself points to the next file.
     assert!(room != Placement::NoSpace, "a new file has space");
     journal.write_empty(CommitBatchKind::Opening).map_err(io)?;
     journal.file().sync_data().map_err(io)?;

@@ -60,7 +60,7 @@ pub(super) fn repair_all(
         let mut repair = LogRepair::new(shared, directory, scanned.durable_commit, &plan, mode);
         repair.keeps_snapshot = shared.settings.has(Mutant::UseSnapshotBeyondEnd);
         repair.begin(&mut plan)?;
-        // A log's ranges in one commit batch get the same sort key, so that they stay in offset order.
+        // A log's offset ranges within one journal commit get the same sort key, so that they stay in offset order.
         let (mut commit, mut journal_at) = (0, 0);
         for range in std::mem::take(&mut plan.ranges) {
             if range.commit != commit {

@@ -1,6 +1,6 @@
-//! Crash recovery. It reads the newest valid checkpoint and the journal after it, computes a plan for every log, and
-//! repairs the logs. Nothing counts as durable until it has written the opening commit batch of the new process
-//! incarnation. Recovery is idempotent: after a crash in it, the next one reaches the same state.
+//! Crash recovery. It reads the newest valid checkpoint and the journal (write-ahead log) after it, computes a plan for
+//! every log, and repairs the logs. Nothing counts as durable until recovery has written the empty journal commit that
+//! marks this startup. Recovery is idempotent: after a crash in it, the next one reaches the same state.
 pub(crate) mod checkpoint_loader;
 pub(crate) mod direct_writes;
 mod error;
@@ -111,7 +111,7 @@ pub(crate) fn recover(shared: &Arc<LogDirContext>) -> Result<RecoveredDirectory,
 
     let has_damage = !scanned.damage.is_empty() || found.starts.contains(&0);
     let wants_checkpoint = has_damage || shared.has_accepted_loss.load(Ordering::Relaxed);
-    // A clean shutdown ends with a checkpoint, so the journal has no newer commit batch.
+    // A clean shutdown ends with a checkpoint, so the journal has no newer commit.
     let was_clean = header.is_clean && scanned.end.number == header.durable_commit + 1 && scanned.damage.is_empty();
     let oldest = found.starts[0].min(found.starts[1]);
     let journal = begin_incarnation(shared, &journal_files, &scanner.heads(), &scanned, oldest)?;

@@ -29,7 +29,7 @@ pub(super) fn set_orphans_aside(
             continue;
         }
         let path = root.join(&entry.name);
-        // If creation records may have been lost, a directory unknown to the checkpoint may belong to a live log.
+        // If the journal may have lost the creation of logs, a directory unknown to the checkpoint may be a live log's.
         let is_deleted = log_id < checkpointed_log_id || plans.deleted.contains(&log_id);
         if log_id < known_before && (is_deleted || !plans.may_lack_logs) {
             shared.settings.reached(RareState::OrphanOfDeleted);

@@ -1,5 +1,5 @@
 //! Computes a recovery plan for each log before any file is touched, by applying the journal records in order to the
-//! log's checkpoint entry. Does no I/O: damage and inconsistencies are reported, not repaired.
+//! log's state in the checkpoint. Does no I/O: damage and inconsistencies are reported, not repaired.
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::ops::Range;
@@ -15,7 +15,7 @@ use crate::log::state::LogPosition;
 use crate::segment::SegmentSummary;
 use crate::settings::Durability;
 
-/// The recovery plan of one log: its state, and where to find each range above its recovery point.
+/// The recovery plan of one log: its state, and where to find the data above its recovery point.
 #[derive(Debug)]
 pub(crate) struct RecoveryPlan {
     pub log_id: u64,
@@ -23,10 +23,10 @@ pub(crate) struct RecoveryPlan {
     pub name: TopicPartition,
     pub durability: Durability,
     pub log_start: Offset,
-    /// The first offset of a log that was created or reset after the checkpoint.
+    /// The first offset of a log that was created or fully truncated after the checkpoint.
     pub base: Offset,
     pub high_watermark: Offset,
-    /// The log's checkpoint entry, or `None` if the log was created after the checkpoint.
+    /// The log's state in the checkpoint, or `None` if the log was created after the checkpoint.
     pub entry: Option<CheckpointEntry>,
     /// The recovery point. A truncation lowers only its offset, and the byte position is then stale.
     pub synced: LogPosition,
@@ -34,14 +34,14 @@ pub(crate) struct RecoveryPlan {
     pub truncated_to: Option<Offset>,
     /// The last segment after the truncation to `truncated_to`, if the journal record describes it.
     pub left: Option<SegmentSummary>,
-    /// Whether the log was reset after the checkpoint. `entry` is then `None`.
+    /// Whether the log was emptied and restarted at a new offset after the checkpoint. `entry` is then `None`.
     pub is_reset: bool,
-    /// The number of the backup directory in `set-aside/` for the last truncation or reset, or 0 if there is none.
+    /// The number of the directory in `set-aside/` with the records that the last truncation removed, or 0 if none.
     pub set_aside: u32,
-    /// The offset of the last truncation, unless a `synced` record followed it. The files of a `durability=relaxed` log
-    /// may still hold the truncated records.
+    /// The offset of the last truncation, unless the journal says that the segments were synced since. The files of a
+    /// `durability=relaxed` log may still hold the truncated records.
     pub unsynced_truncation: Option<Offset>,
-    /// The log's journaled ranges above the recovery point, contiguous and in order.
+    /// The log's offset ranges in the journal above the recovery point, contiguous and in order.
     pub ranges: Vec<JournaledRange>,
     /// The newest journal commit with a record for this log.
     pub lsn: u64,
@@ -57,7 +57,7 @@ pub(crate) struct RecoveryPlan {
     pub is_touched: bool,
 }
 
-/// A range of a log's offsets that one journal record covers.
+/// The range of a log's offsets that one journal record holds or refers to.
 #[derive(Clone, Debug)]
 pub(crate) struct JournaledRange {
     pub commit: u64,
@@ -66,7 +66,7 @@ pub(crate) struct JournaledRange {
     /// The segment position of the batch at offset `from`.
     pub place: SegmentPosition,
     pub source: RangeSource,
-    /// The size of the range as it was written, including any part that was truncated later.
+    /// The size of these batches as they were written, including any that were truncated later.
     pub size_bytes: u32,
     pub is_truncated: bool,
 }
@@ -124,11 +124,11 @@ pub(crate) struct RecoveryPlans {
     pub next_log_id: u64,
     /// Ids of logs that have journal records, but whose creation record is missing.
     pub without_creation: BTreeSet<u64>,
-    /// Whether creation records may have been lost, so that a log that is absent here may have existed.
+    /// Whether the journal may have lost the creation of logs, so that a log that is absent here may have existed.
     pub may_lack_logs: bool,
 }
 
-/// The end offset that replay has reached, by log id. It also checks continuity below the recovery point.
+/// The end offset that replay has reached, by log id. It is used to detect gaps, even below the recovery point.
 type ReplayedEnds = BTreeMap<u64, Offset>;
 
 impl RecoveryPlans {
@@ -186,7 +186,8 @@ impl RecoveryPlans {
         self.may_lack_logs = unattributed.is_some() || !self.without_creation.is_empty();
         for plan in self.logs.values_mut() {
             plan.settle(!damage.is_empty())?;
-            // An old `durability=relaxed` log was not journaled, so its end is found from its files instead.
+            // Earlier releases did not journal `durability=relaxed` logs, so the end of such a log is found from its
+            // files.
             let is_confirmed = unattributed.is_none_or(|commit| plan.confirmed_commit.max(plan.entry_lsn()) > commit);
             plan.has_unknown_end |= !is_confirmed && plan.durability == Durability::Flush;
         }
@@ -254,7 +255,7 @@ impl RecoveryPlan {
         }
     }
 
-    /// Clears the log's unknown-end mark, because the operator accepts the loss. Returns whether the mark was set.
+    /// Clears `has_unknown_end`, because the operator accepts that records may be lost. Returns whether it was set.
     pub fn accept_loss(&mut self) -> bool {
         let marks = self.faulty.len();
         self.faulty.retain(|range| range.end < Offset(i64::MAX));
@@ -319,7 +320,7 @@ impl RecoveryPlan {
         });
     }
 
-    /// Whether this journal commit is newer than the log's checkpoint entry.
+    /// Whether this journal commit is newer than the log's state in the checkpoint.
     fn is_behind_entry(&self, commit: u64) -> bool {
         self.entry.as_ref().is_none_or(|entry| commit > entry.lsn)
     }
@@ -402,7 +403,7 @@ impl RecoveryPlan {
             if from > expected {
                 self.lost(commit, expected, from);
             }
-            // A damaged record claimed too large an end offset, so its range is shortened.
+            // A damaged journal record claimed too large an end offset, so the range of lost offsets is shortened.
             while self.ranges.last().is_some_and(|last| matches!(last.source, RangeSource::Lost) && last.to > from) {
                 let last = self.ranges.pop().expect("checked above");
                 if last.from < from {
@@ -433,7 +434,7 @@ impl RecoveryPlan {
         self.truncate_ranges(to);
         ends.insert(self.log_id, to);
         if !self.is_behind_entry(commit) {
-            return; // The checkpoint entry already includes this truncation.
+            return; // The log's state in the checkpoint already reflects this truncation.
         }
         self.faulty.retain_mut(|range| {
             range.end = range.end.min(to);
@@ -448,7 +449,7 @@ impl RecoveryPlan {
         self.synced.offset = self.synced.offset.min(to);
     }
 
-    /// Applies a reset of the log, which discards all earlier state.
+    /// Empties the log and restarts it at a new offset, which discards all earlier state.
     fn restart(&mut self, log_start: Offset, base: Offset, set_aside: u32) {
         self.entry = None;
         (self.log_start, self.base, self.high_watermark) = (log_start, base, log_start);
@@ -469,7 +470,8 @@ impl RecoveryPlan {
         }
     }
 
-    /// Keeps only the ranges above the recovery point, and checks that they reach the acknowledged end without a gap.
+    /// Keeps only the offset ranges above the recovery point, and checks that they reach the last acknowledged offset
+    /// without a gap.
     fn settle(&mut self, has_damage: bool) -> Result<(), ReplayError> {
         let synced = self.synced.offset;
         self.ranges.retain(|range| range.to > synced);

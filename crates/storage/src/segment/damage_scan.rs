@@ -16,7 +16,7 @@ use crate::leader_epochs::LeaderEpochs;
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Damage {
     pub positions: Range<u32>,
-    /// The offsets of the records that were in the range.
+    /// The offsets of the records that were in the damaged bytes.
     pub offsets: Range<Offset>,
 }
 

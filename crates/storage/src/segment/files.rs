@@ -55,8 +55,8 @@ impl Segment {
         }
     }
 
-    /// Writes batches that were already registered with `note`. The file stays open until it is synced, because the
-    /// kernel forgets a writeback error of a file that nobody has open.
+    /// Writes batches that were already added to the summary and indexes by `note`. The file stays open until it is
+    /// synced, because the kernel forgets a writeback error of a file that nobody has open.
     pub fn write_at(&self, parts: &[IoSlice<'_>], position: u32) -> Result<(), SegmentError> {
         let file = self.file()?;
         let size_bytes = parts.iter().map(|part| part.len()).sum::<usize>() as u32;

@@ -36,7 +36,7 @@ impl Segment {
                 if state.offsets.stored.is_some() && state.times.stored.is_some() {
                     return Ok(());
                 }
-                // The files need to cover only the batches before the first pending entry.
+                // The index files need entries only for the batches before the first entry that is still in memory.
                 let first = state.offsets.pending.first();
                 let first =
                     first.map_or(written, |entry| FilePosition { position: entry.position, offset: entry.offset });
@@ -51,7 +51,7 @@ impl Segment {
                 Some(log) if self.is_plausible(&*log, &offsets, &times, limit) => {
                     let from = offsets.checked.entries.last().copied();
                     let gap = self.rebuild(&*log, from, limit, interval_bytes);
-                    // No time index entries are added, since the max timestamp before the gap is unknown.
+                    // No time index entries are added, since the max timestamp before the unindexed batches is unknown.
                     RebuiltEntries { offsets: gap.offsets, times: Vec::new() }
                 }
                 Some(log) => {

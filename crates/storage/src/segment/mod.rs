@@ -65,7 +65,7 @@ struct SegmentState {
     is_open: bool,
     // Counts writes to the file, so that a sync is credited only with those that preceded it.
     writes: u64,
-    // The value of `writes` that the last sync covered. `synced <= writes`
+    // The value of `writes` when the last completed sync began. `synced <= writes`
     synced: u64,
     // Increases with each truncation or index invalidation, so that results of concurrent file reads can be discarded.
     truncations: u64,

@@ -18,7 +18,8 @@ pub struct OpenFiles {
     opened: Mutex<VecDeque<Weak<Segment>>>,
 }
 
-/// How many segments one open may try to close. A segment with unsynced writes or a reader stays open.
+/// How many other segments may be asked to close their files when one is opened. A segment with unsynced writes or a
+/// reader stays open.
 const ASKED_MAX: usize = 16;
 
 impl OpenFiles {

@@ -80,7 +80,7 @@ impl Segment {
         self.invalidate_indexes(request.written)?;
         match self.try_read(request, access)? {
             Search::Done(located) => Ok(located),
-            // Another thread has invalidated the index again meanwhile, or the file is changing.
+            // The index was just rebuilt, so another thread has invalidated it meanwhile, or the file is changing.
             Search::Cold | Search::IndexMismatch => Ok(ReadResult::Cold),
         }
     }
@@ -103,7 +103,7 @@ impl Segment {
                 Search::IndexMismatch => return Ok(Search::IndexMismatch),
             }
         };
-        // The range stops at the next damaged part, which the following read skips.
+        // The returned bytes stop at the next damaged part of the file, which the following read skips.
         let damage = self.damage().into_iter().map(|damage| damage.positions.start);
         let limit = damage.filter(|start| *start > first.position).fold(limit, u32::min);
         if first.position >= limit {
@@ -253,7 +253,7 @@ impl Segment {
         match place {
             EntryLookup::Here(entry) => Ok(Search::Done(Some(entry))),
             EntryLookup::Nowhere => Ok(Search::Done(None)),
-            // A concurrent truncation has unloaded the index again.
+            // A concurrent truncation has unloaded the index since it was loaded.
             EntryLookup::Unloaded => Ok(Search::Cold),
             EntryLookup::Page(page) => {
                 let found = page

@@ -80,7 +80,7 @@ fn writes_may_come_in_any_order_and_only_what_is_written_is_read() {
     for _ in 0..30 {
         model.append_sized(1, Timestamp(1), 1000);
     }
-    // Later batches are written first, as a direct write may do, which leaves a gap in the file.
+    // Later batches are written first, as when a large append bypasses the journal. This leaves a gap in the file.
     model.write(20..30);
     assert!(matches!(model.read_at(25, 0), ReadResult::End));
     model.write(0..10);

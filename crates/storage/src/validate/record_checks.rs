@@ -24,7 +24,7 @@ impl RecordChecks {
             offsets_in_sequence: true,
             faults: RecordFaults::default(),
             count: 0,
-            // For these batches Kafka skips keys and values, which shows in its error messages.
+            // If a batch keeps its compression, Kafka skips keys and values, which shows in its error messages.
             skips_bytes: source != Compression::None && source == target,
         }
     }

@@ -159,7 +159,8 @@ impl<'a> Validation<'a> {
             return Err(ValidateError::Records(std::mem::take(&mut checks.faults)));
         }
         if source == target && source != Compression::None && !checks.offsets_in_sequence && origin.is_client() {
-            // Kafka tries to rewrite such a batch, but fails because it has skipped the keys and values.
+            // Kafka tries to rewrite a compressed batch with wrong offset deltas, but fails, having skipped keys and
+            // values.
             return Err(ValidateError::NotRebuildable { reason: "Offsets of compressed records are not in sequence" });
         }
         // Kafka stores an uncompressed batch even if its offset deltas are not 0, 1, 2, which could give two records

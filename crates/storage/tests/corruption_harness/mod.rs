@@ -28,7 +28,7 @@ pub struct Image {
 pub enum Outcome {
     /// All records were recovered.
     Intact,
-    /// A range is marked as faulty, and all other records were recovered.
+    /// Some offsets are marked as damaged, and all other records were recovered.
     Marked,
     /// The log directory could not be opened.
     Refused,
@@ -156,7 +156,7 @@ impl Image {
         let marked = self.check_logs(&test);
         test.dir.checkpoint();
         test.run_for(Duration::from_millis(20));
-        // Breaks the reference cycle between the simulated process and its workers.
+        // Breaks the reference cycle between the simulated process and its threads.
         test.process.end();
         let test = open(test.disk.kill()).unwrap_or_else(|error| panic!("not opened again: {error}"));
         let again = self.check_logs(&test);
@@ -169,7 +169,7 @@ impl Image {
         if marked.is_empty() { Outcome::Intact } else { Outcome::Marked }
     }
 
-    /// Checks all logs. Returns the faulty ranges, by topic.
+    /// Checks all logs. Returns the offset ranges marked as damaged, by topic.
     fn check_logs(&self, test: &Harness) -> BTreeMap<String, Vec<std::ops::Range<Offset>>> {
         let mut marked = BTreeMap::new();
         for (topic, expected) in &self.held {

@@ -42,7 +42,7 @@ impl fmt::Display for Report {
 
 pub fn settings() -> Settings {
     Settings {
-        // A journal file has four blocks for commit batches, plus one reserved for the pointer to the next file.
+        // A journal file has four blocks for commits, plus one reserved for the pointer to the next file.
         journal_file_bytes: 20 << 10,
         journal_bytes_max: 120 << 10,
         checkpoint_bytes: u64::MAX / 2,
@@ -103,14 +103,14 @@ pub fn sample(ops: &[Op], length: usize, count: u64, bounds: &Bounds, report: &m
     }
 }
 
-/// How far the worker threads progress between two operations.
+/// How far the engine's background threads progress between two operations.
 #[derive(Clone, Copy, Debug)]
 pub enum Pace {
-    /// The workers finish all pending work.
+    /// The background threads finish all pending work.
     Settled,
-    /// The workers do nothing.
+    /// The background threads do nothing.
     AtOnce,
-    /// The workers take a few steps in random order, with this seed.
+    /// The background threads take a few steps in random order, with this seed.
     Random(u64),
 }
 
@@ -174,7 +174,7 @@ fn run(sequence: &[Op], pace: Pace, bounds: &Bounds, report: &mut Report) {
         }
     }
     if let Pace::Random(_) = pace {
-        // Late work, such as a compaction, is also interleaved randomly with other work.
+        // Work that remains after the last operation, such as a compaction, also runs in random order.
         for _ in 0..order.index(80) {
             step(&test, &mut order);
             model.observe(&test);
@@ -188,7 +188,7 @@ fn run(sequence: &[Op], pace: Pace, bounds: &Bounds, report: &mut Report) {
     test.process.end();
 }
 
-/// Prints the sequence when a test panics.
+/// Prints the sequence of operations when a test panics.
 struct PrintOnPanic<'a>(&'a str);
 
 impl Drop for PrintOnPanic<'_> {
@@ -210,7 +210,7 @@ fn step(test: &Harness, order: &mut SeededRng) {
     test.process.step_at(*order.pick(&runnable));
 }
 
-/// Steps the workers until they are idle, and tests a crash after each step.
+/// Steps the engine's background threads until they are idle, and tests a crash after each step.
 fn step_until_quiet(test: &Harness, model: &mut Model, crash: &mut impl FnMut(&Harness, &Model)) {
     let deadline = env::Clock::now(&*test.process) + Duration::from_millis(20);
     for _ in 0..3000 {
@@ -229,7 +229,7 @@ fn step_until_quiet(test: &Harness, model: &mut Model, crash: &mut impl FnMut(&H
 
 pub const TEARING: Tearing = Tearing::At512;
 
-/// Recovers from this disk. Without memory, recovery writes journaled data to segments instead of buffering it.
+/// Recovers from this disk. Without `has_memory`, recovery writes journaled data to segments instead of buffering it.
 pub fn open(disk: Disk, has_memory: bool) -> Result<Harness, storage::OpenError> {
     let memory_bytes_max = if has_memory { 1 << 20 } else { 0 };
     Harness::with_seed(disk, Settings { memory_bytes_max, ..settings() }, 9)
@@ -237,7 +237,7 @@ pub fn open(disk: Disk, has_memory: bool) -> Result<Harness, storage::OpenError>
 
 pub use harness::contents;
 
-/// Prints the commit batch headers of all journal files, to help debug a failure.
+/// Prints the commit headers of all journal files, to help debug a failure.
 pub fn show_journal(disk: &Disk) {
     for slot in 0..10 {
         let Some(bytes) = disk.visible(format!("{}/lane/lane-{slot:05}", harness::ROOT)) else { continue };

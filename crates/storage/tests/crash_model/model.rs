@@ -96,9 +96,9 @@ pub struct LogModel {
     waits: Vec<(Offset, usize)>,
     pub truncation: Option<PendingRequest<Offset, Result<Offset, storage::TruncateError>>>,
     pub reset: Option<PendingRequest<Offset, Result<Offset, storage::TruncateError>>>,
-    /// Batches that must be in `set-aside/`, because a truncation or reset removed committed records.
+    /// Batches that must be backed up in `set-aside/`, because a truncation removed committed records.
     pub set_aside: Vec<Bytes>,
-    /// Whether the pending truncation or reset must back up the records that it removes.
+    /// Whether the pending partial or full truncation must back up the records that it removes.
     pub sets_aside: bool,
     pub log_start_move: Option<PendingRequest<Offset, Result<Offset, storage::LogStartError>>>,
     pub deletion: Option<PendingRequest<(), Result<(), storage::Offline>>>,
@@ -262,7 +262,7 @@ impl Model {
         });
     }
 
-    /// Resets the log to an offset beyond its end or within it. In the second case committed batches are backed up.
+    /// Empties the log and restarts it beyond its end or within it. In the second case committed batches are backed up.
     fn reset(&mut self, test: &Harness) {
         let tag = self.tag as i64;
         self.with_main(test, |model, log| {
@@ -344,12 +344,12 @@ impl LogModel {
         self.batches[first..].concat()
     }
 
-    /// Whether a truncation or reset is pending. Another must not begin until it is done.
+    /// Whether a partial or full truncation is pending. Another must not begin until it is done.
     fn is_changing(&self) -> bool {
         self.truncation.is_some() || self.reset.is_some()
     }
 
-    /// Applies a completed reset to the model.
+    /// Applies a completed full truncation to the model.
     fn restart(&mut self, start: Offset) {
         if self.sets_aside {
             // Batches that compaction may have removed earlier are not expected in the backup.
@@ -365,7 +365,8 @@ impl LogModel {
         };
     }
 
-    /// Returns the model to check a recovered log against. A pending reset may have completed before the crash.
+    /// Returns the model to check a recovered log against. A pending full truncation may have completed before the
+    /// crash.
     pub fn as_found(&self, log: &Log) -> LogModel {
         let mut model = self.clone();
         if let Some(start) = self.reset.as_ref().map(|asked| asked.what)

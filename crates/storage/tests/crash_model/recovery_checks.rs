@@ -188,7 +188,7 @@ fn check_log(log: &storage::Log, model: &LogModel, required: usize, topic: &str,
     assert!(held == model.batches[from..found].concat(), "{}: log {topic} holds other bytes than appended", case());
 }
 
-/// Checks that committed batches removed by a truncation or reset are backed up in `set-aside/`.
+/// Checks that committed batches removed by a partial or full truncation are backed up in `set-aside/`.
 fn check_set_aside(test: &Harness, log: &storage::Log, model: &LogModel, required: usize, case: &dyn Fn() -> String) {
     let end = log.ends().log_end;
     assert!(log.high_watermark_learned() <= end, "{}: more is committed than {log:?} holds", case());

@@ -1,5 +1,5 @@
-//! A test harness with one log directory on a simulated disk. Worker threads are stepped manually, so each test
-//! controls their interleaving. Time advances only when all workers are idle.
+//! A test harness with one log directory on a simulated disk. The engine's background threads (workers) are stepped
+//! manually, so each test controls their interleaving. Time advances only when all of them are idle.
 use std::io;
 use std::net::SocketAddr;
 use std::path::Path;
@@ -88,12 +88,12 @@ impl Harness {
         Ok(Harness { disk, process, dir })
     }
 
-    /// Runs the workers until all are idle, without advancing the clock.
+    /// Runs the engine's background threads until all are idle, without advancing the clock.
     pub fn run(&self) {
         while self.process.step_any() {}
     }
 
-    /// Runs the workers while the clock advances by `span`.
+    /// Runs the engine's background threads while the clock advances by `span`.
     pub fn run_for(&self, span: Duration) {
         let end = self.process.now() + span;
         loop {
@@ -131,7 +131,7 @@ impl Harness {
         self.dir.log(topic_id(topic), 0).unwrap()
     }
 
-    /// Runs the workers until the ticket resolves.
+    /// Runs the engine's background threads until the operation's result arrives.
     pub fn wait<T>(&self, mut ticket: storage::Ticket<T>) -> T {
         for _ in 0..1000 {
             self.run_for(Duration::from_millis(1));
@@ -255,13 +255,13 @@ impl SimProcess {
         self.wall_ms.store(wall_ms, Ordering::Relaxed);
     }
 
-    /// Steps the first runnable worker. Returns false if all are idle.
+    /// Steps the first background thread that has work. Returns false if all are idle.
     pub fn step_any(&self) -> bool {
         let count = self.workers.lock().len();
         (0..count).any(|index| self.step_at(index))
     }
 
-    /// Returns the indexes of the workers that have work to do.
+    /// Returns the indexes of the background threads that have work to do.
     pub fn runnable(&self) -> Vec<usize> {
         let workers = self.workers.lock();
         (0..workers.len()).filter(|index| workers[*index].is_runnable(self.now())).collect()
@@ -301,7 +301,7 @@ impl SimProcess {
         workers.iter().filter_map(at).min()
     }
 
-    /// Ends the simulated process and drops its workers.
+    /// Ends the simulated process and drops its threads.
     pub fn end(&self) {
         self.workers.lock().clear();
     }

@@ -199,7 +199,7 @@ impl Model {
         if truncate.is_none() && chance.happens(0.5) {
             self.test.run_for(Duration::from_secs(2));
         }
-        // Starts a compaction and steps the workers randomly, so that the crash interrupts some work.
+        // Starts a compaction and steps the background threads randomly, so that the crash interrupts some work.
         self.test.dir.compact();
         for _ in 0..chance.index(120) {
             let runnable = self.test.process.runnable();

@@ -1,4 +1,4 @@
-//! A log's compaction state, including which segments the checkpoints cover and the cleaner may thus replace.
+//! A log's compaction state, including which segments are old enough (below the checkpoints) to be replaced.
 use record::Offset;
 
 use super::LogPosition;
@@ -51,7 +51,7 @@ impl CompactionState {
         self.checkpointed.truncate(base);
     }
 
-    /// Records that the log was reset to `start`.
+    /// Records that the log was emptied and restarted at `start`.
     pub(super) fn restart(&mut self, start: Offset) {
         self.rewrites += 1;
         self.compacted_end = start;
@@ -63,7 +63,7 @@ impl CompactionState {
         self.compacted_end = self.compacted_end.max(end);
     }
 
-    /// How many truncations, resets and compactions have changed the log.
+    /// How many truncations (partial or full) and compactions have changed the log.
     pub fn rewrites(&self) -> u64 {
         self.rewrites
     }
@@ -78,8 +78,9 @@ impl CompactionState {
     }
 }
 
-/// What the two checkpoints cover of a log: the segment of its recovery point in each, and whether they have its
-/// producer state. Replay never writes to segments before both recovery points, so the cleaner may replace those.
+/// What each of the two checkpoint files knows of a log: the segment of the recovery point, and whether it has the
+/// producer state. Journal replay never writes to segments before both recovery points, so the cleaner may replace
+/// those.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct CheckpointCoverage {
     captured: Offset,
@@ -91,13 +92,13 @@ pub(crate) struct CheckpointCoverage {
 }
 
 impl CheckpointCoverage {
-    /// Records that the checkpoint in progress has just captured this log.
+    /// Notes that the checkpoint in progress has just recorded this log's state.
     pub fn capture(&mut self, synced: &LogPosition) {
         self.captured = synced.place.segment;
         self.captured_producers = true;
     }
 
-    /// Records that the checkpoint that captured this log is durable and has replaced the older one.
+    /// Notes that the checkpoint with this log's state is durable and has replaced the older checkpoint.
     pub fn complete(&mut self) {
         self.durable = [self.durable[1], self.captured];
         if std::mem::take(&mut self.captured_producers) {

@@ -11,14 +11,15 @@ use crate::segment::{FilePosition, Segment, SegmentSummary};
 pub(crate) struct LogFiles {
     /// Oldest first, and never empty. The last is the active segment.
     pub segments: VecDeque<Arc<Segment>>,
-    /// Segments below the log start offset. Their files are kept until both checkpoints contain their producer state.
+    /// Segments below the log start offset. Their files are kept until both checkpoint files have the producer state
+    /// that resulted from their batches.
     pub dropped: Vec<Arc<Segment>>,
     /// Segments that begin below this offset are full, and their indexes are complete.
     pub sealed_below: Offset,
     pub directory: DirectoryState,
     /// Whether recovery may have created files without syncing their directory.
     pub has_unsynced_names: bool,
-    /// The base offset of the newest segment whose file durably exists. Only that segment takes direct writes.
+    /// The base offset of the newest segment whose file durably exists. Only writes to it may bypass the journal.
     pub durable_segment: Option<Offset>,
     /// Whether the flusher has been asked to create the active segment's file.
     pub is_creating_file: bool,

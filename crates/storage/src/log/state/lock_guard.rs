@@ -5,7 +5,7 @@ use parking_lot::MutexGuard;
 
 use super::LogState;
 
-/// A log's locked state. If it was modified, its invariants are checked when the lock is released (invariant 11).
+/// A log's locked state. If it was modified, its invariants are checked when the lock is released.
 pub(crate) struct LockedLogState<'a> {
     state: MutexGuard<'a, LogState>,
     is_changed: bool,

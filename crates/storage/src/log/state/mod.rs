@@ -51,7 +51,7 @@ pub(crate) struct LogState {
     pub faulty: Vec<Range<Offset>>,
     pub queues: QueueMembership,
     pub compaction: CompactionState,
-    /// Pending operations, which the next commit batch journals after the log's data.
+    /// Pending operations such as truncations, which the next group commit journals after the log's data.
     operations: Vec<LogOperation>,
     log_start_waiters: Vec<(Offset, TicketSender<Result<Offset, LogStartError>>)>,
     /// The newest journal commit that changed this state. A checkpoint of the log is exact up to that commit.
@@ -59,7 +59,7 @@ pub(crate) struct LogState {
     /// The durability recorded in the journal. It is `Relaxed` only for a log of an earlier release, until its first
     /// commit: the files of such a log hold records that were never journaled.
     recorded_as: Durability,
-    /// Whether a truncation or reset is durable but not yet applied in memory.
+    /// Whether a partial or full truncation is durable but not yet applied in memory.
     is_truncating: bool,
     /// Whether the log's deletion is durable, and not merely requested.
     is_gone: bool,
@@ -69,7 +69,7 @@ pub(crate) struct LogState {
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(crate) enum AppendGate {
     Open,
-    /// Appends are rejected until a truncation or reset is durable and applied.
+    /// Appends are rejected until a partial or full truncation is durable and applied.
     Paused,
     Deleted,
 }
@@ -218,7 +218,7 @@ impl LogState {
         if self.is_relaxed() { self.ends.journal_end } else { self.ends.durable_end }
     }
 
-    /// The end offset of the data that is available for the next commit batch.
+    /// The end offset of the data that is available for the next group commit.
     pub fn tail_end(&self) -> Offset {
         self.tail.batches().next_back().map_or(self.ends.captured_end, |batch| batch.next)
     }
@@ -239,7 +239,7 @@ impl LogState {
         should_roll(&self.files.active().roll_state(), incoming, &rules, now).is_some()
     }
 
-    /// How many bytes of the in-memory tail are durable in the journal, and so may be written to segments.
+    /// How many bytes of the buffered batches are durable in the journal, and so may be written to segments.
     pub fn writable_bytes(&self) -> usize {
         let durable_end = self.ends.durable_end;
         if durable_end >= self.ends.log_end {
@@ -274,7 +274,7 @@ impl LogState {
         std::mem::take(&mut self.operations)
     }
 
-    /// Puts back operations that did not fit into the commit batch, for the next one.
+    /// Puts back operations that did not fit into this group commit, for the next one.
     pub fn put_back(&mut self, operations: Vec<LogOperation>) {
         self.operations = operations;
     }
@@ -342,7 +342,7 @@ impl LogState {
         self.is_truncating = true;
     }
 
-    /// Records that a reset of the log is durable in the journal.
+    /// Records that a full truncation of the log is durable in the journal.
     pub fn reset_is_durable(&mut self) {
         assert!(!self.is_truncating, "a truncation is applied before the next change is durable");
         self.is_truncating = true;
@@ -368,7 +368,7 @@ impl LogState {
     }
 }
 
-/// The progress of a batch from its append to a synced segment.
+/// State transitions that take a batch from its append to a synced segment.
 impl LogState {
     /// Adds a batch at the end of the log, in memory.
     pub(in crate::log) fn append(&mut self, new: &NewBatch<'_>, budget: &MemoryBudget) {
@@ -402,7 +402,7 @@ impl LogState {
         self.files.segments.push_back(segment);
     }
 
-    /// Records that everything below `end` has been added to a commit batch.
+    /// Records that everything below `end` has been added to a group commit.
     pub fn capture(&mut self, end: Offset, size_bytes: usize) {
         assert!(self.ends.captured_end <= end, "no offset is in two commit batches");
         self.ends.captured_end = end;
@@ -422,7 +422,8 @@ impl LogState {
         self.ends.durable_end = self.ends.durable_end.max(end.min(self.ends.captured_end));
     }
 
-    /// Records that a direct segment write is synced, and frees its memory if all earlier data is in segments too.
+    /// Records that data written straight to its segment is synced, and frees its memory if all earlier data is in
+    /// segments too.
     pub fn direct_write_is_durable(&mut self, from: Offset, to: Offset, budget: &MemoryBudget) {
         self.tail.mark_in_file(from, to);
         let is_all_synced = self.ends.synced.offset == from && self.ends.written.offset == from;
@@ -449,7 +450,7 @@ impl LogState {
         true
     }
 
-    /// Records that the in-memory tail has been written to its segment up to `reach`, and frees that memory.
+    /// Records that the buffered batches up to `reach` have been written to their segment, and frees their memory.
     pub fn tail_is_written(&mut self, reach: LogPosition, budget: &MemoryBudget) {
         assert!(self.ends.written.offset < reach.offset, "a segment write advances the written end");
         self.ends.written = reach;
@@ -502,7 +503,7 @@ impl LogState {
         self.files.directory.is_made = true;
     }
 
-    /// Returns true once if recovery may have created files without syncing the directory. The caller must sync it.
+    /// Whether recovery may have created files without syncing the directory. Clears the flag: the caller must sync.
     pub fn take_unsynced_names(&mut self) -> bool {
         std::mem::take(&mut self.files.has_unsynced_names)
     }
@@ -562,7 +563,7 @@ impl LogState {
         removed
     }
 
-    /// Applies a durable reset in memory, with `segment` as the only segment. Returns all the old segments.
+    /// Applies a durable full truncation in memory, with `segment` as the only segment. Returns all the old segments.
     pub fn restart(
         &mut self,
         log_start: Offset,

@@ -4,13 +4,13 @@ use record::Offset;
 use crate::journal::record::SegmentPosition;
 use crate::log::LogOffsets;
 
-/// The progress offsets of one log. All end offsets are exclusive.
+/// How far a log's records have got on their way to disk. All end offsets are exclusive.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct LogEnds {
     /// `log_start <= log_end`
     pub log_start: Offset,
     pub log_end: Offset,
-    /// Everything below has been added to a journal commit batch. `captured_end <= log_end`
+    /// Everything below has been added to a group commit of the journal. `captured_end <= log_end`
     pub captured_end: Offset,
     /// Everything below is written to the journal, and survives a process crash. `journal_end <= captured_end`
     pub journal_end: Offset,

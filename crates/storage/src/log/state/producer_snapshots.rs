@@ -24,7 +24,7 @@ struct PendingSnapshot {
     last_leader_epoch: LeaderEpoch,
 }
 
-/// For each multiple of this many producers, snapshots are one interval further apart, so that they cost at most a
+/// For each multiple of this many producers, snapshots are another `interval_bytes` apart, so that they cost at most a
 /// twentieth of the appended bytes.
 const PRODUCERS_MANY: u64 = 8 << 10;
 

@@ -1,5 +1,5 @@
-//! Flags for which worker queues contain a log, so that it is in each at most once. If a `join_` method returns true,
-//! the log was not in that queue, and the caller must add it.
+//! Flags for which queues of the committer and flusher threads contain a log, so that it is in each at most once. If a
+//! `join_` method returns true, the log was not in that queue, and the caller must add it.
 use std::mem::{replace, take};
 
 #[derive(Debug, Default)]
@@ -12,7 +12,7 @@ pub(crate) struct QueueMembership {
 }
 
 impl QueueMembership {
-    /// Whether the log is in the committer's queue, waiting for the next commit batch.
+    /// Whether the log is in the committer thread's queue, waiting for the next group commit.
     pub fn is_with_committer(&self) -> bool {
         self.is_with_committer
     }
@@ -26,7 +26,7 @@ impl QueueMembership {
         leave(&mut self.is_with_committer);
     }
 
-    /// Joins the committer's list of candidates for a direct segment write, if enough bytes are pending.
+    /// Joins the committer's list of logs that may write straight to their segments, if enough bytes are pending.
     #[must_use]
     pub fn join_large(&mut self, bytes_min: usize) -> bool {
         self.pending_bytes >= bytes_min && !replace(&mut self.is_large, true)
@@ -60,7 +60,7 @@ impl QueueMembership {
         leave(&mut self.is_aging);
     }
 
-    /// How many appended bytes are not yet in a commit batch.
+    /// How many appended bytes have not been added to a group commit yet.
     pub fn pending_bytes(&self) -> usize {
         self.pending_bytes
     }

@@ -13,7 +13,7 @@ use crate::recovery::plan::JournaledRange;
 use crate::segment::{FilePosition, Segment};
 
 impl LogRepair {
-    /// Recovers as much as possible from the segments for a range that the journal has lost.
+    /// Recovers as much as possible from the segments for offsets whose journal record is lost.
     pub(super) fn restore_lost(&mut self, log: &mut LogInRepair, range: &JournaledRange) -> Result<(), OpenError> {
         if self.mode != RepairMode::Tail && self.directory_is_made {
             self.take_following(log, range.to)?;
@@ -22,7 +22,7 @@ impl LogRepair {
         Ok(())
     }
 
-    /// Marks the offsets from the recovered end up to `until` as faulty.
+    /// Marks the offsets from the end of what has been recovered so far up to `until` as lost.
     fn give_up(&mut self, log: &mut LogInRepair, until: Offset) {
         if log.noted < until {
             mark(&mut self.faulty, log.noted..until);
@@ -54,7 +54,7 @@ impl LogRepair {
         Ok(())
     }
 
-    /// Recovers the valid batches in the last segment's file, from the recovered end up to `limit`, skipping damage.
+    /// Recovers further valid batches from the last segment's file, up to `limit`, skipping damage.
     pub(super) fn note_around_damage(
         &mut self,
         log: &mut LogInRepair,

@@ -29,13 +29,13 @@ use crate::settings::Durability;
 
 pub(crate) struct RepairedLog {
     pub segments: VecDeque<Arc<Segment>>,
-    /// Segments below the log start offset, to be deleted once both checkpoints contain their producer state.
+    /// Segments below the log start offset, to be deleted once both checkpoint files have the resulting producer state.
     pub dropped: Vec<Arc<Segment>>,
     pub epochs: LeaderEpochs,
     pub producers: ProducerState,
     /// The log end offset. Everything below is durable, in the journal or in segments.
     pub end: LogPosition,
-    /// How far the segment files are written. Later batches are in the in-memory tail.
+    /// How far the segment files are written. Later batches are buffered in memory.
     pub written: LogPosition,
     pub synced: LogPosition,
     pub tail: Tail,
@@ -55,7 +55,7 @@ pub(crate) enum RepairMode {
     Synced,
     /// The files are written now, and synced by the next checkpoint.
     FilePosition,
-    /// The journaled data is restored to the log's in-memory tail, and no file is touched.
+    /// The journaled data is restored to the log's in-memory buffer, and no file is touched.
     Tail,
 }
 
@@ -75,12 +75,12 @@ pub(crate) struct LogRepair {
     directory_is_made: bool,
     is_relaxed: bool,
     unsynced_truncation: Option<Offset>,
-    /// The backup directory for committed records that the last truncation or reset removed.
+    /// The backup directory for committed records that the last partial or full truncation removed.
     backup_dir: Option<PathBuf>,
     faulty: Vec<Range<Offset>>,
     /// Base offsets and generations of the segments that the checkpoint and the journal know.
     known: Vec<(Offset, u32)>,
-    /// Enables a planted bug for tests: the checkpoint's producer state is used even after a truncation.
+    /// Enables a deliberate bug for tests: the checkpoint's producer state is used even after a truncation.
     pub keeps_snapshot: bool,
 }
 
@@ -89,7 +89,7 @@ struct LogInRepair {
     segments: VecDeque<Arc<Segment>>,
     epochs: LeaderEpochs,
     producers: ProducerState,
-    /// The recovered end: all batches below it have been applied to the segments, epochs and producers.
+    /// The offset recovered so far: all batches below it have been applied to the segments, epochs and producers.
     noted: Offset,
 }
 
@@ -136,19 +136,21 @@ impl LogRepair {
         }
     }
 
-    /// Prepares the repair. Must be called before the first journaled range is applied.
+    /// Prepares the repair. Must be called before any data from the journal is applied.
     pub fn begin(&mut self, plan: &mut RecoveryPlan) -> Result<(), OpenError> {
         if self.mode != RepairMode::Tail {
             self.make_directory(!plan.ranges.is_empty())?;
         }
         if plan.is_reset && plan.ranges.is_empty() && self.directory_is_made {
-            // A reset log accepts appends only after its old files are gone. This one had none, so files may remain.
+            // A fully truncated log accepts appends only after its old files are gone. This log has had no appends
+            // since, so old files may remain.
             self.clear_directory()?;
         }
         let mut log = self.begin_log(plan)?;
         self.synced = plan.synced;
         if log.noted < plan.synced.offset {
-            // Segments were synced outside the journal after the checkpoint, so they must be read.
+            // Segments with unjournaled data were synced after the checkpoint, so their batches must be read from the
+            // files.
             self.note_from_files(&mut log, plan.synced)?;
         }
         self.first = log.drop_below(plan.log_start, &plan.ranges);
@@ -180,7 +182,7 @@ impl LogRepair {
         std::mem::replace(&mut self.log, empty)
     }
 
-    /// Applies the next journaled range, in journal order.
+    /// Applies the batches of the log's next journal record.
     pub fn take(
         &mut self,
         range: &JournaledRange,
@@ -193,7 +195,7 @@ impl LogRepair {
         taken
     }
 
-    /// Completes the repair. Must be called after the last journaled range.
+    /// Completes the repair. Must be called after the log's last journal record has been applied.
     pub fn finish(mut self) -> Result<RepairedLog, OpenError> {
         let mut log = self.take_log();
         let (mut kept_bytes, mut dropped_bytes) = (0, 0);
@@ -243,7 +245,7 @@ impl LogRepair {
         })
     }
 
-    /// Empties a log whose durable start offset is above its recovered end. Only a `durability=relaxed` log can be so.
+    /// Empties a log whose durable start offset is above its recovered end offset, as only `durability=relaxed` allows.
     fn reset(&self, log: &mut LogInRepair) {
         log.segments = VecDeque::from([self.empty_segment(self.log_start)]);
         log.noted = self.log_start;
@@ -251,7 +253,7 @@ impl LogRepair {
         log.epochs.truncate_from_start(self.log_start);
     }
 
-    /// Restores the part of a journaled range above the recovery point, to its segment or to the in-memory tail.
+    /// Restores a journal record's batches above the recovery point, to their segment or to the in-memory buffer.
     fn restore(
         &mut self,
         log: &mut LogInRepair,
@@ -278,7 +280,7 @@ impl LogRepair {
             segment
         };
         if !is_dropped && range.place.position > segment.summary().size_bytes {
-            // The records before this range are lost, and their space in the file stays empty or damaged.
+            // The records before these batches are lost, and their space in the file stays empty or damaged.
             segment.skip_to(FilePosition { position: range.place.position, offset: range.from });
         }
         let bytes = match range.source {
@@ -314,7 +316,7 @@ impl LogRepair {
             }
             position += batch.size_bytes() as u32;
             if batch.next_offset() >= range.to {
-                break; // The rest of the range was truncated, and may already be gone from the file.
+                break; // The journal record's remaining batches were truncated, and may already be gone from the file.
             }
         }
         let is_doubtful = matches!(range.source, RangeSource::Journal(_)) || range.commit > self.durable_commit;
@@ -326,7 +328,7 @@ impl LogRepair {
         Ok(())
     }
 
-    /// Reads directly written data from its segment. Returns `None` if it is missing or fails its checksum.
+    /// Reads data that bypassed the journal from its segment. Returns `None` if it is missing or fails its checksum.
     fn read_direct_write(
         &self,
         segment: &Segment,

@@ -16,10 +16,11 @@ use crate::recovery::plan::RecoveryPlan;
 use crate::segment::{FilePosition, Segment, SegmentSummary};
 
 impl LogRepair {
-    /// Builds the log from its checkpoint entry, as far as later truncations have left that valid.
+    /// Builds the log from its state in the checkpoint, as far as later truncations have left that valid.
     pub(super) fn begin_log(&self, plan: &mut RecoveryPlan) -> Result<LogInRepair, OpenError> {
         let Some(entry) = plan.entry.take() else {
-            // The log is newer than the checkpoint, so without a `synced` record its segments count as empty.
+            // The log is newer than the checkpoint, so its segments count as empty unless the journal says they were
+            // synced.
             let base = plan.base;
             return Ok(LogInRepair {
                 segments: VecDeque::from([self.empty_segment(base)]),
@@ -117,11 +118,11 @@ impl LogRepair {
             .map_err(|error| self.io(error))
     }
 
-    /// Recovers the segments that were synced outside the journal, in offset order.
+    /// Recovers the synced segments whose data was never journaled, in offset order.
     pub(super) fn note_from_files(&mut self, log: &mut LogInRepair, until: LogPosition) -> Result<(), OpenError> {
         self.note_active(log, until.offset)?;
         for base in self.segment_files()? {
-            // There may be a gap below the log start offset, where a `durability=relaxed` log was reset.
+            // There may be a gap below the log start offset, where a `durability=relaxed` log was fully truncated.
             let follows = base == log.noted || base > log.noted && base <= self.log_start;
             if follows && base < until.offset && base > log.segments[0].base_offset() {
                 log.noted = base;
@@ -177,8 +178,8 @@ impl LogRepair {
         Ok((kept, size.saturating_sub(active.summary().size_bytes.into())))
     }
 
-    /// Recovers contiguous batches from the files, from the recovered end up to `limit`, and returns their size. They
-    /// are written again, since a clean page in the page cache may never have reached the disk.
+    /// Recovers further contiguous batches from the files, up to `limit`, and returns their size. They are rewritten,
+    /// since a clean page in the page cache may never have reached the disk.
     pub(super) fn take_following(&self, log: &mut LogInRepair, limit: Offset) -> Result<u64, OpenError> {
         let mut taken_bytes = 0;
         loop {
