@@ -14,7 +14,7 @@ use crate::decision::ImageDraft;
 use crate::features::MIN_ISR;
 use crate::scram_decoy_secret;
 
-/// The feature levels that a new cluster finalizes if the operator has chosen none.
+/// The feature levels that a new cluster finalizes if the administrator has chosen none.
 const FEATURES: [(&str, i16); 6] = [
     (MetadataVersion::FEATURE, MetadataVersion::NEWEST.level()),
     (ELIGIBLE_LEADER_REPLICAS, 1),
@@ -31,7 +31,8 @@ pub fn activation_records(state: &ControllerState, has_open_transaction: bool) -
         draft.push(AbortTransactionRecord { reason, ..Default::default() });
     }
     if state.image.features.level(MetadataVersion::FEATURE).is_some() {
-        // A Kafka controller or an older release may have written SCRAM credentials without the decoy secret.
+        // A Kafka controller or an older release may have written SCRAM credentials without the secret from which fake
+        // salts for unknown users are derived.
         scram_decoy_secret::add_if_missing(state, &mut draft);
         return draft;
     }

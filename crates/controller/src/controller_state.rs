@@ -27,7 +27,8 @@ pub struct ControllerState {
     pub now: Instant,
     /// Wall-clock time in milliseconds since the Unix epoch. It may jump.
     pub wall_ms: i64,
-    /// The time against which delegation tokens are removed, or `None` while the nodes have not agreed on the time.
+    /// The wall-clock time by which expired delegation tokens are removed, or `None` while the nodes' clocks have not
+    /// agreed on the time.
     pub expiry_ms: Option<i64>,
     /// The offset that the next proposed record will get.
     pub next_offset: Offset,

@@ -1,6 +1,6 @@
 //! Tracks the health of brokers' disks from their heartbeats. A stuck, full or slow disk is demoted if another broker
-//! has a healthy one: `partitions::disk_demotion` then moves leaderships away from it, until it has been healthy for a
-//! while. This state is in memory only, and a new controller rebuilds it from heartbeats.
+//! has a healthy one. Demotion means that `partitions::disk_demotion` moves leaderships away from the disk, until it
+//! has been healthy for a while. This state is in memory only, and a new controller rebuilds it from heartbeats.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -19,10 +19,11 @@ const CONFIRMED_AFTER: Duration = Duration::from_millis(200);
 const SLOW_MS_MIN: u32 = 100;
 /// A disk is slow only if its commits take this many times as long as the median of the other brokers' disks.
 const SLOW_FACTOR: u32 = 5;
-/// How long a demoted disk must stay healthy before it is used again. Each repeated failure doubles this backoff.
+/// How long a disk that lost its leaderships for bad health must stay healthy before it is used again. Each repeated
+/// failure doubles this backoff.
 const BACKOFF_MIN: Duration = Duration::from_secs(10);
 const BACKOFF_MAX: Duration = Duration::from_secs(320);
-/// The backoff doubles if a disk fails again within this time after its last demotion ended.
+/// The backoff doubles if a disk fails again within this time after it was put back into use.
 const RELAPSE_WITHIN: Duration = Duration::from_secs(600);
 
 #[derive(Debug, Default)]
@@ -48,7 +49,8 @@ struct Disk {
 struct DemotionHistory {
     failing_since: Option<Instant>,
     is_demoted: bool,
-    /// When the current demotion ends unless the disk fails again, or when the last one ended.
+    /// The end of the disk's current or last demotion: the period in which its replicas give up leadership because of
+    /// its bad health. Another failure extends the period.
     demoted_until: Option<Instant>,
     backoff: Duration,
 }
@@ -99,7 +101,7 @@ impl DiskHealth {
         self.brokers().clear();
     }
 
-    /// All disks that are failing or demoted.
+    /// All disks that are failing, or have failed recently and are not yet back in use (demoted).
     pub fn failing(&self) -> Vec<FailingDisk> {
         let brokers = self.brokers();
         let all = brokers.iter().flat_map(|(broker, known)| known.disks.iter().map(move |disk| (*broker, disk)));
@@ -125,7 +127,7 @@ impl DiskHealth {
         self.brokers().get(&broker).is_some_and(|known| known.disks.iter().any(demotes))
     }
 
-    /// Whether all log directories of the broker are on disks that were demoted for bad health.
+    /// Whether all log directories of the broker are on disks that are avoided because of bad health (demoted).
     pub fn is_wholly_demoted(&self, broker: &Broker) -> bool {
         let mut directories = broker.directories.iter().peekable();
         match directories.peek() {

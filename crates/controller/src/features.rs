@@ -139,7 +139,7 @@ fn check(
         MetadataVersion::FEATURE if level < present => check_downgrade(present, level, change).map(|()| true),
         KRAFT_VERSION => invalid("The quorum is at its level from its first record on.".into()),
         ELIGIBLE_LEADER_REPLICAS if level > 0 => {
-            // The records of KIP-966 exist from 4.0-IV1 on, which is level 23.
+            // The metadata records for the ELR (KIP-966) exist from `metadata.version` 4.0-IV1 on, which is level 23.
             let named = request.feature_updates.iter().find(|update| update.feature == MetadataVersion::FEATURE);
             let version = named.map_or(state.image.metadata_version().level(), |update| update.max_version_level);
             match version {

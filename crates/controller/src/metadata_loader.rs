@@ -71,7 +71,8 @@ impl MetadataLoader {
     pub fn load_snapshot(&mut self, id: OffsetAndEpoch, batches: Batches, now: Instant) -> Result<(), LoadError> {
         self.loader.begin_snapshot();
         self.registered_at.clear();
-        // Use the snapshot's last offset for its registrations: a broker that has reached it has seen them all.
+        // Broker registrations in the snapshot count as written at its last offset: a broker that has reached that
+        // offset has seen them all.
         let last = Offset(id.offset.value() - 1);
         for value in batches.flatten() {
             self.load(&value, last)?;

@@ -1,7 +1,7 @@
 //! A buffer for O_DIRECT, whose address and length are multiples of 4 KiB. It needs no unsafe code: it allocates one
 //! extra block and uses the aligned part.
 
-/// The alignment of O_DIRECT I/O, and of every commit batch in the journal.
+/// The alignment of O_DIRECT I/O, and of every commit to the storage engine's write-ahead journal.
 pub const BLOCK: usize = 4096;
 
 /// A zeroed buffer whose address and capacity are multiples of [`BLOCK`].

@@ -1,5 +1,5 @@
-//! The file system interface. Calls are synchronous. A worker makes at most one write or sync per `step`, so that the
-//! simulator can put any other event, including a power loss, between two of them.
+//! The file system interface. Calls are synchronous. A worker thread makes at most one write or sync per
+//! `Worker::step`, so that the simulator can put any other event, including a power loss, between two of them.
 //!
 //! After a power loss, callers may rely only on the guarantees of POSIX and ext4: data is durable after `sync_data` of
 //! its file, and a directory entry after `sync_dir` of its directory. Anything else may survive, be lost, or be torn at

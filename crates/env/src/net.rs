@@ -26,7 +26,7 @@ pub struct ListenOptions {
     pub receive_buffer_bytes: Option<usize>,
     /// The send buffer of each accepted connection. `None` lets the system adjust it.
     pub send_buffer_bytes: Option<usize>,
-    /// The socket is only bound, and refuses connections until [`Listener::open`].
+    /// Whether the socket is bound without listening, and so refuses connections until [`Listener::open`].
     pub is_deferred: bool,
 }
 

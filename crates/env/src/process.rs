@@ -36,7 +36,7 @@ pub fn host_name() -> String {
     fully_qualified_name(&hosts, &own).unwrap_or(own)
 }
 
-/// The first name on the line of /etc/hosts that contains `own`.
+/// The first host name on the line of /etc/hosts that contains this host's plain name, `own`.
 fn fully_qualified_name(hosts: &str, own: &str) -> Option<String> {
     let names = hosts.lines().map(|line| line.split('#').next().unwrap_or_default().split_whitespace().skip(1));
     let whole = names.filter(|names| names.clone().any(|name| name == own)).find_map(|mut names| names.next());

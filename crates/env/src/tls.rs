@@ -16,7 +16,8 @@ pub trait Tls: Send + Sync {
     fn issue(&self, ca: &str, wanted: &[CertificateRequest]) -> Result<IssuedCertificates, String>;
     /// Verifies the signature of a message, with an algorithm of RFC 7518 such as `RS256`.
     fn is_signed(&self, algorithm: &str, key: &PublicKey, message: &[u8], signature: &[u8]) -> bool;
-    /// Signs a message with `RS256` or `ES256`. The key is PEM text. An error reads "has ...", with the key as subject.
+    /// Signs a message with `RS256` or `ES256`. The key is PEM text. An error message starts with "has", so that the
+    /// caller can put the key's name before it.
     fn sign(
         &self,
         algorithm: &str,
@@ -49,9 +50,10 @@ pub type Reload<'s> = Box<dyn FnOnce() + 's>;
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum ReloadTrigger {
-    /// An operator has altered the broker's configs, and gets the result of the checks.
+    /// An administrator has altered the broker's configs, and gets the result of the validation in the response.
     AlterConfigs,
-    /// A keystore or truststore file has changed. No operator sees the result, so the checks are stricter.
+    /// A keystore or truststore file has changed. Nobody gets a response, so the new stores are validated more
+    /// strictly.
     FileChange,
 }
 

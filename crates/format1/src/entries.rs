@@ -1,4 +1,4 @@
-//! The entries and the snapshot that a metadata log of format 1 contains.
+//! The Raft log entries and the snapshot of a metadata log in format 1, which Ottla used before KRaft.
 use bytes::Bytes;
 
 /// The Raft term and index of an entry. Two logs that contain the same id have the same entries up to it.
@@ -17,7 +17,7 @@ pub struct Entry {
 
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum Payload {
-    /// The entry with which each startup began a new term.
+    /// The Raft log entry that the node wrote at each startup to begin a new term.
     TermStart,
     Records(Bytes),
 }
@@ -31,10 +31,10 @@ pub struct Snapshot {
 /// The committed content of a metadata log directory.
 #[derive(Debug)]
 pub struct Inspected {
-    /// The current term, or `None` if the directory has never held a log.
+    /// The current Raft term, or `None` if the directory has never held a metadata log.
     pub term: Option<u64>,
     pub snapshot: Option<Snapshot>,
-    /// The entries that follow the snapshot.
+    /// The Raft log entries that follow the snapshot.
     pub entries: Vec<Entry>,
     /// Whether the last write is incomplete, with no evidence that it was ever synced.
     pub is_torn: bool,

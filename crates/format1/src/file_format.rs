@@ -1,8 +1,9 @@
-//! Decodes the headers and entries of format 1 log files, and the file `vote`.
+//! Decodes the files of Ottla's pre-KRaft metadata log (format 1): the log files, and the Raft state file `vote`.
 //!
 //! A log file is a header block followed by commit groups, each starting on a new 4 KiB block. A commit group is the
-//! entries of one write and one fsync, and starts only after the previous fsync has returned. So a group with a wrong
-//! checksum is a torn write if it is the last one, and corruption otherwise. Numbers are big-endian, checksums CRC-32C.
+//! Raft log entries of one write and one fsync, and starts only after the previous fsync has returned. So a group with
+//! a wrong checksum is a torn write if it is the last one, and corruption otherwise. Numbers are big-endian, checksums
+//! CRC-32C.
 
 use bytes::Bytes;
 
@@ -10,7 +11,7 @@ use crate::entries::{Entry, LogId, Payload};
 
 pub const BLOCK: u64 = env::buffer::BLOCK as u64;
 pub const VERSION: u16 = 1;
-/// The maximum size of one commit group, the entries that were written and synced together.
+/// The maximum size of one commit group: the Raft log entries that were written and synced together.
 pub const GROUP_BYTES_MAX: usize = 16 * 1024 * 1024;
 
 const FILE_MAGIC: [u8; 8] = *b"OTTLALOG";
@@ -20,7 +21,8 @@ const FILE_HEADER_BYTES: usize = 60;
 pub const GROUP_HEADER_BYTES: usize = 60;
 const VOTE_BYTES: usize = 26;
 const ENTRY_HEADER_BYTES: usize = 13;
-/// No real log reaches this number. Headers with larger ones are rejected, so that incrementing cannot overflow.
+/// The limit for file numbers, commit group numbers, terms and indexes. No real log reaches it. Headers with larger
+/// numbers are rejected, so that incrementing cannot overflow.
 const NUMBER_MAX: u64 = 1 << 62;
 
 /// The first block of a log file.
@@ -34,11 +36,11 @@ pub struct FileHeader {
     pub previous_group: u64,
     pub previous_chain: u32,
     pub previous: LogId,
-    /// Whether the file always ends with a synced block of zeros, so that a missing block proves truncation.
+    /// Whether the file was written to always end with a synced block of zeros, whose absence then proves truncation.
     pub has_spare: bool,
 }
 
-/// The header of a commit group: the entries that were written and synced together.
+/// The header of a commit group: the Raft log entries that were written and synced together.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct CommitHeader {
     pub run: u64,
@@ -51,7 +53,8 @@ pub struct CommitHeader {
     body_crc: u32,
     /// The checksum of the previous commit header, which chains the commit groups together.
     pub previous_chain: u32,
-    /// Whether this is the end marker that says that the next file exists. A marker uses up no group number.
+    /// Whether this header only marks the end of the file, and says that a next file exists. It uses up no group
+    /// number.
     pub is_last_of_file: bool,
     /// This header's own checksum.
     pub chain: u32,
@@ -105,7 +108,7 @@ impl CommitHeader {
         (GROUP_HEADER_BYTES as u64 + u64::from(self.body_bytes)).next_multiple_of(BLOCK)
     }
 
-    /// Decodes the entries in `body`, or returns `None` if it does not match this header.
+    /// Decodes the Raft log entries in `body`, or returns `None` if `body` does not match this header.
     pub fn entries(&self, body: &Bytes) -> Option<Vec<Entry>> {
         if body.len() != self.body_bytes as usize || crc32c::crc32c(body) != self.body_crc {
             return None;
@@ -132,7 +135,7 @@ impl CommitHeader {
     }
 }
 
-/// Decodes the file `vote`, and returns the term in it.
+/// Decodes the Raft state file `vote`, and returns the term in it.
 pub fn term_of_vote(bytes: &[u8]) -> Result<u64, Invalid> {
     let mut reader = Fields::checked(bytes, VOTE_BYTES, &VOTE_MAGIC)?;
     reader.version()?;

@@ -1,5 +1,5 @@
-//! Reads a format 1 metadata log directory: the snapshot and the entries that follow it. Unacknowledged entries may be
-//! missing at the end; anything else that is missing is an error.
+//! Reads the directory of a pre-KRaft (format 1) metadata log: the snapshot and the Raft log entries that follow it.
+//! Unacknowledged entries may be missing at the end; anything else that is missing is an error.
 
 use std::fmt;
 use std::io;
@@ -17,7 +17,7 @@ const VOTE: &str = "vote";
 /// The size of each read when a file is scanned.
 const READ_BYTES: u64 = 1 << 16;
 
-/// Why the log cannot be read. The `Display` text is meant for the operator.
+/// Why the old metadata log cannot be read. The `Display` text is meant for the administrator.
 #[derive(Debug)]
 pub enum OpenError {
     /// Acknowledged data is missing or corrupt.
@@ -237,7 +237,7 @@ impl OpenFile {
     }
 }
 
-/// Collects the entries by following the checksum chain of commit groups through the log files.
+/// Collects the Raft log entries by following the checksum chain from commit to commit through the log files.
 #[derive(Default)]
 struct LogScan {
     entries: Vec<Entry>,
@@ -274,7 +274,8 @@ impl LogScan {
         while self.end.position < file.bytes {
             let at = self.end.position;
             let Some((header, entries)) = self.next_group(file, at)? else {
-                // If a next file exists, its header names this file's last commit group, so the caller checks the end.
+                // Only the last file is searched for later commits. The caller checks the end of any other file against
+                // the next file's header, which names the last commit group before it.
                 if !has_next && file.has_later_group(at, self.end.group + 1)? {
                     let what = format!("the commit at byte {at} is damaged, and later ones are intact");
                     return Err(damaged(&file.path, what));

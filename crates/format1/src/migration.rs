@@ -1,6 +1,6 @@
-//! Migrates a format 1 metadata log to a KRaft log with Kafka's records. The new log is written beside the old one, and
-//! the format version of the directory says which of the two is valid. So an interrupted migration leaves either the
-//! complete old log, which the next startup migrates again, or the complete new one.
+//! Migrates Ottla's pre-KRaft metadata log (format 1) to a KRaft log with Kafka's records. The new log is written
+//! beside the old one, and the format version of the directory says which of the two is valid. So an interrupted
+//! migration leaves either the complete old log, which the next startup migrates again, or the complete new one.
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
@@ -26,7 +26,7 @@ const OLD: &str = "metadata.format-1";
 const ELIGIBLE_LEADER_REPLICAS: &str = "eligible.leader.replicas.version";
 const MIN_ISR: &str = "min.insync.replicas";
 
-/// The migration of one node's directories.
+/// The migration of one node's metadata log and log directories from the pre-KRaft format to KRaft.
 pub struct Migration {
     pub env: Env,
     /// The directory of the metadata log.
@@ -43,20 +43,20 @@ pub struct Migration {
 pub enum MigrationError {
     /// A directory is locked, is unreadable, or belongs to another node.
     Storage(OpenError),
-    /// Any other failure, as a message for the operator.
+    /// Any other failure, as a message for the administrator.
     Other(String),
 }
 
 /// The metadata image that results from replaying the old log, and the position at which the new log starts.
 struct OldLog {
     image: Image,
-    /// Where the new log starts. Old indexes and broker epochs both become offsets, which must only grow, so this
-    /// offset is above all of them, and its epoch is above the old term.
+    /// Where the KRaft log starts. The old log's Raft indexes and broker epochs both become offsets, which must never
+    /// decrease, so this offset is above all of them. The epoch is above the old log's Raft term.
     end: OffsetAndEpoch,
 }
 
 impl Migration {
-    /// Whether the directory has format 1, or has a new log that is not yet in place.
+    /// Whether the directory still has the pre-KRaft format, or has a migrated log that is not yet renamed into place.
     pub fn is_needed(&self) -> Result<bool, MigrationError> {
         let known = LogDir::identify(&self.env, &self.directory, &self.identity);
         let Some(facts) = known.map_err(|error| MigrationError::Storage(error.into()))? else { return Ok(false) };

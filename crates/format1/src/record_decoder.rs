@@ -1,4 +1,4 @@
-//! Decodes the metadata records of format 1. All lengths in them are checked against the input.
+//! Decodes the records of the pre-KRaft metadata log (format 1). All lengths in them are checked against the input.
 
 use std::collections::BTreeMap;
 
@@ -33,7 +33,7 @@ mod kind {
 /// The latest record version, which is the same for all kinds of records.
 const VERSION: u16 = 0;
 
-/// Decodes the records of one log entry, and stops after the first error.
+/// Decodes the metadata records in one Raft log entry, and stops after the first error.
 pub fn decode(bytes: &[u8]) -> impl Iterator<Item = Result<Record, DecodeError>> + use<'_> {
     let mut reader = Some(Reader::new(bytes));
     std::iter::from_fn(move || {
@@ -166,7 +166,7 @@ fn partition(reader: &mut Reader<'_>) -> Result<Partition, DecodeError> {
     })
 }
 
-/// Translates format 1's special directory ids to Kafka's: 0 meant unassigned, and 1 meant lost.
+/// Translates the old metadata log's special directory ids to Kafka's: 0 meant unassigned, and 1 meant lost.
 fn directory(id: Uuid) -> Uuid {
     match u128::from_be_bytes(id.0) {
         0 => directory_id::UNASSIGNED,

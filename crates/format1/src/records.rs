@@ -65,7 +65,7 @@ pub enum Record {
     TopicRemoved(TopicId),
 }
 
-/// Why the records of a log entry cannot be decoded.
+/// Why the metadata records in a Raft log entry cannot be decoded.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum DecodeError {
     Malformed(&'static str),

@@ -1,5 +1,5 @@
-//! Replays the records of a format 1 metadata log into a metadata image. Some of these records changed partition
-//! leaders implicitly, so the rules for that are here too.
+//! Replays the records of a pre-KRaft (format 1) metadata log into a metadata image. Some of these records changed
+//! partition leaders implicitly, so the rules for that are here too.
 
 use metadata::{Broker, Delta, Image, Partition, Replicas, Resource};
 use record::LeaderEpoch;
@@ -7,7 +7,7 @@ use record::LeaderEpoch;
 use crate::record_decoder::decode;
 use crate::records::{DecodeError, Record};
 
-/// Builds a metadata image from the entries of a format 1 log.
+/// Builds a metadata image from the Raft log entries of a pre-KRaft metadata log.
 #[derive(Debug, Default)]
 pub struct Format1 {
     image: Image,

@@ -1,5 +1,6 @@
-//! Reads a format 1 snapshot file: a header, checksummed chunks, and a trailer that counts them, so that any truncation
-//! is detected. A damaged snapshot is an error, and is never treated as a missing one.
+//! Reads a snapshot file of the pre-KRaft metadata log (format 1): a header, checksummed chunks, and a trailer that
+//! counts them, so that any truncation is detected. A damaged snapshot is an error, and is never treated as a missing
+//! one.
 
 use std::io;
 use std::path::Path;

@@ -1,4 +1,5 @@
-//! Fuzzes the files and the records of a format 1 metadata log. No input may cause a panic or an oversized allocation.
+//! Fuzzes the files and the records of a pre-KRaft (format 1) metadata log. No input may cause a panic or an oversized
+//! allocation.
 #[path = "../../../fuzz/mutate.rs"]
 mod mutate;
 
@@ -161,7 +162,7 @@ fn any_bytes_as_a_snapshot_of_the_metadata() {
     assert!(taken > 0 && refused > 0, "{taken} taken, {refused} refused");
 }
 
-/// Replays mutated format 1 records. The resulting image must be writable as a snapshot of valid Kafka records.
+/// Replays mutated pre-KRaft records. The resulting image must be writable as a snapshot of valid Kafka records.
 #[test]
 fn any_bytes_as_records_of_format_1_make_an_image_that_a_snapshot_keeps() {
     let (mut taken, mut refused) = (0, 0);

@@ -1,5 +1,5 @@
-//! Reads two fixture directories that an old build wrote in format 1, each with a snapshot and three log files. One is
-//! from a killed process, the other from a clean shutdown.
+//! Reads two fixture directories with a pre-KRaft (format 1) metadata log, each with a snapshot and three log files.
+//! One is from a killed process, the other from a clean shutdown.
 use std::collections::BTreeMap;
 use std::io::IoSlice;
 use std::path::Path;
@@ -37,7 +37,8 @@ fn read(files: &BTreeMap<String, Vec<u8>>) -> Result<Vec<String>, OpenError> {
     Ok(pieces.chain(entries).map(|bytes| String::from_utf8(bytes.into()).unwrap()).collect())
 }
 
-/// The payloads in the fixtures: two runs with four rounds each, and two entries from a third run.
+/// The payloads in the fixtures: four rounds of Raft log entries from each of the first two runs of the writing
+/// process, and two entries from a third run.
 fn written() -> Vec<String> {
     let of_start = |start: u32| {
         (0..4).flat_map(move |round: usize| {

@@ -13,8 +13,8 @@ use crate::partition::Partition;
 use crate::replicas::Replicas;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);
-/// One check gives up at most this many replicas: a bad disk may have corrupted all, and each must be refetched in
-/// full.
+/// The maximum number of corrupt replicas that one check reports as lost: a bad disk may have corrupted all, and each
+/// must be refetched in full.
 const GIVEN_UP_MAX: usize = 8;
 
 pub(crate) async fn check_periodically(env: Env, replicas: Weak<Replicas>) {
@@ -37,8 +37,8 @@ impl Replicas {
             let Some(wanted) = image.topics.partition(replica) else { continue };
             let here = Uuid(partition.directory().id().0);
             if wanted.directory_of(node) == Some(directory_id::LOST) {
-                // The other replicas have fallen behind meanwhile and there is no leader, so this replica may have to
-                // lead.
+                // The replica was reported as lost, but the others have since fallen behind and there is no leader.
+                // Report its real directory again, since it may have to lead.
                 if wanted.leader.is_none() {
                     self.placement().assignments().tell(replica, here);
                 }

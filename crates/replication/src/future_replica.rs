@@ -33,7 +33,7 @@ pub(crate) struct FutureLog {
     /// How often the source log had been truncated or compacted when the copy began. If that changes, the copy
     /// restarts, since it could keep truncated records or miss a tombstone.
     replacements: u64,
-    /// Whether the log is marked on disk as a future log, so that a restart recognizes it.
+    /// Whether the log is marked on disk as a future log, so that the broker recognizes it after a restart.
     is_marked: bool,
     /// The previous future log. It is deleted only once this one is marked on disk, so that a restart never forgets the
     /// move.
@@ -146,7 +146,8 @@ impl Partition {
         let mut future = self.future.lock();
         let source = self.log();
         let arrival = Arc::new(DurabilityNotifier::default());
-        // If the directory has two future logs, the older one only shows that a move was in progress.
+        // If the directory has two future logs, the older one merely shows that a move was in progress; use the newer
+        // one.
         let newest = found.directory.log(found.log.topic_id(), found.log.name().partition);
         let is_newest = newest.is_some_and(|newest| Arc::ptr_eq(&newest, &found.log));
         if future.is_none() && is_newest && found.directory.adopt_copy(&found.log, &source, arrival.clone()) {
@@ -236,8 +237,8 @@ impl Partition {
                 continue;
             }
             if !is_marked {
-                // The source is unmarked and the copy marked before the promotion, so that a restart never takes the
-                // old log for a future log.
+                // Before the promotion, the source log loses any on-disk future log mark and the copy gets one, so that
+                // a restarted broker never takes the old log for a future log.
                 for marked in [source.directory.unmark_copy(&source.log), copy.directory.mark_copy(&copy.log)] {
                     marked.await.map_err(|_| offline())?.map_err(|_| offline())?;
                 }

@@ -41,9 +41,9 @@ pub struct Leader {
     /// `replica.lag.time.max.ms`
     lag_max: LagMax,
     brokers: Arc<LiveBrokers>,
-    /// The latest current time that a caller has passed in.
+    /// The current time, as of the last call that passed it in.
     now: Instant,
-    /// Whether the followers are being checked for stalls.
+    /// Whether periodic checks for followers that have stopped fetching are running for this partition.
     is_checked: bool,
 }
 
@@ -173,7 +173,7 @@ impl Leader {
     pub fn assign(&mut self, assignment: &metadata::Partition) {
         assert_eq!(assignment.leader_epoch, self.epoch, "each epoch has a `Leader` of its own");
         if assignment.partition_epoch <= self.partition_epoch {
-            return; // The update is not newer than the current state.
+            return; // The update's partition epoch is not newer than the one already applied.
         }
         self.partition_epoch = assignment.partition_epoch;
         if !has(Mutant::KeepPendingIsr) {

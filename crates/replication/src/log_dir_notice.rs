@@ -8,7 +8,7 @@ const TAG: u32 = 0x0774_6c6c;
 /// The first version of DescribeLogDirs with tagged fields.
 pub const VERSION_MIN: i16 = 2;
 
-/// Returns the tagged field with the notice for the operator, if this log directory has anything to report.
+/// Returns the tagged field that tells the administrator about stray logs and saved records in this directory, if any.
 pub fn write(directory: &LogDir, version: i16) -> Vec<TaggedField> {
     let strays = (directory.strays_count() > 0).then(|| {
         format!(
@@ -23,7 +23,7 @@ pub fn write(directory: &LogDir, version: i16) -> Vec<TaggedField> {
     notice.map(|notice| TaggedField { tag: TAG, value: notice.into() }).into_iter().collect()
 }
 
-/// Extracts the notice for the operator from a DescribeLogDirs result.
+/// Extracts the text about stray logs and saved records from a DescribeLogDirs result.
 pub fn read(result: &DescribeLogDirsResult) -> Option<String> {
     let field = result.unknown_tagged_fields.iter().find(|field| field.tag == TAG)?;
     Some(String::from_utf8_lossy(&field.value).into_owned())

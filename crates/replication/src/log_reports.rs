@@ -1,5 +1,5 @@
 //! Describes this broker's logs of leaderless partitions, so that the controller can compare the replicas and elect the
-//! most complete one. The reports are sent with broker heartbeats.
+//! most complete one. These log reports are sent with broker heartbeats.
 use metadata::replica_log::{EPOCHS_MAX, LogReport, REPORTS_MAX, ReplicaLog};
 use metadata::{Partition as Assignment, PartitionId, Update, directory_id};
 use protocol::Uuid;

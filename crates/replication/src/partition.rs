@@ -319,7 +319,7 @@ impl Partition {
         let mut role = self.role.lock();
         let Role::Leader(leader) = &mut *role else {
             drop(role);
-            // The replica fetcher waits for this before its next Fetch.
+            // On a follower, the replica fetcher waits for this notification before its next Fetch.
             return self.watch.durable_advanced(self.safe_end());
         };
         let advanced = leader.local_advanced(self.safe_end());

@@ -38,7 +38,7 @@ pub struct Replicas {
     image: ArcSwap<Image>,
     brokers: ArcSwap<LiveBrokers>,
     isr_checks: Arc<PartitionQueue>,
-    /// Partitions whose high watermark waits for a follower.
+    /// The partitions whose high watermark waits for a follower, and which are checked for stalled followers.
     waiting: Arc<PartitionQueue>,
     isr_changes: Arc<IsrChanges>,
     broker_configs: BrokerConfigs,
@@ -380,7 +380,8 @@ impl Replicas {
         }
         let config = image.topic_config(&topic.name, self.node_id, &self.broker_configs);
         let Some(partition) = self.replica(topic, index, wanted, &config) else { return };
-        // Without the ELR feature a partition that has no leader keeps the last member of its ISR across restarts.
+        // Being in the ISR of a leaderless partition proves nothing: without the ELR feature, the last ISR member stays
+        // in the ISR across restarts.
         if wanted.isr.contains(&self.node_id) && wanted.leader.or(partition.leader(self.node_id).0).is_some() {
             partition.note_in_isr();
         }

@@ -1,6 +1,7 @@
 //! Handles stray logs: logs found at startup that the metadata does not assign to this broker or directory. Such a log
 //! is deleted only if its topic is known to be deleted, or if it is the leftover of a completed move. Any other is kept
-//! for the operator, like Kafka's `-stray` directories, since the metadata may be an older copy or another cluster's.
+//! for the administrator, like Kafka's `-stray` directories, since the metadata may be an older copy or another
+//! cluster's.
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -152,7 +153,7 @@ pub(crate) fn settle(image: &Image, node_id: BrokerId, directories: &LogDirs) ->
     interrupted_moves
 }
 
-/// Keeps the log on disk as a stray log, and logs an error for the operator.
+/// Keeps the log on disk as a stray log, and logs an error for the administrator.
 pub(crate) fn keep(directory: &LogDir, log: &Log, reason: &str) {
     directory.keep_stray(log);
     let ends = log.ends();

@@ -1,5 +1,5 @@
-//! Runs the simulation's clients and record checker against real brokers, to show that the checker finds no bug in
-//! Apache Kafka. The brokers may be killed meanwhile. The addresses are those of the brokers 1, 2 and so on:
+//! Runs the simulation's clients and record checker against real brokers, to show that the checker raises no false
+//! alarm on Apache Kafka. The brokers may be killed meanwhile. The addresses are those of the brokers 1, 2 and so on:
 //!
 //! `cargo run -p sim --example real_brokers -- 127.0.0.1:9092[,127.0.0.1:9093,…] [batches]`
 use std::net::SocketAddr;

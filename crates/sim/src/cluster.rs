@@ -118,7 +118,7 @@ impl Cluster {
         self.shared.checker().broker_history.booted(place, broker.machine.disk());
     }
 
-    /// All checked partitions whose topics are not being deleted.
+    /// All partitions that the record checker tracks, except those of topics that are being deleted.
     pub fn places(&self) -> Vec<(Uuid, usize)> {
         self.shared.checker().places()
     }

@@ -60,7 +60,7 @@ enum Command {
         #[command(flatten)]
         options: clusters::Options,
     },
-    /// Runs one seed of a whole cluster again.
+    /// Runs one seed of a whole cluster, for example to reproduce a failure.
     Cluster {
         seed: u64,
         /// Prints every event.
@@ -72,7 +72,7 @@ enum Command {
         #[command(flatten)]
         options: clusters::Options,
     },
-    /// Runs many seeds of a cluster whose operator stops nodes, swaps their disks and moves them.
+    /// Runs many seeds of a cluster in which a simulated administrator stops nodes, swaps their disks and moves them.
     Operators {
         #[arg(long, default_value_t = 100)]
         count: u64,
@@ -81,7 +81,7 @@ enum Command {
         #[arg(long, value_parser = parse_cluster_bug)]
         bug: Option<ClusterBug>,
     },
-    /// Runs one seed of a cluster with an operator again, and prints what the operator did.
+    /// Runs one seed of a cluster with a simulated administrator, and prints what the administrator did.
     Operator {
         seed: u64,
         /// Prints every event.

@@ -1,5 +1,6 @@
-//! Simulates a cluster whose operator stops nodes, swaps their disks and moves them, while clients write. Each seed has
-//! a few incidents, which begin and end with a healthy cluster. Two guarantees are checked:
+//! Simulates a cluster whose operator, a human administrator, stops nodes, swaps their disks and moves them to other
+//! addresses, while clients write. Each seed has a few incidents (sets of faults with their recovery), which begin and
+//! end with a healthy cluster. Two guarantees are checked:
 //!
 //! 1. No acknowledged record is lost if a replica that has it returns before the controller stops waiting for it.
 //! 2. Once a majority of the controllers and one replica run, the partition has a leader, or `ottla cluster health`
@@ -25,10 +26,10 @@ use self::write_history::{PartitionName, WriteHistory};
 
 /// The cluster must be healthy within this time once all nodes run and all faults have ended.
 const HEALTHY_MAX: Duration = Duration::from_secs(90);
-/// An election that needs no command is over after this time: the controllers wait 10 s for each other, a broker's
-/// session lasts 9 s, and the controller waits 15 s for absent replicas.
+/// An election that needs no administrator's command is over after this time: the controllers wait 10 s for each other,
+/// a broker's session lasts 9 s, and the controller waits 15 s for absent replicas.
 const ELECTION_MAX: Duration = Duration::from_secs(45);
-/// A command must take effect, and a new leader serve its records, within this time.
+/// An administrator's command must take effect, and a new leader serve its records, within this time.
 const EFFECT_MAX: Duration = Duration::from_secs(15);
 /// Two healthy brokers must take over from one with a faulty disk within this time.
 const TAKEOVER_MAX: Duration = Duration::from_secs(30);
@@ -91,7 +92,8 @@ impl Operator {
         for absence in incident.outage.iter().flat_map(|outage| &outage.absences) {
             self.back_up(absence).await?;
         }
-        // The idle partition gets its last record after the backups, and then nothing advances its high watermark.
+        // Write one last record to the otherwise idle partition. The disk backups lack it, and no later write advances
+        // the partition's high watermark.
         if self.chance.happens(0.6) {
             workload::write(&mut self.client, &self.history, write_history::IDLE).await;
         }
@@ -194,7 +196,8 @@ impl Operator {
             brokers.retain(|node| !is_late(node));
             voters.retain(|node| !is_late(node));
         }
-        // Any two brokers include a member of the ISR or ELR, and any two voters have all committed metadata.
+        // With two of the three brokers and two of the three voters on their original disks, nothing may be lost: any
+        // two brokers include a member of the ISR or ELR, and any two voters have all committed metadata.
         let is_intact = [&brokers, &voters].iter().all(|nodes| nodes.iter().filter(has_own_disk).count() > 1);
         let disks: Vec<(i32, Disk)> = self.hosts.brokers().into_iter().map(|id| (id, self.hosts.disk(id))).collect();
         self.history.note_holders(&disks, &brokers, is_intact);
@@ -228,8 +231,8 @@ impl Operator {
         Ok(())
     }
 
-    /// Follows the documented recovery from a lost controller quorum. Some brokers are left out on purpose, and must
-    /// then log the command that they need.
+    /// Follows the documented recovery from a lost controller quorum. Some brokers are skipped on purpose, and must
+    /// then log the command that the administrator has to run on them.
     async fn recover_quorum(&mut self, survivor: i32, outage: &Outage) -> Result<(), Failure> {
         let mut running = self.hosts.all();
         running.retain(|node| outage.absences.iter().all(|absence| absence.node != *node));
@@ -272,8 +275,8 @@ impl Operator {
         }
     }
 
-    /// Checks that every partition gets a leader. If the cluster `is_intact`, that must happen without an operator
-    /// command.
+    /// Checks that every partition gets a leader. If enough nodes have kept their disks (`is_intact`), that must happen
+    /// without an administrator's command.
     async fn check_leaders(&mut self, is_intact: bool) -> Result<(), Failure> {
         let Err(leaderless) = within!(self, ELECTION_MAX, self.client.check_leaders().await) else { return Ok(()) };
         let names =

@@ -37,7 +37,7 @@ fn outcome(plan: Plan, settings: Settings) -> Outcome {
     check_minimums(plan, summary, report)
 }
 
-/// Fails a run that has exercised too little, even if it found no error.
+/// Fails a run that has had too few operations or faults to be meaningful, even if it found no error.
 fn check_minimums(plan: Plan, summary: Summary, report: Report) -> Outcome {
     match &summary.missed_minimums(&plan)[..] {
         [] => Ok((summary, report)),

@@ -47,13 +47,14 @@ pub struct Plan {
 
 /// How many crash images are verified between two faults. A crash image is the disk that a power loss would leave.
 const IMAGES_PER_FAULT: u64 = 1;
-/// The maximum number of extra crash images that are verified right after a journal file was recycled.
+/// The maximum number of extra power losses that are simulated on disk copies right after the broker has reused a file
+/// of its write-ahead journal.
 const IMAGES_AFTER_RECYCLING_MAX: u64 = 8;
-/// Most crash images are verified only for this many bytes at the end of each log, since a power loss cannot affect
-/// older data. Some images, and the final logs, are read in full.
+/// After a power loss simulated on a disk copy, usually only this many bytes at the end of each log are verified, since
+/// older data cannot be affected. Some copies, and the final logs, are read in full.
 const TAIL_BYTES: usize = 512 << 10;
 const WHOLE_PROBABILITY: f64 = 0.25;
-/// The probability that a crash image with only the synced data also has a corrupt checkpoint.
+/// The probability that a disk copy with only the synced data is also given a corrupt checkpoint file.
 const CORRUPT_CHECKPOINT_PROBABILITY: f64 = 0.3;
 const CORRUPTED_IMAGES: u64 = 2;
 const TWO_DIRECTORIES_PROBABILITY: f64 = 0.3;
@@ -137,7 +138,7 @@ pub async fn run(world: World, plan: Plan) -> Summary {
     summary.met = run.shared.coverage();
     let reached = &run.setup.settings.reached;
     summary.met.note_engine(reached);
-    // Some reads have failed, but no file was damaged.
+    // Injected read errors damage no file, so the broker must not have reported any corruption.
     assert_eq!(reached.times(RareState::DamageFound), 0, "corruption was found although none was injected");
     let deleted =
         |checker: &RecordChecker| checker.topics.values().filter(|topic| topic.deletion == Deletion::Done).count();
@@ -220,7 +221,8 @@ fn topics(chance: &mut SeededRng) -> Vec<TopicPlan> {
 
 fn producers(chance: &mut SeededRng) -> Vec<ProducerPlan> {
     let mut keys = 0..0;
-    // Producers to topics with a required minimum of batches pause rarely, or faster producers would crowd them out.
+    // Some topics must get a minimum number of batches. Their producers pause rarely, or faster producers would crowd
+    // them out.
     let mut plan = |topics: &[&str], version, pauses: &[f64]| ProducerPlan {
         topics: topics.iter().map(|topic| (*topic).to_owned()).collect(),
         acks: if chance.happens(0.25) { 1 } else { -1 },
@@ -298,7 +300,8 @@ impl SingleBrokerRun {
                 self.inject(fault).await;
                 self.start_again().await;
                 if self.chance.happens(0.6) {
-                    // Records that recovery has kept must be durable by the time that they are served.
+                    // Simulate another power loss soon after the restart: records that recovery has kept must be
+                    // durable before the broker serves them.
                     let soon = Duration::from_micros(self.chance.in_range(1_000..40_000));
                     self.world.sleep(soon).await;
                     self.verify_crash_image().await;
@@ -385,7 +388,7 @@ impl SingleBrokerRun {
         let is_rotten =
             is_least && self.chance.happens(CORRUPT_CHECKPOINT_PROBABILITY) && self.corrupt_checkpoint(&image);
         if is_rotten {
-            // This corruption is intended, so the storage coverage of its recovery is counted separately.
+            // This corruption is intended, so keep the rare states that its recovery reaches out of the run's counts.
             setup.settings.reached = RareStateCounts::default();
             self.shared.met("image: without one of two checkpoints");
         }
@@ -474,11 +477,11 @@ impl CheckerAccess for ClientContext {
     }
 }
 
-/// A copy of the record checker for verifying a disk copy.
+/// A copy of the record checker, for the nested simulation in which a broker recovers from a copy of the disk.
 struct CheckerCopy {
     world: World,
     checker: Mutex<RecordChecker>,
-    /// The checker's time and this simulation's time when the checker was copied.
+    /// The time of the outer simulation and that of the nested one, at the moment when the checker was copied.
     copied_at: (Instant, Instant),
 }
 

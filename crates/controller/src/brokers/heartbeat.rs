@@ -100,8 +100,8 @@ pub fn heartbeat(state: &ControllerState, request: &BrokerHeartbeatRequest) -> D
 }
 
 /// Returns the positions of the broker's journals (write-ahead logs) if they should be stored in the metadata, to
-/// detect a later disk rollback. They are not stored for a single broker, or while brokers of Kafka or older releases
-/// would process these records in vain.
+/// detect later that a disk was restored from an older copy. They are not stored in a single-broker cluster, or while
+/// the cluster has brokers of Kafka or of older releases, which have no use for these records.
 fn new_journal_positions(
     state: &ControllerState,
     broker: &Broker,

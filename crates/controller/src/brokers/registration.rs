@@ -51,7 +51,8 @@ pub fn register(
     }
     let broker = Broker {
         id,
-        // The epoch is lower than this record's offset if partition changes were written before it.
+        // The broker epoch is the first offset of this operation, so it is below the registration record's offset if
+        // partition changes precede that record.
         epoch: same.map_or(state.next_offset.value(), |same| same.epoch),
         incarnation: request.incarnation_id,
         endpoints: request

@@ -124,7 +124,9 @@ impl BrokerValidator<'_> {
     fn check_broker(&self, resource: &Resource, configs: &[RequestedConfig<'_>]) -> Result<(), ApiError> {
         let mut changes: BTreeMap<&str, Option<String>> = BTreeMap::new();
         for (name, operation, value) in configs {
-            scram_decoy_secret::check_config_name(name)?; // A Kafka controller would accept this name.
+            // The name of the secret for fake SCRAM salts is refused on the broker too, since a Kafka controller would
+            // accept it.
+            scram_decoy_secret::check_config_name(name)?;
             let Some(operation) = Operation::of(*operation) else {
                 return Err(invalid(format!("Unknown operations type {operation}")));
             };

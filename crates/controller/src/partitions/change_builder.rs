@@ -81,7 +81,8 @@ impl<'a> ChangeBuilder<'a> {
         let before = self.before;
         self.complete_reassignment();
         let mut elr = self.eligible(rules);
-        // A restarted broker is removed from every ISR that has a leader, so these ISR members have not restarted.
+        // While the partition has a leader, a restarted broker is removed from its ISR. So the live ISR members have
+        // not restarted, and their logs need not be compared.
         let has_running_isr = before.leader.is_some() && self.isr.iter().any(|broker| (rules.can_lead)(*broker));
         let (leader, is_clean) = match if has_running_isr { None } else { (rules.comparison)() } {
             Some(comparison) => self.elect_by_logs(&comparison, &mut elr),
@@ -193,7 +194,7 @@ impl<'a> ChangeBuilder<'a> {
             Election::Unclean => Unclean::Allowed,
             Election::UncleanOnRequest => Unclean::Requested,
         });
-        // The reports cover the replicas from before this change, which may remove the winner.
+        // The logs were reported for the replicas from before this change, which may remove the winning replica.
         let Some(Winner { candidate, is_clean }) = winner.filter(|it| self.replicas.contains(&it.candidate.broker))
         else {
             return (None, true);

@@ -1,6 +1,6 @@
-//! Moves load away from disks that `disk_health` has demoted as unhealthy; Kafka has no equivalent. Their replicas hand
-//! leadership to ISR members on healthy disks, and leave the ISR if min ISR and at least two healthy replicas remain.
-//! They can still be elected if no other replica can.
+//! Moves load away from disks that `disk_health` has found stuck, full or slow; this is called demotion, and Kafka has
+//! no equivalent. Replicas on such disks hand leadership to ISR members on healthy disks, and leave the ISR if min ISR
+//! and at least two healthy replicas remain. They can still be elected if no other replica can.
 
 use metadata::disk_health::isr_floor;
 use metadata::{Partition, PartitionId, ReplicaMembership, Replicas};
@@ -10,7 +10,7 @@ use super::{PartitionUpdater, can_lead};
 use crate::controller_state::ControllerState;
 use crate::decision::ImageDraft;
 
-/// Removes a broker's replicas on failing, demoted disks from leadership and ISR, where other replicas can take over.
+/// Removes a broker's replicas on unhealthy disks from leadership and ISR, where other replicas can take over.
 pub fn demote(state: &ControllerState, draft: &mut ImageDraft, broker: BrokerId) {
     let mut failing = state.sessions.disks.failing();
     failing.retain(|disk| disk.broker == broker && disk.is_demoted && disk.state.is_failing());
@@ -53,7 +53,7 @@ pub(super) fn adds_demoted(
             >= min_good_replicas(updater, id, partition)
 }
 
-/// Whether the preferred replica is on a disk demoted as unhealthy, so that leader rebalancing must skip it.
+/// Whether the preferred replica is on an unhealthy (demoted) disk, so that leader rebalancing must skip it.
 pub(super) fn prefers_demoted(state: &ControllerState, id: PartitionId) -> bool {
     let Some(partition) = state.image.topics.partition(id) else { return false };
     partition.preferred_leader().is_some_and(|preferred| is_demoted(state, partition, preferred))

@@ -37,7 +37,7 @@ pub enum Unclean {
     Forbidden,
     /// The topic has `unclean.leader.election.enable=true`.
     Allowed,
-    /// An operator has requested an unclean election. Even a replica on an empty new disk may lead.
+    /// An administrator has requested an unclean election. Even a replica on an empty new disk may lead.
     Requested,
 }
 
@@ -73,9 +73,9 @@ impl<'a> LogComparison<'a> {
         let may_lead = |candidate: &Candidate<'_>| {
             candidate.is_in_place || candidate.log.end.0 > 0 || unclean == Unclean::Requested || self.is_complete
         };
-        // A longer log that contains the trusted one wins, in case the trusted one was rolled back unnoticed. A
-        // diverging log does not, even with a higher epoch, since its leader may never have replicated it (figure 8 of
-        // the Raft paper).
+        // A longer log that contains the best ISR or ELR member's log wins, in case that member's disk was rolled back
+        // unnoticed. A diverging log does not, even with a higher epoch, since its leader may never have replicated it
+        // (figure 8 of the Raft paper).
         let base = trusted.or_else(|| self.best_untrusted(may_lead))?;
         let candidate = self.best(|candidate| may_lead(candidate) && candidate.log.contains(base.log)).unwrap_or(base);
         Some(Winner { candidate, is_clean: trusted.is_some() })

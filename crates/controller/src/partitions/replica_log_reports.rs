@@ -64,7 +64,7 @@ impl LeaderlessPartitions {
             candidates.push(Candidate { broker: broker.id, log, is_eligible, is_in_place });
         }
         let last_leader = partition.last_known_elr.first().or(partition.isr.first()).copied();
-        // After `ottla quorum recover` there is no last leader, and the operator has given up on missing disks.
+        // After `ottla quorum recover` there is no last leader, and the administrator has given up on missing disks.
         let are_in_place = last_leader.is_none() || candidates.iter().all(|candidate| candidate.is_in_place);
         let wait = state.options.times.election_wait;
         Some(LogComparison {

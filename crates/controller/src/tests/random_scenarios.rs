@@ -1,4 +1,4 @@
-//! Randomized cluster scenarios: brokers register and fail, leaders change ISRs, and operators reassign partitions.
+//! Randomized cluster scenarios: brokers register and fail, leaders change ISRs, and admins reassign partitions.
 
 use std::time::Duration;
 

@@ -174,7 +174,7 @@ impl MetadataLog for Node {
         }
         state.append(records);
         let (env, quorum) = (self.env.clone(), self.quorum.clone());
-        // Each batch makes one disk operation, so that the simulated power loss can hit it.
+        // Each commit makes one disk call, so that a simulated power loss can interrupt it.
         let path = format!("/{}-{}", epoch.value(), expected.value());
         let commit = async move {
             env.clock.sleep_until(env.clock.now() + COMMIT).await;

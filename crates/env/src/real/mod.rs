@@ -22,7 +22,7 @@ use crate::Env;
 
 /// The tokio runtime. Dropping it cancels all tasks, but not the worker threads, which stop themselves.
 pub struct Runtime {
-    /// This field comes first, so that it is dropped before the tasks are.
+    /// This field comes first, so that its drop signals the shutdown before tokio drops the tasks.
     shutdown: spawn::ShutdownGuard,
     tokio: tokio::runtime::Runtime,
 }

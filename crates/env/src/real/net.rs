@@ -68,7 +68,8 @@ impl crate::Net for Net {
 }
 
 struct Listener {
-    /// The socket until it listens. Tokio gets it only then, since epoll reports a socket that is only bound as hung up.
+    /// The socket while it is bound but not listening. Tokio gets it only once it listens, since epoll reports it as
+    /// hung up before that.
     bound: Option<Bound>,
     listener: Option<TcpListener>,
     local: SocketAddr,

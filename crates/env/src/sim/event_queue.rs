@@ -113,7 +113,7 @@ impl SimCore {
         self.now() + queue.rng.span(wake_ns, *hiccup_probability, hiccup_ns)
     }
 
-    /// Like [`SimCore::soon`], but the thread that [`Settings::starved`] names may come late.
+    /// Like [`SimCore::soon`], but the thread that [`Settings::starved`] names may get an extra delay.
     pub fn soon_for(&self, name: &str) -> u64 {
         let soon = self.soon();
         match &self.settings.starved {
@@ -176,7 +176,7 @@ impl SimCore {
 }
 
 impl Event {
-    /// A number that distinguishes simultaneous events in the digest of the run.
+    /// A number that tells simultaneous events apart in the hash of all events, which verifies determinism.
     fn place(&self) -> u64 {
         match self {
             Event::Run(thread) => thread.number << 2,

@@ -142,7 +142,7 @@ impl HostCore {
     /// Breaks this host's reference cycles at the end of the simulation, so that its memory is freed.
     pub fn tear_down(&self) {
         if let Some(boot) = self.boot() {
-            boot.disk.forget(); // This skips the cost of simulating a power loss on the disk's content.
+            boot.disk.forget(); // Discard the disk's content first, to save the cost of simulating a power loss on it.
         }
         self.go_down(WITHOUT_POWER);
         self.forget_disk();
@@ -164,7 +164,7 @@ impl Host {
         self.core.boot().is_some()
     }
 
-    /// The `Env` of the running process. The host must be up.
+    /// The `Env` of the host's running process. The host must be up.
     pub fn env(&self) -> Env {
         self.core.boot().unwrap_or_else(|| panic!("{} is down", self.name())).env()
     }
@@ -331,7 +331,7 @@ impl HostProcess {
         self.state.load(Ordering::Relaxed) == WITHOUT_POWER
     }
 
-    /// Whether the process can still use the network. It cannot once the power has failed, even within the same step.
+    /// Whether the process can still use the network. It cannot once the power has failed, even if a thread still runs.
     pub fn can_act(&self) -> bool {
         self.is_up() && !self.disk.is_off()
     }

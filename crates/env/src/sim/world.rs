@@ -160,7 +160,8 @@ impl World {
         }
     }
 
-    /// Resets the connections between two hosts, but only on the side of `one`. Its data in flight still arrives.
+    /// Resets the connections between two hosts, without notifying `other`. Data that `one` has already sent still
+    /// arrives.
     pub fn lose_connections(&self, one: &Host, other: &Host) {
         for link in self.core.network.links_of(one.core.id) {
             match link.hosts() {

@@ -33,7 +33,7 @@ impl Fetcher {
             Some(ErrorCode::None) => session.answered(answer.session_id),
             Some(ErrorCode::FetchSessionIdNotFound | ErrorCode::InvalidFetchSessionEpoch) => {
                 session.forget();
-                return Ok(()); // A full Fetch request follows at once.
+                return Ok(()); // The fetch session is discarded, and a full Fetch request follows without a backoff.
             }
             error => {
                 attempt.refused(error.unwrap_or(ErrorCode::UnknownServerError));

@@ -60,8 +60,8 @@ impl Follower {
 }
 
 impl Leader {
-    /// Returns whether stall checks must start, because this follower is ahead of the high watermark and so waits for
-    /// another.
+    /// Returns whether the periodic checks for stalled followers must start, because this follower's fetch offset is
+    /// above the high watermark, which therefore waits for another replica.
     pub fn begin_stall_checks(&mut self, fetch: &FollowerFetch) -> bool {
         let begins = !self.is_checked && fetch.from > self.high_watermark && self.followers.len() > 1;
         self.is_checked |= begins;

@@ -131,7 +131,8 @@ impl Partition {
             log.learn_high_watermark(high_watermark);
         }
         if log_start > ends.log_start && log_start <= high_watermark {
-            drop(log.advance_log_start(log_start)); // No need to wait: the next response repeats the offset.
+            // The change is not awaited: if it fails, the next Fetch response repeats the leader's log start offset.
+            drop(log.advance_log_start(log_start));
         }
     }
 

@@ -104,7 +104,8 @@ impl Partition {
         if let Some(epoch) = fetch.last_fetched_epoch.filter(|_| !has(Mutant::SkipDivergenceCheck)) {
             let (ours, end) = self.location.load().log.end_offset_for_epoch(epoch).ok_or(out_of_range(&ends))?;
             if fetch.from < ends.log_start {
-                // This is not reported as divergence, which would make a follower truncate needlessly.
+                // A fetch offset below the log start is not reported as divergence, which would make a follower
+                // truncate needlessly.
                 return Err(out_of_range(&ends));
             }
             if ours < epoch || end < fetch.from {

@@ -31,12 +31,12 @@ impl Partition {
         self.elections.matched_epoch.store(leader_epoch.0, Ordering::Release);
     }
 
-    /// Whether the records from `from` on, which the leader of `leader_epoch` lacks, may have been acknowledged. They were
-    /// not if every leader since their epoch came from the ISR of a running leader.
+    /// Whether the records from offset `from` on, which the leader of `leader_epoch` lacks, may have been acknowledged.
+    /// They were not if every later leader was elected from the ISR of a leader that was still running.
     pub(super) fn may_be_acknowledged(&self, log: &Log, from: Offset, leader_epoch: LeaderEpoch) -> bool {
         let Some(last) = last_record_epoch(log) else { return false };
         let first = log.epoch_at(from).unwrap_or(LeaderEpoch::NONE);
-        // If the leader lacks records of its own or a later epoch, then its disk or its metadata was rolled back.
+        // If the leader lacks records of its own leader epoch or a later one, its disk or its metadata was rolled back.
         first.0 < self.elections.lossy_epoch.load(Ordering::Acquire) || last >= leader_epoch
     }
 

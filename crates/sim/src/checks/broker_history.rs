@@ -32,13 +32,13 @@ pub struct BrokerHistory {
 
 #[derive(Clone, Default)]
 struct BrokerState {
-    /// The broker's disk. It is `None` before the first boot, and when verifying a copy of the disk.
+    /// The broker's disk. `None` before the first boot, and while a test recovers a broker from a copy of the disk.
     disk: Option<Disk>,
     boots: u64,
     /// Whether the broker runs with all its log directories.
     is_well: bool,
-    /// After a disk replacement, the partitions whose ISR the broker has left since. The new disk is checked only for
-    /// these.
+    /// Set once the broker's disk was replaced: the partitions whose ISR the broker has left since then. Only their
+    /// records are looked for on the new disk.
     has_other_disk: Option<BTreeSet<(Uuid, usize)>>,
 }
 
@@ -100,12 +100,14 @@ impl BrokerHistory {
         }
     }
 
-    /// The number of events so far, such as power losses, that may have destroyed unsynced records.
+    /// The current generation: the number of events so far, such as power losses, that may have destroyed unsynced
+    /// records.
     pub fn generation(&self) -> usize {
         self.losses.len()
     }
 
-    /// The time of the possible data loss that ended this generation, or `None` for the current generation.
+    /// The time of the next event that may have destroyed unsynced records after `generation` such events, if there is
+    /// one.
     pub fn loss(&self, generation: usize) -> Option<Instant> {
         self.losses.get(generation).copied()
     }
@@ -123,7 +125,7 @@ impl BrokerHistory {
         self.brokers.len() > 1
     }
 
-    /// Whether the brokers' disks can be inspected. They cannot when a copy of a disk is being verified.
+    /// Whether the brokers' disks can be inspected. They cannot while a test recovers a broker from a copy of its disk.
     pub fn sees_disks(&self) -> bool {
         self.brokers.iter().any(|generation| generation.disk.is_some())
     }

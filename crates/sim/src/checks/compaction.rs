@@ -32,7 +32,7 @@ struct SentRecord {
     key: u64,
     value_bytes: Option<usize>,
     at: Instant,
-    /// The offset, once it is known. It never changes, since the topic is durable.
+    /// The record's offset, once known. It never changes, since the topic syncs records before it acknowledges them.
     offset: Option<i64>,
 }
 
@@ -181,14 +181,15 @@ impl CompactedPartition {
             let Some(known) = of_key.known else { continue };
             let sent = &self.sent[&known];
             let offset = sent.offset.expect("it is known");
-            // A newer, unacknowledged record may also have been appended and have expired.
+            // A newer, unacknowledged record with this key may also have been appended, and then have expired.
             let marks = &of_key.marks[of_key.marks.partition_point(|mark| *mark < known)..];
             let and_newer = marks.iter().map(|mark| (mark, &self.sent[mark]));
             let mut and_newer = and_newer.filter(|(mark, sent)| **mark == known || sent.offset.is_none());
             let expired = |sent: &SentRecord| horizon.has_passed(sent.at, sent.value_bytes.is_none());
             let what = if sent.value_bytes.is_some() { "value" } else { "tombstone" };
             match last.get(key) {
-                Some(last) if *last >= known => {} // A newer record may be unacknowledged.
+                // The log may end with a newer record of this key that was never acknowledged.
+                Some(last) if *last >= known => {}
                 None if and_newer.any(|(_, sent)| expired(sent)) => {}
                 Some(last) => {
                     return Err(format!("key {key} ends with {last}, and the {what} {known} at {offset} is gone"));

@@ -12,7 +12,8 @@ impl GroupEpochs {
         self.highest.get(group).copied().unwrap_or(0)
     }
 
-    /// Checks a received epoch against `least`: the member's previous epoch, or the group's when the member joined.
+    /// Checks that a received member epoch is not below `least`: the member's previous epoch or, for a joining member,
+    /// the group's highest epoch.
     pub fn check_epoch(&mut self, group: &str, member: &str, epoch: i32, least: i32) {
         assert!(epoch >= least.max(1), "{member} of {group} gets epoch {epoch}, after epoch {least}");
         let highest = self.highest.entry(group.to_owned()).or_default();

@@ -55,7 +55,7 @@ impl InvariantMonitor {
         }
     }
 
-    /// Inspects the cluster at intervals of `pause` until the run is over.
+    /// Checks the cluster's invariants at intervals of `pause` until the simulation is over.
     pub async fn run(self, pause: Duration) {
         while self.shared.phase() != Phase::Over {
             self.inspect();

@@ -28,7 +28,7 @@ struct PartitionHistory {
 struct ReplicaHistory {
     broker_epoch: i64,
     log_end: i64,
-    /// Below this offset the log agrees with the committed batches.
+    /// Below this offset, the replica's log is known to match the partition's committed batches.
     agrees_to: i64,
     /// Whether the broker has restarted without some committed records.
     has_lost: bool,
@@ -122,8 +122,8 @@ impl PartitionHistory {
         self.commit(replica)
     }
 
-    /// Forgets committed batches that the new leader lacks, which `durability=relaxed` allows. The record checker
-    /// limits the loss.
+    /// Forgets committed batches that the new leader lacks, which `durability=relaxed` allows. `RecordChecker` checks
+    /// that no more is lost than allowed.
     fn forget_behind(&mut self, leader: BrokerId) {
         let end = self.replicas[&leader].agrees_to;
         self.committed.retain(|stamp| stamp.offsets.end <= end);
@@ -136,7 +136,8 @@ impl PartitionHistory {
     fn counts(&self, replica: &Replica<'_>, snapshot: &PartitionSnapshot<'_>) -> Result<(), Violation> {
         let (partition_metadata, high_watermark) = (snapshot.partition_metadata, replica.high_watermark);
         let Some((epoch, counted)) = replica.leads else { return Ok(()) };
-        // A leader with stale metadata may still count a broker that has come back with an empty disk.
+        // Only current ISR members are checked: a leader with stale metadata may still wait for a broker that has come
+        // back with an empty disk.
         for other in snapshot.replicas.iter().filter(|other| partition_metadata.in_sync.contains(&other.broker)) {
             let has_it = snapshot.is_relaxed || other.durable_end >= high_watermark;
             Invariant::Watermark.check(has_it || !counted.contains(&other.broker), || {

@@ -22,8 +22,8 @@ use crate::clients::admin::TopicPlan;
 use crate::clients::batches::BuiltBatch;
 use crate::cluster::id_of;
 
-/// The prefix of a record's serial number, by which the simulated disk tracks whether the record is durable. Its first
-/// byte occurs nowhere else in the test data.
+/// The bytes that precede a test record's serial number. The simulated disk searches for them to track whether the
+/// record is durable. Their first byte occurs nowhere else in the test data.
 pub const MARK_PREFIX: [u8; 8] = *b"\xf1OTTLAsm";
 /// The prefix of serial numbers that the disk does not track: all but the last in a batch, and all in a compressed
 /// batch.
@@ -59,7 +59,7 @@ struct LocatedBatch {
     promised: bool,
 }
 
-/// The time of a response, and how many possible data losses, such as power losses, came before it.
+/// When a client received a response, and how many events that may lose data, such as power losses, came before it.
 #[derive(Clone, Copy, Debug)]
 pub struct Receipt {
     pub generation: usize,
@@ -92,7 +92,8 @@ pub struct TopicRecords {
     pub retention: Option<Duration>,
     /// `delete.retention.ms`, if the topic is compacted. Its records are then tracked individually.
     pub delete_retention: Option<Duration>,
-    /// The state of each partition, shared copy-on-write with the checkers that verify disk copies.
+    /// The state of each partition. Copies of the checker, made to verify simulated power losses, share it
+    /// copy-on-write.
     pub partitions: Vec<Arc<PartitionRecords>>,
     keyed: Vec<Arc<CompactedPartition>>,
 }
@@ -132,8 +133,8 @@ pub struct RecordChecker {
     wall_ahead: Duration,
     /// The offsets that groups have committed, by group and partition of one topic.
     pub committed: BTreeMap<(String, i32), CommittedOffset>,
-    /// Whether this checker is a copy that verifies a disk copy. It then records nothing, so that its data stays
-    /// shared.
+    /// Whether this is a copy of the checker that verifies the disk left by a simulated power loss. A copy records
+    /// nothing, so that it can keep sharing its data with the original.
     is_copy: bool,
 }
 
@@ -154,7 +155,7 @@ pub struct FetchedBatch<'a> {
 #[derive(Clone, Debug)]
 pub struct FetchedLog {
     pub log_start: i64,
-    /// The first offset that was read: the log start, or a known batch above it.
+    /// The first offset that was fetched: the log start offset, or the base offset of a later batch.
     pub from: i64,
     pub log_end: i64,
     pub batches: Vec<(i64, BatchKey)>,
@@ -303,8 +304,8 @@ impl RecordChecker {
         assert!(before.is_none(), "the client used {} twice", made.key);
     }
 
-    /// The number of possible data losses so far. A client notes it when it connects, to date the connection's
-    /// responses.
+    /// The number of events so far that may have lost data, such as power losses. A client notes it when it connects,
+    /// to tell which of these events came before the connection's responses.
     pub fn generation(&self) -> usize {
         self.broker_history.generation()
     }
@@ -426,7 +427,7 @@ impl RecordChecker {
         let sent = checker.partitions[partition].sent.get(&key).expect("looked for by the caller");
         let (end, known) = (base + i64::from(sent.records), sent.offset);
         if known == Some(base) && self.is_copy {
-            return; // No other batch is known at this offset.
+            return; // The batch is already known at this offset, so no other batch can be.
         }
         if self.is_copy {
             // If this batch was known at another offset, or another batch at this one, the earlier copy was lost.
@@ -440,7 +441,7 @@ impl RecordChecker {
         }
         if known == Some(base) {
             let held = &checker.partitions[partition].held[&base];
-            // The batch has survived the power losses since it was last seen.
+            // Note if the batch has survived a power loss since a client last saw it.
             let is_news = heard.generation > held.heard.generation;
             if is_news || promised && !held.promised {
                 let held = self.topic(topic).partition(partition).held.get_mut(&base).expect("as before");
@@ -450,7 +451,8 @@ impl RecordChecker {
             return;
         }
         if let Some(known) = known {
-            // The batch was fetched, lost in a power loss, and then retried because it was never acknowledged.
+            // A batch may change its offset only if it was fetched, lost in a power loss, and then retried by its
+            // producer, which never got an acknowledgement.
             let why = format!("{key} is at {base}, and at {known} too");
             let is_moved = checker.partitions[partition].held[&known].heard.generation < heard.generation;
             assert!(is_moved, "{}: {place}: {why}", Invariant::Producers);
@@ -584,7 +586,8 @@ impl RecordChecker {
         held.map(|(base, _)| *base).chain(newest).collect()
     }
 
-    /// Verifies a log that was passed to [`RecordChecker::read`] up to its end, and from its start if it is compacted.
+    /// Verifies a fetched log. Its batches must have been passed to [`RecordChecker::read`] up to the log end offset,
+    /// and from the log start offset if the topic is compacted.
     pub fn verify(&mut self, topic: Uuid, partition: usize, found: &FetchedLog) {
         let place = self.place(topic, partition);
         let generation = self.generation();

@@ -71,7 +71,7 @@ pub enum AdminAction {
     Switch(&'static str),
 }
 
-/// The operations of each admin client. `Switch` changes `durability`, which Apache Kafka does not have.
+/// The operations of each admin client. `Switch` toggles the topic config `durability`, which Apache Kafka lacks.
 pub const ADMIN_ACTIONS: [&[AdminAction]; 2] = [
     &[AdminAction::DeleteRecords("orders"), AdminAction::Recreate("reborn")],
     &[AdminAction::DeleteRecords("switching"), AdminAction::Switch("switching"), AdminAction::Switch("switching")],
@@ -216,7 +216,7 @@ impl Admin {
         let partition = self.chance.index(partitions);
         let start = self.shared.checker().known_start(id, partition);
         let known = self.shared.checker().known_end(id, partition).max(start) - start;
-        // One request in ten deletes all known records.
+        // One DeleteRecords request in ten deletes all records whose offsets the checker knows.
         let most = if self.chance.happens(0.1) { known } else { self.chance.in_range(0..known as u64 / 3 + 1) as i64 };
         let offset = start + most;
         self.shared.checker().delete_records_asked(id, partition, offset);
@@ -297,7 +297,7 @@ impl Admin {
         if to == Guarantee::Relaxed {
             return;
         }
-        // The broker applies the change after its response, or after its restart if it crashes first.
+        // The broker applies the config change after it has responded, or after its restart if it crashes first.
         while self.shared.phase() == Phase::Load {
             let boots = self.shared.checker().broker_history.boots();
             self.pause(SWITCH_TIME).await;

@@ -39,7 +39,7 @@ const VALUE_BYTES_MAX: usize = 120_000;
 /// Builds one batch. `marks` returns the serial number for each record.
 pub fn make(chance: &mut SeededRng, key: BatchKey, now_ms: i64, mut marks: impl FnMut() -> u64) -> BuiltBatch {
     let (mut batch, compression) = begin(chance, key);
-    // Most batches are small. Some are large enough, alone or together, to bypass the journal.
+    // Most batches are small. Some are so large, alone or together, that the broker bypasses its write-ahead journal.
     let (records, value_bytes) = match chance.in_range(0..100) {
         0..80 => (1 + chance.index(4), 20 + chance.index(400)),
         80..96 => (1 + chance.index(20), 20 + chance.index(1500)),

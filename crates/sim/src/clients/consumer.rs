@@ -162,8 +162,8 @@ impl Consumer {
         let partitions = checker.topics[&topic].partitions.len();
         let mut from = |partition: usize| {
             let read_to = offsets.get(&(topic, partition));
-            // A stale leader lacks its successor's records, so in a cluster the consumer stays at offsets that it has
-            // read.
+            // A deposed leader lacks the new leader's records, so with several brokers the consumer never seeks beyond
+            // the offset that it has read up to.
             let known = match self.shared.addresses.len() {
                 1 => checker.known_end(topic, partition),
                 _ => *read_to.unwrap_or(&checker.known_start(topic, partition)),
@@ -194,7 +194,7 @@ impl Consumer {
                 let relaxed = checker.topic(topic).was_relaxed;
                 let may_be_gone = checker.may_begin_above(topic, partition, asked);
                 assert!(relaxed || may_be_gone, "{}: {asked} is out of range", checker.place(topic, partition));
-                // Continue at a random known offset.
+                // Continue at a random offset among those that the record checker has seen.
                 let known = checker.known_start(topic, partition)..checker.known_end(topic, partition) + 1;
                 if known.is_empty() { 0 } else { self.chance.in_range(known.start as u64..known.end as u64) as i64 }
             }
@@ -236,7 +236,7 @@ pub async fn verify(
         }
         _ => log_start,
     };
-    // The last known records may have been lost, in which case the log ends before them.
+    // If the last batches that the checker has seen were lost, the log ends before them, and is read in full.
     let tail_start = Some(checker.with(tail_start)).filter(|start| *start <= log_end);
     let from = tail_start.unwrap_or(log_start).max(log_start);
     let mut found = FetchedLog { log_start, from, log_end, batches: Vec::new(), records: Vec::new(), now };
@@ -294,7 +294,7 @@ pub async fn verify_on_leader(
     }
 }
 
-/// Whether the error may mean that another broker of the cluster leads now.
+/// Whether the error may mean that another broker now leads the partition.
 fn is_elsewhere(checker: &impl CheckerAccess, error: ErrorCode) -> bool {
     error.is_retriable() && checker.with(|checker| checker.broker_history.are_several())
 }
@@ -318,7 +318,7 @@ async fn settled(
     panic!("{name}-{partition}: the partition has no leader");
 }
 
-/// Access to a record checker: either the clients' shared one, or a copy that verifies a disk copy.
+/// Access to a record checker: the one that all clients share, or a copy that verifies a simulated power loss.
 pub trait CheckerAccess {
     fn with<T>(&self, act: impl FnOnce(&mut RecordChecker) -> T) -> T;
     fn now(&self) -> env::Instant;

@@ -24,7 +24,7 @@ use crate::clients::leader_cache::LeaderCache;
 
 pub const PRODUCE_VERSIONS: [i16; 2] = [12, 13];
 const INIT_PRODUCER_ID_VERSION: i16 = 4;
-/// The probability of resending an acknowledged batch between two requests.
+/// The probability that the producer, between two requests, resends a batch that is already acknowledged.
 const REPEAT_PROBABILITY: f64 = 0.03;
 /// The reconnect backoff in a cluster, where one broker may be down for a long time.
 const RECONNECT_MS: Range<u64> = 20..100;
@@ -320,7 +320,8 @@ impl Pipeline {
         let mut queues = self.queues();
         let Some(stream) = queues.of(place) else { return NextStep::Continue }; // The topic has been deleted.
         if stream.is_given_up {
-            return NextStep::Reinitialize; // The producer has given up on this partition's sequence numbers.
+            // The broker has lost batches of this partition, so the producer needs a new producer id.
+            return NextStep::Reinitialize;
         }
         let is_first = stream.is_first(key);
         let was_relaxed = self.shared.checker().topic(topic).was_relaxed;

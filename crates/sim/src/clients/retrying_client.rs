@@ -190,7 +190,7 @@ impl RetryingClient {
             let (mut answer, error) = asked.await?;
             match error {
                 ErrorCode::None => return Ok(answer.responses.remove(0).partitions.remove(0)),
-                // A stale leader lacks its successor's records, so look up the leader again.
+                // A deposed leader lacks the new leader's records, so look up the leader again.
                 ErrorCode::OffsetOutOfRange if self.shared.phase() == Phase::Load => self.forget(&leader),
                 error => panic!("partition {partition}: a Fetch at {from} got {error}"),
             }

@@ -142,7 +142,7 @@ impl ShareGroups {
         in_time(env, DONE_MAX, "a share group has unfinished records", context.are_done(&mut calls)).await;
     }
 
-    /// Checks the deliveries of each record, and that the groups are still finished.
+    /// Checks the deliveries of each record, and that the share groups still have no records left to process.
     pub async fn verify(&mut self, env: &Env) {
         let mut calls = self.calls(env);
         let context = self.context.clone();

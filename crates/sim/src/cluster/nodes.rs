@@ -160,7 +160,7 @@ impl Nodes {
                 let tuning = Tuning { storage: Some(nodes.settings.clone()), ..Tuning::default() };
                 let node = match Node::start_tuned(env, &config, RESOURCES, tuning).await {
                     Ok(node) => node,
-                    // Power failed during startup, and the host goes down right after this step.
+                    // The power failed during startup. The simulator takes the host down as soon as this task yields.
                     Err(_) if machine.disk().is_off() => return,
                     Err(error) => panic!("broker {id} does not start: {error}"),
                 };

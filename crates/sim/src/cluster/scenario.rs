@@ -32,7 +32,7 @@ pub struct ClusterPlan {
     pub brokers: usize,
     pub strikes: usize,
     /// Whether the run concentrates on leader and ISR changes. It then has a light load, short timeouts and longer
-    /// faults, and an extra broker without replicas is the controller.
+    /// faults, and its controller is an extra broker that hosts no replicas.
     pub failovers: bool,
     pub extra_clients: ExtraClients,
 }
@@ -69,7 +69,7 @@ const HEALED_MAX: Duration = Duration::from_secs(30);
 struct ClusterRun {
     cluster: Cluster,
     failovers: bool,
-    /// The brokers that faults may hit. A single controller is spared.
+    /// The brokers that faults may hit. If the cluster has only one controller, that node is not among them.
     targets: Vec<BrokerId>,
     /// The voters, whose disks are not replaced: a voter with a new disk would have to be added to the quorum again.
     voters: Vec<BrokerId>,

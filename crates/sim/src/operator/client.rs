@@ -1,5 +1,5 @@
-//! A client that always knows the running brokers' addresses and sends each request once. The operator also uses it to
-//! check the cluster. The internal topics have one partition, whose leader is the coordinator.
+//! A client that always knows the running brokers' addresses and sends each request once. The simulated administrator
+//! also uses it to check the cluster. The internal topics have one partition, whose leader is the coordinator.
 use std::collections::BTreeMap;
 
 use env::Env;

@@ -1,4 +1,4 @@
-//! Runs Ottla's own client commands in the simulated world, as the operator would type them.
+//! Runs `ottla` command lines against the simulated cluster, as an administrator would type them.
 use std::cell::Cell;
 use std::future::poll_fn;
 use std::io::{self, Write};

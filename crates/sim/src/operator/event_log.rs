@@ -1,5 +1,5 @@
-//! The event log of an operator simulation: lines for examining a failure, and counts that show what was tested. It
-//! outlives the simulation, so it can be read after a panic.
+//! The event log of a simulation with a human administrator (the operator): lines for examining a failure, and counts
+//! that show what was tested. It outlives the simulation, so it can be read after a panic.
 use std::collections::BTreeMap;
 use std::fmt::{self, Write as _};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -70,7 +70,7 @@ impl EventLog {
     }
 }
 
-/// Copies the nodes' log messages into the event log, where the simulated operator reads them.
+/// Copies the nodes' log messages into the event log, where the simulated administrator reads them.
 impl<S: Subscriber> Layer<S> for EventLog {
     fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
         let mut line = format!("{:12}{}", "", event.metadata().level());

@@ -1,4 +1,4 @@
-//! The hosts of a cluster with their configuration files, and the actions that an operator can take on them.
+//! The hosts of a simulated cluster with their configuration files, and what an administrator can do to them.
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::net::SocketAddr;
@@ -20,7 +20,8 @@ use crate::single::broker::DATA;
 pub enum Layout {
     /// Three nodes that are brokers and controllers.
     Combined,
-    /// Three combined nodes, of which node 1 has bootstrapped the quorum alone and is the only bootstrap server.
+    /// Three nodes that are brokers and controllers. Node 1 has bootstrapped the quorum alone, and is the only
+    /// bootstrap server.
     Grown,
     /// Three brokers and three controllers.
     Separate,
@@ -228,8 +229,8 @@ impl Hosts {
         self.with(node, |host| host.backup = Some(copy));
     }
 
-    /// Whether there is a backup with the node's current metadata directory id. An older one would not belong to any
-    /// voter.
+    /// Whether the node has a disk backup with its current metadata directory id. A backup with an earlier id would not
+    /// belong to any KRaft voter.
     pub fn has_backup(&self, node: i32) -> bool {
         let present = self.metadata_identity(node);
         self.with(node, |host| host.backup.as_ref().is_some_and(|backup| metadata_identity(backup) == present))

@@ -1,5 +1,5 @@
-//! Chooses the random faults of one incident. They are always survivable: at most one node has a wrong clock and one a
-//! faulty disk, and one controller keeps its disk.
+//! Chooses the random faults of one incident, which the simulated administrator then repairs. They are always
+//! survivable: at most one node has a wrong clock and one a faulty disk, and one controller keeps its disk.
 use std::time::Duration;
 
 use env::sim::SeededRng;
@@ -34,10 +34,11 @@ pub struct NodeOutage {
     pub stop: StopMethod,
     pub pause_after_stop: Duration,
     pub disk: ReturnDisk,
-    /// A late node returns only after the others have stopped waiting for it. A replaced node is a late one with an
-    /// empty disk.
+    /// Whether the node returns only after the other nodes have stopped waiting for it. The replacement of a node is
+    /// simulated as a late return with an empty disk.
     pub is_late: bool,
-    /// The delay of this node's start within its group, which is either the prompt nodes or the late ones.
+    /// The delay of this node's start. The nodes that return in time are started as one group, the late ones as
+    /// another.
     pub starts_after: Duration,
 }
 
@@ -147,7 +148,8 @@ impl Outage {
         outage
     }
 
-    /// Ensures that one controller returns in time with its own disk, unless two keep theirs anyway.
+    /// Ensures that one controller returns in time with its original disk, unless two controllers keep their disks
+    /// anyway.
     fn keep_one_controller(&mut self, voters: &[i32], chance: &mut SeededRng) {
         let intact: Vec<i32> = voters.iter().copied().filter(|voter| self.disk_of(*voter) == ReturnDisk::Own).collect();
         if intact.len() < 2 {

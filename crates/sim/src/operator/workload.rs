@@ -1,5 +1,5 @@
-//! The clients that write records, offsets and transactions during an operator simulation, and record what was
-//! acknowledged. They write little, to keep each seed fast.
+//! The clients that write records, offsets and transactions while a simulated administrator works on the cluster, and
+//! record what was acknowledged. They write little, to keep each seed fast.
 use std::ops::Range;
 use std::time::Duration;
 
@@ -22,7 +22,7 @@ const PRODUCE_VERSION: i16 = 12;
 const OFFSET_COMMIT_VERSION: i16 = 8;
 const INIT_PRODUCER_ID_VERSION: i16 = 4;
 const END_TXN_VERSION: i16 = 5;
-/// No incident lasts this long, so only a wrong clock can make a transaction time out.
+/// No simulated outage lasts this long, so only a wrong clock can make a transaction time out.
 const TRANSACTION_TIMEOUT_MS: i32 = 900_000;
 
 struct Writer {
@@ -80,8 +80,8 @@ async fn produce(
     true
 }
 
-/// The transactional id must not contain the write id's text, or the transaction state would be mistaken for the record
-/// on disk.
+/// The transactional id for one write. The simulated disk finds a record by the text of its `WriteId`, so the
+/// transactional id must not contain that text, or the transaction state would be mistaken for the record.
 fn transactional_id(mark: WriteId) -> String {
     format!("transaction-{}", mark.0)
 }

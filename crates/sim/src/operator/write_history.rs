@@ -1,5 +1,5 @@
-//! Tracks all client writes and verifies them after an incident. Each write carries a unique id, by which the simulated
-//! disks report whether they hold it.
+//! Tracks all client writes, and verifies them after each incident (a set of faults with its recovery). Each write
+//! carries a unique id, by which the simulated disks report whether they hold it.
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -15,7 +15,7 @@ pub struct PartitionName(pub &'static str, pub i32);
 
 pub const COMPACTED: PartitionName = PartitionName("latest", 0);
 pub const BUSY: [PartitionName; 3] = [PartitionName("orders", 0), PartitionName("orders", 1), COMPACTED];
-/// This partition gets a record before some incidents, and none during them.
+/// A partition that sometimes gets a record just before faults are injected, and never while they last.
 pub const IDLE: PartitionName = PartitionName("idle", 0);
 pub const TRANSACTIONAL: PartitionName = PartitionName("payments", 0);
 pub const OFFSETS: PartitionName = PartitionName("__consumer_offsets", 0);
@@ -37,13 +37,13 @@ pub struct WriteHistory(Arc<Mutex<HistoryState>>);
 
 #[derive(Default)]
 struct HistoryState {
-    /// The partition of each write that was sent, indexed by write id.
+    /// The partition of each record or offset commit that was sent, indexed by its `WriteId`.
     sent: Vec<PartitionName>,
-    /// The acknowledged writes, except those that were allowed to be lost and were.
+    /// The acknowledged records and offset commits, except those that an earlier fault has legitimately destroyed.
     acknowledged: BTreeMap<WriteId, AcknowledgedWrite>,
     /// The outcome of each transaction, keyed by the id of its single record.
     transactions: BTreeMap<WriteId, TransactionOutcome>,
-    /// Whether this incident may lose transaction state, which cannot be tracked on disk.
+    /// Whether the current faults are allowed to destroy transaction state, which the simulated disks cannot track.
     excuses_transactions: bool,
 }
 
@@ -53,7 +53,7 @@ struct AcknowledgedWrite {
     offset: i64,
     /// The brokers whose disks held the write when the nodes came back.
     holders: Vec<i32>,
-    /// Why the write may be lost in this incident.
+    /// Why the current faults are allowed to destroy this write, or `None` if it must survive.
     excuse: Option<&'static str>,
 }
 
@@ -113,15 +113,16 @@ impl WriteHistory {
         self.state().transactions.entry(mark).and_modify(|before| *before = ending);
     }
 
-    /// Records which disks hold each write, after all stops and disk changes. `in_time` lists the brokers that are
-    /// running or will return before the controller stops waiting.
+    /// Records which disks hold each acknowledged write, after all node stops and disk changes. `in_time` lists the
+    /// brokers that are running or will return before the controller stops waiting for absent replicas.
     pub fn note_holders(&self, disks: &[(i32, Disk)], in_time: &[i32], is_intact: bool) {
         let mut state = self.state();
         state.excuses_transactions = !is_intact;
         for (mark, write) in &mut state.acknowledged {
             let holders = disks.iter().filter(|(_, disk)| disk.is_mark_durable(mark.on_disk()));
             write.holders = holders.map(|(broker, _)| *broker).collect();
-            // Of any two intact brokers, one must have synced the write, so it must not be lost.
+            // If two brokers have kept their disks (`is_intact`), one of them must have synced the write, so it must
+            // not be lost.
             write.excuse = match write.holders.iter().any(|holder| in_time.contains(holder)) || is_intact {
                 true => None,
                 false if write.holders.is_empty() => Some("writes excused: no disk held them any more"),
@@ -191,7 +192,7 @@ impl WriteHistory {
         Ok(verdict)
     }
 
-    /// Ends an incident: forgets the permitted losses, and requires all other writes from now on.
+    /// After the cluster has recovered, forgets the writes whose loss was allowed. All others must survive from now on.
     pub fn settle(&self, verdict: Verdict, event_log: &EventLog) {
         verdict.counts.into_iter().for_each(|(what, times)| event_log.count(what, times));
         let mut state = self.state();
@@ -218,7 +219,7 @@ fn marks_set_aside(disk: &Disk) -> BTreeSet<WriteId> {
 }
 
 impl ExpectedData {
-    /// The groups with acknowledged commits. Each commit uses its own group, named after the write id.
+    /// The consumer groups with acknowledged offset commits. Each commit uses its own group, named after its `WriteId`.
     pub fn groups(&self) -> Vec<WriteId> {
         self.writes.iter().filter(|(_, write)| write.place == OFFSETS).map(|(mark, _)| *mark).collect()
     }
@@ -261,7 +262,7 @@ mod tests {
 
     use super::*;
 
-    /// Returns a disk with one synced file in `/data/<directory>` that contains these write ids.
+    /// Returns a disk with one synced file in `/data/<directory>`, which the disk reports as holding these writes.
     fn disk_with(directory: &str, marks: &[WriteId]) -> Disk {
         let disk = Disk::new(0);
         disk.watch_marks(MARK_PREFIX);
@@ -277,7 +278,8 @@ mod tests {
         disk
     }
 
-    /// Verifies the loss of a record that only broker 1 held, and that it afterwards has in `directory`.
+    /// Runs the verification for a record that only broker 1 held and that the cluster no longer serves. The broker's
+    /// disk still has the record in `directory`.
     fn verify_loss(in_time: &[i32], directory: &str) -> Result<(), &'static str> {
         let history = WriteHistory::default();
         let mark = history.next_mark(IDLE);

@@ -1,5 +1,5 @@
-//! Runs operator simulations on all cores. Prints their failures, and how often each fault, command and permitted loss
-//! occurred.
+//! Runs the simulations with a human administrator (the operator) on all cores. Prints their failures, and how often
+//! each fault, command and permitted data loss occurred.
 use std::collections::BTreeMap;
 use std::ops::Range;
 

@@ -51,7 +51,7 @@ impl BrokerSetup {
                 }
                 let node = match Node::start_tuned(env, &config, RESOURCES, setup.tuning()).await {
                     Ok(node) => node,
-                    // Power failed during startup, and the host goes down right after this step.
+                    // The power failed during startup. The simulator takes the host down as soon as this task yields.
                     Err(_) if machine.disk().is_off() => return,
                     Err(error) if setup.may_be_refused => {
                         tracing::debug!(%error, "the broker refuses to start, which is allowed here");

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use storage::{RareState, RareStateCounts};
 
-/// The rare states that clients and fault injection report. Storage has its own list.
+/// The rare states that clients and fault injection report. Those of the storage engine are in `RareState`.
 pub const CLIENT_STATES: [&str; 27] = [
     "answer: kafka storage error to a fetch",
     "answer: kafka storage error to a produce",
@@ -61,7 +61,7 @@ impl Coverage {
     }
 }
 
-/// The rare states of storage, except detected corruption, which is a failure in a normal run.
+/// The storage engine's rare states that a run may reach: all but detected corruption, which fails a normal run.
 fn may_be_met() -> impl Iterator<Item = RareState> {
     RareState::ALL.into_iter().filter(|rare| *rare != RareState::DamageFound)
 }

@@ -30,14 +30,14 @@ const MAY_REFUSE: &str = "/metadata/";
 /// The size of a checkpoint's header, in which any flipped bit invalidates the whole checkpoint.
 const CHECKPOINT_HEADER_BYTES: u64 = 64;
 const MISDIRECTED_PROBABILITY: f64 = 0.25;
-/// A partition that has no leader after this many tries is considered offline.
+/// A partition that has no leader after this many requests is considered offline.
 const TRIES: usize = 40;
 
 impl SingleBrokerRun {
     pub(super) async fn verify_corrupted_disk(&mut self) {
         let machine = self.world.host_with_disk("spoiled", self.broker.machine.disk().fork().kill());
         let mut setup = BrokerSetup { may_be_refused: true, ..self.setup.clone() };
-        // This corruption is intended, so the storage coverage of its recovery is counted separately.
+        // This corruption is intended, so keep the rare states that its recovery reaches out of the run's counts.
         setup.settings.reached = RareStateCounts::default();
         let process = setup.start(&machine, &self.broker.seat);
         assert!(process.starts().await, "the broker does not start on an intact disk");

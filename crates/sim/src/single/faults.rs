@@ -8,7 +8,7 @@ use env::sim::disk::{self, Call};
 use super::{FREE_BYTES_MIN, SingleBrokerRun, connect};
 use crate::single::broker::BrokerSetup;
 
-/// A fault, each of which ends with the broker's process gone.
+/// A fault of the single broker. Every fault ends with the broker's process stopped.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(super) enum Fault {
     Kill,

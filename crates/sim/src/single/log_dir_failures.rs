@@ -116,8 +116,8 @@ impl SingleBrokerRun {
         for (id, name, partitions) in self.lasting_topics() {
             for partition in 0..partitions {
                 let place = (name.to_string(), partition);
-                // A partition that moved into the failed directory at the last moment leaves files here, which are not
-                // served.
+                // A partition that moved into the failed directory at the last moment leaves files in the healthy one,
+                // which the broker does not serve.
                 let has_moved = self.may_be_moving.contains(&place) && !self.is_led(&name, partition).await;
                 if served.contains(&place) && !has_moved {
                     drop(self.shared.idle(2 * ANSWERED_MAX));

@@ -117,7 +117,7 @@ impl SingleBrokerRun {
         }
     }
 
-    /// The content of each directory that is online.
+    /// The partitions in each log directory that is online.
     async fn held(&self) -> Vec<(String, LogDirContent)> {
         loop {
             let mut wire = connect(&self.world.env(), self.address()).await.expect("a broker that serves");

@@ -177,7 +177,8 @@ fn a_running_member_of_the_isr_takes_over_without_any_report() {
 #[test]
 fn the_longest_log_leads_as_soon_as_all_replicas_have_reported() {
     let mut cluster = Cluster::after_outage(&[]);
-    cluster.start(3, Disk::Crashed, up_to(100)); // An older disk copy that goes undetected.
+    // Broker 3 starts from an older copy of its disk, which the controller cannot tell from a crash.
+    cluster.start(3, Disk::Crashed, up_to(100));
     cluster.start(1, Disk::Crashed, up_to(100));
     assert_eq!(cluster.leader(), None);
     cluster.start(2, Disk::Crashed, up_to(200));

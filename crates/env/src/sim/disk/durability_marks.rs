@@ -13,11 +13,11 @@ pub const MARK_BYTES: usize = 16;
 const SCAN_BYTES: usize = 64;
 /// Marks whose numbers differ only in this many lowest bits share one [`MarkBlock`].
 const BLOCK_BITS: u32 = 8;
-/// The number of files stored inline per mark. That covers the journal, the segment and compacted copies.
+/// The number of files stored inline per durability mark: enough for the journal, the segment and compacted copies.
 const INLINE_FILES: usize = 4;
 
-/// The marks that have become durable, each with the files that contain it. Copies of the disk share the blocks that do
-/// not change.
+/// The marks (byte patterns that identify test records) that have become durable, each with the files that contain it.
+/// Copies of the disk share the blocks that do not change.
 #[derive(Clone)]
 pub struct Marks {
     prefix: [u8; 8],
@@ -143,7 +143,7 @@ impl DiskState {
         self.marks = Some(marks);
     }
 
-    /// Whether the mark is durable in a file whose directory entry would also survive a power loss.
+    /// Whether the test record with the number `mark` is durable, in a file whose directory entry is durable too.
     pub fn is_mark_durable(&mut self, mark: u64) -> bool {
         if self.durably_named.is_none() {
             self.durably_named = Some(self.with_durable_name());

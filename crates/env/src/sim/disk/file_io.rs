@@ -22,7 +22,8 @@ impl DiskState {
         let within = len.saturating_sub(at).min(bytes.len() as u64) as usize;
         let file = self.file_mut(inode);
         let read = file.visible.read(&mut bytes[..within], at);
-        bytes[read..within].fill(0); // The reported length may exceed the true one.
+        // An injected fault may report a length beyond the file's true end. Those bytes read as zeros.
+        bytes[read..within].fill(0);
         let read = within;
         let mut cold = 0;
         for (page, ..) in split(at, read) {

@@ -375,7 +375,7 @@ impl DiskState {
         let mut held_open = Vec::new();
         while let Some(inode) = self.nameless.pop() {
             if self.links.contains_key(&inode) {
-                continue; // The inode has been linked again.
+                continue; // A directory entry refers to the inode again.
             }
             self.pending.content.remove(&inode);
             if self.open.contains_key(&inode) {

@@ -36,7 +36,7 @@ pub struct Disk {
 /// A mutating call, as recorded after [`Disk::record_operations`].
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Operation {
-    /// The number that [`Disk::crash_at`] takes.
+    /// The call's sequence number, which [`Disk::crash_at`] takes.
     pub number: u64,
     pub call: Call,
     pub path: String,
@@ -192,8 +192,8 @@ impl Disk {
         }
     }
 
-    /// Starts tracking when marks become durable. A mark is `prefix` followed by an 8-byte number. Copies of this disk
-    /// inherit the tracking.
+    /// Starts tracking when marks become durable. A mark identifies a test record, and is `prefix` followed by an
+    /// 8-byte number. Copies of this disk inherit the tracking.
     pub fn watch_marks(&self, prefix: [u8; 8]) {
         self.state().marks.get_or_insert_with(|| Arc::new(Marks::new(prefix)));
     }
@@ -203,7 +203,8 @@ impl Disk {
         self.state().is_mark_durable(number)
     }
 
-    /// Calls `observer` after each successful mutating call, also after a kill or a power loss.
+    /// Calls `observer` after each successful mutating call. The observer stays installed across kills and power
+    /// losses.
     pub fn observe(&self, observer: impl Fn(Call, &str) + Send + Sync + 'static) {
         self.state().observer = Some(Arc::new(observer));
     }

@@ -165,7 +165,7 @@ fn an_acknowledged_batch_must_be_durable_on_each_disk_that_is_in_sync() {
 
     use env::{Disk as _, OpenOptions};
 
-    // The third disk lacks the batch.
+    // The batch is written to the disks of the first two brokers, but not to that of the third.
     let said = |in_sync: usize| {
         let mut history =
             history(BrokerHistory::new(3, 1, Some(Arc::new(move |_| Some((0..in_sync).map(id_of).collect())))));

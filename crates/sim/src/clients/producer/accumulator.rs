@@ -51,10 +51,11 @@ pub struct PartitionQueue {
     sent: u64,
     /// The last acknowledged batches, oldest first. Twice as many are kept as the broker remembers.
     answered: VecDeque<BuiltBatch>,
-    /// The pipeline whose current connection has had a batch acknowledged. Until then only one batch is in flight:
-    /// Kafka accepts any sequence from an unknown producer, so a second batch could overtake a rejected first one.
+    /// The pipeline (the producer's sender for one broker) whose current connection has had a batch acknowledged. Until
+    /// there is one, only one batch is in flight: Kafka accepts any sequence from an unknown producer, so a second
+    /// batch could overtake a rejected first one.
     known_to: Option<usize>,
-    /// A batch was rejected because an earlier one is still in flight on another pipeline.
+    /// A batch was rejected because an earlier batch is still in flight to another broker.
     pub waits_for_first: bool,
     /// The broker has lost batches of this partition, so the producer needs a new producer id.
     pub is_given_up: bool,
@@ -64,7 +65,7 @@ struct PendingBatch {
     made: BuiltBatch,
     /// The number of batches created for this partition before this one.
     number: u64,
-    /// The pipeline on which the batch is in flight.
+    /// The pipeline (the producer's sender for one broker) on which the batch is in flight.
     pipeline: Option<usize>,
     /// The batch's position in send order. After a leader change, an older batch may be sent after a newer one.
     sent: u64,
@@ -207,7 +208,8 @@ impl Accumulator {
         }
         let unsent = stream.pending.iter().position(|pending| pending.pipeline.is_none());
         if unsent.is_none() {
-            // With more later batches, the broker could no longer deduplicate a retry of the first one.
+            // If more batches followed the oldest unacknowledged one, the broker could no longer deduplicate a retry of
+            // it.
             let behind_first = stream.pending.front().map_or(0, |first| stream.made - first.number);
             if behind_first >= BATCHES_IN_FLIGHT_MAX as u64 || self.shared.phase() != Phase::Load {
                 return None;

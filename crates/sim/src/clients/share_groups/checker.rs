@@ -8,8 +8,8 @@ use env::Instant;
 
 use super::{GROUPS, PARTITIONS};
 
-/// The leader epochs in which a request may have been handled: the broker's epoch was `least` when the request was
-/// sent, and `most` when the response arrived.
+/// The leader epochs in which a request may have been handled: the partition's leader epoch on the broker was `least`
+/// when the request was sent, and `most` when the response arrived.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct LeaderEpochRange {
     pub least: i32,
@@ -164,8 +164,8 @@ impl DeliveryChecker {
         self.sessions
     }
 
-    /// Records that the session was alive at `sent`, and fails if one of its acquired records went to another member
-    /// before.
+    /// Records that the share session was alive at time `sent`. Fails if a record that the session had acquired was
+    /// delivered to another member before that time.
     pub fn session_alive(&mut self, session: SessionId, sent: Instant) {
         let overlap = self.overlaps.iter().find(|overlap| overlap.session == session && overlap.since <= sent);
         assert!(overlap.is_none(), "{}", overlap.map_or("", |overlap| &overlap.why));

@@ -106,7 +106,7 @@ impl Member {
             ErrorCode::None => {}
             ErrorCode::FencedMemberEpoch | ErrorCode::UnknownMemberId if !joins => {
                 (self.incarnation.epoch, self.incarnation.assigned) = (0, Vec::new());
-                return Ok(()); // The member joins again at once.
+                return Ok(()); // The member rejoins the group at once, with epoch 0.
             }
             error => panic!("{} of {}: a heartbeat got {error}", self.incarnation.id, GROUPS[self.group]),
         }

@@ -261,7 +261,7 @@ impl Member {
     }
 
     async fn fetch(&mut self, broker: usize) -> Result<(), ConnectionError> {
-        // Connects first, since a session belongs to its connection.
+        // Connect before looking up the share session, since a session belongs to one connection.
         self.incarnation.reach.to(broker).await?;
         let (context, sessions) = (&self.context, &mut self.incarnation.sessions);
         let epoch = sessions.entry(broker).or_insert_with(|| OpenSession::new(context)).epoch;

@@ -29,7 +29,7 @@ impl std::ops::AddAssign for StreamsGroupCounts {
 #[derive(Debug, Default)]
 struct MemberTasks {
     tasks: BTreeSet<Task>,
-    /// The end of the member's session, as far as the member knows.
+    /// The time at which the member's session expires, as far as the member knows.
     until: Instant,
 }
 
@@ -43,7 +43,7 @@ struct CommittedOffsets {
 #[derive(Default)]
 pub struct TaskChecker {
     runners: BTreeMap<String, MemberTasks>,
-    /// The member that was given a task in a member epoch.
+    /// For each member epoch and task, the member to which the task was assigned.
     given: BTreeMap<(i32, Task), String>,
     committed: BTreeMap<i32, CommittedOffsets>,
     pub counts: StreamsGroupCounts,

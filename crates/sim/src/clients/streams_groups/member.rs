@@ -161,7 +161,7 @@ impl Member {
         if let Some((active, standby)) = answer.active_tasks.as_deref().zip(answer.standby_tasks.as_deref()) {
             let (runs, standbys) = (tasks_of(active), tasks_of(standby));
             self.context.checker().record_assignment(&incarnation.id, incarnation.epoch, &runs);
-            // A task changes between active and standby at once, without a stop.
+            // A task that changes between active and standby stays assigned, and need not be stopped first.
             let assigned = &runs | &standbys;
             for (stopping, had) in incarnation.stopping.iter_mut().zip([&incarnation.runs, &incarnation.standbys]) {
                 *stopping = &(&*stopping | had) - &assigned;

@@ -100,7 +100,8 @@ impl TransactionChecker {
         let takeovers = self.takeovers.entry(id).or_default();
         takeovers.asked += 1;
         takeovers.waiting += 1;
-        // Another request that is already in flight may arrive after this one.
+        // An InitProducerId that is already in flight may arrive later and fence this producer, so in that case return
+        // a number that never matches.
         takeovers.asked - u64::from(takeovers.waiting > 1)
     }
 
@@ -170,7 +171,7 @@ impl TransactionChecker {
         transaction.fate = CommitState::Committed;
     }
 
-    /// The offset up to which a partition was read. A reader may begin anywhere below.
+    /// The offset up to which consumers have read the partition. A consumer may start at any offset below it.
     pub fn end(&self, partition: usize) -> i64 {
         self.given[partition].end
     }

@@ -53,7 +53,7 @@ pub struct ProducerSession {
     producer_id: i64,
     epoch: i16,
     sequences: BTreeMap<usize, i32>,
-    /// How often the transactional id had been initialized when this producer got it.
+    /// The number of InitProducerId requests for this transactional id at the time when this producer initialized it.
     takeovers: u64,
 }
 

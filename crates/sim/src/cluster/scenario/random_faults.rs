@@ -91,7 +91,7 @@ impl ClusterRun {
         let (others, peers) = (different(&all), different(&self.cluster.ids()));
         let other = if others.is_empty() { one } else { *self.chance.pick(&others) };
         let is_alone = peers.is_empty();
-        // Network faults may also hit the link to a sole controller, which is spared all other faults.
+        // Network faults may also hit the link to a cluster's only controller, which is spared all other faults.
         let peer = if is_alone { one } else { *self.chance.pick(&peers) };
         match strike {
             ClusterFault::ClockJump => {
@@ -175,7 +175,8 @@ impl ClusterRun {
     }
 
     fn ends_later(&mut self, end: FaultEnd) {
-        // `Heal` ends all network faults, so a second one would often end the first fault before it causes a failover.
+        // `Heal` ends all network faults at once, so a second scheduled `Heal` would often end an earlier fault before
+        // that has caused a failover.
         if self.failovers
             && matches!(end, FaultEnd::Heal)
             && self.ends.iter().any(|(_, end)| matches!(end, FaultEnd::Heal))
