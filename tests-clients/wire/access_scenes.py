@@ -17,7 +17,7 @@ from scenes import NO_ID, SOME_ID, coordinator_ready, create, fetch, join, list_
 
 # As Kafka writes SOME_ID.
 SOME_ID_TEXT = "AAAAAAAAAAAAAAAAAAASNA"
-TABLE = Path(__file__).resolve().parents[2] / "crates/broker/src/permissions.rs"
+TABLE = Path(__file__).resolve().parents[2] / "crates/broker/src/required_acl_permissions.rs"
 TYPES = {"Topic": 2, "Group": 3, "Cluster": 4, "TransactionalId": 5, "DelegationToken": 6, "User": 7}
 OPERATIONS = ["Unknown", "Any", "All", "Read", "Write", "Create", "Delete", "Alter", "Describe", "ClusterAction", "DescribeConfigs",
               "AlterConfigs", "IdempotentWrite", "CreateTokens", "DescribeTokens", "TwoPhaseCommit"]

@@ -5,17 +5,17 @@ use std::process::{Command, ExitCode, Stdio};
 
 use tiers::Tier;
 
-mod cycles;
+mod config_test_coverage;
+mod import_cycles;
 mod licences;
-mod python;
-mod runner;
+mod message_schemas;
+mod python_steps;
 mod rust_tests;
-mod schema;
-mod test_modules;
+mod step_runner;
 mod test_results;
-mod tested_keys;
 mod tidy;
 mod tiers;
+mod unlisted_test_files;
 
 const USAGE: &str = "\
 cargo xtask COMMAND
@@ -46,13 +46,13 @@ fn main() -> ExitCode {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     let root = root();
     let outcome = match arguments.first().map(String::as_str) {
-        Some("test") => return runner::run(&root, Tier::Test, &arguments[1..]),
-        Some("ci") => return runner::run(&root, Tier::Ci, &arguments[1..]),
-        Some("long") => return runner::run(&root, Tier::Long, &arguments[1..]),
+        Some("test") => return step_runner::run(&root, Tier::Test, &arguments[1..]),
+        Some("ci") => return step_runner::run(&root, Tier::Ci, &arguments[1..]),
+        Some("long") => return step_runner::run(&root, Tier::Long, &arguments[1..]),
         Some("licences") => licences::run(&root),
-        Some("schema") => {
-            schema::run(&arguments[1..]).map(|()| "schema: written".to_owned()).map_err(|error| format!("{error}\n"))
-        }
+        Some("schema") => message_schemas::run(&arguments[1..])
+            .map(|()| "schema: written".to_owned())
+            .map_err(|error| format!("{error}\n")),
         Some("tidy") => tidy::run(&root),
         _ => Err(USAGE.into()),
     };

@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use crate::{cargo_metadata, cycles, test_modules, tested_keys};
+use crate::{cargo_metadata, config_test_coverage, import_cycles, unlisted_test_files};
 
 /// The layers, bottom up. A crate may use only crates of lower layers (ARCHITECTURE.md).
 const LAYERS: &[&[&str]] = &[
@@ -14,7 +14,7 @@ const LAYERS: &[&[&str]] = &[
     &["storage", "coordinator-runtime", "client", "providers"],
     &["quorum", "oauth"],
     &["metadata"],
-    &["replication", "coordinator", "controller", "format1", "node-config"],
+    &["replication", "coordinator", "controller", "legacy-metadata", "node-config"],
     &["network", "http-server"],
     &["broker"],
     &["handlers"],
@@ -65,9 +65,9 @@ pub fn run(root: &Path) -> Result<String, String> {
     let metadata = cargo_metadata(root, &["--no-deps"])?;
     let packages = check_layers(&metadata, &mut findings);
     for package in metadata["packages"].as_array().into_iter().flatten() {
-        test_modules::check(root, package, &mut findings)?;
+        unlisted_test_files::check(root, package, &mut findings)?;
     }
-    tested_keys::check(root, &mut findings)?;
+    config_test_coverage::check(root, &mut findings)?;
     let mut files = 0;
     for (name, layer) in &packages {
         let (src, mut code) = (root.join("crates").join(name).join("src"), BTreeMap::new());
@@ -82,7 +82,7 @@ pub fn run(root: &Path) -> Result<String, String> {
                 code.insert(file, lines.collect::<Vec<_>>().join("\n"));
             }
         }
-        for cycle in cycles::find(&code) {
+        for cycle in import_cycles::find(&code) {
             let _ =
                 writeln!(findings, "crates/{name}: has the import cycle {cycle}; move what both need to a new file");
         }

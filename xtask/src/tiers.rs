@@ -1,8 +1,8 @@
-//! What `cargo xtask test`, `ci` and `long` run. This file has only tables; `runner.rs` runs them, and
+//! What `cargo xtask test`, `ci` and `long` run. This file has only tables; `step_runner.rs` runs them, and
 //! `tests-clients/harness/tiers.py` has the tier of each client suite.
 use std::path::Path;
 
-use crate::{licences, python, tidy};
+use crate::{licences, python_steps, tidy};
 
 #[derive(Clone, Copy, PartialEq)]
 pub enum Tier {
@@ -57,7 +57,7 @@ use Action::{Build, Cargo, Check, Clients, FindBug, Instructions, LongerRustTest
 #[rustfmt::skip]
 const TEST: &[Step] = &[
     Step("format", "rustfmt changes nothing", &[Cargo("fmt --all --check")]),
-    Step("tidy", "layers, banned names, and every test is in a tier", &[Check(tidy::run), Check(python::check_tiers)]),
+    Step("tidy", "layers, banned names, and every test is in a tier", &[Check(tidy::run), Check(python_steps::check_tiers)]),
     Step("build", "the tests, the broker and the simulator", &[Build]),
     Step("unit", "Rust tests that need no other program", &[RustTests(Group::Unit)]),
     Step("simulation", "brokers and clusters that are killed and lose power", &[
@@ -71,7 +71,7 @@ const TEST: &[Step] = &[
 #[rustfmt::skip]
 const CI: &[Step] = &[
     Step("licences", "all licences are permissive", &[Check(licences::run)]),
-    Step("python", "ruff and mypy find nothing", &[Check(python::lint)]),
+    Step("python", "ruff and mypy find nothing", &[Check(python_steps::lint)]),
     Step("clippy", "clippy finds nothing", &[Cargo("clippy --profile ci --workspace --all-targets -- -D warnings")]),
     Step("system", "Rust tests that need strace or mount namespaces", &[RustTests(Group::System)]),
     Step("oracle", "Apache Kafka gives the same results", &[

@@ -10,12 +10,12 @@ use metadata::{
     ANY_NAME, ANY_PRINCIPAL, Acls, Host, Image, MetadataVersion, Operation, PatternType, Permission, ResourceType,
     of_principal,
 };
-use network::audit::{Audit, Event};
+use network::audit_events::{Audit, Event};
 use protocol::access_control_entry_record::AccessControlEntryRecord;
 use protocol::{ApiKey, ErrorCode};
 use security::Principal;
 
-use crate::permissions::{self, On, RequiredPermission};
+use crate::required_acl_permissions::{self, On, RequiredPermission};
 
 /// The logger name that Kafka also uses: denied operations are logged at INFO, allowed ones at DEBUG.
 const LOGGER: &str = "kafka.authorizer.logger";
@@ -185,7 +185,7 @@ impl AuthorizationContext<'_> {
 
     fn authorize(&self, operation: Option<Operation>, on: On<'_>, is_named: bool) -> Result<(), ErrorCode> {
         let resource = on.resource();
-        let Some(right) = permissions::find(self.permissions, self.request, resource.0, operation) else {
+        let Some(right) = required_acl_permissions::find(self.permissions, self.request, resource.0, operation) else {
             tracing::error!(request = ?self.request, ?on, "a request is denied: its permission is missing from the table");
             return Err(ErrorCode::UnknownServerError);
         };

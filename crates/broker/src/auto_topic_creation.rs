@@ -11,7 +11,7 @@ use tokio::sync::Notify;
 
 use crate::channels::controller_channel::ControllerChannel;
 use crate::logging_rate_limit::LogLimit;
-use crate::peer::Requester;
+use crate::request_sender::Requester;
 
 /// The maximum number of topics that are being created at a time. Clients retry for the others.
 const NAMES_MAX: usize = 10_000;

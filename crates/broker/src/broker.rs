@@ -6,7 +6,7 @@ use controller::ControllerHandle;
 use env::Env;
 use env::tls::Secret;
 use metadata::{Endpoint, Image, Topic};
-use network::audit::Audit;
+use network::audit_events::Audit;
 use network::error_counts::ErrorCounts;
 use network::quotas::Quotas;
 use network::request_times::RequestTimes;
@@ -22,15 +22,15 @@ use crate::channels::controller_channel::ControllerChannel;
 use crate::client_telemetry::Telemetry;
 use crate::fetch_session::FetchSessions;
 use crate::group_coordinator::GroupCoordinators;
-use crate::loggers::Loggers;
-use crate::peer::Peer;
 use crate::producer_ids::ProducerIds;
+use crate::request_sender::Peer;
+use crate::runtime_log_levels::Loggers;
 use crate::share::coordinator::ShareCoordinators;
 use crate::share::latest_offsets::LatestOffsets;
 use crate::share::partitions::SharePartitions;
 use crate::share::persister::SharePersister;
 use crate::share::sessions::ShareSessions;
-use crate::suspected_brokers::SuspectedBrokers;
+use crate::suspected_dead_brokers::SuspectedBrokers;
 use crate::transactions::{MarkerWriter, TransactionCoordinators};
 
 pub struct Broker {

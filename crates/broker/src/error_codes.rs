@@ -1,8 +1,8 @@
 //! Maps the errors of the storage and replication layers to Kafka's error codes.
 use protocol::ErrorCode;
 use replication::partition::{AppendError, ReadError};
+use storage::batch_validation::ValidateError;
 use storage::producer_state::ProducerError;
-use storage::validate::ValidateError;
 
 pub fn of_append(error: &AppendError) -> ErrorCode {
     match error {

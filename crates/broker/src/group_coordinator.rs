@@ -12,17 +12,17 @@ use env::Env;
 use metadata::{Image, Resource, Update};
 use parking_lot::Mutex;
 use protocol::{ErrorCode, Uuid};
-use record::control::EndTxnMarker;
+use record::control_records::EndTxnMarker;
 use record::{BatchBuilder, BatchView, Compression, Offset, Record, Sequence, Timestamp};
 use replication::Replicas;
 use storage::VerificationGuard;
-use storage::validate::Origin;
+use storage::batch_validation::Origin;
 use tokio::sync::oneshot;
 
 use crate::coordinator_host::{
     Coordinator, CoordinatorHost, CoordinatorRecord, PartitionLog, Responses, Shard, delegate_to_shard,
 };
-use crate::futures::yield_now;
+use crate::future_combinators::yield_now;
 use crate::share::persister::SharePersister;
 use crate::transaction_marker::Marker;
 

@@ -2,9 +2,9 @@
 use coordinator::transaction::Producer;
 use record::Timestamp;
 use record::builder::end_txn_marker;
-use record::control::EndTxnMarker;
+use record::control_records::EndTxnMarker;
+use storage::batch_validation::Origin;
 use storage::producer_state::TransactionVersion;
-use storage::validate::Origin;
 
 #[derive(Clone, Copy, Debug)]
 pub struct Marker {

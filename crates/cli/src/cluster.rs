@@ -7,10 +7,10 @@ use client::admin::cluster::{self, ClusterDescription, PartitionCounts};
 use client::admin::quorum::Quorum;
 use env::Env;
 
+use crate::command_error::Failure;
 use crate::connection_args::ConnectionArgs;
-use crate::console::Console;
-use crate::failure::Failure;
-use crate::table::{Output, Table, to_json};
+use crate::standard_streams::Console;
+use crate::table_output::{Output, Table, to_json};
 use health::Health;
 
 #[derive(Debug, Subcommand)]

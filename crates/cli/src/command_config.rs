@@ -15,7 +15,7 @@ use security::jaas::{self, CLIENT_SECTION, JaasFile, LoginModule};
 use security::sasl::Mechanism;
 use security::tls::tls_settings;
 
-use crate::failure::Failure;
+use crate::command_error::Failure;
 use client_properties::ClientProperties;
 
 /// The defaults that Kafka's Java client has for these properties.

@@ -12,8 +12,8 @@ use client::{Address, ConnectionOptions, Error, Session};
 use env::{BoxFuture, Env};
 
 use crate::command_config::secured;
-use crate::console::Console;
-use crate::failure::Failure;
+use crate::command_error::Failure;
+use crate::standard_streams::Console;
 
 #[derive(Args, Debug)]
 pub struct Completions {

@@ -5,10 +5,10 @@ use client::admin::configs::{self, Change, Resource, ResourceKind};
 use env::Env;
 use serde_json::json;
 
+use crate::command_error::Failure;
 use crate::connection_args::{ConnectionArgs, one_of};
-use crate::console::Console;
-use crate::failure::Failure;
-use crate::table::{Output, Table, to_json};
+use crate::standard_streams::Console;
+use crate::table_output::{Output, Table, to_json};
 
 #[derive(Debug, Subcommand)]
 pub enum ConfigCommand {

@@ -9,8 +9,8 @@ use client::{Address, ConnectionOptions, Session};
 use env::Env;
 
 use crate::command_config::secured;
-use crate::console::Console;
-use crate::failure::Failure;
+use crate::command_error::Failure;
+use crate::standard_streams::Console;
 
 /// Options of every command that contacts a cluster.
 #[derive(Args, Clone, Debug)]

@@ -5,14 +5,14 @@ use clap::Args;
 use client::admin::topics;
 use client::consumer::fetcher::Flow;
 use client::consumer::{Consumer, RecordSink};
-use client::offsets::{OffsetRange, OffsetSpec};
+use client::offset_lookup::{OffsetRange, OffsetSpec};
 use env::Env;
 use record::{Record, TopicPartition};
 
+use crate::command_error::Failure;
 use crate::connection_args::ConnectionArgs;
-use crate::console::Console;
-use crate::failure::Failure;
 use crate::record_format::Format;
+use crate::standard_streams::Console;
 
 #[derive(Args, Debug)]
 pub struct Consume {

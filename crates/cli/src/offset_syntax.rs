@@ -1,6 +1,6 @@
 //! Parses the offsets and offset ranges of `--offset` and `--to`. The syntax is rpk's, and kcat's keywords work too.
 
-use client::offsets::{OffsetRange, OffsetSpec};
+use client::offset_lookup::{OffsetRange, OffsetSpec};
 
 /// Parses an offset range of the form `START` or `START:STOP`.
 pub fn parse_range(text: &str) -> Result<OffsetRange, String> {

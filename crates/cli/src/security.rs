@@ -9,9 +9,9 @@ use env::tls::{CertificateRequest, Secret};
 use env::{Env, OpenOptions};
 use serde_json::json;
 
-use crate::console::Console;
-use crate::failure::Failure;
-use crate::table::{Output, Table};
+use crate::command_error::Failure;
+use crate::standard_streams::Console;
+use crate::table_output::{Output, Table};
 
 #[derive(Debug, Subcommand)]
 pub enum SecurityCommand {

@@ -1,5 +1,5 @@
 //! Decodes text files in UTF-8, with or without a byte-order mark, or in UTF-16. Rejects other encodings.
-use crate::failure::Failure;
+use crate::command_error::Failure;
 
 /// The byte-order mark of UTF-8.
 pub const MARK: &[u8] = b"\xef\xbb\xbf";

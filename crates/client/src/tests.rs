@@ -396,7 +396,7 @@ async fn records_before_a_corrupt_batch_are_flushed() {
     let (env, mut calls) = (env::real::env(), Vec::new());
     let session = Session::new(env.clone(), vec![FakeBroker::start(&env, corrupt_second_batch).address], options());
     let partitions = admin::topics::select_partitions(&session, &["t".to_owned()], &[]).await.unwrap();
-    let range = offsets::OffsetRange { start: offsets::OffsetSpec::Start, end: None };
+    let range = offset_lookup::OffsetRange { start: offset_lookup::OffsetSpec::Start, end: None };
     let consumer = consumer::Consumer::new(session, range, CallLog(&mut calls), Box::pin(std::future::pending()));
     let error = consumer.consume_partitions(partitions).await.unwrap_err();
     assert_eq!(error.message, "t/0 is damaged at offset 1: the checksum is wrong");

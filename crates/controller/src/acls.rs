@@ -14,8 +14,8 @@ use protocol::remove_access_control_entry_record::RemoveAccessControlEntryRecord
 use protocol::{ErrorCode, Uuid};
 
 use crate::api_error::ApiError;
+use crate::controller_result::{Decision, ImageDraft, RECORDS_MAX, too_many_records};
 use crate::controller_state::ControllerState;
-use crate::decision::{Decision, ImageDraft, RECORDS_MAX, too_many_records};
 
 pub fn create_refused(request: &CreateAclsRequest, code: ErrorCode) -> CreateAclsResponse {
     all_created(request, |_| Err(refusal(code)))

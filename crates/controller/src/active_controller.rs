@@ -13,14 +13,14 @@ use record::{LeaderEpoch, Offset};
 
 use crate::bootstrap::activation_records;
 use crate::broker_sessions::BrokerSessions;
+use crate::controller_handle::ControllerMetrics;
+use crate::controller_result::{Decision, ImageDraft, RECORDS_MAX, SoftStateUpdate};
 use crate::controller_state::{ControllerState, note_registration};
-use crate::decision::{Decision, ImageDraft, RECORDS_MAX, SoftStateUpdate};
-use crate::handle::ControllerMetrics;
-use crate::log::{MetadataLog, ProposeError};
 use crate::metadata_loader::MetadataLoader;
-use crate::options::ControllerOptions;
+use crate::metadata_log_interface::{MetadataLog, ProposeError};
 use crate::pending_request::QueuedRequest;
 use crate::periodic_tasks::{PeriodicTask, PeriodicTasks, RETRY_BACKOFF, TaskOutcome};
+use crate::startup_config::ControllerOptions;
 use crate::{brokers, delegation_tokens, partitions};
 
 /// The maximum number of uncommitted proposals. At this limit, no new request is handled.

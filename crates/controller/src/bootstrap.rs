@@ -9,8 +9,8 @@ use protocol::config_record::ConfigRecord;
 use protocol::end_transaction_record::EndTransactionRecord;
 use protocol::feature_level_record::FeatureLevelRecord;
 
+use crate::controller_result::ImageDraft;
 use crate::controller_state::{ControllerState, ELIGIBLE_LEADER_REPLICAS};
-use crate::decision::ImageDraft;
 use crate::features::MIN_ISR;
 use crate::scram_decoy_secret;
 

@@ -12,8 +12,8 @@ use protocol::client_quota_record::ClientQuotaRecord;
 use protocol::{ErrorCode, HashOrder};
 
 use crate::api_error::ApiError;
+use crate::controller_result::{Decision, ImageDraft};
 use crate::controller_state::ControllerState;
-use crate::decision::{Decision, ImageDraft};
 
 /// The type of a quota's value.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]

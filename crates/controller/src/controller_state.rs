@@ -12,10 +12,10 @@ use record::{BrokerId, Offset, TopicId};
 
 use crate::api_error::ApiError;
 use crate::broker_sessions::BrokerSessions;
-use crate::decision::SoftStateUpdate;
-use crate::log::Quorum;
-use crate::options::ControllerOptions;
+use crate::controller_result::SoftStateUpdate;
+use crate::metadata_log_interface::Quorum;
 use crate::partitions::LeaderlessPartitions;
+use crate::startup_config::ControllerOptions;
 
 pub struct ControllerState {
     pub image: Image,

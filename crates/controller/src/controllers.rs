@@ -11,8 +11,8 @@ use protocol::unregister_controller_response::UnregisterControllerResponse;
 use record::BrokerId;
 
 use crate::api_error::ApiError;
+use crate::controller_result::{Decision, ImageDraft};
 use crate::controller_state::ControllerState;
-use crate::decision::{Decision, ImageDraft};
 
 pub fn register_refused(_: &ControllerRegistrationRequest, code: ErrorCode) -> ControllerRegistrationResponse {
     ControllerRegistrationResponse { error_code: code.code(), ..Default::default() }

@@ -14,8 +14,8 @@ use protocol::{ErrorCode, Uuid};
 use security::Principal;
 use security::sasl::ScramHash;
 
+use crate::controller_result::{Decision, ImageDraft};
 use crate::controller_state::ControllerState;
-use crate::decision::{Decision, ImageDraft};
 use crate::periodic_tasks::TaskOutcome;
 
 /// The maximum number of expired tokens that one pass removes.

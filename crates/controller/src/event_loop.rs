@@ -14,12 +14,12 @@ use tokio::sync::{Semaphore, mpsc};
 
 use crate::active_controller::ActiveController;
 use crate::broker_sessions::BrokerSessions;
-use crate::handle::{ControllerHandle, ControllerMetrics};
-use crate::log::{Event, Events, MetadataLog};
+use crate::controller_handle::{ControllerHandle, ControllerMetrics};
 use crate::metadata_loader::{MetadataLoader, OnUpdate};
+use crate::metadata_log_interface::{Event, Events, MetadataLog};
 use crate::mutation_quota::MutationQuota;
-use crate::options::ControllerOptions;
 use crate::pending_request::Message;
+use crate::startup_config::ControllerOptions;
 
 /// Starts the controller's task, which replays the metadata log and becomes active whenever this node leads the quorum.
 pub fn start(

@@ -10,8 +10,8 @@ use protocol::update_features_request::{FeatureUpdateKey, UpdateFeaturesRequest}
 use protocol::update_features_response::{UpdatableFeatureResult, UpdateFeaturesResponse};
 
 use crate::api_error::ApiError;
+use crate::controller_result::{Decision, ImageDraft};
 use crate::controller_state::{ControllerState, ELIGIBLE_LEADER_REPLICAS};
-use crate::decision::{Decision, ImageDraft};
 
 pub const MIN_ISR: &str = "min.insync.replicas";
 /// The feature of the Raft layer. Clients see it like the others, but its level is stored in Raft control records.

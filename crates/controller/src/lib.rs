@@ -12,26 +12,26 @@ mod broker_sessions;
 mod brokers;
 mod client_quotas;
 mod configs;
+mod controller_handle;
+mod controller_result;
 mod controller_state;
 mod controllers;
-mod decision;
 mod delegation_tokens;
 mod disk_health;
 mod event_loop;
 mod features;
-mod handle;
-pub mod log;
 mod metadata_loader;
-mod mutant;
+pub mod metadata_log_interface;
 mod mutation_quota;
-mod options;
 mod partitions;
 mod pending_request;
 mod periodic_tasks;
-mod placement;
+mod planted_bugs;
 mod producer_ids;
+mod replica_placement;
 mod scram;
 mod scram_decoy_secret;
+mod startup_config;
 #[cfg(test)]
 mod tests;
 mod topics;
@@ -39,13 +39,15 @@ mod topics;
 pub use brokers::OldProcess;
 pub use configs::RequestOrigin;
 pub use configs::broker_validation::BrokerValidator;
+pub use controller_handle::{ControllerHandle, ControllerMetrics};
 pub use delegation_tokens::{TokenOptions, token_hmac};
 pub use event_loop::start;
-pub use handle::{ControllerHandle, ControllerMetrics};
 pub use metadata_loader::OnUpdate;
-#[cfg(feature = "mutants")]
-pub use mutant::{Mutant, plant};
 pub use mutation_quota::MutationQuota;
-pub use options::{CheckBroker, ControllerOptions, ControllerTimeouts, Placement, SnapshotPolicy, TopicDefaults};
 pub use partitions::{attempt, set_attempt};
+#[cfg(feature = "mutants")]
+pub use planted_bugs::{Mutant, plant};
+pub use startup_config::{
+    CheckBroker, ControllerOptions, ControllerTimeouts, Placement, SnapshotPolicy, TopicDefaults,
+};
 pub use topics::delete_by_name;

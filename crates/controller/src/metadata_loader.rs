@@ -9,10 +9,10 @@ use metadata::{Image, LoadError, Loader, MetadataVersion, Update};
 use protocol::MetadataRecord;
 use record::{Offset, OffsetAndEpoch};
 
+use crate::controller_handle::ControllerMetrics;
 use crate::controller_state::{Registrations, note_registration};
-use crate::handle::ControllerMetrics;
-use crate::log::{Batches, MetadataLog};
-use crate::options::{ControllerOptions, SnapshotPolicy};
+use crate::metadata_log_interface::{Batches, MetadataLog};
+use crate::startup_config::{ControllerOptions, SnapshotPolicy};
 
 /// The callback for each new image. It runs before any response that depends on the image is sent, and the first update
 /// covers the whole image.

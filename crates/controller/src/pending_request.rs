@@ -5,8 +5,8 @@ use env::Instant;
 use protocol::ErrorCode;
 use tokio::sync::oneshot;
 
+use crate::controller_result::{Decision, ImageDraft, SoftStateUpdate};
 use crate::controller_state::ControllerState;
-use crate::decision::{Decision, ImageDraft, SoftStateUpdate};
 
 pub enum Message {
     Request(Box<dyn QueuedRequest>),

@@ -7,8 +7,8 @@ use protocol::allocate_producer_ids_response::AllocateProducerIdsResponse;
 use protocol::producer_ids_record::ProducerIdsRecord;
 use record::BrokerId;
 
+use crate::controller_result::{Decision, ImageDraft};
 use crate::controller_state::ControllerState;
-use crate::decision::{Decision, ImageDraft};
 
 /// Kafka's `ProducerIdsBlock.PRODUCER_ID_BLOCK_SIZE`.
 const BLOCK_IDS: i32 = 1000;

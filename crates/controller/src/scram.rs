@@ -14,8 +14,8 @@ use protocol::{ErrorCode, MetadataRecord};
 use security::sasl::ScramHash;
 
 use crate::api_error::ApiError;
+use crate::controller_result::{Decision, ImageDraft};
 use crate::controller_state::ControllerState;
-use crate::decision::{Decision, ImageDraft};
 use crate::scram_decoy_secret;
 
 /// Kafka's `ScramMechanism.minIterations`, which both mechanisms share.

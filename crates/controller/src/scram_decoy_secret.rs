@@ -6,8 +6,8 @@ use metadata::{Resource, ScramCredentials};
 use protocol::ErrorCode;
 
 use crate::api_error::ApiError;
+use crate::controller_result::ImageDraft;
 use crate::controller_state::ControllerState;
-use crate::decision::ImageDraft;
 
 /// Adds a record with a new secret if the image has SCRAM credentials but no secret.
 pub fn add_if_missing(state: &ControllerState, draft: &mut ImageDraft) {

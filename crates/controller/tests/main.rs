@@ -2,5 +2,5 @@
 
 mod support;
 
+mod end_to_end;
 mod kafka_responses;
-mod lifecycle;

@@ -4,7 +4,7 @@
 
 pub mod group;
 mod planted_bugs;
-mod shard_state;
+mod shard_lifecycle;
 pub mod share_partition;
 pub mod share_state;
 pub mod transaction;

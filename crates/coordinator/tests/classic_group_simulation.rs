@@ -16,7 +16,7 @@ use protocol::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequest
 use record::Offset;
 
 use crate::support::rng::SplitMix64;
-use crate::support::{TestShard, caller, error_code, log_model};
+use crate::support::{TestShard, caller, error_code, offsets_reference_model};
 
 const SCENARIOS: u64 = 200;
 const EVENTS_PER_SCENARIO: usize = 500;
@@ -183,8 +183,9 @@ impl Scenario {
         let answers = self.world.restart();
         assert!(answers.is_empty());
         // A generation is lost in a reload if its assignment was never written.
-        self.generations =
-            GROUPS.map(|group| (group, (log_model::generation(&self.world.log.records, group), String::new()))).into();
+        self.generations = GROUPS
+            .map(|group| (group, (offsets_reference_model::generation(&self.world.log.records, group), String::new())))
+            .into();
     }
 
     fn take(&mut self, answers: Responses<String>, counts: &mut BTreeMap<&'static str, usize>) {
@@ -303,7 +304,7 @@ impl Scenario {
 
     /// Asserts that OffsetFetch returns the log's last committed offset, or an error while a transaction is open.
     fn check_offsets(&mut self, counts: &mut BTreeMap<&'static str, usize>) {
-        let said = log_model::offsets(&self.world.log.records);
+        let said = offsets_reference_model::offsets(&self.world.log.records);
         for group in GROUPS {
             for partition in 0..2 {
                 let offsets = said.get(&(group.to_owned(), partition)).map(Vec::as_slice).unwrap_or_default();

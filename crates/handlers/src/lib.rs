@@ -2,6 +2,6 @@
 //! coordinators and the controller make the decisions.
 mod audit;
 pub mod broker_apis;
-pub mod clock_report;
 pub mod controller_apis;
 mod sasl_errors;
+pub mod wall_clock_exchange;

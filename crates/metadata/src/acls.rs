@@ -10,7 +10,7 @@ use protocol::access_control_entry_record::AccessControlEntryRecord;
 use protocol::delegation_token_record::DelegationTokenRecord;
 
 use crate::acl_types::{ANY_NAME, PatternType, ResourceType};
-use crate::persistent_map::PersistentMap;
+use crate::copy_on_write_map::PersistentMap;
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Acls {

@@ -8,9 +8,9 @@ use protocol::Uuid;
 use protocol::register_broker_record::{BrokerEndpoint, BrokerFeature, RegisterBrokerRecord};
 use record::BrokerId;
 
-use crate::persistent_map::PersistentMap;
+use crate::copy_on_write_map::PersistentMap;
 use crate::tagged_fields::{self, HAS_LOST_RECORDS};
-use crate::{JournalPositions, MetadataVersion, replica_log};
+use crate::{JournalPositions, MetadataVersion, replica_log_comparison};
 
 /// Kafka's `BrokerRegistration`.
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -52,7 +52,7 @@ impl Broker {
 
     /// Whether the broker reports the state of its logs for leaderless partitions. Kafka and older releases do not.
     pub fn reports_logs(&self) -> bool {
-        self.features.contains_key(replica_log::FEATURE)
+        self.features.contains_key(replica_log_comparison::FEATURE)
     }
 
     /// Whether a replica in this directory can be served (`BrokerRegistration.hasOnlineDir`).

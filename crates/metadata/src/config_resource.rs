@@ -7,7 +7,7 @@ use std::sync::Arc;
 use protocol::HashOrder;
 use record::BrokerId;
 
-use crate::persistent_map::PersistentMap;
+use crate::copy_on_write_map::PersistentMap;
 
 /// An entity that can have dynamic configs (Kafka's `ConfigResource`).
 #[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use protocol::register_controller_record::RegisterControllerRecord;
 use record::BrokerId;
 
-use crate::persistent_map::PersistentMap;
+use crate::copy_on_write_map::PersistentMap;
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Controllers(PersistentMap<BrokerId, Arc<RegisterControllerRecord>>);

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::persistent_map::PersistentMap;
+use crate::copy_on_write_map::PersistentMap;
 
 /// One dimension of a [`QuotaEntity`]: its user, client id or IP address.
 #[derive(Clone, Debug, Default, Eq, Hash, Ord, PartialEq, PartialOrd)]

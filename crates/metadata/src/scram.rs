@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use crate::persistent_map::PersistentMap;
+use crate::copy_on_write_map::PersistentMap;
 
 /// Kafka's `ScramMechanism`.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]

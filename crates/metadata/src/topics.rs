@@ -6,8 +6,8 @@ use std::sync::Arc;
 use record::{BrokerId, TopicId};
 
 use crate::Partition;
-use crate::partition_indexes::{PartitionId, PartitionIndexes, ReplicaMembership};
-use crate::persistent_map::PersistentMap;
+use crate::copy_on_write_map::PersistentMap;
+use crate::partition_lookup_tables::{PartitionId, PartitionIndexes, ReplicaMembership};
 
 pub const GROUP_METADATA_TOPIC: &str = "__consumer_offsets";
 pub const TRANSACTION_STATE_TOPIC: &str = "__transaction_state";

@@ -8,11 +8,11 @@ use http_server::prometheus_format::{MetricsPage, ScraperGone};
 use parking_lot::Mutex;
 
 use crate::consumer_groups::GroupMetrics;
-use crate::lag_time::LagTimes;
-use crate::recent_readings::RecentReadings;
-use crate::selection::Selection;
-use crate::source::{MetricsSource, Reading};
-use crate::writer::MetricsWriter;
+use crate::consumer_time_lag::LagTimes;
+use crate::counter_sliding_window::RecentReadings;
+use crate::metric_sources::{MetricsSource, Reading};
+use crate::sample_writer::MetricsWriter;
+use crate::scrape_filter::Selection;
 use crate::{certificates, cluster, partitions, requests, share_groups, storage_metrics, transactions};
 
 pub struct BrokerMetrics {

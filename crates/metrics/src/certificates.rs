@@ -1,8 +1,8 @@
 //! Writes the expiry times of the listeners' certificates.
 use http_server::prometheus_format::ScraperGone;
 
-use crate::source::NodeProbe;
-use crate::writer::MetricsWriter;
+use crate::metric_sources::NodeProbe;
+use crate::sample_writer::MetricsWriter;
 
 pub async fn write(report: &mut MetricsWriter, node: &dyn NodeProbe) -> Result<(), ScraperGone> {
     report

@@ -4,8 +4,8 @@ use env::{Clock, ClusterTime};
 use http_server::prometheus_format::ScraperGone;
 use quorum::kraft::Quorum;
 
-use crate::source::{MetricsSource, NodeProbe, Reading};
-use crate::writer::MetricsWriter;
+use crate::metric_sources::{MetricsSource, NodeProbe, Reading};
+use crate::sample_writer::MetricsWriter;
 
 /// The values of Kafka's `BrokerState` enum.
 const RUNNING: i32 = 3;

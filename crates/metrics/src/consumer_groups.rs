@@ -2,12 +2,12 @@
 use std::sync::Arc;
 
 use broker::Broker;
-use broker::futures::yield_now;
+use broker::future_combinators::yield_now;
 use coordinator::group::{GroupState, GroupSummary};
 use http_server::prometheus_format::ScraperGone;
 
-use crate::lag_time::{LagTimes, PartitionOffset};
-use crate::writer::{MetricsWriter, Number, Samples};
+use crate::consumer_time_lag::{LagTimes, PartitionOffset};
+use crate::sample_writer::{MetricsWriter, Number, Samples};
 
 /// A snapshot, for one scrape, of the groups that this broker coordinates.
 pub struct GroupMetrics {

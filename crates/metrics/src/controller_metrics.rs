@@ -8,9 +8,9 @@ use http_server::prometheus_format::ScraperGone;
 use quorum::kraft::Quorum;
 
 use crate::cluster::{write_clock, write_controller, write_process};
-use crate::selection::Selection;
-use crate::source::NodeProbe;
-use crate::writer::MetricsWriter;
+use crate::metric_sources::NodeProbe;
+use crate::sample_writer::MetricsWriter;
+use crate::scrape_filter::Selection;
 use crate::{certificates, storage_metrics};
 
 pub struct ControllerMetrics {

@@ -3,13 +3,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker::Broker;
-use broker::futures::yield_now;
+use broker::future_combinators::yield_now;
 use http_server::prometheus_format::ScraperGone;
 use record::BrokerId;
 use replication::alter_partition::IsrChanges;
 use replication::topic_metrics::TrafficSums;
 
-use crate::writer::{Column, MetricsWriter, Samples};
+use crate::sample_writer::{Column, MetricsWriter, Samples};
 
 /// A snapshot of one partition, taken during a scrape.
 pub struct PartitionRow {

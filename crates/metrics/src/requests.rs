@@ -9,8 +9,8 @@ use network::quotas::{KINDS, QuotaKind, Throttled};
 use network::request_times::{ApiDistributions, PARTS, RequestPhase};
 use protocol::ApiKey;
 
-use crate::source::{MetricsSource, Reading};
-use crate::writer::{Column, MetricsWriter, Number};
+use crate::metric_sources::{MetricsSource, Reading};
+use crate::sample_writer::{Column, MetricsWriter, Number};
 
 /// The latency distributions of one API, as of now and as of a few minutes ago.
 struct ApiTimes {

@@ -3,7 +3,7 @@ use broker::Broker;
 use broker::share::partitions::SharePartitionMetrics;
 use http_server::prometheus_format::ScraperGone;
 
-use crate::writer::{Column, MetricsWriter, Samples};
+use crate::sample_writer::{Column, MetricsWriter, Samples};
 
 pub async fn write(report: &mut MetricsWriter, broker: &Broker) -> Result<(), ScraperGone> {
     let (sessions, partitions) = broker.share_sessions.counts();

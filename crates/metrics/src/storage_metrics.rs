@@ -3,8 +3,8 @@ use http_server::prometheus_format::ScraperGone;
 use metadata::disk_health::DiskState;
 use storage::{Counters, LogDir};
 
-use crate::source::{MetricsSource, NodeProbe, Reading};
-use crate::writer::{Column, MetricsWriter};
+use crate::metric_sources::{MetricsSource, NodeProbe, Reading};
+use crate::sample_writer::{Column, MetricsWriter};
 
 /// A log directory, with a snapshot of its counters.
 struct DirectoryRow {

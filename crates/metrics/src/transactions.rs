@@ -3,7 +3,7 @@ use broker::Broker;
 use coordinator::transaction::TransactionState;
 use http_server::prometheus_format::ScraperGone;
 
-use crate::writer::MetricsWriter;
+use crate::sample_writer::MetricsWriter;
 
 pub async fn write(report: &mut MetricsWriter, broker: &Broker) -> Result<(), ScraperGone> {
     let mut counts = [0_u64; TransactionState::ALL.len()];

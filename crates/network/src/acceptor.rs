@@ -10,7 +10,7 @@ use security::Principal;
 use security::sasl::Authenticated;
 use tokio::sync::Semaphore;
 
-use crate::audit::{Audit, AuthenticationAudit};
+use crate::audit_events::{Audit, AuthenticationAudit};
 use crate::authentication::{AuthenticatedConnection, AuthenticationError, Authenticator, SaslSession, TLS};
 use crate::connection::{self, AppliedSignal, ConnectionSettings, Ended, RequestResult, RequestTimestamps, Service};
 use crate::connection_quotas::{

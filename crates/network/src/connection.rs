@@ -12,8 +12,8 @@ use security::sasl::Authenticated;
 use tokio::sync::Semaphore;
 
 use crate::frame::{Frame, FrameError, FrameReader};
-use crate::reply::{Outgoing, Reply};
 use crate::request_memory::RequestMemory;
+use crate::response_sender::{Outgoing, Reply};
 
 /// Handles the requests of one connection.
 pub trait Service: Send + Sync + 'static {

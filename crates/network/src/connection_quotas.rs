@@ -14,7 +14,7 @@ use rustc_hash::FxHashMap;
 use tokio::sync::Notify;
 
 pub(crate) use self::connection_handle::{CloseSignal, ConnectionHandle};
-use crate::quotas::{Rate, Throttled, Windows, usage_map};
+use crate::quotas::{Rate, Throttled, Windows, client_usage_map};
 
 /// The connection limits. They are looked up for each new connection, because they are dynamic configs.
 #[derive(Clone, Debug, PartialEq)]
@@ -236,7 +236,7 @@ impl ConnectionCounts {
     ) -> Option<Duration> {
         let limit = limits.created_by_ip(ip)?;
         let is_forgotten = |rate: &mut Rate| rate.is_forgotten(now, self.windows);
-        let rate = usage_map::entry(&mut known.created_by_ip, ip, OTHERS, is_forgotten, Rate::default);
+        let rate = client_usage_map::entry(&mut known.created_by_ip, ip, OTHERS, is_forgotten, Rate::default);
         rate.record(1.0, now, self.windows);
         let throttle = rate.throttle(limit, now, self.windows).min(self.windows.length);
         if throttle.is_zero() {

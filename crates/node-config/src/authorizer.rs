@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use security::Principal;
 
 use crate::errors::Problem;
-use crate::settings::Settings;
+use crate::raw_config_values::Settings;
 
 /// The class name of the only authorizer that ships with Kafka. Ottla has its behaviour built in.
 const STANDARD_AUTHORIZER: &str = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";

@@ -7,15 +7,15 @@ use std::time::Duration;
 use oauth::Proxies;
 
 use crate::authorizer::AuthorizerConfig;
-use crate::cluster::ClusterConfig;
-use crate::default_profiles::Profile;
+use crate::config_value_sources::Sources;
+use crate::default_value_overrides::Profile;
 use crate::errors::Problem;
 use crate::http_listener::{HttpListener, http};
 use crate::listener_security::{ListenerSecurity, OutboundSecurity, TO_CONTROLLERS};
 use crate::listener_warnings;
 use crate::listeners::{Endpoint, Listener, Listeners, SecurityProtocol};
-use crate::settings::{Settings, log_dirs, node_id, without_duplicates};
-use crate::sources::Sources;
+use crate::raw_config_values::{Settings, log_dirs, node_id, without_duplicates};
+use crate::roles_and_quorum::ClusterConfig;
 use crate::validation::{contradictions, warnings};
 
 /// The lower bound of `ottla.replica.stall.timeout.ms`, since disks and followers are checked eight times per timeout.

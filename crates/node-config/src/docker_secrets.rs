@@ -5,7 +5,7 @@ use std::path::Path;
 use providers::Host;
 
 use crate::errors::Problem;
-use crate::settings::{Settings, Source};
+use crate::raw_config_values::{Settings, Source};
 
 const DIRECTORY: &str = "/etc/kafka/secrets";
 /// Each variable, with the key that it sets. A location key gets the named file's path, a password key its content.

@@ -8,13 +8,13 @@ use configs::{Effect, broker_key, listener_override_key, split_listener_key};
 use env::tls::ClientAuth;
 use metadata::Overrides;
 
+use crate::class_name_configs;
 use crate::config::Config;
-use crate::java_classes;
 use crate::listener_security::ListenerSecurity;
 use crate::listeners::{
     Endpoint, Listener, PROTOCOLS, SecurityProtocol, endpoint, is_every_interface, is_pair_of_families,
 };
-use crate::settings::Source;
+use crate::raw_config_values::Source;
 
 pub(crate) const LISTENERS: &str = "listeners";
 pub(crate) const PROTOCOL_MAP: &str = "listener.security.protocol.map";
@@ -134,7 +134,7 @@ impl Config {
                 false => settings.set_of_listener(name, value, Source::Dynamic),
             }
         }
-        if let Some(problem) = java_classes::unsupported_by(&settings, &[listener], &[]).first() {
+        if let Some(problem) = class_name_configs::unsupported_by(&settings, &[listener], &[]).first() {
             return Err(problem.to_string());
         }
         let mut security = ListenerSecurity::of(&settings, listener).map_err(|problem| problem.to_string())?;

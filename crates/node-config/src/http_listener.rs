@@ -2,7 +2,7 @@
 use env::tls::Secret;
 
 use crate::errors::Problem;
-use crate::settings::Settings;
+use crate::raw_config_values::Settings;
 
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct HttpListener {

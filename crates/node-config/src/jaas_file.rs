@@ -3,7 +3,7 @@ use providers::Host;
 use security::jaas::JaasFile;
 
 use crate::errors::Problem;
-use crate::settings::Settings;
+use crate::raw_config_values::Settings;
 
 pub(crate) fn read(host: Host<'_>, notes: &mut Vec<String>) -> Option<JaasFile> {
     let file = JaasFile::named_in(host.variable("KAFKA_OPTS")?, |path| host.read_text(path))?;

@@ -15,7 +15,7 @@ use security::tls::{InvalidConfig, tls_settings};
 
 use crate::errors::Problem;
 use crate::listeners::{Listener, SecurityProtocol};
-use crate::settings::Settings;
+use crate::raw_config_values::Settings;
 
 /// The TLS and SASL settings of one listener.
 #[derive(Clone, Debug)]

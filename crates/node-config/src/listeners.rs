@@ -3,7 +3,7 @@
 use client::Address;
 
 use crate::errors::Problem;
-use crate::settings::Settings;
+use crate::raw_config_values::Settings;
 use crate::voters::own_voter_address;
 
 /// One entry of `listeners`, with its security protocol.

@@ -3,11 +3,11 @@ use env::Disk;
 use providers::Host;
 
 use crate::config::{self, Config};
-use crate::default_profiles::Profile;
+use crate::config_value_sources::{SourceFindings, Sources};
+use crate::default_value_overrides::Profile;
 use crate::errors::ConfigErrors;
-use crate::settings::Settings;
-use crate::sources::{SourceFindings, Sources};
-use crate::{docker_secrets, jaas_file, java_classes};
+use crate::raw_config_values::Settings;
+use crate::{class_name_configs, docker_secrets, jaas_file};
 
 impl Config {
     /// Like [`Config::load_from`], but without a disk, so that no file that the configuration refers to can be read.
@@ -20,12 +20,12 @@ impl Config {
         let host = Host { disk, variables: sources.variables };
         let mut settings = Settings::defaults(sources.file.map_or("", |(name, _)| name));
         let SourceFindings { mut problems, mut notes, .. } = SourceFindings::gather(sources, host, &mut settings);
-        problems.extend(java_classes::refused(&settings));
+        problems.extend(class_name_configs::refused(&settings));
         if !problems.is_empty() {
             return Err(ConfigErrors { problems });
         }
         settings.jaas_file = jaas_file::read(host, &mut notes);
-        let unsupported_classes = java_classes::unsupported(&settings);
+        let unsupported_classes = class_name_configs::unsupported(&settings);
         let completed = docker_secrets::add(host, &settings, &mut notes);
         let loaded = completed.and_then(|completed| config::config(sources, completed)).or_else(|problems| {
             // Earlier releases ignored the Docker secret variables, so a configuration that works without them must

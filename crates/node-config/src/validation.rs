@@ -4,7 +4,7 @@ use std::path::Path;
 use crate::errors::Problem;
 use crate::http_listener::{HttpListener, http};
 use crate::per_ip_overrides::per_ip_overrides;
-use crate::settings::{Settings, log_dirs, without_duplicates};
+use crate::raw_config_values::{Settings, log_dirs, without_duplicates};
 
 /// The bounded share group configs. Each entry has the keys of the default, the minimum and the maximum.
 pub const SHARE_GROUP_BOUNDS: [[&str; 3]; 3] = [

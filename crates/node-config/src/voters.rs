@@ -1,7 +1,7 @@
 //! Parses the entries of `controller.quorum.voters` and `controller.quorum.bootstrap.servers`.
 use client::Address;
 
-use crate::settings::{Settings, node_id};
+use crate::raw_config_values::{Settings, node_id};
 
 /// An element of `controller.quorum.voters`.
 #[derive(Clone, Debug, Eq, PartialEq)]

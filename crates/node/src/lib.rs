@@ -1,22 +1,22 @@
 //! Assembles a node from the lower crates, starts it and stops it. Start reading at `node.rs` and `services.rs`.
 mod auth;
-mod blocking_work;
+mod blocking_disk_tasks;
 mod broker_builder;
 mod cluster;
 mod cluster_time;
-mod controller_only;
+mod controller_only_node;
 mod disks;
 mod health;
 mod listeners;
 mod metadata_publisher;
 mod node;
 pub mod quorum_recovery;
-mod services;
+mod service_lifecycle;
 mod settings;
 mod shared_server;
 mod start_error;
 
 pub use broker_builder::Tuning;
-pub use controller_only::ControllerOnlyNode;
+pub use controller_only_node::ControllerOnlyNode;
 pub use node::{Node, Resources};
 pub use start_error::StartError;

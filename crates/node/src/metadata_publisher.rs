@@ -10,7 +10,7 @@ use replication::Replicas;
 use crate::cluster::broker_lifecycle::BrokerLifecycle;
 use crate::cluster::cluster_metadata::ClusterMetadata;
 use crate::cluster::deleted_topics::DeletedTopicsFile;
-use crate::services::Services;
+use crate::service_lifecycle::Services;
 
 pub(crate) struct MetadataPublisher {
     node_id: BrokerId,

@@ -13,7 +13,7 @@ use quorum::kraft::{self, BatchContent, InitialSnapshot, InspectedLog, RECOVERY_
 use record::{BrokerId, LeaderEpoch, OffsetAndEpoch, ProducerId, Timestamp};
 use storage::{Identity, LockedLogDir};
 
-use crate::blocking_work::on_worker;
+use crate::blocking_disk_tasks::on_worker;
 use crate::cluster::deleted_topics::DeletedTopicsFile;
 use crate::disks::log_dirs::MetadataDir;
 use crate::start_error::StartError;
@@ -98,12 +98,12 @@ impl StoppedNode {
     }
 
     /// Locks both the directory and the metadata log, since a node that awaits its cluster has locked only the latter.
-    fn lock(&self) -> Result<(Option<LockedLogDir>, Option<storage::inspect::InspectionLock>), StartError> {
+    fn lock(&self) -> Result<(Option<LockedLogDir>, Option<storage::offline_inspection::InspectionLock>), StartError> {
         let disk = &*self.env.disk;
         let directory =
             LockedLogDir::take(&self.env, &self.directory, &self.identity).map_err(|error| in_use(&error))?;
         let has_log = exists(disk, &self.log()).map_err(|error| failed(&self.log(), &error))?;
-        let log = has_log.then(|| storage::inspect::lock(disk, &self.log())).transpose();
+        let log = has_log.then(|| storage::offline_inspection::lock(disk, &self.log())).transpose();
         Ok((directory, log.map_err(|error| in_use(&error))?))
     }
 

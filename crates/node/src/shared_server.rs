@@ -7,7 +7,7 @@ use broker::channels::controller_channel::{ControllerChannel, FindActive};
 use env::Env;
 use handlers::controller_apis::ControllerNode;
 use metadata::Update;
-use network::audit::Audit;
+use network::audit_events::Audit;
 use node_config::Config;
 use record::BrokerId;
 

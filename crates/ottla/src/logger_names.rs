@@ -4,7 +4,7 @@
 /// The loggers that stand for other crates than the one of their own name.
 const CRATES: &[(&str, &[&str])] = &[
     ("admin", &["http_server"]),
-    ("node", &["format1", "metrics", "node_config"]),
+    ("node", &["legacy_metadata", "metrics", "node_config"]),
     ("server", &["broker", "handlers", "network"]),
 ];
 

@@ -2,8 +2,8 @@
 mod allocator;
 mod banner;
 mod dev_cluster;
-mod log_limiter;
 mod logger_names;
+mod logging_rate_limiter;
 mod quorum_command;
 mod server_command;
 mod signals;

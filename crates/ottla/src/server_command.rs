@@ -12,7 +12,7 @@ use tracing_subscriber::EnvFilter;
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 
-use crate::log_limiter::{self, LogLimiter};
+use crate::logging_rate_limiter::{self, LogLimiter};
 use crate::signals::Signals;
 use crate::{allocator, banner, logger_names};
 
@@ -83,7 +83,8 @@ fn run_in(start: ServerOptions, log: Log, ephemeral: Option<&Path>) -> Result<()
     let runtime = Runtime::new(env::real::cores() - 1)
         .map_err(|error| Failure::Start(format!("threads cannot be started: {error}")))?;
     let (env, limiter) = (with_tls(runtime.env()), log.limiter.clone());
-    env.spawn.task("log limiter", Box::pin(log_limiter::report_every_minute(limiter.clone(), env.clock.clone())));
+    env.spawn
+        .task("log limiter", Box::pin(logging_rate_limiter::report_every_minute(limiter.clone(), env.clock.clone())));
     let ended = match config.cluster.is_broker {
         true => runtime.block_on(serve(env, &config, log)),
         false => runtime.block_on(serve_controller(env, &config, log)),

@@ -1,7 +1,7 @@
 //! Resolves placeholders of the form `${provider:path:key}`, like Kafka's file, directory and environment variable
 //! config providers (KIP-421, KIP-993). Use it only for configuration written by the owner of the process, never for
 //! values from clients.
-mod host_access;
+mod file_and_env_access;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -10,7 +10,7 @@ use configs::{InvalidValue, properties};
 use regex_automata::nfa::thompson::pikevm::PikeVM;
 use regex_automata::nfa::thompson::{Compiler, Config};
 
-pub use host_access::Host;
+pub use file_and_env_access::Host;
 
 const LIST: &str = "config.providers";
 const PACKAGE: &str = "org.apache.kafka.common.config.provider.";

@@ -3,7 +3,7 @@
 
 use crate::batch::{self, HEADER_BYTES, Header};
 use crate::compression::Compression;
-use crate::control::{ControlKind, EndTxnMarker};
+use crate::control_records::{ControlKind, EndTxnMarker};
 use crate::ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Sequence, Timestamp, TimestampType};
 use crate::record::Record;
 use crate::varint::{len_i32, len_i64, put_i32, put_i64};

@@ -4,7 +4,7 @@
 pub mod batch;
 pub mod builder;
 pub mod compression;
-pub mod control;
+pub mod control_records;
 pub mod ids;
 pub mod partial_record;
 pub mod record;

@@ -5,7 +5,7 @@ use std::pin::Pin;
 use std::task::Poll;
 
 use record::{Decompressor, Timestamp};
-use storage::validate::{Origin, Rules, Step, ValidateError, Validated, Validation};
+use storage::batch_validation::{Origin, Rules, Step, ValidateError, Validated, Validation};
 use tokio::sync::Semaphore;
 
 /// Limits how many large compressed batches this node validates at a time.

@@ -10,7 +10,7 @@ use protocol::Uuid;
 use record::BrokerId;
 
 use crate::partition::Partition;
-use crate::replicas::Replicas;
+use crate::replica_manager::Replicas;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 /// The maximum number of corrupt replicas that one check reports as lost: a bad disk may have corrupted all, and each

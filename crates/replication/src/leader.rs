@@ -13,7 +13,7 @@ use smallvec::SmallVec;
 use self::stall_detection::Stall;
 pub use self::stall_detection::{STALL_CHECKS, StallCheck};
 use crate::live_brokers::LiveBrokers;
-use crate::mutant::{Mutant, has};
+use crate::planted_bugs::{Mutant, has};
 
 mod stall_detection;
 

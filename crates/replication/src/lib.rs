@@ -8,22 +8,22 @@ pub mod failing_disks;
 mod fetcher;
 pub mod future_replica;
 pub mod leader;
+mod leaderless_log_reports;
 mod live_brokers;
-pub mod log_dir_notice;
-mod log_reports;
-mod mutant;
+pub mod log_dir_placement;
+pub mod log_dirs_tagged_field;
 pub mod partition;
-pub mod placement;
+mod planted_bugs;
 pub mod purgatory;
-pub mod replicas;
+pub mod replica_manager;
 mod stalled_followers;
 pub mod stray_logs;
 mod topic_config;
 pub mod topic_metrics;
 
 pub use fetcher::FetchSettings;
-#[cfg(feature = "mutants")]
-pub use mutant::{Mutant, plant};
+pub use log_dir_placement::Placement;
 pub use partition::Partition;
-pub use placement::Placement;
-pub use replicas::{Replicas, ReplicationSettings};
+#[cfg(feature = "mutants")]
+pub use planted_bugs::{Mutant, plant};
+pub use replica_manager::{Replicas, ReplicationSettings};

@@ -7,14 +7,14 @@ use arc_swap::ArcSwap;
 use env::Instant;
 use parking_lot::{Mutex, RwLock};
 use record::{BrokerId, LeaderEpoch, Offset, TopicId, TopicPartition};
-use storage::validate::Rules;
+use storage::batch_validation::Rules;
 use storage::{Log, LogDir};
 
 use crate::batch_validation::DecompressionPermits;
 use crate::future_replica::FutureLog;
 use crate::leader::{LagMax, Leader};
 use crate::live_brokers::LiveBrokers;
-use crate::mutant::{Mutant, has};
+use crate::planted_bugs::{Mutant, has};
 use crate::purgatory::{DelayedRequest, Purgatory, Registration, WaitCondition};
 use crate::topic_metrics::Traffic;
 

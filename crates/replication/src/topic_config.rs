@@ -2,7 +2,7 @@
 use metadata::configs::{CompressionSetting, Durability, TopicConfig};
 use record::{Compression, TopicPartition};
 use storage::LogConfig;
-use storage::validate::{CompressionPolicy, Rules};
+use storage::batch_validation::{CompressionPolicy, Rules};
 
 const UNLIMITED: i64 = -1;
 

@@ -21,7 +21,7 @@ use record::{
 use replication::delayed_produce::{Outcome, PendingAppend, acknowledged};
 use replication::partition::{Acks, AppendError, Fetch, Fetched, ReadError, Visibility};
 use replication::{Partition, Replicas, ReplicationSettings};
-use storage::validate::Origin;
+use storage::batch_validation::Origin;
 use storage::{ConfiguredDir, Identity, LogDir, LogDirs};
 
 const NODE: BrokerId = BrokerId(1);

@@ -8,14 +8,14 @@ use std::time::Duration;
 
 use env::Instant;
 use env::sim::SeededRng;
-use sim::checks::broker_history::BrokerHistory;
-use sim::checks::records::{Guarantee, RecordChecker};
 use sim::clients::admin::{ADMIN_ACTIONS, Admin, AdminAction, TopicPlan};
 use sim::clients::connection_pool::ConnectionPool;
 use sim::clients::consumer::{CheckerAccess, Consumer, Extent, verify_on_leader};
-use sim::clients::context::{ClientContext, Phase};
 use sim::clients::leader_cache::LeaderCache;
 use sim::clients::producer::{ProducerPlan, pipelines};
+use sim::clients::shared_client_state::{ClientContext, Phase};
+use sim::invariant_checks::broker_restart_history::BrokerHistory;
+use sim::invariant_checks::record_invariants::{Guarantee, RecordChecker};
 
 struct Real(ClientContext);
 
@@ -108,7 +108,7 @@ fn main() {
             shared.checker().topics.iter().map(|(id, topic)| (*id, topic.deletion, topic.partitions.len())).collect();
         for (id, deletion, partitions) in topics {
             for partition in 0..partitions {
-                if deletion == sim::checks::records::Deletion::No {
+                if deletion == sim::invariant_checks::record_invariants::Deletion::No {
                     verify_on_leader(&mut reach, &Real(shared.clone()), (id, partition), Extent::Whole).await;
                 }
             }

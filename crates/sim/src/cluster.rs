@@ -12,10 +12,10 @@ use protocol::Uuid;
 use record::BrokerId;
 use tokio::sync::Notify;
 
-use crate::checks::broker_history::BrokerHistory;
-use crate::checks::records::{MARK_PREFIX, RecordChecker};
-use crate::clients::context::ClientContext;
+use crate::clients::shared_client_state::ClientContext;
 use crate::cluster::nodes::Nodes;
+use crate::invariant_checks::broker_restart_history::BrokerHistory;
+use crate::invariant_checks::record_invariants::{MARK_PREFIX, RecordChecker};
 
 pub const PORT: u16 = 9092;
 

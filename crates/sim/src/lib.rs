@@ -1,8 +1,8 @@
 //! Deterministic simulation of whole brokers and clusters in one process. Simulated clients run while faults are
 //! injected, and checkers verify every response and every log.
-pub mod checks;
 pub mod clients;
 pub mod cluster;
-pub mod operator;
+pub mod cluster_maintenance;
+pub mod invariant_checks;
 pub mod planted_bugs;
-pub mod single;
+pub mod single_broker;

@@ -1,15 +1,15 @@
 //! The simulator's command line: runs many seeds on all cores, one seed with its trace, or the planted bugs. A failing
 //! seed is printed with the command that repeats it.
-mod runner;
+mod seed_runner;
 
 use std::path::PathBuf;
 
 use clap::{Parser, Subcommand};
 use coordinator::Mutant;
 use sim::planted_bugs::{self, Bug, ClusterBug};
-use sim::single::Plan;
+use sim::single_broker::Plan;
 
-use self::runner::{clusters, operators};
+use self::seed_runner::{cluster_seeds, maintenance_seeds};
 
 /// Simulations allocate heavily, and this allocator is faster than the system's.
 #[global_allocator]
@@ -58,7 +58,7 @@ enum Command {
         #[arg(long, default_value_t = 1)]
         from: u64,
         #[command(flatten)]
-        options: clusters::Options,
+        options: cluster_seeds::Options,
     },
     /// Runs one seed of a whole cluster, for example to reproduce a failure.
     Cluster {
@@ -70,7 +70,7 @@ enum Command {
         #[arg(long)]
         log: bool,
         #[command(flatten)]
-        options: clusters::Options,
+        options: cluster_seeds::Options,
     },
     /// Runs many seeds of a cluster in which a simulated administrator stops nodes, swaps their disks and moves them.
     Operators {
@@ -122,16 +122,16 @@ fn main() {
     let Arguments { command, acknowledged } = Arguments::parse_from(env::process::arguments());
     let passed = match command {
         Command::Seeds { count, from, bug, progress } => {
-            runner::seeds(from..from + count, acknowledged, bug, progress.as_deref())
+            seed_runner::seeds(from..from + count, acknowledged, bug, progress.as_deref())
         }
         Command::Seed { seed, trace, log, bug } => {
-            runner::one(Plan { seed, acknowledged_min: acknowledged, bug }, trace, log)
+            seed_runner::one(Plan { seed, acknowledged_min: acknowledged, bug }, trace, log)
         }
-        Command::Clusters { count, from, options } => clusters::many(from..from + count, &options),
-        Command::Cluster { seed, trace, log, options } => clusters::one(seed, &options, trace, log),
-        Command::Operators { count, from, bug } => operators::many(from..from + count, bug),
-        Command::Operator { seed, trace, log, bug } => operators::one(seed, bug, trace, log),
-        Command::Bugs { count, from } => runner::bugs(from..from + count, acknowledged),
+        Command::Clusters { count, from, options } => cluster_seeds::many(from..from + count, &options),
+        Command::Cluster { seed, trace, log, options } => cluster_seeds::one(seed, &options, trace, log),
+        Command::Operators { count, from, bug } => maintenance_seeds::many(from..from + count, bug),
+        Command::Operator { seed, trace, log, bug } => maintenance_seeds::one(seed, bug, trace, log),
+        Command::Bugs { count, from } => seed_runner::bugs(from..from + count, acknowledged),
     };
     env::process::exit(u8::from(!passed));
 }

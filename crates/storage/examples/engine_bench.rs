@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use record::{BatchBuilder, Decompressor, LeaderEpoch, Offset, Timestamp, TopicId, TopicPartition};
-use storage::validate::{Origin, Rules, validate};
+use storage::batch_validation::{Origin, Rules, validate};
 use storage::{Identity, LogConfig, LogDir, LogListener, Settings};
 
 struct Count {

@@ -5,8 +5,8 @@ use std::io;
 
 use env::disk::{read_file, replace_file};
 
-use crate::context::Ticket;
-use crate::{LogDir, layout};
+use crate::log_dir_shared_state::Ticket;
+use crate::{LogDir, log_dir_layout};
 
 const FILE_BYTES_MAX: u64 = 256;
 
@@ -29,13 +29,14 @@ impl LogDir {
     /// Reads the `broker-epoch` file (blocking). Returns `None` if it is missing or unreadable.
     pub fn read_broker_epoch(&self) -> Option<BrokerEpoch> {
         let bytes =
-            read_file(&*self.shared().env.disk, &self.path().join(layout::BROKER_EPOCH), FILE_BYTES_MAX).ok()?;
+            read_file(&*self.shared().env.disk, &self.path().join(log_dir_layout::BROKER_EPOCH), FILE_BYTES_MAX)
+                .ok()?;
         BrokerEpoch::parse(str::from_utf8(&bytes).ok()?)
     }
 
     /// Replaces the `broker-epoch` file on the disk reader thread. Calls take effect in order.
     pub fn write_broker_epoch(&self, BrokerEpoch { epoch, has_relaxed_logs }: BrokerEpoch) -> Ticket<io::Result<()>> {
-        let (disk, path) = (self.shared().env.disk.clone(), self.path().join(layout::BROKER_EPOCH));
+        let (disk, path) = (self.shared().env.disk.clone(), self.path().join(log_dir_layout::BROKER_EPOCH));
         let text = format!("epoch={epoch}\nrelaxed={has_relaxed_logs}\n");
         self.shared().read_later(move || replace_file(&*disk, &path, text.as_bytes()))
     }

@@ -11,8 +11,8 @@ use env::{Instant, Next, Worker};
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
-use crate::context::{LogDirContext, Ticket};
-use crate::rare_states::RareState;
+use crate::coverage_counters::RareState;
+use crate::log_dir_shared_state::{LogDirContext, Ticket};
 
 #[derive(Default)]
 pub(crate) struct ReadJobs {

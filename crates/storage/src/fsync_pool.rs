@@ -6,7 +6,7 @@ use std::sync::Arc;
 use env::{Next, Worker};
 use parking_lot::Mutex;
 
-use crate::context::LogDirContext;
+use crate::log_dir_shared_state::LogDirContext;
 use crate::segment::Segment;
 
 /// The thread that submitted a set of syncs. The committer's set has priority, since acknowledgements wait for it.

@@ -5,17 +5,17 @@ use std::sync::Arc;
 
 use env::OpenOptions;
 
-use crate::context::{LogDirContext, Offline, Ticket};
-use crate::layout;
 use crate::log::state::AppendGate;
 use crate::log::{Log, LogListener};
 use crate::log_dir::LogDir;
+use crate::log_dir_layout;
+use crate::log_dir_shared_state::{LogDirContext, Offline, Ticket};
 use crate::settings::{Durability, LogConfig};
 
 impl LogDir {
     /// Whether this log is marked as a future log, which may be incomplete.
     pub fn is_copy(&self, log: &Log) -> bool {
-        self.shared().env.disk.open(&log.directory().join(layout::COPY), OpenOptions::READ).is_ok()
+        self.shared().env.disk.open(&log.directory().join(log_dir_layout::COPY), OpenOptions::READ).is_ok()
     }
 
     /// Marks the log as a future log. The result arrives when the marker file is durable. If the file cannot be
@@ -29,7 +29,7 @@ impl LogDir {
             let is_there = |error: &io::Error| error.kind() == ErrorKind::AlreadyExists;
             // The flusher would create the log's directory only with the first segment, and does not mind if it exists.
             disk.create_dir(&log.directory()).or_else(|error| if is_there(&error) { Ok(()) } else { Err(error) })?;
-            match disk.open(&log.directory().join(layout::COPY), OpenOptions::CREATE_NEW) {
+            match disk.open(&log.directory().join(log_dir_layout::COPY), OpenOptions::CREATE_NEW) {
                 Err(error) if !is_there(&error) => Err(error),
                 _ => Ok(true),
             }
@@ -38,9 +38,11 @@ impl LogDir {
 
     /// Removes the marker file when the future log has become the replica.
     pub fn unmark_copy(&self, log: &Arc<Log>) -> Ticket<Result<(), Offline>> {
-        self.change_mark(log, |shared, log| match shared.env.disk.remove_file(&log.directory().join(layout::COPY)) {
-            Err(error) if error.kind() == ErrorKind::NotFound => Ok(false),
-            other => other.map(|()| true),
+        self.change_mark(log, |shared, log| {
+            match shared.env.disk.remove_file(&log.directory().join(log_dir_layout::COPY)) {
+                Err(error) if error.kind() == ErrorKind::NotFound => Ok(false),
+                other => other.map(|()| true),
+            }
         })
     }
 

@@ -26,53 +26,53 @@
 //! 11. A log's state is checked each time its lock is released (`log::state`). A log's lock is taken before any queue's
 //!     lock, and no disk I/O happens under either.
 //! 12. A worker does at most one write or sync per step, so a simulated power loss can come between any two.
+pub mod batch_validation;
 mod broker_epoch;
 mod checkpoint;
 mod cleaner;
-mod committer;
 mod compaction;
-mod context;
-mod direct_write;
-mod disk_activity;
+mod coverage_counters;
+mod disk_health_readings;
 mod disk_reader;
 mod flusher;
 mod fsync_pool;
 mod future_logs;
-pub mod inspect;
+mod group_commit_thread;
+mod in_memory_log_tail;
 mod journal;
-mod layout;
+mod journal_bypass;
 pub mod leader_epochs;
 mod log;
 mod log_dir;
+mod log_dir_layout;
+mod log_dir_shared_state;
 mod log_dirs;
 mod log_registry;
-mod log_tail;
 mod memory_budget;
 mod meta_properties;
+pub mod offline_inspection;
 mod producer_snapshots;
 pub mod producer_state;
-mod ranges;
-mod rare_states;
+mod range_set;
 mod recovery;
 pub mod retention;
-pub mod roll;
 pub mod segment;
-pub mod set_aside;
+pub mod segment_roll;
+pub mod set_aside_backups;
 mod settings;
-pub mod validate;
 
 pub use broker_epoch::BrokerEpoch;
-pub use context::{CommitTimes, Counters, Offline, Ticket};
-pub use disk_activity::DiskActivity;
+#[cfg(feature = "mutants")]
+pub use coverage_counters::{RareState, RareStateCounts};
+pub use disk_health_readings::DiskActivity;
 pub use log::{
     AppendError, AppendedBatch, FileSlice, Log, LogListener, LogOffsets, LogStartError, Read, ReadError, Slice,
     TruncateError, VerificationGuard,
 };
 pub use log_dir::{CreateError, LockedLogDir, LogDir, claim_without_logs};
+pub use log_dir_shared_state::{CommitTimes, Counters, Offline, Ticket};
 pub use log_dirs::{ConfiguredDir, LogDirs};
 pub use meta_properties::{MetaError, MetaProperties};
-#[cfg(feature = "mutants")]
-pub use rare_states::{RareState, RareStateCounts};
 pub use recovery::OpenError;
 pub use segment::TimestampOffset;
 pub use settings::{CompactionSettings, Durability, Identity, LogConfig, Mutant, Settings};

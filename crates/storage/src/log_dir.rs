@@ -13,18 +13,18 @@ use tokio::sync::{Notify, oneshot};
 
 use crate::checkpoint::{CheckpointBuilder, CheckpointHeader};
 use crate::cleaner::LogCleaner;
-use crate::committer::Committer;
-use crate::context::{CommitTimes, Counters, LogDirContext, Offline, Ticket, TicketSender, WorkerHandles};
+use crate::coverage_counters::RareState;
 use crate::disk_reader::Reader;
 use crate::flusher::Flusher;
 use crate::fsync_pool::Syncer;
+use crate::group_commit_thread::Committer;
 use crate::journal::{JournalCursor, JournalFiles, JournalPosition};
-use crate::layout;
 use crate::log::state::{LogOperation, LogState, index_settings};
 use crate::log::{FileSlice, Log, LogListener, Read, ReadError, Slice, resolve};
+use crate::log_dir_layout;
+use crate::log_dir_shared_state::{CommitTimes, Counters, LogDirContext, Offline, Ticket, TicketSender, WorkerHandles};
 use crate::log_registry::LogRegistry;
 use crate::meta_properties::{self, MetaError, MetaProperties};
-use crate::rare_states::RareState;
 use crate::recovery::{OpenError, create_journal_file, io_error, recover, sync_dir};
 use crate::segment::{Segment, SegmentSummary};
 use crate::settings::{CompactionSettings, Durability, Identity, LogConfig, Settings};
@@ -232,7 +232,7 @@ impl LogDir {
         let partition = name.partition;
         let now = Timestamp(shared.env.clock.wall_ms());
         let made = self.inner.registry.create(topic_id, partition, |log_id| {
-            let directory = shared.path.join(layout::log_dir_name(&name, log_id)).into();
+            let directory = shared.path.join(log_dir_layout::log_dir_name(&name, log_id)).into();
             let summary = SegmentSummary::empty(start, now);
             let segment = Segment::new(&shared.files, directory, summary, index_settings(&config));
             let mut state = LogState::empty(start, segment, config);
@@ -294,11 +294,11 @@ impl LogDir {
     /// Whether the operator has created the file `drop-strays`, to delete logs that the cluster metadata does not know.
     pub fn is_to_drop_strays(&self) -> bool {
         // If the log directory cannot be read, no stray log is deleted.
-        self.inner.shared.has_marker_file(layout::DROP_STRAYS).unwrap_or(false)
+        self.inner.shared.has_marker_file(log_dir_layout::DROP_STRAYS).unwrap_or(false)
     }
 
     pub fn has_dropped_strays(&self) {
-        self.inner.shared.remove_marker_file(layout::DROP_STRAYS);
+        self.inner.shared.remove_marker_file(log_dir_layout::DROP_STRAYS);
     }
 
     /// Whether there is memory and disk space for a produce request of this size. Once admitted, it is not refused.
@@ -472,7 +472,7 @@ impl LockedLogDir {
 }
 
 fn lock(env: &Env, path: &Path) -> Result<Box<dyn Lock>, OpenError> {
-    match env.disk.lock(path, layout::LOCK) {
+    match env.disk.lock(path, log_dir_layout::LOCK) {
         Err(error) if error.kind() == ErrorKind::WouldBlock => {
             Err(OpenError::Locked { directory: path.display().to_string() })
         }
@@ -531,7 +531,7 @@ impl Worker for OpenWorker {
 fn format(env: &Env, path: &Path, settings: &Settings) -> Result<(), OpenError> {
     let disk = &*env.disk;
     meta_properties::check_not_used(disk, path)?;
-    let journal = path.join(layout::JOURNAL);
+    let journal = path.join(log_dir_layout::JOURNAL);
     match disk.create_dir(&journal) {
         Err(error) if error.kind() != ErrorKind::AlreadyExists => return Err(io_error(&journal, &error)),
         _ => {}
@@ -540,7 +540,7 @@ fn format(env: &Env, path: &Path, settings: &Settings) -> Result<(), OpenError> 
         let file = journal.join(&entry.name);
         disk.remove_file(&file).map_err(|error| io_error(&file, &error))?;
     }
-    for (index, name) in layout::CHECKPOINTS.into_iter().enumerate() {
+    for (index, name) in log_dir_layout::CHECKPOINTS.into_iter().enumerate() {
         let file_path = path.join(name);
         let io = |error: std::io::Error| io_error(&file_path, &error);
         match disk.remove_file(&file_path) {

@@ -7,7 +7,7 @@ use env::disk::{read_file, replace_file};
 use env::{Disk, Env};
 use record::TopicId;
 
-use crate::layout;
+use crate::log_dir_layout;
 use crate::segment::parse_file_name;
 use crate::settings::Identity;
 
@@ -68,7 +68,7 @@ pub(crate) fn read(
     directory: &Path,
     identity: Option<&Identity>,
 ) -> Result<Option<MetaProperties>, MetaError> {
-    let path = directory.join(layout::META);
+    let path = directory.join(log_dir_layout::META);
     let shown = path.display().to_string();
     let bytes = match read_file(disk, &path, FILE_BYTES_MAX) {
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
@@ -128,7 +128,7 @@ const KAFKA_METADATA: &str = "__cluster_metadata-0";
 fn is_unused_by_kafka(disk: &dyn Disk, directory: &Path) -> Result<bool, MetaError> {
     let io = |error: std::io::Error| MetaError::Io { path: directory.display().to_string(), error: error.to_string() };
     for entry in disk.read_dir(directory).map_err(io)? {
-        let is_log = entry.is_dir && entry.name != layout::SET_ASIDE && entry.name.contains('-');
+        let is_log = entry.is_dir && entry.name != log_dir_layout::SET_ASIDE && entry.name.contains('-');
         if is_log && (entry.name != KAFKA_METADATA || has_segments(disk, &directory.join(&entry.name))) {
             return Ok(false);
         }
@@ -148,7 +148,8 @@ pub(crate) fn check_not_used(disk: &dyn Disk, directory: &Path) -> Result<(), Me
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(()),
         other => other.map_err(|error| MetaError::Io { path: shown.clone(), error: error.to_string() })?,
     };
-    let is_log = |name: &str| layout::parse_log_dir(name).is_some() || has_segments(disk, &directory.join(name));
+    let is_log =
+        |name: &str| log_dir_layout::parse_log_dir(name).is_some() || has_segments(disk, &directory.join(name));
     match entries.into_iter().find(|entry| entry.is_dir && is_log(&entry.name)) {
         Some(log) => Err(MetaError::OnlyLogs { directory: shown, log: log.name }),
         None => Ok(()),
@@ -177,7 +178,7 @@ pub(crate) fn upgrade_format(disk: &dyn Disk, directory: &Path, properties: &Met
 }
 
 fn replace(disk: &dyn Disk, directory: &Path, properties: &MetaProperties) -> Result<(), MetaError> {
-    let path = directory.join(layout::META);
+    let path = directory.join(log_dir_layout::META);
     let mut text = format!(
         "# Written by Ottla; one directory, one node.\nversion=1\nottla.format={FORMAT}\ncluster.id={}\nnode.id={}\n\
          directory.id={}\n",
@@ -235,7 +236,7 @@ impl fmt::Display for MetaError {
                 f,
                 "{directory} has logs, such as {log}, and no {}: put that back, or, if this is a data directory of Apache Kafka, \
                  choose another log.dirs, and copy the topics while Kafka runs, with MirrorMaker for example",
-                layout::META
+                log_dir_layout::META
             ),
         }
     }

@@ -2,9 +2,9 @@
 //! timestamps, compression) are in `validate::Rules`.
 use std::time::Duration;
 
-use crate::rare_states::RareState;
+use crate::coverage_counters::RareState;
 #[cfg(feature = "mutants")]
-use crate::rare_states::RareStateCounts;
+use crate::coverage_counters::RareStateCounts;
 
 /// The settings of one log directory. Only the log cleaner's settings can change while it is open.
 #[derive(Clone, Debug)]

@@ -299,7 +299,7 @@ fn verify_finds_nothing_where_nothing_is_wrong_and_changes_nothing() {
         );
         assert!(image.is_as_it_was(&disk), "{}", image.name);
         let test = corruption_harness::open(disk.clone()).unwrap();
-        let found = storage::inspect::lock(&disk, Path::new(harness::ROOT));
+        let found = storage::offline_inspection::lock(&disk, Path::new(harness::ROOT));
         assert!(matches!(found, Err(storage::OpenError::Locked { .. })), "a broker runs");
         test.process.end();
     }

@@ -7,11 +7,11 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
 
-use record::control::EndTxnMarker;
+use record::control_records::EndTxnMarker;
 use record::{
     BatchBuilder, BatchMut, Compression, LeaderEpoch, Offset, ProducerEpoch, ProducerId, Sequence, Timestamp, builder,
 };
-use storage::inspect::{DumpDepth, Line};
+use storage::offline_inspection::{DumpDepth, Line};
 use storage::segment::{BatchPosition, FileKind, IndexSettings, OpenFiles, Segment, SegmentSummary};
 
 use crate::java::{self, Directory};
@@ -158,7 +158,7 @@ fn our_dump(path: &Path) -> Vec<String> {
         lines.push(line.to_string());
         true
     };
-    assert!(storage::inspect::dump(&env::real::Disk, path, depth, &|_| None, &mut out).unwrap());
+    assert!(storage::offline_inspection::dump(&env::real::Disk, path, depth, &|_| None, &mut out).unwrap());
     lines
 }
 

@@ -95,7 +95,7 @@ fn records_above_the_high_watermark_are_set_aside_on_request_and_counted_until_t
         let again = Harness::on(test.disk.power_loss(&mut SeededRng::new(1)), settings()).unwrap();
         let kept = |topic| {
             let partition = record::TopicPartition::new(topic, 0);
-            storage::set_aside::batches(&again.disk, harness::ROOT.as_ref(), &partition).unwrap()
+            storage::set_aside_backups::batches(&again.disk, harness::ROOT.as_ref(), &partition).unwrap()
         };
         assert!(kept("a") == before[to as usize..9] && kept("b").is_empty());
         again.run_for(Duration::from_secs(5));

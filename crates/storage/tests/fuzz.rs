@@ -9,8 +9,8 @@ use std::path::Path;
 use env::sim::Disk;
 use env::{Disk as _, OpenOptions};
 use record::{Batches, Decompressor, LeaderEpoch, Timestamp};
-use storage::inspect::{DumpDepth, Line, Value, dump};
-use storage::validate::{Origin, Rules, validate};
+use storage::batch_validation::{Origin, Rules, validate};
+use storage::offline_inspection::{DumpDepth, Line, Value, dump};
 
 /// Returns the dump of a file with this name and content.
 fn dumped(name: &str, bytes: &[u8]) -> Vec<Line> {

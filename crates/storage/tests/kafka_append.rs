@@ -10,8 +10,8 @@ use record::{
     BatchBuilder, BatchView, Compression, CompressionError, Decompressor, Offset, ProducerEpoch, ProducerId, Records,
     Sequence, Timestamp, TimestampType, TopicPartition,
 };
+use storage::batch_validation::{CompressionPolicy, Origin, Rules, ValidateError, validate};
 use storage::producer_state::{ProducerCheck, ProducerError, ProducerState};
-use storage::validate::{CompressionPolicy, Origin, Rules, ValidateError, validate};
 
 use crate::java::{self, Directory, LEADER_EPOCH, Oracle, sized};
 

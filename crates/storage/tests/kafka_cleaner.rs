@@ -9,13 +9,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use env::sim::SeededRng;
 use record::builder::end_txn_marker;
-use record::control::EndTxnMarker;
+use record::control_records::EndTxnMarker;
 use record::{
     BatchBuilder, Batches, Compression, Decompressor, ProducerEpoch, ProducerId, Records, Sequence, Timestamp,
     TimestampType,
 };
+use storage::batch_validation::{Origin, Rules, validate};
 use storage::producer_state::TransactionVersion;
-use storage::validate::{Origin, Rules, validate};
 use storage::{Log, LogConfig};
 
 use crate::harness::{Harness, contents, settings};

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 
 use env::sim::SeededRng;
 use record::{BatchBuilder, Offset, ProducerEpoch, ProducerId, Sequence};
+use storage::batch_validation::Origin;
 use storage::producer_state::{ProducerBatch, ProducerError, TransactionVersion};
-use storage::validate::Origin;
 use storage::{AppendError, AppendedBatch, Log, LogConfig, Settings, VerificationGuard};
 
 use crate::consumer::{CLIENT, MARKER, append, end, fetch, plain, transactional};

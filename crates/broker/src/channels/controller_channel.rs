@@ -16,7 +16,7 @@ use record::BrokerId;
 use tokio::sync::Mutex;
 
 use super::local_controller::{ControllerResponse, LocalController};
-use crate::peer::Requester;
+use crate::request_sender::Requester;
 
 /// Returns the id of the active controller, and its address if that is known.
 pub type FindActive = dyn Fn() -> Option<(BrokerId, Option<Address>)> + Send + Sync;

@@ -7,7 +7,7 @@ use env::BoxFuture;
 use network::connection::Close;
 use protocol::ErrorCode;
 
-use crate::peer::Requester;
+use crate::request_sender::Requester;
 
 pub trait LocalController: Send + Sync + 'static {
     /// Starts to handle a request frame without its length prefix. If the request cannot be decoded or is not

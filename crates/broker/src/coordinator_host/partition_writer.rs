@@ -6,8 +6,8 @@ use coordinator_runtime::{AppendError, PartitionWriter};
 use record::{Decompressor, LeaderEpoch, Offset, Timestamp};
 use replication::Partition;
 use replication::partition::{Acks, AppendError as PartitionError};
+use storage::batch_validation::{Origin, ValidateError};
 use storage::producer_state::ProducerError;
-use storage::validate::{Origin, ValidateError};
 
 /// A record that a coordinator writes to its internal topic.
 pub trait CoordinatorRecord: Sized {

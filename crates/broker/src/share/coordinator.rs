@@ -11,7 +11,7 @@ use metadata::{SHARE_GROUP_STATE_TOPIC, Update};
 use protocol::{ErrorCode, Uuid};
 use record::{BatchBuilder, BatchView, Compression, Offset, Record, Timestamp};
 use replication::{Partition, Replicas};
-use storage::validate::Origin;
+use storage::batch_validation::Origin;
 use tokio::sync::oneshot;
 
 use crate::coordinator_host::{

@@ -10,7 +10,7 @@ use replication::Replicas;
 
 use crate::channels::broker_channel::{BrokerChannel, Purpose};
 use crate::error_codes;
-use crate::futures::{BoxedFuture, join_all};
+use crate::future_combinators::{BoxedFuture, join_all};
 
 /// The high watermark or error of each partition, by topic name and partition index.
 pub type LatestEnds = BTreeMap<(String, i32), Result<Offset, ErrorCode>>;

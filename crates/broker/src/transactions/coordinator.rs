@@ -11,9 +11,9 @@ use coordinator_runtime::Now;
 use metadata::{TRANSACTION_STATE_TOPIC, Update};
 use protocol::ErrorCode;
 use record::{BatchBuilder, BatchView, Compression, Offset, Record, Timestamp};
-use storage::validate::Origin;
+use storage::batch_validation::Origin;
 
-use super::context::{PartitionErrors, StateMachine, TransactionContext, each, same_for_all};
+use super::coordinator_context::{PartitionErrors, StateMachine, TransactionContext, each, same_for_all};
 use super::marker_writer::MarkerWriter;
 use super::verification::{self, VerificationRequest};
 use crate::channels::request_batcher::RequestBatcher;

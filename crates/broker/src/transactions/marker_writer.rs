@@ -13,12 +13,12 @@ use record::{BrokerId, Decompressor, Timestamp};
 use replication::delayed_produce::{Outcome, PendingAppend, acknowledged};
 use replication::partition::Acks;
 
-use super::context::{PartitionErrors, StateMachine, TransactionContext, each, same_for_all};
+use super::coordinator_context::{PartitionErrors, StateMachine, TransactionContext, each, same_for_all};
 use crate::channels::broker_channel::Purpose;
 use crate::channels::request_batcher::RequestBatcher;
 use crate::coordinator_host::Shard;
 use crate::error_codes;
-use crate::futures::{BoxedFuture, join_all};
+use crate::future_combinators::{BoxedFuture, join_all};
 use crate::group_coordinator::OFFSETS_TOPIC;
 use crate::transaction_marker::Marker;
 

@@ -9,7 +9,7 @@ use protocol::add_partitions_to_txn_request::{
 use protocol::{ApiKey, ErrorCode};
 use record::BrokerId;
 
-use super::context::{PartitionErrors, TransactionContext, same_for_all};
+use super::coordinator_context::{PartitionErrors, TransactionContext, same_for_all};
 use crate::channels::broker_channel::Purpose;
 use crate::channels::request_batcher::RequestBatcher;
 

@@ -1,15 +1,15 @@
 //! `ottla acl` lists, adds and removes ACLs.
-mod selection;
+mod filter_options;
 
 use clap::{Args, Subcommand};
 use client::admin::acls::{self, AclBinding, AclDescription};
 use env::Env;
 
+use crate::command_error::Failure;
 use crate::connection_args::ConnectionArgs;
-use crate::console::Console;
-use crate::failure::Failure;
-use crate::table::{Output, Table};
-use selection::AclSelection;
+use crate::standard_streams::Console;
+use crate::table_output::{Output, Table};
+use filter_options::AclSelection;
 
 #[derive(Debug, Subcommand)]
 pub enum AclCommand {

@@ -6,15 +6,15 @@ use clap::Args;
 use client::admin::topics;
 use client::consumer::fetcher::{Fetcher, Flow};
 use client::consumer::{RecordSink, positions};
-use client::offsets::{OffsetRange, OffsetSpec};
+use client::offset_lookup::{OffsetRange, OffsetSpec};
 use env::Env;
 use record::{Record, TopicPartition};
 
 use super::report::Report;
+use crate::command_error::Failure;
 use crate::connection_args::ConnectionArgs;
-use crate::console::Console;
-use crate::failure::Failure;
-use crate::table::Output;
+use crate::standard_streams::Console;
+use crate::table_output::Output;
 
 #[derive(Args, Debug)]
 pub struct Consume {

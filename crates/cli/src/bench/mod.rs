@@ -7,8 +7,8 @@ mod report;
 use clap::Subcommand;
 use env::Env;
 
-use crate::console::Console;
-use crate::failure::Failure;
+use crate::command_error::Failure;
+use crate::standard_streams::Console;
 
 #[derive(Debug, Subcommand)]
 pub enum BenchCommand {

@@ -8,11 +8,11 @@ use client::producer::{AcknowledgedBatch, Producer, ProducerConfig, ProducerReco
 use env::{Env, Instant};
 
 use super::report::Report;
+use crate::command_error::Failure;
 use crate::connection_args::ConnectionArgs;
-use crate::console::Console;
-use crate::failure::Failure;
 use crate::produce::{Acks, Codec};
-use crate::table::Output;
+use crate::standard_streams::Console;
+use crate::table_output::Output;
 
 #[derive(Args, Debug)]
 pub struct Produce {

@@ -5,9 +5,9 @@ use counters::Latencies;
 use env::Instant;
 use serde_json::{Value, json};
 
-use crate::console::Console;
-use crate::failure::Failure;
-use crate::table::{Output, Table};
+use crate::command_error::Failure;
+use crate::standard_streams::Console;
+use crate::table_output::{Output, Table};
 
 /// The interval at which the progress line is updated.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(500);

@@ -5,10 +5,10 @@ use env::Env;
 use protocol::TaggedField;
 use serde_json::json;
 
+use crate::command_error::{Exit, Failure};
 use crate::connection_args::ConnectionArgs;
-use crate::console::Console;
-use crate::failure::{Exit, Failure};
-use crate::table::{Output, Table, to_json};
+use crate::standard_streams::Console;
+use crate::table_output::{Output, Table, to_json};
 
 #[derive(Args, Debug)]
 pub struct Health {
@@ -25,7 +25,7 @@ const NAMED_MAX: usize = 5;
 
 impl Health {
     pub async fn run(self, env: Env, console: &mut Console) -> Result<(), Failure> {
-        let decoders = TaggedFieldDecoders { failing_disks, set_aside: replication::log_dir_notice::read };
+        let decoders = TaggedFieldDecoders { failing_disks, set_aside: replication::log_dirs_tagged_field::read };
         let report = health::check(&self.connect.session(&env, console)?, decoders).await?;
         match self.output {
             Output::Json => {

@@ -5,9 +5,9 @@ use client::admin::quorum;
 use env::Env;
 
 use super::listed;
+use crate::command_error::Failure;
 use crate::connection_args::ConnectionArgs;
-use crate::console::Console;
-use crate::failure::Failure;
+use crate::standard_streams::Console;
 
 #[derive(Debug, Subcommand)]
 pub enum VoterCommand {

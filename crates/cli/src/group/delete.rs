@@ -4,9 +4,9 @@ use client::admin::groups;
 use env::Env;
 use protocol::ErrorCode;
 
+use crate::command_error::Failure;
 use crate::connection_args::ConnectionArgs;
-use crate::console::Console;
-use crate::failure::Failure;
+use crate::standard_streams::Console;
 
 #[derive(Args, Debug)]
 pub struct Delete {

@@ -8,10 +8,10 @@ use client::admin::groups::{self, Group, GroupMember, GroupProgress};
 use env::Env;
 use serde_json::{Value, json};
 
+use crate::command_error::Failure;
 use crate::connection_args::ConnectionArgs;
-use crate::console::Console;
-use crate::failure::Failure;
-use crate::table::{Output, Table, to_json};
+use crate::standard_streams::Console;
+use crate::table_output::{Output, Table, to_json};
 use delete::Delete;
 use reset_offsets::Seek;
 

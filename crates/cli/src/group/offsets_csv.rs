@@ -6,7 +6,7 @@ use std::fmt::Write as _;
 use client::admin::offset_reset::TargetOffsets;
 use record::TopicPartition;
 
-use crate::failure::Failure;
+use crate::command_error::Failure;
 
 pub fn parse(text: &str) -> Result<TargetOffsets, Failure> {
     let mut goals = TargetOffsets::new();

@@ -4,14 +4,14 @@ use std::path::{Path, PathBuf};
 
 use clap::{ArgGroup, Args};
 use client::admin::offset_reset::{self, ResetTarget, TargetOffsets};
-use client::offsets::OffsetSpec;
+use client::offset_lookup::OffsetSpec;
 use env::Env;
 
 use super::offsets_csv;
+use crate::command_error::Failure;
 use crate::connection_args::ConnectionArgs;
-use crate::console::Console;
-use crate::failure::Failure;
-use crate::table::{Output, Table, counted};
+use crate::standard_streams::Console;
+use crate::table_output::{Output, Table, counted};
 
 #[derive(Args, Debug)]
 #[command(group = ArgGroup::new("goal").args(["to", "from_file"]).required(true))]

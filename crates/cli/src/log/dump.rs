@@ -14,13 +14,13 @@ use env::{Disk, Env};
 use protocol::MetadataRecord;
 use record::Record;
 use serde_json::{Map, json};
-use storage::inspect::{self, DumpDepth, Line, Value};
+use storage::offline_inspection::{self, DumpDepth, Line, Value};
 use tokio::sync::mpsc;
 
 use super::on_a_thread;
 use super::verify::failure;
-use crate::console::Console;
-use crate::failure::{Exit, Failure};
+use crate::command_error::{Exit, Failure};
+use crate::standard_streams::Console;
 
 #[derive(Args, Debug)]
 pub struct Dump {
@@ -149,7 +149,7 @@ fn dump_file(
     sender: &mpsc::Sender<DumpEvent>,
 ) -> Result<bool, Failure> {
     let mut file = Some(DumpEvent::File(path.to_owned()));
-    let decode: inspect::Decode<'_> = match directory_name(path) {
+    let decode: offline_inspection::Decode<'_> = match directory_name(path) {
         Some(name) if name.starts_with("__consumer_offsets-") => &decode_group_record,
         Some(name) if name.starts_with("__cluster_metadata-") => &decode_metadata_record,
         Some(name) if name.starts_with("__share_group_state-") => &decode_share_state_record,
@@ -160,7 +160,7 @@ fn dump_file(
         let mut said = file.take().into_iter().chain([DumpEvent::Line(line)]);
         said.all(|said| sender.blocking_send(said).is_ok())
     };
-    inspect::dump(disk, path, depth, decode, &mut out).map_err(|error| failure(path, &error))
+    offline_inspection::dump(disk, path, depth, decode, &mut out).map_err(|error| failure(path, &error))
 }
 
 /// Returns the name of the directory that contains `path`.
@@ -260,11 +260,11 @@ fn dump_quorum(disk: &Arc<dyn Disk>, directory: &Path, sender: &mpsc::Sender<Dum
 /// Dumps all files of a metadata log that has the older on-disk format 1.
 fn dump_format_1(disk: &dyn Disk, directory: &Path, sender: &mpsc::Sender<DumpEvent>) -> Result<(), Failure> {
     let _ = sender.blocking_send(DumpEvent::File(directory.to_owned()));
-    let found = format1::inspect(disk, directory)
+    let found = legacy_metadata::inspect(disk, directory)
         .map_err(|error| Failure { exit: Exit::Unhealthy, ..Failure::new(error.to_string()) })?;
     let say = |line| drop(sender.blocking_send(DumpEvent::Line(line)));
     let records = |bytes: &[u8]| {
-        for record in format1::decode(bytes) {
+        for record in legacy_metadata::decode(bytes) {
             match record {
                 Ok(record) => say(Line::inner().text("record", format!("{record:?}"))),
                 Err(error) => say(Line::inner().text("damaged", error)),
@@ -278,8 +278,8 @@ fn dump_format_1(disk: &dyn Disk, directory: &Path, sender: &mpsc::Sender<DumpEv
     for entry in &found.entries {
         let line = Line::new().number("index", entry.id.index).number("term", entry.id.term);
         match &entry.payload {
-            format1::Payload::TermStart => say(line.text("kind", "term-start")),
-            format1::Payload::Records(bytes) => {
+            legacy_metadata::Payload::TermStart => say(line.text("kind", "term-start")),
+            legacy_metadata::Payload::Records(bytes) => {
                 say(line.text("kind", "records").number("size", bytes.len() as u64));
                 records(bytes);
             }

@@ -8,8 +8,8 @@ use clap::Subcommand;
 use env::{Env, Next, Worker};
 use tokio::sync::mpsc;
 
-use crate::console::Console;
-use crate::failure::Failure;
+use crate::command_error::Failure;
+use crate::standard_streams::Console;
 
 #[derive(Debug, Subcommand)]
 pub enum LogCommand {

@@ -3,7 +3,7 @@
 use metadata::Image;
 use record::BrokerId;
 use replication::stray_logs::{FoundLog, LogClassifier, StrayAction};
-use storage::inspect::{Finding, LogReport, Remedy, Report};
+use storage::offline_inspection::{Finding, LogReport, Remedy, Report};
 
 /// Adds a finding for each stray log. `reports` has the report of each log directory of broker `node_id`.
 pub fn find(image: &Image, node_id: BrokerId, reports: &mut [&mut Report]) {

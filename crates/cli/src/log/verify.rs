@@ -6,18 +6,18 @@ use std::sync::Arc;
 use clap::Args;
 use env::disk::read_file;
 use env::{Disk, Env};
-use format1::Format1;
+use legacy_metadata::Format1;
 use metadata::{Image, Loader, RemovedTopics};
 use quorum::kraft::BatchContent;
 use record::BrokerId;
 use serde_json::{Value, json};
-use storage::inspect::{self, Finding, LogReport, Remedy, Report};
+use storage::offline_inspection::{self, Finding, LogReport, Remedy, Report};
 use storage::{Durability, MetaProperties, OpenError};
 
 use super::{on_a_thread, stray_logs};
-use crate::console::Console;
-use crate::failure::{Exit, Failure};
-use crate::table::{Output, Table, counted};
+use crate::command_error::{Exit, Failure};
+use crate::standard_streams::Console;
+use crate::table_output::{Output, Table, counted};
 
 #[derive(Args, Debug)]
 pub struct Verify {
@@ -87,8 +87,8 @@ fn verify_directory(disk: &Arc<dyn Disk>, directory: &Path) -> Result<VerifiedDi
             failure.remedy("give a directory of the broker's log.dirs, which has meta.properties and checkpoints")
         );
     }
-    let held = inspect::lock(&**disk, directory).map_err(|error| failure(directory, &error))?;
-    let mut report = inspect::verify(disk, directory, &held).map_err(|error| failure(directory, &error))?;
+    let held = offline_inspection::lock(&**disk, directory).map_err(|error| failure(directory, &error))?;
+    let mut report = offline_inspection::verify(disk, directory, &held).map_err(|error| failure(directory, &error))?;
     let path = directory.join(quorum::DIRECTORY);
     let metadata = match disk.read_dir(&path) {
         Ok(_) => verify_metadata(disk, &path, &mut report.findings),
@@ -102,7 +102,7 @@ fn verify_directory(disk: &Arc<dyn Disk>, directory: &Path) -> Result<VerifiedDi
 /// reports the reason.
 fn is_data_directory(disk: &dyn Disk, directory: &Path) -> bool {
     let Ok(entries) = disk.read_dir(directory) else { return true };
-    entries.iter().any(|entry| inspect::is_log_dir_entry(&entry.name))
+    entries.iter().any(|entry| offline_inspection::is_log_dir_entry(&entry.name))
 }
 
 /// Adds findings for stray logs (logs that are no replicas in the metadata), for each broker whose metadata log was
@@ -134,7 +134,8 @@ fn wrong(path: &Path, reason: impl std::fmt::Display, remedy: Remedy) -> Finding
 
 fn verify_quorum(disk: &Arc<dyn Disk>, path: &Path, findings: &mut Vec<Finding>) -> Option<Metadata> {
     let refused = |error: &dyn std::fmt::Display| wrong(path, error, Remedy::Refused);
-    let checked = inspect::lock(&**disk, path).and_then(|held| inspect::verify(disk, path, &held));
+    let checked =
+        offline_inspection::lock(&**disk, path).and_then(|held| offline_inspection::verify(disk, path, &held));
     match checked {
         Ok(report) => findings.extend(report.findings),
         Err(error) => findings.push(refused(&error)),
@@ -167,9 +168,9 @@ fn verify_quorum(disk: &Arc<dyn Disk>, path: &Path, findings: &mut Vec<Finding>)
 }
 
 fn verify_format_1(disk: &dyn Disk, path: &Path, findings: &mut Vec<Finding>) -> Option<Metadata> {
-    let found = match format1::inspect(disk, path) {
+    let found = match legacy_metadata::inspect(disk, path) {
         Ok(found) => found,
-        Err(format1::OpenError::Damaged { path, what }) => {
+        Err(legacy_metadata::OpenError::Damaged { path, what }) => {
             findings.push(wrong(&path, what, Remedy::Refused));
             return None;
         }
@@ -184,8 +185,8 @@ fn verify_format_1(disk: &dyn Disk, path: &Path, findings: &mut Vec<Finding>) ->
     }
     let pieces = found.snapshot.iter().flat_map(|snapshot| &snapshot.pieces);
     let entries = found.entries.iter().filter_map(|entry| match &entry.payload {
-        format1::Payload::Records(records) => Some(records),
-        format1::Payload::TermStart => None,
+        legacy_metadata::Payload::Records(records) => Some(records),
+        legacy_metadata::Payload::TermStart => None,
     });
     let mut log = Format1::default();
     for records in pieces.chain(entries) {

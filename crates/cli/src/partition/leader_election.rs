@@ -5,10 +5,10 @@ use clap::{ArgGroup, Args};
 use client::admin::elections;
 use env::Env;
 
+use crate::command_error::Failure;
 use crate::connection_args::ConnectionArgs;
-use crate::console::Console;
-use crate::failure::Failure;
-use crate::table::{Output, Table, counted};
+use crate::standard_streams::Console;
+use crate::table_output::{Output, Table, counted};
 
 #[derive(Args, Debug)]
 #[command(group = ArgGroup::new("which").args(["topics", "all"]).required(true))]

@@ -2,7 +2,7 @@
 use client::producer::ProducerRecord;
 use serde_json::Value;
 
-use crate::failure::Failure;
+use crate::command_error::Failure;
 use crate::record_format::from_base64;
 use crate::text_encoding::{MARK, not_utf_8};
 

@@ -9,11 +9,11 @@ use client::producer::{AcknowledgedBatch, Producer, ProducerConfig};
 use env::{Env, Instant};
 use record::Compression;
 
+use crate::command_error::Failure;
 use crate::connection_args::ConnectionArgs;
-use crate::console::Console;
-use crate::failure::Failure;
 use crate::record_format::separator;
-use crate::table::counted;
+use crate::standard_streams::Console;
+use crate::table_output::counted;
 use input::{InputOptions, RecordReader};
 
 #[derive(Args, Debug)]

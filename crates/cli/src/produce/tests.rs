@@ -20,7 +20,7 @@ use protocol::produce_response::{PartitionProduceResponse, ProduceResponse, Topi
 use protocol::{ApiKey, ErrorCode, Message, RequestFrame, encode_response};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use crate::console::Console;
+use crate::standard_streams::Console;
 
 const PORT: u16 = 9092;
 const TOPIC: &str = "pipelined";

@@ -3,10 +3,10 @@ use clap::{ArgGroup, Args};
 use client::admin::topics;
 use env::Env;
 
+use crate::command_error::Failure;
 use crate::connection_args::ConnectionArgs;
-use crate::console::Console;
-use crate::failure::Failure;
-use crate::table::{Output, Table};
+use crate::standard_streams::Console;
+use crate::table_output::{Output, Table};
 
 #[derive(Args, Debug)]
 #[command(group = ArgGroup::new("count").args(["num", "total"]).required(true))]

@@ -3,9 +3,9 @@ use clap::{ArgGroup, Args};
 use client::admin::configs::{Change, Resource, ResourceKind};
 use env::Env;
 
+use crate::command_error::Failure;
 use crate::config::ChangeOptions;
-use crate::console::Console;
-use crate::failure::Failure;
+use crate::standard_streams::Console;
 
 #[derive(Args, Debug)]
 #[command(group = ArgGroup::new("changes").args(["set", "delete"]).required(true).multiple(true))]

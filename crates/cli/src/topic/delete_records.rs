@@ -2,13 +2,13 @@
 
 use clap::Args;
 use client::admin::{delete_records, topics};
-use client::offsets::OffsetSpec;
+use client::offset_lookup::OffsetSpec;
 use env::Env;
 
+use crate::command_error::Failure;
 use crate::connection_args::ConnectionArgs;
-use crate::console::Console;
-use crate::failure::Failure;
-use crate::table::{Output, Table, counted};
+use crate::standard_streams::Console;
+use crate::table_output::{Output, Table, counted};
 
 #[derive(Args, Debug)]
 pub struct Trim {

@@ -11,10 +11,10 @@ use env::Env;
 use protocol::ErrorCode;
 use serde_json::json;
 
+use crate::command_error::Failure;
 use crate::connection_args::ConnectionArgs;
-use crate::console::Console;
-use crate::failure::Failure;
-use crate::table::{Output, Table, to_json};
+use crate::standard_streams::Console;
+use crate::table_output::{Output, Table, to_json};
 use add_partitions::AddPartitions;
 use alter::Alter;
 use delete_records::Trim;

@@ -4,10 +4,10 @@ use clap::Args;
 use client::admin::reassignments;
 use env::Env;
 
+use crate::command_error::Failure;
 use crate::connection_args::ConnectionArgs;
-use crate::console::Console;
-use crate::failure::Failure;
-use crate::table::{Output, Table};
+use crate::standard_streams::Console;
+use crate::table_output::{Output, Table};
 
 #[derive(Args, Debug)]
 pub struct Replicate {

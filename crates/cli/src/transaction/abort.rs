@@ -5,10 +5,10 @@ use client::partition_name;
 use env::Env;
 
 use super::print_open;
+use crate::command_error::Failure;
 use crate::connection_args::ConnectionArgs;
-use crate::console::Console;
-use crate::failure::Failure;
-use crate::table::Output;
+use crate::standard_streams::Console;
+use crate::table_output::Output;
 
 #[derive(Args, Debug)]
 pub struct Abort {

@@ -4,10 +4,10 @@ use client::admin::open_transactions::{self, TransactionDescription};
 use client::admin::transactions::{self, Transaction};
 use env::Env;
 
+use crate::command_error::Failure;
 use crate::connection_args::ConnectionArgs;
-use crate::console::Console;
-use crate::failure::Failure;
-use crate::table::{Output, Table, to_json};
+use crate::standard_streams::Console;
+use crate::table_output::{Output, Table, to_json};
 
 #[derive(Args, Debug)]
 pub struct Describe {

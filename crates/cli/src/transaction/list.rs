@@ -7,10 +7,10 @@ use coordinator::transaction::TransactionState;
 use env::Env;
 
 use super::print_open;
+use crate::command_error::Failure;
 use crate::connection_args::{ConnectionArgs, duration, one_of};
-use crate::console::Console;
-use crate::failure::Failure;
-use crate::table::{Output, Table};
+use crate::standard_streams::Console;
+use crate::table_output::{Output, Table};
 
 #[derive(Args, Debug)]
 pub struct List {

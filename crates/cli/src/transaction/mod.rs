@@ -7,9 +7,9 @@ use clap::Subcommand;
 use client::admin::open_transactions::OpenTransaction;
 use env::Env;
 
-use crate::console::Console;
-use crate::failure::Failure;
-use crate::table::{Output, Table};
+use crate::command_error::Failure;
+use crate::standard_streams::Console;
+use crate::table_output::{Output, Table};
 use abort::Abort;
 use describe::Describe;
 use list::List;

@@ -8,8 +8,8 @@ use protocol::offset_fetch_request::{OffsetFetchRequest, OffsetFetchRequestTopic
 use protocol::offset_fetch_response::OffsetFetchResponse;
 use record::TopicPartition;
 
-use crate::offsets::Offsets;
-use crate::session::{by_topic, first_error};
+use crate::offset_lookup::Offsets;
+use crate::request_routing::{by_topic, first_error};
 use crate::{Error, Session};
 
 /// Fetches the offsets that a group has committed for `partitions`, or for all partitions.

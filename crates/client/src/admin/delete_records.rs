@@ -6,8 +6,8 @@ use protocol::delete_records_request::{DeleteRecordsPartition, DeleteRecordsRequ
 use record::TopicPartition;
 use serde::Serialize;
 
-use crate::offsets::{self, OffsetBounds, OffsetSpec, Offsets};
-use crate::session::by_topic;
+use crate::offset_lookup::{self, OffsetBounds, OffsetSpec, Offsets};
+use crate::request_routing::by_topic;
 use crate::{Error, Session, partition_name};
 
 /// A partition with its current and its new log start offset.
@@ -27,13 +27,13 @@ pub async fn plan(
     partitions: &[TopicPartition],
     to: OffsetSpec,
 ) -> Result<Vec<RecordDeletion>, Error> {
-    let bounds = offsets::bounds(session, partitions).await?;
+    let bounds = offset_lookup::bounds(session, partitions).await?;
     let deletion = |(partition, new_start): (TopicPartition, i64)| {
         let OffsetBounds { start, end } = bounds[&partition];
         let (topic, partition) = (partition.topic.to_string(), partition.partition);
         RecordDeletion { topic, partition, start, new_start, end, deleted_offsets: new_start - start }
     };
-    Ok(offsets::resolve(session, partitions, to, &bounds).await?.into_iter().map(deletion).collect())
+    Ok(offset_lookup::resolve(session, partitions, to, &bounds).await?.into_iter().map(deletion).collect())
 }
 
 /// Sends DeleteRecords to each leader, and retries while leaders change. Returns the errors of single partitions.

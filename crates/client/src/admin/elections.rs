@@ -4,7 +4,7 @@ use protocol::elect_leaders_request::{ElectLeadersRequest, TopicPartitions};
 use record::TopicPartition;
 use serde::Serialize;
 
-use crate::session::by_topic;
+use crate::request_routing::by_topic;
 use crate::{Error, Partition, Session, Topic, Topics};
 
 /// A partition that needs an election, with its replicas on brokers that are running and on those that are not.

@@ -13,7 +13,7 @@ use serde::Serialize;
 
 use super::{committed_offsets, share_groups, streams_groups, topics};
 use crate::consumer::group_member::assigned;
-use crate::{Error, Hint, Session, Topics, offsets};
+use crate::{Error, Hint, Session, Topics, offset_lookup};
 
 #[derive(Serialize)]
 pub struct GroupListing {
@@ -238,7 +238,8 @@ pub async fn progress(session: &Session, group: Group) -> Result<GroupProgress, 
     let partitions = if group.kind == share_groups::KIND {
         // The coordinator counts a share group's lag, since some records after the start offset may be finished already.
         let progress = share_groups::progress(session, &group.name).await?;
-        let ends = offsets::at(session, &progress.keys().cloned().collect::<Vec<_>>(), offsets::LATEST).await?;
+        let ends =
+            offset_lookup::at(session, &progress.keys().cloned().collect::<Vec<_>>(), offset_lookup::LATEST).await?;
         progress.iter().map(|(partition, it)| row(partition, it.start, ends.get(partition).copied(), it.lag)).collect()
     } else {
         let committed = committed_offsets::fetch(session, &group.name, None).await?;
@@ -246,7 +247,8 @@ pub async fn progress(session: &Session, group: Group) -> Result<GroupProgress, 
         let partitions: BTreeSet<TopicPartition> = committed.keys().chain(assigned).cloned().collect();
         // A group may still have offsets of topics that were deleted.
         let ends =
-            offsets::at(session, &topics::with_leader(session, partitions.iter()).await?, offsets::LATEST).await?;
+            offset_lookup::at(session, &topics::with_leader(session, partitions.iter()).await?, offset_lookup::LATEST)
+                .await?;
         let rows = partitions.iter().map(|partition| {
             let (committed, end) = (committed.get(partition).copied(), ends.get(partition).copied());
             // A client may commit any offset, also one beyond the log end.

@@ -12,7 +12,7 @@ use record::TopicPartition;
 use serde::Serialize;
 
 use super::{cluster, quorum};
-use crate::{Cluster, Connection, Error, ErrorKind, Partition, Session, Topics, known_voters};
+use crate::{Cluster, Connection, Error, ErrorKind, Partition, Session, Topics, voters_tagged_field};
 
 /// How long to wait for the active controller, and then for the brokers. A controller election ends within this time.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -122,7 +122,7 @@ async fn check_controllers(session: &Session, unfenced: &[i32], report: &mut Hea
     let reachable = session.call_each(unfenced.iter().map(|id| (*id, |_| async { Some(()) })), timeout).await;
     let unreachable: Vec<i32> = unfenced.iter().copied().filter(|id| !reachable.contains_key(id)).collect();
     report.majority_missing = true;
-    report.voters = known_voters::find(&tagged_fields(session, vec![known_voters::request()]).await?);
+    report.voters = voters_tagged_field::find(&tagged_fields(session, vec![voters_tagged_field::request()]).await?);
     report.controllers_away = report.voters.iter().flatten().copied().filter(|id| unreachable.contains(id)).collect();
     Ok(unreachable)
 }

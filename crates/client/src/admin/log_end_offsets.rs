@@ -6,7 +6,7 @@ use std::time::Duration;
 use protocol::list_offsets_request::ListOffsetsRequest;
 use record::TopicPartition;
 
-use crate::offsets::{LATEST, request_topics};
+use crate::offset_lookup::{LATEST, request_topics};
 use crate::{Connection, Session, Topic};
 
 /// With this replica id, followers also respond to ListOffsets, and return their log end offset.

@@ -6,7 +6,7 @@ use serde::Serialize;
 
 use super::groups::{self, stop_members_hint};
 use super::{committed_offsets, share_groups, topics};
-use crate::offsets::{self, OffsetSpec, Offsets};
+use crate::offset_lookup::{self, OffsetSpec, Offsets};
 use crate::{Error, ErrorKind, Hint, Session, partition_name};
 
 /// The offset to commit for each partition. `None` deletes the committed offset.
@@ -87,11 +87,11 @@ pub async fn plan(
             topics::select_partitions(session, topics, partitions).await?
         }
     };
-    let bounds = offsets::bounds(session, &partitions).await?;
+    let bounds = offset_lookup::bounds(session, &partitions).await?;
     let mut goals = match target {
         ResetTarget::Offsets(goals) => goals,
         ResetTarget::Position { to, .. } => {
-            let offsets = offsets::resolve(session, &partitions, to, &bounds).await?;
+            let offsets = offset_lookup::resolve(session, &partitions, to, &bounds).await?;
             offsets.into_iter().map(|(partition, offset)| (partition, Some(offset))).collect()
         }
     };

@@ -11,7 +11,7 @@ use serde::Serialize;
 
 use super::transactions::{self, Transaction, is_longer, owner};
 use super::{PartialResult, topics};
-use crate::session::by_topic;
+use crate::request_routing::by_topic;
 use crate::{Error, Session, Topics, partition_name};
 
 /// A transaction that is open on a partition. `read_committed` consumers cannot read beyond its start offset.

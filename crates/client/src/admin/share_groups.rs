@@ -14,8 +14,8 @@ use record::TopicPartition;
 
 use super::groups::{Group, GroupMember, describe_as, partitions_of};
 use super::offset_reset::TargetOffsets;
-use crate::offsets::{OffsetBounds, Offsets};
-use crate::session::{by_topic, first_error};
+use crate::offset_lookup::{OffsetBounds, Offsets};
+use crate::request_routing::{by_topic, first_error};
 use crate::{Error, Session};
 
 pub const KIND: &str = "share";

@@ -10,7 +10,7 @@ use serde::Serialize;
 
 use super::configs::{self, Resource, ResourceKind};
 use super::{PartialResult, log_end_offsets};
-use crate::session::METADATA_PROPAGATION_MAX;
+use crate::request_routing::METADATA_PROPAGATION_MAX;
 use crate::{Cluster, Error, Partition, Session, Topic, Topics};
 
 /// The settings of new topics. `None` stands for the broker's default.

@@ -11,7 +11,7 @@ use record::TopicPartition;
 use serde::Serialize;
 
 use super::groups::partitions_of;
-use crate::session::is_coordinator_error;
+use crate::request_routing::is_coordinator_error;
 use crate::{Error, Session, Topics, partition_name};
 
 /// The states of a transaction that has begun and not ended.

@@ -10,8 +10,8 @@ use record::{BatchError, Batches, Decompressor, Records, TopicPartition};
 use tokio::sync::mpsc;
 
 use super::RecordSink;
-use crate::session::{RETRY_BACKOFF, by_topic};
-use crate::{CallError, Error, Hint, Purpose, Response, Session, offsets, partition_name};
+use crate::request_routing::{RETRY_BACKOFF, by_topic};
+use crate::{CallError, Error, Hint, Purpose, Response, Session, offset_lookup, partition_name};
 
 /// Fetch identifies topics by name up to version 12, and by id after that.
 const FETCH_VERSIONS: std::ops::RangeInclusive<i16> = 4..=12;
@@ -215,7 +215,7 @@ impl Fetcher {
                 // Retention has deleted the next records, or the log was truncated. Reset the position to the log's
                 // start or end.
                 let only = [partition.clone()];
-                let bounds = offsets::bounds(session, &only).await?[&partition];
+                let bounds = offset_lookup::bounds(session, &only).await?[&partition];
                 let position = self.positions.get_mut(&partition).expect("only assigned partitions report errors");
                 position.next = if position.next > bounds.end { bounds.end } else { bounds.start };
                 Ok(())

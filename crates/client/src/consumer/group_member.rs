@@ -18,8 +18,8 @@ use tokio::sync::mpsc;
 
 use super::range_assignor::{Subscriptions, range};
 use crate::admin::committed_offsets;
-use crate::offsets::Offsets;
-use crate::session::is_coordinator_error;
+use crate::offset_lookup::Offsets;
+use crate::request_routing::is_coordinator_error;
 use crate::{Connection, Error, Session};
 
 const PROTOCOL_TYPE: &str = "consumer";

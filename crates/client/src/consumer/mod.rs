@@ -11,7 +11,7 @@ use std::time::Duration;
 use env::{BoxFuture, Instant};
 use record::{Record, TopicPartition};
 
-use crate::offsets::{self, OffsetRange, OffsetSpec, Offsets};
+use crate::offset_lookup::{self, OffsetRange, OffsetSpec, Offsets};
 use crate::{Error, ErrorKind, Session};
 use fetcher::{Fetcher, Flow, Position};
 use group_member::ClassicMember;
@@ -195,14 +195,14 @@ pub async fn positions(
     partitions: &[TopicPartition],
     committed: &Offsets,
 ) -> Result<BTreeMap<TopicPartition, Position>, Error> {
-    let bounds = offsets::bounds(session, partitions).await?;
+    let bounds = offset_lookup::bounds(session, partitions).await?;
     let fresh: Vec<TopicPartition> =
         partitions.iter().filter(|partition| !committed.contains_key(*partition)).cloned().collect();
-    let starts = offsets::resolve(session, &fresh, range.start, &bounds).await?;
+    let starts = offset_lookup::resolve(session, &fresh, range.start, &bounds).await?;
     let ends = match range.end {
         // An absolute end offset is not validated, since the log may not have reached it yet.
         Some(OffsetSpec::Offset(_)) | None => BTreeMap::new(),
-        Some(end) => offsets::resolve(session, partitions, end, &bounds).await?,
+        Some(end) => offset_lookup::resolve(session, partitions, end, &bounds).await?,
     };
     let position = |partition: &TopicPartition| {
         let end = match range.end {

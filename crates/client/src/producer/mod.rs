@@ -16,7 +16,7 @@ use record::{BatchBuilder, Compression, ProducerEpoch, ProducerId, Sequence, Tim
 use tokio::sync::{mpsc, oneshot};
 
 use crate::admin::topics::no_such_partition;
-use crate::session::{METADATA_PROPAGATION_MAX, RETRY_BACKOFF};
+use crate::request_routing::{METADATA_PROPAGATION_MAX, RETRY_BACKOFF};
 use crate::{CallError, Error, ErrorKind, Hint, Purpose, Session, Topics};
 use partitioner::Partitioner;
 

@@ -8,8 +8,8 @@ use protocol::unregister_broker_response::UnregisterBrokerResponse;
 use record::BrokerId;
 
 use crate::api_error::ApiError;
+use crate::controller_result::{Decision, ImageDraft, RECORDS_MAX, SoftStateUpdate, too_many_records};
 use crate::controller_state::ControllerState;
-use crate::decision::{Decision, ImageDraft, RECORDS_MAX, SoftStateUpdate, too_many_records};
 use crate::partitions::{ShutdownKind, leave};
 use crate::periodic_tasks::TaskOutcome;
 

@@ -2,7 +2,8 @@
 //! (`BrokerHeartbeatManager.calculateNextBrokerState`).
 
 use metadata::disk_health::FailingDisk;
-use metadata::{Broker, JournalPositions, PartitionId, replica_log};
+use metadata::replica_log_comparison;
+use metadata::{Broker, JournalPositions, PartitionId};
 use protocol::broker_heartbeat_request::BrokerHeartbeatRequest;
 use protocol::broker_heartbeat_response::BrokerHeartbeatResponse;
 use protocol::broker_registration_change_record::BrokerRegistrationChangeRecord;
@@ -10,8 +11,8 @@ use protocol::{ErrorCode, Uuid};
 use record::BrokerId;
 
 use super::fencing::fence;
+use crate::controller_result::{Decision, ImageDraft, SoftStateUpdate};
 use crate::controller_state::ControllerState;
-use crate::decision::{Decision, ImageDraft, SoftStateUpdate};
 use crate::partitions::{ShutdownKind, demote, elect_leaderless, leave, take_reports};
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -77,7 +78,7 @@ pub fn heartbeat(state: &ControllerState, request: &BrokerHeartbeatRequest) -> D
         }
         ControlState::Unfenced => demote(state, &mut draft, id),
     }
-    take_reports(state, &mut draft, id, request.broker_epoch, replica_log::reports(request));
+    take_reports(state, &mut draft, id, request.broker_epoch, replica_log_comparison::reports(request));
     if let Some(positions) = new_journal_positions(state, broker, request) {
         let mut record = change();
         positions.add_to(&mut record.unknown_tagged_fields);

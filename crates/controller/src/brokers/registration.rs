@@ -2,17 +2,18 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use metadata::{Broker, Endpoint, LastRun, MetadataVersion, directory_id, replica_log};
+use metadata::replica_log_comparison;
+use metadata::{Broker, Endpoint, LastRun, MetadataVersion, directory_id};
 use protocol::ErrorCode;
 use protocol::broker_registration_request::BrokerRegistrationRequest;
 use protocol::broker_registration_response::BrokerRegistrationResponse;
 use record::BrokerId;
 
 use crate::api_error::ApiError;
+use crate::controller_result::{Decision, ImageDraft, SoftStateUpdate};
 use crate::controller_state::ControllerState;
-use crate::decision::{Decision, ImageDraft, SoftStateUpdate};
-use crate::mutant::{Mutant, has};
 use crate::partitions::{ShutdownKind, leave};
+use crate::planted_bugs::{Mutant, has};
 
 /// What is known about the previous process with the same broker id.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -45,7 +46,7 @@ pub fn register(
     let mut has_lost_records = same.is_some_and(|same| same.has_lost_records);
     if same.is_none() && !has(Mutant::KeepLeadershipOverRestart) {
         let shutdown = known.map_or(ShutdownKind::Unclean, |known| judge_last_run(known, &LastRun::of(request)));
-        let reports_logs = request.features.iter().any(|feature| feature.name == replica_log::FEATURE);
+        let reports_logs = request.features.iter().any(|feature| feature.name == replica_log_comparison::FEATURE);
         has_lost_records = shutdown == ShutdownKind::Unclean && !state.is_elr_enabled() && reports_logs;
         leave(state, &mut draft, id, if state.is_elr_enabled() { shutdown } else { ShutdownKind::Clean }, |_| true);
     }

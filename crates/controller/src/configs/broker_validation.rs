@@ -13,11 +13,11 @@ use protocol::incremental_alter_configs_response::AlterConfigsResourceResponse a
 use protocol::{ErrorCode, HashOrder};
 use record::BrokerId;
 
-use super::operations::{Operation, changed_list};
+use super::alter_config_ops::{Operation, changed_list};
 use super::{altered, incrementally_altered, repeated};
 use crate::api_error::ApiError;
-use crate::options::CheckBroker;
 use crate::scram_decoy_secret;
+use crate::startup_config::CheckBroker;
 
 /// Validates config changes on the broker that received the request.
 pub struct BrokerValidator<'a> {

@@ -2,8 +2,8 @@
 //! resource is altered atomically, and independently of the others. The forwarding broker has already run the checks in
 //! [`broker_validation`].
 
+mod alter_config_ops;
 pub mod broker_validation;
-mod operations;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,10 +20,10 @@ use protocol::incremental_alter_configs_response::{
 use protocol::{ErrorCode, HashOrder};
 use record::BrokerId;
 
-use self::operations::{Operation, changed_list};
+use self::alter_config_ops::{Operation, changed_list};
 use crate::api_error::ApiError;
+use crate::controller_result::{Decision, ImageDraft};
 use crate::controller_state::ControllerState;
-use crate::decision::{Decision, ImageDraft};
 use crate::features::MIN_ISR;
 use crate::scram_decoy_secret;
 use crate::topics::check_topic_name;

@@ -6,7 +6,7 @@ use metadata::configs::BrokerConfigs;
 
 use super::*;
 use crate::delegation_tokens::TokenOptions;
-use crate::options::{ControllerTimeouts, Placement, SnapshotPolicy, TopicDefaults};
+use crate::startup_config::{ControllerTimeouts, Placement, SnapshotPolicy, TopicDefaults};
 
 /// A seeded random number generator (SplitMix64).
 pub struct SeededRng(pub std::sync::atomic::AtomicU64);

@@ -7,10 +7,10 @@ use protocol::{ErrorCode, TaggedField};
 use record::{BrokerId, LeaderEpoch, TopicId};
 
 use super::PartitionUpdater;
-use super::disk_demotion::adds_demoted;
+use super::unhealthy_disk_failover::adds_demoted;
+use crate::controller_result::{Decision, ImageDraft, SoftStateUpdate};
 use crate::controller_state::ControllerState;
-use crate::decision::{Decision, ImageDraft, SoftStateUpdate};
-use crate::mutant::{Mutant, has};
+use crate::planted_bugs::{Mutant, has};
 
 /// The tagged field in which an Ottla broker sends the request's sequence number. Kafka controllers ignore it.
 const ATTEMPT_TAG: u32 = 0x0774_6c61;

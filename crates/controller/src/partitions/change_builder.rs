@@ -6,7 +6,7 @@ use protocol::Uuid;
 use protocol::partition_change_record::PartitionChangeRecord;
 use record::BrokerId;
 
-use super::log_comparison::{LogComparison, Unclean, Winner};
+use super::log_based_election::{LogComparison, Unclean, Winner};
 
 /// How to elect a leader when the current one cannot stay.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]

@@ -5,8 +5,8 @@ use metadata::{PartitionId, ReplicaMembership};
 use record::BrokerId;
 
 use super::PartitionUpdater;
+use crate::controller_result::ImageDraft;
 use crate::controller_state::ControllerState;
-use crate::decision::ImageDraft;
 
 /// How a broker went away, which determines whether it stays in the ELR.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]

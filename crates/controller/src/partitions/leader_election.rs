@@ -10,8 +10,8 @@ use protocol::elect_leaders_response::{ElectLeadersResponse, PartitionResult, Re
 
 use super::{Election, PartitionUpdater};
 use crate::api_error::ApiError;
+use crate::controller_result::{Decision, ImageDraft};
 use crate::controller_state::ControllerState;
-use crate::decision::{Decision, ImageDraft};
 use crate::periodic_tasks::TaskOutcome;
 
 /// The maximum number of elections in one run of a periodic task (`MAX_ELECTIONS_PER_IMBALANCE`).
@@ -139,7 +139,7 @@ impl LeaderElector<'_> {
 
 /// The periodic task that moves leaderships back to the preferred replicas.
 pub fn elect_preferred(state: &ControllerState) -> Decision<TaskOutcome> {
-    let due = state.image.topics.imbalanced().filter(|id| !super::disk_demotion::prefers_demoted(state, *id));
+    let due = state.image.topics.imbalanced().filter(|id| !super::unhealthy_disk_failover::prefers_demoted(state, *id));
     run_elections(state, due, |_| Some(Election::Preferred))
 }
 

@@ -3,13 +3,13 @@
 
 mod alter_partition;
 mod change_builder;
-mod disk_demotion;
 mod leader_and_isr_updates;
 mod leader_election;
-mod log_comparison;
+mod leaderless_log_reports;
+mod log_based_election;
 mod reassignment;
 mod replica_directories;
-mod replica_log_reports;
+mod unhealthy_disk_failover;
 
 use metadata::{Image, Partition, PartitionId, Replicas, directory_id};
 use protocol::Uuid;
@@ -18,14 +18,14 @@ use record::BrokerId;
 
 pub use self::alter_partition::{alter, alter_refused, attempt, set_attempt};
 use self::change_builder::{ChangeBuilder, ChangeRules, Election};
-pub use self::disk_demotion::demote;
 pub use self::leader_and_isr_updates::{ShutdownKind, elect_leaderless, leave};
 pub use self::leader_election::{elect, elect_preferred, elect_refused, elect_uncleanly};
+pub use self::leaderless_log_reports::{LeaderlessPartitions, take_reports};
 pub use self::reassignment::{list_reassignments, list_reassignments_refused, reassign, reassign_refused};
 pub use self::replica_directories::{assign, assign_refused};
-pub use self::replica_log_reports::{LeaderlessPartitions, take_reports};
+pub use self::unhealthy_disk_failover::demote;
+use crate::controller_result::ImageDraft;
 use crate::controller_state::{ControllerState, TopicRules, TopicRulesCache};
-use crate::decision::ImageDraft;
 
 /// Applies changes to partitions one by one, and collects their records.
 struct PartitionUpdater<'m> {

@@ -18,8 +18,8 @@ use record::BrokerId;
 
 use super::{PartitionUpdater, can_lead};
 use crate::api_error::ApiError;
+use crate::controller_result::{Decision, ImageDraft, too_many_records};
 use crate::controller_state::ControllerState;
-use crate::decision::{Decision, ImageDraft, too_many_records};
 use crate::topics::check_assignment;
 
 pub fn reassign_refused(

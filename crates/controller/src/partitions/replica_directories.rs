@@ -10,8 +10,8 @@ use protocol::{ErrorCode, Uuid};
 use record::{BrokerId, TopicId};
 
 use super::PartitionUpdater;
+use crate::controller_result::{Decision, ImageDraft};
 use crate::controller_state::ControllerState;
-use crate::decision::{Decision, ImageDraft};
 
 pub fn assign_refused(_: &AssignReplicasToDirsRequest, code: ErrorCode) -> AssignReplicasToDirsResponse {
     AssignReplicasToDirsResponse { error_code: code.code(), ..Default::default() }

@@ -24,9 +24,9 @@ use super::test_controller::{TestController, directories, heartbeat, registratio
 use super::{invariants, kafka_process};
 use crate::brokers::{self, OldProcess};
 use crate::configs::{RequestOrigin, alter_incrementally};
+use crate::controller_result::Decision;
 use crate::controller_state::ControllerState;
 use crate::controller_state::tests::SeededRng;
-use crate::decision::Decision;
 use crate::mutation_quota::MutationQuota;
 use crate::partitions::can_lead;
 use crate::{features, partitions, producer_ids, topics};

@@ -10,9 +10,9 @@ use protocol::{MetadataRecord, Uuid};
 use record::{BrokerId, LeaderEpoch, Offset, OffsetAndEpoch};
 
 use crate::bootstrap::activation_records;
+use crate::controller_result::Decision;
 use crate::controller_state::tests::{CLUSTER, state};
 use crate::controller_state::{ControllerState, note_registration};
-use crate::decision::Decision;
 
 pub struct TestController {
     pub state: ControllerState,

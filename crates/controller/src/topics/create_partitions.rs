@@ -9,10 +9,10 @@ use protocol::partition_record::PartitionRecord;
 
 use super::{assigned, check_assignment, new_partition};
 use crate::api_error::ApiError;
+use crate::controller_result::{Decision, ImageDraft, RECORDS_MAX};
 use crate::controller_state::ControllerState;
-use crate::decision::{Decision, ImageDraft, RECORDS_MAX};
 use crate::mutation_quota::MutationQuota;
-use crate::placement;
+use crate::replica_placement;
 
 pub fn create_partitions_refused(request: &CreatePartitionsRequest, code: ErrorCode) -> CreatePartitionsResponse {
     refused(request, &code.into())
@@ -99,7 +99,7 @@ fn grow(state: &ControllerState, request: &CreatePartitionsTopic) -> Result<Vec<
             assignments.iter().try_for_each(|assignment| check(&assignment.broker_ids))?;
             assignments.iter().map(|assignment| assigned(&assignment.broker_ids)).collect()
         }
-        None => placement::place(state, present..present + additional, factor as i16)?,
+        None => replica_placement::place(state, present..present + additional, factor as i16)?,
     };
     let is_manual = request.assignments.is_some();
     let record = |(index, replicas)| {

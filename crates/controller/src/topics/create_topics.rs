@@ -13,10 +13,10 @@ use record::BrokerId;
 
 use super::{assigned, check_assignment, check_topic_name, new_partition};
 use crate::api_error::ApiError;
+use crate::controller_result::{Decision, ImageDraft, RECORDS_MAX, too_many_records};
 use crate::controller_state::ControllerState;
-use crate::decision::{Decision, ImageDraft, RECORDS_MAX, too_many_records};
 use crate::mutation_quota::MutationQuota;
-use crate::placement;
+use crate::replica_placement;
 
 /// The name of KRaft's own log, which no topic may have.
 const CLUSTER_METADATA_TOPIC: &str = "__cluster_metadata";
@@ -204,7 +204,7 @@ fn placed(state: &ControllerState, topic: &CreatableTopic) -> Result<Vec<Replica
     let or_default = |value: i32, default: i32| if value == -1 { default } else { value };
     let partitions = or_default(topic.num_partitions, defaults.partitions);
     let factor = or_default(topic.replication_factor.into(), defaults.replication_factor.into()) as i16;
-    placement::place(state, 0..partitions.max(1) as usize, factor).map_err(|error| {
+    replica_placement::place(state, 0..partitions.max(1) as usize, factor).map_err(|error| {
         let why = error.message.unwrap_or_default();
         ApiError::new(error.code, format!("Unable to replicate the partition {factor} time(s): {why}"))
     })

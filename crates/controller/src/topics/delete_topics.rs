@@ -11,8 +11,8 @@ use protocol::{ErrorCode, Uuid};
 use record::TopicId;
 
 use crate::api_error::ApiError;
+use crate::controller_result::{Decision, ImageDraft, too_many_records};
 use crate::controller_state::ControllerState;
-use crate::decision::{Decision, ImageDraft, too_many_records};
 use crate::mutation_quota::MutationQuota;
 
 /// Converts the topic names of a request before version 6 to the layout of version 6.

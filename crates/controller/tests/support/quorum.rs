@@ -7,7 +7,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::Bytes;
-use controller::log::{Batches, Event, Events, MetadataLog, ProposeError, Quorum as Facts};
+use controller::metadata_log_interface::{Batches, Event, Events, MetadataLog, ProposeError, Quorum as Facts};
 use env::{BoxFuture, Env};
 use record::{BrokerId, LeaderEpoch, Offset, OffsetAndEpoch, Timestamp};
 use tokio::sync::mpsc;

@@ -10,6 +10,7 @@ mod consumer;
 mod dynamic_configs;
 mod error_responses;
 mod modern;
+mod monitoring_summaries;
 mod offsets;
 mod partitioner;
 mod record;
@@ -17,13 +18,13 @@ mod shard;
 mod share;
 mod state_machine;
 mod streams;
-mod summary;
 
 pub use api::{Caller, GroupRequest, GroupResponse, VisibleTopics};
 pub use config::GroupConfig;
 pub use consumer::{
     Assignor, ConsumerChange, ConsumerGroupConfig, MigrationPolicy, PatternMatches, UnresolvedPatterns,
 };
+pub use monitoring_summaries::{CommittedOffset, GroupState, GroupSummary};
 pub use offsets::DeletedTopic;
 pub use partitioner::partition_for;
 pub use record::{GroupRecord, ReplayError, Replayed, TransactionalProducer};
@@ -32,7 +33,6 @@ pub use share::{
     ShareChange, ShareGroupConfig, ShareGroupRequest, ShareGroupResponse, ShareInitialization, SharePartitions,
 };
 pub use streams::{StreamsChange, StreamsGroupConfig, StreamsHeartbeat};
-pub use summary::{CommittedOffset, GroupState, GroupSummary};
 
 pub(crate) use classic::ClassicGroup;
 pub(crate) use consumer::ConsumerGroup;

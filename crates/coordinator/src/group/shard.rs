@@ -17,7 +17,7 @@ use super::{
     Caller, DeletedTopic, GroupConfig, GroupRecord, GroupRequest, GroupResponse, GroupSummary, Groups, PatternMatches,
     ReplayError, Replayed, ShareInitialization, SharePartitions, UnresolvedPatterns,
 };
-use crate::shard_state::ShardState;
+use crate::shard_lifecycle::ShardState;
 
 const SYNC_NAMES_PROTOCOL_VERSION: i16 = 5;
 /// Producers that use earlier versions can crash on COORDINATOR_LOAD_IN_PROGRESS (KAFKA-7296).

@@ -11,7 +11,7 @@ use record::Offset;
 use super::state_machine::ShareStates;
 use super::{ShareStateConfig, ShareStateError, ShareStateRecord, ShareStateRequest, ShareStateResponse};
 use crate::group::ReplayError;
-use crate::shard_state::ShardState;
+use crate::shard_lifecycle::ShardState;
 
 /// Responses that the caller must send now, in this order.
 pub type Responses<T> = Vec<(T, ShareStateResponse)>;

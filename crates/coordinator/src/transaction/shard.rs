@@ -13,7 +13,7 @@ use super::{
     Partitions, Producer, ReplayError, Transaction, TransactionConfig, TransactionRecord, TransactionRequest,
     TransactionResponse,
 };
-use crate::shard_state::ShardState;
+use crate::shard_lifecycle::ShardState;
 
 /// Responses that the caller must send now, in this order.
 pub type Responses<T> = Vec<(T, TransactionResponse)>;

@@ -2,7 +2,7 @@
 
 pub mod consumer;
 pub mod formatting;
-pub mod log_model;
+pub mod offsets_reference_model;
 pub mod rng;
 pub mod share;
 pub mod share_coordinator;
@@ -16,8 +16,8 @@ use coordinator::group::ShareGroupResponse;
 use coordinator::{Caller, GroupConfig, GroupRecord, GroupRequest, GroupResponse, GroupShard, Responses};
 use coordinator_runtime::{AppendError, Now, PartitionWriter};
 use env::{Instant, Rng};
-pub use log_model::LogEntry;
 use metadata::Image;
+pub use offsets_reference_model::LogEntry;
 use record::Offset;
 
 /// Wall time at the start of a test, in milliseconds.

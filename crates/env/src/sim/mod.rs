@@ -7,11 +7,11 @@ mod host;
 mod net;
 mod random;
 mod settings;
+mod simulator_event_loop;
 mod thread;
-mod world;
 
 pub use disk::Disk;
 pub use host::Host;
 pub use random::SeededRng;
 pub use settings::{Settings, Trace};
-pub use world::{Report, World, simulate};
+pub use simulator_event_loop::{Report, World, simulate};

@@ -15,7 +15,7 @@ use protocol::write_txn_markers_request::WriteTxnMarkersRequestView;
 use protocol::{ApiKey, RequestFrame, View};
 use record::TopicId;
 
-use super::subjects::Subjects;
+use super::resource_descriptions::Subjects;
 
 /// Returns what the request changes, or `None` if it is not an audited request.
 pub(crate) fn changes_at_broker(broker: &Broker, frame: &RequestFrame<'_>) -> Option<Subjects> {

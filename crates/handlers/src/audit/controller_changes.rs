@@ -19,7 +19,7 @@ use protocol::unregister_controller_request::UnregisterControllerRequestView;
 use protocol::update_features_request::UpdateFeaturesRequestView;
 use protocol::{ApiKey, RequestFrame};
 
-use super::subjects::Subjects;
+use super::resource_descriptions::Subjects;
 
 /// Returns what the request changes, or `None` if it is not an audited request. A malformed body has no subjects.
 pub(crate) fn changes_at_controller(frame: &RequestFrame<'_>) -> Option<Subjects> {

@@ -1,5 +1,5 @@
 //! Describes the changes that requests make to the cluster, for the audit log.
 pub(crate) mod broker_changes;
 pub(crate) mod controller_changes;
-pub(crate) mod pending_change;
-mod subjects;
+pub(crate) mod pending_audit_event;
+mod resource_descriptions;

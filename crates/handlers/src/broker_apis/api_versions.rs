@@ -8,9 +8,9 @@ use protocol::api_versions_request::ApiVersionsRequestView;
 use protocol::api_versions_response::{ApiVersion, ApiVersionsResponse};
 use protocol::{ApiKey, ErrorCode};
 
-use super::call::{Call, ServedApi};
-use crate::clock_report;
+use super::request_context::{Call, ServedApi};
 use crate::controller_apis::envelope::FORWARDABLE;
+use crate::wall_clock_exchange;
 
 /// Like Kafka, advertise Produce from version 0 although 0 to 2 are rejected. Otherwise older librdkafka versions
 /// conclude that the broker does not support compression (KAFKA-18659).
@@ -33,7 +33,7 @@ fn respond(call: &Call, apis: &[ServedApi], request: &ApiVersionsRequestView<'_>
     match misrouted(broker, request) {
         Some(error) => ApiVersionsResponse { error_code: error.code(), ..Default::default() },
         None => ApiVersionsResponse {
-            unknown_tagged_fields: clock_report::fields_for(request, broker.node_id, &*broker.env.clock),
+            unknown_tagged_fields: wall_clock_exchange::fields_for(request, broker.node_id, &*broker.env.clock),
             ..all(broker, apis, version)
         },
     }

@@ -1,12 +1,12 @@
 //! Authorization checks for requests on a broker listener. Without an authorizer they cost no lookup, which matters
 //! because Produce and Fetch check every partition.
 use broker::authorizer::{AclSubject, AuthorizationContext, cluster_operations, operations};
-use broker::permissions::{OF_BROKERS, On};
+use broker::required_acl_permissions::{OF_BROKERS, On};
 use coordinator::group::VisibleTopics;
 use metadata::{Operation, ResourceType};
 use protocol::ErrorCode;
 
-use super::call::Call;
+use super::request_context::Call;
 
 impl Call {
     /// Checks the permission that this API needs on the resource, and returns the error code for the response. Handlers

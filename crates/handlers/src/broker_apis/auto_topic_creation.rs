@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use broker::Broker;
 use broker::auto_topic_creation::{Creator, INTERNAL_TOPIC_WAIT};
-use broker::peer::Requester;
+use broker::request_sender::Requester;
 use protocol::create_topics_request::CreatableTopic;
 
 /// Creates topics in the background, on behalf of a client or this node. `names` come from `AutoCreation::begin`.

@@ -4,7 +4,7 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, LazyLock};
 
 use broker::Broker;
-use broker::peer::Peer;
+use broker::request_sender::Peer;
 use env::BoxFuture;
 use network::connection::{AppliedSignal, Close, RequestResult, RequestTimestamps, Service};
 use network::frame::Frame;
@@ -12,7 +12,6 @@ use network::quotas::Metered;
 use protocol::{ApiKey, RequestFrame};
 use security::sasl::Authenticated;
 
-use super::call::{Call, QuotaUsage, ServedApi};
 use super::cluster::{
     client_quotas, client_telemetry, config_resources, configs, describe_cluster, describe_topic_partitions, metadata,
 };
@@ -20,6 +19,7 @@ use super::groups::{classic_groups, consumer_groups, group_admin, offsets, strea
 use super::partitions::{
     delete_records, describe_producers, fetch, list_offsets, log_dirs, offset_for_leader_epoch, produce,
 };
+use super::request_context::{Call, QuotaUsage, ServedApi};
 use super::security::{acls, delegation_tokens, sasl, scram_credentials};
 use super::share::{
     acknowledgements, group_membership, share_acknowledge, share_fetch, share_group_offsets, share_group_state,
@@ -27,7 +27,7 @@ use super::share::{
 use super::transactions::{producer_requests, transaction_admin, txn_offset_commit, write_txn_markers};
 use super::{api_versions, find_coordinator, forwarding};
 use crate::audit::broker_changes::changes_at_broker;
-use crate::audit::pending_change::PendingChange;
+use crate::audit::pending_audit_event::PendingChange;
 
 /// Builds the table of served APIs. Each row has an API key, its version range and its handler.
 macro_rules! served {

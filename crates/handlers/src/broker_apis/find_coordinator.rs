@@ -1,6 +1,6 @@
 //! Handles FindCoordinator for groups, transactional ids and share partitions. It creates a missing internal topic.
 use broker::group_coordinator::OFFSETS_TOPIC;
-use broker::permissions::{self, On};
+use broker::required_acl_permissions::{self, On};
 use coordinator::share_state::ShareKey;
 use metadata::{Image, SHARE_GROUP_STATE_TOPIC, TRANSACTION_STATE_TOPIC};
 use protocol::ErrorCode;
@@ -9,7 +9,7 @@ use protocol::find_coordinator_response::{Coordinator, FindCoordinatorResponse};
 use record::BrokerId;
 
 use super::auto_topic_creation;
-use super::call::{Call, RequestResult};
+use super::request_context::{Call, RequestResult};
 
 /// Kafka's default error message for INVALID_REQUEST.
 pub const MALFORMED: &str = "This most likely occurs because of a request being malformed by the client library or the \
@@ -57,7 +57,7 @@ async fn find(call: &Call, key_type: i8, key: &str) -> Coordinator {
         _ => Ok(()),
     };
     if let Err(error) = lack {
-        return refused(error, permissions::message(error));
+        return refused(error, required_acl_permissions::message(error));
     }
     let share = || ShareKey::parse(key).filter(|_| call.version >= SHARES_SINCE);
     let (topic, name) = match key_type {

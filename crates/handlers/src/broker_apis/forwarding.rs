@@ -3,10 +3,10 @@ use std::time::Duration;
 
 use broker::channels::local_controller::ControllerResponse;
 use network::connection::{Close, Handled, RequestResult};
-use network::reply::Reply;
+use network::response_sender::Reply;
 use protocol::{ErrorCode, Request};
 
-use super::call::Call;
+use super::request_context::Call;
 
 /// The size of the length prefix and correlation id. The throttle time comes next, except in DescribeQuorum.
 const HEADER_BYTES: usize = 8;

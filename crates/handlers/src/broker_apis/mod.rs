@@ -2,17 +2,17 @@
 mod api_versions;
 mod authorization;
 mod auto_topic_creation;
-mod call;
 pub(crate) mod cluster;
-mod current_leader;
 mod dispatch;
 mod find_coordinator;
 mod forwarding;
 mod groups;
+mod leader_hints;
 mod partitions;
+mod request_context;
 pub(crate) mod security;
 mod share;
 mod transactions;
 
-pub use self::call::ServedApi;
 pub use self::dispatch::{BrokerConnection, FETCH_FOLLOWER, SERVED};
+pub use self::request_context::ServedApi;

@@ -1,16 +1,16 @@
 //! Handles DescribeAcls, CreateAcls and DeleteAcls on a controller.
-use broker::permissions::{self, On};
+use broker::required_acl_permissions::{self, On};
 use protocol::ErrorCode;
 use protocol::describe_acls_request::DescribeAclsRequestView;
 
-use super::call::{ControllerCall, ControllerResult};
+use super::request_context::{ControllerCall, ControllerResult};
 use crate::broker_apis::security::acls::{described, refused};
 
 pub async fn describe(call: ControllerCall) -> ControllerResult {
     let request: DescribeAclsRequestView<'_> = call.request()?;
     call.reply(&match call.check(On::Cluster) {
         Ok(()) => described(call.node.authorizer.is_some().then(|| call.node.image()).as_deref(), &request),
-        Err(error) => refused(error, permissions::message(error)),
+        Err(error) => refused(error, required_acl_permissions::message(error)),
     })
 }
 

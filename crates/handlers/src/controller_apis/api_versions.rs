@@ -5,8 +5,8 @@ use protocol::ErrorCode;
 use protocol::api_versions_request::ApiVersionsRequestView;
 use protocol::api_versions_response::{ApiVersion, ApiVersionsResponse};
 
-use super::call::{ControllerCall, ServedApi};
-use crate::clock_report;
+use super::request_context::{ControllerCall, ServedApi};
+use crate::wall_clock_exchange;
 
 pub async fn handle(call: ControllerCall, apis: &[ServedApi]) -> ControllerResult {
     let request: ApiVersionsRequestView<'_> = call.request()?;
@@ -16,7 +16,7 @@ pub async fn handle(call: ControllerCall, apis: &[ServedApi]) -> ControllerResul
         supported_features: features::supported(call.version),
         finalized_features_epoch: image.position.offset.0 - 1,
         finalized_features: features::finalized(&image, call.node.quorum.kraft_version()),
-        unknown_tagged_fields: clock_report::fields_for(&request, call.node.node_id, &*call.node.env.clock),
+        unknown_tagged_fields: wall_clock_exchange::fields_for(&request, call.node.node_id, &*call.node.env.clock),
         ..Default::default()
     })
 }

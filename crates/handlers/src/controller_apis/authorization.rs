@@ -1,12 +1,12 @@
 //! Authorization checks for requests on a controller listener. This node's own requests are always allowed, and a
 //! forwarded request is authorized for the original client.
 use broker::authorizer::{AclSubject, AuthorizationContext, cluster_operations};
-use broker::permissions::{OF_CONTROLLERS, On, UNFORWARDED};
+use broker::required_acl_permissions::{OF_CONTROLLERS, On, UNFORWARDED};
 use controller::ControllerHandle;
 use metadata::Operation;
 use protocol::ErrorCode;
 
-use super::call::ControllerCall;
+use super::request_context::ControllerCall;
 
 impl ControllerCall {
     /// Checks the permission that this API needs on the resource, and returns the error code for the response.

@@ -2,7 +2,7 @@
 use controller::OldProcess;
 use protocol::broker_registration_request::BrokerRegistrationRequest;
 
-use super::call::{ControllerCall, ControllerResult};
+use super::request_context::{ControllerCall, ControllerResult};
 
 pub async fn register(call: ControllerCall) -> ControllerResult {
     let request: BrokerRegistrationRequest = call.message()?;

@@ -1,11 +1,11 @@
 //! Handles UpdateFeatures, DescribeCluster, and the registration and removal of controllers.
-use broker::permissions::{self, On};
+use broker::required_acl_permissions::{self, On};
 use metadata::Image;
 use protocol::ErrorCode;
 use protocol::describe_cluster_request::DescribeClusterRequestView;
 use protocol::describe_cluster_response::{DescribeClusterBroker, DescribeClusterResponse};
 
-use super::call::{ControllerCall, ControllerResult};
+use super::request_context::{ControllerCall, ControllerResult};
 
 /// The code of the controller endpoint type in DescribeCluster, the only one that a controller serves.
 const CONTROLLERS: i8 = 2;
@@ -29,7 +29,7 @@ pub async fn unregister_controller(call: ControllerCall) -> ControllerResult {
 pub async fn describe(call: ControllerCall) -> ControllerResult {
     let request: DescribeClusterRequestView<'_> = call.request()?;
     if let Err(error) = call.check(On::Cluster) {
-        let (error_code, error_message) = (error.code(), Some(permissions::message(error).to_owned()));
+        let (error_code, error_message) = (error.code(), Some(required_acl_permissions::message(error).to_owned()));
         return call.reply(&DescribeClusterResponse { error_code, error_message, ..Default::default() });
     }
     if request.endpoint_type != CONTROLLERS {

@@ -1,7 +1,7 @@
 //! Handles AlterConfigs and IncrementalAlterConfigs on a controller.
 use std::collections::BTreeMap;
 
-use broker::permissions::{self, On};
+use broker::required_acl_permissions::{self, On};
 use controller::RequestOrigin;
 use metadata::Resource;
 use protocol::ErrorCode;
@@ -10,7 +10,7 @@ use protocol::alter_configs_response::AlterConfigsResourceResponse as LegacyResp
 use protocol::incremental_alter_configs_request::IncrementalAlterConfigsRequest;
 use protocol::incremental_alter_configs_response::{AlterConfigsResourceResponse, IncrementalAlterConfigsResponse};
 
-use super::call::{ControllerCall, ControllerResult};
+use super::request_context::{ControllerCall, ControllerResult};
 use crate::broker_apis::cluster::broker_loggers;
 
 pub async fn alter(call: ControllerCall) -> ControllerResult {
@@ -20,7 +20,7 @@ pub async fn alter(call: ControllerCall) -> ControllerResult {
     let mut response = call.node.controller.alter_configs(request, sender).await;
     response.responses.extend(refused.into_iter().map(|(asked, error)| LegacyResponse {
         error_code: error.code(),
-        error_message: Some(permissions::message(error).to_owned()),
+        error_message: Some(required_acl_permissions::message(error).to_owned()),
         resource_type: asked.resource_type,
         resource_name: asked.resource_name,
         ..Default::default()
@@ -43,7 +43,7 @@ pub async fn incremental_alter(call: ControllerCall) -> ControllerResult {
     response.responses.extend(of_loggers);
     response.responses.extend(refused.into_iter().map(|(asked, error)| AlterConfigsResourceResponse {
         error_code: error.code(),
-        error_message: Some(permissions::message(error).to_owned()),
+        error_message: Some(required_acl_permissions::message(error).to_owned()),
         resource_type: asked.resource_type,
         resource_name: asked.resource_name,
         ..Default::default()

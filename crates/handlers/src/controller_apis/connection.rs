@@ -2,14 +2,14 @@
 use std::sync::Arc;
 
 use broker::channels::local_controller::{ControllerResponse, LocalController};
-use broker::peer::Requester;
+use broker::request_sender::Requester;
 use env::BoxFuture;
 use network::connection::{AppliedSignal, Handled, RequestResult, Service};
 use network::frame::Frame;
-use network::reply::Reply;
+use network::response_sender::Reply;
 use security::sasl::Authenticated;
 
-use super::call::ControllerNode;
+use super::request_context::ControllerNode;
 
 /// Handles the requests of one connection on a controller listener, one at a time as in Kafka.
 pub struct ControllerConnection {

@@ -1,8 +1,8 @@
 //! Handles DescribeConfigs, DescribeUserScramCredentials and DescribeDelegationToken for tools that use
 //! `--bootstrap-controller`. Any controller responds from its own metadata image, as a broker does.
-use broker::permissions::On;
+use broker::required_acl_permissions::On;
 
-use super::call::{ControllerCall, ControllerResult};
+use super::request_context::{ControllerCall, ControllerResult};
 use crate::broker_apis::cluster::configs::ConfigSources;
 use crate::broker_apis::security::{delegation_tokens, scram_credentials};
 

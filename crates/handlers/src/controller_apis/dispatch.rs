@@ -3,19 +3,19 @@
 use std::sync::Arc;
 
 use broker::channels::local_controller::{ControllerResult, LocalController};
-use broker::peer::Requester;
+use broker::request_sender::Requester;
 use bytes::Bytes;
 use env::BoxFuture;
 use network::connection::Close;
 use protocol::{ApiKey, RequestFrame};
 
-use super::call::{ControllerCall, ControllerNode, ServedApi};
+use super::request_context::{ControllerCall, ControllerNode, ServedApi};
 use super::{
     acls, api_versions, broker_lifecycle, cluster, configs, describe_requests, envelope, partitions,
     quotas_and_credentials, raft, sasl, topics,
 };
 use crate::audit::controller_changes::changes_at_controller;
-use crate::audit::pending_change::PendingChange;
+use crate::audit::pending_audit_event::PendingChange;
 
 /// Builds the table of served APIs. Each row has an API key, its version range and its handler.
 macro_rules! served {

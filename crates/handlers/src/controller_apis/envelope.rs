@@ -3,15 +3,15 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::sync::Arc;
 
 use broker::channels::local_controller::{ControllerResponse, ControllerResult, LocalController};
-use broker::peer::Requester;
-use broker::permissions::On;
+use broker::request_sender::Requester;
+use broker::required_acl_permissions::On;
 use protocol::default_principal_data::DefaultPrincipalDataView;
 use protocol::envelope_request::EnvelopeRequestView;
 use protocol::envelope_response::EnvelopeResponse;
 use protocol::{ApiKey, ErrorCode, RequestFrame, decode_with_version};
 use security::Principal;
 
-use super::call::ControllerCall;
+use super::request_context::ControllerCall;
 
 /// The APIs that brokers forward to the controller (`ApiKeys.forwardable`).
 pub const FORWARDABLE: &[ApiKey] = &[

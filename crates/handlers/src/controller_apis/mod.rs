@@ -3,7 +3,6 @@ mod acls;
 mod api_versions;
 mod authorization;
 mod broker_lifecycle;
-mod call;
 mod cluster;
 mod configs;
 mod connection;
@@ -13,8 +12,9 @@ pub(crate) mod envelope;
 mod partitions;
 mod quotas_and_credentials;
 mod raft;
+mod request_context;
 mod sasl;
 mod topics;
 
-pub use self::call::ControllerNode;
 pub use self::connection::ControllerConnection;
+pub use self::request_context::ControllerNode;

@@ -1,7 +1,7 @@
 //! Handles ElectLeaders, AlterPartition and the partition reassignment APIs on a controller.
 use protocol::alter_partition_request::{AlterPartitionRequest, BrokerState};
 
-use super::call::{ControllerCall, ControllerResult};
+use super::request_context::{ControllerCall, ControllerResult};
 
 /// The first ElectLeaders version that has a top-level error code.
 const ELECTION_ERROR_SINCE: i16 = 1;

@@ -2,7 +2,7 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
-use broker::permissions::On;
+use broker::required_acl_permissions::On;
 use metadata::QuotaEntity;
 use protocol::ErrorCode;
 use protocol::alter_client_quotas_request::AlterClientQuotasRequest;
@@ -11,7 +11,7 @@ use protocol::create_delegation_token_response::CreateDelegationTokenResponse;
 use protocol::expire_delegation_token_response::ExpireDelegationTokenResponse;
 use protocol::renew_delegation_token_response::RenewDelegationTokenResponse;
 
-use super::call::{ControllerCall, ControllerResult};
+use super::request_context::{ControllerCall, ControllerResult};
 
 /// An IP quota may name a host. At most this many hosts are resolved per request, and the rest count as unknown.
 const HOSTS_MAX: usize = 100;

@@ -1,5 +1,5 @@
 //! Authorizes the KRaft requests (votes, log and snapshot fetches, voter changes) and passes them to the quorum.
-use broker::permissions::{self, On};
+use broker::required_acl_permissions::{self, On};
 use protocol::add_raft_voter_response::AddRaftVoterResponse;
 use protocol::begin_quorum_epoch_response::BeginQuorumEpochResponse;
 use protocol::describe_quorum_response::DescribeQuorumResponse;
@@ -11,7 +11,7 @@ use protocol::update_raft_voter_response::UpdateRaftVoterResponse;
 use protocol::vote_response::VoteResponse;
 use quorum::kraft::RequestContext;
 
-use super::call::{ControllerCall, ControllerResult};
+use super::request_context::{ControllerCall, ControllerResult};
 
 /// Returns the request's listener and version, which determine the leader endpoint in the response.
 fn through(call: &ControllerCall) -> RequestContext<'_> {
@@ -22,7 +22,7 @@ fn through(call: &ControllerCall) -> RequestContext<'_> {
 macro_rules! check {
     ($call:ident, $response:ident $(, $message:ident)?) => {
         if let Err(error) = $call.check(On::Cluster) {
-            $(let $message = Some(permissions::message(error).to_owned());)?
+            $(let $message = Some(required_acl_permissions::message(error).to_owned());)?
             return $call.reply(&$response { error_code: error.code(), $($message,)? ..Default::default() });
         }
     };

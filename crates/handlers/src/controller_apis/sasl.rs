@@ -3,7 +3,7 @@ use broker::channels::local_controller::ControllerResult;
 use protocol::sasl_authenticate_request::SaslAuthenticateRequestView;
 use protocol::sasl_handshake_request::SaslHandshakeRequestView;
 
-use super::call::ControllerCall;
+use super::request_context::ControllerCall;
 use crate::sasl_errors;
 
 pub async fn sasl_handshake(call: ControllerCall) -> ControllerResult {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::permissions::{self, On};
+use broker::required_acl_permissions::{self, On};
 use controller::{ControllerHandle, MutationQuota};
 use metadata::Operation;
 use network::quotas::Client;
@@ -18,7 +18,7 @@ use protocol::delete_topics_response::DeletableTopicResult;
 use protocol::{ErrorCode, Message, Uuid, View};
 use record::TopicId;
 
-use super::call::{ControllerCall, ControllerResult};
+use super::request_context::{ControllerCall, ControllerResult};
 
 /// Clients before this version do not know TOPIC_DELETION_DISABLED.
 const DELETE_DISABLED_SINCE: i16 = 3;
@@ -140,7 +140,7 @@ fn refuse_deletions(call: &ControllerCall, request: &mut DeleteTopicsRequest) ->
         let text = match error {
             ErrorCode::UnknownTopicId => "This server does not host this topic ID.",
             ErrorCode::UnknownTopicOrPartition => "This server does not host this topic-partition.",
-            error => permissions::message(error),
+            error => required_acl_permissions::message(error),
         };
         let topic_id = if topic.name.is_some() { Uuid::ZERO } else { topic.topic_id };
         let (error_code, error_message) = (error.code(), Some(text.to_owned()));

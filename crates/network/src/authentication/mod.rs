@@ -20,7 +20,7 @@ pub use self::sasl_context::{SaslContext, SaslSettings};
 pub(crate) use self::sasl_session::SaslSession;
 use crate::connection::{AppliedSignal, Close, ConnectionSettings, Handled, Service};
 use crate::frame::{FrameError, FrameReader};
-use crate::reply::Outgoing;
+use crate::response_sender::Outgoing;
 
 /// Authenticates the connections of one listener with its TLS and SASL settings.
 pub struct Authenticator {

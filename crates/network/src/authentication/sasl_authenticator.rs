@@ -14,8 +14,8 @@ use security::sasl::{Authenticated, AuthenticationAttempt, Mechanism, SaslServer
 
 use super::failure::AuthenticationFailure;
 use super::sasl_context::SaslContext;
-use crate::audit::truncated;
-use crate::reply::Reply;
+use crate::audit_events::truncated;
+use crate::response_sender::Reply;
 
 pub(crate) struct SaslAuthenticator {
     state: SaslState,

@@ -10,7 +10,7 @@ use security::sasl::Mechanism;
 
 use super::sasl_authenticator::{NextAction, SaslAuthenticator};
 use super::sasl_context::SaslContext;
-use crate::audit::AuthenticationAudit;
+use crate::audit_events::AuthenticationAudit;
 use crate::connection::{Close, Handled, RequestResult};
 
 pub(crate) struct SaslSession {

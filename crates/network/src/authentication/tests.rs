@@ -16,7 +16,7 @@ use security::sasl::Mechanism;
 
 use super::*;
 use crate::connection::tests::ManualClock;
-use crate::reply::Reply;
+use crate::response_sender::Reply;
 
 struct Fixture {
     clock: Arc<ManualClock>,

@@ -1,8 +1,8 @@
 //! Computes the throttle time of clients that exceed a quota, like Kafka's `ClientQuotaManager`,
 //! `ClientRequestQuotaManager` and `ControllerMutationQuotaManager`. The limits come from the metadata image.
+pub(crate) mod client_usage_map;
 mod rate;
 mod request_time_meter;
-pub(crate) mod usage_map;
 
 use std::time::Duration;
 
@@ -173,7 +173,9 @@ impl Quotas {
         let mut counted = self.mutations.lock();
         let is_full = |(bucket, limit): &mut (TokenBucket, Limit)| bucket.is_full(limit.value(), now);
         let (bucket, known_limit) =
-            usage_map::entry(&mut counted, shared_by, QuotaKey::default(), is_full, || (TokenBucket::default(), limit));
+            client_usage_map::entry(&mut counted, shared_by, QuotaKey::default(), is_full, || {
+                (TokenBucket::default(), limit)
+            });
         *known_limit = limit;
         let overdrawn = bucket.throttle(limit.value(), now, windows);
         if is_strict && !overdrawn.is_zero() {
@@ -205,7 +207,8 @@ impl Quotas {
     fn record_rate(&self, counted: &UsageMap<Rate>, quota: Quota, used: f64, now: Instant) -> Duration {
         let mut counted = counted.lock();
         let is_forgotten = |rate: &mut Rate| rate.is_forgotten(now, self.windows);
-        let rate = usage_map::entry(&mut counted, quota.shared_by, QuotaKey::default(), is_forgotten, Rate::default);
+        let rate =
+            client_usage_map::entry(&mut counted, quota.shared_by, QuotaKey::default(), is_forgotten, Rate::default);
         rate.record(used, now, self.windows);
         rate.throttle(quota.limit.value(), now, self.windows)
     }

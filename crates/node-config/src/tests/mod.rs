@@ -1,4 +1,4 @@
 //! The unit tests that load whole configurations.
-mod external_sources;
 mod listener_security;
 mod loading;
+mod providers_jaas_and_docker;

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::sync::{Arc, OnceLock};
 
 use env::{Clock, Disk, Env, File, Next, OpenOptions, Worker, WorkerHandle};
-use network::audit::{Audit, Event};
+use network::audit_events::{Audit, Event};
 use parking_lot::Mutex;
 use security::Principal;
 use serde_json::{Value, json};

@@ -17,8 +17,8 @@ use protocol::{ErrorCode, TaggedField, Uuid};
 use record::BrokerId;
 use tokio::sync::Notify;
 
-use crate::cluster::controller_contact::{ControllerContact, ELECTION_MAX, cause_of_failure, cause_of_refusal};
-use crate::cluster::log_reports::LogReports;
+use crate::cluster::controller_reachability::{ControllerContact, ELECTION_MAX, cause_of_failure, cause_of_refusal};
+use crate::cluster::replica_log_reports::LogReports;
 use crate::start_error::StartError;
 
 pub(crate) struct BrokerLifecycle {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::suspected_brokers::SuspectedBrokers;
+use broker::suspected_dead_brokers::SuspectedBrokers;
 use client::{Address, Links, SetupTimeout};
 use controller::{ControllerHandle, ControllerOptions};
 use env::Env;
@@ -19,7 +19,7 @@ use crate::auth::connection_security::OutboundEnvs;
 use crate::cluster::deleted_topics::DeletedTopicsFile;
 use crate::cluster::failure_detector::FailureDetector;
 use crate::cluster::metadata_log;
-use crate::cluster::subscribers::Subscribers;
+use crate::cluster::metadata_subscribers::Subscribers;
 use crate::disks::log_dirs::{self, MetadataDir};
 use crate::start_error::StartError;
 

@@ -9,7 +9,7 @@ use protocol::alter_partition_response::AlterPartitionResponse;
 use protocol::assign_replicas_to_dirs_request::{AssignReplicasToDirsRequest, DirectoryData, PartitionData, TopicData};
 use protocol::{ErrorCode, Uuid};
 use replication::alter_partition::Controller;
-use replication::placement::Replica;
+use replication::log_dir_placement::Replica;
 
 pub(crate) struct AlterPartitionSender {
     controller: Arc<ControllerChannel>,

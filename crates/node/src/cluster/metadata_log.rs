@@ -3,14 +3,14 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
-use controller::log::{self, Batches, MetadataLog};
+use controller::metadata_log_interface::{self, Batches, MetadataLog};
 use env::{BoxFuture, Env};
 use quorum::kraft::{self, ProposeError, Quorum, SnapshotStream};
 use record::{BrokerId, LeaderEpoch, Offset, OffsetAndEpoch};
 use tokio::sync::mpsc;
 
 use crate::cluster::deleted_topics::DeletedTopicsFile;
-use crate::cluster::subscribers::Subscribers;
+use crate::cluster::metadata_subscribers::Subscribers;
 
 /// The capacity of the channel of events to the controller. Further events wait in the log.
 const EVENTS_AHEAD: usize = 64;
@@ -22,7 +22,7 @@ pub(crate) fn open(
     events: kraft::Events,
     subscribers: &Arc<Subscribers>,
     removed_topics: &Arc<DeletedTopicsFile>,
-) -> (Arc<dyn MetadataLog>, Box<dyn log::Events>) {
+) -> (Arc<dyn MetadataLog>, Box<dyn metadata_log_interface::Events>) {
     let (sender, receiver) = mpsc::channel(EVENTS_AHEAD);
     env.spawn.task("metadata events", Box::pin(forward_events(events, sender)));
     let log =
@@ -30,24 +30,24 @@ pub(crate) fn open(
     (Arc::new(log), Box::new(Receiver(receiver)))
 }
 
-struct Receiver(mpsc::Receiver<log::Event>);
+struct Receiver(mpsc::Receiver<metadata_log_interface::Event>);
 
-impl log::Events for Receiver {
-    fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<Option<log::Event>> {
+impl metadata_log_interface::Events for Receiver {
+    fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<Option<metadata_log_interface::Event>> {
         self.0.poll_recv(context)
     }
 }
 
-async fn forward_events(mut events: kraft::Events, sender: mpsc::Sender<log::Event>) {
+async fn forward_events(mut events: kraft::Events, sender: mpsc::Sender<metadata_log_interface::Event>) {
     while let Some(event) = events.next().await {
         let event = match event {
             kraft::Event::Batch { base, end, append_time, records } => {
-                log::Event::Batch { base, end, append_time, records }
+                metadata_log_interface::Event::Batch { base, end, append_time, records }
             }
-            kraft::Event::Leading { epoch, .. } => log::Event::Leading { epoch },
-            kraft::Event::Resigned { epoch } => log::Event::Resigned { epoch },
+            kraft::Event::Leading { epoch, .. } => metadata_log_interface::Event::Leading { epoch },
+            kraft::Event::Resigned { epoch } => metadata_log_interface::Event::Resigned { epoch },
             kraft::Event::Snapshot { id, records: pieces } => match read_snapshot(pieces).await {
-                Ok(batches) => log::Event::Snapshot { id, batches: Box::new(batches.into_iter()) },
+                Ok(batches) => metadata_log_interface::Event::Snapshot { id, batches: Box::new(batches.into_iter()) },
                 Err(error) => {
                     return tracing::error!(%error, at = id.offset.0, "a snapshot of the metadata is unreadable");
                 }
@@ -85,13 +85,18 @@ impl MetadataLog for QuorumLog {
         (role.leader_id.is_some() && role.committed > Offset::ZERO).then_some(role.committed)
     }
 
-    fn quorum(&self) -> log::Quorum {
+    fn quorum(&self) -> metadata_log_interface::Quorum {
         let voters: Vec<BrokerId> = self.quorum.voters().iter().map(|voter| voter.key.id).collect();
         let cluster_id = self.quorum.cluster_id().unwrap_or_default();
-        log::Quorum { cluster_id, voters, kraft_version: self.quorum.kraft_version() }
+        metadata_log_interface::Quorum { cluster_id, voters, kraft_version: self.quorum.kraft_version() }
     }
 
-    fn propose(&self, epoch: LeaderEpoch, expected: Offset, records: Vec<Bytes>) -> Result<(), log::ProposeError> {
+    fn propose(
+        &self,
+        epoch: LeaderEpoch,
+        expected: Offset,
+        records: Vec<Bytes>,
+    ) -> Result<(), metadata_log_interface::ProposeError> {
         let refused = match self.quorum.propose(epoch, expected, records) {
             Ok(_) => return Ok(()), // A later event reports whether the records were committed.
             Err(refused) => refused,
@@ -99,12 +104,12 @@ impl MetadataLog for QuorumLog {
         Err(match refused {
             ProposeError::BadRecord { index, reason } => {
                 tracing::error!(index, reason, "the controller has proposed a record that cannot be decoded");
-                log::ProposeError::NotLeader
+                metadata_log_interface::ProposeError::NotLeader
             }
-            ProposeError::Empty | ProposeError::NotLeader { .. } => log::ProposeError::NotLeader,
-            ProposeError::Moved { .. } => log::ProposeError::Moved,
-            ProposeError::Offline => log::ProposeError::Closed,
-            ProposeError::TooLarge { .. } => log::ProposeError::TooLarge,
+            ProposeError::Empty | ProposeError::NotLeader { .. } => metadata_log_interface::ProposeError::NotLeader,
+            ProposeError::Moved { .. } => metadata_log_interface::ProposeError::Moved,
+            ProposeError::Offline => metadata_log_interface::ProposeError::Closed,
+            ProposeError::TooLarge { .. } => metadata_log_interface::ProposeError::TooLarge,
         })
     }
 

@@ -2,11 +2,11 @@
 pub(crate) mod bootstrap_metadata;
 pub(crate) mod broker_lifecycle;
 pub(crate) mod cluster_metadata;
-pub(crate) mod controller_contact;
+pub(crate) mod controller_reachability;
 pub(crate) mod controller_requests;
 pub(crate) mod deleted_topics;
 pub(crate) mod failure_detector;
-pub(crate) mod log_reports;
 pub(crate) mod metadata_log;
+pub(crate) mod metadata_subscribers;
 pub(crate) mod registration;
-pub(crate) mod subscribers;
+pub(crate) mod replica_log_reports;

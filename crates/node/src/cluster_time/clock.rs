@@ -8,7 +8,7 @@ use std::time::Duration;
 use env::{BoxFuture, Clock, ClusterTime, Env, Instant};
 use parking_lot::Mutex;
 
-use super::majority_rule::{self, Response, TOLERANCE_MS, TimeVerdict};
+use super::clock_majority_rule::{self, Response, TOLERANCE_MS, TimeVerdict};
 
 pub(crate) struct ClusterClock {
     machine: Arc<dyn Clock>,
@@ -31,7 +31,7 @@ impl ClusterClock {
     pub(super) fn update(&self, responses: &[Response]) {
         let mut current = self.verdict.lock();
         let now = self.now();
-        let verdict = majority_rule::decide(offset_of(self.host_wall_ms(), now), current.0, responses);
+        let verdict = clock_majority_rule::decide(offset_of(self.host_wall_ms(), now), current.0, responses);
         let offset = match verdict {
             TimeVerdict::Confirmed(offset) | TimeVerdict::Disputed { latest: offset, .. } => offset,
             TimeVerdict::Unchecked | TimeVerdict::Unknown => NO_OFFSET,

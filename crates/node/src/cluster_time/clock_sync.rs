@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use client::{Address, Connection, ConnectionOptions, Links};
 use env::{Clock, ClusterTime, Env, Instant};
-use handlers::clock_report::ClockReport;
+use handlers::wall_clock_exchange::ClockReport;
 use metadata::{Image, Update};
 use node_config::Config;
 use parking_lot::Mutex;
@@ -15,7 +15,7 @@ use record::BrokerId;
 use tokio::sync::Notify;
 
 use super::clock::{ClusterClock, notice, offset_of};
-use super::majority_rule::Response;
+use super::clock_majority_rule::Response;
 use crate::auth::connection_security::OutboundEnvs;
 use crate::cluster::cluster_metadata::{ClusterMetadata, links_to_brokers};
 

@@ -2,5 +2,5 @@
 //! retention delete data. `clock_sync` polls the other clocks, `majority_rule` evaluates them, and `clock` is the
 //! `env::Clock` of the whole node. Each node decides for itself, independently of the active controller.
 pub(crate) mod clock;
+mod clock_majority_rule;
 pub(crate) mod clock_sync;
-mod majority_rule;

@@ -18,7 +18,7 @@ use replication::Replicas;
 use storage::LogDir;
 
 use crate::cluster::broker_lifecycle::BrokerLifecycle;
-use crate::disks::stall_gauge::{CommitWindows, Commits, StallGauge};
+use crate::disks::disk_stall_detector::{CommitWindows, Commits, StallGauge};
 
 /// How long a disk must hang to be reported as stuck, if `ottla.replica.stall.timeout.ms` is disabled.
 const TIMEOUT_FOR_HEALTH: Duration = Duration::from_secs(2);

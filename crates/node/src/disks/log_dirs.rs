@@ -6,13 +6,13 @@ use std::path::{Path, PathBuf};
 
 use env::Env;
 use env::disk::Lock;
-use format1::{Migration, MigrationError};
+use legacy_metadata::{Migration, MigrationError};
 use node_config::Config;
 use protocol::Uuid;
 use record::TopicId;
 use storage::{ConfiguredDir, Identity, LogDir, LogDirs, MetaError, OpenError};
 
-use crate::blocking_work::on_worker;
+use crate::blocking_disk_tasks::on_worker;
 use crate::cluster::bootstrap_metadata::BootstrapMetadata;
 use crate::settings::component_settings;
 use crate::start_error::StartError;

@@ -18,7 +18,7 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use crate::auth::connection_security::ListenerSecurities;
-use crate::cluster::subscribers::Subscribers;
+use crate::cluster::metadata_subscribers::Subscribers;
 use crate::listeners::socket_server::{Acceptors, SocketServer};
 use crate::listeners::sockets::{Listeners, addresses, listen};
 use crate::settings::broker_configs::NodeConfigs;

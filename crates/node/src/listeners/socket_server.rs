@@ -5,14 +5,14 @@ use std::time::Duration;
 
 use broker::Broker;
 use broker::authorizer::Authorizer;
-use broker::loggers::Loggers;
-use broker::peer::Peer;
-use broker::peer::Requester;
+use broker::request_sender::Peer;
+use broker::request_sender::Requester;
+use broker::runtime_log_levels::Loggers;
 use env::Env;
 use handlers::broker_apis::BrokerConnection;
 use handlers::controller_apis::{ControllerConnection, ControllerNode};
 use network::acceptor::{Acceptor, accept};
-use network::audit::Audit;
+use network::audit_events::Audit;
 use network::authentication::Authenticator;
 use network::connection::ConnectionSettings;
 use network::connection_quotas::{ConnectionCounts, ListenerCounts};

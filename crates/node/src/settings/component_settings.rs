@@ -16,7 +16,7 @@ use coordinator::share_state::ShareStateConfig;
 use coordinator::transaction::TransactionConfig;
 use metadata::configs::BrokerConfigs;
 use metrics::{Detail, Selection, Vocabulary};
-use network::audit::Audit;
+use network::audit_events::Audit;
 use node_config::{AuthorizerConfig, Config, SHARE_GROUP_BOUNDS, Source};
 use record::BrokerId;
 use replication::leader::LagMax;

@@ -1,6 +1,6 @@
 //! Tests of the whole process: startup and its errors, shutdown, and the data afterwards. Each test runs the built
 //! binary with ports and directories of its own.
-mod apis_page;
+mod api_docs_page;
 mod broker;
 mod cluster_expansion;
 mod command_signals;
@@ -9,6 +9,7 @@ mod completions;
 mod dev_cluster;
 mod duplicate_broker_id;
 mod earlier_releases;
+mod foreign_protocols_and_variables;
 mod kafka_storage_format;
 mod log_commands;
 mod log_dirs;
@@ -23,4 +24,3 @@ mod shutdown;
 mod startup;
 mod startup_errors;
 mod syscall_faults;
-mod unexpected_input;

@@ -1,6 +1,6 @@
 //! Kafka's KRaft protocol for the replicated metadata log. Kafka's nodes can follow, vote in and lead the same quorum.
 //! [`Quorum`] is the entry point on each node.
-mod log_view;
+mod log_offsets_and_epochs;
 mod message;
 mod quorum;
 mod records;

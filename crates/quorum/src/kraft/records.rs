@@ -8,7 +8,7 @@ use protocol::snapshot_footer_record::SnapshotFooterRecord;
 use protocol::snapshot_header_record::SnapshotHeaderRecord;
 use protocol::voters_record::{self, VotersRecord};
 use protocol::{Message, View};
-use record::control::ControlKind;
+use record::control_records::ControlKind;
 use record::{BatchBuilder, BatchView, BrokerId, LeaderEpoch, Offset, Record, Records, Timestamp};
 
 use super::message::Batch;

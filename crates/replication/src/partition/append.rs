@@ -5,10 +5,10 @@ use std::sync::atomic::Ordering;
 use bytes::Bytes;
 use record::{Decompressor, LeaderEpoch, Offset, Timestamp};
 use storage::AppendedBatch;
-use storage::validate::{self, Origin, ValidateError, Validated};
+use storage::batch_validation::{self, Origin, ValidateError, Validated};
 
 use super::{Partition, Role};
-use crate::batch_validation::{self, ValidationProgress};
+use crate::batch_validation::{ValidationProgress, validated};
 
 /// The producer's `acks` setting.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -109,7 +109,7 @@ impl Partition {
         decompressor: &'a mut Decompressor,
     ) -> Result<AppendProgress<'a>, AppendError> {
         self.traffic.produce_requests.add(1);
-        let checked = batch_validation::validated(&self.permits, bytes, &self.rules.load(), origin, now, decompressor);
+        let checked = validated(&self.permits, bytes, &self.rules.load(), origin, now, decompressor);
         Ok(match checked.map_err(AppendError::Invalid)? {
             ValidationProgress::Now(batch) => match self.append_validated(&batch, bytes, acks, now) {
                 Err(AppendError::Log(storage::AppendError::Paused)) => {
@@ -151,8 +151,8 @@ impl Partition {
         now: Timestamp,
         decompressor: &mut Decompressor,
     ) -> Result<AppendedBatch, AppendError> {
-        let batch =
-            validate::validate(bytes, &self.rules.load(), origin, now, decompressor).map_err(AppendError::Invalid)?;
+        let batch = batch_validation::validate(bytes, &self.rules.load(), origin, now, decompressor)
+            .map_err(AppendError::Invalid)?;
         self.append_validated(&batch, bytes, acks, now)
     }
 

@@ -7,7 +7,7 @@ use record::{Batches, LeaderEpoch, Offset, Timestamp};
 use storage::{Log, TruncateError};
 
 use super::{AppendError, Follower, Partition, Role};
-use crate::mutant::{Mutant, has};
+use crate::planted_bugs::{Mutant, has};
 
 /// The offsets and epochs that a follower sends for one partition in a Fetch request.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]

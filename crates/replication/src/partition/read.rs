@@ -8,7 +8,7 @@ use storage::{FileSlice, Slice, TimestampOffset};
 
 use super::{Location, Partition, Role};
 use crate::leader::{EpochError, FollowerFetch};
-use crate::mutant::{Mutant, has};
+use crate::planted_bugs::{Mutant, has};
 
 /// The reason why a read of records or offsets fails.
 #[derive(Debug)]

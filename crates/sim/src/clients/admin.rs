@@ -16,11 +16,11 @@ use protocol::metadata_request::{MetadataRequest, MetadataRequestTopic};
 use protocol::metadata_response::MetadataResponse;
 use protocol::{ErrorCode, Request, Uuid};
 
-use crate::checks::records::{Deletion, Guarantee};
 use crate::clients::connection::BrokerConnection;
-use crate::clients::context::{ClientContext, Phase};
 use crate::clients::leader_cache::METADATA_VERSION;
+use crate::clients::shared_client_state::{ClientContext, Phase};
 use crate::cluster::MIN_IN_SYNC;
+use crate::invariant_checks::record_invariants::{Deletion, Guarantee};
 
 const CREATE_TOPICS_VERSION: i16 = 7;
 const DELETE_TOPICS_VERSION: i16 = 6;

@@ -7,8 +7,8 @@ use bytes::Bytes;
 use env::sim::SeededRng;
 use record::{BatchBuilder, BatchView, Compression, ProducerEpoch, ProducerId, Sequence, Timestamp};
 
-use crate::checks::compaction::KeyedRecord;
-use crate::checks::records::{BatchKey, MARK_PREFIX, UNTRACKED_PREFIX};
+use crate::invariant_checks::compaction::KeyedRecord;
+use crate::invariant_checks::record_invariants::{BatchKey, MARK_PREFIX, UNTRACKED_PREFIX};
 
 pub struct BuiltBatch {
     pub bytes: Bytes,

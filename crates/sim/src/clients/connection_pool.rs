@@ -7,10 +7,10 @@ use env::Env;
 use protocol::metadata_request::{MetadataRequest, MetadataRequestTopic};
 use protocol::metadata_response::MetadataResponsePartition;
 
-use crate::checks::partition_state::TopicIdPartition;
 use crate::clients::connection::{BrokerConnection, ConnectionError};
 use crate::clients::leader_cache::METADATA_VERSION;
 use crate::cluster::id_of;
+use crate::invariant_checks::partition_snapshots::TopicIdPartition;
 
 const PAUSE: Duration = Duration::from_millis(10);
 /// In a healthy cluster each partition gets a leader within this time.

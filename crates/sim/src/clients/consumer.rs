@@ -11,11 +11,11 @@ use protocol::list_offsets_request::{ListOffsetsPartition, ListOffsetsRequest, L
 use protocol::{ErrorCode, Uuid, View as _};
 use record::Batches;
 
-use crate::checks::records::{BatchKey, Deletion, FetchedBatch, FetchedLog, RecordChecker};
 use crate::clients::connection::{BrokerConnection, ConnectionError};
 use crate::clients::connection_pool::ConnectionPool;
-use crate::clients::context::{ClientContext, Phase};
 use crate::clients::leader_cache::LeaderCache;
+use crate::clients::shared_client_state::{ClientContext, Phase};
+use crate::invariant_checks::record_invariants::{BatchKey, Deletion, FetchedBatch, FetchedLog, RecordChecker};
 
 pub const FETCH_VERSION: i16 = 16;
 pub const LIST_OFFSETS_VERSION: i16 = 8;
@@ -90,7 +90,7 @@ pub fn show(
     (topic, partition): (Uuid, usize),
     offset: i64,
     fetched: &Fetched,
-    heard: crate::checks::records::Receipt,
+    heard: crate::invariant_checks::record_invariants::Receipt,
     mut each: impl FnMut(i64, BatchKey, Vec<(i64, u64)>),
 ) -> i64 {
     let mut next = offset;
@@ -226,7 +226,7 @@ pub async fn verify(
 ) -> Result<(), ConnectionError> {
     let (topic, partition) = place;
     let (name, heard) = checker.with(|checker| (checker.topic(topic).name.clone(), checker.generation()));
-    let heard = crate::checks::records::Receipt { generation: heard, at: checker.now() };
+    let heard = crate::invariant_checks::record_invariants::Receipt { generation: heard, at: checker.now() };
     let log_start = settled(wire, checker, &name, partition, EARLIEST).await?;
     let log_end = settled(wire, checker, &name, partition, LATEST).await?;
     let now = checker.now();

@@ -8,11 +8,11 @@ use env::Instant;
 use protocol::metadata_request::{MetadataRequest, MetadataRequestTopic};
 use protocol::metadata_response::MetadataResponse;
 
-use crate::checks::partition_state::TopicIdPartition;
-use crate::checks::records::Deletion;
 use crate::clients::connection::{BrokerConnection, ConnectionError};
-use crate::clients::context::ClientContext;
+use crate::clients::shared_client_state::ClientContext;
 use crate::cluster::id_of;
+use crate::invariant_checks::partition_snapshots::TopicIdPartition;
+use crate::invariant_checks::record_invariants::Deletion;
 
 pub const METADATA_VERSION: i16 = 12;
 /// The minimum time between two Metadata requests (`retry.backoff.ms`).

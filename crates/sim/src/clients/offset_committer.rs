@@ -12,7 +12,7 @@ use record::BrokerId;
 
 use crate::clients::connection::{BrokerConnection, ConnectionError};
 use crate::clients::consumer::CheckerAccess;
-use crate::clients::context::{ClientContext, Phase};
+use crate::clients::shared_client_state::{ClientContext, Phase};
 use crate::cluster::id_of;
 
 /// The topic whose offsets are committed. It is never deleted.

@@ -16,11 +16,11 @@ use protocol::produce_response::ProduceResponse;
 use protocol::{ErrorCode, Records, Uuid};
 
 use self::accumulator::{Accumulator, NextStep};
-use crate::checks::partition_state::TopicIdPartition;
-use crate::checks::records::{BatchKey, Deletion};
 use crate::clients::connection::{BrokerConnection, ConnectionError};
-use crate::clients::context::{ClientContext, Phase};
 use crate::clients::leader_cache::LeaderCache;
+use crate::clients::shared_client_state::{ClientContext, Phase};
+use crate::invariant_checks::partition_snapshots::TopicIdPartition;
+use crate::invariant_checks::record_invariants::{BatchKey, Deletion};
 
 pub const PRODUCE_VERSIONS: [i16; 2] = [12, 13];
 const INIT_PRODUCER_ID_VERSION: i16 = 4;

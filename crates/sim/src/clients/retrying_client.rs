@@ -12,7 +12,7 @@ use protocol::{ErrorCode, Request, Uuid};
 use crate::clients::connection::ConnectionError;
 use crate::clients::connection_pool::ConnectionPool;
 use crate::clients::consumer::FETCH_VERSION;
-use crate::clients::context::{ClientContext, Phase};
+use crate::clients::shared_client_state::{ClientContext, Phase};
 
 const FIND_COORDINATOR_VERSION: i16 = 6;
 /// A request on a broken connection can no longer arrive after this time. Retries wait this long, since only

@@ -24,14 +24,14 @@ use self::checker::{DeliveryChecker, Exchange, SharePartitionId};
 use self::member::Member;
 use self::producer::ShareGroupProducer;
 use self::session::{SentRequest, values_of};
-use crate::checks::group_epochs::GroupEpochs;
-use crate::checks::partition_state::TopicIdPartition;
 use crate::clients::admin::{Admin, TopicPlan};
-use crate::clients::context::{ClientContext, Phase};
 use crate::clients::retrying_client::{Destination, GivenUp, Isolation, RetryingClient, in_time};
+use crate::clients::shared_client_state::{ClientContext, Phase};
 use crate::clients::transactions::INTERNAL_PARTITIONS;
 use crate::cluster::id_of;
 use crate::cluster::nodes::Nodes;
+use crate::invariant_checks::group_epochs::GroupEpochs;
+use crate::invariant_checks::partition_snapshots::TopicIdPartition;
 
 const TOPIC: &str = "parcels";
 const PARTITIONS: usize = 3;

@@ -15,12 +15,12 @@ use protocol::{ErrorCode, Uuid};
 pub use self::checker::StreamsGroupCounts;
 use self::checker::{Task, TaskChecker};
 use self::member::Member;
-use crate::checks::group_epochs::GroupEpochs;
-use crate::checks::partition_state::TopicIdPartition;
 use crate::clients::admin::{Admin, TopicPlan};
-use crate::clients::context::ClientContext;
 use crate::clients::retrying_client::{Destination, GivenUp, RetryingClient, in_time};
+use crate::clients::shared_client_state::ClientContext;
 use crate::clients::transactions::INTERNAL_PARTITIONS;
+use crate::invariant_checks::group_epochs::GroupEpochs;
+use crate::invariant_checks::partition_snapshots::TopicIdPartition;
 
 const TOPIC: &str = "readings";
 const PARTITIONS: usize = 5;

@@ -16,11 +16,11 @@ use self::checker::TransactionChecker;
 pub use self::checker::TransactionCounts;
 use self::consumer::CommittedConsumer;
 use self::producer::{Producer, ProducerSession, Protocol};
-use crate::checks::partition_state::TopicIdPartition;
-use crate::checks::{InvariantChecker, Observation};
 use crate::clients::admin::{Admin, TopicPlan};
-use crate::clients::context::ClientContext;
 use crate::clients::retrying_client::{Destination, GivenUp, RetryingClient, in_time};
+use crate::clients::shared_client_state::ClientContext;
+use crate::invariant_checks::partition_snapshots::TopicIdPartition;
+use crate::invariant_checks::{InvariantChecker, Observation};
 
 const TOPIC: &str = "payments";
 const PARTITIONS: usize = 3;

@@ -7,7 +7,7 @@ use env::sim::{Disk, Host};
 use record::BrokerId;
 
 use super::Cluster;
-use crate::checks::records::MARK_PREFIX;
+use crate::invariant_checks::record_invariants::MARK_PREFIX;
 
 /// A controlled shutdown may take this long before the broker is killed.
 const STOP_MAX: Duration = Duration::from_secs(30);

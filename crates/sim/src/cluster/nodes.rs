@@ -14,14 +14,14 @@ use record::{BrokerId, Offset, TopicId};
 use replication::{Partition, Replicas};
 use storage::{Log, Settings};
 
-use crate::checks::partition_state::{
-    BatchKind, BatchSummary, PartitionMetadata, PartitionSnapshot, Replica, TopicIdPartition,
-};
 use crate::clients::admin::REPLICAS_MAX;
 use crate::clients::streams_groups;
 use crate::clients::transactions::INTERNAL_PARTITIONS;
 use crate::cluster::{MIN_IN_SYNC, NodeIdentity, PORT, Process, id_of};
-use crate::single::broker::{DATA, RESOURCES};
+use crate::invariant_checks::partition_snapshots::{
+    BatchKind, BatchSummary, PartitionMetadata, PartitionSnapshot, Replica, TopicIdPartition,
+};
+use crate::single_broker::broker::{DATA, RESOURCES};
 
 /// The port of the controller listener.
 const CONTROLLER_PORT: u16 = 9093;
@@ -53,7 +53,7 @@ struct NodesState {
 
 impl Nodes {
     pub fn new(controllers: usize, has_short_timeouts: bool, chance: &mut SeededRng) -> Self {
-        let settings = crate::single::settings(chance);
+        let settings = crate::single_broker::settings(chance);
         let choices = if has_short_timeouts { 1 } else { 3 };
         let session_ms = *chance.pick(&[600, 2_000, 9_000][..choices]);
         let times = [

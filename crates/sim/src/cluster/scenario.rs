@@ -11,20 +11,20 @@ use env::{Env, Instant};
 use record::BrokerId;
 
 use self::random_faults::{ClusterFault, FaultEnd};
-use crate::checks::monitor::InvariantMonitor;
-use crate::checks::partition_state::TopicIdPartition;
-use crate::checks::records::{Guarantee, RecordCounts};
 use crate::clients::admin::{Admin, TopicPlan};
 use crate::clients::connection_pool::ConnectionPool;
 use crate::clients::consumer::{Consumer, Extent, verify_on_leader};
-use crate::clients::context::Phase;
 use crate::clients::leader_cache::LeaderCache;
 use crate::clients::producer::{self, ProducerPlan};
 use crate::clients::share_groups::{self, ShareGroups};
+use crate::clients::shared_client_state::Phase;
 use crate::clients::streams_groups::{self, StreamsGroups};
 use crate::clients::transactions::{self, Transactions};
 use crate::cluster::nodes::Nodes;
 use crate::cluster::{Cluster, MIN_IN_SYNC};
+use crate::invariant_checks::partition_snapshots::TopicIdPartition;
+use crate::invariant_checks::periodic_invariant_checker::InvariantMonitor;
+use crate::invariant_checks::record_invariants::{Guarantee, RecordCounts};
 
 #[derive(Clone, Copy)]
 pub struct ClusterPlan {

@@ -15,8 +15,8 @@ use record::Offset;
 use tokio::sync::oneshot::error::TryRecvError;
 
 use crate::compaction::{CleanedSegment, CleanerProgress, CleanerRun, CompactionError, TransactionFindings};
-use crate::context::{LogDirContext, Ticket};
 use crate::log::Log;
+use crate::log_dir_shared_state::{LogDirContext, Ticket};
 use crate::log_registry::LogRegistry;
 use crate::producer_snapshots;
 use crate::segment::Segment;

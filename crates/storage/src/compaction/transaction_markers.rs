@@ -1,7 +1,7 @@
 //! Compaction of transaction markers. Like a tombstone, a marker is retained for `delete.retention.ms` after the last
 //! batch of its transaction is gone.
 
-use record::control::EndTxnMarker;
+use record::control_records::EndTxnMarker;
 use record::{BatchView, Compression, Records, Timestamp, TimestampType};
 
 use super::batch_filter::{FilterResult, RetainRules, RewriteError, builder};

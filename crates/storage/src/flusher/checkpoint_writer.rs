@@ -13,13 +13,13 @@ use record::Offset;
 
 use super::{Flusher, StepResult, Work, fatal, io_error};
 use crate::checkpoint::{CheckpointBuilder, CheckpointEntryView, CheckpointHeader};
+use crate::coverage_counters::RareState;
 use crate::fsync_pool::{SyncOwner, SyncTarget};
 use crate::journal::JournalCursor;
 use crate::journal::writer::journal_file_path;
-use crate::layout;
 use crate::log::Log;
 use crate::log::state::{AppendGate, LogPosition};
-use crate::rare_states::RareState;
+use crate::log_dir_layout;
 use crate::segment::{Segment, SegmentSummary};
 use crate::settings::Mutant;
 
@@ -357,7 +357,7 @@ impl Flusher {
         }
         self.shared.counters.checkpoints.add(1);
         if self.shared.has_accepted_loss.swap(false, Ordering::Relaxed) {
-            self.shared.remove_marker_file(layout::ACCEPT_LOSS);
+            self.shared.remove_marker_file(log_dir_layout::ACCEPT_LOSS);
         }
         // The journal keeps what the older checkpoint needs, in case the newer checkpoint file gets corrupted.
         let [one, other] = checkpoints.starts;
@@ -368,7 +368,7 @@ impl Flusher {
             (journal.recycle(oldest), journal.wanted_bytes.is_some(), journal.take_short())
         };
         for slot in short {
-            let path = journal_file_path(&self.shared.path.join(layout::JOURNAL), slot.number);
+            let path = journal_file_path(&self.shared.path.join(log_dir_layout::JOURNAL), slot.number);
             if let Err(error) = self.shared.env.disk.remove_file(&path) {
                 tracing::warn!(path = %path.display(), "a truncated journal file cannot be removed: {error}");
             }

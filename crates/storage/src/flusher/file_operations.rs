@@ -10,9 +10,9 @@ use record::Offset;
 
 use super::truncation::Truncation;
 use super::{FlushError, Flusher, FlusherJob, StepResult, Work, fatal, io_error, is_in_use};
+use crate::coverage_counters::RareState;
 use crate::log::Log;
 use crate::log::state::AppendGate;
-use crate::rare_states::RareState;
 use crate::segment::Segment;
 use crate::settings::Mutant;
 

@@ -8,7 +8,7 @@ use env::{AlignedBuffer, File, OpenOptions};
 use super::{Flusher, StepResult, Work, fatal, io_error};
 use crate::journal::BLOCK;
 use crate::journal::writer::{JournalFile, journal_file_path, new_journal_file_path};
-use crate::layout;
+use crate::log_dir_layout;
 
 const CHUNK_BYTES: usize = 1 << 20;
 
@@ -43,7 +43,7 @@ impl Flusher {
             written.map_err(|error| io_error(what, &error))?;
             return Ok(Work::Done);
         }
-        let directory = self.shared.path.join(layout::JOURNAL);
+        let directory = self.shared.path.join(log_dir_layout::JOURNAL);
         if new.stage == NewFileStage::Write {
             new.slot.file.sync_data().map_err(|error| fatal(what, &error))?;
             new.stage = NewFileStage::Rename;
@@ -81,7 +81,7 @@ impl Flusher {
             journal.total_bytes += size_bytes;
             (number, size_bytes)
         };
-        let path = new_journal_file_path(&self.shared.path.join(layout::JOURNAL), number);
+        let path = new_journal_file_path(&self.shared.path.join(log_dir_layout::JOURNAL), number);
         let made = match self.shared.env.disk.open(&path, OpenOptions::CREATE_NEW.direct()) {
             // An interrupted attempt may have left the file.
             Err(error) if error.kind() == ErrorKind::AlreadyExists => {

@@ -19,11 +19,11 @@ use std::time::Duration;
 use env::{Instant, Next, Worker};
 use record::Offset;
 
-use crate::context::{LogDirContext, Offline, TicketSender};
+use crate::coverage_counters::RareState;
 use crate::fsync_pool::{SyncOwner, SyncProgress};
 use crate::log::Log;
+use crate::log_dir_shared_state::{LogDirContext, Offline, TicketSender};
 use crate::log_registry::LogRegistry;
-use crate::rare_states::RareState;
 use crate::segment::{Segment, SegmentError};
 pub(crate) use checkpoint_writer::Checkpoints;
 use checkpoint_writer::{PendingCheckpoint, SegmentSync};

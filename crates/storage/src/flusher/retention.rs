@@ -7,9 +7,9 @@ use env::Instant;
 use record::Timestamp;
 
 use super::{Flusher, FlusherJob, StepResult, Work};
+use crate::coverage_counters::RareState;
 use crate::log::Log;
 use crate::log::state::AppendGate;
-use crate::rare_states::RareState;
 use crate::retention::{self, RetainedSegment, RetentionRules};
 
 impl Flusher {

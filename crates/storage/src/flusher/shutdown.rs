@@ -6,8 +6,8 @@ use std::time::Duration;
 use env::Instant;
 
 use super::{Flusher, StepResult, Work};
-use crate::context::{Offline, TicketSender};
 use crate::log::Log;
+use crate::log_dir_shared_state::{Offline, TicketSender};
 
 pub(super) struct Shutdown {
     stage: ShutdownStage,

@@ -11,10 +11,10 @@ use record::{BatchView, Offset};
 
 use super::truncation_backup::{self, TruncationBackup};
 use super::{FileOperation, FlushError, Flusher, StepResult, Work, fatal, io_error};
-use crate::context::TicketSender;
+use crate::in_memory_log_tail::TailBatch;
 use crate::log::state::{AppendGate, LogOperation, LogState};
 use crate::log::{Log, TruncateError, resolve};
-use crate::log_tail::TailBatch;
+use crate::log_dir_shared_state::TicketSender;
 use crate::producer_snapshots;
 use crate::producer_state::ProducerState;
 use crate::segment::{BatchPosition, FilePosition, Segment, SegmentSummary};

@@ -10,10 +10,10 @@ use env::{File, OpenOptions};
 use record::Offset;
 
 use super::{FlushError, Flusher, StepResult, Work, fatal, io_error, segment_error};
-use crate::layout;
 use crate::log::Log;
+use crate::log_dir_layout;
 use crate::segment::{FileKind, Segment, SegmentSummary, file_name};
-use crate::set_aside::REMEDY;
+use crate::set_aside_backups::REMEDY;
 use crate::settings::Mutant;
 
 pub(super) struct TruncationBackup {
@@ -57,7 +57,7 @@ impl Flusher {
     /// Picks an unused name for the backup directory, without creating it yet.
     pub(super) fn begin_backup(&self, log: &Log) -> Result<TruncationBackup, FlushError> {
         for number in 1.. {
-            let directory = layout::set_aside_dir(&log.directory(), number);
+            let directory = log_dir_layout::set_aside_dir(&log.directory(), number);
             match self.shared.env.disk.read_dir(&directory) {
                 Ok(_) => {}
                 Err(error) if error.kind() == ErrorKind::NotFound => {

@@ -7,12 +7,12 @@ use record::{BatchError, Batches, LeaderEpoch, Offset, Timestamp};
 
 use super::state::{LockedLogState, index_settings};
 use super::{AppendGate, Log, LogState};
+use crate::batch_validation::{Origin, Validated};
+use crate::coverage_counters::RareState;
 use crate::producer_state::{ProducerCheck, ProducerError, TransactionVersion};
-use crate::rare_states::RareState;
-use crate::roll::IncomingBatch;
 use crate::segment::{Fault, Segment, SegmentSummary, check_next};
+use crate::segment_roll::IncomingBatch;
 use crate::settings::Mutant;
-use crate::validate::{Origin, Validated};
 
 /// The result of an append.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]

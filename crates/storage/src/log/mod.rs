@@ -1,13 +1,13 @@
 //! The log of one replica: its segments, followed by a tail of recent batches in memory. Every change happens under one
 //! briefly held lock, and no disk I/O happens under that lock.
 mod append;
-pub(crate) mod faulty_ranges;
-mod operations;
+pub(crate) mod damaged_offset_ranges;
 mod read;
 mod segment_replacement;
 pub(crate) mod state;
 mod timestamp_lookup;
 mod transaction_verification;
+mod truncation_and_deletion;
 
 use std::ops::Range;
 use std::path::Path;
@@ -15,18 +15,18 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::{Arc, Weak};
 
 pub use append::{AppendError, AppendedBatch};
-pub(crate) use operations::resolve;
-pub use operations::{LogStartError, TruncateError};
 use parking_lot::Mutex;
 pub use read::{FileSlice, Read, ReadError, Slice};
 use record::{LeaderEpoch, Offset, ProducerId, Timestamp, TopicId, TopicPartition};
 pub(crate) use state::{AppendGate, LockedLogState, LogOperation, LogState};
 pub use transaction_verification::VerificationGuard;
 pub(crate) use transaction_verification::Verifications;
+pub(crate) use truncation_and_deletion::resolve;
+pub use truncation_and_deletion::{LogStartError, TruncateError};
 
-use crate::context::LogDirContext;
-use crate::layout;
 use crate::leader_epochs::LeaderEpochs;
+use crate::log_dir_layout;
+use crate::log_dir_shared_state::LogDirContext;
 use crate::producer_state::{AbortedTransaction, ProducerEntry};
 use crate::settings::{LogConfig, Mutant};
 
@@ -69,7 +69,7 @@ impl Log {
         high_watermark: Offset,
         state: LogState,
     ) -> Arc<Log> {
-        let directory = shared.path.join(layout::log_dir_name(&name, log_id)).into();
+        let directory = shared.path.join(log_dir_layout::log_dir_name(&name, log_id)).into();
         Arc::new_cyclic(|me| Log {
             shared,
             directory,

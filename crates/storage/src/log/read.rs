@@ -8,7 +8,7 @@ use bytes::Bytes;
 use env::File;
 use record::{BatchHeader, Batches, HEADER_BYTES, Offset, TopicPartition};
 
-use super::faulty_ranges::is_damage;
+use super::damaged_offset_ranges::is_damage;
 use super::{AppendGate, Log, LogOffsets, LogState};
 use crate::leader_epochs::LeaderEpochs;
 use crate::segment::{Access, FilePosition, ReadRequest, ReadResult, Segment, SegmentError, fault_of};

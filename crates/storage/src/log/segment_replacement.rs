@@ -8,8 +8,8 @@ use tokio::sync::oneshot;
 
 use super::state::Replacement;
 use super::{AppendGate, Log, LogOperation, LogState};
-use crate::context::Ticket;
 use crate::flusher::FlusherJob;
+use crate::log_dir_shared_state::Ticket;
 use crate::segment::Segment;
 use crate::settings::Mutant;
 

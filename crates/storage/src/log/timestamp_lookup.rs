@@ -5,8 +5,8 @@ use std::sync::Arc;
 use record::{BatchView, Decompressor, Offset, Timestamp};
 
 use super::{Log, ReadError};
-use crate::context::Ticket;
-use crate::log_tail::TailBatch;
+use crate::in_memory_log_tail::TailBatch;
+use crate::log_dir_shared_state::Ticket;
 use crate::segment::{FilePosition, Segment, TimestampOffset};
 
 /// A segment, and the position up to which its file has been written.

@@ -2,7 +2,7 @@
 //! and `ProducerStateEntry`. The `check_*` methods validate and change nothing. The `apply_*` methods update the state
 //! and cannot fail; appends, replication and recovery all use them.
 
-mod check;
+mod append_validation;
 mod entry;
 mod snapshot;
 #[cfg(test)]
@@ -13,10 +13,10 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
 
-pub use check::{ProducerCheck, ProducerError, TransactionVersion, Verification};
+pub use append_validation::{ProducerCheck, ProducerError, TransactionVersion, Verification};
 pub use entry::{BATCHES_MAX, BatchMetadata, ProducerEntry};
 use env::Instant;
-use record::control::EndTxnMarker;
+use record::control_records::EndTxnMarker;
 use record::{BatchView, Offset, ProducerEpoch, ProducerId, Records, Sequence, Timestamp};
 pub use snapshot::{Snapshot, SnapshotError, SnapshotInfo};
 use transactions::Transactions;

@@ -9,7 +9,7 @@ use super::{OpenError, io_error};
 use crate::checkpoint::{self, CheckpointEntry, CheckpointError, CheckpointHeader};
 use crate::journal::BLOCK;
 use crate::journal::writer::{JournalFile, journal_file_path, parse_journal_file_name};
-use crate::layout;
+use crate::log_dir_layout;
 
 /// Both checkpoint files, and the content of the newest valid one.
 pub(super) struct LoadedCheckpoints {
@@ -46,7 +46,7 @@ pub(super) fn read_checkpoints(disk: &dyn Disk, path: &Path) -> Result<LoadedChe
         }
     };
     // A missing checkpoint file is recreated empty, and so invalid, provided that the other one exists.
-    for (name, other) in layout::CHECKPOINTS.into_iter().zip(layout::CHECKPOINTS.into_iter().rev()) {
+    for (name, other) in log_dir_layout::CHECKPOINTS.into_iter().zip(log_dir_layout::CHECKPOINTS.into_iter().rev()) {
         let (file, bytes) = match is_there(name, false)? {
             Some(found) => found,
             None => {
@@ -75,7 +75,7 @@ pub(super) fn read_checkpoints(disk: &dyn Disk, path: &Path) -> Result<LoadedChe
         .and_then(Result::ok)
         .ok_or_else(|| OpenError::Checkpoints { directory: path.display().to_string(), reasons })?;
     // The newest checkpoint may be only in the page cache, so it is rewritten and synced before recovery relies on it.
-    let io = |error: std::io::Error| io_error(&path.join(layout::CHECKPOINTS[newest]), &error);
+    let io = |error: std::io::Error| io_error(&path.join(log_dir_layout::CHECKPOINTS[newest]), &error);
     files[newest].write_all_at(&[IoSlice::new(&contents[newest])], 0).map_err(io)?;
     files[newest].sync_data().map_err(io)?;
     let files = files.try_into().unwrap_or_else(|_| unreachable!("two were opened"));
@@ -83,7 +83,7 @@ pub(super) fn read_checkpoints(disk: &dyn Disk, path: &Path) -> Result<LoadedChe
 }
 
 pub(crate) fn open_journal(disk: &dyn Disk, path: &Path, options: OpenOptions) -> Result<Vec<JournalFile>, OpenError> {
-    let directory = path.join(layout::JOURNAL);
+    let directory = path.join(log_dir_layout::JOURNAL);
     let mut journal_files = Vec::new();
     for entry in disk.read_dir(&directory).map_err(|error| io_error(&directory, &error))? {
         let Some(number) = parse_journal_file_name(&entry.name).filter(|_| !entry.is_dir) else { continue };

@@ -6,14 +6,14 @@ use std::sync::Arc;
 
 use env::{Disk, OpenOptions};
 
-use super::direct_writes::directory_of;
+use super::journal_bypass_verification::directory_of;
 use super::{OpenError, io_error, sync_dir};
-use crate::context::LogDirContext;
+use crate::coverage_counters::RareState;
 use crate::journal::scan::{JournalScan, JournalScanner, ScannedBody};
 use crate::journal::writer::{JournalFile, journal_file_path, new_journal_file_path, parse_journal_file_name};
 use crate::journal::{BLOCK, CommitBatchKind, JournalFiles, JournalWriter, NextLocation, Placement};
-use crate::layout;
-use crate::rare_states::RareState;
+use crate::log_dir_layout;
+use crate::log_dir_shared_state::LogDirContext;
 use crate::segment::{FileKind, file_name};
 use crate::settings::Mutant;
 
@@ -26,7 +26,7 @@ pub(super) fn make_durable(
     scanned: &JournalScan,
 ) -> Result<(), OpenError> {
     let disk = &*shared.env.disk;
-    let directory = shared.path.join(layout::JOURNAL);
+    let directory = shared.path.join(log_dir_layout::JOURNAL);
     let io = |error: std::io::Error| io_error(&directory, &error);
     if shared.settings.has(Mutant::PublishUnsyncedAfterRecovery) {
         return Ok(());
@@ -74,7 +74,7 @@ pub(super) fn begin_incarnation(
     oldest: u64,
 ) -> Result<JournalWriter, OpenError> {
     let disk = &*shared.env.disk;
-    let directory = shared.path.join(layout::JOURNAL);
+    let directory = shared.path.join(log_dir_layout::JOURNAL);
     let io = |error: std::io::Error| io_error(&directory, &error);
     // Unrelated files or directories that are named like journal files occupy those file numbers too.
     let entries = disk.read_dir(&directory).map_err(io)?;

@@ -9,16 +9,16 @@ use super::OpenError;
 use super::plan::{self, RangeSource, RecoveryPlans};
 use super::repair::{LogRepair, RepairMode, RepairedLog};
 use crate::checkpoint::CheckpointEntry;
-use crate::context::LogDirContext;
+use crate::coverage_counters::RareState;
+use crate::in_memory_log_tail::Tail;
 use crate::journal::scan::{JournalScan, JournalScanner};
-use crate::layout;
 use crate::log::Log;
-use crate::log::faulty_ranges::mark;
+use crate::log::damaged_offset_ranges::mark;
 use crate::log::state::{LogPosition, LogState, RecoveredLog};
+use crate::log_dir_layout;
+use crate::log_dir_shared_state::LogDirContext;
 use crate::log_registry::LogRegistry;
-use crate::log_tail::Tail;
 use crate::producer_state::ProducerState;
-use crate::rare_states::RareState;
 use crate::segment::{IndexSettings, OpenFiles, Segment};
 use crate::settings::{Durability, Mutant};
 
@@ -36,7 +36,7 @@ pub(super) fn repair_all(
     let mut ranges = Vec::new();
     let mut repairs = BTreeMap::new();
     for (log_id, mut plan) in plans.logs {
-        let directory: Arc<Path> = shared.path.join(layout::log_dir_name(&plan.name, plan.log_id)).into();
+        let directory: Arc<Path> = shared.path.join(log_dir_layout::log_dir_name(&plan.name, plan.log_id)).into();
         let is_relaxed = plan.durability == Durability::Relaxed;
         let has_dropped = plan.drops_segments();
         if !plan.is_touched && !is_relaxed && !has_dropped {

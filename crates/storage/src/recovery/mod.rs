@@ -2,8 +2,8 @@
 //! every log, and repairs the logs. Nothing counts as durable until recovery has written the empty journal commit that
 //! marks this startup. Recovery is idempotent: after a crash in it, the next one reaches the same state.
 pub(crate) mod checkpoint_loader;
-pub(crate) mod direct_writes;
 mod error;
+pub(crate) mod journal_bypass_verification;
 mod journal_restart;
 mod log_replay;
 mod orphan_directories;
@@ -15,23 +15,23 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use checkpoint_loader::{open_journal, read_checkpoints};
-use direct_writes::end_at_torn_direct_write;
 use env::{Disk, OpenOptions};
 pub use error::OpenError;
 pub(crate) use error::{io_error, journal_error};
+use journal_bypass_verification::end_at_torn_direct_write;
 pub(crate) use journal_restart::create_journal_file;
 use journal_restart::{begin_incarnation, make_durable};
 use log_replay::repair_all;
 use orphan_directories::set_orphans_aside;
 use plan::RecoveryPlans;
 
-use crate::context::LogDirContext;
+use crate::coverage_counters::RareState;
 use crate::flusher::Checkpoints;
 use crate::journal::JournalWriter;
 use crate::journal::scan::{JournalDamage, JournalScanner, ScannedBody, ScannedRecord};
-use crate::layout;
+use crate::log_dir_layout;
+use crate::log_dir_shared_state::LogDirContext;
 use crate::log_registry::LogRegistry;
-use crate::rare_states::RareState;
 use crate::settings::Mutant;
 
 pub(crate) struct RecoveredDirectory {
@@ -50,7 +50,7 @@ pub(crate) fn recover(shared: &Arc<LogDirContext>) -> Result<RecoveredDirectory,
     let found = read_checkpoints(&*env.disk, &shared.path)?;
     let header = found.header.clone();
     let journal_files = open_journal(&*env.disk, &shared.path, OpenOptions::WRITE.direct())?;
-    let mut scanner = JournalScanner::new(&shared.path.join(layout::JOURNAL), &journal_files)?;
+    let mut scanner = JournalScanner::new(&shared.path.join(log_dir_layout::JOURNAL), &journal_files)?;
     let keeps_torn = shared.settings.has(Mutant::ReplayDiscardedGroup);
     let mut scanned = scanner.scan(header.journal_start, header.durable_commit, keeps_torn)?;
     let file_bytes = header.journal_file_bytes.min(shared.settings.journal_file_bytes);
@@ -126,7 +126,7 @@ pub(crate) fn recover(shared: &Arc<LogDirContext>) -> Result<RecoveredDirectory,
 }
 
 fn has_accepted_loss(shared: &LogDirContext) -> Result<bool, OpenError> {
-    shared.has_marker_file(layout::ACCEPT_LOSS).map_err(|error| io_error(&shared.path, &error))
+    shared.has_marker_file(log_dir_layout::ACCEPT_LOSS).map_err(|error| io_error(&shared.path, &error))
 }
 
 pub(crate) fn sync_dir(disk: &dyn Disk, path: &Path) -> Result<(), OpenError> {

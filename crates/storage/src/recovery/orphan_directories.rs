@@ -3,9 +3,9 @@ use std::io::ErrorKind;
 
 use super::plan::RecoveryPlans;
 use super::{OpenError, io_error, sync_dir};
-use crate::context::LogDirContext;
-use crate::layout;
-use crate::rare_states::RareState;
+use crate::coverage_counters::RareState;
+use crate::log_dir_layout;
+use crate::log_dir_shared_state::LogDirContext;
 
 /// The highest plausible log id. A foreign directory with a larger number must not exhaust the ids.
 const LOG_ID_MAX: u64 = 1 << 48;
@@ -21,7 +21,7 @@ pub(super) fn set_orphans_aside(
     let root = &shared.path;
     let known_before = plans.next_log_id;
     for entry in disk.read_dir(root).map_err(|error| io_error(root, &error))? {
-        let Some(log_id) = layout::parse_log_dir(&entry.name).filter(|_| entry.is_dir) else { continue };
+        let Some(log_id) = log_dir_layout::parse_log_dir(&entry.name).filter(|_| entry.is_dir) else { continue };
         if log_id < LOG_ID_MAX {
             plans.next_log_id = plans.next_log_id.max(log_id + 1);
         }
@@ -36,7 +36,7 @@ pub(super) fn set_orphans_aside(
             env::disk::remove_dir_all(disk, &path).map_err(|error| io_error(&path, &error))?;
             continue;
         }
-        let aside = root.join(layout::SET_ASIDE);
+        let aside = root.join(log_dir_layout::SET_ASIDE);
         match disk.create_dir(&aside) {
             Err(error) if error.kind() != ErrorKind::AlreadyExists => return Err(io_error(&aside, &error)),
             _ => {}

@@ -10,7 +10,7 @@ use crate::checkpoint::CheckpointEntry;
 use crate::journal::JournalPosition;
 use crate::journal::record::SegmentPosition;
 use crate::journal::scan::{JournalDamage, ScannedBody, ScannedRecord};
-use crate::log::faulty_ranges::mark;
+use crate::log::damaged_offset_ranges::mark;
 use crate::log::state::LogPosition;
 use crate::segment::SegmentSummary;
 use crate::settings::Durability;

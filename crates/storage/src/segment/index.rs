@@ -9,7 +9,7 @@ use record::Offset;
 
 use super::Access;
 use super::index_entry::IndexEntry;
-use super::summary::FilePosition;
+use super::segment_metadata::FilePosition;
 
 #[derive(Clone)]
 pub(super) struct SparseIndex<E> {

@@ -3,7 +3,7 @@
 
 use record::{Offset, Timestamp};
 
-use super::summary::{BatchPosition, FilePosition};
+use super::segment_metadata::{BatchPosition, FilePosition};
 
 /// An entry of the offset index or the time index.
 pub(super) trait IndexEntry: Copy {

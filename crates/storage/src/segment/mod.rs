@@ -2,6 +2,7 @@
 //! batch in memory, in order; the bytes are written to the file later, in any order. Indexes are loaded on demand,
 //! verified on use, and rebuilt if wrong. The caller decides when to roll, sync or delete.
 
+mod checksum_verified_ranges;
 mod damage_scan;
 mod error;
 mod file_names;
@@ -13,17 +14,17 @@ mod index_loader;
 mod open_files;
 mod read;
 mod scan;
-mod summary;
+mod segment_metadata;
 #[cfg(test)]
 mod tests;
 mod timestamp_search;
 mod truncation;
-mod verified_ranges;
 
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
 
+pub use checksum_verified_ranges::VerifiedRanges;
 pub use damage_scan::Damage;
 pub(crate) use damage_scan::fault_of;
 use env::File;
@@ -38,11 +39,10 @@ pub use read::{FileRange, ReadRequest, ReadResult};
 use record::{Offset, Timestamp};
 pub(crate) use scan::check_next;
 pub use scan::{ScanResult, ScanStop};
-pub use summary::{BatchPosition, FilePosition, SegmentSummary};
+pub use segment_metadata::{BatchPosition, FilePosition, SegmentSummary};
 pub use timestamp_search::TimestampOffset;
-pub use verified_ranges::VerifiedRanges;
 
-use crate::roll::RollState;
+use crate::segment_roll::RollState;
 
 /// A log segment, shared between threads. Its lock is held only briefly, and never during disk I/O.
 pub struct Segment {

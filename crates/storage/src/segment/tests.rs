@@ -1,8 +1,8 @@
 //! Tests that compare a segment on a simulated disk with a plain list of its batches, in any state of its indexes.
 
 mod index_corruption;
-mod model;
 mod reads;
+mod reference_model;
 mod timestamp_search;
 mod unsynced_writes;
 
@@ -10,8 +10,8 @@ use std::io::IoSlice;
 use std::ops::ControlFlow;
 
 use env::sim::disk::{Call, Fault as DiskFault};
-use model::Model;
 use record::{BatchError, Offset, Timestamp};
+use reference_model::Model;
 
 use super::*;
 

@@ -3,10 +3,10 @@ use std::collections::{BTreeSet, VecDeque};
 
 use bytes::Bytes;
 use record::builder::end_txn_marker;
-use record::control::EndTxnMarker;
+use record::control_records::EndTxnMarker;
 use record::{BatchBuilder, Batches, Decompressor, LeaderEpoch, Offset, ProducerEpoch, ProducerId, Records, Sequence};
+use storage::batch_validation::{Origin, Rules, validate};
 use storage::producer_state::TransactionVersion;
-use storage::validate::{Origin, Rules, validate};
 use storage::{AppendError, AppendedBatch, Log, Slice};
 
 use super::harness::NOW;

@@ -9,7 +9,7 @@ use std::time::Duration;
 use env::sim::Disk;
 use env::{Disk as _, OpenOptions};
 use record::{Batches, Offset, TopicPartition};
-use storage::inspect::{self, Finding, Remedy, Report};
+use storage::offline_inspection::{self, Finding, Remedy, Report};
 use storage::{Durability, Log, LogConfig, MetaProperties, OpenError, ReadError, Settings, Slice};
 
 use crate::harness::{self, Harness, ROOT, append, batch};
@@ -305,9 +305,9 @@ pub fn open(disk: Disk) -> Result<Harness, OpenError> {
 
 /// Returns the report of `ottla log verify`.
 pub fn verify(disk: &Disk) -> Report {
-    let held = inspect::lock(disk, Path::new(ROOT)).unwrap();
+    let held = offline_inspection::lock(disk, Path::new(ROOT)).unwrap();
     let disk: Arc<dyn env::Disk> = Arc::new(disk.clone());
-    inspect::verify(&disk, Path::new(ROOT), &held).unwrap()
+    offline_inspection::verify(&disk, Path::new(ROOT), &held).unwrap()
 }
 
 pub fn flip(disk: &Disk, path: &str, at: u64, mask: u8) {

@@ -16,7 +16,7 @@ use record::{
     BatchBuilder, Decompressor, LeaderEpoch, Offset, ProducerEpoch, ProducerId, Sequence, Timestamp, TopicId,
     TopicPartition,
 };
-use storage::validate::{Origin, Rules, Validated, validate};
+use storage::batch_validation::{Origin, Rules, Validated, validate};
 use storage::{AppendError, AppendedBatch, Identity, Log, LogDir, OpenError, Settings, Slice};
 
 pub const ROOT: &str = "/data";

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use env::sim::SeededRng;
 use record::{Batches, Offset};
+use storage::batch_validation::Origin;
 use storage::producer_state::TransactionVersion;
-use storage::validate::Origin;
 use storage::{Log, LogConfig, Settings};
 
 use super::consumer::{CLIENT, Delivered, append, end, fetch, plain, transactional};

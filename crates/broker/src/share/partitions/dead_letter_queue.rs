@@ -19,7 +19,7 @@ use super::share_partition::LeaderSharePartition;
 use crate::auto_topic_creation::creatable_topic;
 use crate::channels::broker_channel::{BrokerChannel, Purpose};
 use crate::channels::controller_channel::ControllerChannel;
-use crate::peer::Requester;
+use crate::request_sender::Requester;
 
 pub struct DeadLetterQueue {
     pub env: Env,

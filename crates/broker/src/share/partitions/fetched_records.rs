@@ -4,9 +4,9 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use coordinator::share_partition::{AcquiredRecords, LogBatch};
-use network::reply::{Chunk, Chunks};
+use network::response_sender::{Chunk, Chunks};
 use protocol::ErrorCode;
-use record::control::EndTxnMarker;
+use record::control_records::EndTxnMarker;
 use record::{BatchView, Batches};
 use replication::Partition;
 use replication::partition::{Fetched, ReadError};

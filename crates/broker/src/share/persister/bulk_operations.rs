@@ -5,7 +5,7 @@ use coordinator::group::{ShareInitialization, SharePartitions};
 use protocol::{ErrorCode, Uuid};
 
 use super::{SharePersister, share_key};
-use crate::futures::{BoxedFuture, join_all};
+use crate::future_combinators::{BoxedFuture, join_all};
 
 const AT_ONCE: usize = 1000;
 

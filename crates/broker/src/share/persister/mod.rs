@@ -21,7 +21,7 @@ use crate::channels::broker_channel::BrokerChannel;
 use crate::channels::controller_channel::ControllerChannel;
 use crate::channels::request_batcher::RequestBatcher;
 use crate::logging_rate_limit::LogLimit;
-use crate::peer::Requester;
+use crate::request_sender::Requester;
 
 /// The client of the share coordinators. Clones share the same request batches.
 #[derive(Clone)]

@@ -15,7 +15,7 @@ use protocol::{ErrorCode, Uuid};
 use record::{BrokerId, Offset};
 
 use crate::channels::broker_channel::{BrokerChannel, Purpose};
-use crate::futures::{BoxedFuture, join_all};
+use crate::future_combinators::{BoxedFuture, join_all};
 
 /// The coordinator's results, by topic id and partition index.
 type PartitionResults = BTreeMap<(Uuid, i32), ShareStateResponse>;

@@ -6,9 +6,9 @@ use coordinator_runtime::Step;
 use protocol::{ErrorCode, Uuid};
 use record::TopicId;
 
-use super::initialization::topic_name;
 use super::record::ShareChange;
 use super::record_helpers::GroupDraft;
+use super::share_state_initialization::topic_name;
 use super::state_partition_metadata::ShareTopics;
 use super::{ShareGroup, SharePartitions};
 use crate::group::modern::ModernGroup;

@@ -11,17 +11,17 @@ mod group;
 mod groups;
 mod heartbeat;
 mod heartbeat_validation;
-mod initialization;
 mod member_removal;
 mod offsets;
 mod record;
 mod record_helpers;
+mod share_state_initialization;
 mod state_partition_metadata;
 
 pub use api::{ShareGroupRequest, ShareGroupResponse, SharePartitions};
 pub use config::ShareGroupConfig;
-pub use initialization::ShareInitialization;
 pub use record::ShareChange;
+pub use share_state_initialization::ShareInitialization;
 
 pub(crate) use group::ShareGroup;
 pub(crate) use groups::ShareGroups;

@@ -8,7 +8,7 @@ use metadata::Image;
 use protocol::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use protocol::streams_group_topology_value::{Subtopology, TopicInfo};
 
-use super::status::Status;
+use super::heartbeat_status::Status;
 use super::topology::{Topology, sources};
 use crate::group::modern::HeartbeatError;
 

@@ -5,8 +5,8 @@ use protocol::streams_group_heartbeat_response::{EndpointToPartitions, StreamsGr
 
 use super::StreamsGroupConfig;
 use super::groups::StreamsSoftState;
+use super::heartbeat_status::Status;
 use super::member::Member;
-use super::status::Status;
 use super::tasks::{Task, TaskSet, by_subtopology};
 use crate::group::modern::JOIN_EPOCH;
 

@@ -11,6 +11,7 @@ mod group;
 mod groups;
 mod heartbeat;
 mod heartbeat_response;
+mod heartbeat_status;
 mod heartbeat_validation;
 mod member;
 mod member_removal;
@@ -18,7 +19,6 @@ mod offset_validation;
 mod reconciliation;
 mod record;
 mod record_helpers;
-mod status;
 mod target_assignment;
 mod tasks;
 mod topology;
@@ -40,7 +40,7 @@ impl StreamsHeartbeat {
     /// Appends the result of the topic creation to the MISSING_INTERNAL_TOPICS status.
     pub fn add_to_missing_topics(&mut self, detail: &str) {
         let mut statuses = self.response.status.iter_mut().flatten();
-        if let Some(status) = statuses.find(|status| status.status_code == status::MISSING_INTERNAL_TOPICS) {
+        if let Some(status) = statuses.find(|status| status.status_code == heartbeat_status::MISSING_INTERNAL_TOPICS) {
             status.status_detail += detail;
         }
     }

@@ -6,10 +6,10 @@ use std::path::{Component, Path};
 use std::sync::Arc;
 
 use super::bit_set::BitSet;
-use super::durability_marks::Marks;
 use super::faults::{Call, Faults};
 use super::pages::{Content, PAGE, Page, Sectors};
 use super::power_loss::{Fate, with_prerequisites};
+use super::record_durability_tracker::Marks;
 use super::{DiskWork, Operation};
 use crate::disk::DirEntry;
 use crate::sim::SeededRng;

@@ -3,12 +3,12 @@
 //!
 //! Calls take no time here. Their cost is counted in [`DiskWork`], which the simulator turns into latency.
 mod bit_set;
-mod durability_marks;
 mod faults;
 mod file_io;
 mod file_system;
 mod pages;
 mod power_loss;
+mod record_durability_tracker;
 
 use std::io::{self, IoSlice};
 use std::ops::Range;
@@ -20,9 +20,9 @@ pub use faults::{Call, Fault};
 pub use pages::{PAGE, SECTOR};
 pub use power_loss::{Effect, EffectKind, Fate, Tearing};
 
-use self::durability_marks::Marks;
 use self::faults::Misdirection;
 use self::file_system::{Crash, DiskState, Inode, InodeId, Power};
+use self::record_durability_tracker::Marks;
 use super::SeededRng;
 use crate::buffer::BLOCK;
 use crate::disk::{DirEntry, File, Lock, OpenOptions, Space};

@@ -2,8 +2,8 @@
 //! rules and error messages are those of Kafka's `ConfigHelper` and `ConfigAdminManager`.
 use std::collections::BTreeSet;
 
-use broker::loggers::{Level, Loggers, ROOT, exists};
-use broker::permissions::{self, On};
+use broker::required_acl_permissions::{self, On};
+use broker::runtime_log_levels::{Level, Loggers, ROOT, exists};
 use metadata::Resource;
 use metadata::configs::ConfigSelection;
 use protocol::ErrorCode;
@@ -99,7 +99,7 @@ fn alter(
     if !missing.is_empty() {
         return invalid(format!("Null value not supported for : {}", missing.join(", ")));
     }
-    authorize(On::Cluster).map_err(|error| (error, permissions::message(error).to_owned()))?;
+    authorize(On::Cluster).map_err(|error| (error, required_acl_permissions::message(error).to_owned()))?;
     let name = &wanted.resource_name;
     match name.parse::<i32>() {
         Ok(id) if id == own.0 => {}

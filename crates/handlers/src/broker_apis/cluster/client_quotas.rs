@@ -1,15 +1,15 @@
 //! Handles DescribeClientQuotas (KIP-546), with the filter rules of Kafka's `ClientQuotasImage`.
-use broker::permissions::{self, On};
+use broker::required_acl_permissions::{self, On};
 use metadata::{Limits, QuotaEntity};
 use protocol::ErrorCode;
 use protocol::describe_client_quotas_request::{ComponentDataView, DescribeClientQuotasRequestView};
 use protocol::describe_client_quotas_response::{DescribeClientQuotasResponse, EntityData, EntryData, ValueData};
 
-use crate::broker_apis::call::{Call, RequestResult};
+use crate::broker_apis::request_context::{Call, RequestResult};
 
 pub async fn describe(call: Call) -> RequestResult {
     let request: DescribeClientQuotasRequestView<'_> = call.request()?;
-    let allowed = call.check(On::Cluster).map_err(|error| (error, permissions::message(error).to_owned()));
+    let allowed = call.check(On::Cluster).map_err(|error| (error, required_acl_permissions::message(error).to_owned()));
     let response = match allowed.and_then(|()| filters(request.components.iter())) {
         Ok(filters) => {
             let image = call.broker.image();

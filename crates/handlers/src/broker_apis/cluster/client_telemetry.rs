@@ -7,7 +7,7 @@ use protocol::push_telemetry_request::PushTelemetryRequestView;
 use protocol::push_telemetry_response::PushTelemetryResponse;
 use protocol::{ErrorCode, Uuid};
 
-use crate::broker_apis::call::{Call, RequestResult};
+use crate::broker_apis::request_context::{Call, RequestResult};
 
 /// The ids of zstd, lz4, gzip and snappy, in the order in which clients should prefer them.
 const ACCEPTED_COMPRESSIONS: [i8; 4] = [4, 3, 1, 2];

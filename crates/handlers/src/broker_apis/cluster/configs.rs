@@ -3,8 +3,8 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::loggers::Loggers;
-use broker::permissions::{self, On};
+use broker::required_acl_permissions::{self, On};
+use broker::runtime_log_levels::Loggers;
 use metadata::configs::{BrokerConfigs, ConfigSelection};
 use metadata::{Image, Resource};
 use network::connection::{Close, RequestResult};
@@ -18,9 +18,9 @@ use protocol::{ErrorCode, View};
 use record::BrokerId;
 
 use super::broker_loggers;
-use crate::broker_apis::call::Call;
 use crate::broker_apis::find_coordinator::MALFORMED;
 use crate::broker_apis::forwarding;
+use crate::broker_apis::request_context::Call;
 
 /// The resource types that have configs.
 pub const RESOURCE_TYPES: [i8; 5] = [
@@ -67,7 +67,7 @@ impl ConfigSources<'_> {
             };
             let result = match is_served.then(|| authorize(on)) {
                 None => refused(ErrorCode::InvalidRequest, MALFORMED.to_owned()),
-                Some(Err(error)) => refused(error, permissions::message(error).to_owned()),
+                Some(Err(error)) => refused(error, required_acl_permissions::message(error).to_owned()),
                 Some(Ok(())) => self.describe_one(request, &resource),
             };
             DescribeConfigsResult {

@@ -1,11 +1,11 @@
 //! Handles DescribeCluster on a broker listener, which lists the brokers for admin clients (KIP-700).
-use client::known_voters;
+use client::voters_tagged_field;
 use metadata::disk_health::FailingDisk;
 use protocol::ErrorCode;
 use protocol::describe_cluster_request::DescribeClusterRequestView;
 use protocol::describe_cluster_response::{DescribeClusterBroker, DescribeClusterResponse};
 
-use crate::broker_apis::call::{Call, RequestResult};
+use crate::broker_apis::request_context::{Call, RequestResult};
 
 const ENDPOINT_BROKERS: i8 = 1;
 const ENDPOINT_CONTROLLERS: i8 = 2;
@@ -40,8 +40,8 @@ fn cluster(call: &Call, request: &DescribeClusterRequestView<'_>) -> DescribeClu
             ..Default::default()
         })
     });
-    let wants_voters = known_voters::find(&request.unknown_tagged_fields.to_fields(&[])).is_some();
-    let voters = || known_voters::response(call.broker.quorum.voters().iter().map(|voter| voter.key.id.0));
+    let wants_voters = voters_tagged_field::find(&request.unknown_tagged_fields.to_fields(&[])).is_some();
+    let voters = || voters_tagged_field::response(call.broker.quorum.voters().iter().map(|voter| voter.key.id.0));
     // Failing disks are reported by path, so they need Describe on the cluster, just as DescribeLogDirs does.
     let failing_disks = FailingDisk::to_field(&call.broker.replicas.placement().failing_disks().of_cluster());
     let failing_disks = failing_disks.filter(|_| call.cluster_operations(true) != 0);

@@ -2,7 +2,7 @@
 use std::collections::BTreeSet;
 
 use broker::authorizer::OPERATIONS_OMITTED;
-use broker::permissions::On;
+use broker::required_acl_permissions::On;
 use metadata::{Image, Partition, Topic};
 use protocol::describe_topic_partitions_request::DescribeTopicPartitionsRequestView;
 use protocol::describe_topic_partitions_response::{
@@ -12,7 +12,7 @@ use protocol::describe_topic_partitions_response::{
 use protocol::{ErrorCode, Uuid};
 use record::BrokerId;
 
-use crate::broker_apis::call::{Call, RequestResult};
+use crate::broker_apis::request_context::{Call, RequestResult};
 
 pub async fn handle(call: Call) -> RequestResult {
     let request: DescribeTopicPartitionsRequestView<'_> = call.request()?;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker::authorizer::OPERATIONS_OMITTED;
-use broker::permissions::On;
+use broker::required_acl_permissions::On;
 use metadata::{Image, Operation, Partition, Topic};
 use protocol::metadata_request::{MetadataRequestTopicView, MetadataRequestView};
 use protocol::metadata_response::{
@@ -14,7 +14,7 @@ use protocol::{ErrorCode, Uuid};
 use record::{BrokerId, TopicId};
 
 use crate::broker_apis::auto_topic_creation;
-use crate::broker_apis::call::{Call, RequestResult};
+use crate::broker_apis::request_context::{Call, RequestResult};
 
 pub async fn handle(call: Call) -> RequestResult {
     let request: MetadataRequestView<'_> = call.request()?;

@@ -6,7 +6,7 @@ use protocol::leave_group_request::{LeaveGroupRequestView, MemberIdentity};
 use protocol::sync_group_request::SyncGroupRequestView;
 use protocol::{ErrorCode, View};
 
-use crate::broker_apis::call::{Call, RequestResult};
+use crate::broker_apis::request_context::{Call, RequestResult};
 
 /// The first SyncGroup version that must include the protocol type and name.
 const NAMES_PROTOCOL_SINCE: i16 = 5;

@@ -1,6 +1,6 @@
 //! Handles ConsumerGroupHeartbeat and ConsumerGroupDescribe (KIP-848). They require `group.version` 1, and `consumer`
 //! in `group.coordinator.rebalance.protocols`.
-use broker::permissions::On;
+use broker::required_acl_permissions::On;
 use coordinator::group::{GroupRequest, GroupResponse};
 use protocol::consumer_group_describe_request::ConsumerGroupDescribeRequestView;
 use protocol::consumer_group_describe_response::{ConsumerGroupDescribeResponse, DescribedGroup};
@@ -9,7 +9,7 @@ use protocol::consumer_group_heartbeat_response::ConsumerGroupHeartbeatResponse;
 use protocol::{ErrorCode, View};
 
 use super::coordinator_requests::UNAUTHORIZED_TOPICS;
-use crate::broker_apis::call::{Call, RequestResult};
+use crate::broker_apis::request_context::{Call, RequestResult};
 
 pub async fn heartbeat(call: Call) -> RequestResult {
     let request = call.request::<ConsumerGroupHeartbeatRequestView<'_>>()?.to_message();

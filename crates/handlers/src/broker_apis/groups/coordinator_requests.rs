@@ -2,11 +2,11 @@
 use std::collections::BTreeSet;
 
 use broker::features::{GROUP_VERSION, SHARE_VERSION, STREAMS_VERSION};
-use broker::permissions::On;
+use broker::required_acl_permissions::On;
 use coordinator::group::{Caller, GroupRequest, GroupResponse, ShareGroupRequest, ShareGroupResponse};
 use protocol::ErrorCode;
 
-use crate::broker_apis::call::Call;
+use crate::broker_apis::request_context::Call;
 
 /// The error message for a group whose members are assigned topics that the client may not describe.
 pub const UNAUTHORIZED_TOPICS: &str = "The group has described topic(s) that the client is not authorized to describe.";

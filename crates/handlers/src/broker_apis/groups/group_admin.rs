@@ -1,7 +1,7 @@
 //! Handles DescribeGroups, ListGroups and DeleteGroups by passing them to the group coordinators.
 use std::collections::{BTreeMap, BTreeSet};
 
-use broker::permissions::On;
+use broker::required_acl_permissions::On;
 use coordinator::group::{GroupRequest, ShareGroupRequest, ShareGroupResponse};
 use protocol::delete_groups_request::DeleteGroupsRequestView;
 use protocol::delete_groups_response::{DeletableGroupResult, DeleteGroupsResponse};
@@ -11,7 +11,7 @@ use protocol::list_groups_request::ListGroupsRequestView;
 use protocol::list_groups_response::ListGroupsResponse;
 use protocol::{ErrorCode, View};
 
-use crate::broker_apis::call::{Call, RequestResult};
+use crate::broker_apis::request_context::{Call, RequestResult};
 
 pub async fn describe(call: Call) -> RequestResult {
     let request: DescribeGroupsRequestView<'_> = call.request()?;

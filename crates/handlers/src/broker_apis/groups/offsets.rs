@@ -1,6 +1,6 @@
 //! Handles OffsetCommit, OffsetFetch and OffsetDelete. As in Kafka's `KafkaApis`, the handler rejects unknown topics
 //! and maps between topic ids and names, and the group coordinator does the rest.
-use broker::permissions::On;
+use broker::required_acl_permissions::On;
 use coordinator::group::GroupRequest;
 use metadata::Image;
 use protocol::offset_commit_request::{OffsetCommitRequest, OffsetCommitRequestTopic, OffsetCommitRequestView};
@@ -19,7 +19,7 @@ use protocol::offset_fetch_response::{
 use protocol::{ErrorCode, Uuid, View};
 use record::TopicId;
 
-use crate::broker_apis::call::{Call, RequestResult};
+use crate::broker_apis::request_context::{Call, RequestResult};
 
 /// The first version of OffsetCommit and OffsetFetch that identifies topics by id.
 const IDS_SINCE: i16 = 10;

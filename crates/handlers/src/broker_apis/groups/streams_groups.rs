@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use broker::permissions::{self, On};
+use broker::required_acl_permissions::{self, On};
 use coordinator::group::{GroupRequest, GroupResponse, StreamsHeartbeat};
 use metadata::Operation;
 use protocol::streams_group_describe_request::StreamsGroupDescribeRequestView;
@@ -15,7 +15,7 @@ use protocol::streams_group_topology_description_update_response::StreamsGroupTo
 use protocol::{ErrorCode, View};
 
 use crate::broker_apis::auto_topic_creation;
-use crate::broker_apis::call::{Call, RequestResult};
+use crate::broker_apis::request_context::{Call, RequestResult};
 
 /// The maximum number of topics whose failed creation one heartbeat response reports.
 const REPORTED_FAILURES_MAX: usize = 3;
@@ -128,7 +128,7 @@ pub async fn describe(call: Call) -> RequestResult {
 pub async fn update_description(call: Call) -> RequestResult {
     let request = call.request::<StreamsGroupTopologyDescriptionUpdateRequestView<'_>>()?;
     if let (true, Err(error)) = (call.serves_streams_groups(), call.check(On::Group(request.group_id))) {
-        let (error_code, error_message) = (error.code(), Some(permissions::message(error).to_owned()));
+        let (error_code, error_message) = (error.code(), Some(required_acl_permissions::message(error).to_owned()));
         let refused = StreamsGroupTopologyDescriptionUpdateResponse { error_code, error_message, ..Default::default() };
         return call.reply(&refused);
     }

@@ -3,7 +3,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use broker::error_codes;
-use broker::permissions::On;
+use broker::required_acl_permissions::On;
 use env::Instant;
 use protocol::ErrorCode;
 use protocol::delete_records_request::DeleteRecordsRequestView;
@@ -13,7 +13,7 @@ use protocol::delete_records_response::{
 use record::Offset;
 use replication::partition::DeleteRecordsError;
 
-use crate::broker_apis::call::{Call, RequestResult};
+use crate::broker_apis::request_context::{Call, RequestResult};
 
 /// The special offset that means "delete up to the high watermark".
 const ALL: i64 = -1;

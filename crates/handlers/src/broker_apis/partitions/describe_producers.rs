@@ -1,5 +1,5 @@
 //! Handles DescribeProducers, which lists a partition's active producers to find hanging transactions (KIP-664).
-use broker::permissions::{self, On};
+use broker::required_acl_permissions::{self, On};
 use metadata::check_topic_name;
 use protocol::ErrorCode;
 use protocol::describe_producers_request::DescribeProducersRequestView;
@@ -7,7 +7,7 @@ use protocol::describe_producers_response::{
     DescribeProducersResponse, PartitionResponse, ProducerState, TopicResponse,
 };
 
-use crate::broker_apis::call::{Call, RequestResult};
+use crate::broker_apis::request_context::{Call, RequestResult};
 
 pub async fn handle(call: Call) -> RequestResult {
     let request: DescribeProducersRequestView<'_> = call.request()?;
@@ -33,7 +33,7 @@ fn refused(call: &Call, topic: &str) -> Option<(ErrorCode, String)> {
         return Some((ErrorCode::InvalidTopicException, reason));
     }
     if let Err(error) = call.check(On::Topic(topic)) {
-        return Some((error, permissions::message(error).to_owned()));
+        return Some((error, required_acl_permissions::message(error).to_owned()));
     }
     let is_known = call.broker.image().topics.by_name(topic).is_some();
     (!is_known)

@@ -11,7 +11,7 @@ use std::time::Duration;
 use broker::fetch_session::{
     FetchContext, PartitionKey, PartitionRequest, RequestedPartition, SessionRequest, TopicKey,
 };
-use broker::permissions::On;
+use broker::required_acl_permissions::On;
 use env::Instant;
 use network::connection::{Close, RequestResult};
 use network::response_memory::Reservation;
@@ -25,7 +25,7 @@ use replication::purgatory::{DelayedRequest, Registration};
 
 use self::partition::PartitionFetch;
 use self::reader::{Follower, Reader};
-use crate::broker_apis::call::Call;
+use crate::broker_apis::request_context::Call;
 
 /// The maximum number of bytes that one response copies from files into memory, where a slow client would pin them.
 const COPIED_BYTES_MAX: usize = 4 << 20;

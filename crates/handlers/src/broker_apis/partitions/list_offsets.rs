@@ -2,7 +2,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use broker::error_codes;
-use broker::permissions::On;
+use broker::required_acl_permissions::On;
 use protocol::ErrorCode;
 use protocol::list_offsets_request::{ListOffsetsPartitionView, ListOffsetsRequestView};
 use protocol::list_offsets_response::{ListOffsetsPartitionResponse, ListOffsetsResponse, ListOffsetsTopicResponse};
@@ -10,7 +10,7 @@ use record::{LeaderEpoch, Offset, Timestamp};
 use replication::partition::{Partition, Visibility};
 use storage::TimestampOffset;
 
-use crate::broker_apis::call::{Call, RequestResult};
+use crate::broker_apis::request_context::{Call, RequestResult};
 
 // Kafka's special ListOffsets timestamps. `SINCE` has the first request version that supports each.
 const LATEST: i64 = -1;

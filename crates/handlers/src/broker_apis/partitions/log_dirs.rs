@@ -1,7 +1,7 @@
 //! Handles DescribeLogDirs and AlterReplicaLogDirs, with the rules of Kafka's `ReplicaManager`.
 use std::collections::{BTreeMap, BTreeSet};
 
-use broker::permissions::On;
+use broker::required_acl_permissions::On;
 use protocol::ErrorCode;
 use protocol::alter_replica_log_dirs_request::AlterReplicaLogDirsRequestView;
 use protocol::alter_replica_log_dirs_response::{
@@ -15,7 +15,7 @@ use record::TopicPartition;
 use replication::future_replica::MoveError;
 use storage::ConfiguredDir;
 
-use crate::broker_apis::call::{Call, RequestResult};
+use crate::broker_apis::request_context::{Call, RequestResult};
 
 /// A future replica's directory name, `topic-partition.<32-character id>-future`, must fit into 255 bytes.
 const FILE_NAME_BYTES_MAX: usize = 255;
@@ -76,7 +76,7 @@ fn describe_one(
         topics: topics.collect(),
         total_bytes: i64::try_from(space.total_bytes).unwrap_or(i64::MAX),
         usable_bytes: i64::try_from(space.free_bytes).unwrap_or(i64::MAX),
-        unknown_tagged_fields: replication::log_dir_notice::write(directory, call.version),
+        unknown_tagged_fields: replication::log_dirs_tagged_field::write(directory, call.version),
         ..Default::default()
     }
 }

@@ -1,6 +1,6 @@
 //! Handles OffsetForLeaderEpoch, with which consumers detect log truncation (KIP-320).
 use broker::error_codes;
-use broker::permissions::On;
+use broker::required_acl_permissions::On;
 use protocol::ErrorCode;
 use protocol::offset_for_leader_epoch_request::{OffsetForLeaderEpochRequestView, OffsetForLeaderPartitionView};
 use protocol::offset_for_leader_epoch_response::{
@@ -8,7 +8,7 @@ use protocol::offset_for_leader_epoch_response::{
 };
 use record::{LeaderEpoch, Offset};
 
-use crate::broker_apis::call::{Call, RequestResult};
+use crate::broker_apis::request_context::{Call, RequestResult};
 
 pub async fn handle(call: Call) -> RequestResult {
     let request: OffsetForLeaderEpochRequestView<'_> = call.request()?;

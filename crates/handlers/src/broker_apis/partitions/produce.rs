@@ -20,11 +20,11 @@ use record::{BatchView, Decompressor, Timestamp};
 use replication::delayed_produce::{Outcome as Acknowledgement, PendingAppend, acknowledged};
 use replication::partition::{Acks, AppendError, Partition};
 use smallvec::SmallVec;
-use storage::validate::ValidateError;
+use storage::batch_validation::ValidateError;
 
 use self::topic_lookup::find_topic;
 use self::transaction_verification::Verified;
-use crate::broker_apis::call::Call;
+use crate::broker_apis::request_context::Call;
 
 /// The minimum timeout of a Produce. A client's timeout is meant for replication, not for the leader's own disk sync,
 /// which Kafka does not wait for.

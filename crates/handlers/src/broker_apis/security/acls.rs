@@ -2,7 +2,7 @@
 //! and error messages are those of Kafka's `AclApis`.
 use std::collections::BTreeMap;
 
-use broker::permissions::{self, On};
+use broker::required_acl_permissions::{self, On};
 use metadata::{AclFilter, Image};
 use network::connection::{Close, RequestResult};
 use protocol::ErrorCode;
@@ -11,8 +11,8 @@ use protocol::delete_acls_request::DeleteAclsRequestView;
 use protocol::describe_acls_request::DescribeAclsRequestView;
 use protocol::describe_acls_response::{AclDescription, DescribeAclsResource, DescribeAclsResponse};
 
-use crate::broker_apis::call::Call;
 use crate::broker_apis::forwarding;
+use crate::broker_apis::request_context::Call;
 
 /// The code of an UNKNOWN resource type, pattern, operation or permission. Kafka closes the connection on it.
 const UNKNOWN: i8 = 0;
@@ -22,7 +22,7 @@ pub async fn describe(call: Call) -> RequestResult {
     known([request.resource_type_filter, request.pattern_type_filter, request.operation, request.permission_type])?;
     call.reply(&match call.check(On::Cluster) {
         Ok(()) => described(call.has_authorizer().then(|| call.broker.image()).as_deref(), &request),
-        Err(error) => refused(error, permissions::message(error)),
+        Err(error) => refused(error, required_acl_permissions::message(error)),
     })
 }
 

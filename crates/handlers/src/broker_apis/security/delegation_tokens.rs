@@ -1,7 +1,7 @@
 //! Handles the delegation token APIs on a broker. As in Kafka's `KafkaApis`, the broker checks the requester, and the
 //! controller creates, renews and expires the tokens.
-use broker::peer::Requester;
-use broker::permissions::On;
+use broker::request_sender::Requester;
+use broker::required_acl_permissions::On;
 use env::tls::Secret;
 use metadata::Image;
 use protocol::ErrorCode;
@@ -18,8 +18,8 @@ use protocol::renew_delegation_token_request::RenewDelegationTokenRequestView;
 use protocol::renew_delegation_token_response::RenewDelegationTokenResponse;
 use security::Principal;
 
-use crate::broker_apis::call::{Call, RequestResult};
 use crate::broker_apis::forwarding;
+use crate::broker_apis::request_context::{Call, RequestResult};
 
 /// The error for a client that is anonymous or has itself authenticated with a delegation token.
 const REFUSED: ErrorCode = ErrorCode::DelegationTokenRequestNotAllowed;

@@ -2,7 +2,7 @@
 use protocol::sasl_authenticate_request::SaslAuthenticateRequestView;
 use protocol::sasl_handshake_request::SaslHandshakeRequestView;
 
-use crate::broker_apis::call::{Call, RequestResult};
+use crate::broker_apis::request_context::{Call, RequestResult};
 use crate::sasl_errors;
 
 pub async fn sasl_handshake(call: Call) -> RequestResult {

@@ -1,7 +1,7 @@
 //! Handles DescribeUserScramCredentials (KIP-554), with the rules of Kafka's `ScramImage`.
 use std::collections::BTreeMap;
 
-use broker::permissions::{self, On};
+use broker::required_acl_permissions::{self, On};
 use metadata::Image;
 use protocol::ErrorCode;
 use protocol::describe_user_scram_credentials_request::DescribeUserScramCredentialsRequestView;
@@ -9,7 +9,7 @@ use protocol::describe_user_scram_credentials_response::{
     CredentialInfo, DescribeUserScramCredentialsResponse, DescribeUserScramCredentialsResult,
 };
 
-use crate::broker_apis::call::{Call, RequestResult};
+use crate::broker_apis::request_context::{Call, RequestResult};
 
 pub async fn describe(call: Call) -> RequestResult {
     call.reply(&response(&call.request()?, &call.broker.image(), call.check(On::Cluster)))
@@ -21,7 +21,7 @@ pub fn response(
     authorized: Result<(), ErrorCode>,
 ) -> DescribeUserScramCredentialsResponse {
     if let Err(error) = authorized {
-        let text = permissions::message(error);
+        let text = required_acl_permissions::message(error);
         // As in Kafka, there is one result for each requested user, but with an empty user name.
         let results = request.users.iter().flatten().map(|_| refused("", error, text.to_owned()));
         return DescribeUserScramCredentialsResponse {

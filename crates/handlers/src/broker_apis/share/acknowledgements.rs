@@ -4,15 +4,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use broker::Broker;
-use broker::peer::Peer;
-use broker::permissions::On;
+use broker::request_sender::Peer;
+use broker::required_acl_permissions::On;
 use broker::share::partitions::{Acknowledged, SharePartitionKey};
 use broker::share::sessions::{SessionKey, SharePartitionId};
 use coordinator::share_partition::{AcknowledgeType, Acknowledgement};
 use protocol::{Array, ErrorCode, Uuid};
 use record::{Offset, TopicId};
 
-use crate::broker_apis::call::Call;
+use crate::broker_apis::request_context::Call;
 
 /// The maximum length of a member id: that of a UUID string, counted in UTF-16 code units as in Java.
 const MEMBER_ID_MAX: usize = 36;

@@ -1,5 +1,5 @@
 //! Handles ShareGroupHeartbeat and ShareGroupDescribe (KIP-932). They require `share.version` 1.
-use broker::permissions::On;
+use broker::required_acl_permissions::On;
 use coordinator::group::{GroupRequest, GroupResponse};
 use protocol::share_group_describe_request::ShareGroupDescribeRequestView;
 use protocol::share_group_describe_response::{DescribedGroup, ShareGroupDescribeResponse};
@@ -8,8 +8,8 @@ use protocol::share_group_heartbeat_response::ShareGroupHeartbeatResponse;
 use protocol::{ErrorCode, View};
 
 use super::acknowledgements::is_member_id;
-use crate::broker_apis::call::{Call, RequestResult};
 use crate::broker_apis::groups::coordinator_requests::UNAUTHORIZED_TOPICS;
+use crate::broker_apis::request_context::{Call, RequestResult};
 
 pub async fn heartbeat(call: Call) -> RequestResult {
     let request = call.request::<ShareGroupHeartbeatRequestView<'_>>()?.to_message();

@@ -11,7 +11,7 @@ use protocol::{ErrorCode, Uuid};
 use record::TopicId;
 
 use super::acknowledgements::{self, Batch, RequestAcknowledgements};
-use crate::broker_apis::call::{Call, RequestResult};
+use crate::broker_apis::request_context::{Call, RequestResult};
 
 pub async fn handle(call: Call) -> RequestResult {
     let request: ShareAcknowledgeRequestView<'_> = call.request()?;

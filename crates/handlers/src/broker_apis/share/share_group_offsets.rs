@@ -2,7 +2,7 @@
 //! validates each request, and the share coordinators store the offsets.
 use std::collections::{BTreeMap, BTreeSet};
 
-use broker::permissions::{self, On};
+use broker::required_acl_permissions::{self, On};
 use broker::share::persister::{StateSummary, share_key};
 use coordinator::group::{ShareGroupRequest, ShareGroupResponse, ShareInitialization, SharePartitions};
 use protocol::alter_share_group_offsets_request::{AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsRequestView};
@@ -23,7 +23,7 @@ use protocol::describe_share_group_offsets_response::{
 use protocol::{ErrorCode, Uuid, View};
 use record::{Offset, TopicId};
 
-use crate::broker_apis::call::{Call, RequestResult};
+use crate::broker_apis::request_context::{Call, RequestResult};
 
 /// Returns the error message for an error code. As in Kafka, these APIs send a message with every error.
 fn message(error: ErrorCode) -> Option<String> {
@@ -172,7 +172,7 @@ fn without_offsets(
             start_offset: Offset::NONE.0,
             lag: -1,
             error_code: error.code(),
-            error_message: Some(permissions::message(error).to_owned()),
+            error_message: Some(required_acl_permissions::message(error).to_owned()),
             ..Default::default()
         },
     };
@@ -223,7 +223,7 @@ fn refuse_topics(call: &Call, request: &mut AlterShareGroupOffsetsRequest) -> Ve
         let partitions = topic.partitions.iter().map(|partition| AlterShareGroupOffsetsResponsePartition {
             partition_index: partition.partition_index,
             error_code: error.code(),
-            error_message: Some(permissions::message(error).to_owned()),
+            error_message: Some(required_acl_permissions::message(error).to_owned()),
             ..Default::default()
         });
         refused.push(AlterShareGroupOffsetsResponseTopic {
@@ -268,7 +268,7 @@ pub async fn delete(call: Call) -> RequestResult {
         hidden.extend(lack.map(|error| DeleteShareGroupOffsetsResponseTopic {
             topic_name: topic.topic_name.clone(),
             error_code: error.code(),
-            error_message: Some(permissions::message(error).to_owned()),
+            error_message: Some(required_acl_permissions::message(error).to_owned()),
             ..Default::default()
         }));
         lack.is_none()

@@ -2,8 +2,8 @@
 //! share coordinators. As in Kafka, a request without a group, topic or partition gets an empty response.
 use std::collections::BTreeMap;
 
-use broker::futures::{BoxedFuture, join_all};
-use broker::permissions::On;
+use broker::future_combinators::{BoxedFuture, join_all};
+use broker::required_acl_permissions::On;
 use broker::share::persister::is_known;
 use coordinator::share_state::{
     ShareKey, ShareStateError, ShareStateRequest, ShareStateResponse, StateBatch, StateOperation, WriteState,
@@ -23,7 +23,7 @@ use protocol::write_share_group_state_response::{self, WriteShareGroupStateRespo
 use protocol::{Uuid, View};
 use record::Offset;
 
-use crate::broker_apis::call::{Call, RequestResult};
+use crate::broker_apis::request_context::{Call, RequestResult};
 
 /// Handles one of the five share state requests, which have the same structure but distinct generated types.
 macro_rules! serve {

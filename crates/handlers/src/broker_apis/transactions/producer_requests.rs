@@ -2,9 +2,9 @@
 //! verify that a partition belongs to a transaction.
 use std::collections::BTreeMap;
 
-use broker::futures::{BoxedFuture, join_all};
+use broker::future_combinators::{BoxedFuture, join_all};
 use broker::group_coordinator::OFFSETS_TOPIC;
-use broker::permissions::On;
+use broker::required_acl_permissions::On;
 use broker::transactions::{PartitionErrors, each, same_for_all};
 use coordinator::transaction::{Partitions, Producer, TransactionRequest};
 use protocol::ErrorCode;
@@ -22,7 +22,7 @@ use protocol::init_producer_id_response::InitProducerIdResponse;
 use record::{ProducerEpoch, ProducerId};
 
 use crate::broker_apis::auto_topic_creation;
-use crate::broker_apis::call::{Call, RequestResult};
+use crate::broker_apis::request_context::{Call, RequestResult};
 
 // The first versions that return PRODUCER_FENCED instead of INVALID_PRODUCER_EPOCH (KIP-588).
 const INIT_SAYS_FENCED_SINCE: i16 = 4;

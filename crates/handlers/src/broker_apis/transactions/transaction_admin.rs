@@ -1,7 +1,7 @@
 //! Handles ListTransactions and DescribeTransactions (KIP-664), like Kafka's `TransactionStateManager`.
 use std::collections::BTreeSet;
 
-use broker::permissions::On;
+use broker::required_acl_permissions::On;
 use coordinator::transaction::{Transaction, TransactionState as State};
 use protocol::ErrorCode;
 use protocol::describe_transactions_request::DescribeTransactionsRequestView;
@@ -9,7 +9,7 @@ use protocol::describe_transactions_response::{DescribeTransactionsResponse, Top
 use protocol::list_transactions_request::ListTransactionsRequestView;
 use protocol::list_transactions_response::{self, ListTransactionsResponse};
 
-use crate::broker_apis::call::{Call, RequestResult};
+use crate::broker_apis::request_context::{Call, RequestResult};
 
 /// Kafka's transaction states that do not exist here. They are valid in a state filter but match nothing.
 const NEVER_LISTED: [&str; 2] = ["Dead", "PrepareEpochFence"];

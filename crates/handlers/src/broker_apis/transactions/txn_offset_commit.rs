@@ -2,7 +2,7 @@
 //! transaction, and the group coordinator then writes the pending offsets.
 use broker::error_codes;
 use broker::group_coordinator::OFFSETS_TOPIC;
-use broker::permissions::On;
+use broker::required_acl_permissions::On;
 use coordinator::group::GroupRequest;
 use coordinator::transaction::{Partitions, Producer};
 use metadata::Image;
@@ -17,7 +17,7 @@ use record::{ProducerEpoch, ProducerId, Sequence, TopicId};
 use storage::VerificationGuard;
 use storage::producer_state::ProducerBatch;
 
-use crate::broker_apis::call::{Call, RequestResult};
+use crate::broker_apis::request_context::{Call, RequestResult};
 
 /// The first TxnOffsetCommit version that identifies topics by id.
 const IDS_SINCE: i16 = 6;

@@ -1,6 +1,6 @@
 //! Handles WriteTxnMarkers from transaction coordinators, and from the admin tool that aborts hanging transactions.
-use broker::futures::{BoxedFuture, join_all};
-use broker::permissions::On;
+use broker::future_combinators::{BoxedFuture, join_all};
+use broker::required_acl_permissions::On;
 use broker::transaction_marker::Marker;
 use broker::transactions::same_for_all;
 use coordinator::transaction::{Partitions, Producer};
@@ -12,7 +12,7 @@ use protocol::write_txn_markers_response::{
 };
 use record::{ProducerEpoch, ProducerId};
 
-use crate::broker_apis::call::{Call, RequestResult};
+use crate::broker_apis::request_context::{Call, RequestResult};
 
 pub async fn handle(call: Call) -> RequestResult {
     let request: WriteTxnMarkersRequestView<'_> = call.request()?;

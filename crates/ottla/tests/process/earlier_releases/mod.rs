@@ -2,8 +2,8 @@
 //! build must serve the same data as the release that wrote them.
 //!
 //! `OTTLA_WRITE_PAST=<release>=<binary>` makes the directories of one more release with its binary (docs/format.md).
-mod archive;
 mod data_dump;
+mod tar_archive;
 mod workload;
 
 use std::path::{Path, PathBuf};
@@ -69,7 +69,7 @@ fn directories_of_earlier_releases_open_and_hold_what_they_held() {
     for release in RELEASES {
         for end in ["stopped", "killed"] {
             let home = TestDir::new("past");
-            archive::unpack(&kept(release, &format!("{end}.tar.zst")), &home.data());
+            tar_archive::unpack(&kept(release, &format!("{end}.tar.zst")), &home.data());
             let told = std::fs::read_to_string(kept(release, &format!("{end}.txt"))).unwrap();
             verify(&home);
             let broker = Broker::start_with(&home, &arguments(release));
@@ -140,7 +140,7 @@ fn write(release: &str, binary: &Path, end: &str) {
         // The broker is killed while the last records are only in its write-ahead journal, and not yet in a segment.
         _ => broker.kill(),
     }
-    archive::pack(&home.data(), &archive);
+    tar_archive::pack(&home.data(), &archive);
     let broker = start(release, binary, &home);
     std::fs::write(kept(release, &format!("{end}.txt")), account(&mut RawClient::connect(broker.address))).unwrap();
 }

@@ -15,8 +15,8 @@ use tokio::sync::{Notify, oneshot};
 
 use super::fetched_batches::{self, FetchedBatches};
 use super::network::{Network, ReceivedResponse};
-use super::problem_log::ProblemLog;
-use super::queued_effect::{EventPayload, QueuedEffect};
+use super::queued_io_action::{EventPayload, QueuedEffect};
+use super::warning_deduplication::ProblemLog;
 use crate::kraft::message::{QuorumRequest, QuorumResponse};
 use crate::kraft::state_machine::{Anomaly, DIVERGED_REMEDY, Effect, RaftStateMachine, RequestFailure, Token};
 use crate::kraft::store::{SnapshotPartFile, Store};

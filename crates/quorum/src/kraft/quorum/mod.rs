@@ -3,11 +3,11 @@ mod driver;
 mod events;
 mod fetched_batches;
 mod network;
-mod problem_log;
-mod queued_effect;
+mod queued_io_action;
 mod request_handlers;
 #[cfg(test)]
 mod tests;
+mod warning_deduplication;
 
 use std::path::Path;
 use std::sync::Arc;
@@ -23,7 +23,7 @@ use tokio::sync::oneshot;
 use self::driver::{Driver, Phase};
 pub use self::events::{Event, Events, SnapshotStream};
 pub use self::network::{Network, ReceivedResponse, SocketNetwork};
-use self::queued_effect::EventPayload;
+use self::queued_io_action::EventPayload;
 use super::message::Leader;
 use super::records;
 use super::replica::{Endpoints, ReplicaKey};

@@ -22,7 +22,7 @@ use protocol::vote_request::VoteRequest;
 use protocol::vote_response::VoteResponse;
 
 use super::Quorum;
-use super::queued_effect::EventPayload;
+use super::queued_io_action::EventPayload;
 use crate::kraft::message::{FetchOutcome, Identity, QuorumRequest, QuorumResponse, ResponseBody};
 use crate::kraft::store::{BATCH_BYTES_MAX, is_damage};
 use crate::kraft::wire::inbound::{self, RequestContext, WallClock};

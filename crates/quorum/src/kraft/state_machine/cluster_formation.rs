@@ -15,7 +15,7 @@ use super::planted_bugs::Bug;
 use super::request_tracker::{Peer, RequestKind};
 use super::responses::NextRequest;
 use super::{Anomaly, Config, Effect, EpochState, RaftStateMachine};
-use crate::kraft::log_view::LogView;
+use crate::kraft::log_offsets_and_epochs::LogView;
 use crate::kraft::message::{Identity, RequestBody};
 use crate::kraft::replica::{Endpoints, ReplicaKey};
 use crate::kraft::voters::{BEFORE_THE_LOG, Voter, VoterChange, VoterHistory, VoterSet};

@@ -9,7 +9,7 @@ use record::{LeaderEpoch, Offset};
 use super::leader_state::DelayedFetch;
 use super::planted_bugs::Bug;
 use super::{Anomaly, Effect, EpochState, RaftStateMachine, Token};
-use crate::kraft::log_view::FetchValidation;
+use crate::kraft::log_offsets_and_epochs::FetchValidation;
 use crate::kraft::message::{Fetch, FetchOutcome, QuorumResponse, ResponseBody};
 use crate::kraft::replica::ReplicaKey;
 

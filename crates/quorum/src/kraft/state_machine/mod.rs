@@ -6,19 +6,19 @@
 //! leader that a power loss could still undo.
 mod cluster_formation;
 mod describe_quorum;
-mod duplicate_check;
-mod effects;
+mod duplicate_node_detection;
 mod epoch_election;
 mod fetch_handler;
 mod leader_state;
 mod no_leader_reason;
+mod output_actions;
 mod planted_bugs;
 mod poll;
 mod request_tracker;
 mod requests;
 mod responses;
 mod snapshots;
-mod standalone_start;
+mod standalone_controller_startup;
 mod startup_log_check;
 mod stuck_disk;
 #[cfg(test)]
@@ -37,18 +37,20 @@ use record::{BrokerId, LeaderEpoch, Offset, OffsetAndEpoch};
 use self::cluster_formation::Discovery;
 pub use self::cluster_formation::{BlockerReason, FormationBlocker, InitialVoter};
 pub use self::describe_quorum::{QuorumDescription, ReplicaDescription};
-use self::duplicate_check::DuplicateCheck;
-pub use self::effects::{Anomaly, Append, AppendError, ControlRecord, DIVERGED_REMEDY, Effect, ElectionState, Token};
+use self::duplicate_node_detection::DuplicateCheck;
 use self::epoch_election::EpochElection;
 use self::leader_state::LeaderState;
+pub use self::output_actions::{
+    Anomaly, Append, AppendError, ControlRecord, DIVERGED_REMEDY, Effect, ElectionState, Token,
+};
 use self::planted_bugs::Bug;
 use self::request_tracker::{Peer, RequestTracker};
 pub use self::responses::RequestFailure;
 pub use self::snapshots::SnapshotVoters;
-pub use self::standalone_start::Standalone;
+pub use self::standalone_controller_startup::Standalone;
 use self::startup_log_check::StartupLogCheck;
 use self::voter_probes::Probes;
-use super::log_view::LogView;
+use super::log_offsets_and_epochs::LogView;
 use super::message::{Leader, QuorumResponse};
 use super::replica::ReplicaKey;
 use super::voters::{Voter, VoterChange, VoterHistory, VoterSet};

@@ -7,7 +7,7 @@ use env::Instant;
 use record::BrokerId;
 
 use super::RaftStateMachine;
-use super::effects::names;
+use super::output_actions::names;
 use super::voter_probes::Target;
 use crate::kraft::voters::Voter;
 

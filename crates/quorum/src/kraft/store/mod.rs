@@ -1,8 +1,8 @@
 //! The storage of the metadata log: a log directory that holds only this log, its snapshots and the vote files.
 mod bootstrap_checkpoint;
 mod initial_snapshot;
-mod inspection;
 mod io_thread;
+mod offline_log_reader;
 mod recovery;
 mod snapshots;
 mod vote_files;
@@ -18,8 +18,8 @@ use storage::{AppendError, Log, LogConfig, LogDir, LogListener, Offline, Read, R
 
 pub use self::bootstrap_checkpoint::BootstrapCheckpoint;
 pub use self::initial_snapshot::InitialSnapshot;
-pub use self::inspection::{BatchContent, InspectedBatch, InspectedLog, inspect, is_quorum};
 pub use self::io_thread::IoThread;
+pub use self::offline_log_reader::{BatchContent, InspectedBatch, InspectedLog, inspect, is_quorum};
 pub use self::recovery::{OpenError, OpenedStore, open};
 pub use self::snapshots::{
     BATCH_BYTES_MAX, SnapshotFiles, SnapshotPartFile, SnapshotReader, SnapshotRecords, SnapshotWriter, is_damage,

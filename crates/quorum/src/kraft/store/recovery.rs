@@ -18,7 +18,7 @@ use super::io_thread::IoThread;
 use super::snapshots::{SnapshotFiles, is_damage};
 use super::vote_files::VoteFiles;
 use super::{Store, create_log};
-use crate::kraft::log_view::LogView;
+use crate::kraft::log_offsets_and_epochs::LogView;
 use crate::kraft::records;
 use crate::kraft::state_machine::{ElectionState, RecoveredState};
 use crate::kraft::voters::{VoterChange, VoterHistory, VoterSet};

@@ -26,7 +26,7 @@ use protocol::vote_response::{self, VoteResponse};
 use protocol::{ErrorCode, Records, Uuid};
 use record::{BrokerId, LeaderEpoch, Offset, OffsetAndEpoch};
 
-use super::{PARTITION, TOPIC, log_report, voter_of};
+use super::{PARTITION, TOPIC, log_state_tagged_field, voter_of};
 use crate::kraft::message::{
     Fetch, FetchOutcome, FetchSnapshot, Identity, Leader, QuorumRequest, QuorumResponse, RequestBody, ResponseBody,
 };
@@ -456,7 +456,7 @@ pub fn identity_response(identity: &Identity, version: i16) -> DescribeQuorumRes
         high_watermark: -1,
         current_voters: identity.seen.iter().map(state).collect(),
         observers: identity.own.iter().map(own).collect(),
-        unknown_tagged_fields: log_report::encode(identity).into_iter().collect(),
+        unknown_tagged_fields: log_state_tagged_field::encode(identity).into_iter().collect(),
         ..Default::default()
     };
     DescribeQuorumResponse { topics: vec![quorum_topic(partition)], ..Default::default() }

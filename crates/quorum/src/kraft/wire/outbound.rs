@@ -27,7 +27,7 @@ use protocol::vote_response::VoteResponse;
 use protocol::{ErrorCode, Records, Uuid};
 use record::{BrokerId, LeaderEpoch, Offset, OffsetAndEpoch};
 
-use super::{PARTITION, TOPIC, error_of, id_of, leader_of, log_report};
+use super::{PARTITION, TOPIC, error_of, id_of, leader_of, log_state_tagged_field};
 use crate::kraft::message::{
     Fetch, FetchOutcome, FetchSnapshot, Identity, QuorumRequest, QuorumResponse, ResponseBody,
 };
@@ -423,13 +423,13 @@ pub fn identity(cluster: DescribeClusterResponse, quorum: Option<DescribeQuorumR
         match id_of(partition.leader_id) {
             Some(leader) => {
                 identity.own = voters.into_iter().find(|voter| voter.id == leader);
-                identity.log = Some(log_report::of_leader(&partition));
+                identity.log = Some(log_state_tagged_field::of_leader(&partition));
             }
             None => {
                 let own = partition.observers.first();
                 identity.process = own.map(|own| own.last_caught_up_timestamp).filter(|process| *process >= 0);
                 (identity.own, identity.seen) = (own.and_then(key), voters);
-                log_report::decode(&partition.unknown_tagged_fields, &mut identity);
+                log_state_tagged_field::decode(&partition.unknown_tagged_fields, &mut identity);
             }
         }
     }

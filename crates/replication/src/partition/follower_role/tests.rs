@@ -3,7 +3,7 @@ use std::time::Duration;
 
 use env::sim::{Settings, World};
 use record::{BatchBuilder, BrokerId, Compression, TopicId, TopicPartition};
-use storage::validate::Rules;
+use storage::batch_validation::Rules;
 use storage::{Identity, LogConfig, LogDir};
 
 use super::*;
@@ -137,7 +137,8 @@ fn truncated_records_are_set_aside_unless_only_ordinary_failovers_followed_them(
             let asked = partition.position(EPOCH).expect("it follows");
             partition.truncate_to_leader(&asked, LeaderEpoch(0), Offset(2)).await.expect("it follows in this epoch");
             assert_eq!(partition.log().ends().log_end, Offset(2), "{case}");
-            let kept = storage::set_aside::batches(&*env.disk, "/data".as_ref(), partition.name()).expect("readable");
+            let kept =
+                storage::set_aside_backups::batches(&*env.disk, "/data".as_ref(), partition.name()).expect("readable");
             assert_eq!(kept, Vec::from_iter(is_kept.then(|| dropped.to_vec())), "{case}");
             assert_eq!(partition.directory().set_aside_count(), usize::from(is_kept), "{case}");
         });
@@ -159,7 +160,8 @@ fn a_log_that_can_only_be_reset_is_set_aside_whole() {
         let asked = partition.position(EPOCH).expect("it follows");
         partition.truncate_to_leader(&asked, EPOCH, Offset(101)).await.expect("it follows in this epoch");
         assert_eq!(partition.log().ends().log_end, Offset(100));
-        let kept = storage::set_aside::batches(&*env.disk, "/data".as_ref(), partition.name()).expect("readable");
+        let kept =
+            storage::set_aside_backups::batches(&*env.disk, "/data".as_ref(), partition.name()).expect("readable");
         assert_eq!(kept.len(), 3);
     });
 }

@@ -9,11 +9,11 @@ use env::sim::SeededRng;
 use protocol::Uuid;
 
 use super::ProducerPlan;
-use crate::checks::partition_state::TopicIdPartition;
-use crate::checks::records::{BatchKey, Deletion, sequence_after};
 use crate::clients::batches::{BuiltBatch, make, make_keyed};
-use crate::clients::context::{ClientContext, Phase};
 use crate::clients::leader_cache::LeaderCache;
+use crate::clients::shared_client_state::{ClientContext, Phase};
+use crate::invariant_checks::partition_snapshots::TopicIdPartition;
+use crate::invariant_checks::record_invariants::{BatchKey, Deletion, sequence_after};
 
 /// How many batches of a producer the broker remembers for deduplication, as in Kafka.
 const BATCHES_IN_FLIGHT_MAX: usize = 5;

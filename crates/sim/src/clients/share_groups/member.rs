@@ -13,8 +13,8 @@ use protocol::share_group_heartbeat_response::ShareGroupHeartbeatResponse;
 use super::session::OpenSession;
 use super::{GROUPS, ShareGroupContext, TOPIC};
 use crate::clients::connection_pool::ConnectionPool;
-use crate::clients::context::Phase;
 use crate::clients::retrying_client::{Destination, GivenUp, RetryingClient};
+use crate::clients::shared_client_state::Phase;
 
 const HEARTBEAT_VERSION: i16 = 1;
 

@@ -7,8 +7,8 @@ use protocol::{ErrorCode, Records};
 use record::{BatchBuilder, Compression, Timestamp};
 
 use super::{PARTITIONS, ShareGroupContext, TOPIC};
-use crate::clients::context::Phase;
 use crate::clients::retrying_client::{Destination, RetryingClient};
+use crate::clients::shared_client_state::Phase;
 
 const PRODUCE_VERSION: i16 = 9;
 const RECORDS_MAX: usize = 12;

@@ -15,8 +15,8 @@ use super::checker::{AcknowledgeType, Delivery, Exchange, LeaderEpochRange, Sess
 use super::member::Member;
 use super::{GROUPS, ShareGroupContext};
 use crate::clients::connection::ConnectionError;
-use crate::clients::context::Phase;
 use crate::clients::retrying_client::Destination;
+use crate::clients::shared_client_state::Phase;
 
 const FETCH_VERSION: i16 = 2;
 const ACKNOWLEDGE_VERSION: i16 = 2;

@@ -15,8 +15,8 @@ use protocol::streams_group_heartbeat_response::{StreamsGroupHeartbeatResponse, 
 
 use super::checker::Task;
 use super::{CHANGELOG, GROUP, SESSION, SUBTOPOLOGY, StreamsGroupContext, TOPIC};
-use crate::clients::context::Phase;
 use crate::clients::retrying_client::{Destination, GivenUp, RetryingClient};
+use crate::clients::shared_client_state::Phase;
 
 const HEARTBEAT_VERSION: i16 = 1;
 const OFFSET_COMMIT_VERSION: i16 = 9;

@@ -6,14 +6,14 @@ use std::time::Duration;
 use env::sim::SeededRng;
 use protocol::Records;
 use protocol::fetch_response::PartitionData;
-use record::control::{ControlKind, EndTxnMarker};
+use record::control_records::{ControlKind, EndTxnMarker};
 use record::{BatchView, Batches, Decompressor};
 
 use super::checker::RecordId;
 use super::{PARTITIONS, TransactionContext};
-use crate::checks::partition_state::BatchSummary;
-use crate::clients::context::Phase;
 use crate::clients::retrying_client::{GivenUp, Isolation, RetryingClient};
+use crate::clients::shared_client_state::Phase;
+use crate::invariant_checks::partition_snapshots::BatchSummary;
 
 pub struct CommittedConsumer {
     pub context: TransactionContext,

@@ -20,8 +20,8 @@ use record::{BatchBuilder, Compression, ProducerEpoch, ProducerId, Sequence, Tim
 
 use super::checker::RecordId;
 use super::{PARTITIONS, TOPIC, TransactionContext, group_of, transactional_id};
-use crate::clients::context::Phase;
 use crate::clients::retrying_client::{Destination, GivenUp, RetryingClient};
+use crate::clients::shared_client_state::Phase;
 
 const INIT_PRODUCER_ID_VERSION: i16 = 4;
 const ADD_PARTITIONS_VERSION: i16 = 3;

@@ -2,36 +2,36 @@
 //! offsets, the segment list and the in-memory tail, which must stay consistent; `LogState::check` asserts that when
 //! the lock is released. Nothing here does disk I/O or queues the log for a worker.
 mod compaction;
-mod files;
 mod lock_guard;
 mod offsets;
-mod operation;
+mod pending_journaled_operations;
 mod producer_snapshots;
-mod queues;
+mod segment_list;
+mod worker_queue_membership;
 
 use std::collections::VecDeque;
 use std::ops::Range;
 use std::sync::Arc;
 
 pub(crate) use compaction::CompactionState;
-pub(crate) use files::{DirectoryState, LogFiles};
 pub(crate) use lock_guard::LockedLogState;
 pub(crate) use offsets::{LogEnds, LogPosition};
-pub(crate) use operation::{LogOperation, Replacement};
+pub(crate) use pending_journaled_operations::{LogOperation, Replacement};
 use producer_snapshots::SnapshotSchedule;
-pub(crate) use queues::QueueMembership;
 use record::{Offset, Timestamp};
+pub(crate) use segment_list::{DirectoryState, LogFiles};
+pub(crate) use worker_queue_membership::QueueMembership;
 
 use super::append::NewBatch;
 use super::{LogListener, LogStartError, Verifications, resolve};
-use crate::context::TicketSender;
+use crate::in_memory_log_tail::Tail;
 use crate::journal::record::SegmentPosition;
 use crate::leader_epochs::LeaderEpochs;
-use crate::log_tail::Tail;
+use crate::log_dir_shared_state::TicketSender;
 use crate::memory_budget::MemoryBudget;
 use crate::producer_state::ProducerState;
-use crate::roll::{IncomingBatch, RollRules, should_roll};
 use crate::segment::{BatchPosition, FilePosition, IndexSettings, Segment, SegmentSummary};
+use crate::segment_roll::{IncomingBatch, RollRules, should_roll};
 use crate::settings::{Durability, LogConfig};
 
 pub(crate) struct LogState {

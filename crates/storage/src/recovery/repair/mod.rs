@@ -1,7 +1,7 @@
 //! Makes a log's files match its recovery plan: journaled data is written to the segments again, anything beyond the
 //! end is truncated, and the files are synced. A repair is idempotent, so a crash during it is harmless.
-mod files;
-mod lost_ranges;
+mod damaged_log_repair;
+mod file_reconciliation;
 mod segment_scan;
 
 use std::collections::VecDeque;
@@ -15,13 +15,13 @@ use record::{BatchView, Batches, Offset, Timestamp};
 
 use super::OpenError;
 use super::plan::{JournaledRange, RangeSource, RecoveryPlan};
-use crate::context::LogDirContext;
+use crate::in_memory_log_tail::Tail;
 use crate::journal::record::SegmentPosition;
 use crate::journal::scan::JournalScanner;
-use crate::layout;
 use crate::leader_epochs::LeaderEpochs;
 use crate::log::state::LogPosition;
-use crate::log_tail::Tail;
+use crate::log_dir_layout;
+use crate::log_dir_shared_state::LogDirContext;
 use crate::memory_budget::MemoryBudget;
 use crate::producer_state::ProducerState;
 use crate::segment::{BatchPosition, FilePosition, IndexSettings, OpenFiles, Segment, SegmentSummary};
@@ -103,7 +103,7 @@ impl LogRepair {
     ) -> LogRepair {
         // If the recovery point has ever advanced, the log's directory exists durably.
         let is_known = plan.synced.place.position > 0 || plan.synced.place.segment > plan.log_start;
-        let backup_dir = (plan.set_aside > 0).then(|| layout::set_aside_dir(&directory, plan.set_aside));
+        let backup_dir = (plan.set_aside > 0).then(|| log_dir_layout::set_aside_dir(&directory, plan.set_aside));
         LogRepair {
             env: shared.env.clone(),
             files: shared.files.clone(),

@@ -4,7 +4,7 @@ use env::sim::SeededRng;
 use record::{Offset, Timestamp};
 
 use super::super::*;
-use super::model::Model;
+use super::reference_model::Model;
 
 fn grown(seed: u64) -> Model {
     let mut model = Model::new(seed);

@@ -3,7 +3,7 @@
 use record::{Offset, Timestamp};
 
 use super::super::*;
-use super::model::Model;
+use super::reference_model::Model;
 
 fn grown(seed: u64, batches: usize) -> Model {
     let mut model = Model::new(seed);

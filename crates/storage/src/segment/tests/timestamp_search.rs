@@ -3,7 +3,7 @@
 use record::{BatchView, Decompressor, Offset, Records, Timestamp};
 
 use super::super::*;
-use super::model::Model;
+use super::reference_model::Model;
 
 /// Builds a segment whose timestamps mostly increase, but sometimes repeat or jump far back.
 fn grown(seed: u64) -> Model {

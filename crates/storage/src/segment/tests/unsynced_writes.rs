@@ -10,7 +10,7 @@ use env::File;
 use record::Timestamp;
 
 use super::super::*;
-use super::model::Model;
+use super::reference_model::Model;
 
 /// A file wrapper that syncs the segment in the middle of each write, as another thread might.
 struct SyncedMeanwhile {

@@ -4,11 +4,11 @@ use std::sync::Arc;
 use broker::fetch_session::{
     FetchedPartition, PartitionKey, PartitionRequest, PartitionResult, RequestedPartition, TopicKey,
 };
-use broker::permissions::On;
+use broker::required_acl_permissions::On;
 use broker::{NodeAddress, error_codes};
 use metadata::Topics;
-use network::reply::{Chunk, Chunks};
 use network::response_memory::Reservation;
+use network::response_sender::{Chunk, Chunks};
 use protocol::fetch_response::{AbortedTransaction, EpochEndOffset, LeaderIdAndEpoch, NodeEndpoint, PartitionData};
 use protocol::{ErrorCode, Records};
 use record::{LeaderEpoch, Offset, TopicId};
@@ -16,7 +16,7 @@ use replication::partition::{Fetch, Fetched, Partition, ReadError};
 use storage::{FileSlice, Slice};
 
 use super::reader::Reader;
-use crate::broker_apis::call::Call;
+use crate::broker_apis::request_context::Call;
 
 /// From this size, a cached file range is sent with `sendfile`. For a smaller one, a copy and `writev` are cheaper.
 const SEND_FILE_BYTES_MIN: usize = 64 * 1024;

@@ -4,7 +4,7 @@ use record::{BrokerId, Offset};
 use replication::partition::{Fetched, LeaderEnds, Visibility};
 use replication::purgatory::WaitCondition;
 
-use crate::broker_apis::call::Call;
+use crate::broker_apis::request_context::Call;
 
 /// The replica id of Kafka's debugging consumer, which reads up to the log end offset.
 const DEBUGGING_REPLICA_ID: i32 = -2;

@@ -1,12 +1,12 @@
 //! Finds and authorizes a topic of a Produce request, by name or, from version 13, by id.
 use std::sync::Arc;
 
-use broker::permissions::On;
+use broker::required_acl_permissions::On;
 use metadata::Topic;
 use protocol::{ErrorCode, Uuid};
 use record::TopicId;
 
-use crate::broker_apis::call::Call;
+use crate::broker_apis::request_context::Call;
 
 pub fn find_topic(call: &Call, name: &str, id: Uuid) -> Result<Arc<Topic>, ErrorCode> {
     let image = call.broker.image();

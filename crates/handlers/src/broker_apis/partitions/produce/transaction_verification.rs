@@ -4,17 +4,17 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use broker::error_codes;
-use broker::permissions::On;
+use broker::required_acl_permissions::On;
 use coordinator::transaction::{Partitions, Producer};
 use protocol::ErrorCode;
 use protocol::produce_request::{ProduceRequestView, TopicProduceDataView};
 use record::BatchView;
 use storage::VerificationGuard;
+use storage::batch_validation::Origin;
 use storage::producer_state::ProducerBatch;
-use storage::validate::Origin;
 
 use super::topic_lookup::find_topic;
-use crate::broker_apis::call::Call;
+use crate::broker_apis::request_context::Call;
 
 /// The first Produce version in which the broker, not the producer, adds partitions to the transaction.
 const ADDS_SINCE: i16 = 12;

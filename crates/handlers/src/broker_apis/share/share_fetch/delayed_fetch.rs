@@ -2,21 +2,21 @@
 use std::sync::Arc;
 
 use broker::error_codes;
-use broker::permissions::On;
+use broker::required_acl_permissions::On;
 use broker::share::partitions::{self, FetchLock, LeaderSharePartition, ReadAttempt, ReadRecords};
 use broker::share::sessions::{PartitionOutcome, RequestedSharePartition, SessionKey, SharePartitionId};
 use coordinator::share_partition::{
     AcquireMode, AcquireRequest, AcquiredRecords, FetchedBatches as Read, SharePartitionConfig,
 };
 use env::Instant;
-use network::reply::{Chunk, Chunks};
+use network::response_sender::{Chunk, Chunks};
 use protocol::ErrorCode;
 use record::Offset;
 use replication::Partition;
 use replication::partition::{Fetch, Fetched, ReadError, Visibility};
 use replication::purgatory::{DelayedRequest, Registration, WaitCondition};
 
-use crate::broker_apis::call::Call;
+use crate::broker_apis::request_context::Call;
 use crate::broker_apis::share::acknowledgements::key_of;
 
 /// The maximum number of bytes read for one response, which stay in memory until the client has received them.

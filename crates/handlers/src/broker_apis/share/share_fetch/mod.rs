@@ -10,7 +10,7 @@ use broker::share::sessions::{
 };
 use coordinator::share_partition::AcquireMode;
 use network::connection::{Close, RequestResult};
-use network::reply::Chunk;
+use network::response_sender::Chunk;
 use protocol::share_fetch_request::ShareFetchRequestView;
 use protocol::share_fetch_response::ShareFetchResponse;
 use protocol::{ErrorCode, Uuid};
@@ -19,7 +19,7 @@ use record::TopicId;
 use self::delayed_fetch::{FetchLimits, PartitionResult};
 use self::response::ResponseBuilder;
 use super::acknowledgements::{self, Batch, RequestAcknowledgements};
-use crate::broker_apis::call::Call;
+use crate::broker_apis::request_context::Call;
 
 /// The fields of a ShareFetch that the handler needs, so that the decoded request is not kept while it waits.
 struct Request {

@@ -3,14 +3,14 @@ use std::collections::BTreeMap;
 
 use broker::NodeAddress;
 use broker::share::sessions::SharePartitionId;
-use network::reply::Chunks;
+use network::response_sender::Chunks;
 use protocol::share_fetch_response::{
     AcquiredRecords, LeaderIdAndEpoch, NodeEndpoint, PartitionData, ShareFetchResponse, ShareFetchableTopicResponse,
 };
 use protocol::{ErrorCode, Records, Uuid};
 
 use super::delayed_fetch::PartitionResult;
-use crate::broker_apis::call::Call;
+use crate::broker_apis::request_context::Call;
 use crate::broker_apis::share::acknowledgements;
 
 pub struct ResponseBuilder<'c> {

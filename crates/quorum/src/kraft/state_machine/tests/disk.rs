@@ -5,7 +5,7 @@ use env::sim::SeededRng;
 use protocol::Uuid;
 use record::{LeaderEpoch, Offset, OffsetAndEpoch};
 
-use crate::kraft::log_view::LogView;
+use crate::kraft::log_offsets_and_epochs::LogView;
 use crate::kraft::message::Batch;
 use crate::kraft::state_machine::{ElectionState, RecoveredState, SnapshotVoters};
 use crate::kraft::voters::VoterChange;

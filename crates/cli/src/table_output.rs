@@ -1,0 +1,127 @@
+//! Prints rows of results as an aligned table or as JSON.
+use clap::ValueEnum;
+use serde::Serialize;
+use serde_json::{Map, Value};
+
+use crate::command_error::Failure;
+use crate::standard_streams::Console;
+
+#[derive(Clone, Copy, Debug, Default, Eq, PartialEq, ValueEnum)]
+pub enum Output {
+    #[default]
+    Table,
+    /// One array of JSON objects
+    Json,
+}
+
+/// A table with named columns. Column names have no spaces, so that `awk` can split the heading line.
+#[derive(Debug)]
+pub struct Table {
+    columns: &'static [&'static str],
+    rows: Vec<Vec<Value>>,
+}
+
+impl Table {
+    pub fn new(columns: &'static [&'static str]) -> Table {
+        Table { columns, rows: Vec::new() }
+    }
+
+    /// Builds a table from the fields of `rows`. A column shows the field of its name in lower case, unless it is written
+    /// as `HEADING=field`.
+    pub fn of(columns: &'static [&'static str], rows: impl IntoIterator<Item = impl Serialize>) -> Table {
+        let keys: Vec<String> = columns.iter().map(|column| heading_and_key(column).1).collect();
+        let cells =
+            |row: Value| keys.iter().map(|key| row.get(key).expect("each column names a field").clone()).collect();
+        Table { columns, rows: rows.into_iter().map(to_json).map(cells).collect() }
+    }
+
+    pub fn row(&mut self, row: Vec<Value>) {
+        assert_eq!(row.len(), self.columns.len(), "a cell for each column");
+        self.rows.push(row);
+    }
+
+    pub fn print(&self, output: Output, console: &mut Console) -> Result<(), Failure> {
+        match output {
+            Output::Table => {
+                for line in self.lines() {
+                    console.print(&line)?;
+                }
+                Ok(())
+            }
+            Output::Json => {
+                let object = |row: &Vec<Value>| {
+                    let names = self.columns.iter().map(|column| heading_and_key(column).1);
+                    Value::Object(names.zip(row.iter().cloned()).collect::<Map<_, _>>())
+                };
+                console.print(&Value::Array(self.rows.iter().map(object).collect()).to_string())
+            }
+        }
+    }
+
+    /// Formats the table's lines. Each column is as wide as its widest cell, and numbers are right-aligned.
+    fn lines(&self) -> Vec<String> {
+        let head: Vec<String> = self.columns.iter().map(|column| heading_and_key(column).0.to_owned()).collect();
+        let cells: Vec<Vec<String>> = self.rows.iter().map(|row| row.iter().map(cell).collect()).collect();
+        let width = |column: usize| {
+            let widths = cells.iter().map(|row| row[column].chars().count());
+            widths.max().unwrap_or(0).max(head[column].chars().count())
+        };
+        let widths: Vec<usize> = (0..self.columns.len()).map(width).collect();
+        let is_number = |column: usize| {
+            let mut values = self.rows.iter().map(|row| &row[column]);
+            values.clone().any(Value::is_number) && values.all(|value| value.is_number() || value.is_null())
+        };
+        let right: Vec<bool> = (0..self.columns.len()).map(is_number).collect();
+        let line = |row: &[String]| {
+            let cells = row.iter().enumerate().map(|(column, cell)| match right[column] {
+                true => format!("{cell:>width$}", width = widths[column]),
+                false => format!("{cell:<width$}", width = widths[column]),
+            });
+            cells.collect::<Vec<_>>().join("  ").trim_end().to_owned()
+        };
+
+        std::iter::once(line(&head)).chain(cells.iter().map(|row| line(row))).collect()
+    }
+}
+
+fn heading_and_key(column: &str) -> (&str, String) {
+    let (heading, key) = column.split_once('=').unwrap_or((column, column));
+    (heading, key.to_lowercase())
+}
+
+/// Converts a result to JSON, in which the keys of objects are sorted.
+pub fn to_json(result: impl Serialize) -> Value {
+    serde_json::to_value(result).expect("results have only strings as keys")
+}
+
+fn cell(value: &Value) -> String {
+    match value {
+        Value::Null => "-".to_owned(),
+        Value::String(text) => text.clone(),
+        Value::Array(values) => values.iter().map(cell).collect::<Vec<_>>().join(","),
+        other => other.to_string(),
+    }
+}
+
+/// Formats a count with its noun, as in "1 record" or "2 records".
+pub fn counted(count: u64, noun: &str) -> String {
+    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn columns_are_as_wide_as_they_must_be() {
+        let mut table = Table::new(&["TOPIC", "LAG", "REPLICAS"]);
+        table.row(vec![json!("a"), json!(12345), json!([1, 2])]);
+        table.row(vec![json!("a-longer-name"), Value::Null, json!([])]);
+        assert_eq!(
+            table.lines(),
+            ["TOPIC            LAG  REPLICAS", "a              12345  1,2", "a-longer-name      -"]
+        );
+    }
+}

@@ -1,0 +1,183 @@
+//! Collects the brokers' reports on their logs of leaderless partitions, and tracks how long an election has waited for
+//! offline replicas. This state is in memory only: brokers repeat the reports in every heartbeat, so a new controller
+//! has them at once. Heartbeats also trigger the election when the wait is over.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use env::Instant;
+use metadata::replica_log_comparison::{LogReport, ReplicaLog};
+use metadata::{Image, Partition, PartitionId};
+use record::{BrokerId, LeaderEpoch};
+
+use super::log_based_election::{Candidate, LogComparison};
+use super::{PartitionUpdater, can_lead};
+use crate::controller_result::ImageDraft;
+use crate::controller_state::ControllerState;
+
+/// The replica log reports of all partitions that have no leader.
+#[derive(Default)]
+pub struct LeaderlessPartitions(BTreeMap<PartitionId, Reports>);
+
+struct Reports {
+    leader_epoch: LeaderEpoch,
+    /// Each broker's reported log, with the broker epoch of the report.
+    logs: BTreeMap<BrokerId, (i64, Option<ReplicaLog>)>,
+    first_reported_at: Instant,
+    /// When the wait for offline replicas began, which is when an electable replica first reported.
+    waits_since: Option<Instant>,
+    /// When the reason for the missing leader was last logged.
+    warned_at: Option<Instant>,
+}
+
+impl LeaderlessPartitions {
+    /// Gathers the replicas' logs for an election. Returns `None` if a live replica is on a Kafka broker or an older
+    /// release, which sends no reports; Kafka's election rule applies then.
+    pub(super) fn comparison<'a>(
+        &'a self,
+        state: &ControllerState,
+        image: &Image,
+        id: PartitionId,
+        partition: &Partition,
+        gone: Option<BrokerId>,
+    ) -> Option<LogComparison<'a>> {
+        let reports = self.0.get(&id).filter(|reports| reports.leader_epoch == partition.leader_epoch);
+        let registered = partition.replicas.iter().filter_map(|replica| image.brokers.find(*replica));
+        if !registered.clone().any(|broker| broker.reports_logs()) {
+            return None;
+        }
+        let (mut candidates, mut lacks_report) = (Vec::new(), false);
+        for broker in registered.filter(|broker| broker.is_active() && gone != Some(broker.id)) {
+            if !broker.reports_logs() {
+                return None;
+            }
+            let report = reports.and_then(|reports| reports.logs.get(&broker.id));
+            let report = report.filter(|(epoch, _)| *epoch == broker.epoch).map(|(_, log)| log);
+            lacks_report |= report.is_none();
+            let Some(log) = report.and_then(Option::as_ref).filter(|log| broker.has_online_directory(log.directory))
+            else {
+                continue;
+            };
+            // Without ELR, the last ISR member stays in the ISR even if it has lost records.
+            let is_in_isr = partition.isr.contains(&broker.id) && (log.kept_running || !broker.has_lost_records);
+            let is_eligible = is_in_isr || partition.isr.is_empty() && partition.elr.contains(&broker.id);
+            let is_in_place = log.kept_running || can_lead(image, partition, broker.id);
+            candidates.push(Candidate { broker: broker.id, log, is_eligible, is_in_place });
+        }
+        let last_leader = partition.last_known_elr.first().or(partition.isr.first()).copied();
+        // After `ottla quorum recover` there is no last leader, and the administrator has given up on missing disks.
+        let are_in_place = last_leader.is_none() || candidates.iter().all(|candidate| candidate.is_in_place);
+        let wait = state.options.times.election_wait;
+        Some(LogComparison {
+            is_complete: candidates.len() == partition.replicas.len() && are_in_place,
+            is_wait_over: reports.and_then(|it| it.waits_since).is_some_and(|since| since + wait <= state.now),
+            candidates,
+            lacks_report,
+            last_leader,
+        })
+    }
+
+    fn insert(&mut self, broker: BrokerId, broker_epoch: i64, report: LogReport, now: Instant) {
+        let LogReport { partition, leader_epoch, log } = report;
+        let empty =
+            Reports { leader_epoch, logs: BTreeMap::new(), first_reported_at: now, waits_since: None, warned_at: None };
+        self.0.entry(partition).or_insert(empty).logs.insert(broker, (broker_epoch, log));
+    }
+}
+
+fn is_leaderless_in(image: &Image, id: PartitionId, epoch: LeaderEpoch) -> bool {
+    image.topics.partition(id).is_some_and(|partition| partition.leader.is_none() && partition.leader_epoch == epoch)
+}
+
+/// Stores the log reports of a heartbeat, and elects leaders where the reports allow it.
+pub fn take_reports(
+    state: &ControllerState,
+    draft: &mut ImageDraft,
+    broker: BrokerId,
+    epoch: i64,
+    mut reports: Vec<LogReport>,
+) {
+    let image = &state.image;
+    reports.retain(|report| is_leaderless_in(image, report.partition, report.leader_epoch));
+    let reported: Vec<PartitionId> = reports.iter().map(|report| report.partition).collect();
+    {
+        let mut leaderless = state.leaderless.borrow_mut();
+        leaderless.0.retain(|id, known| is_leaderless_in(image, *id, known.leader_epoch));
+        reports.into_iter().for_each(|report| leaderless.insert(broker, epoch, report, state.now));
+    }
+    let mut updater = PartitionUpdater::new(state, None);
+    for id in &reported {
+        updater.change(draft, *id, |change, rules| change.election = rules.election());
+    }
+    wait_for_absent_replicas(state, draft.image(), &reported);
+}
+
+/// Starts the election wait for partitions that still have no leader, and logs which brokers they wait for.
+fn wait_for_absent_replicas(state: &ControllerState, image: &Image, reported: &[PartitionId]) {
+    let mut leaderless = state.leaderless.borrow_mut();
+    let (mut waiting, mut blocked) = (Warning::default(), Warning::default());
+    for &id in reported {
+        let Some(partition) = image.topics.partition(id).filter(|partition| partition.leader.is_none()) else {
+            continue;
+        };
+        let Some(comparison) = leaderless.comparison(state, image, id, partition, None) else { continue };
+        let has_trusted = comparison.trusted().is_some();
+        let is_undecided = comparison.lacks_report || comparison.candidates.is_empty();
+        let is_here =
+            |replica: &BrokerId| comparison.candidates.iter().any(|it| it.broker == *replica && it.is_in_place);
+        let absent: Vec<BrokerId> = partition.replicas.iter().copied().filter(|replica| !is_here(replica)).collect();
+        let reports = leaderless.0.get_mut(&id).expect("the heartbeat has just reported it");
+        if has_trusted != reports.waits_since.is_some() {
+            (reports.waits_since, reports.warned_at) = (has_trusted.then_some(state.now), None);
+        }
+        // Delay the warning: the first broker to return is often not eligible, and the others follow within moments.
+        let is_early = !has_trusted && state.now < reports.first_reported_at + state.options.times.election_wait;
+        if !is_undecided && !is_early && reports.warned_at.is_none_or(|at| at + WARNING_INTERVAL <= state.now) {
+            reports.warned_at = Some(state.now);
+            if has_trusted { &mut waiting } else { &mut blocked }.add(id, absent);
+        }
+    }
+    if let Some((partition, partitions, brokers)) = waiting.fields(image) {
+        tracing::warn!(
+            partition,
+            partitions,
+            ?brokers,
+            wait_ms = state.options.times.election_wait.as_millis() as u64,
+            "the leader election waits for the replicas on these brokers, whose logs may have more records"
+        );
+    }
+    if let Some((partition, partitions, brokers)) = blocked.fields(image) {
+        tracing::warn!(
+            partition,
+            partitions,
+            ?brokers,
+            "no leader can be elected: the running replicas may lack acknowledged records. Start these brokers with their \
+             disks, or elect the best running replica with `ottla partition elect --all --unclean`"
+        );
+    }
+}
+
+const WARNING_INTERVAL: std::time::Duration = std::time::Duration::from_secs(60);
+
+/// Aggregates the partitions of one heartbeat into a single log message.
+#[derive(Default)]
+struct Warning {
+    first: Option<PartitionId>,
+    count: usize,
+    brokers: BTreeSet<i32>,
+}
+
+impl Warning {
+    fn add(&mut self, id: PartitionId, absent: Vec<BrokerId>) {
+        self.first.get_or_insert(id);
+        self.count += 1;
+        self.brokers.extend(absent.into_iter().map(BrokerId::value));
+    }
+
+    fn fields(self, image: &Image) -> Option<(String, usize, BTreeSet<i32>)> {
+        let (topic, index) = self.first?;
+        Some((format!("{}-{index}", image.topics.by_id(topic)?.name), self.count, self.brokers))
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,110 @@
+//! The reports about its logs that a broker sends to the controller, so that leader elections can pick the replica with
+//! the most data. The registration describes the previous run. Heartbeats carry the position of each journal
+//! (write-ahead log), and the log ends of leaderless partitions.
+use std::sync::Arc;
+use std::time::Duration;
+
+use env::{Env, Instant};
+use metadata::replica_log_comparison::{self, REPORTS_MAX};
+use metadata::{JournalPositions, LastRun, PartitionId};
+use parking_lot::Mutex;
+use protocol::Uuid;
+use protocol::broker_heartbeat_request::BrokerHeartbeatRequest;
+use protocol::broker_registration_request::{BrokerRegistrationRequest, Feature};
+use record::Offset;
+use replication::Replicas;
+use storage::{BrokerEpoch, LogDir};
+
+/// How often journal positions are reported. A disk restored from a copy younger than this is not detected as old.
+const POSITIONS_INTERVAL: Duration = Duration::from_secs(5);
+
+pub(crate) struct LogReports {
+    env: Env,
+    replicas: Arc<Replicas>,
+    sent: Mutex<ReportProgress>,
+}
+
+struct ReportProgress {
+    /// The content of the file `broker-epoch`, if it is the same in every log directory.
+    noted: Option<BrokerEpoch>,
+    positions_due: Instant,
+    /// The last partition reported, if the previous heartbeat could not hold all reports.
+    cursor: Option<PartitionId>,
+}
+
+impl LogReports {
+    /// Reads the state of the previous run from the log directories, blocking, and adds it to the registration.
+    pub fn new(env: Env, replicas: Arc<Replicas>, registration: &mut BrokerRegistrationRequest) -> Arc<Self> {
+        let directories = replicas.directories();
+        let found: Vec<_> = directories.online().map(LogDir::read_broker_epoch).collect();
+        let noted = found.first().copied().flatten().filter(|first| found.iter().all(|other| *other == Some(*first)));
+        let is_whole = directories.offline_count() == 0 && !directories.online().any(may_have_lost_an_end);
+        let last_run = LastRun {
+            broker_epoch: noted.filter(|_| is_whole).map_or(-1, |noted| noted.epoch),
+            has_crashed: !directories.online().all(|directory| directory.properties().was_clean),
+            positions: positions(&replicas, LogDir::recovered_journal_position),
+        };
+        // Kafka's `previous_broker_epoch` claims that no log lost data, which a crash with unsynced logs rules out.
+        if !(last_run.has_crashed && noted.is_some_and(|noted| noted.has_relaxed_logs)) {
+            registration.previous_broker_epoch = last_run.broker_epoch;
+        }
+        last_run.add_to(registration);
+        registration.features.push(Feature {
+            name: replica_log_comparison::FEATURE.to_owned(),
+            min_supported_version: *replica_log_comparison::FEATURE_LEVELS.start(),
+            max_supported_version: *replica_log_comparison::FEATURE_LEVELS.end(),
+            ..Default::default()
+        });
+        let sent = ReportProgress { noted, positions_due: env.clock.now(), cursor: None };
+        Arc::new(Self { env, replicas, sent: Mutex::new(sent) })
+    }
+
+    /// Starts writing the broker epoch to every log directory, unless it is there. The future awaits the write.
+    pub fn note_epoch(&self, epoch: i64) -> Option<impl Future<Output = ()> + Send + use<>> {
+        let wanted = BrokerEpoch { epoch, has_relaxed_logs: self.replicas.has_had_relaxed_logs() };
+        if self.sent.lock().noted.replace(wanted) == Some(wanted) {
+            return None;
+        }
+        let write = |directory: &LogDir| (directory.path().to_owned(), directory.write_broker_epoch(wanted));
+        let writes: Vec<_> = self.replicas.directories().online().map(write).collect();
+        Some(async move {
+            for (directory, written) in writes {
+                if let Ok(Err(error)) = written.await {
+                    tracing::warn!(
+                        directory = %directory.display(), %error,
+                        "the broker epoch cannot be written; after a restart this broker's replicas must catch up \
+                         before they can lead"
+                    );
+                }
+            }
+        })
+    }
+
+    /// Adds the reports to a heartbeat. Returns whether more are waiting for the next one.
+    pub fn add_to(&self, request: &mut BrokerHeartbeatRequest) -> bool {
+        // The write runs in the background, because a heartbeat must never wait for a disk.
+        if let Some(written) = self.note_epoch(request.broker_epoch) {
+            self.env.spawn.task("broker epoch", Box::pin(written));
+        }
+        let (mut sent, now) = (self.sent.lock(), self.env.clock.now());
+        if sent.positions_due <= now || request.want_shut_down {
+            sent.positions_due = now + POSITIONS_INTERVAL;
+            positions(&self.replicas, LogDir::journal_position).add_to(&mut request.unknown_tagged_fields);
+        }
+        let reports = self.replicas.log_reports(sent.cursor);
+        replica_log_comparison::set_reports(request, &reports);
+        sent.cursor = reports.get(REPORTS_MAX - 1).map(|last| last.partition);
+        sent.cursor.is_some()
+    }
+}
+
+fn positions(replicas: &Replicas, position: fn(&LogDir) -> u64) -> JournalPositions {
+    let entry = |directory: &LogDir| (Uuid(directory.id().0), position(directory) as i64);
+    JournalPositions(replicas.directories().online().map(entry).collect())
+}
+
+/// Whether damage to the journal may have destroyed the newest records of a log, or a whole log.
+fn may_have_lost_an_end(directory: &LogDir) -> bool {
+    let is_open_ended = |log: &Arc<storage::Log>| log.faulty_ranges().iter().any(|range| range.end == Offset(i64::MAX));
+    directory.may_lack_logs() || directory.has_accepted_loss() || directory.logs().iter().any(is_open_ended)
+}

@@ -1,0 +1,30 @@
+//! A tagged field of DescribeLogDirs responses, which reports stray logs and records that were saved before a
+//! truncation. `ottla cluster health` reads it, and Kafka's clients skip it.
+use protocol::TaggedField;
+use protocol::describe_log_dirs_response::DescribeLogDirsResult;
+use storage::LogDir;
+
+const TAG: u32 = 0x0774_6c6c;
+/// The first version of DescribeLogDirs with tagged fields.
+pub const VERSION_MIN: i16 = 2;
+
+/// Returns the tagged field that tells the administrator about stray logs and saved records in this directory, if any.
+pub fn write(directory: &LogDir, version: i16) -> Vec<TaggedField> {
+    let strays = (directory.strays_count() > 0).then(|| {
+        format!(
+            "{} logs in {} are strays that no partition uses: read them with `ottla log dump`, and delete them with a file \
+             `drop-strays`",
+            directory.strays_count(),
+            directory.path().display()
+        )
+    });
+    let notices = storage::set_aside_backups::notice(directory).into_iter().chain(strays);
+    let notice = notices.reduce(|one, other| format!("{one}; {other}")).filter(|_| version >= VERSION_MIN);
+    notice.map(|notice| TaggedField { tag: TAG, value: notice.into() }).into_iter().collect()
+}
+
+/// Extracts the text about stray logs and saved records from a DescribeLogDirs result.
+pub fn read(result: &DescribeLogDirsResult) -> Option<String> {
+    let field = result.unknown_tagged_fields.iter().find(|field| field.tag == TAG)?;
+    Some(String::from_utf8_lossy(&field.value).into_owned())
+}

@@ -1,0 +1,520 @@
+//! All replicas on this broker, like Kafka's `ReplicaManager`: creates, configures and deletes them, and makes them
+//! leaders or followers, according to the metadata updates that the caller passes in.
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use arc_swap::ArcSwap;
+use env::Env;
+use metadata::configs::{BrokerConfigs, Durability, TopicConfig};
+use metadata::{Image, MissingReplica, Resource, Topic, Update};
+use parking_lot::{Mutex, RwLock};
+use protocol::Uuid;
+use record::{BrokerId, TopicPartition};
+use rustc_hash::FxHashMap;
+use storage::{CreateError, Log, LogConfig, LogDir, LogDirs};
+
+use crate::alter_partition::{self, Controller, IsrChanges, PartitionQueue};
+use crate::batch_validation::DecompressionPermits;
+use crate::damaged_replicas;
+use crate::fetcher::{ClusterView, FetchSettings, Fetchers};
+use crate::future_replica::{MoveError, Moves};
+use crate::leader::{FollowerFetch, LagMax};
+use crate::live_brokers::LiveBrokers;
+use crate::log_dir_placement::{MissingLog, Placement, Replica, ReplicaPlace};
+use crate::partition::{FetchEffects, Leadership, Location, Partition};
+use crate::stalled_followers;
+use crate::stray_logs;
+use crate::topic_config;
+use crate::topic_metrics::{TrafficByTopic, TrafficSums};
+
+pub struct Replicas {
+    env: Env,
+    node_id: BrokerId,
+    settings: ReplicationSettings,
+    placement: Placement,
+    fetchers: Fetchers,
+    /// The newest metadata image that was applied.
+    image: ArcSwap<Image>,
+    brokers: ArcSwap<LiveBrokers>,
+    isr_checks: Arc<PartitionQueue>,
+    /// The partitions whose high watermark waits for a follower, and which are checked for stalled followers.
+    waiting: Arc<PartitionQueue>,
+    isr_changes: Arc<IsrChanges>,
+    broker_configs: BrokerConfigs,
+    topics: RwLock<FxHashMap<Arc<str>, ByIndex>>,
+    permits: Arc<DecompressionPermits>,
+    traffic: TrafficByTopic,
+    moves: Moves,
+    /// The future logs of directory moves that were in progress when the broker last stopped.
+    interrupted_moves: Mutex<Vec<Location>>,
+    /// True until the first metadata image after startup is applied. Logs of replicas in that image should already
+    /// exist.
+    expects_logs: AtomicBool,
+    /// Replicas whose logs were not found at startup. They may be in an offline log directory.
+    not_found: Mutex<BTreeSet<Replica>>,
+    #[cfg(feature = "mutants")]
+    pub watermark_over_received: bool,
+    /// Another process has registered with this broker's id and replaced it.
+    is_replaced: AtomicBool,
+    has_had_relaxed_logs: AtomicBool,
+}
+
+/// The broker's settings for replication.
+#[derive(Clone, Debug)]
+pub struct ReplicationSettings {
+    /// `inter.broker.listener.name`
+    pub inter_broker_listener: String,
+    pub lag_max: LagMax,
+    pub fetch: FetchSettings,
+}
+
+impl Default for ReplicationSettings {
+    fn default() -> Self {
+        let (inter_broker_listener, lag_max) = ("PLAINTEXT".to_owned(), LagMax::default());
+        Self { inter_broker_listener, lag_max, fetch: FetchSettings::default() }
+    }
+}
+
+/// This broker's partitions of one topic, by partition index.
+type ByIndex = BTreeMap<i32, Arc<Partition>>;
+
+impl Replicas {
+    /// `broker_configs` are the broker's static settings, which topics fall back to.
+    pub fn new(
+        env: Env,
+        node_id: BrokerId,
+        settings: ReplicationSettings,
+        directories: LogDirs,
+        broker_configs: BrokerConfigs,
+    ) -> Self {
+        Self {
+            fetchers: Fetchers::new(env.clone(), node_id, settings.fetch.clone()),
+            env,
+            node_id,
+            settings,
+            image: ArcSwap::default(),
+            brokers: ArcSwap::default(),
+            isr_checks: Arc::default(),
+            waiting: Arc::default(),
+            isr_changes: Arc::default(),
+            placement: Placement::new(directories),
+            broker_configs,
+            topics: RwLock::default(),
+            permits: Arc::default(),
+            traffic: TrafficByTopic::default(),
+            is_replaced: AtomicBool::new(false),
+            has_had_relaxed_logs: AtomicBool::new(false),
+            moves: Moves::default(),
+            interrupted_moves: Mutex::default(),
+            expects_logs: AtomicBool::new(true),
+            not_found: Mutex::default(),
+            #[cfg(feature = "mutants")]
+            watermark_over_received: false,
+        }
+    }
+
+    /// Starts the background tasks that maintain the ISRs and repair corrupt replicas.
+    pub fn start(self: &Arc<Self>, controller: Arc<dyn Controller>) {
+        let (env, replicas) = (self.env.clone(), Arc::downgrade(self));
+        let told =
+            alter_partition::send_alter_partition(env.clone(), replicas.clone(), controller, self.isr_changes.clone());
+        env.clone().spawn.task("alter partition", Box::pin(told));
+        env.spawn
+            .task("damaged replicas", Box::pin(damaged_replicas::check_periodically(env.clone(), replicas.clone())));
+        if let Some(timeout) = self.settings.lag_max.stall {
+            let watch = stalled_followers::watch(env.clone(), replicas.clone(), self.waiting.clone(), timeout);
+            env.spawn.task("stalled followers", Box::pin(watch));
+        }
+        env.clone()
+            .spawn
+            .task("followers", Box::pin(alter_partition::watch_followers(env, replicas, self.settings.lag_max.time)));
+    }
+
+    pub(crate) fn isr_checks(&self) -> Arc<PartitionQueue> {
+        self.isr_checks.clone()
+    }
+
+    /// Returns this broker's id and broker epoch.
+    pub(crate) fn node_and_epoch(&self) -> (BrokerId, i64) {
+        (self.node_id, self.brokers.load().epoch_of(self.node_id))
+    }
+
+    /// Whether a follower's broker epoch is not stale according to the metadata (KIP-903). -1 means that the Fetch has
+    /// none.
+    pub fn is_current_broker_epoch(&self, follower: BrokerId, broker_epoch: i64) -> bool {
+        broker_epoch == -1 || broker_epoch >= self.brokers.load().epoch_of(follower)
+    }
+
+    /// Records a follower's Fetch, and schedules any ISR or stall check that it makes necessary.
+    pub fn follower_fetched(&self, partition: &Arc<Partition>, fetch: &FollowerFetch) {
+        let FetchEffects { may_join, awaits_others } = partition.follower_fetched(fetch);
+        if may_join {
+            self.isr_checks.push(partition);
+        }
+        if awaits_others {
+            self.waiting.push(partition);
+        }
+    }
+
+    /// Schedules an ISR check of every led partition, since followers may have fallen behind.
+    pub(crate) fn check_followers(&self) {
+        let (brokers, now) = (self.brokers.load_full(), self.env.clock.now());
+        for partition in self.all().into_iter().filter(|partition| partition.has_followers()) {
+            partition.refresh(&brokers, now);
+            self.isr_checks.push(&partition);
+        }
+    }
+
+    pub(crate) fn image(&self) -> Arc<Image> {
+        self.image.load_full()
+    }
+
+    pub(crate) fn all(&self) -> Vec<Arc<Partition>> {
+        self.topics.read().values().flat_map(BTreeMap::values).cloned().collect()
+    }
+
+    pub fn partition(&self, topic: &str, index: i32) -> Option<Arc<Partition>> {
+        self.topics.read().get(topic)?.get(&index).cloned()
+    }
+
+    /// Returns this broker's partitions of one topic, ordered by index.
+    pub fn partitions(&self, topic: &str) -> Vec<Arc<Partition>> {
+        self.topics.read().get(topic).map(|partitions| partitions.values().cloned().collect()).unwrap_or_default()
+    }
+
+    /// Returns the traffic counters of each hosted topic, sorted by name, and the totals including deleted topics.
+    pub fn traffic(&self) -> (Vec<(Arc<str>, TrafficSums)>, TrafficSums) {
+        self.traffic.read()
+    }
+
+    /// Counts the ISR shrinks and expansions since the broker started.
+    pub fn isr_changes(&self) -> &IsrChanges {
+        &self.isr_changes
+    }
+
+    /// Returns the sorted names of the topics that have partitions on this broker.
+    pub fn topics(&self) -> Vec<Arc<str>> {
+        let mut names: Vec<Arc<str>> = self.topics.read().keys().cloned().collect();
+        names.sort();
+        names
+    }
+
+    pub fn directories(&self) -> &LogDirs {
+        self.placement.directories()
+    }
+
+    pub fn placement(&self) -> &Placement {
+        &self.placement
+    }
+
+    pub fn broker_configs(&self) -> &BrokerConfigs {
+        &self.broker_configs
+    }
+
+    /// Whether this process has served a topic with `durability=relaxed`.
+    pub fn has_had_relaxed_logs(&self) -> bool {
+        self.has_had_relaxed_logs.load(Ordering::Relaxed)
+    }
+
+    pub fn len(&self) -> usize {
+        self.topics.read().values().map(BTreeMap::len).sum()
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.topics.read().is_empty()
+    }
+
+    /// Counts the partitions that are leaderless because this broker no longer has their log directory.
+    pub fn lost_with_directories(&self, image: &Image) -> usize {
+        let is_lost = |partition: &metadata::Partition| {
+            let directory = partition.directory_of(self.node_id);
+            partition.leader.is_none() && directory.is_some_and(|directory| self.placement.is_gone(directory))
+        };
+        let partitions = image.topics.iter().flat_map(|topic| topic.partitions.iter());
+        partitions.filter(|(_, partition)| is_lost(partition)).count()
+    }
+
+    /// Uses the first metadata image after startup to keep or delete stray logs, which belong to no assigned replica.
+    pub fn settle_strays(&self, image: &Image) {
+        let interrupted_moves = stray_logs::settle(image, self.node_id, self.directories());
+        self.interrupted_moves.lock().extend(interrupted_moves);
+        let lost = self.lost_with_directories(image);
+        if lost > 0 {
+            tracing::error!(
+                partitions = lost,
+                "partitions have no leader, since their log directory is not in log.dirs any more. Put it back. If it \
+                 is lost, other replicas may have the records: start their brokers, and see `ottla cluster health`"
+            );
+        }
+    }
+
+    fn resume_moves(&self, image: &Image) {
+        for copy in std::mem::take(&mut *self.interrupted_moves.lock()) {
+            let topic = image.topics.by_id(copy.log.topic_id());
+            let partition = topic.and_then(|topic| self.partition(&topic.name, copy.log.name().partition));
+            let Some(partition) = partition else {
+                drop(copy.directory.delete_log(&copy.log));
+                continue;
+            };
+            tracing::info!(
+                partition = %partition.name(), to = %copy.directory.path().display(),
+                "resuming the move of this replica to another log directory"
+            );
+            match partition.resume_move(copy) {
+                Ok(_) => self.moves.push(&partition),
+                Err(error) => {
+                    tracing::warn!(partition = %partition.name(), ?error, "the replica stays in its log directory");
+                }
+            }
+        }
+    }
+
+    /// AlterReplicaLogDirs: starts moving a replica to another directory. Naming its current directory cancels a move.
+    pub fn move_replica(&self, partition: &Arc<Partition>, wanted: &LogDir) -> Result<(), MoveError> {
+        if partition.move_to(wanted, self.directories().offline_count() > 0)? {
+            self.moves.push(partition);
+        }
+        Ok(())
+    }
+
+    pub fn moves(&self) -> &Moves {
+        &self.moves
+    }
+
+    /// Sets whether another process has taken over this broker's id, and returns whether the flag changed. Once the
+    /// full image is applied again, a replaced broker leads and follows nothing.
+    pub fn set_replaced(&self, is_replaced: bool) -> bool {
+        self.is_replaced.swap(is_replaced, Ordering::Relaxed) != is_replaced
+    }
+
+    /// Applies a metadata update to the local replicas, without blocking.
+    pub fn apply(&self, update: &Update) {
+        self.image.store(update.image.clone());
+        if !update.delta.brokers.is_empty() || update.delta.features {
+            self.brokers_changed(&update.image);
+        }
+        for topic in &update.delta.topics_deleted {
+            self.delete_topic(topic, !update.delta.topics_missing.contains(&topic.id));
+        }
+        for &(topic_id, index) in &update.delta.partitions {
+            let topic = update.image.topics.by_id(topic_id).expect("a delta names partitions of topics that exist");
+            self.apply_partition(&update.image, topic, index);
+        }
+        self.expects_logs.store(false, Ordering::Relaxed);
+        self.resume_moves(&update.image);
+        for resource in &update.delta.configs {
+            match resource {
+                Resource::Topic(name) => self.configure_topic(&update.image, name),
+                Resource::Broker(_) | Resource::BrokerDefault => self.configure_all(&update.image),
+                Resource::ClientMetrics(_) | Resource::Group(_) => {}
+            }
+        }
+    }
+
+    fn brokers_changed(&self, image: &Image) {
+        let disks = self.placement.failing_disks().clone();
+        let brokers = Arc::new(LiveBrokers::of(image, &self.settings.inter_broker_listener).with_disks(disks));
+        self.brokers.store(brokers.clone());
+        self.fetchers.cluster_changed(ClusterView { brokers, metadata_version: image.metadata_version() });
+        self.check_followers();
+    }
+
+    /// Removes a replica that was reassigned to other brokers or is corrupt.
+    fn remove_replica(&self, topic: &Topic, index: i32, wanted: &metadata::Partition) {
+        self.not_found.lock().remove(&(topic.id, index));
+        let mut topics = self.topics.write();
+        let Some(partitions) = topics.get_mut(&topic.name) else { return };
+        let Some(partition) = partitions.get(&index).filter(|partition| partition.topic_id() == topic.id) else {
+            return;
+        };
+        let partition = partition.clone();
+        partitions.remove(&index);
+        if partitions.is_empty() {
+            topics.remove(&topic.name);
+            self.traffic.forget(&topic.name);
+        }
+        drop(topics);
+        let reason = "it is no replica any more, but the partition's leader may lack acknowledged records that it has";
+        self.delete(&partition, partition.may_have_only_copy(wanted).then_some(reason));
+    }
+
+    /// Stops the replica and deletes its log. With a `reason_to_keep`, the log stays on disk as a stray log.
+    fn delete(&self, partition: &Arc<Partition>, reason_to_keep: Option<&str>) {
+        self.fetchers.forget(partition);
+        partition.follow(None, partition.leader_epoch());
+        partition.abandon_move();
+        match reason_to_keep {
+            Some(reason) => stray_logs::keep(&partition.directory(), &partition.log(), reason),
+            None => drop(partition.directory().delete_log(&partition.log())),
+        }
+    }
+
+    /// Removes a topic that is no longer in the metadata. Its logs are deleted only if the metadata proves that the
+    /// topic was deleted.
+    fn delete_topic(&self, topic: &Topic, is_proven: bool) {
+        for directory in self.directories().online().filter(|_| is_proven) {
+            let strays = directory.strays().into_iter().filter(|log| log.topic_id() == topic.id);
+            strays.for_each(|log| drop(directory.delete_log(&log)));
+        }
+        self.not_found.lock().retain(|(topic_id, _)| *topic_id != topic.id);
+        let mut topics = self.topics.write();
+        // The topic may have been recreated under the same name.
+        let is_this = |partition: &Arc<Partition>| partition.topic_id() == topic.id;
+        let Some(partitions) = topics.get(&topic.name).filter(|partitions| partitions.values().all(is_this)) else {
+            return;
+        };
+        let partitions: Vec<Arc<Partition>> = partitions.values().cloned().collect();
+        topics.remove(&topic.name);
+        drop(topics);
+        self.traffic.forget(&topic.name);
+        let reason_to_keep = (!is_proven).then(|| MissingReplica::Topic.reason());
+        partitions.iter().for_each(|partition| self.delete(partition, reason_to_keep));
+    }
+
+    fn apply_partition(&self, image: &Image, topic: &Topic, index: i32) {
+        // Metadata recovered from an older copy may lack a local partition. The next startup keeps its log as a stray.
+        let Some(wanted) = topic.partitions.find(index) else { return };
+        if !wanted.replicas.contains(&self.node_id) {
+            return self.remove_replica(topic, index, wanted);
+        }
+        let config = image.topic_config(&topic.name, self.node_id, &self.broker_configs);
+        let Some(partition) = self.replica(topic, index, wanted, &config) else { return };
+        // Being in the ISR of a leaderless partition proves nothing: without the ELR feature, the last ISR member stays
+        // in the ISR across restarts.
+        if wanted.isr.contains(&self.node_id) && wanted.leader.or(partition.leader(self.node_id).0).is_some() {
+            partition.note_in_isr();
+        }
+        self.has_had_relaxed_logs.fetch_or(config.durability == Durability::Relaxed, Ordering::Relaxed);
+        partition.note_elections(wanted);
+        match wanted.leader.filter(|_| !self.is_replaced.load(Ordering::Relaxed)) {
+            Some(leader) if leader == self.node_id => {
+                self.fetchers.forget(&partition);
+                partition.note_match(wanted.leader_epoch);
+                partition.lead(&Leadership {
+                    node: self.node_id,
+                    assignment: wanted.clone(),
+                    in_sync_min: config.min_insync_replicas as usize,
+                    lag_max: self.settings.lag_max,
+                    brokers: self.brokers.load_full(),
+                    now: self.env.clock.now(),
+                });
+            }
+            leader => {
+                partition.follow(leader, wanted.leader_epoch);
+                match leader {
+                    Some(leader) => self.fetchers.follow(&partition, leader, wanted.leader_epoch),
+                    None => self.fetchers.forget(&partition),
+                }
+            }
+        }
+    }
+
+    /// Returns the local replica, after finding or creating its log if necessary.
+    fn replica(
+        &self,
+        topic: &Topic,
+        index: i32,
+        wanted: &metadata::Partition,
+        config: &TopicConfig,
+    ) -> Option<Arc<Partition>> {
+        if let Some(partition) = self.partition(&topic.name, index)
+            && partition.topic_id() == topic.id
+        {
+            if damaged_replicas::is_given_up(&partition, wanted, self.node_id) {
+                self.remove_replica(topic, index, wanted);
+                return self.replica(topic, index, wanted, config);
+            }
+            if let Some(assigned) = wanted.directory_of(self.node_id)
+                && partition.take_over(assigned)
+            {
+                partition.log().configure(topic_config::log_config_of(partition.name(), config));
+            }
+            return Some(partition);
+        }
+        let name = TopicPartition::new(topic.name.clone(), index);
+        let log_config = topic_config::log_config_of(&name, config);
+        let is_first = self.expects_logs.load(Ordering::Relaxed);
+        let was_there = is_first || self.not_found.lock().contains(&(topic.id, index));
+        let missing = match (wanted.leader, was_there) {
+            (None, _) => MissingLog::Skip,
+            (Some(_), true) => MissingLog::Expected,
+            (Some(_), false) => MissingLog::Create,
+        };
+        let assigned = wanted.directory_of(self.node_id)?;
+        let is_gone = self.placement.is_gone(assigned);
+        let (directory, log) = match self.placement.place(&name, topic.id, assigned, missing) {
+            ReplicaPlace::Here(directory, log) => {
+                log.configure(log_config);
+                (directory, log)
+            }
+            ReplicaPlace::New(directory) => match Self::create_log(was_there, &directory, name, topic, log_config) {
+                Ok(log) => (directory, log),
+                Err(error) => {
+                    tracing::error!(topic = %topic.name, index, ?error, "a log could not be created");
+                    return None;
+                }
+            },
+            ReplicaPlace::Nowhere => {
+                if is_first {
+                    self.not_found.lock().insert((topic.id, index));
+                }
+                tracing::debug!(topic = %topic.name, index, "the replica is not served: its log directory is offline");
+                return None;
+            }
+        };
+        let partition = Partition::new(
+            directory,
+            log,
+            topic_config::validation_rules_of(config),
+            self.permits.clone(),
+            self.traffic.of(&topic.name),
+        );
+        if is_gone {
+            tracing::warn!(
+                partition = %partition.name(), directory = %partition.directory().path().display(),
+                "the log directory of this replica is gone; refetching it from the leader"
+            );
+            let (assignments, replica) = (self.placement.assignments().clone(), (topic.id, index));
+            let directory = Uuid(partition.directory().id().0);
+            partition.refill(Box::new(move || assignments.tell(replica, directory)));
+        }
+        #[cfg(feature = "mutants")]
+        partition.watermark_over_received.store(self.watermark_over_received, std::sync::atomic::Ordering::Relaxed);
+        self.not_found.lock().remove(&(topic.id, index));
+        let mut topics = self.topics.write();
+        topics.entry(topic.name.clone()).or_default().insert(index, partition.clone());
+        Some(partition)
+    }
+
+    fn create_log(
+        was_there: bool,
+        directory: &LogDir,
+        name: TopicPartition,
+        topic: &Topic,
+        config: LogConfig,
+    ) -> Result<Arc<Log>, CreateError> {
+        match was_there && directory.may_lack_logs() {
+            true => directory.create_lost_log(name, topic.id, config, None),
+            false => directory.create_log(name, topic.id, config, None),
+        }
+    }
+
+    fn configure_topic(&self, image: &Image, name: &str) {
+        let Some(topic) = image.topics.by_name(name) else { return };
+        let config = image.topic_config(name, self.node_id, &self.broker_configs);
+        for partition in self.partitions(name) {
+            partition.set_rules(topic_config::validation_rules_of(&config));
+            partition.log().configure(topic_config::log_config_of(partition.name(), &config));
+            self.apply_partition(image, topic, partition.name().partition);
+        }
+    }
+
+    fn configure_all(&self, image: &Image) {
+        let names: Vec<Arc<str>> = self.topics.read().keys().cloned().collect();
+        names.iter().for_each(|name| self.configure_topic(image, name));
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,333 @@
+//! Simulates a cluster whose operator, a human administrator, stops nodes, swaps their disks and moves them to other
+//! addresses, while clients write. Each seed has a few incidents (sets of faults with their recovery), which begin and
+//! end with a healthy cluster. Two guarantees are checked:
+//!
+//! 1. No acknowledged record is lost if a replica that has it returns before the controller stops waiting for it.
+//! 2. Once a majority of the controllers and one replica run, the partition has a leader, or `ottla cluster health`
+//!    names the command that elects one.
+mod cli_commands;
+mod client;
+mod event_log;
+mod hosts;
+mod incident_fault_selection;
+mod service_manager;
+mod workload;
+mod write_history;
+
+use std::time::Duration;
+
+use env::sim::{Disk, SeededRng, World};
+
+use self::client::Client;
+pub use self::event_log::{EventLog, Failure};
+use self::hosts::{Hosts, Layout};
+use self::incident_fault_selection::{Backup, DiskFault, Incident, NodeOutage, Outage, ReturnDisk, StopMethod};
+use self::write_history::{PartitionName, WriteHistory};
+
+/// The cluster must be healthy within this time once all nodes run and all faults have ended.
+const HEALTHY_MAX: Duration = Duration::from_secs(90);
+/// An election that needs no administrator's command is over after this time: the controllers wait 10 s for each other,
+/// a broker's session lasts 9 s, and the controller waits 15 s for absent replicas.
+const ELECTION_MAX: Duration = Duration::from_secs(45);
+/// An administrator's command must take effect, and a new leader serve its records, within this time.
+const EFFECT_MAX: Duration = Duration::from_secs(15);
+/// Two healthy brokers must take over from one with a faulty disk within this time.
+const TAKEOVER_MAX: Duration = Duration::from_secs(30);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+const INCIDENTS: usize = 2;
+
+/// Repeats `$attempt`, which awaits a `Result`, until it succeeds or `$limit` has passed.
+macro_rules! within {
+    ($operator:ident, $limit:expr, $attempt:expr) => {{
+        let deadline = $operator.world.now() + $limit;
+        loop {
+            let result = $attempt;
+            if result.is_ok() || $operator.world.now() >= deadline {
+                break result;
+            }
+            $operator.world.sleep(POLL_INTERVAL).await;
+        }
+    }};
+}
+
+struct Operator {
+    world: World,
+    chance: SeededRng,
+    hosts: Hosts,
+    client: Client,
+    history: WriteHistory,
+    event_log: EventLog,
+}
+
+/// Runs one seed, and writes what happens into `event_log`.
+pub async fn run(world: World, seed: u64, event_log: EventLog) -> Result<(), Failure> {
+    let mut chance = SeededRng::new(seed ^ 0x5eed_0005);
+    let layout = *chance.pick(&[Layout::Combined, Layout::Combined, Layout::Grown, Layout::Separate]);
+    event_log.note(&world, format!("layout: {layout:?}"), "");
+    let hosts = Hosts::new(&world, layout, &event_log, &mut chance);
+    let client = Client::new(&world, &hosts, chance.fork());
+    let mut operator = Operator { world, chance, hosts, client, history: WriteHistory::default(), event_log };
+    let result = operator.run().await;
+    // Nodes with different cluster ids would explain any other failure, so that check is reported first.
+    operator.hosts.check_cluster_ids().and(result)
+}
+
+impl Operator {
+    async fn run(&mut self) -> Result<(), Failure> {
+        self.hosts.all().into_iter().for_each(|node| self.hosts.start(node));
+        within!(self, HEALTHY_MAX, self.client.create_topics().await).map_err(|why| self.failure("no start", &why))?;
+        self.until_healthy().await?;
+        workload::start(&self.world, &self.hosts, &self.history, &mut self.chance);
+        for _ in 0..INCIDENTS {
+            self.pause(500..3_000).await;
+            let incident = Incident::random(&self.hosts, &mut self.chance);
+            self.run_incident(&incident).await?;
+            self.until_healthy().await?;
+            self.check_data().await?;
+        }
+        Ok(())
+    }
+
+    async fn run_incident(&mut self, incident: &Incident) -> Result<(), Failure> {
+        for absence in incident.outage.iter().flat_map(|outage| &outage.absences) {
+            self.back_up(absence).await?;
+        }
+        // Write one last record to the otherwise idle partition. The disk backups lack it, and no later write advances
+        // the partition's high watermark.
+        if self.chance.happens(0.6) {
+            workload::write(&mut self.client, &self.history, write_history::IDLE).await;
+        }
+        if let Some((node, by_ms)) = incident.wrong_clock {
+            let what = if by_ms > 0 { "fault: clock ahead" } else { "fault: clock behind" };
+            self.note(what, format!("node {node}, by {} s", by_ms.abs() / 1000));
+            self.hosts.set_clock(node, by_ms);
+            self.pause(1_000..8_000).await;
+        }
+        if let Some((node, fault)) = incident.disk_fault {
+            self.break_disk(node, fault, incident.outage.is_none()).await?;
+        }
+        self.pause(0..3_000).await;
+        if let Some(outage) = &incident.outage {
+            self.stop_nodes(outage).await;
+        }
+        if let Some((node, _)) = incident.disk_fault {
+            self.note("repair: disk", format!("node {node}"));
+            self.hosts.repair_disk(node);
+        }
+        if let Some(outage) = &incident.outage {
+            self.bring_back(outage).await?;
+        }
+        if let Some((node, _)) = incident.wrong_clock {
+            self.note("repair: clock", format!("node {node}"));
+            self.hosts.set_clock(node, 0);
+        }
+        Ok(())
+    }
+
+    /// Takes the disk backup from which the node will later be restored.
+    async fn back_up(&mut self, absence: &NodeOutage) -> Result<(), Failure> {
+        let node = absence.node;
+        match absence.disk {
+            ReturnDisk::Copy(Backup::Running) => self.hosts.back_up(node, self.chance.happens(0.5)),
+            ReturnDisk::Copy(Backup::Stopped) => {
+                self.note("maintenance for a backup", format!("node {node}"));
+                self.hosts.stop(node, StopMethod::Sigterm);
+                self.hosts.until_stopped(node).await;
+                self.hosts.back_up(node, false);
+                self.hosts.start(node);
+                self.until_healthy().await?;
+            }
+            ReturnDisk::Copy(Backup::Earlier) | ReturnDisk::Empty | ReturnDisk::Own => {}
+        }
+        Ok(())
+    }
+
+    /// Injects a disk fault. If it is the only fault, the other brokers must keep accepting writes.
+    async fn break_disk(&mut self, node: i32, fault: DiskFault, is_alone: bool) -> Result<(), Failure> {
+        self.note(format!("fault: disk {fault:?}"), format!("node {node}"));
+        self.hosts.break_disk(node, fault);
+        self.pause(1_000..8_000).await;
+        if is_alone {
+            within!(self, TAKEOVER_MAX, self.write_everywhere().await)
+                .map_err(|why| self.failure("no writes beside a faulty disk", &why))?;
+        }
+        Ok(())
+    }
+
+    async fn write_everywhere(&mut self) -> Result<(), String> {
+        for place in write_history::BUSY {
+            if !workload::write(&mut self.client, &self.history, place).await {
+                return Err(format!("{place} takes no record"));
+            }
+        }
+        Ok(())
+    }
+
+    async fn stop_nodes(&mut self, outage: &Outage) {
+        for absence in &outage.absences {
+            self.note(format!("stop: {:?}", absence.stop), format!("node {}", absence.node));
+            self.hosts.stop(absence.node, absence.stop);
+            self.world.sleep(absence.pause_after_stop).await;
+        }
+        for absence in &outage.absences {
+            self.hosts.until_stopped(absence.node).await;
+        }
+        // Let responses that are in flight arrive.
+        self.pause(50..2_000).await;
+    }
+
+    async fn bring_back(&mut self, outage: &Outage) -> Result<(), Failure> {
+        self.change_hardware(outage);
+        let (late, prompt): (Vec<&NodeOutage>, Vec<&NodeOutage>) = outage.absences.iter().partition(|one| one.is_late);
+        let is_late = |node: &i32| late.iter().any(|absence| absence.node == *node);
+        let has_own_disk = |node: &&i32| outage.disk_of(**node) == ReturnDisk::Own;
+        let is_voter_still = |node: &&i32| outage.disk_of(**node) != ReturnDisk::Empty;
+        let (mut brokers, mut voters) = (self.hosts.brokers(), self.hosts.voters());
+
+        let is_majority_lost = voters.iter().filter(is_voter_still).count() < 2;
+        if is_majority_lost {
+            let survivor = *voters.iter().find(is_voter_still).expect("one controller keeps its disk");
+            self.recover_quorum(survivor, outage).await?;
+        }
+        // The controller starts waiting for absent replicas only once a quorum and one replica are running.
+        let has_majority = is_majority_lost || voters.iter().filter(is_voter_still).filter(|v| !is_late(v)).count() > 1;
+        let wait_runs_out = !late.is_empty() && has_majority && !brokers.iter().all(is_late);
+        if wait_runs_out {
+            brokers.retain(|node| !is_late(node));
+            voters.retain(|node| !is_late(node));
+        }
+        // With two of the three brokers and two of the three voters on their original disks, nothing may be lost: any
+        // two brokers include a member of the ISR or ELR, and any two voters have all committed metadata.
+        let is_intact = [&brokers, &voters].iter().all(|nodes| nodes.iter().filter(has_own_disk).count() > 1);
+        let disks: Vec<(i32, Disk)> = self.hosts.brokers().into_iter().map(|id| (id, self.hosts.disk(id))).collect();
+        self.history.note_holders(&disks, &brokers, is_intact);
+
+        self.start_nodes(&prompt).await;
+        if wait_runs_out {
+            self.check_leaders(is_intact).await?;
+            self.pause(0..4_000).await;
+        } else if !late.is_empty() {
+            self.note("wait without a majority or a broker", "");
+            self.pause(5_000..25_000).await;
+        }
+        self.start_nodes(&late).await;
+        self.check_leaders(is_intact).await?;
+        self.admit_replacements(outage).await
+    }
+
+    /// Restarts controllers that came back with an empty disk at a new address. Such a node might be a duplicate of the
+    /// old voter, so it replaces that voter only at its second start.
+    async fn admit_replacements(&mut self, outage: &Outage) -> Result<(), Failure> {
+        for node in self.hosts.voters() {
+            if outage.moved.contains(&node) && outage.disk_of(node) == ReturnDisk::Empty {
+                within!(self, HEALTHY_MAX, self.hosts.has_started(node).then_some(()).ok_or(()))
+                    .map_err(|()| self.failure("not healthy again", &format!("node {node} has not started")))?;
+                self.note("second start of a controller with a new disk and address", format!("node {node}"));
+                self.hosts.stop(node, StopMethod::Sigterm);
+                self.hosts.until_stopped(node).await;
+                self.hosts.start(node);
+            }
+        }
+        Ok(())
+    }
+
+    /// Follows the documented recovery from a lost controller quorum. Some brokers are skipped on purpose, and must
+    /// then log the command that the administrator has to run on them.
+    async fn recover_quorum(&mut self, survivor: i32, outage: &Outage) -> Result<(), Failure> {
+        let mut running = self.hosts.all();
+        running.retain(|node| outage.absences.iter().all(|absence| absence.node != *node));
+        running.iter().for_each(|node| self.hosts.stop(*node, StopMethod::Sigterm));
+        for node in &running {
+            self.hosts.until_stopped(*node).await;
+        }
+        self.note("command: quorum recover", format!("node {survivor}"));
+        self.hosts.launch(survivor).recover().await.map_err(|error| self.failure("a command fails", &error.0))?;
+        for node in self.hosts.brokers() {
+            if node != survivor && outage.disk_of(node) != ReturnDisk::Empty && self.chance.happens(0.8) {
+                self.note("command: quorum rejoin", format!("node {node}"));
+                self.hosts.launch(node).rejoin().await.map_err(|error| self.failure("a command fails", &error.0))?;
+            }
+        }
+        running.into_iter().for_each(|node| self.hosts.start(node));
+        Ok(())
+    }
+
+    fn change_hardware(&mut self, outage: &Outage) {
+        for NodeOutage { node, disk, is_late, .. } in &outage.absences {
+            let when = if *is_late { "late" } else { "in time" };
+            self.note(format!("return {when}: {disk:?}"), format!("node {node}"));
+            self.hosts.change_disk(*node, *disk);
+        }
+        if !outage.moved.is_empty() {
+            let what = if outage.swaps_addresses { "fault: swapped addresses" } else { "fault: new addresses" };
+            self.note(what, format!("nodes {:?}", outage.moved));
+            self.hosts.move_nodes(&outage.moved, outage.swaps_addresses);
+        }
+    }
+
+    async fn start_nodes(&mut self, absences: &[&NodeOutage]) {
+        let (mut absences, began) = (absences.to_vec(), self.world.now());
+        absences.sort_by_key(|absence| absence.starts_after);
+        for absence in absences {
+            self.world.sleep(began + absence.starts_after - self.world.now()).await;
+            self.note("start", format!("node {}", absence.node));
+            self.hosts.start(absence.node);
+        }
+    }
+
+    /// Checks that every partition gets a leader. If enough nodes have kept their disks (`is_intact`), that must happen
+    /// without an administrator's command.
+    async fn check_leaders(&mut self, is_intact: bool) -> Result<(), Failure> {
+        let Err(leaderless) = within!(self, ELECTION_MAX, self.client.check_leaders().await) else { return Ok(()) };
+        let names =
+            |places: &[PartitionName]| places.iter().map(PartitionName::to_string).collect::<Vec<_>>().join(", ");
+        if self.hosts.serving().is_empty() {
+            return Err(self.failure("no broker serves", "a majority of the controllers runs"));
+        }
+        if is_intact {
+            return Err(self.failure("no leader beside two intact replicas", &names(&leaderless)));
+        }
+        let command = cli_commands::advised_election(&self.world, &self.hosts).await;
+        let command = command.map_err(|health| self.failure("health names no command", &health))?;
+        let output = cli_commands::run(&self.world, &self.hosts, &format!("{command} --yes")).await;
+        self.note("command: partition elect --unclean, as health has advised", format!("{command}\n{output}"));
+        within!(self, EFFECT_MAX, self.client.check_leaders().await)
+            .map_err(|leaderless| self.failure("no leader after the command", &names(&leaderless)))
+    }
+
+    /// Waits until all nodes serve, all replicas are in the ISR, and all controllers vote with their present disks.
+    async fn until_healthy(&mut self) -> Result<(), Failure> {
+        within!(self, HEALTHY_MAX, self.client.check_healthy().await)
+            .map_err(|why| self.failure("not healthy again", &why))?;
+        self.note("healthy", "");
+        Ok(())
+    }
+
+    /// Checks that no acknowledged write is lost. It retries, since a new high watermark or transaction marker may take
+    /// a moment.
+    async fn check_data(&mut self) -> Result<(), Failure> {
+        let expected = self.history.expected();
+        let verdict = within!(
+            self,
+            EFFECT_MAX,
+            match self.client.read_all(&expected.groups()).await {
+                Ok(found) => self.history.verify(&expected, &found, &|node| self.hosts.disk(node)),
+                Err(why) => Err(self.failure("unreadable", &why)),
+            }
+        )?;
+        self.history.settle(verdict, &self.event_log);
+        Ok(())
+    }
+
+    async fn pause(&mut self, span_ms: std::ops::Range<u64>) {
+        self.world.sleep(Duration::from_millis(self.chance.in_range(span_ms))).await;
+    }
+
+    fn note(&self, what: impl Into<String>, details: impl AsRef<str>) {
+        self.event_log.note(&self.world, what, details.as_ref());
+    }
+
+    fn failure(&self, kind: &'static str, why: &str) -> Failure {
+        Failure::new(kind, format!("{why}\n{}", self.hosts.describe()))
+    }
+}

@@ -1,0 +1,146 @@
+//! Runs seeds of whole clusters on all cores, and prints their results.
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use std::time::Duration;
+
+use clap::Args;
+use coordinator::Mutant;
+use env::sim::{Report, simulate};
+use sim::clients::{share_groups, streams_groups, transactions};
+use sim::cluster::scenario::{self, ClusterPlan, ClusterSummary, ExtraClients};
+use sim::planted_bugs::ClusterBug;
+
+use crate::seed_runner::{capture_panic_messages, caught, on_all_cores, show};
+
+const BROKERS: u64 = 3;
+const STRIKES: usize = 20;
+
+#[derive(Args, Clone)]
+pub struct Options {
+    #[arg(long, default_value_t = BROKERS, value_parser = clap::value_parser!(u64).range(1..=5))]
+    brokers: u64,
+    /// How many faults are injected.
+    #[arg(long, default_value_t = STRIKES)]
+    strikes: usize,
+    /// Concentrates on leader and ISR changes, with a light load, short timeouts and an extra broker as the controller.
+    #[arg(long)]
+    failovers: bool,
+    /// Adds share group members to the clients.
+    #[arg(long)]
+    share_groups: bool,
+    /// Adds streams group members to the clients.
+    #[arg(long)]
+    streams_groups: bool,
+    /// Adds transactional producers to the clients.
+    #[arg(long)]
+    transactions: bool,
+
+    /// Plants a bug of share groups or of streams groups.
+    #[arg(long, value_parser = crate::parse_group_bug)]
+    group_bug: Option<Mutant>,
+    /// Plants a bug in replication or in the controller.
+    #[arg(long, value_parser = crate::parse_cluster_bug)]
+    bug: Option<ClusterBug>,
+}
+
+type Outcome = Result<(ClusterSummary, Report), String>;
+
+impl Options {
+    fn command(&self, seed: u64) -> String {
+        let Options { brokers, strikes, failovers, share_groups, streams_groups, transactions, group_bug, bug } = self;
+        let mut options = format!("--brokers {brokers} --strikes {strikes}");
+        for (is_set, option) in [
+            (*failovers, " --failovers"),
+            (*share_groups, " --share-groups"),
+            (*streams_groups, " --streams-groups"),
+            (*transactions, " --transactions"),
+        ] {
+            options += if is_set { option } else { "" };
+        }
+        options += &group_bug.map(|bug| format!(" --group-bug {bug:?}")).unwrap_or_default();
+        options += &bug.map(|bug| format!(" --bug {}", bug.name())).unwrap_or_default();
+        format!("cargo run --profile sim -p sim -- cluster {seed} {options}")
+    }
+
+    fn outcome(&self, settings: env::sim::Settings) -> Outcome {
+        let Options { share_groups, streams_groups, transactions, strikes, failovers, .. } = *self;
+        let extra_clients = ExtraClients { share_groups, streams_groups, transactions };
+        let plan =
+            ClusterPlan { seed: settings.seed, brokers: self.brokers as usize, strikes, failovers, extra_clients };
+        coordinator::plant(self.group_bug);
+        ClusterBug::plant(self.bug);
+        caught(|| simulate(settings, |world| scenario::run(world, plan)))
+    }
+}
+
+pub fn one(seed: u64, options: &Options, trace: bool, log: bool) -> bool {
+    let mut settings = scenario::world_settings(seed);
+    show(&mut settings, trace, log);
+    capture_panic_messages();
+    let outcome = options.outcome(settings);
+    match &outcome {
+        Ok((done, report)) => println!("seed {seed} passed: {report:?}\n{done:#?}"),
+        Err(why) => println!("seed {seed} failed: {why}"),
+    }
+    outcome.is_ok()
+}
+
+const FAILURES_SHOWN_MAX: usize = 10;
+
+pub fn many(seeds: Range<u64>, options: &Options) -> bool {
+    let env = env::real::Runtime::new(1).expect("threads").env();
+    let began = env.clock.now();
+    let outcomes = on_all_cores(
+        seeds.map(|seed| (seed, options.clone())).collect(),
+        |(seed, options)| options.outcome(scenario::world_settings(*seed)),
+        // The search for a planted bug ends with the first seed that finds it.
+        |(_, options), outcome| outcome.is_err() && (options.bug.is_some() || options.group_bug.is_some()),
+    );
+    let took = env.clock.now() - began;
+    let (mut failed, mut strikes) = (Vec::new(), BTreeMap::new());
+    let (mut acknowledged, mut elections, mut events) = (0, 0, 0);
+    let mut share_groups = share_groups::ShareGroupCounts::default();
+    let mut streams_groups = streams_groups::StreamsGroupCounts::default();
+    let mut transactions = transactions::TransactionCounts::default();
+    let (mut simulated, mut healed_in) = (Duration::ZERO, Duration::ZERO);
+    for ((seed, _), outcome) in &outcomes {
+        match outcome {
+            Ok((done, report)) => {
+                done.strikes.iter().for_each(|(strike, times)| *strikes.entry(*strike).or_insert(0) += times);
+                acknowledged += done.counts.acknowledged + done.counts.acknowledged_relaxed;
+                elections += done.elections;
+                events += report.events;
+                share_groups += done.share_groups;
+                streams_groups += done.streams_groups;
+                transactions += done.transactions;
+                simulated += done.simulated;
+                healed_in = healed_in.max(done.healed_in);
+            }
+            Err(why) => {
+                failed.push(*seed);
+                if failed.len() <= FAILURES_SHOWN_MAX {
+                    println!("seed {seed} failed: {why}\n  again: {}", options.command(*seed));
+                }
+            }
+        }
+    }
+    println!("strikes: {strikes:?}");
+    println!("{acknowledged} batches acknowledged, {elections} elections, {events} events, {simulated:?} simulated");
+    if options.share_groups {
+        println!("share groups: {share_groups:?}");
+    }
+    if options.streams_groups {
+        println!("streams groups: {streams_groups:?}");
+    }
+    if options.transactions {
+        println!("transactions: {transactions:?}");
+    }
+    println!("in sync again after {healed_in:?} at most");
+    let passed = outcomes.len() - failed.len();
+    println!("{passed} of {} clusters passed in {:.1} s", outcomes.len(), took.as_secs_f64());
+    if !failed.is_empty() {
+        println!("failed: {failed:?}");
+    }
+    failed.is_empty()
+}

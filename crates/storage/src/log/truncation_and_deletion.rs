@@ -1,0 +1,271 @@
+//! Log operations other than appends: truncation, reset (Kafka's `truncateFullyAndStartAt`), advancing the log start
+//! offset, and deletion. Each is first written to the journal (write-ahead log). Files are changed and the caller gets
+//! its result only when the journal record is durable.
+use std::collections::VecDeque;
+use std::fmt;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use record::{Offset, Timestamp};
+use tokio::sync::oneshot;
+
+use super::{AppendGate, LockedLogState, Log, LogOperation, LogState};
+use crate::flusher::{FlusherJob, TruncationSender, TruncationTarget};
+use crate::log_dir_shared_state::{Offline, Ticket, TicketSender};
+use crate::producer_state::ProducerState;
+use crate::segment::{Segment, SegmentSummary};
+use crate::settings::Mutant;
+
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum TruncateError {
+    /// The offset is below this replica's high watermark, so nothing was truncated.
+    BelowHighWatermark {
+        high_watermark: Offset,
+    },
+    Deleted,
+    Offline,
+    /// The offset is below the log start offset, or compaction may have removed older values in favour of the records
+    /// that would be truncated. Nothing was truncated; the log must be emptied with [`Log::reset_to`] instead.
+    ResetRequired,
+    /// Another truncation is in progress.
+    Paused,
+}
+
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum LogStartError {
+    Deleted,
+    Offline,
+    OutOfRange { log_start: Offset, log_end: Offset },
+}
+
+impl Log {
+    /// Removes the batch that contains `offset` and all later ones, with their leader epochs. Appends are paused until
+    /// the truncation is durable and applied. The result is the new log end offset.
+    pub fn truncate_to(&self, offset: Offset) -> Ticket<Result<Offset, TruncateError>> {
+        let high_watermark = self.high_watermark_learned();
+        if offset < high_watermark {
+            let (sender, ticket) = oneshot::channel();
+            resolve(sender, Err(TruncateError::BelowHighWatermark { high_watermark }));
+            return ticket;
+        }
+        self.truncate_committed_to(offset)
+    }
+
+    /// Like [`Self::truncate_to`], but may go below the high watermark, which is right only after an unclean election.
+    /// Committed records are first backed up to `set-aside/`, and the high watermark falls to the new log end offset.
+    pub fn truncate_committed_to(&self, offset: Offset) -> Ticket<Result<Offset, TruncateError>> {
+        self.truncate(offset, false)
+    }
+
+    /// Like [`Self::truncate_committed_to`], but backs up the removed records even above the high watermark. This is
+    /// for records that may have been acknowledged without this replica knowing.
+    pub fn truncate_and_set_aside(&self, offset: Offset) -> Ticket<Result<Offset, TruncateError>> {
+        self.truncate(offset, true)
+    }
+
+    fn truncate(&self, offset: Offset, sets_aside: bool) -> Ticket<Result<Offset, TruncateError>> {
+        let (sender, ticket) = oneshot::channel();
+        let mut state = self.state();
+        match self.may_change(&state) {
+            Err(error) => resolve(sender, Err(error)),
+            Ok(()) if offset >= state.ends().log_end => {
+                let end = state.ends().log_end;
+                // No records are removed, but an epoch without records may have to go. Otherwise a leader that does not
+                // know that epoch would report divergence for ever (`UnifiedLog.truncateTo`).
+                state.epochs.truncate_from_end(end);
+                resolve(sender, Ok(end));
+            }
+            Ok(()) if offset < state.ends().log_start || self.may_lack_older_values(&state, offset, sets_aside) => {
+                resolve(sender, Err(TruncateError::ResetRequired));
+            }
+            Ok(()) => self.plan(state, TruncationTarget::Truncate { to: offset }, offset, sets_aside, sender),
+        }
+        ticket
+    }
+
+    /// Whether compaction may have removed records below `offset` in favour of records from `offset` on.
+    fn may_lack_older_values(&self, state: &LogState, offset: Offset, may_be_committed: bool) -> bool {
+        let files = state.files();
+        if offset < state.compaction.compacted_end() || files.segments[files.index_of(offset)].generation() > 0 {
+            return true;
+        }
+        // It is unknown how far the offset map of an unfinished compaction, or of one on the leader, reached. But only
+        // committed records supersede others, so offsets from the high watermark on are safe. After a crash the high
+        // watermark may be too low; the active segment is still safe, since the cleaner never reads it.
+        let is_compacted = state.config().compacts || state.compaction.is_replacing() || state.was_compacted();
+        is_compacted
+            && (offset < self.high_watermark_learned() || may_be_committed && offset < files.active().base_offset())
+    }
+
+    /// Empties the log and restarts it at `start` (Kafka's `truncateFullyAndStartAt`), which also becomes its high
+    /// watermark. Committed records at or above `start` are backed up to `set-aside/`. Appends are paused until the
+    /// change is durable and applied.
+    pub fn reset_to(&self, start: Offset) -> Ticket<Result<Offset, TruncateError>> {
+        self.reset(start, false)
+    }
+
+    /// Like [`Self::reset_to`], but backs up all records, regardless of the high watermark.
+    pub fn reset_and_set_aside(&self, start: Offset) -> Ticket<Result<Offset, TruncateError>> {
+        self.reset(start, true)
+    }
+
+    fn reset(&self, start: Offset, sets_aside: bool) -> Ticket<Result<Offset, TruncateError>> {
+        let (sender, ticket) = oneshot::channel();
+        let state = self.state();
+        match self.may_change(&state) {
+            Err(error) => resolve(sender, Err(error)),
+            Ok(()) if start < Offset::ZERO => resolve(sender, Err(TruncateError::ResetRequired)),
+            Ok(()) => self.plan(state, TruncationTarget::Reset { start }, start, sets_aside, sender),
+        }
+        ticket
+    }
+
+    fn may_change(&self, state: &LogState) -> Result<(), TruncateError> {
+        if !self.shared.takes_appends() {
+            return Err(TruncateError::Offline);
+        }
+        match state.gate() {
+            AppendGate::Deleted => Err(TruncateError::Deleted),
+            AppendGate::Paused => Err(TruncateError::Paused),
+            AppendGate::Open => Ok(()),
+        }
+    }
+
+    /// Asks the flusher to prepare the removal of everything from `lost_from` on. The records are backed up if
+    /// `sets_aside` is true or if some of them are committed.
+    fn plan(
+        &self,
+        mut state: LockedLogState<'_>,
+        goal: TruncationTarget,
+        lost_from: Offset,
+        sets_aside: bool,
+        sender: TruncationSender,
+    ) {
+        let committed_end = self.high_watermark_learned().min(state.ends().log_end);
+        let sets_aside = (sets_aside || lost_from < committed_end) && state.ends().log_start < state.ends().log_end;
+        let is_ordinary = !sets_aside && matches!(goal, TruncationTarget::Truncate { .. });
+        if state.coming_log_start().is_some_and(|start| !is_ordinary || lost_from < start) {
+            resolve(sender, Err(TruncateError::Paused));
+            return;
+        }
+        let stays_below = if is_ordinary { committed_end } else { state.ends().log_start };
+        state.pause(stays_below);
+        drop(state);
+        self.shared.give(FlusherJob::PlanTruncation {
+            log: self.me.upgrade().expect("the log is alive"),
+            goal,
+            sets_aside,
+            sender,
+        });
+    }
+
+    /// Queues a prepared operation for the committer to journal.
+    pub(crate) fn record(&self, operation: LogOperation) {
+        let mut state = self.state();
+        state.request(operation);
+        self.enqueue(&mut state);
+        drop(state);
+        self.shared.wake_committer();
+    }
+
+    /// Applies a durable truncation in memory. Returns the segments whose files must be removed.
+    pub(crate) fn apply_truncation(&self, left: SegmentSummary, producers: ProducerState) -> VecDeque<Arc<Segment>> {
+        let mut state = self.state();
+        let removed = state.truncate(left, producers, &self.shared.budget);
+        if !self.shared.settings.has(Mutant::KeepHighWatermarkOverCut) {
+            self.high_watermark.fetch_min(left.end_offset.0, Ordering::Relaxed);
+        }
+        // A rebuilt producer state lacks the high watermark, and would treat completed transactions as unstable.
+        state.producers.high_watermark_moved(self.high_watermark_learned());
+        removed
+    }
+
+    /// Empties the log in memory and restarts it at `start`, once that is durable. Returns all the old segments.
+    pub(crate) fn restart(&self, start: Offset) -> VecDeque<Arc<Segment>> {
+        let now = Timestamp(self.shared.env.clock.wall_ms());
+        let mut state = self.state();
+        let segment = self.make_segment(state.config(), SegmentSummary::empty(start, now));
+        let removed = state.restart(start, segment, &self.shared.budget);
+        self.high_watermark.store(start.0, Ordering::Relaxed);
+        removed
+    }
+
+    /// Advances the log start offset, for DeleteRecords and retention. The result is the log start offset, once it is
+    /// durable. The offset never moves back.
+    pub fn advance_log_start(&self, offset: Offset) -> Ticket<Result<Offset, LogStartError>> {
+        let (sender, ticket) = oneshot::channel();
+        let mut state = self.state();
+        let (log_start, log_end) = (state.ends().log_start, state.log_start_max());
+        if state.gate() == AppendGate::Deleted {
+            resolve(sender, Err(LogStartError::Deleted));
+        } else if !self.shared.takes_appends() {
+            resolve(sender, Err(LogStartError::Offline));
+        } else if offset > log_end || offset < Offset::ZERO {
+            resolve(sender, Err(LogStartError::OutOfRange { log_start, log_end }));
+        } else if offset <= log_start {
+            resolve(sender, Ok(log_start));
+        } else {
+            state.request_log_start(offset, sender);
+            self.enqueue(&mut state);
+            drop(state);
+            self.shared.wake_committer();
+        }
+        ticket
+    }
+
+    pub(crate) fn delete(&self) -> Ticket<Result<(), Offline>> {
+        let (sender, ticket) = oneshot::channel();
+        let mut state = self.state();
+        if self.shared.is_offline() {
+            resolve(sender, Err(Offline));
+            return ticket;
+        }
+        state.begin_deletion();
+        state.request(LogOperation::Delete { sender });
+        self.enqueue(&mut state);
+        drop(state);
+        self.shared.wake_committer();
+        ticket
+    }
+
+    /// Resumes the appends that a truncation has paused.
+    pub(crate) fn open_gate(&self, state: &mut LogState) {
+        state.resume();
+        self.shared.budget.capacity_changed.notify_waiters();
+    }
+}
+
+/// Sends the result of an operation, if its caller is still waiting.
+pub(crate) fn resolve<T>(sender: TicketSender<T>, with: T) {
+    let _ = sender.send(with);
+}
+
+impl fmt::Display for TruncateError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            TruncateError::BelowHighWatermark { high_watermark } => {
+                write!(f, "everything below {high_watermark} is committed and must not be truncated")
+            }
+            TruncateError::Deleted => f.write_str("the log is deleted"),
+            TruncateError::Offline => f.write_str("the log directory is offline"),
+            TruncateError::ResetRequired => f.write_str("the log lacks records that the truncation would leave"),
+            TruncateError::Paused => f.write_str("the log is being truncated already"),
+        }
+    }
+}
+
+impl std::error::Error for TruncateError {}
+
+impl fmt::Display for LogStartError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            LogStartError::Deleted => f.write_str("the log is deleted"),
+            LogStartError::Offline => f.write_str("the log directory is offline"),
+            LogStartError::OutOfRange { log_start, log_end } => {
+                write!(f, "the log holds offsets from {log_start} to {log_end}")
+            }
+        }
+    }
+}
+
+impl std::error::Error for LogStartError {}

@@ -1,0 +1,69 @@
+//! Finds files and directories in a log directory that the broker does not use.
+use std::path::Path;
+
+use env::Disk;
+
+use super::{Finding, Remedy};
+use crate::OpenError;
+use crate::journal::writer::parse_journal_file_name;
+use crate::log_dir_layout;
+use crate::recovery::io_error;
+use crate::recovery::plan::RecoveryPlans;
+
+/// File names that are expected in a log directory or in the metadata log's directory.
+const KNOWN: [&str; 16] = [
+    log_dir_layout::BROKER_EPOCH,
+    log_dir_layout::LOCK,
+    log_dir_layout::META,
+    log_dir_layout::CHECKPOINTS[0],
+    log_dir_layout::CHECKPOINTS[1],
+    log_dir_layout::ACCEPT_LOSS,
+    log_dir_layout::DROP_STRAYS,
+    log_dir_layout::JOURNAL,
+    log_dir_layout::SET_ASIDE,
+    "metadata",
+    "metadata.format-1",
+    "metadata.next",
+    "metadata.recovering",
+    "removed-topics",
+    "vote-0",
+    "vote-1",
+];
+const OLD_METADATA: &str = "metadata.old.";
+const SNAPSHOT: &str = ".checkpoint";
+
+/// Whether a file with this name shows that its directory is, or was, an Ottla log directory.
+pub fn is_log_dir_entry(name: &str) -> bool {
+    name == log_dir_layout::META || name == log_dir_layout::JOURNAL || log_dir_layout::CHECKPOINTS.contains(&name)
+}
+
+pub(super) fn verify(
+    disk: &dyn Disk,
+    path: &Path,
+    plans: &RecoveryPlans,
+    checkpointed_log_id: u64,
+    findings: &mut Vec<Finding>,
+) -> Result<(), OpenError> {
+    let mut notice = |path, why: &str| findings.push(Finding::of(path, why, Remedy::Nothing));
+    for entry in disk.read_dir(path).map_err(|error| io_error(path, &error))? {
+        let path = path.join(&entry.name);
+        match log_dir_layout::parse_log_dir(&entry.name).filter(|_| entry.is_dir) {
+            Some(log_id) if plans.logs.contains_key(&log_id) => {}
+            Some(log_id) if log_id < checkpointed_log_id || plans.deleted.contains(&log_id) => {
+                notice(path, "the log is deleted: the next start removes the directory");
+            }
+            Some(_) => notice(path, "no checkpoint or journal record knows this log: the next start sets it aside"),
+            None if KNOWN.contains(&entry.name.as_str()) || entry.name.ends_with(SNAPSHOT) => {}
+            None if entry.name.starts_with(OLD_METADATA) => {}
+            None => notice(path, "not made by the broker"),
+        }
+    }
+    let journal = path.join(log_dir_layout::JOURNAL);
+    for entry in disk.read_dir(&journal).map_err(|error| io_error(&journal, &error))? {
+        let is_new = entry.name.strip_suffix(".new").is_some_and(|name| parse_journal_file_name(name).is_some());
+        if parse_journal_file_name(&entry.name).is_none() && !is_new {
+            notice(journal.join(&entry.name), "not made by the broker");
+        }
+    }
+    Ok(())
+}

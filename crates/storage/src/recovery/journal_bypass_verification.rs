@@ -1,0 +1,63 @@
+//! Verifies during recovery that data written straight to segments matches the checksums in the journal.
+use std::collections::BTreeSet;
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+
+use env::{Disk, OpenOptions};
+
+use super::{OpenError, io_error};
+use crate::journal::record::SegmentPosition;
+use crate::journal::scan::{JournalScan, ScannedBody, ScannedRecord};
+use crate::log_dir_layout;
+use crate::segment::{FileKind, file_name};
+
+/// Ends the journal before the first commit whose data was written straight to a segment and is torn there, unless that
+/// commit is known to be durable. Returns the ids of the logs whose segment writes were discarded.
+pub(crate) fn end_at_torn_direct_write(
+    disk: &dyn Disk,
+    root: &Path,
+    scanned: &mut JournalScan,
+) -> Result<BTreeSet<u64>, OpenError> {
+    let mut torn = None;
+    for record in scanned.records.iter().filter(|record| record.commit > scanned.durable_commit) {
+        let ScannedBody::DirectWrite { place, size_bytes, crc, .. } = &record.body else { continue };
+        if !is_direct_write_intact(disk, root, record.log_id, place, *size_bytes, *crc)? {
+            torn = Some(record.commit);
+            break;
+        }
+    }
+    let Some(torn) = torn else { return Ok(BTreeSet::new()) };
+    let kept = scanned.commits.partition_point(|commit| commit.number < torn);
+    let discarded = scanned.end_before(kept);
+    let is_direct_write = |record: &&ScannedRecord| matches!(record.body, ScannedBody::DirectWrite { .. });
+    Ok(discarded.iter().filter(is_direct_write).map(|record| record.log_id).collect())
+}
+
+pub(crate) fn is_direct_write_intact(
+    disk: &dyn Disk,
+    root: &Path,
+    log_id: u64,
+    place: &SegmentPosition,
+    size_bytes: u32,
+    crc: u32,
+) -> Result<bool, OpenError> {
+    let Some(directory) = directory_of(disk, root, log_id)? else { return Ok(false) };
+    let path = directory.join(file_name(place.segment, 0, FileKind::Log));
+    let file = match disk.open(&path, OpenOptions::READ) {
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(false),
+        other => other.map_err(|error| io_error(&path, &error))?,
+    };
+    let len = file.len().map_err(|error| io_error(&path, &error))?;
+    if len < u64::from(place.position) + u64::from(size_bytes) {
+        return Ok(false);
+    }
+    let mut bytes = vec![0; size_bytes as usize];
+    let read = file.read_at(&mut bytes, place.position.into()).map_err(|error| io_error(&path, &error))?;
+    Ok(read == bytes.len() && crc32c::crc32c(&bytes) == crc)
+}
+
+pub(super) fn directory_of(disk: &dyn Disk, root: &Path, log_id: u64) -> Result<Option<PathBuf>, OpenError> {
+    let entries = disk.read_dir(root).map_err(|error| io_error(root, &error))?;
+    let is_it = |name: &str| log_dir_layout::parse_log_dir(name) == Some(log_id);
+    Ok(entries.iter().find(|entry| is_it(&entry.name)).map(|entry| root.join(&entry.name)))
+}

@@ -1,0 +1,96 @@
+//! Repairs a log after damage to the journal, or to a segment whose records the journal no longer has. Whatever is
+//! intact in the segments is kept, the rest is marked as a faulty range, and the log continues after it.
+use std::io::ErrorKind;
+use std::sync::Arc;
+
+use record::Offset;
+
+use super::{LogInRepair, LogRepair, OpenError, RepairMode};
+use crate::leader_epochs::LeaderEpochs;
+use crate::log::damaged_offset_ranges::mark;
+use crate::log::state::LogPosition;
+use crate::recovery::plan::JournaledRange;
+use crate::segment::{FilePosition, Segment};
+
+impl LogRepair {
+    /// Recovers as much as possible from the segments for offsets whose journal record is lost.
+    pub(super) fn restore_lost(&mut self, log: &mut LogInRepair, range: &JournaledRange) -> Result<(), OpenError> {
+        if self.mode != RepairMode::Tail && self.directory_is_made {
+            self.take_following(log, range.to)?;
+        }
+        self.give_up(log, range.to);
+        Ok(())
+    }
+
+    /// Marks the offsets from the end of what has been recovered so far up to `until` as lost.
+    fn give_up(&mut self, log: &mut LogInRepair, until: Offset) {
+        if log.noted < until {
+            mark(&mut self.faulty, log.noted..until);
+            log.producers.apply_nothing(until);
+            log.noted = until;
+        }
+    }
+
+    /// Recovers the intact batches below `until` from files that were synced but now have gaps.
+    pub(super) fn note_damaged_files(&mut self, log: &mut LogInRepair, until: LogPosition) -> Result<(), OpenError> {
+        loop {
+            let segment = log.segments.back().expect("a log has a segment").clone();
+            let base = segment.base_offset();
+            let next = self.segment_files()?.into_iter().filter(|next| *next > base && *next < until.offset).min();
+            let offset = next.unwrap_or(until.offset);
+            let position = match (base == until.place.segment, segment.file()) {
+                (true, _) => until.place.position,
+                (false, Ok(file)) => file.len().map_err(|error| self.io(error))?.min(u32::MAX.into()) as u32,
+                (false, Err(error)) if error.io_kind() == Some(ErrorKind::NotFound) => 0,
+                (false, Err(error)) => return Err(error.into()),
+            };
+            if log.noted < offset {
+                self.note_around_damage(log, &segment, FilePosition { position, offset })?;
+            }
+            let Some(next) = next else { break };
+            log.segments.push_back(self.empty_segment(next));
+        }
+        self.give_up(log, until.offset);
+        Ok(())
+    }
+
+    /// Recovers further valid batches from the last segment's file, up to `limit`, skipping damage.
+    pub(super) fn note_around_damage(
+        &mut self,
+        log: &mut LogInRepair,
+        segment: &Arc<Segment>,
+        limit: FilePosition,
+    ) -> Result<(), OpenError> {
+        // The scan does not check leader epochs, since not all of them are known yet.
+        let damage = segment.scan_for_damage(limit, &LeaderEpochs::default())?;
+        for damage in &damage {
+            // Reads will skip this damage even where batches were recovered earlier, so it is marked too.
+            mark(&mut self.faulty, damage.offsets.clone());
+        }
+        let mut at = segment.summary().size_bytes;
+        while at < limit.position {
+            if let Some(damage) = damage.iter().find(|damage| damage.positions.contains(&at)) {
+                let end = FilePosition { position: damage.positions.end, offset: damage.offsets.end };
+                segment.skip_to(end);
+                self.give_up(log, end.offset);
+                at = end.position;
+                continue;
+            }
+            let from = FilePosition { position: at, offset: log.noted };
+            let next = damage.iter().map(|damage| damage.positions.start).find(|start| *start > at);
+            let up_to = next.unwrap_or(limit.position).min(limit.position);
+            let scanned = segment.scan(from, up_to, &mut |batch, place| {
+                segment.note(&place);
+                log.note(batch);
+                std::ops::ControlFlow::Continue(())
+            });
+            let end = scanned?.end.position;
+            if end == at {
+                break; // The damage scan found this part valid, but now it cannot be read.
+            }
+            at = end;
+        }
+        self.give_up(log, limit.offset);
+        Ok(())
+    }
+}

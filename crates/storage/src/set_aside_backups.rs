@@ -1,0 +1,100 @@
+//! The `set-aside/` subdirectory, which holds backups of possibly acknowledged records that were removed from their
+//! logs. Ottla only adds to it. Health checks and metrics report the backups until the operator removes them.
+use std::io::{self, ErrorKind};
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use env::Disk;
+use env::disk::read_file;
+use record::{Batches, TopicPartition};
+
+use crate::log_dir::LogDir;
+use crate::log_dir_layout;
+use crate::segment::{FileKind, parse_file_name};
+
+/// The advice in every message about records that were backed up to `set-aside/`.
+pub(crate) const REMEDY: &str =
+    "read them with `ottla log dump`, produce again what is missing, then remove their directory";
+/// Startup logs at most this many backup directories.
+const NAMED_MAX: usize = 20;
+
+/// The number of backup directories in `set-aside/`. It is cached, so that health checks need no disk I/O.
+#[derive(Default)]
+pub(crate) struct SetAsideCount(AtomicUsize);
+
+impl SetAsideCount {
+    pub fn get(&self) -> usize {
+        self.0.load(Ordering::Relaxed)
+    }
+
+    pub fn add_one(&self) {
+        self.0.fetch_add(1, Ordering::Relaxed);
+    }
+
+    /// Counts the backups that exist at startup, and logs a reminder for the operator.
+    pub fn load(&self, disk: &dyn Disk, log_dir: &Path) {
+        let found = directories(disk, log_dir).unwrap_or_else(|error| {
+            tracing::warn!(directory = %path(log_dir).display(), %error, "records that were set aside cannot be listed");
+            Vec::new()
+        });
+        self.0.store(found.len(), Ordering::Relaxed);
+        for directory in found.iter().take(NAMED_MAX) {
+            tracing::error!(
+                kept_in = %directory.display(), directories = found.len(),
+                "records that may have been acknowledged are still set aside: {REMEDY}"
+            );
+        }
+    }
+
+    /// Counts the backups again, since the operator may have removed some. After an error the count is unchanged.
+    pub fn refresh(&self, disk: &dyn Disk, log_dir: &Path) {
+        if let Ok(found) = directories(disk, log_dir) {
+            self.0.store(found.len(), Ordering::Relaxed);
+        }
+    }
+}
+
+/// Returns the health check's warning for this log directory, if `set-aside/` holds any backups.
+pub fn notice(log_dir: &LogDir) -> Option<String> {
+    (log_dir.set_aside_count() > 0).then(|| {
+        let path = path(log_dir.path());
+        format!("records that may have been acknowledged are set aside in {}: {REMEDY}", path.display())
+    })
+}
+
+fn path(log_dir: &Path) -> PathBuf {
+    log_dir.join(log_dir_layout::SET_ASIDE)
+}
+
+/// Lists the backup directories in `set-aside/`, one for each time that records were backed up (blocking).
+pub fn directories(disk: &dyn Disk, log_dir: &Path) -> io::Result<Vec<PathBuf>> {
+    let path = path(log_dir);
+    let entries = match disk.read_dir(&path) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Vec::new(),
+        entries => entries?,
+    };
+    // Ignores directories that file servers and backup tools create.
+    let is_of_log = |name: &str| name.rsplit_once('.').is_some_and(|(front, _)| front.contains('-'));
+    let ours = entries.into_iter().filter(|entry| entry.is_dir && is_of_log(&entry.name));
+    Ok(ours.map(|entry| path.join(entry.name)).collect())
+}
+
+/// Reads all complete batches of a partition from `set-aside/` into memory (blocking), so that tests can check them.
+pub fn batches(disk: &dyn Disk, log_dir: &Path, partition: &TopicPartition) -> io::Result<Vec<Vec<u8>>> {
+    let prefix = log_dir_layout::log_dir_prefix(partition);
+    let is_of_partition = |directory: &PathBuf| {
+        let rest = directory.file_name().and_then(|name| name.to_str()?.strip_prefix(&prefix));
+        // The prefix may also match a longer topic name, in which case another `-<partition>` follows it.
+        rest.is_some_and(|rest| !rest.rsplit_once(".cut-").map_or(rest, |(log_id, _)| log_id).contains('-'))
+    };
+    let mut found = Vec::new();
+    for directory in directories(disk, log_dir)?.into_iter().filter(is_of_partition) {
+        for file in disk.read_dir(&directory)? {
+            if let Some((_, _, FileKind::Log)) = parse_file_name(&file.name) {
+                let bytes = read_file(disk, &directory.join(&file.name), u32::MAX.into())?;
+                found.extend(Batches::new(&bytes).map_while(Result::ok).map(|batch| batch.bytes().to_vec()));
+            }
+        }
+    }
+    Ok(found)
+}
