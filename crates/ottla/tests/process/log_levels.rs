@@ -16,14 +16,15 @@ fn the_logger_server_sets_the_level_of_the_network_crate() {
         // The broker closes the connection, perhaps with a reset.
         let _ = stream.read(&mut [0; 1]);
     };
-    send(b"GET / HTTP/1.1\r\n\r\n");
+    // A request with an unknown API key is logged at INFO, and a client of another protocol at WARN.
+    send(b"\0\0\0\x0a\x7f\xff\0\0\0\0\0\x01\xff\xff");
     let set = |levels: &[&str]| {
         run(client(&home, broker.address, &[&["config", "set", "broker-logger", "1"], levels].concat())).with_code(0)
     };
     set(&["root=ERROR", "server=WARN"]);
     send(b"\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03");
     let log = broker.err.wait_for("speaks TLS");
-    assert!(!log.contains("speaks HTTP"), "{log}");
+    assert_eq!(log.matches("connection closed").count(), 1, "{log}");
     set(&["root=INFO"]);
     broker.stop(Signal::TERM);
 }
