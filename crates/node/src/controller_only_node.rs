@@ -27,7 +27,7 @@ pub struct ControllerOnlyNode {
     /// The lock that keeps other processes out of the metadata directory.
     _lock: Box<dyn Lock>,
     controller: ControllerHandle,
-    services: Services,
+    services: Arc<Services>,
     socket_server: Arc<SocketServer>,
     addresses: Vec<(String, SocketAddr)>,
     http: Option<SocketAddr>,
@@ -56,7 +56,9 @@ impl ControllerOnlyNode {
                 return Err(error);
             }
         };
-        let services = Services::of_controller();
+        let services = Arc::new(Services::of_controller());
+        let subscribed = services.clone();
+        metadata.subscribers.subscribe(Box::new(move |update| subscribed.apply(update)));
         services.start(&shared);
         let monitors = shared.monitors(Arc::default());
         let metrics = Arc::new(ControllerMetrics {

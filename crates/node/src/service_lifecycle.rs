@@ -25,12 +25,12 @@ use crate::settings::ignored_configs::IgnoredConfigWarnings;
 use crate::settings::log_cleaner;
 use crate::shared_server::SharedServer;
 
-/// A component of a node. Its methods must not block. On a broker `apply` is called before `start`, because the broker
+/// A component of a node. Its methods must not block. `apply` is called before `start`, because a broker
 /// must catch up with the metadata before it is unfenced.
 trait Service: Send + Sync {
     /// Called once. On a broker, that is after it is unfenced and before it serves its first client.
     fn start(&self, _shared: &SharedServer) {}
-    /// Called on a broker for each metadata change, beginning with the image in which this process has registered.
+    /// Called for each metadata change. On a broker, the first is the image in which this process has registered.
     fn apply(&self, _update: &Update) {}
     /// Called once, after the controlled shutdown and before the metadata log and the log directories are closed.
     fn stop(&self) {}
