@@ -39,16 +39,25 @@ def subclasses(base):
         yield from subclasses(subclass)
 
 
+def table_rows(text):
+    return [[cell.strip() for cell in row.split("|")[1:-1]] for row in text.splitlines() if row.startswith("| ")]
+
+
 def problems_of_the_page(suites):
-    """Names each suite that docs/clients.md lists in the wrong column, or with another version of its client."""
+    """Names each row of docs/clients.md without suites in the README's table, each suite in the wrong column, and wrong versions."""
     by_name = {suite.name: suite for suite in suites}
-    for row in (HERE.parent / "docs/clients.md").read_text().splitlines():
-        cells = [cell.strip() for cell in row.split("|")[1:-1]]
-        for cell, is_long in zip(cells[-2:], (False, True)):
+    section = (HERE / "README.md").read_text().split("## The suites behind docs/clients.md")[1].split("\n## ")[0]
+    columns = {cells[0]: cells[1:] for cells in table_rows(section)}
+    for cells in table_rows((HERE.parent / "docs/clients.md").read_text()):
+        if cells[0] in ("Client", "What works"):
+            continue
+        if cells[0] not in columns:
+            yield f"tests-clients/README.md names no suites for the row {cells[0]!r} of docs/clients.md"
+        for cell, is_long in zip(columns.get(cells[0], ()), (False, True)):
             for name in re.findall(r"`([^`]+)`", cell):
                 if name not in by_name or (tier_of(by_name[name]) == "long") != is_long:
-                    yield f"docs/clients.md lists {name} in the wrong column, or no such suite exists"
-                elif len(cells) == 5 and by_name[name].version != cells[1]:
+                    yield f"tests-clients/README.md lists {name} in the wrong column, or no such suite exists"
+                elif len(cells) == 3 and by_name[name].version != cells[1]:
                     yield f"docs/clients.md has the version {cells[1]} for {name}, which tests {by_name[name].version}"
 
 
