@@ -174,7 +174,7 @@ impl Init {
              share.coordinator.state.topic.replication.factor={replicas}\n\
              share.coordinator.state.topic.min.isr={in_sync}\n\
              \n\
-             # Clients log in with a name and a password, through TLS. Another user is another user_NAME=\"PASSWORD\".\n\
+             # Clients authenticate by SASL/PLAIN over TLS. Another user is another user_NAME=\"PASSWORD\".\n\
              sasl.enabled.mechanisms=PLAIN\n\
              listener.name.clients.plain.sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required \\\n  \
              user_{user}=\"{password}\";\n\

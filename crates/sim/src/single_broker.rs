@@ -443,11 +443,11 @@ async fn verify_broker(env: &Env, address: SocketAddr, checker: &impl CheckerAcc
     let mut wire = connect(env, address).await.expect("a broker that serves");
     for (id, partitions) in topics {
         for partition in 0..partitions {
-            verify(&mut wire, checker, (id, partition), extent).await.expect("a broker that answers");
+            verify(&mut wire, checker, (id, partition), extent).await.expect("a broker that responds");
         }
     }
     for id in GROUPS {
-        offset_committer::verify(&mut wire, checker, id).await.expect("a broker that answers");
+        offset_committer::verify(&mut wire, checker, id).await.expect("a broker that responds");
     }
 }
 

@@ -105,7 +105,7 @@ impl ShareStateError {
     pub fn message(self) -> &'static str {
         match self {
             ShareStateError::FencedLeaderEpoch => "A later leader of the partition has read the state.",
-            ShareStateError::FencedStateEpoch => "The group has begun anew with this partition.",
+            ShareStateError::FencedStateEpoch => "The share partition was initialized again with a newer state epoch.",
             ShareStateError::NegativeLeaderEpoch => "LeaderEpoch is negative.",
             ShareStateError::NegativePartition => "Partition is negative.",
             ShareStateError::NegativeStateEpoch => "StateEpoch is negative.",

@@ -105,7 +105,7 @@ impl Decoders {
         let is_last = more == 0 && *read == bytes.len();
         if !is_last && read_bytes == 0 && out.len() == written {
             // The decoder made no progress, so the input is incomplete.
-            let reason = "the frame is cut off".to_string();
+            let reason = "the frame is truncated".to_string();
             return Err(CompressionError::Corrupt { compression: Compression::Zstd, reason });
         }
         Ok(Chunk { read_bytes, is_last })

@@ -98,7 +98,7 @@ fn header(bytes: &[u8]) -> Result<&[u8], CompressionError> {
 }
 
 fn cut_off() -> CompressionError {
-    corrupt("it is cut off")
+    corrupt("it is truncated")
 }
 
 fn corrupt(reason: &str) -> CompressionError {

@@ -93,7 +93,7 @@ fn block(
 }
 
 fn cut_off() -> CompressionError {
-    corrupt("the stream is cut off")
+    corrupt("the stream is truncated")
 }
 
 fn corrupt(reason: &str) -> CompressionError {

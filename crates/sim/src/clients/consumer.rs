@@ -190,7 +190,7 @@ impl Consumer {
         match fetched.error {
             ErrorCode::None => show(&mut checker, place, asked, fetched, heard, |_, _, _| {}),
             ErrorCode::OffsetOutOfRange => {
-                self.shared.met("answer: offset out of range");
+                self.shared.met("response: offset out of range");
                 let relaxed = checker.topic(topic).was_relaxed;
                 let may_be_gone = checker.may_begin_above(topic, partition, asked);
                 assert!(relaxed || may_be_gone, "{}: {asked} is out of range", checker.place(topic, partition));
@@ -200,7 +200,7 @@ impl Consumer {
             }
             error if error.is_retriable() => {
                 if error == ErrorCode::KafkaStorageError {
-                    self.shared.met("answer: kafka storage error to a fetch");
+                    self.shared.met("response: kafka storage error to a fetch");
                 }
                 self.leaders.mark_stale();
                 asked

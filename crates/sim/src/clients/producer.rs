@@ -152,7 +152,7 @@ impl Pipeline {
                     while !self.queues().forget_all() {
                         self.sleep(Duration::from_millis(1)).await; // Wait for the other pipelines' responses.
                     }
-                    self.shared.met("producer: began anew");
+                    self.shared.met("producer: restarted");
                     self.begin(&mut wire).await?;
                     next = NextStep::Continue;
                     continue;
@@ -216,13 +216,13 @@ impl Pipeline {
         match error {
             ErrorCode::None => {
                 assert!(again.is_remembered, "{place}: {key} was resent after more than five others, and was accepted");
-                self.shared.met("answer: the offset of a batch that came again");
+                self.shared.met("response: the offset of a batch that came again");
                 let heard = self.shared.receipt(generation);
                 self.shared.checker().acknowledged_again(topic, partition, key, answer.base_offset, heard);
             }
             ErrorCode::OutOfOrderSequenceNumber => {
                 assert!(!again.is_remembered, "{place}: {key} was resent as one of the last five, and was rejected");
-                self.shared.met("answer: out of order, to a batch that came again late");
+                self.shared.met("response: out of order, to a batch that came again late");
             }
             ErrorCode::UnknownTopicId | ErrorCode::InconsistentTopicId => {}
             error if error.is_retriable() => {}
@@ -326,15 +326,15 @@ impl Pipeline {
         let is_first = stream.is_first(key);
         let was_relaxed = self.shared.checker().topic(topic).was_relaxed;
         match error {
-            ErrorCode::KafkaStorageError => self.shared.met("answer: kafka storage error to a produce"),
-            ErrorCode::OutOfOrderSequenceNumber => self.shared.met("answer: out of order sequence number"),
+            ErrorCode::KafkaStorageError => self.shared.met("response: kafka storage error to a produce"),
+            ErrorCode::OutOfOrderSequenceNumber => self.shared.met("response: out of order sequence number"),
             _ => {}
         }
         match error {
             ErrorCode::None => {
                 assert!(
                     stream.is_answered(self.broker, key),
-                    "{}: {key} was answered before an earlier one",
+                    "{}: {key} was acknowledged before an earlier one",
                     self.shared.checker().place(topic, partition)
                 );
                 let heard = self.shared.receipt(generation);

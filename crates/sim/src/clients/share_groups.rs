@@ -217,7 +217,7 @@ impl ShareGroupContext {
         let (answer, error) = asked.await?;
         assert_eq!(error, ErrorCode::None, "the state of share {share:?} cannot be read");
         let data = &answer.results[0].partitions[0];
-        let broker = calls.known(&whom).expect("it has answered");
+        let broker = calls.known(&whom).expect("it has responded");
         let epochs = checker::LeaderEpochRange {
             least: before[broker].unwrap_or(i32::MIN),
             most: known(broker).unwrap_or(i32::MAX),

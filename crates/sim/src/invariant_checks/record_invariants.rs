@@ -518,7 +518,7 @@ impl RecordChecker {
         let partition = self.topic(topic).partition(partition);
         assert!(
             log_start <= partition.log_start_most || has_retention,
-            "{place}: the log start {log_start} is above all that was asked for, {}",
+            "{place}: the log start {log_start} is above all that was requested, {}",
             partition.log_start_most
         );
         partition.log_start_least = partition.log_start_least.max(log_start);
@@ -538,7 +538,7 @@ impl RecordChecker {
         let partition = &self.topic(topic).partitions[partition];
         assert!(
             log_start <= partition.log_start_most || has_retention,
-            "{place}: the log start {log_start} is above all that was asked for, {}",
+            "{place}: the log start {log_start} is above all that was requested, {}",
             partition.log_start_most
         );
     }

@@ -172,7 +172,7 @@ mod tests {
         let mut progress = Progress::from(201);
         for (kills, events) in [(3, 10), (5, 4)] {
             let mut summary = Summary { kills, ..Summary::default() };
-            summary.met.note("producer: began anew");
+            summary.met.note("producer: restarted");
             progress.add(&summary, &Report { events, ..Report::default() });
         }
         progress.seeds.end = 204;
@@ -185,7 +185,7 @@ mod tests {
         let progress = some();
         assert_eq!(progress.to_string().parse(), Ok(progress.clone()));
         assert_eq!((progress.passed(), progress.counts["kills"]), (2, MinMaxSum { least: 3, most: 5, sum: 8 }));
-        assert_eq!(progress.rare["producer: began anew"], RareStateCount { seeds: 2, times: 2 });
+        assert_eq!(progress.rare["producer: restarted"], RareStateCount { seeds: 2, times: 2 });
         assert_eq!(progress.rare["engine: group torn"], RareStateCount { seeds: 0, times: 0 });
     }
 

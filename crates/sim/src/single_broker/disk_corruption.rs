@@ -171,7 +171,7 @@ impl SingleBrokerRun {
         let mut wire = connect(&self.world.env(), address).await.expect("a broker that serves");
         let mut is_all_there = true;
         for place in partitions {
-            is_all_there &= verify(&mut wire, &copy, place).await.expect("a broker that answers");
+            is_all_there &= verify(&mut wire, &copy, place).await.expect("a broker that responds");
         }
         is_all_there
     }

@@ -125,7 +125,7 @@ impl SingleBrokerRun {
                     let mut wire = connect(&env, self.address()).await.expect("a broker that serves");
                     verify(&mut wire, &self.shared, (id, partition), Extent::Whole)
                         .await
-                        .expect("a broker that answers");
+                        .expect("a broker that responds");
                 } else {
                     assert!(!known.contains(&place), "{name}-{partition} has gone with the other directory");
                 }

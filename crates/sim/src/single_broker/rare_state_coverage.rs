@@ -6,12 +6,12 @@ use storage::{RareState, RareStateCounts};
 
 /// The rare states that clients and fault injection report. Those of the storage engine are in `RareState`.
 pub const CLIENT_STATES: [&str; 27] = [
-    "answer: kafka storage error to a fetch",
-    "answer: kafka storage error to a produce",
-    "answer: offset out of range",
-    "answer: out of order sequence number",
-    "answer: out of order, to a batch that came again late",
-    "answer: the offset of a batch that came again",
+    "response: kafka storage error to a fetch",
+    "response: kafka storage error to a produce",
+    "response: offset out of range",
+    "response: out of order sequence number",
+    "response: out of order, to a batch that came again late",
+    "response: the offset of a batch that came again",
     "crash: killed inside the call",
     "crash: power lost inside the call",
     "crash: inside a start",
@@ -31,7 +31,7 @@ pub const CLIENT_STATES: [&str; 27] = [
     "start: a read failed, and a directory is offline",
     "start: a read failed, and it was refused",
     "start: a read failed, and it went well",
-    "producer: began anew",
+    "producer: restarted",
     "producer: sequence wrapped",
 ];
 
@@ -85,9 +85,9 @@ mod tests {
     #[test]
     fn what_was_never_met_is_there_with_no_times() {
         let mut met = Coverage::default();
-        met.note("producer: began anew");
+        met.note("producer: restarted");
         let times = |wanted: &str| met.iter().find(|(name, _)| *name == wanted).expect("it is there").1;
-        assert_eq!((times("producer: began anew"), times("engine: group torn")), (1, 0));
+        assert_eq!((times("producer: restarted"), times("engine: group torn")), (1, 0));
         assert_eq!(met.iter().count(), CLIENT_STATES.len() + RareState::ALL.len() - 1);
     }
 }

@@ -51,7 +51,7 @@ pub(crate) enum NextLocation {
     #[default]
     Unknown,
     Here,
-    /// At the start of the journal file with this number. Only the last commit of a file has this value.
+    /// The journal continues at the start of the file with this number. Only the last header of a file says so.
     In(u32),
 }
 

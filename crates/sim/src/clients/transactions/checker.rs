@@ -203,8 +203,8 @@ impl TransactionChecker {
     }
 
     /// Checks that each transaction is in the log completely and in order, or not at all, and that no committed one is
-    /// missing. All partitions must have been read to their ends. Returns the expected offset of each transactional
-    /// id's group.
+    /// missing. All partitions must have been read to their ends. Each transactional id also commits offsets for a
+    /// consumer group of its own; this returns the offset that each such group must have.
     pub fn verify_atomicity(&self, ids: usize) -> Vec<Option<usize>> {
         let mut found: BTreeMap<usize, [u32; PARTITIONS]> = BTreeMap::new();
         for (partition, given) in self.given.iter().enumerate() {

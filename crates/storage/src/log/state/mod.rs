@@ -330,7 +330,7 @@ impl LogState {
     }
 
     pub fn deletion_is_durable(&mut self) {
-        assert_eq!(self.gate, AppendGate::Deleted, "a log is deleted because somebody has asked for it");
+        assert_eq!(self.gate, AppendGate::Deleted, "only a log whose deletion was requested is deleted");
         self.is_gone = true;
     }
 
