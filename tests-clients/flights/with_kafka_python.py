@@ -3,6 +3,7 @@
 import logging
 import sys
 
+import kafka_python_mended  # noqa: F401
 from kafka import ConsumerRebalanceListener, KafkaConsumer, KafkaProducer, OffsetAndMetadata, TopicPartition
 from kafka.coordinator.assignors.roundrobin import RoundRobinPartitionAssignor
 

@@ -2,6 +2,7 @@
 
 import logging
 
+import kafka_python_mended  # noqa: F401
 from kafka import KafkaAdminClient, KafkaConsumer, KafkaProducer, TopicPartition
 from kafka.admin import ConfigResource, ConfigResourceType, NewPartitions, NewTopic
 from kafka.errors import for_code
