@@ -5,16 +5,17 @@ use std::process::{Command, ExitCode, Stdio};
 
 use tiers::Tier;
 
-mod layout;
+mod config_test_coverage;
+mod import_cycles;
 mod licences;
-mod outcome;
-mod python;
-mod runner;
+mod message_schemas;
+mod python_steps;
 mod rust_tests;
-mod schema;
-mod tested_keys;
+mod step_runner;
+mod test_results;
 mod tidy;
 mod tiers;
+mod unlisted_test_files;
 
 const USAGE: &str = "\
 cargo xtask COMMAND
@@ -23,7 +24,7 @@ cargo xtask COMMAND
   ci             what .ci/run runs after `test`: linters, Kafka as the oracle, planted bugs, each client family
   long           everything else: the optimised builds, new seeds, the clients' own test suites
   schema JAR..   rewrite crates/protocol/schema from Kafka's jars
-  tidy           check layers, banned names, file headers, that every test file is compiled, and that every key has a test
+  tidy           check layers, import cycles, banned names, file headers, that every test file is compiled, and that every key has a test
   licences       check the licences of all dependencies
 
 Options of test, ci and long:
@@ -45,13 +46,13 @@ fn main() -> ExitCode {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     let root = root();
     let outcome = match arguments.first().map(String::as_str) {
-        Some("test") => return runner::run(&root, Tier::Test, &arguments[1..]),
-        Some("ci") => return runner::run(&root, Tier::Ci, &arguments[1..]),
-        Some("long") => return runner::run(&root, Tier::Long, &arguments[1..]),
+        Some("test") => return step_runner::run(&root, Tier::Test, &arguments[1..]),
+        Some("ci") => return step_runner::run(&root, Tier::Ci, &arguments[1..]),
+        Some("long") => return step_runner::run(&root, Tier::Long, &arguments[1..]),
         Some("licences") => licences::run(&root),
-        Some("schema") => {
-            schema::run(&arguments[1..]).map(|()| "schema: written".to_owned()).map_err(|error| format!("{error}\n"))
-        }
+        Some("schema") => message_schemas::run(&arguments[1..])
+            .map(|()| "schema: written".to_owned())
+            .map_err(|error| format!("{error}\n")),
         Some("tidy") => tidy::run(&root),
         _ => Err(USAGE.into()),
     };
@@ -80,8 +81,8 @@ fn target_directory(root: &Path) -> PathBuf {
 fn command(root: &Path, program: impl AsRef<std::ffi::OsStr>) -> Command {
     let mut command = Command::new(program);
     command.current_dir(root).stdin(Stdio::null());
-    // `cargo run` has described xtask in these variables. Some build scripts watch them, and would run again whenever
-    // cargo is started once by hand and once by xtask.
+    // `cargo run` sets these variables for xtask. Some build scripts watch them, and would run again whenever cargo is
+    // started once by hand and once by xtask.
     for (name, _) in std::env::vars_os() {
         if name.to_str().is_some_and(|name| name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_")) {
             command.env_remove(name);

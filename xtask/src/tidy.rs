@@ -1,31 +1,38 @@
-//! The house rules that no compiler checks: imports go strictly downward between the floors, and nobody above `env`
-//! names the clock, the file system, a socket, a thread or chance. Each finding names the place and what to use instead.
+//! The project's rules that no compiler checks: crates import only lower layers, and only `env` uses the system's
+//! clock, files, sockets, threads and random numbers. Each finding names the place and what to use instead.
+use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use crate::{cargo_metadata, layout, tested_keys};
+use crate::{cargo_metadata, config_test_coverage, import_cycles, unlisted_test_files};
 
-/// The floors, bottom up. A crate may use only crates of lower floors (ARCHITECTURE.md).
-const FLOORS: &[&[&str]] = &[
-    &["env", "tally"],
+/// The layers, bottom up. A crate may use only crates of lower layers (ARCHITECTURE.md).
+const LAYERS: &[&[&str]] = &[
+    &["env", "counters"],
     &["configs", "protocol", "record", "security", "tls"],
-    &["storage", "machine", "client", "providers"],
+    &["storage", "coordinator-runtime", "client", "providers"],
     &["quorum", "oauth"],
     &["metadata"],
-    &["replication", "coordinator", "controller"],
-    &["server", "admin"],
+    &["replication", "coordinator", "controller", "legacy-metadata", "node-config"],
+    &["network", "http-server"],
+    &["broker"],
+    &["handlers"],
+    &["metrics"],
     &["node", "cli"],
     &["ottla", "sim", "bench"],
 ];
 
-/// Crates on these floors are synchronous.
-const SYNCHRONOUS_FLOORS: std::ops::Range<usize> = 1..5;
-/// Crates on the synchronous floors that may be async all the same.
+/// Crates in these layers are synchronous.
+const SYNCHRONOUS_LAYERS: std::ops::Range<usize> = 1..5;
+/// Crates in the synchronous layers that may be async anyway.
 const ASYNC_ALLOWED: &[&str] = &["client", "oauth", "quorum", "tls"];
 
-/// Crates that may use banned names: the world itself, and the load generator that measures it.
+/// Crates that may use the banned names, since they wrap the operating system or measure it.
 const MAY_NAME_ANYTHING: &[&str] = &["env", "tls", "bench"];
+
+/// Crates whose files may not import each other in a cycle.
+const ACYCLIC: &[&str] = &["network", "broker", "handlers", "node-config", "metrics", "node"];
 
 /// Names that are banned outside `env`, and what to use instead.
 const BANNED: &[(&str, &str)] = &[
@@ -56,47 +63,57 @@ const BANNED: &[(&str, &str)] = &[
 pub fn run(root: &Path) -> Result<String, String> {
     let mut findings = String::new();
     let metadata = cargo_metadata(root, &["--no-deps"])?;
-    let packages = check_floors(&metadata, &mut findings);
+    let packages = check_layers(&metadata, &mut findings);
     for package in metadata["packages"].as_array().into_iter().flatten() {
-        layout::check(root, package, &mut findings)?;
+        unlisted_test_files::check(root, package, &mut findings)?;
     }
-    tested_keys::check(root, &mut findings)?;
+    config_test_coverage::check(root, &mut findings)?;
     let mut files = 0;
-    for (name, floor) in &packages {
-        for path in rust_files(&root.join("crates").join(name).join("src"))? {
+    for (name, layer) in &packages {
+        let (src, mut code) = (root.join("crates").join(name).join("src"), BTreeMap::new());
+        for path in rust_files(&src)? {
             let text = fs::read_to_string(&path).map_err(|error| format!("{}: {error}", path.display()))?;
             let place = path.strip_prefix(root).unwrap_or(&path);
-            check_file(place, name, *floor, &text, &mut findings);
+            check_file(place, name, *layer, &text, &mut findings);
             files += 1;
+            if ACYCLIC.contains(&name.as_str()) && !is_unit_test(place) {
+                let lines = without_tests(&text).into_iter().filter_map(|line| line.split("//").next());
+                let file = path.strip_prefix(&src).unwrap_or(&path).display().to_string();
+                code.insert(file, lines.collect::<Vec<_>>().join("\n"));
+            }
+        }
+        for cycle in import_cycles::find(&code) {
+            let _ =
+                writeln!(findings, "crates/{name}: has the import cycle {cycle}; move what both need to a new file");
         }
     }
     if findings.is_empty() { Ok(format!("{} crates, {files} files", packages.len())) } else { Err(findings) }
 }
 
-/// Returns the crates with their floors.
-fn check_floors(metadata: &serde_json::Value, findings: &mut String) -> Vec<(String, usize)> {
-    let floor_of = |name: &str| FLOORS.iter().position(|floor| floor.contains(&name));
+/// Checks the dependencies between crates, and returns each crate with its layer.
+fn check_layers(metadata: &serde_json::Value, findings: &mut String) -> Vec<(String, usize)> {
+    let layer_of = |name: &str| LAYERS.iter().position(|layer| layer.contains(&name));
     let mut packages = Vec::new();
     for package in metadata["packages"].as_array().into_iter().flatten() {
         let name = package["name"].as_str().unwrap_or_default();
         if name == "xtask" {
             continue;
         }
-        let Some(floor) = floor_of(name) else {
-            let _ = writeln!(findings, "crates/{name}: has no floor; add it to FLOORS in xtask/src/tidy.rs");
+        let Some(layer) = layer_of(name) else {
+            let _ = writeln!(findings, "crates/{name}: has no layer; add it to LAYERS in xtask/src/tidy.rs");
             continue;
         };
-        packages.push((name.to_owned(), floor));
+        packages.push((name.to_owned(), layer));
         for dependency in package["dependencies"].as_array().into_iter().flatten() {
             let used = dependency["name"].as_str().unwrap_or_default();
             if !dependency["kind"].is_null() {
-                continue; // Tests and build scripts may look upward.
+                continue; // Tests and build scripts may use higher layers.
             }
-            if let Some(below) = floor_of(used).filter(|below| *below >= floor) {
+            if let Some(below) = layer_of(used).filter(|below| *below >= layer) {
                 let _ = writeln!(
                     findings,
-                    "crates/{name}/Cargo.toml: `{name}` (floor {floor}) may not use `{used}` (floor {below}); \
-                     move what both need to a lower floor"
+                    "crates/{name}/Cargo.toml: `{name}` (layer {layer}) may not use `{used}` (layer {below}); \
+                     move what both need to a lower layer"
                 );
             }
         }
@@ -105,14 +122,16 @@ fn check_floors(metadata: &serde_json::Value, findings: &mut String) -> Vec<(Str
     packages
 }
 
-fn check_file(place: &Path, package: &str, floor: usize, text: &str, findings: &mut String) {
-    // Unit tests may name anything.
-    if place.file_name().is_some_and(|name| name == "tests.rs")
-        || place.components().any(|part| part.as_os_str() == "tests")
-    {
+fn is_unit_test(place: &Path) -> bool {
+    place.iter().any(|part| part == "tests" || part.to_string_lossy().ends_with("tests.rs"))
+}
+
+fn check_file(place: &Path, package: &str, layer: usize, text: &str, findings: &mut String) {
+    // Unit tests may use the banned names.
+    if is_unit_test(place) {
         return;
     }
-    let sees_async = !SYNCHRONOUS_FLOORS.contains(&floor) || ASYNC_ALLOWED.contains(&package);
+    let sees_async = !SYNCHRONOUS_LAYERS.contains(&layer) || ASYNC_ALLOWED.contains(&package);
     let lines = without_tests(text);
     for (index, line) in lines.iter().enumerate() {
         let line = line.split("//").next().unwrap_or_default();
@@ -124,25 +143,22 @@ fn check_file(place: &Path, package: &str, floor: usize, text: &str, findings: &
                 find(what, instead);
             }
         }
-        // The sending half of a oneshot channel is no more async than a callback. Higher floors await the other half.
+        // The sending half of a oneshot channel is no more async than a callback. Higher layers await the other half.
         let sends_tickets = line.contains("tokio::sync::oneshot") || line.contains("tokio::sync::{Notify, oneshot}");
         let only_tells = sends_tickets || line.contains("tokio::sync::Notify");
         if !sees_async && (names(line, "async") || names(line, "await") || names(line, "tokio") && !only_tells) {
-            find("async", "a step, a callback or a state machine: floors 1 to 4 are synchronous");
+            find("async", "a step, a callback or a state machine: layers 1 to 4 are synchronous");
         }
         if line.contains("select!") && !lines[index..].iter().take(2).any(|line| line.contains("biased")) {
-            find("select!", "`select! { biased; …`: the order of its branches must not be chance");
+            find("select!", "`select! { biased; …`: the order of its branches must not be random");
         }
     }
     if lines.iter().any(|line| line.trim_start().starts_with("///") && line.contains("```")) {
         let _ = writeln!(findings, "{}: tests in comments are not run; write a test", place.display());
     }
     if !text.starts_with("//!") {
-        let _ = writeln!(
-            findings,
-            "{}:1: lacks a header; begin with `//!` and say what the file is and what it refuses to know",
-            place.display()
-        );
+        let _ =
+            writeln!(findings, "{}:1: lacks a header; begin with `//!` and say what the file holds", place.display());
     }
 }
 
@@ -204,9 +220,9 @@ pub fn rust_files(directory: &Path) -> Result<Vec<PathBuf>, String> {
 mod tests {
     use super::*;
 
-    fn findings(package: &str, floor: usize, text: &str) -> String {
+    fn findings(package: &str, layer: usize, text: &str) -> String {
         let mut findings = String::new();
-        check_file(Path::new("crates/x/src/x.rs"), package, floor, text, &mut findings);
+        check_file(Path::new("crates/x/src/x.rs"), package, layer, text, &mut findings);
         findings
     }
 
@@ -242,7 +258,7 @@ mod tests {
     }
 
     #[test]
-    fn the_lower_floors_know_no_async_but_client_and_quorum() {
+    fn the_lower_layers_are_synchronous_except_client_and_quorum() {
         assert!(findings("storage", 2, "//! X.\nasync fn f() {}\n").contains("synchronous"));
         assert!(findings("storage", 2, "//! X.\nuse tokio::sync::mpsc;\n").contains("synchronous"));
         assert_eq!(findings("storage", 2, "//! X.\nuse tokio::sync::oneshot;\n"), "");

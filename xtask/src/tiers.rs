@@ -1,16 +1,16 @@
-//! What `cargo xtask test`, `ci` and `long` run. This file has only tables; `runner.rs` runs them, and
+//! What `cargo xtask test`, `ci` and `long` run. This file has only tables; `step_runner.rs` runs them, and
 //! `tests-clients/harness/tiers.py` has the tier of each client suite.
 use std::path::Path;
 
-use crate::{licences, python, tidy};
+use crate::{licences, python_steps, tidy};
 
 #[derive(Clone, Copy, PartialEq)]
 pub enum Tier {
-    /// The README's command. It needs only Rust, a C compiler and Python, and takes 15 minutes on two cores.
+    /// The README's test command. It needs only Rust, a C compiler and Python, and takes 15 minutes on two cores.
     Test,
-    /// The rest of the 40 minutes of `.ci/run`. It uses the build of `Test`.
+    /// What `.ci/run` runs after `Test`, with the same build. Both together take at most 40 minutes.
     Ci,
-    /// Everything else. It uses the optimised builds.
+    /// All slower tests. They use the optimised builds.
     Long,
 }
 
@@ -57,7 +57,7 @@ use Action::{Build, Cargo, Check, Clients, FindBug, Instructions, LongerRustTest
 #[rustfmt::skip]
 const TEST: &[Step] = &[
     Step("format", "rustfmt changes nothing", &[Cargo("fmt --all --check")]),
-    Step("tidy", "layers, banned names, and every test is in a tier", &[Check(tidy::run), Check(python::check_tiers)]),
+    Step("tidy", "layers, banned names, and every test is in a tier", &[Check(tidy::run), Check(python_steps::check_tiers)]),
     Step("build", "the tests, the broker and the simulator", &[Build]),
     Step("unit", "Rust tests that need no other program", &[RustTests(Group::Unit)]),
     Step("simulation", "brokers and clusters that are killed and lose power", &[
@@ -71,7 +71,7 @@ const TEST: &[Step] = &[
 #[rustfmt::skip]
 const CI: &[Step] = &[
     Step("licences", "all licences are permissive", &[Check(licences::run)]),
-    Step("python", "ruff and mypy find nothing", &[Check(python::lint)]),
+    Step("python", "ruff and mypy find nothing", &[Check(python_steps::lint)]),
     Step("clippy", "clippy finds nothing", &[Cargo("clippy --profile ci --workspace --all-targets -- -D warnings")]),
     Step("system", "Rust tests that need strace or mount namespaces", &[RustTests(Group::System)]),
     Step("oracle", "Apache Kafka gives the same results", &[
@@ -79,12 +79,22 @@ const CI: &[Step] = &[
         Clients("--broker kafka --only ottla-commands"),
     ]),
     Step("bugs", "the tests find every planted bug", &[RustTests(Group::PlantedBugs)]),
+    Step("cluster-bugs", "the simulation of clusters finds the quickest planted bugs of replication", &[
+        FindBug("clusters --count 40 --failovers --bug FetchBeforeSync"),
+        FindBug("clusters --count 40 --failovers --bug IgnoreFollowerWithoutFetch"),
+        FindBug("clusters --count 40 --failovers --bug IgnoreLeaderSync"),
+        FindBug("clusters --count 40 --failovers --bug IgnoreLeavingFollower"),
+        FindBug("clusters --count 40 --failovers --bug IgnoreMinIsr"),
+        FindBug("clusters --count 40 --failovers --bug SkipDivergenceCheck"),
+        FindBug("clusters --count 40 --failovers --bug TruncateToHighWatermark"),
+    ]),
     Step("simulation", "more brokers and clusters", &[
         Simulate("seeds --from 5 --count 6"),
         Simulate("clusters --from 3 --count 2 --share-groups --streams-groups"),
         Simulate("clusters --count 2 --transactions"),
+        Simulate("clusters --count 2 --failovers"),
         Simulate("operators --from 100 --count 40"),
-        // In these two, the controllers come back with less metadata than the brokers have.
+        // In these two seeds, the controllers come back with older metadata than the brokers have.
         Simulate("operators --from 431 --count 1"),
         Simulate("operators --from 618 --count 1"),
     ]),
@@ -98,6 +108,7 @@ const LONG: &[Step] = &[
         Simulate("clusters --from {from} --count {clusters}"),
         Simulate("clusters --from {from} --count {clusters} --share-groups --streams-groups"),
         Simulate("clusters --from {from} --count {clusters} --transactions"),
+        Simulate("clusters --from {from} --count {clusters} --failovers"),
     ]),
     Step("operators", "new seeds of clusters with an operator", &[Simulate("operators --from {from} --count {seeds}")]),
     Step("bugs", "the simulation of one broker finds every planted bug", &[Simulate("bugs --count 20")]),
@@ -108,8 +119,23 @@ const LONG: &[Step] = &[
         FindBug("clusters --count 40 --share-groups --group-bug ReleaseForgetsDelivery"),
         FindBug("clusters --count 40 --streams-groups --group-bug TargetFreesTasks"),
     ]),
-    Step("fuzz", "half a minute for each parser of files", &[
-        LongerRustTests(&[" fuzz::", "metadata image::"], ("OTTLA_FUZZ_SECONDS", "30")),
+    // The other bugs of `sim clusters --bug` need rare timing, and no seed is known to find them.
+    Step("cluster-bugs", "the simulation of clusters finds the planted bugs of replication", &[
+        FindBug("clusters --count 200 --failovers --bug FetchBeforeSync"),
+        FindBug("clusters --count 200 --failovers --bug IgnoreFollowerWithoutFetch"),
+        FindBug("clusters --count 200 --failovers --bug IgnoreJoiningFollower"),
+        FindBug("clusters --count 200 --failovers --bug IgnoreLeaderSync"),
+        FindBug("clusters --count 200 --failovers --bug IgnoreLeavingFollower"),
+        FindBug("clusters --count 200 --failovers --bug IgnoreMinIsr"),
+        FindBug("clusters --count 200 --failovers --bug KeepEmptyEpochs"),
+        FindBug("clusters --count 200 --failovers --bug KeepLeadershipOverRestart"),
+        FindBug("clusters --count 200 --failovers --bug KeepPendingIsr"),
+        FindBug("clusters --count 200 --failovers --bug OmitLastFetchedEpoch"),
+        FindBug("clusters --count 200 --failovers --bug SkipDivergenceCheck"),
+        FindBug("clusters --count 200 --failovers --bug TruncateToHighWatermark"),
+    ]),
+    Step("fuzz", "half a minute for each parser of files, SASL and TLS", &[
+        LongerRustTests(&[" fuzz::"], ("OTTLA_FUZZ_SECONDS", "30")),
     ]),
     Step("instructions", "a request costs no more than bench/instructions.toml says", &[Instructions]),
     Step("clients", "the remaining suites, against the release binary", &[Clients("--broker ottla --tier long")]),
@@ -128,15 +154,14 @@ pub enum Group {
 /// A test, named `CRATE MODULE::FUNCTION`, is in the group of the first of these words that its name contains, and otherwise
 /// in `Unit`. A word that matches no test is an error.
 pub const GROUPS: &[(&str, Group)] = &[
-    ("ottla odd_kernels::", Group::System),
-    ("ottla small_machines::", Group::System),
-    ("controller tests::random::kafka_decides", Group::Oracle),
+    ("ottla syscall_faults::", Group::System),
+    ("ottla resource_limits::", Group::System),
+    ("controller tests::random_scenarios::kafka_decides", Group::Oracle),
     ("_oracle::", Group::Oracle),
     ("quorum kafka::", Group::Oracle),
     ("storage dump_log_segments::", Group::Oracle),
     ("storage kafka_", Group::Oracle),
     ("planted_bug", Group::PlantedBugs),
-    ("quorum kraft::machine::tests::attacks::", Group::PlantedBugs),
 ];
 
 #[cfg(test)]

@@ -5,14 +5,14 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use counters::Latencies;
 use protocol::produce_request::{PartitionProduceData, ProduceRequest, TopicProduceData};
 use protocol::produce_response::ProduceResponseView;
 use protocol::{ApiKey, Records, View, decode_response_header, encode_request};
 use record::{BatchBuilder, Compression, Timestamp};
-use tally::Latencies;
 
-use crate::fleet::{self, Conversation};
-use crate::wire::{Error, Wire};
+use crate::connection::{Connection, Error};
+use crate::event_loop::{self, Exchange};
 use crate::{Span, Topic};
 
 #[derive(Clone, clap::Args)]
@@ -37,7 +37,7 @@ pub struct Options {
     keys: Option<u32>,
     #[arg(long, default_value_t = -1, allow_hyphen_values = true)]
     acks: i16,
-    /// Requests per second over all connections, by a fixed schedule; without it, as fast as answers come
+    /// Requests per second over all connections, by a fixed schedule; without it, as fast as responses come
     #[arg(long)]
     rate: Option<f64>,
 }
@@ -62,7 +62,7 @@ impl Options {
 }
 
 pub fn run(address: SocketAddr, options: &Options) -> Result<serde_json::Value, Error> {
-    Wire::connect(address)?.prepare_topic(&options.topic)?;
+    Connection::connect(address)?.prepare_topic(&options.topic)?;
     let frames = Arc::new(frames(options)?);
     let begin = Instant::now() + Duration::from_millis(50);
     let writer = |connection| Writer::new(options, frames.clone(), connection, begin);
@@ -73,7 +73,7 @@ pub fn run(address: SocketAddr, options: &Options) -> Result<serde_json::Value, 
             paced.into_iter().try_for_each(|thread| thread.join().map_err(|_| "a connection's thread panicked")?)
         })?;
     } else {
-        fleet::run(address, &mut writers)?;
+        event_loop::run(address, &mut writers)?;
     }
     let (mut latencies, mut errors, mut total) = (Latencies::default(), 0, 0);
     for writer in &writers {
@@ -107,7 +107,7 @@ pub struct Writer {
     due: Instant,
     warm: Instant,
     end: Instant,
-    /// When each unanswered request was sent, oldest first.
+    /// When each request in flight was sent, oldest first.
     sent: VecDeque<Instant>,
     pub latencies: Latencies,
     pub errors: u64,
@@ -139,13 +139,13 @@ impl Writer {
 
     /// Sends at a fixed rate, on a thread of its own that sleeps until each request is due.
     pub fn run(&mut self, address: SocketAddr) -> Result<(), Error> {
-        let mut wire = Wire::connect(address)?;
+        let mut wire = Connection::connect(address)?;
         loop {
             while let Some(frame) = self.next_request()? {
                 wire.send(&frame)?;
             }
             if !self.sent.is_empty() {
-                self.answered(wire.receive()?)?;
+                self.on_response(wire.receive()?)?;
             } else if self.has_more(self.due) {
                 std::thread::sleep(self.due.saturating_duration_since(Instant::now()));
             } else {
@@ -159,11 +159,11 @@ impl Writer {
     }
 }
 
-impl Conversation for Writer {
+impl Exchange for Writer {
     fn next_request(&mut self) -> Result<Option<Bytes>, Error> {
         let now = Instant::now();
         let at = match self.interval {
-            // A late request counts from when it was due: a stall of the broker must not hide its own cost.
+            // The latency of a late request is measured from when it was due, which avoids coordinated omission.
             Some(_) if self.due <= now => self.due,
             Some(_) => return Ok(None),
             None => now,
@@ -179,8 +179,8 @@ impl Conversation for Writer {
         Ok(Some(frame))
     }
 
-    fn answered(&mut self, frame: &[u8]) -> Result<(), Error> {
-        let at = self.sent.pop_front().ok_or("an answer without a request")?;
+    fn on_response(&mut self, frame: &[u8]) -> Result<(), Error> {
+        let at = self.sent.pop_front().ok_or("a response without a request")?;
         let (_, body) = decode_response_header(ApiKey::Produce, VERSION, frame)?;
         self.errors += failures(body)?;
         if at >= self.warm {

@@ -1,32 +1,40 @@
-//! The client side of Kafka's protocol: connections that negotiate versions and pipeline requests, and a view of a cluster with
-//! one connection per broker and purpose. Brokers use it among themselves, and so do the commands. Knows no records and no
-//! groups: only the caller knows what a request means.
+//! A Kafka client library, in two layers. The lower one, which nodes also use among themselves, has connections that
+//! negotiate API versions and pipeline requests ([`Connection`]), and a cluster's metadata ([`Client`]). The upper one has
+//! the [`producer`], the [`consumer`] and the [`admin`] operations, which run in a [`Session`] and fail with an [`Error`].
 
 mod address;
-mod cluster;
+pub mod admin;
+mod api_versions;
+mod call_error;
 mod connection;
+mod connector;
+pub mod consumer;
 mod error;
-pub mod known_voters;
-mod links;
-mod negotiate;
-mod race;
-mod reach;
-pub mod remedy;
-mod secured;
+mod happy_eyeballs;
+mod metadata_cache;
+pub mod node_error_messages;
+mod node_link_health;
+pub mod offset_lookup;
+pub mod producer;
+mod request_queue;
+mod request_routing;
 mod socket;
-mod stream;
+mod tls_sasl;
+pub mod voters_tagged_field;
 
 pub use address::{Address, BadAddress};
-pub use cluster::{Broker, Client, Cluster, Partition, Purpose, Topic, Topics};
+pub use api_versions::Versions;
+pub use call_error::{CallError, ConnectFailure};
 pub use connection::{Connection, Pending, Response};
-pub use error::{CallError, ConnectFailure};
-pub use links::{Attempt, LASTING_AFTER, Links, SetupTimeout};
-pub use negotiate::Versions;
-pub use reach::reach;
-pub use secured::{Credentials, Login, TokenOf};
+pub use connector::reach;
+pub use error::{Error, ErrorKind, Hint};
+pub use metadata_cache::{Broker, Client, Cluster, Partition, Purpose, Topic, Topics};
+pub use node_link_health::{Attempt, LASTING_AFTER, Links, SetupTimeout};
+pub use request_routing::{Session, partition_name};
 pub use socket::ConnectionOptions;
+pub use tls_sasl::{Credentials, SecuritySettings, TokenSupplier};
 
 #[cfg(test)]
-mod link_tests;
+mod connection_setup_tests;
 #[cfg(test)]
 mod tests;

@@ -1,4 +1,4 @@
-//! One socket of a connection, after its login.
+//! One authenticated socket to a broker: version negotiation, the limit on requests in flight, and request timeouts.
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
@@ -10,22 +10,22 @@ use protocol::{ApiKey, Request, decode_response_header, encode_request};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 
 use crate::address::Address;
-use crate::error::CallError;
-use crate::negotiate::{Greeting, Versions, greeting};
-use crate::reach::reach_within;
-use crate::stream::{self, Shared};
+use crate::api_versions::{Negotiation, Versions, decode_negotiation};
+use crate::call_error::CallError;
+use crate::connector::reach_within;
+use crate::request_queue::{self, RequestQueue};
 
-/// How a connection behaves.
+/// The client id, timeouts and limits of a connection.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct ConnectionOptions {
     pub client_id: String,
-    /// Longest time for the setup of a connection. The lookup of the host before it may take as long as a request.
+    /// The timeout of connection setup. The DNS lookup before it may take as long as a request.
     pub connect_timeout: Duration,
-    /// Requests that may wait for an answer at a time; further ones wait to be sent.
+    /// The most requests in flight. Further requests wait before they are sent.
     pub in_flight_max: usize,
-    /// A longer answer ends the connection.
+    /// The size limit of a response. A larger response closes the connection.
     pub response_bytes_max: usize,
-    /// The timeout of calls that name none.
+    /// The timeout of requests for which the caller gives none.
     pub request_timeout: Duration,
 }
 
@@ -41,48 +41,50 @@ impl Default for ConnectionOptions {
     }
 }
 
-/// A queued request, and the deadline of its answer.
-pub(crate) struct Sent {
-    pub answer: oneshot::Receiver<Bytes>,
+/// A queued request, with the channel and the deadline of its response.
+pub(crate) struct SentRequest {
+    pub response: oneshot::Receiver<Bytes>,
     pub deadline: env::Instant,
 }
 
 pub(crate) struct Socket {
-    shared: Arc<Shared>,
+    shared: Arc<RequestQueue>,
     pub env: Env,
     pub options: ConnectionOptions,
     peer: String,
     pub versions: Versions,
-    /// From this nanosecond on, another socket should take the place of this one, since the login on it ends soon.
+    /// The time, in nanoseconds, from which this socket should be replaced because its SASL session expires soon.
     renew_at: AtomicU64,
-    /// Whether a request without an answer was sent.
-    has_told: AtomicBool,
+    /// Whether a request that has no response (Produce with acks=0) has been sent on this socket.
+    has_sent_one_way: AtomicBool,
 }
 
 impl Drop for Socket {
     fn drop(&mut self) {
-        self.shared.close("closed by us");
+        self.shared.close("closed by the client");
     }
 }
 
-/// How long a connection goes on after a failed attempt to replace it.
-const RENEWAL_PAUSE: Duration = Duration::from_secs(10);
-/// The newest version of ApiVersions in which the client does not name the cluster and the node that it expects.
-const GREETING_VERSION: i16 = 4;
+/// The backoff after a failed attempt to replace a socket whose SASL session expires soon.
+const RENEWAL_BACKOFF: Duration = Duration::from_secs(10);
+/// The newest version of ApiVersions that does not carry the expected cluster id and node id.
+const API_VERSIONS_VERSION: i16 = 4;
 
 impl Socket {
-    /// Connects to the first address of the host that answers, and asks which versions are served.
+    /// Connects to the first address of the host that accepts, and negotiates the API versions.
     pub async fn open(env: &Env, address: &Address, options: &ConnectionOptions) -> Result<Socket, CallError> {
         let lookup_timeout = options.request_timeout.max(options.connect_timeout);
         let connection = reach_within(env, address, lookup_timeout, options.connect_timeout).await?;
-        let (shared, frames) = Shared::new(options.in_flight_max);
+        let (shared, frames) = RequestQueue::new(options.in_flight_max);
         let env::net::Connection { receiver, sender, renew_at, .. } = connection;
-        env.spawn.task("client-write", Box::pin(stream::write(shared.clone(), sender, frames)));
+        env.spawn.task("client-write", Box::pin(request_queue::write(shared.clone(), sender, frames)));
         let bytes_max = options.response_bytes_max;
-        env.spawn.task("client-read", Box::pin(stream::read(shared.clone(), receiver, bytes_max)));
+        env.spawn.task("client-read", Box::pin(request_queue::read(shared.clone(), receiver, bytes_max)));
         let (env, options, versions) = (env.clone(), options.clone(), Versions::default());
-        let (renew_at, has_told) = (AtomicU64::new(renew_at.unwrap_or(env::Instant::NEVER).0), AtomicBool::new(false));
-        let mut socket = Socket { shared, env, options, peer: address.to_string(), versions, renew_at, has_told };
+        let (renew_at, has_sent_one_way) =
+            (AtomicU64::new(renew_at.unwrap_or(env::Instant::NEVER).0), AtomicBool::new(false));
+        let mut socket =
+            Socket { shared, env, options, peer: address.to_string(), versions, renew_at, has_sent_one_way };
         socket.versions = socket.negotiate().await?;
         Ok(socket)
     }
@@ -95,34 +97,35 @@ impl Socket {
         self.shared.close(reason);
     }
 
-    /// Whether the login on this socket ends soon.
-    pub fn must_end(&self) -> bool {
+    /// Whether this socket should be replaced because its SASL session expires soon.
+    pub fn needs_renewal(&self) -> bool {
         let renew_at = self.renew_at.load(Ordering::Relaxed);
         renew_at != env::Instant::NEVER.0 && self.env.clock.now().0 >= renew_at && !self.is_closed()
     }
 
-    /// Lets the socket serve on for a while, since there is no other one yet.
-    pub fn end_later(&self) {
-        self.renew_at.store((self.env.clock.now() + RENEWAL_PAUSE).0, Ordering::Relaxed);
+    /// Postpones the replacement of this socket, after an attempt to replace it has failed or is taking long.
+    pub fn postpone_renewal(&self) {
+        self.renew_at.store((self.env.clock.now() + RENEWAL_BACKOFF).0, Ordering::Relaxed);
     }
 
-    /// Waits until the broker has done all that it was asked. As long as the caller has the permits, nothing more begins. `None` if the
-    /// socket has closed meanwhile.
+    /// Waits until the broker has processed all requests, and returns all in-flight permits, so that no new request is
+    /// sent while the caller holds them. Returns `None` if the socket has closed.
     pub async fn idle(&self) -> Option<OwnedSemaphorePermit> {
         let all = self.options.in_flight_max.max(1) as u32;
         let permits = self.shared.in_flight.clone().acquire_many_owned(all).await.ok()?;
-        if self.has_told.load(Ordering::Relaxed) {
-            // The broker takes one request after the other, so an answer tells that earlier requests are done.
+        if self.has_sent_one_way.load(Ordering::Relaxed) {
+            // A broker processes requests in order, so the response to this one proves that earlier acks=0 requests are
+            // done.
             let frame = self.encode(&ApiVersionsRequest::default(), 0).ok()?;
             let own = Arc::new(Semaphore::new(1)).try_acquire_owned().ok()?;
-            self.shared.ask(frame, own).ok()?.await.ok()?;
+            self.shared.send(frame, own).ok()?.await.ok()?;
         }
         Some(permits)
     }
 
     async fn negotiate(&self) -> Result<Versions, CallError> {
         let api_key = ApiKey::ApiVersions;
-        let mut version = GREETING_VERSION;
+        let mut version = API_VERSIONS_VERSION;
         loop {
             let request = ApiVersionsRequest {
                 client_software_name: "ottla".to_owned(),
@@ -131,14 +134,14 @@ impl Socket {
             };
             let request = if version < 3 { ApiVersionsRequest::default() } else { request };
             let timeout = self.options.request_timeout;
-            let sent = self.ask(&request, version, timeout).await?;
+            let sent = self.send(&request, version, timeout).await?;
             let frame = self.wait(api_key, sent, timeout).await?;
             let decode = |error| CallError::Decode { api_key, version, error };
             let (_, body) = decode_response_header(api_key, version, &frame).map_err(decode)?;
-            match greeting(version, body).map_err(decode)? {
-                Greeting::Versions(versions) => return Ok(versions),
-                Greeting::AskAt(lower) => version = lower,
-                Greeting::Refused(error) => return Err(self.closed(format!("ApiVersions was refused: {error}"))),
+            match decode_negotiation(version, body).map_err(decode)? {
+                Negotiation::Versions(versions) => return Ok(versions),
+                Negotiation::RetryWith(lower) => version = lower,
+                Negotiation::Refused(error) => return Err(self.closed(format!("ApiVersions was refused: {error}"))),
             }
         }
     }
@@ -151,20 +154,30 @@ impl Socket {
         })
     }
 
-    pub async fn ask<R: Request>(&self, request: &R, version: i16, timeout: Duration) -> Result<Sent, CallError> {
+    pub async fn send<R: Request>(
+        &self,
+        request: &R,
+        version: i16,
+        timeout: Duration,
+    ) -> Result<SentRequest, CallError> {
         let deadline = self.env.clock.now() + timeout;
         let frame = self.encode(request, version)?;
         let permit = self.permit(R::KEY, deadline, timeout).await?;
-        let answer = self.shared.ask(frame, permit).map_err(|reason| self.closed(reason))?;
-        Ok(Sent { answer, deadline })
+        let response = self.shared.send(frame, permit).map_err(|reason| self.closed(reason))?;
+        Ok(SentRequest { response, deadline })
     }
 
-    pub async fn tell<R: Request>(&self, request: &R, version: i16, timeout: Duration) -> Result<(), CallError> {
+    pub async fn send_one_way<R: Request>(
+        &self,
+        request: &R,
+        version: i16,
+        timeout: Duration,
+    ) -> Result<(), CallError> {
         let deadline = self.env.clock.now() + timeout;
         let frame = self.encode(request, version)?;
         let permit = self.permit(R::KEY, deadline, timeout).await?;
-        self.has_told.store(true, Ordering::Relaxed);
-        let written = self.shared.tell(frame, permit).map_err(|reason| self.closed(reason))?;
+        self.has_sent_one_way.store(true, Ordering::Relaxed);
+        let written = self.shared.send_one_way(frame, permit).map_err(|reason| self.closed(reason))?;
         tokio::select! {
             biased;
             written = written => written.map_err(|_| self.closed("closed")),
@@ -172,7 +185,7 @@ impl Socket {
         }
     }
 
-    /// Waits until one more request may be under way.
+    /// Waits until the limit on requests in flight allows one more.
     async fn permit(
         &self,
         api_key: ApiKey,
@@ -186,17 +199,17 @@ impl Socket {
         }
     }
 
-    pub async fn wait(&self, api_key: ApiKey, sent: Sent, timeout: Duration) -> Result<Bytes, CallError> {
+    pub async fn wait(&self, api_key: ApiKey, sent: SentRequest, timeout: Duration) -> Result<Bytes, CallError> {
         tokio::select! {
             biased;
-            answer = sent.answer => answer.map_err(|_| self.closed("closed")),
+            response = sent.response => response.map_err(|_| self.closed("closed")),
             () = self.env.clock.sleep_until(sent.deadline) => Err(self.timed_out(api_key, timeout)),
         }
     }
 
-    /// Closes the connection after a timeout. Answers come in order, so all later ones would be late too.
+    /// Closes the connection after a request timeout. Responses arrive in order, so all later ones would be late too.
     fn timed_out(&self, api_key: ApiKey, after: Duration) -> CallError {
-        self.shared.close(format!("{api_key} was not answered within {} ms", after.as_millis()));
+        self.shared.close(format!("{api_key} got no response within {} ms", after.as_millis()));
         CallError::Timeout { api_key, peer: self.peer.clone(), after }
     }
 

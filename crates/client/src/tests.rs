@@ -1,22 +1,27 @@
-//! Tests connections with a broker that behaves, and with ones that do not.
+//! Tests connections against fake brokers, both correct and faulty ones.
 use std::time::Duration;
 
-use env::{Env, Listener, Listening};
+use env::{Env, ListenOptions, Listener};
 use protocol::api_versions_response::{ApiVersion, ApiVersionsResponse};
+use protocol::fetch_response::{FetchResponse, FetchableTopicResponse, PartitionData};
 use protocol::list_groups_request::ListGroupsRequest;
 use protocol::list_groups_response::{ListGroupsResponse, ListedGroup};
-use protocol::metadata_response::{MetadataResponse, MetadataResponseBroker};
+use protocol::list_offsets_response::{ListOffsetsPartitionResponse, ListOffsetsResponse, ListOffsetsTopicResponse};
+use protocol::metadata_response::{
+    MetadataResponse, MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
+};
 use protocol::{ApiKey, ErrorCode, RequestFrame, encode_response};
+use record::{BatchBuilder, Compression, Record, Timestamp, TopicPartition};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::*;
 
-/// What a broker does with a request.
+/// How the fake broker reacts to a request.
 enum Reaction {
-    Answer(Vec<u8>),
-    /// Answers with bytes as they are.
+    Respond(Vec<u8>),
+    /// The fake broker writes exactly these bytes.
     Raw(Vec<u8>),
-    Silence,
+    NoResponse,
     Hang,
 }
 
@@ -25,9 +30,9 @@ struct FakeBroker {
 }
 
 impl FakeBroker {
-    /// Serves every connection with one task and one script.
+    /// Starts a fake broker, which calls `script` for each request to decide how to react.
     fn start(env: &Env, script: fn(RequestFrame<'_>, u16) -> Reaction) -> FakeBroker {
-        let mut listener = env.net.listen("127.0.0.1:0".parse().unwrap(), Listening::with_backlog(16)).unwrap();
+        let mut listener = env.net.listen("127.0.0.1:0".parse().unwrap(), ListenOptions::with_backlog(16)).unwrap();
         let port = listener.local_address().port();
         let env_of_tasks = env.clone();
         let accept = async move {
@@ -49,8 +54,8 @@ async fn serve(mut connection: env::net::Connection, script: fn(RequestFrame<'_>
         let mut frame = vec![0; u32::from_be_bytes(length) as usize];
         connection.receiver.read_exact(&mut frame).await.unwrap();
         match script(RequestFrame::parse(&frame).unwrap(), port) {
-            Reaction::Answer(bytes) | Reaction::Raw(bytes) => connection.sender.write_all(&bytes).await.unwrap(),
-            Reaction::Silence => {}
+            Reaction::Respond(bytes) | Reaction::Raw(bytes) => connection.sender.write_all(&bytes).await.unwrap(),
+            Reaction::NoResponse => {}
             Reaction::Hang => return,
         }
     }
@@ -70,10 +75,11 @@ fn versions(request: &RequestFrame<'_>) -> Reaction {
 }
 
 fn answer<M: protocol::Message>(request: &RequestFrame<'_>, version: i16, response: &M) -> Reaction {
-    Reaction::Answer(encode_response(response, request.api_key, version, request.correlation_id).unwrap())
+    Reaction::Respond(encode_response(response, request.api_key, version, request.correlation_id).unwrap())
 }
 
-/// Serves ApiVersions, Metadata of itself, and ListGroups with the client id and correlation id as a group.
+/// A fake broker's script: it responds to ApiVersions and Metadata, and echoes the client id and correlation id as a
+/// group name in ListGroups.
 fn well_behaved(request: RequestFrame<'_>, port: u16) -> Reaction {
     match request.api_key {
         ApiKey::ApiVersions => versions(&request),
@@ -122,7 +128,7 @@ async fn versions_are_negotiated_and_the_highest_common_one_is_used() {
 }
 
 #[tokio::test]
-async fn a_broker_that_knows_only_an_older_api_versions_is_asked_again() {
+async fn api_versions_is_retried_in_an_older_version() {
     fn old(request: RequestFrame<'_>, _: u16) -> Reaction {
         if request.api_version > 1 {
             let own = ApiVersion { api_key: 18, min_version: 0, max_version: 1, ..Default::default() };
@@ -143,26 +149,26 @@ async fn a_broker_that_knows_only_an_older_api_versions_is_asked_again() {
 }
 
 #[tokio::test]
-async fn many_requests_are_under_way_and_each_gets_its_own_answer() {
+async fn each_request_in_flight_gets_its_own_response() {
     let connection = open(well_behaved, &ConnectionOptions { in_flight_max: 100, ..options() }).await.unwrap();
     let mut pending = Vec::new();
     for _ in 0..100 {
         let request = ListGroupsRequest::default();
         pending.push(connection.send(&request, 3, Duration::from_secs(5)).await.unwrap());
     }
-    drop(pending.remove(50)); // Nobody waits for this one; the others are not disturbed.
+    drop(pending.remove(50)); // Dropping one pending request must not affect the responses of the others.
     for (index, pending) in (0..).zip(pending) {
         let response = pending.response().await.unwrap();
-        let id = if index < 50 { index + 1 } else { index + 2 }; // 0 was ApiVersions.
+        let id = if index < 50 { index + 1 } else { index + 2 }; // The ApiVersions request has used correlation id 0.
         let view = response.view().unwrap();
         assert_eq!(view.groups.first().unwrap().group_id, format!("ottla-{id}"));
     }
 }
 
 #[tokio::test]
-async fn silence_ends_in_a_timeout_for_all_who_wait() {
+async fn a_missing_response_times_out_all_requests_in_flight() {
     fn silent(request: RequestFrame<'_>, _: u16) -> Reaction {
-        if request.api_key == ApiKey::ApiVersions { versions(&request) } else { Reaction::Silence }
+        if request.api_key == ApiKey::ApiVersions { versions(&request) } else { Reaction::NoResponse }
     }
     let connection = open(silent, &ConnectionOptions { in_flight_max: 2, ..options() }).await.unwrap();
     let short = Duration::from_millis(50);
@@ -178,7 +184,7 @@ async fn silence_ends_in_a_timeout_for_all_who_wait() {
 }
 
 #[tokio::test]
-async fn bad_answers_end_the_connection_with_a_reason() {
+async fn bad_responses_close_the_connection_with_a_reason() {
     async fn reason(script: fn(RequestFrame<'_>, u16) -> Reaction) -> String {
         let connection = open(script, &ConnectionOptions { response_bytes_max: 1000, ..options() }).await.unwrap();
         connection.call(&ListGroupsRequest::default()).await.unwrap_err().to_string()
@@ -189,17 +195,17 @@ async fn bad_answers_end_the_connection_with_a_reason() {
         };
     }
     let large = reason(script!(Reaction::Raw(0x7fff_ffff_u32.to_be_bytes().to_vec()))).await;
-    assert!(large.ends_with("an answer of 2147483647 bytes, and at most 1000 are taken"), "{large}");
+    assert!(large.ends_with("a response of 2147483647 bytes, above the limit of 1000"), "{large}");
     let negative = reason(script!(Reaction::Raw((-1i32).to_be_bytes().to_vec()))).await;
-    assert!(negative.ends_with("an answer of -1 bytes"), "{negative}");
+    assert!(negative.ends_with("a response of -1 bytes"), "{negative}");
     let http = reason(script!(Reaction::Raw(b"HTTP/1.1 400 Bad Request".to_vec()))).await;
     assert!(http.ends_with("the server speaks HTTP, not Kafka's protocol"), "{http}");
     let short = reason(script!(Reaction::Raw(vec![0, 0, 0, 2, 1, 1]))).await;
-    assert!(short.ends_with("an answer of less than four bytes"), "{short}");
+    assert!(short.ends_with("a response of less than four bytes"), "{short}");
     let other = reason(script!(Reaction::Raw(vec![0, 0, 0, 4, 0, 0, 0, 9]))).await;
-    assert!(other.ends_with("an answer to request 9, and 1 is next"), "{other}");
+    assert!(other.ends_with("a response with correlation id 9 instead of 1"), "{other}");
     let empty = reason(script!(Reaction::Raw(vec![0, 0, 0, 4, 0, 0, 0, 1]))).await;
-    assert!(empty.starts_with("the answer to ListGroups v3 cannot be read"), "{empty}");
+    assert!(empty.starts_with("the response to ListGroups v3 cannot be decoded"), "{empty}");
     let gone = reason(script!(Reaction::Hang)).await;
     assert!(gone.ends_with("closed by the broker"), "{gone}");
 }
@@ -209,7 +215,7 @@ async fn a_client_finds_brokers_and_shares_connections() {
     let env = env::real::env();
     let broker = FakeBroker::start(&env, well_behaved);
     let dead = {
-        let listener = env.net.listen("127.0.0.1:0".parse().unwrap(), Listening::with_backlog(1)).unwrap();
+        let listener = env.net.listen("127.0.0.1:0".parse().unwrap(), ListenOptions::with_backlog(1)).unwrap();
         Address::new("127.0.0.1", listener.local_address().port())
     };
     let client = Client::new(env.clone(), vec![dead.clone(), broker.address.clone()], options());
@@ -231,8 +237,8 @@ async fn a_client_finds_brokers_and_shares_connections() {
 #[test]
 fn a_frozen_first_broker_does_not_hold_up_the_others() {
     env::sim::simulate(env::sim::Settings::seed(7), |world| async move {
-        let env = world.machine("all").env();
-        let bootstrap = [FakeBroker::start(&env, |_, _| Reaction::Silence), FakeBroker::start(&env, well_behaved)];
+        let env = world.host("all").env();
+        let bootstrap = [FakeBroker::start(&env, |_, _| Reaction::NoResponse), FakeBroker::start(&env, well_behaved)];
         let client = Client::new(env, bootstrap.map(|broker| broker.address).to_vec(), ConnectionOptions::default());
         let began = world.now();
         client.metadata(Topics::None).await.unwrap();
@@ -272,15 +278,15 @@ fn addresses_are_read_and_written() {
     assert!(Address::parse_list(" , ").is_err());
 }
 
-/// A world in which the peer ends each connection after a second, and refuses every one after the third.
-struct ShortLived {
+/// A network whose connections must be replaced after a second, and which refuses all connections after the third.
+struct ShortLivedNet {
     connections: std::sync::Arc<std::sync::atomic::AtomicUsize>,
     net: std::sync::Arc<dyn env::Net>,
     clock: std::sync::Arc<dyn env::Clock>,
 }
 
-impl env::Net for ShortLived {
-    fn listen(&self, address: std::net::SocketAddr, wanted: Listening) -> std::io::Result<Box<dyn Listener>> {
+impl env::Net for ShortLivedNet {
+    fn listen(&self, address: std::net::SocketAddr, wanted: ListenOptions) -> std::io::Result<Box<dyn Listener>> {
         self.net.listen(address, wanted)
     }
 
@@ -297,13 +303,13 @@ impl env::Net for ShortLived {
     }
 }
 
-/// Requests go on while their connection is replaced, and keep their order.
+/// Requests keep flowing in order while their socket is replaced.
 #[test]
-fn a_connection_whose_login_ends_is_replaced_between_two_requests() {
+fn a_socket_whose_sasl_session_expires_is_replaced_between_two_requests() {
     env::sim::simulate(env::sim::Settings::seed(7), |world| async move {
-        let own = world.machine("both").env();
+        let own = world.host("both").env();
         let asked = std::sync::Arc::<std::sync::atomic::AtomicUsize>::default();
-        let net = ShortLived { connections: asked.clone(), net: own.net.clone(), clock: own.clock.clone() };
+        let net = ShortLivedNet { connections: asked.clone(), net: own.net.clone(), clock: own.clock.clone() };
         let broker = FakeBroker::start(&own, well_behaved);
         let env = Env { net: std::sync::Arc::new(net), ..own };
         let connection = Connection::open(&env, &broker.address, &options()).await.unwrap();
@@ -318,16 +324,81 @@ fn a_connection_whose_login_ends_is_replaced_between_two_requests() {
             }
             world.sleep(Duration::from_millis(300)).await;
         }
-        // Each socket counts its requests from 0 on, and the first asks for versions.
+        // Correlation ids restart at 0 on each socket, and ApiVersions uses the first.
         let begun = numbers.iter().filter(|number| *number == "ottla-1").count();
         assert_eq!(begun, 3, "{numbers:?}");
         assert!(!connection.is_closed());
         world.sleep(Duration::from_secs(1)).await;
-        // Without another connection, the old one serves for as long as the peer lets it.
+        // If no new connection can be opened, the old socket stays in use as long as the broker keeps it open.
         for _ in 0..4 {
             connection.call(&ListGroupsRequest::default()).await.unwrap();
             world.sleep(Duration::from_secs(4)).await;
         }
-        assert_eq!(asked.load(std::sync::atomic::Ordering::Relaxed), 5, "a new one is asked for each ten seconds");
+        assert_eq!(
+            asked.load(std::sync::atomic::Ordering::Relaxed),
+            5,
+            "a new connection is attempted every ten seconds"
+        );
     });
+}
+
+/// A fake broker's script: it leads partition t-0, whose Fetch response has a valid batch and then a corrupt one.
+fn corrupt_second_batch(request: RequestFrame<'_>, port: u16) -> Reaction {
+    let (version, name) = (request.api_version, "t".to_owned());
+    match request.api_key {
+        ApiKey::ApiVersions => {
+            let api = |key: ApiKey| ApiVersion { api_key: key.code(), max_version: 4, ..Default::default() };
+            let api_keys = [ApiKey::Metadata, ApiKey::ListOffsets, ApiKey::Fetch].map(api).to_vec();
+            answer(&request, version, &ApiVersionsResponse { api_keys, ..Default::default() })
+        }
+        ApiKey::Metadata => {
+            let brokers =
+                vec![MetadataResponseBroker { host: "127.0.0.1".into(), port: port.into(), ..Default::default() }];
+            let partitions = vec![MetadataResponsePartition::default()];
+            let topics = vec![MetadataResponseTopic { name: Some(name), partitions, ..Default::default() }];
+            answer(&request, version, &MetadataResponse { brokers, topics, ..Default::default() })
+        }
+        ApiKey::ListOffsets => {
+            let partitions = vec![ListOffsetsPartitionResponse { offset: 0, ..Default::default() }];
+            let topics = vec![ListOffsetsTopicResponse { name, partitions, ..Default::default() }];
+            answer(&request, version, &ListOffsetsResponse { topics, ..Default::default() })
+        }
+        _ => {
+            let mut batch = BatchBuilder::new(Compression::None);
+            batch.append_with_headers(Timestamp(0), None, Some(b"v"), &[]);
+            let (valid, mut corrupt) = (batch.build(), batch.build());
+            corrupt[7] = 1; // Byte 7 is the last byte of the base offset.
+            *corrupt.last_mut().unwrap() ^= 1;
+            let records = Some(bytes::Bytes::from([valid, corrupt].concat()).into());
+            let partitions = vec![PartitionData { records, ..Default::default() }];
+            let responses = vec![FetchableTopicResponse { topic: name, partitions, ..Default::default() }];
+            answer(&request, version, &FetchResponse { responses, ..Default::default() })
+        }
+    }
+}
+
+#[tokio::test]
+async fn records_before_a_corrupt_batch_are_flushed() {
+    struct CallLog<'a>(&'a mut Vec<&'static str>);
+    impl consumer::RecordSink for CallLog<'_> {
+        fn write(&mut self, _: &TopicPartition, _: &Record<'_>) -> std::io::Result<consumer::fetcher::Flow> {
+            self.0.push("write");
+            Ok(consumer::fetcher::Flow::Continue)
+        }
+
+        fn flush(&mut self) -> std::io::Result<()> {
+            self.0.push("flush");
+            Ok(())
+        }
+
+        fn warn(&mut self, _: &str) {}
+    }
+    let (env, mut calls) = (env::real::env(), Vec::new());
+    let session = Session::new(env.clone(), vec![FakeBroker::start(&env, corrupt_second_batch).address], options());
+    let partitions = admin::topics::select_partitions(&session, &["t".to_owned()], &[]).await.unwrap();
+    let range = offset_lookup::OffsetRange { start: offset_lookup::OffsetSpec::Start, end: None };
+    let consumer = consumer::Consumer::new(session, range, CallLog(&mut calls), Box::pin(std::future::pending()));
+    let error = consumer.consume_partitions(partitions).await.unwrap_err();
+    assert_eq!(error.message, "t/0 is damaged at offset 1: the checksum is wrong");
+    assert_eq!(calls, ["write", "flush"]);
 }

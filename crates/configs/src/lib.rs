@@ -1,16 +1,18 @@
-//! Lists every configuration key with its facts, parses its values, and has Kafka's messages for values that are wrong. Knows no value
-//! that is set: `node` reads those of files, and `metadata` those of the cluster.
+//! Defines every config key, and parses and validates values with Kafka's error messages. The configured values live
+//! elsewhere: `node` reads config files, and `metadata` holds the dynamic configs.
 mod key;
-mod names;
-mod nearest;
+mod key_definition_parser;
+mod lenient_value_parser;
 pub mod properties;
-mod table;
+mod spelling_suggestions;
+mod unlisted_key_names;
 mod value;
-mod written;
 
 pub use key::{ConfigKey, ConfigType, Effect, Rule, Unit, UpdateMode};
-pub use names::{Foreign, foreign, of_listener, served_of_listener};
-pub use nearest::nearest;
-pub use table::{Area, broker_areas, broker_key, broker_keys, client_metrics_keys, group_keys, topic_key, topic_keys};
+pub use key_definition_parser::{
+    KeySection, broker_key, broker_keys, broker_sections, client_metrics_keys, group_keys, topic_key, topic_keys,
+};
+pub use lenient_value_parser::InvalidValue;
+pub use spelling_suggestions::nearest;
+pub use unlisted_key_names::{UnsupportedKey, listener_override_key, split_listener_key, unsupported_key};
 pub use value::Value;
-pub use written::Wrong;

@@ -1,48 +1,53 @@
-//! Decides on the cluster's metadata, as Apache Kafka's `QuorumController` does. Every node follows the committed log
-//! and publishes its image. The node that leads the quorum decides: with pure functions, on the image as it will be
-//! when all proposed records are committed. An answer leaves once its records are committed and published.
+//! The KRaft controller, like Apache Kafka's `QuorumController`. Every node replays the committed metadata log and
+//! publishes its image. The quorum leader handles requests with pure functions over an image that includes uncommitted
+//! records, and responds once the records are committed and published.
 //!
-//! The controller knows no socket, no version of the wire and no authorization: `server` has dealt with them before it calls.
+//! Networking, wire versions and authorization are handled by the caller.
 
 mod acls;
-mod active;
-mod allowance;
-mod answer;
+mod active_controller;
+mod api_error;
 mod bootstrap;
+mod broker_sessions;
 mod brokers;
 mod client_quotas;
 mod configs;
+mod controller_handle;
+mod controller_result;
+mod controller_state;
 mod controllers;
-mod decision;
-mod decoy_secret;
 mod delegation_tokens;
-mod disks;
+mod disk_health;
+mod event_loop;
 mod features;
-mod follower;
-mod handle;
-pub mod log;
-mod machine;
-mod message;
-mod options;
+mod metadata_loader;
+pub mod metadata_log_interface;
+mod mutation_quota;
 mod partitions;
-mod periodic;
-mod placement;
+mod pending_request;
+mod periodic_tasks;
+mod planted_bugs;
 mod producer_ids;
-mod run;
+mod replica_placement;
 mod scram;
-mod sessions;
+mod scram_decoy_secret;
+mod startup_config;
 #[cfg(test)]
 mod tests;
 mod topics;
 
-pub use allowance::Allowance;
 pub use brokers::OldProcess;
-pub use configs::Sender;
-pub use configs::at_broker::AskedBroker;
+pub use configs::RequestOrigin;
+pub use configs::broker_validation::BrokerValidator;
+pub use controller_handle::{ControllerHandle, ControllerMetrics};
 pub use delegation_tokens::{TokenOptions, token_hmac};
-pub use follower::OnUpdate;
-pub use handle::{Counts, Handle};
-pub use options::{CheckBroker, Options, Placement, Snapshots, Times, TopicDefaults};
+pub use event_loop::start;
+pub use metadata_loader::OnUpdate;
+pub use mutation_quota::MutationQuota;
 pub use partitions::{attempt, set_attempt};
-pub use run::start;
+#[cfg(feature = "mutants")]
+pub use planted_bugs::{Mutant, plant};
+pub use startup_config::{
+    CheckBroker, ControllerOptions, ControllerTimeouts, Placement, SnapshotPolicy, TopicDefaults,
+};
 pub use topics::delete_by_name;

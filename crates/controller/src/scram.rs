@@ -1,5 +1,4 @@
-//! AlterUserScramCredentials changes what brokers know of users' passwords. The rules and texts are those of Kafka's
-//! `ScramControlManager`. A request can alter each user only once.
+//! Handles AlterUserScramCredentials, with the rules and messages of Kafka's `ScramControlManager`.
 
 use std::collections::BTreeMap;
 
@@ -14,10 +13,10 @@ use protocol::remove_user_scram_credential_record::RemoveUserScramCredentialReco
 use protocol::{ErrorCode, MetadataRecord};
 use security::sasl::ScramHash;
 
-use crate::answer::ApiError;
-use crate::decision::{Decision, Draft};
-use crate::decoy_secret;
-use crate::machine::Machine;
+use crate::api_error::ApiError;
+use crate::controller_result::{Decision, ImageDraft};
+use crate::controller_state::ControllerState;
+use crate::scram_decoy_secret;
 
 /// Kafka's `ScramMechanism.minIterations`, which both mechanisms share.
 const ITERATIONS_MIN: i32 = 4096;
@@ -27,17 +26,17 @@ const ITERATIONS_MAX: i32 = 16384;
 pub fn alter_refused(request: &AlterUserScramCredentialsRequest, code: ErrorCode) -> AlterUserScramCredentialsResponse {
     let users = request.deletions.iter().map(|deletion| &deletion.name);
     let users = users.chain(request.upsertions.iter().map(|upsertion| &upsertion.name));
-    answer(users.map(|user| (&**user, Err(code.into()))).collect())
+    response(users.map(|user| (&**user, Err(code.into()))).collect())
 }
 
 /// The outcome for each user: a record, or an error.
 type Outcomes<'r> = BTreeMap<&'r str, Result<MetadataRecord, ApiError>>;
 
 pub fn alter(
-    machine: &Machine,
+    state: &ControllerState,
     request: &AlterUserScramCredentialsRequest,
 ) -> Decision<AlterUserScramCredentialsResponse> {
-    let is_supported = || match machine.image.metadata_version().has_scram() {
+    let is_supported = || match state.image.metadata_version().has_scram() {
         true => Ok(()),
         false => {
             Err(ApiError::new(ErrorCode::UnsupportedVersion, "The current metadata.version does not support SCRAM"))
@@ -45,22 +44,22 @@ pub fn alter(
     };
     let mut outcomes = Outcomes::new();
     for wanted in &request.deletions {
-        add(&mut outcomes, &wanted.name, || is_supported().and_then(|()| delete(machine, wanted)));
+        add(&mut outcomes, &wanted.name, || is_supported().and_then(|()| delete(state, wanted)));
     }
     for wanted in &request.upsertions {
         add(&mut outcomes, &wanted.name, || is_supported().and_then(|()| upsert(wanted)));
     }
-    let mut draft = Draft::of(&machine.image);
+    let mut draft = ImageDraft::of(&state.image);
     let records = || outcomes.values().filter_map(|outcome| outcome.as_ref().ok());
-    if !draft.has_room_for(records().count()) {
+    if !draft.has_capacity_for(records().count()) {
         return Decision::nothing(alter_refused(request, ErrorCode::PolicyViolation));
     }
     records().for_each(|record| draft.push(record.clone()));
-    decoy_secret::add_if_missing(machine, &mut draft);
-    Decision { draft, answer: answer(outcomes), note: None }
+    scram_decoy_secret::add_if_missing(state, &mut draft);
+    Decision { draft, response: response(outcomes), note: None }
 }
 
-/// Adds the outcome for a user. The first error of a user stays; a second change turns a success into an error.
+/// Records the result for a user. The user's first error is kept, and a second change turns a success into an error.
 fn add<'r>(outcomes: &mut Outcomes<'r>, user: &'r str, outcome: impl FnOnce() -> Result<MetadataRecord, ApiError>) {
     let outcome = match outcomes.get(user) {
         None => outcome(),
@@ -73,7 +72,7 @@ fn add<'r>(outcomes: &mut Outcomes<'r>, user: &'r str, outcome: impl FnOnce() ->
     outcomes.insert(user, outcome);
 }
 
-fn answer(outcomes: Outcomes<'_>) -> AlterUserScramCredentialsResponse {
+fn response(outcomes: Outcomes<'_>) -> AlterUserScramCredentialsResponse {
     let results = outcomes.into_iter().map(|(user, outcome)| {
         let error = outcome.err();
         AlterUserScramCredentialsResult {
@@ -98,9 +97,9 @@ fn unacceptable(text: &str) -> ApiError {
     ApiError::new(ErrorCode::UnacceptableCredential, text)
 }
 
-fn delete(machine: &Machine, wanted: &ScramCredentialDeletion) -> Result<MetadataRecord, ApiError> {
+fn delete(state: &ControllerState, wanted: &ScramCredentialDeletion) -> Result<MetadataRecord, ApiError> {
     let key = (wanted.name.clone(), mechanism(&wanted.name, wanted.mechanism)?);
-    if machine.image.scram.find(&key).is_none() {
+    if state.image.scram.find(&key).is_none() {
         let text = "Attempt to delete a user credential that does not exist";
         return Err(ApiError::new(ErrorCode::ResourceNotFound, text));
     }
@@ -116,7 +115,8 @@ fn upsert(wanted: &ScramCredentialUpsertion) -> Result<MetadataRecord, ApiError>
         _ => return Err(unacceptable("Too many iterations")),
     }
     if wanted.salted_password.is_empty() {
-        return Err(ErrorCode::UnknownServerError.into()); // Java makes no key from an empty password, and Kafka does not handle that error.
+        // Java rejects an empty HMAC key, and Kafka does not handle that exception.
+        return Err(ErrorCode::UnknownServerError.into());
     }
     let hash = match mechanism {
         ScramMechanism::Sha256 => ScramHash::Sha256,

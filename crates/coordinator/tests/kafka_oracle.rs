@@ -1,44 +1,43 @@
-//! Kafka 4.4's own group coordinator as the judge: random lives of groups, led side by side through Kafka's classes (from
-//! its jar) and ours. After every event both have given the same answers, encoded at the version that was asked, and
-//! written the same bytes to the log.
+//! Differential tests against Kafka 4.4's group coordinator: random scenarios run through Kafka's classes and through
+//! ours. After every event, both must have returned the same responses and written the same bytes to the log.
 //!
-//! Needs a JDK and maven; without them the test prints `not run: reason`, and fails if `OTTLA_TEST_COMPLETE` is 1.
+//! The test needs a JDK and Maven. Without them it prints `not run: reason`, and fails if `OTTLA_TEST_COMPLETE` is 1.
 //!
-//! Where Kafka's answer hangs on the order of a hash map, the lives avoid the question: a group has two members at most,
-//! so that there is one to lead after the leader, and all members rank protocols alike.
+//! To avoid results that depend on Kafka's hash map order, a group has at most two members, and all members rank
+//! protocols alike.
 
-#[path = "oracle/requests.rs"]
 mod requests;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use coordinator::{DeletedTopic, GroupAnswer, GroupConfig, GroupRequest};
+use coordinator::{DeletedTopic, GroupConfig, GroupRequest, GroupResponse};
 use protocol::ErrorCode;
 
-use crate::both::{Both, Seen};
-use crate::java::Kafka;
+use crate::coordinator_pair::{CoordinatorPair, Coverage};
+use crate::kafka_process::Kafka;
 use crate::support::caller;
+use crate::support::rng::SplitMix64;
 
-const LIVES: u64 = 40;
-const EVENTS_PER_LIFE: usize = 400;
+const SCENARIOS: u64 = 40;
+const EVENTS_PER_SCENARIO: usize = 400;
 const GROUPS: [&str; 3] = ["g", "h", ""];
 const TOPICS: [&str; 3] = ["t", "u", "v"];
 const MEMBERS_MAX: usize = 2;
 const PRODUCERS: usize = 3;
 
 #[test]
-fn groups_live_in_kafka_as_they_live_here() {
+fn classic_groups_behave_as_in_kafka() {
     let Some(mut kafka) = Kafka::start("KafkaGroups.java") else { return };
-    let mut seen = Seen::default();
-    for seed in 0..LIVES {
-        let mut life = Life::begin(seed, &mut kafka);
-        for _ in 0..EVENTS_PER_LIFE {
-            life.event(&mut kafka, &mut seen);
+    let mut coverage = Coverage::default();
+    for seed in 0..SCENARIOS {
+        let mut scenario = Scenario::begin(seed, &mut kafka);
+        for _ in 0..EVENTS_PER_SCENARIO {
+            scenario.event(&mut kafka, &mut coverage);
         }
     }
     // Each of these outcomes must have been compared.
-    seen.check(&[
+    coverage.check(&[
         ("JoinGroup", "NONE"),
         ("JoinGroup", "NONE, leads another"),
         ("JoinGroup", "skip_assignment"),
@@ -90,17 +89,17 @@ fn groups_live_in_kafka_as_they_live_here() {
     ]);
 }
 
-struct Life {
-    rng: Dice,
-    both: Both,
-    /// Ids that were given out, with their instance id.
+struct Scenario {
+    rng: SplitMix64,
+    pair: CoordinatorPair,
+    /// The member ids that the coordinator has returned, each with its instance id.
     ids: Vec<(String, Option<String>)>,
     generations: BTreeMap<&'static str, i32>,
 }
 
-impl Life {
-    fn begin(seed: u64, kafka: &mut Kafka) -> Life {
-        let mut rng = Dice(seed);
+impl Scenario {
+    fn begin(seed: u64, kafka: &mut Kafka) -> Scenario {
+        let mut rng = SplitMix64(seed);
         let config = GroupConfig {
             initial_rebalance_delay: Duration::from_millis(*rng.pick(&[0, 0, 3000])),
             members_max: *rng.pick(&[1, 2, i32::MAX as usize]),
@@ -113,39 +112,39 @@ impl Life {
             config.initial_rebalance_delay.as_millis(),
             config.members_max
         );
-        let both = Both::begin(seed, config, &properties, kafka);
-        Life { rng, both, ids: Vec::new(), generations: BTreeMap::new() }
+        let pair = CoordinatorPair::begin(seed, config, &properties, kafka);
+        Scenario { rng, pair, ids: Vec::new(), generations: BTreeMap::new() }
     }
 
-    fn event(&mut self, kafka: &mut Kafka, seen: &mut Seen) {
+    fn event(&mut self, kafka: &mut Kafka, coverage: &mut Coverage) {
         let die = self.rng.below(100);
         let answers = match die {
             0..10 => {
-                // Times are not round, so that two deadlines hardly ever fall together.
+                // Use odd durations, so that two deadlines rarely coincide.
                 let milliseconds = if self.rng.one_in(6) { 70_001 } else { 1 + self.rng.below(9001) as i64 };
-                self.both.advance(milliseconds, kafka, seen)
+                self.pair.advance(milliseconds, kafka, coverage)
             }
-            10 => self.both.restart(kafka, seen),
+            10 => self.pair.restart(kafka, coverage),
             11 => {
                 let (name, id) = (self.topic(), self.topic_id());
-                self.both.tell(format!("topic {name} {id} deleted"));
-                let (topics, ours) = ([DeletedTopic { name: name.to_owned(), id }], &mut self.both.ours);
+                self.pair.log_event(format!("topic {name} {id} deleted"));
+                let (topics, ours) = ([DeletedTopic { name: name.to_owned(), id }], &mut self.pair.ours);
                 let mut answers = ours.shard.topics_deleted(&mut ours.log, &topics, ours.now);
                 answers.extend(ours.commit());
-                self.both.compare(answers, kafka.topic_deleted(name, id.0), seen)
+                self.pair.compare(answers, kafka.topic_deleted(name, id.0), coverage)
             }
-            62..65 => self.end_transaction(kafka, seen),
+            62..65 => self.end_transaction(kafka, coverage),
             _ => match self.request(die) {
-                Some(asked) => self.both.request(asked, kafka, seen),
+                Some(asked) => self.pair.request(asked, kafka, coverage),
                 None => return,
             },
         };
         answers.iter().for_each(|answer| self.learn(answer));
     }
 
-    fn end_transaction(&mut self, kafka: &mut Kafka, seen: &mut Seen) -> Vec<GroupAnswer> {
+    fn end_transaction(&mut self, kafka: &mut Kafka, coverage: &mut Coverage) -> Vec<GroupResponse> {
         let (producer_id, committed) = (self.rng.below(PRODUCERS) as i64, !self.rng.one_in(3));
-        self.both.tell(format!("transaction of {producer_id} ends, committed: {committed}"));
+        self.pair.log_event(format!("transaction of {producer_id} ends, committed: {committed}"));
         let request = GroupRequest::EndTransaction {
             producer_id: producer_id.into(),
             producer_epoch: 0.into(),
@@ -153,14 +152,14 @@ impl Life {
             committed,
             version: 0,
         };
-        let mut answers = self.both.ours.request(&caller(0), request, "end");
-        let of_end = answers.iter().position(|(ticket, _)| ticket == "end").expect("all is committed");
+        let mut answers = self.pair.ours.request(&caller(0), request, "end");
+        let of_end = answers.iter().position(|(handle, _)| handle == "end").expect("all is committed");
         assert_eq!(answers.remove(of_end).1.into_end_transaction(), ErrorCode::None);
-        self.both.compare(answers, kafka.end_transaction(producer_id, committed), seen)
+        self.pair.compare(answers, kafka.end_transaction(producer_id, committed), coverage)
     }
 
-    fn learn(&mut self, answer: &GroupAnswer) {
-        let GroupAnswer::JoinGroup(join) = answer else { return };
+    fn learn(&mut self, answer: &GroupResponse) {
+        let GroupResponse::JoinGroup(join) = answer else { return };
         if !join.member_id.is_empty()
             && join.member_id != "nobody"
             && !self.ids.iter().any(|(id, _)| *id == join.member_id)
@@ -169,37 +168,12 @@ impl Life {
             self.ids.push((join.member_id.clone(), instance.map(str::to_owned)));
         }
         if join.error_code == 0 {
-            // The answer does not name its group, so all groups are asked.
+            // The response has no group id, so search all groups for the member.
             for group in GROUPS {
                 if self.members(group).contains(&join.member_id) {
                     self.generations.insert(group, join.generation_id);
                 }
             }
         }
-    }
-}
-
-/// splitmix64: the same seed, the same life.
-struct Dice(u64);
-
-impl Dice {
-    fn next(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut z = self.0;
-        z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        z ^ (z >> 31)
-    }
-
-    fn below(&mut self, bound: usize) -> usize {
-        (self.next() % bound as u64) as usize
-    }
-
-    fn one_in(&mut self, n: usize) -> bool {
-        self.below(n) == 0
-    }
-
-    fn pick<'a, V>(&mut self, values: &'a [V]) -> &'a V {
-        &values[self.below(values.len())]
     }
 }

@@ -1,4 +1,4 @@
-//! Sockets. Reading and writing are tokio's traits, which know no runtime; a writer can also send a range of a file.
+//! The TCP socket interface. It uses tokio's I/O traits, which need no runtime, and adds `sendfile`.
 use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
@@ -12,25 +12,25 @@ use crate::disk::File;
 
 pub trait Net: std::marker::Send + Sync {
     /// Binds and listens at once, so that a port in use is an error here. Port 0 takes a free one.
-    fn listen(&self, address: SocketAddr, wanted: Listening) -> io::Result<Box<dyn Listener>>;
+    fn listen(&self, address: SocketAddr, wanted: ListenOptions) -> io::Result<Box<dyn Listener>>;
     fn connect(&self, address: SocketAddr) -> BoxFuture<io::Result<Connection>>;
     fn resolve(&self, host: &str, port: u16) -> BoxFuture<io::Result<Vec<SocketAddr>>>;
 }
 
-/// How a socket listens.
+/// Options for a listening socket.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Listening {
-    /// Most connections that wait to be accepted; at least one.
+pub struct ListenOptions {
+    /// The maximum number of connections that wait to be accepted. At least one is allowed.
     pub backlog: u32,
     /// The receive buffer of each accepted connection. `None` lets the system adjust it.
     pub receive_buffer_bytes: Option<usize>,
     /// The send buffer of each accepted connection. `None` lets the system adjust it.
     pub send_buffer_bytes: Option<usize>,
-    /// The socket is only bound, and refuses connections until [`Listener::open`].
+    /// Whether the socket is bound without listening, and so refuses connections until [`Listener::open`].
     pub is_deferred: bool,
 }
 
-impl Listening {
+impl ListenOptions {
     pub fn with_backlog(backlog: u32) -> Self {
         Self { backlog, ..Self::default() }
     }
@@ -39,7 +39,7 @@ impl Listening {
 pub trait Listener: std::marker::Send + Unpin {
     /// Begins to listen, if that was deferred. This fails if another socket has begun to listen on the port meanwhile.
     fn open(&mut self) -> io::Result<()>;
-    /// Must not be called before the socket listens.
+    /// Accepts the next connection. Must not be called before the socket listens.
     fn poll_accept(&mut self, context: &mut Context<'_>) -> Poll<io::Result<Connection>>;
     fn local_address(&self) -> SocketAddr;
 }
@@ -50,23 +50,23 @@ impl dyn Listener + '_ {
     }
 }
 
-/// A connected socket, in halves that can be used at the same time.
+/// A connected socket, split into a read half and a write half that can be used concurrently.
 pub struct Connection {
     pub receiver: Box<dyn Receive>,
     pub sender: Box<dyn Send>,
     pub peer: SocketAddr,
     pub local: SocketAddr,
-    /// When another connection must take the place of this one, since the peer stops to serve it soon. `None`: never.
+    /// When this connection must be replaced, because the peer will soon stop serving it. `None` means never.
     pub renew_at: Option<Instant>,
 }
 
-/// The half that reads. The connection closes when both halves are dropped.
+/// The read half of a connection. The connection closes when both halves are dropped.
 pub trait Receive: AsyncRead + std::marker::Send + Unpin {}
 impl<T: AsyncRead + std::marker::Send + Unpin> Receive for T {}
 
-/// The half that writes. Dropping it ends the stream for the peer.
+/// The write half of a connection. Dropping it sends end-of-stream to the peer.
 pub trait Send: AsyncWrite + std::marker::Send + Unpin {
-    /// Sends up to `len` bytes of `file` from `at` on, without a copy where the system can. 0 means that the file ended.
+    /// Sends up to `len` bytes of `file` from position `at`, zero-copy where possible. Returns 0 at end of file.
     fn poll_send_file(
         self: Pin<&mut Self>,
         context: &mut Context<'_>,

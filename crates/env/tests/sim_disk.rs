@@ -1,11 +1,11 @@
-//! What the simulated disk promises of power losses and errors: all that a kernel may do, and nothing that it may not.
+//! Tests that the simulated disk, on power losses and I/O errors, produces exactly the outcomes that Linux allows.
 use std::collections::BTreeSet;
 use std::io::IoSlice;
 use std::path::Path;
 
 use env::disk::{create_dir_all, read_file, replace_file};
 use env::sim::disk::{Call, EffectKind, Fate, Fault, Tearing};
-use env::sim::{Chance, Disk};
+use env::sim::{Disk, SeededRng};
 use env::{Disk as _, File, OpenOptions};
 
 const BLOCK: usize = 4096;
@@ -14,7 +14,7 @@ fn path(text: &str) -> &Path {
     Path::new(text)
 }
 
-/// A disk with an empty file whose name is durable.
+/// Creates a disk with one empty file whose directory entry is durable.
 fn with_file(name: &str) -> (Disk, std::sync::Arc<dyn File>) {
     let disk = Disk::new(1);
     let file = disk.open(path(name), OpenOptions::CREATE_NEW).unwrap();
@@ -26,14 +26,14 @@ fn write(file: &dyn File, bytes: &[u8], at: u64) {
     file.write_all_at(&[IoSlice::new(bytes)], at).unwrap();
 }
 
-/// What a file holds after each of many power losses.
+/// The contents that a file has after 200 random power losses.
 fn after_losses(disk: &Disk, name: &str) -> BTreeSet<Option<Vec<u8>>> {
-    (0..200).map(|seed| disk.fork().power_loss(&mut Chance::new(seed)).visible(name)).collect()
+    (0..200).map(|seed| disk.fork().power_loss(&mut SeededRng::new(seed)).visible(name)).collect()
 }
 
-/// What a file holds after each distinct power loss.
+/// The contents that a file can have after a power loss, over all distinct outcomes.
 fn after_every_loss(disk: &Disk, name: &str, tearing: Tearing) -> BTreeSet<Option<Vec<u8>>> {
-    let fates = disk.crash_fates(tearing, 10_000, &mut Chance::new(0));
+    let fates = disk.crash_fates(tearing, 10_000, &mut SeededRng::new(0));
     assert!(fates.len() < 10_000, "not all are looked at");
     fates.iter().map(|fates| disk.restart_with(fates).visible(name)).collect()
 }
@@ -89,7 +89,7 @@ fn of_several_versions_of_a_page_any_one_survives() {
         .map(|content| content.map(|content| (content[0], content[512])).unwrap())
         .collect();
     assert_eq!(starts, BTreeSet::from([(0, 0), (1, 0), (1, 2), (3, 2)]));
-    // Torn, the second sector may reach the medium without the first.
+    // With torn writes, the second sector may survive without the first.
     let torn: BTreeSet<(u8, u8)> = after_every_loss(&disk, "/a", Tearing::At512)
         .into_iter()
         .map(|content| content.map(|content| (content[0], content[512])).unwrap())
@@ -135,7 +135,7 @@ fn a_rename_is_whole_and_may_vanish_until_its_directory_is_synced() {
     disk.rename(path("/new"), path("/a")).unwrap();
     type Content = Option<Vec<u8>>;
     let outcomes: BTreeSet<(Content, Content)> = disk
-        .crash_fates(Tearing::At512, 100, &mut Chance::new(0))
+        .crash_fates(Tearing::At512, 100, &mut SeededRng::new(0))
         .iter()
         .map(|fates| disk.restart_with(fates))
         .map(|disk| (disk.visible("/a"), disk.visible("/new")))
@@ -153,13 +153,13 @@ fn changes_of_one_name_survive_in_order_and_of_different_names_in_any() {
     disk.rename(path("/b"), path("/c")).unwrap();
     drop(disk.open(path("/x"), OpenOptions::CREATE_NEW).unwrap());
     let outcomes: BTreeSet<String> = disk
-        .crash_fates(Tearing::Never, 100, &mut Chance::new(0))
+        .crash_fates(Tearing::Never, 100, &mut SeededRng::new(0))
         .iter()
         .map(|fates| disk.restart_with(fates).read_dir(path("/")).unwrap())
         .map(|entries| entries.iter().map(|entry| entry.name.as_str()).collect())
         .collect();
     assert_eq!(outcomes, ["a", "ax", "b", "bx", "c", "cx"].map(str::to_owned).into());
-    // A file never falls out of the world, whatever the fates say.
+    // If the second rename survives, so does the first, on which it depends. The file is never lost.
     let none_but_last = [false, true, false];
     assert_eq!(disk.durable_image_with(&none_but_last).visible("/c"), Some(vec![]));
 }
@@ -181,7 +181,7 @@ fn an_unlinked_file_may_come_back_with_its_synced_content() {
 }
 
 #[test]
-fn an_unsynced_cut_may_vanish_and_never_brings_back_what_a_synced_one_cut() {
+fn an_unsynced_truncation_may_vanish_and_a_synced_one_is_final() {
     let (disk, file) = with_file("/a");
     write(&*file, &[1; 2 * BLOCK], 0);
     file.sync_data().unwrap();
@@ -194,7 +194,7 @@ fn an_unsynced_cut_may_vanish_and_never_brings_back_what_a_synced_one_cut() {
     file.set_len(2 * BLOCK as u64).unwrap();
     assert_eq!(lens(&disk), BTreeSet::from([10, 2 * BLOCK]));
     for content in after_every_loss(&disk, "/a", Tearing::Never).into_iter().flatten() {
-        assert!(content[10..].iter().all(|byte| *byte == 0), "what was cut came back");
+        assert!(content[10..].iter().all(|byte| *byte == 0), "truncated bytes came back");
     }
 }
 
@@ -209,14 +209,14 @@ fn a_failed_sync_never_becomes_durable_by_a_later_one() {
     file.sync_data().unwrap();
     assert_eq!(disk.visible("/a"), Some(vec![2; BLOCK]));
     assert_eq!(disk.durable("/a"), Some(vec![1; BLOCK]));
-    // The page may have reached the medium although its sync has failed.
+    // The page may have reached the disk although its sync failed.
     let outcomes = after_every_loss(&disk, "/a", Tearing::Never);
     assert_eq!(outcomes, BTreeSet::from([Some(vec![1; BLOCK]), Some(vec![2; BLOCK])]));
-    // Once the page has left the cache, the medium's page is read, also after a mere kill of the process.
+    // Once the page is evicted from the cache, reads return the old data, even without a power loss.
     let next = disk.kill();
     next.evict("/a");
     assert_eq!(read_file(&next, path("/a"), 10_000).unwrap(), vec![1; BLOCK]);
-    // A page that is written anew is dirty again, and a sync makes it durable.
+    // A rewritten page is dirty again, and a sync makes it durable.
     let file = next.open(path("/a"), OpenOptions::WRITE).unwrap();
     write(&*file, &[3; BLOCK], 0);
     file.sync_data().unwrap();
@@ -233,7 +233,7 @@ fn a_process_kill_keeps_what_was_written_and_ends_every_handle() {
     assert_eq!(read_file(&next, path("/a"), 10).unwrap(), b"x");
     assert_eq!(next.durable("/a"), Some(vec![]));
     drop(next.lock(path("/"), ".lock").unwrap());
-    // The unsynced write is still at risk.
+    // The write survived the kill, but it is still unsynced, so a power loss can undo it.
     assert_eq!(next.durable_image().visible("/a"), Some(vec![]));
 }
 
@@ -256,7 +256,7 @@ fn power_fails_inside_the_chosen_operation() {
         replace_file(&disk, path("/m"), b"one").unwrap();
         disk.crash_at(number);
         assert!(replace_file(&disk, path("/m"), b"two").is_err() && disk.is_off());
-        for fates in disk.crash_fates(Tearing::At512, 1000, &mut Chance::new(0)) {
+        for fates in disk.crash_fates(Tearing::At512, 1000, &mut SeededRng::new(0)) {
             outcomes.insert(disk.restart_with(&fates).visible("/m").expect("the name is durable"));
         }
     }
@@ -265,7 +265,7 @@ fn power_fails_inside_the_chosen_operation() {
 
 #[test]
 fn a_replacement_without_its_sync_is_caught() {
-    // The mutant of the test above: no sync before the rename.
+    // This replaces the file as `replace_file` does, but deliberately omits the sync before the rename.
     let disk = Disk::new(1);
     replace_file(&disk, path("/m"), b"one").unwrap();
     let file = disk.open(path("/m.tmp"), OpenOptions::CREATE_NEW).unwrap();
@@ -284,7 +284,7 @@ fn a_full_disk_keeps_a_prefix_and_recovers() {
     assert_eq!(error.kind(), std::io::ErrorKind::StorageFull);
     assert_eq!(disk.visible("/a"), Some(vec![1; 2 * BLOCK]));
     assert_eq!(disk.space(path("/")).unwrap().free_bytes, 0);
-    write(&*file, &[2; BLOCK], 0); // Existing pages can still be written.
+    write(&*file, &[2; BLOCK], 0); // Overwriting an existing page works on a full disk.
     let other = disk.open(path("/b"), OpenOptions::CREATE_NEW).unwrap();
     assert!(other.write_all_at(&[IoSlice::new(b"x")], 0).is_err());
     disk.remove_file(path("/a")).unwrap();
@@ -315,7 +315,7 @@ fn rot_is_read_and_the_truth_is_kept() {
     write(&*file, b"abc", 0);
     file.sync_data().unwrap();
     disk.rot("/a", 1, 0x20);
-    let disk = disk.power_loss(&mut Chance::new(0));
+    let disk = disk.power_loss(&mut SeededRng::new(0));
     assert_eq!(read_file(&disk, path("/a"), 10).unwrap(), b"aBc");
     assert_eq!(disk.visible("/a"), Some(b"abc".to_vec()));
     write(&*disk.open(path("/a"), OpenOptions::WRITE).unwrap(), b"abc", 0);
@@ -343,11 +343,11 @@ fn a_page_that_lands_elsewhere_is_seen_once_the_cache_has_forgotten_it() {
     let fork = killed.fork();
     fork.evict("/a");
     assert_eq!(both(&fork), [shown[0].clone(), meant[1].clone()], "one of them evicted");
-    let disk = killed.power_loss(&mut Chance::new(0));
+    let disk = killed.power_loss(&mut SeededRng::new(0));
     assert_eq!(both(&disk), shown);
     assert_eq!(["/a", "/b"].map(|name| disk.visible(name).unwrap()), meant, "the truth is kept");
     write(&*disk.open(path("/a"), OpenOptions::WRITE).unwrap(), &[3; BLOCK], BLOCK as u64);
-    assert_eq!(both(&disk), [meant[0].clone(), shown[1].clone()], "what is written anew is sound");
+    assert_eq!(both(&disk), [meant[0].clone(), shown[1].clone()], "a rewritten page is intact");
 }
 
 #[test]
@@ -356,11 +356,11 @@ fn a_file_whose_length_is_not_the_truth_ends_early_or_in_zeros() {
     write(&*file, b"abc", 0);
     file.sync_data().unwrap();
     let read = |disk: &Disk| read_file(disk, path("/a"), 10).unwrap();
-    disk.lie_about_len("/a", 2);
+    disk.misreport_len("/a", 2);
     assert_eq!((file.len().unwrap(), read(&disk)), (2, b"ab".to_vec()));
-    disk.lie_about_len("/a", 5);
+    disk.misreport_len("/a", 5);
     assert_eq!((file.len().unwrap(), read(&disk)), (5, b"abc\0\0".to_vec()));
-    let disk = disk.power_loss(&mut Chance::new(0));
+    let disk = disk.power_loss(&mut SeededRng::new(0));
     assert_eq!(read(&disk), b"abc\0\0", "the medium keeps it");
     assert_eq!(disk.visible("/a"), Some(b"abc".to_vec()), "the truth is kept");
     disk.open(path("/a"), OpenOptions::WRITE).unwrap().set_len(1).unwrap();
@@ -372,7 +372,7 @@ fn after_a_power_loss_nothing_is_cached() {
     let (disk, file) = with_file("/a");
     write(&*file, &[1; 2 * BLOCK], 0);
     file.sync_data().unwrap();
-    let disk = disk.power_loss(&mut Chance::new(0));
+    let disk = disk.power_loss(&mut SeededRng::new(0));
     let file = disk.open(path("/a"), OpenOptions::READ).unwrap();
     let mut bytes = [0; BLOCK];
     assert_eq!(file.read_cached_at(&mut bytes, 0).unwrap(), None);
@@ -402,17 +402,17 @@ fn the_same_seed_loses_the_same() {
     let run = |seed| {
         let disk = Disk::new(9);
         create_dir_all(&disk, path("/d/e")).unwrap();
-        let mut chance = Chance::new(seed);
+        let mut rng = SeededRng::new(seed);
         for number in 0..20 {
             let file = disk.open(path(&format!("/d/e/{number}")), OpenOptions::CREATE_NEW).unwrap();
-            let mut bytes = vec![0; chance.in_range(1..20_000) as usize];
-            chance.fill(&mut bytes);
-            write(&*file, &bytes, chance.in_range(0..10_000));
-            if chance.happens(0.3) {
+            let mut bytes = vec![0; rng.in_range(1..20_000) as usize];
+            rng.fill(&mut bytes);
+            write(&*file, &bytes, rng.in_range(0..10_000));
+            if rng.happens(0.3) {
                 file.sync_data().unwrap();
             }
         }
-        let disk = disk.power_loss(&mut chance);
+        let disk = disk.power_loss(&mut rng);
         let entries = disk.read_dir(path("/d/e")).unwrap();
         entries.into_iter().map(|entry| (disk.visible(format!("/d/e/{}", entry.name)), entry.name)).collect::<Vec<_>>()
     };
@@ -455,7 +455,7 @@ fn a_mark_is_durable_once_its_bytes_and_its_name_are() {
 }
 
 #[test]
-fn an_observer_is_told_of_what_succeeds() {
+fn an_observer_sees_the_calls_that_succeed() {
     let (disk, file) = with_file("/a");
     let seen = std::sync::Arc::<std::sync::Mutex<Vec<String>>>::default();
     let notes = seen.clone();

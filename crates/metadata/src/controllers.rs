@@ -1,21 +1,21 @@
-//! The controllers that have registered: nodes of the quorum, and where brokers and tools reach them (KIP-919).
+//! The controller registrations in a metadata image, with the endpoints for brokers and tools (KIP-919).
 
 use std::sync::Arc;
 
 use protocol::register_controller_record::RegisterControllerRecord;
 use record::BrokerId;
 
-use crate::tree::Tree;
+use crate::copy_on_write_map::PersistentMap;
 
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Controllers(Tree<BrokerId, Arc<RegisterControllerRecord>>);
+pub struct Controllers(PersistentMap<BrokerId, Arc<RegisterControllerRecord>>);
 
 impl Controllers {
     pub fn find(&self, id: BrokerId) -> Option<&Arc<RegisterControllerRecord>> {
         self.0.get(&id)
     }
 
-    /// All controllers by id.
+    /// All registered controllers, ordered by id.
     pub fn iter(&self) -> impl Iterator<Item = (BrokerId, &Arc<RegisterControllerRecord>)> + use<'_> {
         self.0.iter().map(|(id, controller)| (*id, controller))
     }

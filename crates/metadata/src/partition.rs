@@ -1,4 +1,4 @@
-//! What the cluster has agreed on about one partition: Kafka's `PartitionRegistration`, and its records.
+//! The metadata of one partition (Kafka's `PartitionRegistration`), and its conversion to and from records.
 
 use protocol::partition_change_record::PartitionChangeRecord;
 use protocol::partition_record::PartitionRecord;
@@ -7,8 +7,8 @@ use record::{BrokerId, LeaderEpoch, TopicId};
 use smallvec::SmallVec;
 
 use crate::MetadataVersion;
-use crate::apply::ReplayError;
 use crate::brokers::directory_id;
+use crate::replay::ReplayError;
 
 pub type Replicas = SmallVec<[BrokerId; 4]>;
 /// The log directory of each replica, in the order of the replicas.
@@ -21,30 +21,28 @@ pub struct Partition {
     pub directories: Directories,
     /// The in-sync replicas. Each has every acknowledged record.
     pub isr: Replicas,
-    /// Eligible leader replicas (KIP-966) left the in-sync set when it was at its minimum, and have every acknowledged
-    /// record, too. None is in `isr`.
+    /// The eligible leader replicas (KIP-966). They left the ISR when it was at its minimum size, and so still have
+    /// every acknowledged record. ELR and ISR are disjoint.
     pub elr: Replicas,
-    /// Replicas that may have lost records by ending uncleanly. They are the last resort, once `isr` and `elr` are empty.
+    /// Former ELR members that may have lost records in an unclean shutdown. They lead only if ISR and ELR are empty.
     pub last_known_elr: Replicas,
-    /// The replicas that a reassignment adds.
     pub adding: Replicas,
-    /// The replicas that a reassignment removes.
     pub removing: Replicas,
     pub leader: Option<BrokerId>,
-    /// The leader came from outside the in-sync set, and has not written a new set yet (`LeaderRecoveryState`).
+    /// Whether the leader was elected uncleanly, and has not yet reported its recovery (`LeaderRecoveryState`).
     pub is_recovering: bool,
-    /// Grows with each election, also of the same leader.
+    /// The leader epoch increases with each election, even if the same leader is elected again.
     pub leader_epoch: LeaderEpoch,
-    /// Grows with each change of the partition.
+    /// The partition epoch increases with each change of the partition.
     pub partition_epoch: i32,
-    /// The last leader epoch whose first leader may have lacked acknowledged records: the partition had no leader before,
-    /// or the leader came from outside the ISR. Records of older epochs that a leader lacks may have been acknowledged.
-    /// Every node derives this from the changes, so it is known with Kafka's controllers too.
+    /// The latest leader epoch whose election may have lost acknowledged records, because the partition had been
+    /// leaderless or the leader came from outside the ISR. Older records that the leader lacks may thus have been
+    /// acknowledged. Every node derives this from the change records, so it also works with Kafka's controllers.
     pub lossy_epoch: LeaderEpoch,
 }
 
-/// The tag of `lossy_epoch` in a `PartitionRecord`. A record without it, such as one of Kafka's snapshots, does not say
-/// how its leaders were elected, so its own leader epoch counts as lossy.
+/// The tag of `lossy_epoch` in a `PartitionRecord`. Records without it, as in Kafka's snapshots, say nothing about past
+/// elections, so their current leader epoch is assumed to have possibly lost records.
 const LOSSY_EPOCH_TAG: u32 = 0x0774_6c6b;
 
 /// The value of `PartitionChangeRecord.leader` that keeps the leader as it is.
@@ -118,8 +116,8 @@ impl Partition {
     pub fn merged(&self, change: &PartitionChangeRecord) -> Result<Partition, ReplayError> {
         let or = |changed: &Option<Vec<i32>>, old: &Replicas| optional_brokers(changed).unwrap_or_else(|| old.clone());
         let replicas = or(&change.replicas, &self.replicas);
-        let leads_anew = change.leader != NO_LEADER_CHANGE;
-        let leader_epoch = LeaderEpoch(self.leader_epoch.value().saturating_add(i32::from(leads_anew)));
+        let is_election = change.leader != NO_LEADER_CHANGE;
+        let leader_epoch = LeaderEpoch(self.leader_epoch.value().saturating_add(i32::from(is_election)));
         // A broker leaves the ISR when it restarts, so only a running leader's ISR surely has every acknowledged record.
         // The record that ends a reassignment may add a replica to that ISR and elect it at once.
         let joins_isr = |leader| change.replicas.is_some() && !self.elr.contains(&leader) && !self.is_recovering;
@@ -135,7 +133,7 @@ impl Partition {
             last_known_elr: or(&change.last_known_elr, &self.last_known_elr),
             adding: or(&change.adding_replicas, &self.adding),
             removing: or(&change.removing_replicas, &self.removing),
-            leader: if leads_anew { broker(change.leader) } else { self.leader },
+            leader: if is_election { broker(change.leader) } else { self.leader },
             is_recovering: match change.leader_recovery_state {
                 0 => false,
                 1 => true,
@@ -148,8 +146,8 @@ impl Partition {
         })
     }
 
-    /// The record that makes `new` of this partition, if they differ. Epochs are not compared, since [`Self::merged`]
-    /// counts them. With `elects` the record names the leader even if it stays, which begins a new leader epoch.
+    /// The change record that turns this partition into `new`, or `None` if they are equal apart from their epochs.
+    /// With `elects`, the record names the leader even if it is unchanged, which bumps the leader epoch.
     pub fn change_to(
         &self,
         new: &Partition,

@@ -6,14 +6,14 @@ use std::sync::Arc;
 use record::{BrokerId, TopicId};
 
 use crate::Partition;
-use crate::partition_sets::{PartitionId, PartitionSets, Standing};
-use crate::tree::Tree;
+use crate::copy_on_write_map::PersistentMap;
+use crate::partition_lookup_tables::{PartitionId, PartitionIndexes, ReplicaMembership};
 
 pub const GROUP_METADATA_TOPIC: &str = "__consumer_offsets";
 pub const TRANSACTION_STATE_TOPIC: &str = "__transaction_state";
 pub const SHARE_GROUP_STATE_TOPIC: &str = "__share_group_state";
 
-/// Whether clients may not write to a topic, and pattern subscriptions leave it out (Kafka's `Topic.isInternal`).
+/// Whether this is one of Kafka's internal topics, which clients may not write to (`Topic.isInternal`).
 pub fn is_internal(topic: &str) -> bool {
     [GROUP_METADATA_TOPIC, TRANSACTION_STATE_TOPIC, SHARE_GROUP_STATE_TOPIC].contains(&topic)
 }
@@ -33,7 +33,7 @@ impl Topic {
 
 /// The partitions of a topic. They are numbered from 0 without a gap once the topic's creation has been applied whole.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Partitions(Tree<i32, Arc<Partition>>);
+pub struct Partitions(PersistentMap<i32, Arc<Partition>>);
 
 impl Eq for Partitions {}
 
@@ -54,7 +54,7 @@ impl Partitions {
         self.0.iter().map(|(index, partition)| (*index, partition))
     }
 
-    /// The partitions from this index on.
+    /// Iterates over the partitions in order, starting at `index`.
     pub fn iter_from(&self, index: i32) -> impl Iterator<Item = (i32, &Arc<Partition>)> + use<'_> {
         self.0.range_from(&index).map(|(index, partition)| (*index, partition))
     }
@@ -62,13 +62,13 @@ impl Partitions {
 
 #[derive(Clone, Debug, Default)]
 pub struct Topics {
-    // Only `by_id` holds the topics, so that the change of a partition touches no map by name.
-    by_id: Tree<TopicId, Arc<Topic>>,
-    ids: Tree<Arc<str>, TopicId>,
-    /// The names that contain `.` or `_`, by the name in which each `.` is replaced by `_`.
-    colliding: Tree<Arc<str>, BTreeSet<Arc<str>>>,
+    // Only `by_id` holds the topics, so that a partition change does not copy the index by name.
+    by_id: PersistentMap<TopicId, Arc<Topic>>,
+    ids: PersistentMap<Arc<str>, TopicId>,
+    /// The topic names that contain `.` or `_`, grouped by their form in metric names, to detect collisions.
+    colliding: PersistentMap<Arc<str>, BTreeSet<Arc<str>>>,
     partitions: usize,
-    sets: PartitionSets,
+    sets: PartitionIndexes,
 }
 
 impl Topics {
@@ -80,12 +80,12 @@ impl Topics {
         self.by_id.get(&id)
     }
 
-    /// All topics by name.
+    /// All topics, ordered by name.
     pub fn iter(&self) -> impl Iterator<Item = &Arc<Topic>> + use<'_> {
         self.ids.iter().filter_map(|(_, id)| self.by_id.get(id))
     }
 
-    /// The topics from this name on, by name.
+    /// Iterates over the topics in name order, starting at `name`.
     pub fn iter_from(&self, name: &str) -> impl Iterator<Item = &Arc<Topic>> + use<'_> {
         self.ids.range_from(name).filter_map(|(_, id)| self.by_id.get(id))
     }
@@ -98,27 +98,26 @@ impl Topics {
         self.ids.is_empty()
     }
 
-    /// The number of partitions in all topics together.
     pub fn partitions_count(&self) -> usize {
         self.partitions
     }
 
-    /// The partitions that a broker is in sync with, or eligible to lead, by id.
-    pub fn of_broker(&self, broker: BrokerId) -> impl Iterator<Item = (PartitionId, Standing)> + use<'_> {
+    /// The partitions whose ISR or ELR contains this broker, ordered by topic id and partition index.
+    pub fn of_broker(&self, broker: BrokerId) -> impl Iterator<Item = (PartitionId, ReplicaMembership)> + use<'_> {
         self.sets.of_broker(broker)
     }
 
-    /// The partitions that nobody leads, by id.
+    /// The partitions without a leader, ordered by topic id and partition index.
     pub fn leaderless(&self) -> impl Iterator<Item = PartitionId> + use<'_> {
         self.sets.leaderless()
     }
 
-    /// The partitions whose leader is not the first of their replicas, by id. Partitions without a leader are among them.
-    pub fn not_led_as_preferred(&self) -> impl Iterator<Item = PartitionId> + use<'_> {
-        self.sets.not_led_as_preferred()
+    /// The partitions that are not led by their preferred replica, including leaderless ones.
+    pub fn imbalanced(&self) -> impl Iterator<Item = PartitionId> + use<'_> {
+        self.sets.imbalanced()
     }
 
-    /// The partitions that are being reassigned, by id.
+    /// The partitions that are being reassigned, ordered by topic id and partition index.
     pub fn reassigning(&self) -> impl Iterator<Item = PartitionId> + use<'_> {
         self.sets.reassigning()
     }
@@ -133,7 +132,7 @@ impl Topics {
         self.colliding.get(&*unified(name)?)?.first()
     }
 
-    pub(crate) fn insert(&mut self, id: TopicId, name: Arc<str>) {
+    pub fn insert(&mut self, id: TopicId, name: Arc<str>) {
         // No controller creates a topic that exists. If a record does so all the same, it replaces the topic whole.
         for known in [Some(id), self.ids.get(&*name).copied()].into_iter().flatten() {
             self.remove(known);
@@ -147,7 +146,7 @@ impl Topics {
         self.by_id.insert(id, Arc::new(Topic { id, name, partitions: Partitions::default() }));
     }
 
-    pub(crate) fn remove(&mut self, id: TopicId) -> Option<Arc<Topic>> {
+    pub fn remove(&mut self, id: TopicId) -> Option<Arc<Topic>> {
         let topic = self.by_id.remove(&id)?;
         self.ids.remove(&*topic.name);
         self.partitions -= topic.partitions.len();
@@ -164,7 +163,7 @@ impl Topics {
     }
 
     /// Returns false if there is no such topic.
-    pub(crate) fn set_partition(&mut self, id: TopicId, index: i32, partition: Partition) -> bool {
+    pub fn set_partition(&mut self, id: TopicId, index: i32, partition: Partition) -> bool {
         let Some(topic) = self.by_id.get_mut(&id) else { return false };
         let partition = Arc::new(partition);
         let before = Arc::make_mut(topic).partitions.0.insert(index, partition.clone());
@@ -174,8 +173,8 @@ impl Topics {
     }
 }
 
-/// The name with `_` in the place of each `.`, as it stands in the names of metrics. `None` for a name that can collide
-/// with no other.
+/// The topic name as it appears in metric names, with `.` replaced by `_`. `None` if it has neither character, and so
+/// cannot collide.
 fn unified(name: &str) -> Option<Arc<str>> {
     name.contains(['.', '_']).then(|| name.replace('.', "_").into())
 }

@@ -1,13 +1,9 @@
-//! Images: what a snapshot keeps, what a delta tells, and what a change costs.
-
-#[path = "../../../fuzz/mutate.rs"]
-mod mutate;
+//! Tests of metadata images: snapshots recreate them, and deltas list all their changes.
 
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use metadata::format1::Format1;
-use metadata::own_configs::config_record;
+use metadata::ottla_configs::config_record;
 use metadata::{
     Broker, Delta, Directories, Endpoint, Image, MetadataVersion, Partition, QuotaEntity, QuotaEntityPart, Replicas,
     Resource, ScramCredential, ScramMechanism,
@@ -58,7 +54,7 @@ fn broker(id: i32, epoch: i64) -> Broker {
     }
 }
 
-/// Applies what fits, and says what has changed.
+/// Replays the records, skipping inconsistent ones, and returns the delta.
 fn apply(image: &mut Image, records: impl IntoIterator<Item = MetadataRecord>) -> Delta {
     let mut delta = Delta::default();
     for record in records {
@@ -72,7 +68,7 @@ fn snapshot(image: &Image) -> impl Iterator<Item = MetadataRecord> {
     values.map(|value| MetadataRecord::decode(&value).expect("it was just written"))
 }
 
-/// Everything in an image that a snapshot keeps.
+/// Formats the parts of an image that a snapshot preserves, so that tests can compare them.
 fn contents(image: &Image) -> String {
     let topics: Vec<_> =
         image.topics.iter().map(|topic| (topic, image.topics.by_name(&topic.name).is_some())).collect();
@@ -144,7 +140,7 @@ fn records() -> impl Strategy<Value = MetadataRecord> {
             }
         }),
         (1i32..4).prop_map(|broker_id| UnregisterBrokerRecord { broker_id, ..Default::default() }.into()),
-        // Snapshots of levels below 30 lack some of what is compared here.
+        // Below metadata version level 30, snapshots omit some of the fields that the tests compare.
         (30i16..34).prop_map(|feature_level| {
             let name = MetadataVersion::FEATURE.to_owned();
             FeatureLevelRecord { name, feature_level, ..Default::default() }.into()
@@ -218,7 +214,7 @@ proptest! {
             prop_assert!(!is_new || delta.partitions.contains(place), "{:?} is new or changed", place);
         }
         for place in &delta.partitions {
-            prop_assert!(partitions.contains_key(place), "{:?} is told of and is not there", place);
+            prop_assert!(partitions.contains_key(place), "{:?} is in the delta but not in the image", place);
         }
         for place in old_partitions.keys().filter(|place| !partitions.contains_key(place)) {
             prop_assert!(recreated.contains(&place.0), "{:?} is gone", place);
@@ -251,29 +247,6 @@ fn a_large_topic_s_snapshot_comes_in_batches_of_bounded_size() {
     let mut again = Image::default();
     apply(&mut again, snapshot(&image));
     assert_eq!(contents(&again), contents(&image));
-}
-
-/// Reads mutated entries of format 1. Whatever can be read is applied, and a snapshot gives back the same image.
-#[test]
-fn any_bytes_as_records_of_format_1_make_an_image_that_a_snapshot_keeps() {
-    let (mut taken, mut refused) = (0, 0);
-    mutate::run(
-        "metadata-records",
-        |_| {},
-        |bytes| {
-            let mut log = Format1::default();
-            match log.load(bytes) {
-                Ok(()) => taken += 1,
-                Err(error) => {
-                    assert!(!error.to_string().is_empty());
-                    refused += 1;
-                }
-            }
-            let (image, _) = log.finish();
-            snapshot(&image).for_each(drop);
-        },
-    );
-    assert!(taken > 0 && refused > 0, "{taken} taken, {refused} refused");
 }
 
 #[test]

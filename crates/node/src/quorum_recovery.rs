@@ -1,49 +1,49 @@
-//! The two repairs of a stopped node's metadata log. [`recover`] makes one controller the only voter, after a majority
-//! of the voters is lost for good. [`rejoin`] makes a node fetch the metadata again. Both keep the old log under another
-//! name, and neither touches a partition.
+//! Two offline repairs of a stopped node's metadata log. [`recover`] makes one controller the only voter, after a
+//! majority of the voters is permanently lost. [`rejoin`] makes a node fetch the metadata again. Both keep the old log
+//! under another name, and neither touches topic data.
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
 use env::disk::{remove_dir_all, replace_file};
-use env::{Disk, Env, Next, Worker};
+use env::{Disk, Env};
 use metadata::{Delta, Image, Loader, MetadataVersion, Partition, RemovedTopics, ReplayError};
+use node_config::Config;
 use protocol::fence_broker_record::FenceBrokerRecord;
-use quorum::kraft::{self, Beginning, Inspected, RECOVERY_EPOCH_GAP, Said};
+use quorum::kraft::{self, BatchContent, InitialSnapshot, InspectedLog, RECOVERY_EPOCH_GAP};
 use record::{BrokerId, LeaderEpoch, OffsetAndEpoch, ProducerId, Timestamp};
-use storage::{Held, Identity};
-use tokio::sync::oneshot;
+use storage::{Identity, LockedLogDir};
 
-use crate::config::Config;
-use crate::directories::MetadataDir;
-use crate::removed_topics::RemovedTopicsFile;
+use crate::blocking_disk_tasks::on_worker;
+use crate::cluster::deleted_topics::DeletedTopicsFile;
+use crate::disks::log_dirs::MetadataDir;
 use crate::start_error::StartError;
 
-/// The name of the recovered log while it is written.
+/// The directory name of the recovered log while it is being written.
 const UNFINISHED: &str = "metadata.recovering";
-/// The name of the recovered log once it is complete. A start that finds it puts it in place.
+/// The directory name of the recovered log once it is complete. A startup that finds it renames it into place.
 const NEXT: &str = "metadata.next";
-/// The name of a log that was replaced, followed by a number.
+/// The directory name of a replaced metadata log. A number is appended.
 const OLD: &str = "metadata.old";
-/// The lost end of the log may have given out offsets (which are broker epochs), producer ids, leader epochs and
-/// partition epochs. The recovered log skips this many of each, so that none is used twice.
+/// The lost tail of the metadata log may have assigned offsets (which are broker epochs), producer ids, leader epochs
+/// and partition epochs. The recovered log skips this many of each, so that none is used twice.
 const OFFSET_GAP: i64 = 1 << 32;
 const PRODUCER_ID_GAP: i64 = 1 << 32;
 const PARTITION_EPOCH_GAP: i32 = 1 << 20;
 
-/// What a recovery starts from.
+/// A summary of the metadata that a quorum recovery has read.
 #[derive(Clone, Debug)]
 pub struct Recovery {
     pub cluster_id: String,
-    /// The end of the log that was read. Of all surviving logs, the one with the greatest end has the most.
+    /// The end of the log that was read. Among the surviving logs, the one with the greatest end is the most complete.
     pub last: OffsetAndEpoch,
     /// When the last record was written. `None` if the log is only a snapshot.
     pub last_written: Option<Timestamp>,
     pub brokers: Vec<BrokerId>,
     pub topics: usize,
     pub partitions: usize,
-    /// What could not be read. The log is used up to the first gap.
+    /// Descriptions of the unreadable parts of the log. The log is used up to the first gap.
     pub damage: Vec<String>,
-    /// Where this node's former log is kept. `None` after a dry run, or if the node had none.
+    /// Where this node's former metadata log is kept. `None` after a dry run, or if the node had none.
     pub old_log: Option<PathBuf>,
 }
 
@@ -59,11 +59,10 @@ pub async fn recover(env: &Env, config: &Config, from: Option<&Path>, dry_run: b
     }
     let node = StoppedNode::find(env, config).await?;
     let source = from.map_or_else(|| node.log(), Path::to_owned);
-    on_worker(env, move || node.recover(&source, dry_run)).await
+    on_worker(env, "quorum recovery", move || node.recover(&source, dry_run)).await
 }
 
-/// Sets this node's metadata log aside, so that its next start fetches the cluster's. Returns where the log is kept, or
-/// `None` if there was none.
+/// Renames the metadata log, if there is one, so that the next startup fetches it again. Returns its new path.
 pub async fn rejoin(env: &Env, config: &Config) -> Result<Option<PathBuf>, StartError> {
     if config.cluster.is_alone(config.node_id) {
         return Err(StartError(
@@ -73,7 +72,7 @@ pub async fn rejoin(env: &Env, config: &Config) -> Result<Option<PathBuf>, Start
         ));
     }
     let node = StoppedNode::find(env, config).await?;
-    on_worker(env, move || {
+    on_worker(env, "quorum recovery", move || {
         let _locks = node.lock()?;
         node.set_log_aside().map_err(|error| failed(&node.directory, &error))
     })
@@ -82,7 +81,7 @@ pub async fn rejoin(env: &Env, config: &Config) -> Result<Option<PathBuf>, Start
 
 struct StoppedNode {
     env: Env,
-    /// The directory that has `metadata/`.
+    /// The parent directory of the metadata log's directory `metadata/`.
     directory: PathBuf,
     identity: Identity,
 }
@@ -98,12 +97,13 @@ impl StoppedNode {
         self.directory.join(quorum::DIRECTORY)
     }
 
-    /// A node that still waits for its cluster has locked only its metadata log, so both locks are taken.
-    fn lock(&self) -> Result<(Option<Held>, Option<storage::inspect::Held>), StartError> {
+    /// Locks both the directory and the metadata log, since a node that awaits its cluster has locked only the latter.
+    fn lock(&self) -> Result<(Option<LockedLogDir>, Option<storage::offline_inspection::InspectionLock>), StartError> {
         let disk = &*self.env.disk;
-        let directory = Held::take(&self.env, &self.directory, &self.identity).map_err(|error| in_use(&error))?;
+        let directory =
+            LockedLogDir::take(&self.env, &self.directory, &self.identity).map_err(|error| in_use(&error))?;
         let has_log = exists(disk, &self.log()).map_err(|error| failed(&self.log(), &error))?;
-        let log = has_log.then(|| storage::inspect::hold(disk, &self.log())).transpose();
+        let log = has_log.then(|| storage::offline_inspection::lock(disk, &self.log())).transpose();
         Ok((directory, log.map_err(|error| in_use(&error))?))
     }
 
@@ -135,7 +135,7 @@ impl StoppedNode {
         let epoch = found.epoch.unwrap_or(last.epoch).max(last.epoch).0.checked_add(RECOVERY_EPOCH_GAP);
         let epoch = epoch.ok_or_else(|| failed(source, &"its epoch is too large"))?;
         let end = OffsetAndEpoch { epoch: LeaderEpoch(epoch), offset: last.offset + OFFSET_GAP };
-        distrust(&mut image).map_err(|error| failed(source, &error))?;
+        reset_leadership(&mut image).map_err(|error| failed(source, &error))?;
         let mut recovery = Recovery {
             cluster_id: cluster_id.clone(),
             last,
@@ -147,15 +147,15 @@ impl StoppedNode {
             old_log: None,
         };
         if !dry_run {
-            let image = RemovedTopicsFile::open(&self.env.disk, source).complete(&image);
-            let beginning = Beginning { node_id: BrokerId(self.identity.node_id), cluster_id, end };
+            let image = DeletedTopicsFile::open(&self.env.disk, source).complete(&image);
+            let beginning = InitialSnapshot { node_id: BrokerId(self.identity.node_id), cluster_id, end };
             recovery.old_log = self.replace_log(&beginning, image).map_err(|error| failed(&self.directory, &error))?;
         }
         Ok(recovery)
     }
 
-    /// After a power loss the next start finds either the old log or the whole new one.
-    fn replace_log(&self, beginning: &Beginning, image: Image) -> io::Result<Option<PathBuf>> {
+    /// Replaces the metadata log atomically: after a power loss there is either the old log or the complete new one.
+    fn replace_log(&self, beginning: &InitialSnapshot, image: Image) -> io::Result<Option<PathBuf>> {
         let disk = &*self.env.disk;
         let (unfinished, next) = (self.directory.join(UNFINISHED), self.directory.join(NEXT));
         for leftover in [&unfinished, &next] {
@@ -195,13 +195,13 @@ impl StoppedNode {
     }
 }
 
-/// The image of the snapshot and the batches that follow it without a gap, and when the last of them was written.
-/// Batches that this node did not know to be committed count too, since they may have been.
-fn replay(found: &Inspected) -> Result<(Image, Option<Timestamp>), metadata::LoadError> {
+/// Replays the snapshot and the batches up to the first gap. Returns the image and the time of the last batch. Batches
+/// that this node did not know to be committed are included, since they may have been.
+fn replay(found: &InspectedLog) -> Result<(Image, Option<Timestamp>), metadata::LoadError> {
     let mut loader = Loader::default();
-    let mut load = |said: &Said| match said {
-        Said::Records(values) => values.iter().try_for_each(|value| loader.load(value)),
-        Said::EpochBegan | Said::Quorum => Ok(()),
+    let mut load = |said: &BatchContent| match said {
+        BatchContent::Records(values) => values.iter().try_for_each(|value| loader.load(value)),
+        BatchContent::EpochBegan | BatchContent::Quorum => Ok(()),
     };
     let (mut position, mut last_written) = (OffsetAndEpoch::default(), None);
     if let Some((id, batches)) = &found.snapshot {
@@ -212,14 +212,14 @@ fn replay(found: &Inspected) -> Result<(Image, Option<Timestamp>), metadata::Loa
         if batch.base != position.offset || batch.epoch < position.epoch {
             break;
         }
-        load(&batch.said)?;
+        load(&batch.content)?;
         (position, last_written) = (OffsetAndEpoch { epoch: batch.epoch, offset: batch.end }, Some(batch.append_time));
     }
     Ok((Image { position, ..loader.stable_image().clone() }, last_written))
 }
 
-/// Removes from the image what the lost end of the log may have made untrue, and skips the numbers it may have used.
-fn distrust(image: &mut Image) -> Result<(), ReplayError> {
+/// Fences all brokers, clears all leaders and ISRs, and skips the epochs and ids that the lost records may have used.
+fn reset_leadership(image: &mut Image) -> Result<(), ReplayError> {
     let (before, version) = (image.clone(), image.metadata_version());
     let mut apply = |record: protocol::MetadataRecord| image.apply(record, &mut Delta::default());
     for broker in before.brokers.unfenced() {
@@ -241,24 +241,6 @@ fn distrust(image: &mut Image) -> Result<(), ReplayError> {
     }
     image.next_producer_id = ProducerId(before.next_producer_id.0.saturating_add(PRODUCER_ID_GAP));
     Ok(())
-}
-
-/// Runs work that blocks on a thread of its own.
-async fn on_worker<T: Send + 'static>(
-    env: &Env,
-    work: impl FnOnce() -> Result<T, StartError> + Send + 'static,
-) -> Result<T, StartError> {
-    struct Once(Option<Box<dyn FnOnce() + Send>>);
-    impl Worker for Once {
-        fn step(&mut self) -> Next {
-            self.0.take().into_iter().for_each(|work| work());
-            Next::Stop
-        }
-    }
-    let (sender, result) = oneshot::channel();
-    // The send fails only if the caller has given up.
-    env.spawn.worker("quorum recovery", Box::new(Once(Some(Box::new(move || drop(sender.send(work())))))));
-    result.await.map_err(|_| StartError("the process ends".to_owned()))?
 }
 
 fn exists(disk: &dyn Disk, directory: &Path) -> io::Result<bool> {

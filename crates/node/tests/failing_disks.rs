@@ -1,16 +1,16 @@
-//! Three simulated nodes, of which one has a stuck, full or slow disk, or is frozen. Data and metadata share each disk. A
-//! producer that never gives up on a request writes all the time, and measures how long each record takes.
+//! Tests a simulated three-node cluster in which one node has a stuck, full or slow disk, or is frozen. Data and
+//! metadata share each disk. A producer that retries forever writes continuously, and measures each record's latency.
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use env::sim::{Machine, Settings, World};
-use node::config::{Config, Profile, Sources};
+use env::sim::{Host, Settings, World};
 use node::{Node, Resources};
+use node_config::{Config, Profile, Sources};
 use protocol::create_topics_request::{CreatableReplicaAssignment, CreatableTopic, CreateTopicsRequest};
 use record::BrokerId;
 
-use crate::wire::Wire;
-use crate::wire::records::{batch_of, produce_request};
+use crate::test_client::TestConnection;
+use crate::test_client::records::{batch_of, produce_request};
 
 const RESOURCES: Resources = Resources { memory_bytes: 1 << 30, open_files_max: 1 << 12 };
 const TOPIC: &str = "letters";
@@ -20,19 +20,19 @@ fn seconds(seconds: u64) -> Duration {
     Duration::from_secs(seconds)
 }
 
-/// Node `i` is at index `i` of both lists.
+/// The cluster under test. Node `i` is at index `i` of `machines` and of `nodes`.
 struct Cluster {
     world: World,
-    client: Machine,
-    machines: Vec<Machine>,
+    client: Host,
+    machines: Vec<Host>,
     nodes: Vec<Node>,
-    /// The node that gets the fault.
+    /// The index of the node into which the fault is injected.
     victim: usize,
     /// The values that were acknowledged, by partition.
     written: Vec<Vec<String>>,
 }
 
-/// Runs `test` twice: once the victim is the active controller, and once it is another node.
+/// Runs `test` twice: once with the fault on the active controller, and once with it on another node.
 fn with_cluster<F: Future<Output = ()> + Send + 'static>(keys: &'static [&'static str], test: fn(Cluster) -> F) {
     for after_controller in [0, 1] {
         env::sim::simulate(Settings::seed(22), |world: World| async move {
@@ -43,7 +43,7 @@ fn with_cluster<F: Future<Output = ()> + Send + 'static>(keys: &'static [&'stati
 
 impl Cluster {
     async fn start(world: World, keys: &[&str], after_controller: usize) -> Cluster {
-        let machines: Vec<Machine> = (0..3).map(|id| world.machine(&format!("node-{id}"))).collect();
+        let machines: Vec<Host> = (0..3).map(|id| world.host(&format!("node-{id}"))).collect();
         let voters: Vec<String> = (0..3).map(|id| format!("{id}@{}:9093", machines[id].ip())).collect();
         let start = async |id: usize| {
             let ip = machines[id].ip();
@@ -74,17 +74,17 @@ impl Cluster {
         let nodes: Vec<Node> = <[Node; 3]>::from(tokio::join!(biased; start(0), start(1), start(2))).into();
         let controller = nodes[0].broker().quorum.role().leader_id.expect("a controller has unfenced the brokers");
         let victim = (controller.0 as usize + after_controller) % 3;
-        Cluster { client: world.machine("client"), world, machines, nodes, victim, written: Vec::new() }
+        Cluster { client: world.host("client"), world, machines, nodes, victim, written: Vec::new() }
     }
 
-    /// The node that comes `places` after the victim.
+    /// The index of the node that comes `places` after the faulty one, wrapping around.
     fn node(&self, places: usize) -> usize {
         (self.victim + places) % 3
     }
 
-    async fn connect(&self, node: usize) -> Wire {
+    async fn connect(&self, node: usize) -> TestConnection {
         let address = SocketAddr::new(self.machines[node].ip(), 9092);
-        Wire::new(self.client.env().net.connect(address).await.expect("it listens"))
+        TestConnection::new(self.client.env().net.connect(address).await.expect("it listens"))
     }
 
     async fn create(&self, topic: CreatableTopic) {
@@ -94,7 +94,7 @@ impl Cluster {
         self.world.sleep(seconds(1)).await;
     }
 
-    /// Creates the topic with a partition for each of `leaders`, which count from the victim.
+    /// Creates the topic with one partition for each of `leaders`, which are positions relative to the faulty node.
     async fn create_led_by(&mut self, leaders: &[usize]) {
         let assignment = |(index, leader): (usize, &usize)| CreatableReplicaAssignment {
             partition_index: index as i32,
@@ -115,20 +115,20 @@ impl Cluster {
         self.write_for(seconds(3)).await;
     }
 
-    /// The partitions of a topic, as a node without a fault knows them.
+    /// The partitions of a topic, from the metadata of a healthy node.
     fn partitions(&self, topic: &str) -> Vec<metadata::Partition> {
         let image = self.nodes[self.node(1)].broker().image();
         let topic = image.topics.by_name(topic).expect("it was created");
         topic.partitions.iter().map(|(_, partition)| (**partition).clone()).collect()
     }
 
-    /// In how many ISRs the victim is. It leads only where it is in the ISR.
+    /// The number of ISRs that contain the faulty node. It can lead only those partitions.
     fn isrs_with_victim(&self) -> usize {
         let victim = BrokerId(self.victim as i32);
         self.partitions(TOPIC).iter().filter(|partition| partition.isr.contains(&victim)).count()
     }
 
-    /// Writes to one partition after the other, and returns how long the slowest round through all of them has taken.
+    /// Produces to each partition in turn for `span`, and returns the duration of the slowest round.
     async fn write_for(&mut self, span: Duration) -> Duration {
         let (until, mut slowest) = (self.world.now() + span, Duration::ZERO);
         while self.world.now() < until {
@@ -152,7 +152,7 @@ impl Cluster {
         slowest
     }
 
-    /// Lets each write and sync of a node take up to 400 ms, for `span`.
+    /// Delays each disk write and fsync of a node by up to 400 ms, for the duration `span`.
     fn slow_down(&self, node: usize, span: Duration) {
         let (world, machine, until) = (self.world.clone(), self.machines[node].clone(), self.world.now() + span);
         let stall = async move {
@@ -164,7 +164,7 @@ impl Cluster {
         self.world.env().spawn.task("slow disk", Box::pin(stall));
     }
 
-    /// Checks that the victim returns to all ISRs without delaying the producer, and that no record is lost.
+    /// Checks that the faulty node rejoins all ISRs without delaying the producer, and that no record is lost.
     async fn expect_return(mut self) {
         let slowest = self.write_for(seconds(30)).await;
         assert!(slowest < seconds(1), "a round has taken {slowest:?} during the return");
@@ -177,7 +177,7 @@ impl Cluster {
             {
                 values.extend(read.into_iter().map(|(_, value)| value));
             }
-            values.dedup(); // The producer is not idempotent.
+            values.dedup(); // The producer is not idempotent, so retries may have written duplicates.
             assert_eq!(values, self.written[index]);
         }
     }

@@ -1,23 +1,22 @@
-//! Reads how a node or a command gets its own token: `sasl.oauthbearer.*`, `sasl.login.*` and the options of its login.
-//! Opens no file.
+//! Parses the configs for obtaining an OAuth token: `sasl.oauthbearer.*`, `sasl.login.*` and the JAAS options.
 use std::fmt::Display;
 use std::path::PathBuf;
 use std::str::FromStr;
 use std::time::Duration;
 
 use env::tls::{Secret, TlsSettings};
-use security::jaas::Login;
-use security::tls::{WrongValue, tls_settings};
+use security::jaas::JaasConfig;
+use security::tls::{InvalidConfig, tls_settings};
 
 use crate::http;
 use crate::proxy::Proxies;
 
-/// How a node or a command gets its own token, and what it sends with the token.
+/// How a node or a command obtains and refreshes its OAuth token, and which SASL extensions it sends with it.
 #[derive(Clone, Debug, PartialEq)]
 pub struct TokenSettings {
     pub source: TokenSource,
     pub refresh: RefreshSettings,
-    /// Names and values that the server gets with each token: the options `extension_NAME` of the login.
+    /// The SASL extensions sent with each token, from the JAAS options `extension_NAME`.
     pub extensions: Vec<(String, Secret)>,
 }
 
@@ -28,16 +27,16 @@ pub enum TokenSource {
 }
 
 impl TokenSource {
-    /// The file or the address, without secrets.
-    pub fn shown(&self) -> String {
+    /// Returns the file path or the URL of the token source, without secrets.
+    pub fn redacted(&self) -> String {
         match self {
             Self::File(path) => path.display().to_string(),
-            Self::Provider(endpoint) => http::shown(&endpoint.url),
+            Self::Provider(endpoint) => http::redacted(&endpoint.url),
         }
     }
 }
 
-/// Where a provider gives tokens, and what it wants for them.
+/// The token endpoint of an identity provider, and the settings for requests to it.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Endpoint {
     pub url: String,
@@ -45,26 +44,26 @@ pub struct Endpoint {
     pub proxies: Proxies,
     pub grant: Grant,
     pub scope: Option<String>,
-    /// `sasl.login.connect.timeout.ms` and `sasl.login.read.timeout.ms` together.
-    pub time_max: Duration,
-    /// The first pause between attempts.
-    pub pause: Duration,
-    /// Attempts end after this time.
-    pub attempts_max: Duration,
+    /// The sum of `sasl.login.connect.timeout.ms` and `sasl.login.read.timeout.ms`.
+    pub timeout: Duration,
+    /// The initial retry backoff, which doubles after each failed attempt.
+    pub backoff: Duration,
+    /// The total time after which a failed token request is no longer retried.
+    pub retry_timeout: Duration,
 }
 
-/// The OAuth grant for which a provider gives a token.
+/// The OAuth grant type and the credentials with which a token is requested.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Grant {
     ClientSecret {
         id: String,
         secret: Secret,
-        /// Whether the id and the secret are encoded as in a form before they go into the header (RFC 6749, 2.3.1).
+        /// Whether the client id and secret are URL-encoded in the Authorization header (RFC 6749, 2.3.1).
         is_encoded: bool,
     },
-    /// An assertion stands in the place of a secret (RFC 7523, 2.2).
+    /// The client authenticates with a JWT assertion instead of a client secret (RFC 7523, 2.2).
     ClientAssertion { id: Option<String>, assertion: AssertionSource },
-    /// The assertion itself is the grant (RFC 7523, 2.1).
+    /// A JWT assertion serves as the authorization grant (RFC 7523, 2.1).
     JwtBearer(AssertionSource),
 }
 
@@ -74,44 +73,44 @@ pub enum AssertionSource {
     Signed(AssertionSettings),
 }
 
-/// An assertion that is made and signed here, for each request anew.
+/// The settings for creating and signing a fresh JWT assertion for each token request.
 #[derive(Clone, Debug, PartialEq)]
 pub struct AssertionSettings {
     pub algorithm: String,
     pub key: PathBuf,
     pub key_password: Option<Secret>,
-    /// Claims with their values, such as `iss`.
+    /// The configured JWT claims, such as `iss`, with their values.
     pub claims: Vec<(&'static str, String)>,
-    /// A file with more claims and headers.
+    /// A JSON template file with additional JWT claims and headers.
     pub template: Option<PathBuf>,
     pub valid_s: i64,
-    /// How long before its making an assertion begins to be valid, since clocks differ.
+    /// How many seconds before its creation an assertion becomes valid (`nbf`), to allow for clock skew.
     pub valid_before_s: i64,
     pub has_id: bool,
 }
 
-/// When a token is replaced (`ExpiringCredentialRefreshConfig`).
+/// The settings that determine when a token is refreshed (Kafka's `ExpiringCredentialRefreshConfig`).
 #[derive(Clone, Debug, PartialEq)]
 pub struct RefreshSettings {
-    /// A token is replaced after this part of its life.
+    /// The fraction of a token's lifetime after which it is refreshed.
     pub factor: f64,
-    /// Chance adds at most this part of the token's life to `factor`, so that not all clients ask at once.
+    /// The maximum random amount added to the refresh factor, so that clients do not all refresh at once.
     pub jitter: f64,
     pub min_period_s: i64,
-    /// A token is replaced at the latest this long before it expires.
+    /// A token is refreshed at least this many seconds before it expires.
     pub buffer_s: i64,
 }
 
 const PACKAGE: &str = "org.apache.kafka.common.security.oauthbearer.";
-/// The package that had the class of logins before Kafka 4.
+/// The Java package of the login callback handler before Kafka 4.
 const OLD_PACKAGE: &str = "org.apache.kafka.common.security.oauthbearer.secured.";
 const LOGIN_HANDLER: &str = "OAuthBearerLoginCallbackHandler";
 const ENDPOINT_URL: &str = "sasl.oauthbearer.token.endpoint.url";
 
 impl TokenSettings {
-    /// `value` finds the value that is set for a key.
-    pub fn read(value: &dyn Fn(&str) -> Option<String>, login: &Login) -> Result<Self, WrongValue> {
-        let values = Values { value, login };
+    /// Parses the token settings. `value` looks up the configured value of a key.
+    pub fn read(value: &dyn Fn(&str) -> Option<String>, login: &JaasConfig) -> Result<Self, InvalidConfig> {
+        let values = ConfigLookup { value, login };
         let handler = "sasl.login.callback.handler.class";
         if let Some(class) = values.text(handler)
             && [PACKAGE, OLD_PACKAGE].iter().all(|package| class.strip_prefix(package) != Some(LOGIN_HANDLER))
@@ -119,7 +118,7 @@ impl TokenSettings {
             return Err(java_class(handler, &class, &format!("{PACKAGE}{LOGIN_HANDLER}")));
         }
         let url = values
-            .required(ENDPOINT_URL, "the address that gives tokens, or file:// and the path of a file with one")?;
+            .required(ENDPOINT_URL, "the URL of the token endpoint, or file:// and the path of a file with one")?;
         let retriever = "sasl.oauthbearer.jwt.retriever.class";
         let class = values.text(retriever).unwrap_or_default();
         let source = match (class.strip_prefix(PACKAGE).unwrap_or_default(), file_of_url(&url)) {
@@ -138,8 +137,8 @@ impl TokenSettings {
                 TokenSource::Provider(values.endpoint(url, Grant::JwtBearer(values.assertion()?))?)
             }
             ("ClientCredentialsJwtRetriever" | "JwtBearerJwtRetriever", Some(_)) => {
-                let rule = format!("must not be a file, as {retriever} asks a provider");
-                return Err((ENDPOINT_URL, rule, "write the address that gives tokens".to_owned()));
+                let rule = format!("must not be a file, as {retriever} uses a token endpoint");
+                return Err((ENDPOINT_URL, rule, "write the URL of the token endpoint".to_owned()));
             }
             _ => return Err(java_class(retriever, &class, &format!("{PACKAGE}DefaultJwtRetriever"))),
         };
@@ -153,7 +152,7 @@ impl TokenSettings {
         Ok(Self { source, refresh, extensions })
     }
 
-    /// Without this call the provider is asked directly.
+    /// Sets the HTTP proxies for token requests. By default the identity provider is contacted directly.
     pub fn with_proxies(mut self, proxies: &Proxies) -> Self {
         if let TokenSource::Provider(endpoint) = &mut self.source {
             endpoint.proxies = proxies.clone();
@@ -162,73 +161,72 @@ impl TokenSettings {
     }
 }
 
-/// The path of a URL that names a file. Java knows `file:/PATH` as well as `file:///PATH`.
+/// Returns the path of a `file:` URL. Like Java, this accepts both `file:/PATH` and `file:///PATH`.
 pub fn file_of_url(url: &str) -> Option<PathBuf> {
     url.strip_prefix("file:").map(|path| PathBuf::from(path.strip_prefix("//").unwrap_or(path)))
 }
 
-/// The TLS of connections to a provider, which Kafka takes from the options of the login only.
-pub fn provider_tls(login: Option<&Login>) -> Result<TlsSettings, WrongValue> {
+/// Returns the TLS settings for the identity provider. As in Kafka, they come only from the JAAS options.
+pub fn provider_tls(login: Option<&JaasConfig>) -> Result<TlsSettings, InvalidConfig> {
     tls_settings(&|key| match login.and_then(|login| login.option(key)) {
         Some(value) => Some(value.reveal().to_owned()),
         None => configs::broker_key(key).and_then(|key| key.default).map(str::to_owned),
     })
 }
 
-fn java_class(key: &'static str, class: &str, known: &str) -> WrongValue {
+fn java_class(key: &'static str, class: &str, known: &str) -> InvalidConfig {
     (key, format!("names the Java class {class}, and Ottla has no JVM to load it"), format!("write {key}={known}"))
 }
 
-struct Values<'v> {
+struct ConfigLookup<'v> {
     value: &'v dyn Fn(&str) -> Option<String>,
-    login: &'v Login,
+    login: &'v JaasConfig,
 }
 
-impl Values<'_> {
-    /// The value that is set, or Kafka's default.
+impl ConfigLookup<'_> {
+    /// Returns the configured value of a key, or Kafka's default.
     fn text(&self, key: &str) -> Option<String> {
         let default = || configs::broker_key(key).and_then(|key| key.default).map(str::to_owned);
         (self.value)(key).or_else(default).map(|text| text.trim().to_owned()).filter(|text| !text.is_empty())
     }
 
-    fn required(&self, key: &'static str, what: &str) -> Result<String, WrongValue> {
-        let missing = || (key, "must be set: a login by OAUTHBEARER needs it".to_owned(), format!("write {what}"));
+    fn required(&self, key: &'static str, what: &str) -> Result<String, InvalidConfig> {
+        let missing = || (key, "must be set: OAUTHBEARER authentication needs it".to_owned(), format!("write {what}"));
         self.text(key).ok_or_else(missing)
     }
 
-    fn parsed<T: FromStr<Err: Display>>(&self, key: &'static str) -> Result<T, WrongValue> {
+    fn parsed<T: FromStr<Err: Display>>(&self, key: &'static str) -> Result<T, InvalidConfig> {
         let text = self.text(key).unwrap_or_default();
         text.parse()
-            .map_err(|error| (key, format!("must be a number, and {text} is none: {error}"), "correct it".to_owned()))
+            .map_err(|error| (key, format!("must be a number, and {text} is not: {error}"), "correct it".to_owned()))
     }
 
-    fn ms(&self, key: &'static str) -> Result<Duration, WrongValue> {
+    fn ms(&self, key: &'static str) -> Result<Duration, InvalidConfig> {
         self.parsed::<i64>(key).map(|ms| Duration::from_millis(ms.max(0) as u64))
     }
 
-    /// The value of a key. If it is not set, the option of the login that served the same purpose before the key
-    /// existed.
+    /// Returns the value of a config key or, if it is unset, of the older JAAS option that the key has replaced.
     fn or_option(&self, key: &str, option: &str) -> Option<String> {
         self.text(key)
             .or_else(|| Some(self.login.option(option)?.reveal().trim().to_owned()).filter(|text| !text.is_empty()))
     }
 
-    fn endpoint(&self, url: String, grant: Grant) -> Result<Box<Endpoint>, WrongValue> {
-        let time_max = |key| if self.text(key).is_some() { self.ms(key) } else { Ok(http::TIME_MAX) };
+    fn endpoint(&self, url: String, grant: Grant) -> Result<Box<Endpoint>, InvalidConfig> {
+        let timeout = |key| if self.text(key).is_some() { self.ms(key) } else { Ok(http::DEFAULT_TIMEOUT) };
         Ok(Box::new(Endpoint {
             url,
             tls: provider_tls(Some(self.login))?,
             proxies: Proxies::default(),
             grant,
             scope: self.or_option("sasl.oauthbearer.scope", "scope"),
-            time_max: time_max("sasl.login.connect.timeout.ms")? + time_max("sasl.login.read.timeout.ms")?,
-            pause: self.ms("sasl.login.retry.backoff.ms")?,
-            attempts_max: self.ms("sasl.login.retry.backoff.max.ms")?,
+            timeout: timeout("sasl.login.connect.timeout.ms")? + timeout("sasl.login.read.timeout.ms")?,
+            backoff: self.ms("sasl.login.retry.backoff.ms")?,
+            retry_timeout: self.ms("sasl.login.retry.backoff.max.ms")?,
         }))
     }
 
-    /// If both an assertion and a secret are set, the assertion counts, as in Kafka.
-    fn client_credentials(&self) -> Result<Grant, WrongValue> {
+    /// Reads the client credentials grant. As in Kafka, an assertion takes precedence over a client secret.
+    fn client_credentials(&self) -> Result<Grant, InvalidConfig> {
         let (id_key, secret_key) =
             ("sasl.oauthbearer.client.credentials.client.id", "sasl.oauthbearer.client.credentials.client.secret");
         let id = self.or_option(id_key, "clientId");
@@ -239,7 +237,7 @@ impl Values<'_> {
         let missing = |key, what: &str| {
             (
                 key,
-                "must be set: the provider asks for it".to_owned(),
+                "must be set: the OAuth provider requires it".to_owned(),
                 format!("write {what} that the provider has given"),
             )
         };
@@ -253,7 +251,7 @@ impl Values<'_> {
         })
     }
 
-    fn assertion(&self) -> Result<AssertionSource, WrongValue> {
+    fn assertion(&self) -> Result<AssertionSource, InvalidConfig> {
         if let Some(file) = self.text("sasl.oauthbearer.assertion.file") {
             return Ok(AssertionSource::File(file.into()));
         }

@@ -1,18 +1,18 @@
-//! The binary: reads the command line, opens the real world, and starts a broker or runs a command. Knows nothing of what
-//! these do.
+//! The `ottla` binary: parses the command line, and starts a node or runs a client command.
 mod allocator;
 mod banner;
-mod log_limiter;
-mod quorum;
-mod serve;
-mod several;
+mod dev_cluster;
+mod logger_names;
+mod logging_rate_limiter;
+mod quorum_command;
+mod server_command;
 mod signals;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::{Args, CommandFactory, Parser, Subcommand};
-use node::config::Profile;
+use node_config::Profile;
 
 /// A distributed log that speaks Apache Kafka's protocol. Without a command: `ottla dev`.
 #[derive(Debug, Parser)]
@@ -32,7 +32,7 @@ enum Command {
     Server(Server),
     /// Repair the metadata log of a stopped node
     #[command(subcommand)]
-    Quorum(quorum::QuorumCommand),
+    Quorum(quorum_command::QuorumCommand),
     #[command(flatten)]
     Client(cli::Command),
 }
@@ -46,7 +46,7 @@ struct Dev {
     #[arg(long, value_name = "COUNT", default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=9))]
     brokers: u16,
     /// The port of the first broker of a cluster
-    #[arg(long, default_value_t = several::DEFAULT_PORT, requires = "brokers", value_parser = clap::value_parser!(u16).range(1024..=60000))]
+    #[arg(long, default_value_t = dev_cluster::DEFAULT_PORT, requires = "brokers", value_parser = clap::value_parser!(u16).range(1024..=60000))]
     port: u16,
     #[command(flatten)]
     settings: SettingsArgs,
@@ -75,10 +75,11 @@ struct SettingsArgs {
 }
 
 fn main() -> ExitCode {
-    match cli::completions::answer(Ottla::command, env::process::arguments()) {
+    match cli::completions::print_candidates(Ottla::command, env::process::arguments()) {
         Ok(false) => {}
         Ok(true) => return ExitCode::SUCCESS,
-        Err(_) => return ExitCode::FAILURE, // Prints no error, since it would end up in the user's command line.
+        // Shell completion prints no error, since it would end up in the user's command line.
+        Err(_) => return ExitCode::FAILURE,
     }
     let ottla = match Ottla::try_parse_from(env::process::arguments()) {
         Ok(ottla) => ottla,
@@ -89,7 +90,7 @@ fn main() -> ExitCode {
     };
     match ottla.command.unwrap_or(Command::Dev(ottla.dev)) {
         Command::Dev(Dev { ephemeral, brokers, port, settings: SettingsArgs { overrides, strict } }) => match brokers {
-            1 => serve::run(serve::Start {
+            1 => server_command::run(server_command::ServerOptions {
                 profile: Profile::Dev,
                 file: None,
                 overrides,
@@ -97,10 +98,10 @@ fn main() -> ExitCode {
                 ephemeral,
                 ends_with_parent: false,
             }),
-            _ => several::run(several::Cluster { brokers, port, overrides, strict, ephemeral }),
+            _ => dev_cluster::run(dev_cluster::Cluster { brokers, port, overrides, strict, ephemeral }),
         },
         Command::Server(Server { config, ends_with_parent, settings: SettingsArgs { overrides, strict } }) => {
-            serve::run(serve::Start {
+            server_command::run(server_command::ServerOptions {
                 profile: Profile::Server,
                 file: config,
                 overrides,
@@ -109,9 +110,9 @@ fn main() -> ExitCode {
                 ends_with_parent,
             })
         }
-        Command::Quorum(command) => {
-            run_command(async |env, mut console| cli::finish(quorum::run(command, env, &mut console).await, console))
-        }
+        Command::Quorum(command) => run_command(async |env, mut console| {
+            cli::finish(quorum_command::run(command, env, &mut console).await, console)
+        }),
         Command::Client(command) => run_command(async |env, console| cli::run(command, env, console).await),
     }
 }
@@ -120,20 +121,20 @@ fn run_command(command: impl AsyncFnOnce(env::Env, cli::Console) -> u8) -> ExitC
     let runtime = match env::real::Runtime::new(1) {
         Ok(runtime) => runtime,
         Err(error) => {
-            eprintln!("ottla: no threads: {error}");
+            eprintln!("ottla: threads cannot be started: {error}");
             return ExitCode::FAILURE;
         }
     };
     let code = runtime.block_on(async {
-        let env = serve::with_tls(env::real::env());
+        let env = server_command::with_tls(env::real::env());
         match cli::Console::standard(&env) {
             Ok(console) => command(env, console).await,
             Err(error) => {
-                eprintln!("ottla: no console: {error}");
+                eprintln!("ottla: the console cannot be opened: {error}");
                 1
             }
         }
     });
-    runtime.leave();
+    runtime.shutdown_in_background();
     ExitCode::from(code)
 }

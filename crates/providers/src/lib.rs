@@ -1,43 +1,44 @@
-//! Replaces placeholders of the form `${provider:path:key}` as Kafka's file, directory and environment variable providers do
-//! (KIP-421, KIP-993). It is only for configurations that the owner of the process has written, never for values from clients.
-mod host;
+//! Resolves placeholders of the form `${provider:path:key}`, like Kafka's file, directory and environment variable
+//! config providers (KIP-421, KIP-993). Use it only for configuration written by the owner of the process, never for
+//! values from clients.
+mod file_and_env_access;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use configs::{Wrong, properties};
+use configs::{InvalidValue, properties};
 use regex_automata::nfa::thompson::pikevm::PikeVM;
 use regex_automata::nfa::thompson::{Compiler, Config};
 
-pub use host::Host;
+pub use file_and_env_access::Host;
 
 const LIST: &str = "config.providers";
 const PACKAGE: &str = "org.apache.kafka.common.config.provider.";
-const CLASSES: [(&str, Kind); 3] = [
-    ("DirectoryConfigProvider", Kind::Directory),
-    ("EnvVarConfigProvider", Kind::Variable),
-    ("FileConfigProvider", Kind::File),
+const CLASSES: [(&str, ProviderKind); 3] = [
+    ("DirectoryConfigProvider", ProviderKind::Directory),
+    ("EnvVarConfigProvider", ProviderKind::Variable),
+    ("FileConfigProvider", ProviderKind::File),
 ];
-/// An `allowlist.pattern` is refused if it is larger than this when compiled.
+/// The maximum size of a compiled `allowlist.pattern`.
 const COMPILED_BYTES_MAX: usize = 1 << 20;
 
-/// The providers that one configuration declares. A provider is checked only when a placeholder uses it.
+/// The config providers that a configuration declares. A provider is validated only when a placeholder uses it.
 pub struct Providers<'a> {
     host: Host<'a>,
-    /// `config.providers` and the keys below it.
+    /// The values of `config.providers` and of all `config.providers.*` keys.
     values: BTreeMap<String, String>,
 }
 
-/// A value after its placeholders have been replaced.
+/// A config value after its placeholders have been replaced.
 #[derive(Debug, Eq, PartialEq)]
 pub struct Resolved {
     pub text: String,
-    /// Completes a sentence that begins with the key. It is set if something like a placeholder is left in the text.
+    /// A warning, written to follow the key's name, if the value still contains an apparent placeholder.
     pub warning: Option<&'static str>,
 }
 
 #[derive(Clone, Copy, Eq, PartialEq)]
-enum Kind {
+enum ProviderKind {
     Directory,
     File,
     Variable,
@@ -51,13 +52,13 @@ struct Placeholder<'t> {
 }
 
 impl<'a> Providers<'a> {
-    /// `entries` are all keys with their values. Of two entries with the same key the later one counts.
+    /// Collects the provider declarations from a configuration. If a key occurs twice, the later entry wins.
     pub fn new<'e>(host: Host<'a>, entries: impl IntoIterator<Item = (&'e str, &'e str)>) -> Self {
         let own = entries.into_iter().filter(|(name, _)| *name == LIST || is_provider_key(name));
         Self { host, values: own.map(|(name, value)| (name.to_owned(), value.trim().to_owned())).collect() }
     }
 
-    /// Whether this key belongs to the configuration of a declared provider.
+    /// Whether this key is `config.providers`, or the class or parameter of a declared provider.
     pub fn reads(&self, name: &str) -> bool {
         let is_of = |provider: &str| {
             let parameter = self.kind(provider).ok().map(|kind| parameter_key(provider, kind));
@@ -70,18 +71,18 @@ impl<'a> Providers<'a> {
     ///
     /// Kafka leaves a placeholder in the value if its provider has no value for it, and may then use it as a password. Here
     /// that is an error. No error contains any part of the value other than the placeholder of a declared provider.
-    pub fn resolve(&self, text: &str, is_secret: bool) -> Result<Resolved, Wrong> {
+    pub fn resolve(&self, text: &str, is_secret: bool) -> Result<Resolved, InvalidValue> {
         let mut resolved = Resolved { text: String::new(), warning: None };
         let mut rest = text;
         while let Some((before, placeholder, after)) = next_placeholder(rest) {
             resolved.text.push_str(before);
             if self.names().any(|name| name == placeholder.provider) {
-                // In a shell, a default value would follow `:-`, and it may be a password.
+                // The error hides a shell-style default value after `:-`, which may be a password.
                 let shown = placeholder
                     .whole
                     .split_once(":-")
                     .map_or(placeholder.whole.to_owned(), |(name, _)| format!("{name}:-...}}"));
-                let value = self.look_up(&placeholder).map_err(|Wrong { rule, remedy }| Wrong {
+                let value = self.look_up(&placeholder).map_err(|InvalidValue { rule, remedy }| InvalidValue {
                     rule: format!("has the placeholder {shown}, but {rule}"),
                     remedy,
                 })?;
@@ -90,7 +91,7 @@ impl<'a> Providers<'a> {
                 let rule = format!("has a placeholder whose provider is not in {LIST}");
                 return Err(wrong(rule, format!("correct the provider's name, or add it to {LIST}")));
             } else {
-                // Without providers, this may be a password that only looks like a placeholder.
+                // The text stays unchanged, because it may be a password that only looks like a placeholder.
                 resolved.text.push_str(placeholder.whole);
                 resolved.warning = Some(
                     "has a placeholder that is used as it is written, because its provider is not in config.providers",
@@ -106,7 +107,7 @@ impl<'a> Providers<'a> {
         self.values.get(LIST).into_iter().flat_map(|list| elements(list))
     }
 
-    fn kind(&self, provider: &str) -> Result<Kind, Wrong> {
+    fn kind(&self, provider: &str) -> Result<ProviderKind, InvalidValue> {
         let key = class_key(provider);
         let remedy =
             || format!("write {key}={PACKAGE}FileConfigProvider, DirectoryConfigProvider or EnvVarConfigProvider");
@@ -115,22 +116,22 @@ impl<'a> Providers<'a> {
         known.map(|(_, kind)| *kind).ok_or_else(|| wrong(format!("Ottla cannot load the Java class {class}"), remedy()))
     }
 
-    fn look_up(&self, placeholder: &Placeholder<'_>) -> Result<String, Wrong> {
+    fn look_up(&self, placeholder: &Placeholder<'_>) -> Result<String, InvalidValue> {
         let Placeholder { provider, path, key, .. } = *placeholder;
         let kind = self.kind(provider)?;
         let parameter = parameter_key(provider, kind);
         match (kind, path) {
-            (Kind::Variable, "") => self.variable(key, &parameter),
-            (Kind::Variable, _) => Err(wrong("a variable has no path", format!("write ${{{provider}:NAME}}"))),
+            (ProviderKind::Variable, "") => self.variable(key, &parameter),
+            (ProviderKind::Variable, _) => Err(wrong("a variable has no path", format!("write ${{{provider}:NAME}}"))),
             (_, "") => Err(wrong("it has no path", format!("write ${{{provider}:PATH:KEY}}"))),
-            (Kind::Directory, _) if key.contains('/') => {
+            (ProviderKind::Directory, _) if key.contains('/') => {
                 Err(wrong("its key is not the name of a file", "move the directories from the key into the path"))
             }
-            (Kind::Directory, _) => {
+            (ProviderKind::Directory, _) => {
                 let file = self.allowed_path(path, &parameter)?.join(key);
                 self.host.read_text(&file).map_err(|error| unreadable(&file, &error))
             }
-            (Kind::File, _) => {
+            (ProviderKind::File, _) => {
                 let file = self.allowed_path(path, &parameter)?;
                 let bytes = self.host.read(&file).map_err(|error| unreadable(&file, &error))?;
                 let entries = properties::parse(&bytes).map_err(|bad| {
@@ -143,7 +144,7 @@ impl<'a> Providers<'a> {
         }
     }
 
-    fn variable(&self, name: &str, parameter: &str) -> Result<String, Wrong> {
+    fn variable(&self, name: &str, parameter: &str) -> Result<String, InvalidValue> {
         if let Some(pattern) = self.values.get(parameter) {
             let config = Config::new().nfa_size_limit(Some(COMPILED_BYTES_MAX));
             let compiled = Compiler::new().configure(config).build(&format!("\\A(?:{pattern})\\z"));
@@ -160,7 +161,7 @@ impl<'a> Providers<'a> {
     }
 
     /// Checks a path against `allowed.paths`. Symbolic links and `..` are resolved on both sides first, as in Kafka.
-    fn allowed_path(&self, path: &str, parameter: &str) -> Result<PathBuf, Wrong> {
+    fn allowed_path(&self, path: &str, parameter: &str) -> Result<PathBuf, InvalidValue> {
         let Some(allowed) = self.values.get(parameter).filter(|list| !list.is_empty()) else { return Ok(path.into()) };
         if let Some(relative) = elements(allowed).find(|allowed| !allowed.starts_with('/')) {
             return Err(wrong(format!("{parameter} has the relative path {relative}"), "write an absolute path"));
@@ -174,7 +175,7 @@ impl<'a> Providers<'a> {
     }
 }
 
-/// Whether a key is one below `config.providers`, such as `config.providers.file.class`.
+/// Whether a key starts with `config.providers.`, such as `config.providers.file.class`.
 pub fn is_provider_key(name: &str) -> bool {
     name.strip_prefix(LIST).is_some_and(|rest| rest.starts_with('.'))
 }
@@ -201,9 +202,9 @@ fn class_key(provider: &str) -> String {
     format!("{LIST}.{provider}.class")
 }
 
-/// Each kind of provider has one parameter, which limits what it may read.
-fn parameter_key(provider: &str, kind: Kind) -> String {
-    let parameter = if kind == Kind::Variable { "allowlist.pattern" } else { "allowed.paths" };
+/// Returns the key of a config provider's only parameter, which restricts the paths or variables that it may read.
+fn parameter_key(provider: &str, kind: ProviderKind) -> String {
+    let parameter = if kind == ProviderKind::Variable { "allowlist.pattern" } else { "allowed.paths" };
     format!("{LIST}.{provider}.param.{parameter}")
 }
 
@@ -211,10 +212,10 @@ fn elements(list: &str) -> impl Iterator<Item = &str> {
     list.split(',').map(str::trim).filter(|element| !element.is_empty())
 }
 
-fn unreadable(path: &Path, error: &std::io::Error) -> Wrong {
+fn unreadable(path: &Path, error: &std::io::Error) -> InvalidValue {
     wrong(format!("{} cannot be read: {error}", path.display()), "correct the path or the permissions")
 }
 
-fn wrong(rule: impl Into<String>, remedy: impl Into<String>) -> Wrong {
-    Wrong { rule: rule.into(), remedy: remedy.into() }
+fn wrong(rule: impl Into<String>, remedy: impl Into<String>) -> InvalidValue {
+    InvalidValue { rule: rule.into(), remedy: remedy.into() }
 }

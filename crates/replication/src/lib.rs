@@ -1,26 +1,29 @@
-//! Replicas: what a broker does for each partition it holds. Knows logs and the image of the cluster; knows no request, no
-//! socket, no group.
-pub mod acknowledged;
-mod brokers;
-mod config;
+//! Replication: the partitions that a broker hosts, as leader or follower. This crate builds on the log storage and the
+//! cluster metadata, and contains no request handlers.
+pub mod alter_partition;
+mod batch_validation;
+mod damaged_replicas;
+pub mod delayed_produce;
 pub mod failing_disks;
 mod fetcher;
-pub mod in_sync;
+pub mod future_replica;
 pub mod leader;
-mod log_reports;
-mod mending;
-pub mod moving;
+mod leaderless_log_reports;
+mod live_brokers;
+pub mod log_dir_placement;
+pub mod log_dirs_tagged_field;
 pub mod partition;
-pub mod placement;
-pub mod replicas;
-pub mod set_aside_field;
+mod planted_bugs;
+pub mod purgatory;
+pub mod replica_manager;
 mod stalled_followers;
-pub mod strays;
-pub mod traffic;
-mod validating;
-pub mod watch;
+pub mod stray_logs;
+mod topic_config;
+pub mod topic_metrics;
 
 pub use fetcher::FetchSettings;
+pub use log_dir_placement::Placement;
 pub use partition::Partition;
-pub use placement::Placement;
-pub use replicas::{Replicas, ReplicationSettings};
+#[cfg(feature = "mutants")]
+pub use planted_bugs::{Mutant, plant};
+pub use replica_manager::{Replicas, ReplicationSettings};

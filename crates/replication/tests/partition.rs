@@ -1,5 +1,5 @@
-//! A partition over a real log engine on a simulated disk: when an append is acknowledged, what a reader sees, and what
-//! becomes of those who wait when leadership or the topic goes.
+//! Tests of a partition with real log storage on a simulated disk: acknowledgements, read visibility, and delayed
+//! requests after a leader change or a topic deletion.
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
@@ -9,7 +9,7 @@ use bytes::Bytes;
 use env::Env;
 use env::sim::{Settings, World};
 use metadata::configs::BrokerConfigs;
-use metadata::own_configs::config_record;
+use metadata::ottla_configs::config_record;
 use metadata::{Delta, Image, MetadataVersion, Partition as Assignment, Resource, Update};
 use protocol::remove_topic_record::RemoveTopicRecord;
 use protocol::topic_record::TopicRecord;
@@ -18,17 +18,17 @@ use record::{
     BatchBuilder, BrokerId, Compression, Decompressor, LeaderEpoch, Offset, ProducerEpoch, ProducerId, Sequence,
     Timestamp, TopicId,
 };
-use replication::acknowledged::{Outcome, PendingAppend, acknowledged};
+use replication::delayed_produce::{Outcome, PendingAppend, acknowledged};
 use replication::partition::{Acks, AppendError, Fetch, Fetched, ReadError, Visibility};
 use replication::{Partition, Replicas, ReplicationSettings};
-use storage::validate::Origin;
+use storage::batch_validation::Origin;
 use storage::{ConfiguredDir, Identity, LogDir, LogDirs};
 
 const NODE: BrokerId = BrokerId(1);
 const OTHER: BrokerId = BrokerId(2);
 const TOPIC: TopicId = TopicId([7; 16]);
 
-/// A node's replicas, with one topic of one partition that it leads.
+/// A broker that leads the single partition of one topic.
 struct Replica {
     env: Env,
     replicas: Replicas,
@@ -37,7 +37,7 @@ struct Replica {
 
 impl Replica {
     fn start(world: &World, configs: &[(&str, &str)]) -> Self {
-        let env = world.machine("broker").env();
+        let env = world.host("broker").env();
         let identity = Identity { cluster_id: None, node_id: NODE.0 };
         let directory = LogDir::open(&env, "/data".as_ref(), &identity, storage::Settings::default()).expect("empty");
         let directories = LogDirs::new(vec![ConfiguredDir::new("/data".into(), Some(directory))]);
@@ -68,7 +68,7 @@ impl Replica {
 
     async fn acknowledged(&self, partition: &Arc<Partition>, acks: Acks, end: Offset, within: Duration) -> Outcome {
         let epoch = partition.epoch_before(end);
-        let mut waits = [PendingAppend { partition: partition.clone(), end, epoch, outcome: Outcome::Waits }];
+        let mut waits = [PendingAppend { partition: partition.clone(), end, epoch, outcome: Outcome::Pending }];
         acknowledged(&mut waits, acks, &*self.env.clock, self.env.clock.now() + within).await;
         let [appended] = waits;
         appended.outcome
@@ -174,7 +174,7 @@ fn a_duplicate_waits_for_what_its_original_waits_for() {
 }
 
 #[test]
-fn who_waits_hears_at_once_that_leadership_is_lost() {
+fn a_delayed_produce_fails_at_once_when_leadership_is_lost() {
     simulate(|world| async move {
         let mut replica = Replica::start(&world, &[]);
         let partition = replica.partition();
@@ -192,7 +192,7 @@ fn who_waits_hears_at_once_that_leadership_is_lost() {
 }
 
 #[test]
-fn who_waits_is_told_of_no_other_record_when_the_node_leads_again() {
+fn a_truncated_record_is_not_acknowledged_when_the_node_leads_again() {
     simulate(|world| async move {
         let mut replica = Replica::start(&world, &[]);
         let partition = replica.partition();
@@ -217,7 +217,7 @@ fn a_timeout_leaves_the_data_where_it_is() {
         let partition = replica.partition();
         let appended = append(&partition, &batch(0), Acks::All).expect("it leads");
         let outcome = replica.acknowledged(&partition, Acks::All, appended.end, Duration::ZERO).await;
-        assert!(matches!(outcome, Outcome::Waits), "{outcome:?}");
+        assert!(matches!(outcome, Outcome::Pending), "{outcome:?}");
         assert_eq!(partition.log().ends().log_end, Offset(1));
     });
 }
@@ -269,7 +269,8 @@ fn a_client_s_leader_epoch_and_the_bounds_of_the_log_are_checked() {
         assert!(matches!(beyond, Err(ReadError::Log(storage::ReadError::OutOfRange { .. }))));
         let stranger = read(&partition, 0, Visibility::Replica(BrokerId(9))).await;
         assert!(matches!(stranger, Err(ReadError::NotReplica)));
-        // Epochs without a record are forgotten: one below the first that is known ends where that began.
+        // The leader epoch cache drops epochs without records. An epoch below the first cached one ends at that one's
+        // start offset.
         let end = partition.end_offset_for_epoch(None, LeaderEpoch(3)).expect("it leads");
         assert_eq!(end, Some((LeaderEpoch(3), Offset(0))));
     });
@@ -292,7 +293,7 @@ fn records_below_the_log_start_are_gone_once_delete_records_returns() {
     });
 }
 
-/// One record of 24 MiB in a few kilobytes.
+/// Returns a batch of a few kilobytes that decompresses to one record of 24 MiB.
 fn inflating() -> Bytes {
     let mut builder = BatchBuilder::new(Compression::Zstd);
     builder.append(Timestamp(2), None, Some(&vec![0; 24 << 20]));
@@ -331,7 +332,7 @@ fn others_append_while_a_batch_that_inflates_is_checked_and_few_are_at_once() {
         };
         small(0);
         for _ in 0..100 {
-            // The third batch has no turn, so its check does not go on.
+            // The third batch has no decompression permit, so its validation makes no progress.
             assert!(third.as_mut().poll(context).is_pending());
         }
         let polls = |append: &mut Pin<&mut dyn Future<Output = Result<storage::AppendedBatch, AppendError>>>| {

@@ -1,13 +1,12 @@
-//! Reads Kafka's `ssl.*` for brokers and for clients, and checks the rules between the keys (`DefaultSslEngineFactory`). Opens
-//! no file.
-use env::tls::{ClientAuth, MayDiffer, Secret, Store, StoreKind, StoreSource, TlsSettings};
+//! Reads and cross-validates the `ssl.*` configs of brokers and clients, like Kafka's `DefaultSslEngineFactory`.
+use env::tls::{AllowedChanges, ClientAuth, Secret, Store, StoreKind, StoreSource, TlsSettings};
 
-/// A wrong value: its key, the rule that it breaks, and the remedy.
-pub type WrongValue = (&'static str, String, String);
+/// A config error: the key, the rule that its value breaks, and the remedy.
+pub type InvalidConfig = (&'static str, String, String);
 
-/// The settings for one side of TLS. `value` finds the value in force for a key, wherever it is set. An empty value
-/// counts as none, except as the password of a keystore.
-pub fn tls_settings(value: &dyn Fn(&str) -> Option<String>) -> Result<TlsSettings, WrongValue> {
+/// Reads the TLS settings of a client or a server. `value` looks up the effective value of a config key. An empty value
+/// counts as unset, except for the keystore password.
+pub fn tls_settings(value: &dyn Fn(&str) -> Option<String>) -> Result<TlsSettings, InvalidConfig> {
     let has_empty_password = value(KEYSTORE.password).is_some_and(|password| password.is_empty());
     let value = &|key: &str| value(key).filter(|value| !value.is_empty());
     let secret = |key: &str| value(key).map(Secret::new);
@@ -41,13 +40,13 @@ pub fn tls_settings(value: &dyn Fn(&str) -> Option<String>) -> Result<TlsSetting
         text.split(',').map(|element| element.trim().to_owned()).filter(|element| !element.is_empty()).collect()
     };
     let protocols: Vec<String> = list("ssl.enabled.protocols");
-    // Kafka's own guide lists old versions beside TLSv1.2. Java does not use them either.
+    // Kafka's documentation lists obsolete TLS versions beside TLSv1.2, so they are accepted and ignored, as in Java.
     let is_served = |protocol: &String| ["TLSv1.2", "TLSv1.3"].contains(&protocol.as_str());
     let is_skipped =
         |protocol: &String| OBSOLETE_PROTOCOLS.contains(&protocol.as_str()) && protocols.iter().any(is_served);
     if let Some(other) = protocols.iter().find(|protocol| !is_served(protocol) && !is_skipped(protocol)) {
         let rule = format!("must be any of TLSv1.2, TLSv1.3, and {other} is none of them");
-        return Err(("ssl.enabled.protocols", rule, "take it out".to_owned()));
+        return Err(("ssl.enabled.protocols", rule, "remove it".to_owned()));
     }
     let is_true = |key: &str| value(key).is_some_and(|value| value.eq_ignore_ascii_case("true"));
     Ok(TlsSettings {
@@ -58,14 +57,14 @@ pub fn tls_settings(value: &dyn Fn(&str) -> Option<String>) -> Result<TlsSetting
         client_auth: ClientAuth::None,
         checks_host: value("ssl.endpoint.identification.algorithm").is_some(),
         is_between_nodes: false,
-        may_differ: MayDiffer {
+        allowed_changes: AllowedChanges {
             subject: is_true("ssl.allow.dn.changes"),
             alternative_names: is_true("ssl.allow.san.changes"),
         },
     })
 }
 
-/// Versions that `ssl.enabled.protocols` may name, and that are never used (`jdk.tls.disabledAlgorithms`).
+/// Protocol versions that `ssl.enabled.protocols` may list, but that are never enabled (`jdk.tls.disabledAlgorithms`).
 const OBSOLETE_PROTOCOLS: [&str; 4] = ["SSLv2Hello", "SSLv3", "TLSv1", "TLSv1.1"];
 
 /// The configuration keys of a keystore or a truststore.
@@ -85,7 +84,7 @@ fn store(
     keys: &StoreKeys,
     inline: Option<StoreSource>,
     key_password: Option<Secret>,
-) -> Result<Option<Store>, WrongValue> {
+) -> Result<Option<Store>, InvalidConfig> {
     let (location, password) = (value(keys.location), value(keys.password).map(Secret::new));
     let written = value(keys.kind).unwrap_or_default();
     let kind = match written.to_uppercase().as_str() {
@@ -99,7 +98,7 @@ fn store(
     };
     let wrong = |key, rule: &str, remedy: &str| Err((key, rule.to_owned(), remedy.to_owned()));
     let source = match (location, inline) {
-        (Some(_), Some(_)) => return wrong(keys.location, "must not be set beside PEM text", "take one of them out"),
+        (Some(_), Some(_)) => return wrong(keys.location, "must not be set beside PEM text", "remove one of them"),
         (Some(path), None) => StoreSource::File(path.into()),
         (None, Some(_)) if kind != StoreKind::Pem => {
             return wrong(keys.kind, "must be PEM, as the store is written as PEM text", "write PEM");

@@ -1,75 +1,54 @@
-//! The brokers of a world: each has a machine of its own, with its disk and its process. Knows how they are started and,
-//! in `faults`, what may befall them; not what is right, nor who their clients are.
+//! A simulated cluster, in which each broker has its own host, disk and process.
 mod faults;
+pub mod nodes;
+pub mod scenario;
 
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use env::sim::{Machine, World};
+use env::sim::{Host, World};
 use protocol::Uuid;
 use record::BrokerId;
 use tokio::sync::Notify;
 
-use crate::ledger::{Ledger, MARK_PREFIX};
-use crate::observed::Observer;
-use crate::shared::Shared;
-use crate::standing::Standing;
-use crate::witness::Witness;
+use crate::clients::shared_client_state::ClientContext;
+use crate::cluster::nodes::Nodes;
+use crate::invariant_checks::broker_restart_history::BrokerHistory;
+use crate::invariant_checks::record_invariants::{MARK_PREFIX, RecordChecker};
 
 pub const PORT: u16 = 9092;
 
-/// What runs on the machines.
-pub trait Software: Send + Sync {
-    /// Starts a process on a machine that has just booted. It serves once it has recovered.
-    fn start(&self, machine: &Machine, seat: &Seat) -> Process;
-}
-
-/// The place of a node in its cluster.
+/// A broker's id and the addresses of its cluster.
 #[derive(Clone, Debug)]
-pub struct Seat {
+pub struct NodeIdentity {
     pub id: BrokerId,
     /// The addresses of all brokers, this one included, in the order of their ids.
     pub addresses: Arc<[SocketAddr]>,
-    /// The addresses of controllers with machines of their own. Empty if brokers are the controllers.
-    pub controllers: Arc<[SocketAddr]>,
 }
 
-/// The first id of nodes that are controllers only.
-pub const CONTROLLER_IDS: i32 = 100;
-
-/// A broker, whether it runs or not.
+/// A simulated broker with its host, whether it is running or not.
 pub struct Broker {
-    pub seat: Seat,
-    pub machine: Machine,
-    /// The present process, or the last one.
+    pub seat: NodeIdentity,
+    pub machine: Host,
+    /// The broker's current process, or its last one.
     pub process: Process,
 }
 
-/// Some brokers, the controllers beside them, and what is known of them all.
+/// The brokers of one simulated cluster.
 pub struct Cluster {
     pub world: World,
-    pub shared: Shared,
-    pub observer: Observer,
-    pub witness: Arc<dyn Witness>,
-    software: Arc<dyn Software>,
+    pub shared: ClientContext,
+    pub nodes: Nodes,
     brokers: Vec<Broker>,
-    controllers: Vec<Broker>,
 }
 
-#[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub struct Size {
-    pub brokers: usize,
-    /// Controllers with machines of their own: 0 if brokers are the controllers.
-    pub controllers: usize,
-}
-
-/// A relaxed topic may lose the records of this long before a power loss, if it hits too many brokers.
+/// With `durability=relaxed`, simultaneous power losses may destroy records acknowledged up to this long before.
 const RELAXED_WINDOW: Duration = Duration::from_millis(1_500);
 /// At least this many replicas have every acknowledged record (`min.insync.replicas`).
 pub const MIN_IN_SYNC: usize = 2;
 
-/// One process of a broker, seen from outside.
+/// A handle for waiting until a broker process has started, and for stopping it.
 #[derive(Clone, Default)]
 pub struct Process {
     stop: Arc<Notify>,
@@ -79,53 +58,43 @@ pub struct Process {
     is_known: Arc<Notify>,
 }
 
-/// The id of the broker at this place, counted from 0.
+/// The id of the broker with this zero-based index.
 pub fn id_of(place: usize) -> BrokerId {
     BrokerId(i32::try_from(place + 1).expect("a few brokers"))
 }
 
-pub fn addresses(machines: &[Machine]) -> Arc<[SocketAddr]> {
+pub fn addresses(machines: &[Host]) -> Arc<[SocketAddr]> {
     machines.iter().map(|machine| SocketAddr::new(machine.ip(), PORT)).collect()
 }
 
-impl Seat {
-    /// The seat of a broker that is alone in its cluster.
-    pub fn alone(machine: &Machine) -> Self {
-        Self { id: id_of(0), addresses: addresses(std::slice::from_ref(machine)), controllers: Arc::default() }
+impl NodeIdentity {
+    /// Returns the identity of the only broker in a cluster.
+    pub fn alone(machine: &Host) -> Self {
+        Self { id: id_of(0), addresses: addresses(std::slice::from_ref(machine)) }
     }
 
-    pub fn is_controller(&self) -> bool {
-        self.id.0 >= CONTROLLER_IDS
-    }
-
-    /// The place among the brokers or among the controllers, counted from 0.
+    /// The broker's zero-based index.
     pub fn place(&self) -> usize {
-        (if self.is_controller() { self.id.0 - CONTROLLER_IDS } else { self.id.0 - 1 }) as usize
+        (self.id.0 - 1) as usize
     }
 }
 
 impl Cluster {
-    pub fn start(world: &World, size: Size, software: Arc<dyn Software>, witness: Arc<dyn Witness>) -> Self {
-        let machines = |kind: &str, count: usize| -> Vec<Machine> {
-            (1..=count).map(|number| world.machine(&format!("{kind}-{number}"))).collect()
+    pub fn start(world: &World, brokers: usize, nodes: Nodes) -> Self {
+        let machines: Vec<Host> = (1..=brokers).map(|number| world.host(&format!("broker-{number}"))).collect();
+        let (addresses, inspected) = (addresses(&machines), nodes.clone());
+        let isr_of = Arc::new(move |place| Some(inspected.partition_metadata(place)?.in_sync));
+        let broker_history = BrokerHistory::new(brokers, MIN_IN_SYNC.min(brokers), Some(isr_of));
+        let shared =
+            ClientContext::new(world.env(), addresses.clone(), RecordChecker::new(broker_history, RELAXED_WINDOW));
+        let broker = |(place, machine)| {
+            let seat = NodeIdentity { id: id_of(place), addresses: addresses.clone() };
+            Broker { seat, machine, process: Process::default() }
         };
-        let (brokers, controllers) = (machines("broker", size.brokers), machines("controller", size.controllers));
-        let (addresses, controller_addresses) = (addresses(&brokers), addresses(&controllers));
-        let standing = Standing::new(size.brokers, MIN_IN_SYNC.min(size.brokers), Some(witness.clone()));
-        let shared = Shared::new(world.env(), addresses.clone(), Ledger::new(standing, RELAXED_WINDOW));
-        let seat = |id| Seat { id, addresses: addresses.clone(), controllers: controller_addresses.clone() };
-        let node = |id, machine| Broker { seat: seat(id), machine, process: Process::default() };
-        let brokers = brokers.into_iter().enumerate().map(|(place, machine)| node(id_of(place), machine));
-        let controllers =
-            controllers.into_iter().zip(CONTROLLER_IDS..).map(|(machine, id)| node(BrokerId(id), machine));
-        let (brokers, controllers) = (brokers.collect(), controllers.collect());
-        let (world, observer) = (world.clone(), Observer::default());
-        let mut cluster = Self { world, shared, observer, witness, software, brokers, controllers };
-        for node in &mut cluster.controllers {
-            node.process = cluster.software.start(&node.machine, &node.seat);
-        }
+        let brokers = machines.into_iter().enumerate().map(broker).collect();
+        let mut cluster = Self { world: world.clone(), shared, nodes, brokers };
         for place in 0..cluster.brokers.len() {
-            cluster.watch(place);
+            cluster.brokers[place].machine.disk().watch_marks(MARK_PREFIX);
             cluster.begin(place);
         }
         cluster
@@ -135,7 +104,7 @@ impl Cluster {
         self.brokers.iter().map(|broker| broker.seat.id).collect()
     }
 
-    pub fn machine(&self, broker: BrokerId) -> &Machine {
+    pub fn machine(&self, broker: BrokerId) -> &Host {
         &self.of(broker).machine
     }
 
@@ -143,33 +112,26 @@ impl Cluster {
         self.brokers.iter().find(|there| there.seat.id == broker).expect("a broker of this cluster")
     }
 
-    /// Begins to observe the new disk of a broker.
-    fn watch(&self, place: usize) {
-        let disk = self.brokers[place].machine.disk();
-        self.observer.watch(&disk);
-        disk.watch_marks(MARK_PREFIX);
-    }
-
     fn begin(&mut self, place: usize) {
         let broker = &mut self.brokers[place];
-        broker.process = self.software.start(&broker.machine, &broker.seat);
-        self.shared.ledger().standing.booted(place, broker.machine.disk());
+        broker.process = self.nodes.start(&broker.machine, &broker.seat);
+        self.shared.checker().broker_history.booted(place, broker.machine.disk());
     }
 
-    /// The partitions of the ledger that must be there.
+    /// All partitions that the record checker tracks, except those of topics that are being deleted.
     pub fn places(&self) -> Vec<(Uuid, usize)> {
-        self.shared.ledger().places()
+        self.shared.checker().places()
     }
 }
 
 impl Process {
-    /// The process says whether its start has succeeded.
-    pub fn know(&self, starts: bool) {
+    /// Called by the broker process to report whether its startup has succeeded.
+    pub fn set_started(&self, starts: bool) {
         *self.starts.lock().unwrap_or_else(PoisonError::into_inner) = Some(starts);
         self.is_known.notify_one();
     }
 
-    /// Ready once somebody wants the process to end. When it has, it says so with [`Process::has_stopped`].
+    /// Waits until a shutdown is requested. The process calls [`Process::has_stopped`] once it has shut down.
     pub async fn is_to_stop(&self) {
         self.stop.notified().await;
     }
@@ -178,7 +140,7 @@ impl Process {
         self.stopped.notify_one();
     }
 
-    /// Whether the start has succeeded, once that is known.
+    /// Waits for the end of startup, and returns whether it has succeeded.
     pub async fn starts(&self) -> bool {
         loop {
             let known = *self.starts.lock().unwrap_or_else(PoisonError::into_inner);

@@ -1,34 +1,33 @@
-//! Runs seeds: many of them on all cores, one with its trace, or the planted bugs. A seed that fails is printed with the
-//! command that repeats it.
-mod clusters;
-mod operators;
-mod runner;
+//! The simulator's command line: runs many seeds on all cores, one seed with its trace, or the planted bugs. A failing
+//! seed is printed with the command that repeats it.
+mod seed_runner;
 
 use std::path::PathBuf;
 
 use clap::{Parser, Subcommand};
 use coordinator::Mutant;
-use sim::bugs::{self, Bug};
-use sim::model;
-use sim::scenario::Plan;
+use sim::planted_bugs::{self, Bug, ClusterBug};
+use sim::single_broker::Plan;
 
-/// Seeds allocate all the time, and this allocator is faster than the system's.
+use self::seed_runner::{cluster_seeds, maintenance_seeds};
+
+/// Simulations allocate heavily, and this allocator is faster than the system's.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 #[derive(Parser)]
-#[command(about = "Ottla in a simulated world", arg_required_else_help = true)]
+#[command(about = "Deterministic simulation of Ottla", arg_required_else_help = true)]
 struct Arguments {
     #[command(subcommand)]
     command: Command,
-    /// Acknowledged batches per seed.
+    /// How many batches each single-broker seed must get acknowledged.
     #[arg(long, global = true, default_value_t = 20_000)]
     acknowledged: u64,
 }
 
 #[derive(Subcommand)]
 enum Command {
-    /// Runs many seeds on all cores.
+    /// Runs many seeds of a single broker on all cores.
     Seeds {
         #[arg(long, default_value_t = 200)]
         count: u64,
@@ -36,11 +35,11 @@ enum Command {
         from: u64,
         #[arg(long, value_parser = parse_bug)]
         bug: Option<Bug>,
-        /// Keeps the progress in this file, and goes on from it after a stop.
+        /// Saves the progress in this file, and resumes from it after an interruption.
         #[arg(long)]
         progress: Option<PathBuf>,
     },
-    /// Runs one seed again.
+    /// Runs one seed of a single broker.
     Seed {
         seed: u64,
         /// Prints every event.
@@ -59,9 +58,9 @@ enum Command {
         #[arg(long, default_value_t = 1)]
         from: u64,
         #[command(flatten)]
-        options: clusters::Options,
+        options: cluster_seeds::Options,
     },
-    /// Runs one seed of a whole cluster again.
+    /// Runs one seed of a whole cluster, for example to reproduce a failure.
     Cluster {
         seed: u64,
         /// Prints every event.
@@ -71,16 +70,18 @@ enum Command {
         #[arg(long)]
         log: bool,
         #[command(flatten)]
-        options: clusters::Options,
+        options: cluster_seeds::Options,
     },
-    /// Runs many seeds of a cluster whose operator stops nodes, swaps their disks and moves them.
+    /// Runs many seeds of a cluster in which a simulated administrator stops nodes, swaps their disks and moves them.
     Operators {
         #[arg(long, default_value_t = 100)]
         count: u64,
         #[arg(long, default_value_t = 1)]
         from: u64,
+        #[arg(long, value_parser = parse_cluster_bug)]
+        bug: Option<ClusterBug>,
     },
-    /// Runs one seed of a cluster with an operator again, and prints what the operator did.
+    /// Runs one seed of a cluster with a simulated administrator, and prints what the administrator did.
     Operator {
         seed: u64,
         /// Prints every event.
@@ -89,6 +90,8 @@ enum Command {
         /// Prints what the nodes log.
         #[arg(long)]
         log: bool,
+        #[arg(long, value_parser = parse_cluster_bug)]
+        bug: Option<ClusterBug>,
     },
     /// Plants each bug in turn and counts the seeds that find it.
     Bugs {
@@ -100,13 +103,13 @@ enum Command {
 }
 
 fn parse_bug(name: &str) -> Result<Bug, String> {
-    let names = || bugs::ALL.map(Bug::name).join(", ");
+    let names = || planted_bugs::ALL.map(Bug::name).join(", ");
     Bug::by_name(name).ok_or_else(|| format!("the bugs are {}", names()))
 }
 
-fn parse_model_bug(name: &str) -> Result<model::bugs::Bug, String> {
-    let names = || model::bugs::ALL.map(|bug| format!("{bug:?}")).join(", ");
-    model::bugs::Bug::by_name(name).ok_or_else(|| format!("the bugs of the model are {}", names()))
+fn parse_cluster_bug(name: &str) -> Result<ClusterBug, String> {
+    let names = || ClusterBug::all().map(ClusterBug::name).collect::<Vec<_>>().join(", ");
+    ClusterBug::all().find(|bug| bug.name() == name).ok_or_else(|| format!("the bugs of clusters are {}", names()))
 }
 
 fn parse_group_bug(name: &str) -> Result<Mutant, String> {
@@ -119,16 +122,16 @@ fn main() {
     let Arguments { command, acknowledged } = Arguments::parse_from(env::process::arguments());
     let passed = match command {
         Command::Seeds { count, from, bug, progress } => {
-            runner::seeds(from..from + count, acknowledged, bug, progress.as_deref())
+            seed_runner::seeds(from..from + count, acknowledged, bug, progress.as_deref())
         }
         Command::Seed { seed, trace, log, bug } => {
-            runner::one(Plan { seed, acknowledged_min: acknowledged, bug }, trace, log)
+            seed_runner::one(Plan { seed, acknowledged_min: acknowledged, bug }, trace, log)
         }
-        Command::Clusters { count, from, options } => clusters::many(from..from + count, &options),
-        Command::Cluster { seed, trace, log, options } => clusters::one(seed, &options, trace, log),
-        Command::Operators { count, from } => operators::many(from..from + count),
-        Command::Operator { seed, trace, log } => operators::one(seed, trace, log),
-        Command::Bugs { count, from } => runner::bugs(from..from + count, acknowledged),
+        Command::Clusters { count, from, options } => cluster_seeds::many(from..from + count, &options),
+        Command::Cluster { seed, trace, log, options } => cluster_seeds::one(seed, &options, trace, log),
+        Command::Operators { count, from, bug } => maintenance_seeds::many(from..from + count, bug),
+        Command::Operator { seed, trace, log, bug } => maintenance_seeds::one(seed, bug, trace, log),
+        Command::Bugs { count, from } => seed_runner::bugs(from..from + count, acknowledged),
     };
     env::process::exit(u8::from(!passed));
 }

@@ -1,78 +1,81 @@
-//! Which of a log's oldest segments go: Kafka's `UnifiedLog.deleteOldSegments`.
-//! Pure: says how many and why; the log moves its start, and rolls first where even the active segment goes.
+//! Decides which of a log's oldest segments retention deletes, like Kafka's `UnifiedLog.deleteOldSegments`. Does no
+//! I/O: the caller advances the log start offset, and rolls first if the active segment is deleted too.
 
 use record::{Offset, Timestamp};
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct RetentionRules {
-    /// `cleanup.policy` contains `delete`. Without it only what lies below the log start goes.
+    /// Whether `cleanup.policy` contains `delete`. If not, only segments below the log start offset are deleted.
     pub deletes: bool,
-    /// `retention.ms`, negative for ever.
+    /// `retention.ms`. A negative value means no limit.
     pub retention_ms: i64,
-    /// `retention.bytes`, negative without bound.
+    /// `retention.bytes`. A negative value means no limit.
     pub retention_bytes: i64,
 }
 
-/// A segment, as far as retention depends on it.
+/// The facts about a segment that retention depends on.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub struct Retained {
+pub struct RetainedSegment {
     pub base_offset: Offset,
     pub size_bytes: u64,
-    /// The greatest timestamp of its records, or when its file was last written to if they have none.
+    /// The largest record timestamp, or the segment's creation time if no record has one.
     pub largest_timestamp: Timestamp,
 }
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum Reason {
+pub enum DeletionReason {
     LogStart,
     Size,
     Time,
 }
 
-/// A log, as far as retention depends on it. Only whole segments below the high watermark may go, the oldest first.
+/// The facts about a log that retention depends on. Only whole segments below the high watermark are deleted.
 pub struct RetainedLog<'a> {
-    /// The oldest first; the last is the active one.
-    pub segments: &'a [Retained],
+    /// Oldest first. The last is the active segment.
+    pub segments: &'a [RetainedSegment],
     pub log_start: Offset,
     pub log_end: Offset,
     pub high_watermark: Offset,
-    /// A follower leaves it to its leader which records are too old, and learns that from the leader's log start. If it
-    /// went by a wrong clock of its own, all replicas would take over its log start once it leads.
+    /// A follower does not delete by time, and follows its leader's log start offset instead. With a wrong clock it
+    /// would delete too much, and all replicas would adopt its log start offset once it became leader.
     pub is_follower: bool,
 }
 
-/// The reason for each segment that goes, from the oldest on. If it is as many as there are segments, the log rolls
-/// before it lets them go. Each of Kafka's three passes stops at the first segment that it keeps, and the next pass
-/// begins there. Without a time, nothing goes for its age.
-pub fn expired(log: &RetainedLog<'_>, rules: &RetentionRules, now: Option<Timestamp>) -> Vec<Reason> {
+/// Returns the reason for each segment to be deleted, oldest first. As in Kafka there are three passes (log start
+/// offset, size, time), and each stops at the first segment that it keeps. Without `now`, nothing expires by time.
+pub fn expired(log: &RetainedLog<'_>, rules: &RetentionRules, now: Option<Timestamp>) -> Vec<DeletionReason> {
     let mut reasons = Vec::new();
-    pass(log, &mut reasons, Reason::LogStart, |_, next| next.is_some_and(|next| next.base_offset <= log.log_start));
+    pass(log, &mut reasons, DeletionReason::LogStart, |_, next| {
+        next.is_some_and(|next| next.base_offset <= log.log_start)
+    });
     if !rules.deletes {
         return reasons;
     }
     let size_bytes: u64 = log.segments[reasons.len()..].iter().map(|segment| segment.size_bytes).sum();
     if let Ok(bytes_max) = u64::try_from(rules.retention_bytes) {
-        // What is left is never smaller than the bound.
+        // The remaining size never falls below `retention.bytes`.
         let mut excess = size_bytes.checked_sub(bytes_max);
-        pass(log, &mut reasons, Reason::Size, |segment, _| {
+        pass(log, &mut reasons, DeletionReason::Size, |segment, _| {
             let left = excess.and_then(|excess| excess.checked_sub(segment.size_bytes));
             excess = left.or(excess);
             left.is_some()
         });
     }
-    // Of a follower's segments only the active one can be left to go here: the first pass has taken the others.
+    // A follower deletes by time only its active segment, and only when the leader has deleted all its records.
     let may_go_by_time = !log.is_follower || log.log_end <= log.log_start;
     if let Some(now) = now.filter(|_| rules.retention_ms >= 0 && may_go_by_time) {
-        pass(log, &mut reasons, Reason::Time, |segment, _| now.since(segment.largest_timestamp) > rules.retention_ms);
+        pass(log, &mut reasons, DeletionReason::Time, |segment, _| {
+            now.since(segment.largest_timestamp) > rules.retention_ms
+        });
     }
     reasons
 }
 
 fn pass(
     log: &RetainedLog<'_>,
-    reasons: &mut Vec<Reason>,
-    reason: Reason,
-    mut goes: impl FnMut(&Retained, Option<&Retained>) -> bool,
+    reasons: &mut Vec<DeletionReason>,
+    reason: DeletionReason,
+    mut goes: impl FnMut(&RetainedSegment, Option<&RetainedSegment>) -> bool,
 ) {
     while let Some(segment) = log.segments.get(reasons.len()) {
         let next = log.segments.get(reasons.len() + 1);
@@ -91,10 +94,10 @@ mod tests {
 
     const NEVER: RetentionRules = RetentionRules { deletes: true, retention_ms: -1, retention_bytes: -1 };
 
-    /// Four of ten records, 100 bytes and a second each; the last is active.
-    fn segments() -> Vec<Retained> {
+    /// Returns four segments of ten records and 100 bytes each, one second apart. The last is active.
+    fn segments() -> Vec<RetainedSegment> {
         (0..4)
-            .map(|index| Retained {
+            .map(|index| RetainedSegment {
                 base_offset: Offset(index * 10),
                 size_bytes: 100,
                 largest_timestamp: Timestamp(index * 1000),
@@ -102,7 +105,12 @@ mod tests {
             .collect()
     }
 
-    fn expired_of(segments: &[Retained], ends: (i64, i64), rules: RetentionRules, now: i64) -> Vec<Reason> {
+    fn expired_of(
+        segments: &[RetainedSegment],
+        ends: (i64, i64),
+        rules: RetentionRules,
+        now: i64,
+    ) -> Vec<DeletionReason> {
         let (log_start, high_watermark) = (Offset(ends.0), Offset(ends.1));
         let log = RetainedLog { segments, log_start, log_end: Offset(40), high_watermark, is_follower: false };
         expired(&log, &rules, Some(Timestamp(now)))
@@ -117,9 +125,12 @@ mod tests {
             expired(&log, &rules, Some(Timestamp(99_999)))
         };
         assert_eq!(of_follower(Offset(0), rules), []);
-        assert_eq!(of_follower(Offset(39), rules), [Reason::LogStart; 3]);
-        assert_eq!(of_follower(end, rules), [Reason::LogStart, Reason::LogStart, Reason::LogStart, Reason::Time]);
-        assert_eq!(of_follower(Offset(0), RetentionRules { retention_bytes: 300, ..rules }), [Reason::Size]);
+        assert_eq!(of_follower(Offset(39), rules), [DeletionReason::LogStart; 3]);
+        assert_eq!(
+            of_follower(end, rules),
+            [DeletionReason::LogStart, DeletionReason::LogStart, DeletionReason::LogStart, DeletionReason::Time]
+        );
+        assert_eq!(of_follower(Offset(0), RetentionRules { retention_bytes: 300, ..rules }), [DeletionReason::Size]);
     }
 
     #[test]
@@ -133,16 +144,16 @@ mod tests {
             is_follower: false,
         };
         let rules = RetentionRules { deletes: true, retention_ms: 0, retention_bytes: 300 };
-        assert_eq!(expired(&log, &rules, None), [Reason::Size]);
+        assert_eq!(expired(&log, &rules, None), [DeletionReason::Size]);
     }
 
     #[test]
     fn segments_wholly_below_the_log_start_go_whatever_the_policy() {
         let compacted = RetentionRules { deletes: false, retention_ms: 0, retention_bytes: 0 };
-        assert_eq!(expired_of(&segments(), (19, 40), compacted, 99_999), [Reason::LogStart]);
-        assert_eq!(expired_of(&segments(), (20, 40), compacted, 99_999), [Reason::LogStart; 2]);
-        // The active segment is not below the log start before something follows it.
-        assert_eq!(expired_of(&segments(), (40, 40), compacted, 99_999), [Reason::LogStart; 3]);
+        assert_eq!(expired_of(&segments(), (19, 40), compacted, 99_999), [DeletionReason::LogStart]);
+        assert_eq!(expired_of(&segments(), (20, 40), compacted, 99_999), [DeletionReason::LogStart; 2]);
+        // The active segment is never deleted for being below the log start offset.
+        assert_eq!(expired_of(&segments(), (40, 40), compacted, 99_999), [DeletionReason::LogStart; 3]);
     }
 
     #[test]
@@ -150,36 +161,36 @@ mod tests {
         let rules = |retention_bytes| RetentionRules { retention_bytes, ..NEVER };
         assert_eq!(expired_of(&segments(), (0, 40), rules(400), 0), []);
         assert_eq!(expired_of(&segments(), (0, 40), rules(301), 0), []);
-        assert_eq!(expired_of(&segments(), (0, 40), rules(300), 0), [Reason::Size]);
-        assert_eq!(expired_of(&segments(), (0, 40), rules(0), 0), [Reason::Size; 4]);
+        assert_eq!(expired_of(&segments(), (0, 40), rules(300), 0), [DeletionReason::Size]);
+        assert_eq!(expired_of(&segments(), (0, 40), rules(0), 0), [DeletionReason::Size; 4]);
     }
 
     #[test]
     fn time_stops_at_the_first_young_segment_and_a_future_timestamp_holds_all_behind_it() {
         let rules = RetentionRules { retention_ms: 500, ..NEVER };
-        assert_eq!(expired_of(&segments(), (0, 40), rules, 1500), [Reason::Time]);
-        assert_eq!(expired_of(&segments(), (0, 40), rules, 1501), [Reason::Time; 2]);
+        assert_eq!(expired_of(&segments(), (0, 40), rules, 1500), [DeletionReason::Time]);
+        assert_eq!(expired_of(&segments(), (0, 40), rules, 1501), [DeletionReason::Time; 2]);
         let mut future = segments();
         future[1].largest_timestamp = Timestamp(i64::MAX);
-        assert_eq!(expired_of(&future, (0, 40), rules, 99_999), [Reason::Time]);
-        // Even the active one, unless it is empty.
-        assert_eq!(expired_of(&segments(), (0, 40), rules, 99_999), [Reason::Time; 4]);
+        assert_eq!(expired_of(&future, (0, 40), rules, 99_999), [DeletionReason::Time]);
+        // Even the active segment expires, unless it is empty.
+        assert_eq!(expired_of(&segments(), (0, 40), rules, 99_999), [DeletionReason::Time; 4]);
         let mut empty = segments();
         empty[3].size_bytes = 0;
-        assert_eq!(expired_of(&empty, (0, 40), rules, 99_999), [Reason::Time; 3]);
+        assert_eq!(expired_of(&empty, (0, 40), rules, 99_999), [DeletionReason::Time; 3]);
     }
 
     #[test]
     fn nothing_goes_that_is_not_below_the_high_watermark() {
         let rules = RetentionRules { retention_ms: 0, ..NEVER };
-        assert_eq!(expired_of(&segments(), (0, 19), rules, 99_999), [Reason::Time]);
-        assert_eq!(expired_of(&segments(), (0, 39), rules, 99_999), [Reason::Time; 3]);
+        assert_eq!(expired_of(&segments(), (0, 19), rules, 99_999), [DeletionReason::Time]);
+        assert_eq!(expired_of(&segments(), (0, 39), rules, 99_999), [DeletionReason::Time; 3]);
     }
 
     #[test]
     fn the_passes_follow_each_other() {
         let rules = RetentionRules { deletes: true, retention_bytes: 200, retention_ms: 1500 };
-        let expected = [Reason::LogStart, Reason::Size, Reason::Time];
+        let expected = [DeletionReason::LogStart, DeletionReason::Size, DeletionReason::Time];
         assert_eq!(expired_of(&segments(), (10, 40), rules, 3501), expected);
     }
 }

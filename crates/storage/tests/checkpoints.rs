@@ -1,44 +1,44 @@
-//! There are two checkpoints, and either may rot: the other one, with what it needs of the journal, has everything.
+//! Tests that either checkpoint file may be corrupted: the other one and the journal still restore everything.
 
 use env::Disk as _;
-use env::sim::{Chance, Disk};
+use env::sim::{Disk, SeededRng};
 use storage::Settings;
 
-use crate::rig::{self, Rig, append, batch, contents, settings};
+use crate::harness::{self, Harness, append, batch, contents, settings};
 
-/// A journal without a file to spare: recycled files are written over at once.
-fn small_lane() -> Settings {
-    Settings { lane_file_bytes: 32 << 10, lane_bytes_max: 96 << 10, checkpoint_bytes: 48 << 10, ..settings() }
+/// Settings with a journal so small that recycled files are overwritten at once.
+fn small_journal() -> Settings {
+    Settings { journal_file_bytes: 32 << 10, journal_bytes_max: 96 << 10, checkpoint_bytes: 48 << 10, ..settings() }
 }
 
-/// Kills the engine at some moment, takes one of its checkpoints, and compares every log with what was appended.
+/// Kills the engine at a random point, corrupts one checkpoint, and compares each log with what was appended.
 fn lose_one_checkpoint(seed: u64, settings: &Settings) {
-    let mut chance = Chance::new(seed);
-    let rig = Rig::new(settings.clone());
-    let logs = ["a", "b", "c"].map(|topic| rig.create(topic));
+    let mut chance = SeededRng::new(seed);
+    let test = Harness::new(settings.clone());
+    let logs = ["a", "b", "c"].map(|topic| test.create(topic));
     for tag in 0..60 + chance.in_range(0..60) {
         append(&logs[chance.index(logs.len())], &batch(tag, 1, 500 + chance.index(6000))).unwrap();
         if chance.happens(0.7) {
-            rig.run();
+            test.run();
         }
     }
-    rig.run();
-    assert!(rig.dir.counters().recycled_files > 0, "seed {seed}: the journal was never reused");
+    test.run();
+    assert!(test.dir.counters().recycled_files > 0, "seed {seed}: the journal was never reused");
     let expected = logs.each_ref().map(|log| contents(log));
-    let disk = rig.disk.kill();
-    rig.world.end();
+    let disk = test.disk.kill();
+    test.process.end();
     let which = chance.index(2);
     destroy(&disk, which);
-    let rig = Rig::on(disk, settings.clone()).unwrap();
-    assert_eq!(rig.dir.faulty_ranges(), 0, "seed {seed}, without checkpoint {which}");
+    let test = Harness::on(disk, settings.clone()).unwrap();
+    assert_eq!(test.dir.faulty_ranges(), 0, "seed {seed}, without checkpoint {which}");
     for (topic, expected) in ["a", "b", "c"].iter().zip(&expected) {
-        assert!(contents(&rig.log(topic)) == *expected, "seed {seed}, without checkpoint {which}: {topic}");
+        assert!(contents(&test.log(topic)) == *expected, "seed {seed}, without checkpoint {which}: {topic}");
     }
-    rig.world.end();
+    test.process.end();
 }
 
 fn destroy(disk: &Disk, which: usize) {
-    let path = format!("{}/checkpoint-{which}", rig::ROOT);
+    let path = format!("{}/checkpoint-{which}", harness::ROOT);
     let file = disk.open(path.as_ref(), env::OpenOptions::WRITE).unwrap();
     file.write_all_at(&[std::io::IoSlice::new(&[0x55; 40])], 8).unwrap();
     file.sync_data().unwrap();
@@ -47,16 +47,16 @@ fn destroy(disk: &Disk, which: usize) {
 #[test]
 fn either_checkpoint_may_rot() {
     for seed in 0..60 {
-        lose_one_checkpoint(seed, &small_lane());
+        lose_one_checkpoint(seed, &small_journal());
     }
 }
 
-/// Shows that the test above finds a bug.
+/// Shows that `either_checkpoint_may_rot` detects the planted bugs.
 #[cfg(feature = "mutants")]
 #[test]
 fn planted_bugs_of_checkpoints_are_found() {
     for mutant in storage::Mutant::OF_CHECKPOINTS {
-        let settings = Settings { mutant: Some(mutant), ..small_lane() };
+        let settings = Settings { mutant: Some(mutant), ..small_journal() };
         let is_found = |seed| std::panic::catch_unwind(|| lose_one_checkpoint(seed, &settings)).is_err();
         assert!((0..60).any(is_found), "not found: {mutant:?}");
     }

@@ -1,18 +1,17 @@
-//! Sends thousands of appends, good and bad, to Kafka 4.4's own `UnifiedLog` and to Ottla's checks: the same answer to
-//! each, in the same words where a client sees them, and the same bytes in the log. Producers repeat, skip, wrap and
-//! change epochs; batches lie about everything a header can lie about. Needs Java and the broker's jars (fetched by
-//! Maven where they are not in `target/cache`); else it prints `not run: reason`, and fails if `OTTLA_TEST_COMPLETE` is
-//! 1.
+//! Sends thousands of valid and invalid appends to Kafka 4.4's `UnifiedLog` and to Ottla's validation. Results,
+//! client-visible messages and stored bytes must match. Producers retry, skip and wrap sequences and change epochs, and
+//! every header field gets corrupted. Needs Java and the broker's jars, which Maven fetches into `target/cache`;
+//! without them the test prints `not run: reason`, and fails if `OTTLA_TEST_COMPLETE` is 1.
 
 use std::collections::BTreeMap;
 
-use env::sim::Chance;
+use env::sim::SeededRng;
 use record::{
     BatchBuilder, BatchView, Compression, CompressionError, Decompressor, Offset, ProducerEpoch, ProducerId, Records,
     Sequence, Timestamp, TimestampType, TopicPartition,
 };
-use storage::producer_state::{Checked, ProducerError, ProducerState};
-use storage::validate::{CompressionPolicy, Origin, Rules, ValidateError, validate};
+use storage::batch_validation::{CompressionPolicy, Origin, Rules, ValidateError, validate};
+use storage::producer_state::{ProducerCheck, ProducerError, ProducerState};
 
 use crate::java::{self, Directory, LEADER_EPOCH, Oracle, sized};
 
@@ -21,15 +20,15 @@ const LOGS: usize = 30;
 const APPENDS: usize = 120;
 
 #[test]
-fn kafka_s_log_answers_the_same() {
+fn kafka_s_log_gives_the_same_results() {
     let Some(jars) = java::jars("broker", "kafka_2.13-4.4") else { return };
     let directory = Directory::new("kafka-append");
     let mut kafka = Oracle::start(&jars, &directory.0);
     let mut seen: BTreeMap<String, usize> = BTreeMap::new();
     for seed in 0..LOGS {
-        let mut chance = Chance::new(seed as u64);
+        let mut chance = SeededRng::new(seed as u64);
         let (rules, properties) = configuration(&mut chance);
-        kafka.ask_text(&[b"L", &sized(properties.as_bytes())[..]].concat());
+        kafka.request_text(&[b"L", &sized(properties.as_bytes())[..]].concat());
         let partition = TopicPartition::new("t", seed as i32);
         let mut ottla = Ottla::new(rules);
         let mut producers = Producers::default();
@@ -38,7 +37,7 @@ fn kafka_s_log_answers_the_same() {
             let (version, now) = (*chance.pick(&[3, 6, 7, 9, 12]), NOW + chance.in_range(0..1000) as i64);
             let bytes = producers.batch(&mut chance, now);
             let asked = [b"A", &i16::to_be_bytes(version)[..], &now.to_be_bytes(), &sized(&bytes)].concat();
-            let expected = kafka.ask_text(&asked);
+            let expected = kafka.request_text(&asked);
             let answer = ottla.append(version, Timestamp(now), &bytes, &partition);
             let kind = answer.code().to_string();
             history.push(format!("{kind} {:?}", BatchView::parse(&bytes)));
@@ -51,11 +50,11 @@ fn kafka_s_log_answers_the_same() {
             }
             *seen.entry(kind).or_default() += 1;
         }
-        let kept = kafka.ask(b"D");
+        let kept = kafka.request(b"D");
         compare_logs(&ottla.log, &kept, &format!("log {seed}, {properties}"));
     }
     println!("{seen:?}");
-    // If the generator no longer reaches one of these codes, the test proves less than it did.
+    // Guards the test's coverage: the generator must still produce each of these outcomes.
     for code in [
         "CORRUPT_MESSAGE",
         "INVALID_PRODUCER_EPOCH",
@@ -71,8 +70,8 @@ fn kafka_s_log_answers_the_same() {
     }
 }
 
-/// A topic's configuration, in Ottla's words and in Kafka's.
-fn configuration(chance: &mut Chance) -> (Rules, String) {
+/// Draws a random topic configuration, as Ottla's rules and as Kafka's properties.
+fn configuration(chance: &mut SeededRng) -> (Rules, String) {
     let mut rules = Rules::default();
     let mut lines = vec!["segment.bytes=1073741824".to_string()];
     if chance.happens(0.3) {
@@ -104,7 +103,7 @@ fn configuration(chance: &mut Chance) -> (Rules, String) {
     (rules, lines.join("\n"))
 }
 
-/// Three idempotent producers, and batches of none.
+/// Generates batches from three idempotent producers, and batches without a producer id.
 #[derive(Default)]
 struct Producers {
     next: [(i16, i32); 3],
@@ -112,9 +111,9 @@ struct Producers {
 }
 
 impl Producers {
-    fn batch(&mut self, chance: &mut Chance, now: i64) -> Vec<u8> {
+    fn batch(&mut self, chance: &mut SeededRng, now: i64) -> Vec<u8> {
         if !self.sent.is_empty() && chance.happens(0.12) {
-            // Repeats one of the last batches of any producer.
+            // Resends a recent batch, as a producer's retry would.
             let newest = self.sent.len().saturating_sub(20);
             return self.sent[newest + chance.index(self.sent.len() - newest)].clone();
         }
@@ -152,10 +151,10 @@ impl Producers {
             builder.log_append_time = Some(Timestamp(now));
         }
         let bytes = builder.build();
-        if chance.happens(0.3) { spoiled(bytes, chance) } else { bytes }
+        if chance.happens(0.3) { corrupted(bytes, chance) } else { bytes }
     }
 
-    /// The producer goes on from here.
+    /// Advances the producer's epoch and sequence after its batch was accepted.
     fn taken(&mut self, bytes: &[u8]) {
         let Ok(batch) = BatchView::parse(bytes) else { return };
         self.sent.push(bytes.to_vec());
@@ -165,8 +164,8 @@ impl Producers {
     }
 }
 
-/// Spoils a batch, mostly under a right checksum.
-fn spoiled(mut bytes: Vec<u8>, chance: &mut Chance) -> Vec<u8> {
+/// Corrupts a batch, and in most cases recomputes its CRC.
+fn corrupted(mut bytes: Vec<u8>, chance: &mut SeededRng) -> Vec<u8> {
     let mut put = |at: usize, field: &[u8]| bytes[at..at + field.len()].copy_from_slice(field);
     match chance.index(15) {
         0 => put(0, &7i64.to_be_bytes()),
@@ -203,7 +202,7 @@ fn spoiled(mut bytes: Vec<u8>, chance: &mut Chance) -> Vec<u8> {
             return bytes;
         }
         _ => {
-            // The checksum does not follow.
+            // Flips a bit without recomputing the CRC.
             let at = 21 + chance.index(bytes.len() - 21);
             bytes[at] ^= 1 << chance.index(8);
             return bytes;
@@ -214,7 +213,7 @@ fn spoiled(mut bytes: Vec<u8>, chance: &mut Chance) -> Vec<u8> {
     bytes
 }
 
-/// The part of a leader's append that this crate's checks decide.
+/// A minimal leader log that applies only Ottla's batch validation and producer state checks.
 struct Ottla {
     rules: Rules,
     producers: ProducerState,
@@ -223,19 +222,19 @@ struct Ottla {
 }
 
 #[derive(Debug)]
-enum Answer {
+enum Response {
     Appended { first: i64, last: i64, append_time: i64 },
     Duplicate { first: i64, last: i64, append_time: i64 },
     Refused { code: &'static str, message: String, differs: Differs },
 }
 
-/// Which part of a refusal may differ from Kafka's.
+/// Which part of an error may differ from Kafka's.
 #[derive(Debug, Eq, PartialEq)]
 enum Differs {
     Nothing,
-    /// The words go to the broker's log only.
+    /// The message may differ, since clients never see it.
     Words,
-    /// A body whose codec fails in the middle: Kafka has then looked at the records before, and may say that first.
+    /// The code may differ too: if decompression fails midway, Kafka may report an error in an earlier record first.
     CodeAndWords,
 }
 
@@ -244,7 +243,7 @@ impl Ottla {
         Ottla { rules, producers: ProducerState::new(Offset(0)), decompressor: Decompressor::new(), log: Vec::new() }
     }
 
-    fn append(&mut self, produce_version: i16, now: Timestamp, bytes: &[u8], partition: &TopicPartition) -> Answer {
+    fn append(&mut self, produce_version: i16, now: Timestamp, bytes: &[u8], partition: &TopicPartition) -> Response {
         let origin = Origin::Client { produce_version };
         let validated = match validate(bytes, &self.rules, origin, now, &mut self.decompressor) {
             Ok(validated) => validated,
@@ -254,11 +253,12 @@ impl Ottla {
         let append_time = validated.log_append_time.map_or(-1, |time| time.0);
         if let Some(producer) = &validated.producer {
             match self.producers.check_client(producer, base, None) {
-                Ok(Checked::Append) => {}
-                Ok(Checked::Duplicate(original)) => {
+                Ok(ProducerCheck::Append) => {}
+                Ok(ProducerCheck::Duplicate(original)) => {
                     let (first, last) = (original.first_offset().0, original.last_offset.0);
-                    // Kafka gives the original's timestamp; the response hides it on topics of CreateTime.
-                    return Answer::Duplicate { first, last, append_time: original.timestamp.0 };
+                    // Kafka returns the original batch's timestamp for a duplicate. For CreateTime topics the Produce
+                    // response hides it.
+                    return Response::Duplicate { first, last, append_time: original.timestamp.0 };
                 }
                 Err(error) => return producer_refused(&error, partition),
             }
@@ -270,29 +270,29 @@ impl Ottla {
         }
         self.log.extend_from_slice(validated.header_at(base, LEADER_EPOCH).as_bytes());
         self.log.extend_from_slice(validated.body(bytes));
-        Answer::Appended { first: base.0, last: last.0, append_time }
+        Response::Appended { first: base.0, last: last.0, append_time }
     }
 }
 
-impl Answer {
+impl Response {
     fn is_ok(&self) -> bool {
-        matches!(self, Answer::Appended { .. })
+        matches!(self, Response::Appended { .. })
     }
 
     fn code(&self) -> &str {
         match self {
-            Answer::Appended { .. } => "ok",
-            Answer::Duplicate { .. } => "duplicate",
-            Answer::Refused { code, .. } => code,
+            Response::Appended { .. } => "ok",
+            Response::Duplicate { .. } => "duplicate",
+            Response::Refused { code, .. } => code,
         }
     }
 
     fn agrees_with(&self, kafka: &str) -> bool {
         match self {
-            Answer::Appended { first, last, append_time } | Answer::Duplicate { first, last, append_time } => {
+            Response::Appended { first, last, append_time } | Response::Duplicate { first, last, append_time } => {
                 kafka == format!("ok {first} {last} {append_time}")
             }
-            Answer::Refused { code, message, differs } => {
+            Response::Refused { code, message, differs } => {
                 let (kafka_code, kafka_message) = kafka.split_once('\n').unwrap_or((kafka, ""));
                 match differs {
                     Differs::Nothing => kafka_code == *code && kafka_message == message,
@@ -304,8 +304,8 @@ impl Answer {
     }
 }
 
-/// The refusal of a batch, with the code that is named at the error's variant.
-fn refused(error: &ValidateError, partition: &TopicPartition) -> Answer {
+/// Maps a validation error to the error code that is documented on its variant.
+fn refused(error: &ValidateError, partition: &TopicPartition) -> Response {
     let (code, differs) = match error {
         ValidateError::BaseOffset { .. }
         | ValidateError::ControlBatch
@@ -317,7 +317,7 @@ fn refused(error: &ValidateError, partition: &TopicPartition) -> Answer {
         | ValidateError::RecordCount { .. }
         | ValidateError::RecordTooLarge { .. }
         | ValidateError::Sequence { .. } => ("INVALID_RECORD", Differs::Nothing),
-        // These errors go to the log only, and name what Ottla's parser saw.
+        // These messages describe what Ottla's parser saw, and appear only in the broker's log.
         ValidateError::Record(_) => ("INVALID_RECORD", Differs::Words),
         ValidateError::Compression(CompressionError::TooLarge { .. }) => ("INVALID_RECORD", Differs::Words),
         ValidateError::Compression(_) => ("UNKNOWN_SERVER_ERROR", Differs::CodeAndWords),
@@ -334,16 +334,16 @@ fn refused(error: &ValidateError, partition: &TopicPartition) -> Answer {
             for (index, text) in faults.record_errors(partition) {
                 message.push_str(&format!("\n{index} {text}"));
             }
-            return Answer::Refused { code, message, differs: Differs::Nothing };
+            return Response::Refused { code, message, differs: Differs::Nothing };
         }
         ValidateError::TooLarge { .. } => ("MESSAGE_TOO_LARGE", Differs::Nothing),
         ValidateError::TooLargeForSegment { .. } => ("RECORD_LIST_TOO_LARGE", Differs::Nothing),
         ValidateError::ZstdNotAllowed { .. } => ("UNSUPPORTED_COMPRESSION_TYPE", Differs::Nothing),
     };
-    Answer::Refused { code, message: error.message(partition), differs }
+    Response::Refused { code, message: error.message(partition), differs }
 }
 
-fn producer_refused(error: &ProducerError, partition: &TopicPartition) -> Answer {
+fn producer_refused(error: &ProducerError, partition: &TopicPartition) -> Response {
     let code = match error {
         ProducerError::CoordinatorFenced { .. } => "TRANSACTION_COORDINATOR_FENCED",
         ProducerError::Epoch { .. } => "INVALID_PRODUCER_EPOCH",
@@ -353,14 +353,13 @@ fn producer_refused(error: &ProducerError, partition: &TopicPartition) -> Answer
         | ProducerError::WithoutState { .. } => "OUT_OF_ORDER_SEQUENCE_NUMBER",
         ProducerError::NotInTransaction { .. } | ProducerError::TransactionOpen { .. } => "INVALID_TXN_STATE",
     };
-    // Kafka prints the offset with a segment that it does not know yet.
+    // Kafka's message includes segment details with the offset, so the texts differ.
     let is_open = matches!(error, ProducerError::TransactionOpen { .. });
     let differs = if is_open { Differs::Words } else { Differs::Nothing };
-    Answer::Refused { code, message: error.message(partition), differs }
+    Response::Refused { code, message: error.message(partition), differs }
 }
 
-/// Compares two logs batch by batch: they must have the same header fields and the same records, and the same bytes
-/// where no codec wrote them anew.
+/// Compares two logs batch by batch. Headers and records must match, and so must the bytes unless recompressed.
 fn compare_logs(ours: &[u8], kafkas: &[u8], what: &str) {
     let (mut ours, mut kafkas) = (record::Batches::new(ours), record::Batches::new(kafkas));
     let (mut decompressor, mut other) = (Decompressor::new(), Decompressor::new());

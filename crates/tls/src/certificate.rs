@@ -1,5 +1,5 @@
-//! What Ottla needs to know of an X.509 certificate, which `x509-parser` parses. `trust` decides whether it is good.
-//! `x509-cert` would not do: it sorts the attributes of a name and refuses some kinds of text, which changes principals.
+//! The fields of an X.509 certificate that Ottla needs, parsed by `x509-parser`. `x509-cert` is not used because it
+//! sorts the attributes of a name and rejects some string types, which would change principals.
 use rustls::CertificateError;
 use rustls::pki_types::UnixTime;
 use x509_parser::certificate::X509Certificate;
@@ -10,22 +10,22 @@ use crate::der::{Malformed, Reader, SEQUENCE};
 
 #[derive(Debug)]
 pub struct Certificate<'a> {
-    /// The issuer's name in the bytes of the certificate, to compare with the subject of another one.
+    /// The DER encoding of the issuer's name, for comparison with the subject of another certificate.
     pub issuer: &'a [u8],
     pub subject: &'a [u8],
-    /// The public key with its algorithm.
+    /// The DER-encoded SubjectPublicKeyInfo: the public key with its algorithm.
     pub public_key: &'a [u8],
-    /// Milliseconds since 1970.
+    /// The start of the validity period (notBefore), in milliseconds since 1970.
     pub begins_ms: i64,
     pub expires_ms: i64,
     pub alternative_names: Vec<GeneralName<'a>>,
-    /// It is of version 1 or 2, which have no extensions.
-    pub is_old: bool,
-    /// It may sign other certificates, as far as it says itself.
-    pub is_authority: bool,
-    /// What the issuer has signed.
+    /// Whether the certificate is of X.509 version 1 or 2, which have no extensions.
+    pub is_before_v3: bool,
+    /// Whether the certificate declares that it may sign other certificates.
+    pub is_ca: bool,
+    /// The bytes that the issuer's signature covers (TBSCertificate).
     pub signed: &'a [u8],
-    /// By which algorithm: an object identifier with its parameters.
+    /// The signature algorithm: an object identifier with its parameters.
     pub algorithm: &'a [u8],
     pub signature: &'a [u8],
     pub x509: X509Certificate<'a>,
@@ -34,14 +34,14 @@ pub struct Certificate<'a> {
 impl<'a> Certificate<'a> {
     pub fn parse(bytes: &'a [u8]) -> Result<Self, Malformed> {
         let (_, x509) = x509_parser::parse_x509_certificate(bytes).map_err(|_| Malformed)?;
-        let is_old = x509.version.0 < X509Version::V3.0;
-        if x509.signature != x509.signature_algorithm || is_old && !x509.extensions().is_empty() {
+        let is_before_v3 = x509.version.0 < X509Version::V3.0;
+        if x509.signature != x509.signature_algorithm || is_before_v3 && !x509.extensions().is_empty() {
             return Err(Malformed);
         }
         let (issuer, subject) = (x509.issuer.as_raw(), x509.subject.as_raw());
         let may_sign = x509.key_usage().is_ok_and(|usage| usage.is_none_or(|usage| usage.value.key_cert_sign()));
         let names = x509.subject_alternative_name().map_err(|_| Malformed)?;
-        // A signature is verified over the very bytes of the certificate.
+        // The signature covers the original bytes of the certificate, so they are sliced out and not encoded again.
         let mut parts = Reader::new(bytes).inside(SEQUENCE)?;
         Ok(Self {
             issuer,
@@ -50,9 +50,9 @@ impl<'a> Certificate<'a> {
             begins_ms: x509.validity.not_before.timestamp() * 1000,
             expires_ms: x509.validity.not_after.timestamp() * 1000,
             alternative_names: names.map(|names| names.value.general_names.clone()).unwrap_or_default(),
-            is_old,
+            is_before_v3,
             // Version 1 has no extension that marks a CA. Old root CAs are self-signed; a leaf is not.
-            is_authority: if is_old { subject == issuer } else { x509.is_ca() && may_sign },
+            is_ca: if is_before_v3 { subject == issuer } else { x509.is_ca() && may_sign },
             signed: parts.value(SEQUENCE)?.whole,
             algorithm: parts.content(SEQUENCE)?,
             signature: parts.bits()?,
@@ -72,9 +72,9 @@ impl<'a> Certificate<'a> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{hostname, name, pem, support};
+    use crate::{distinguished_name, hostname_verification, pem, support};
 
-    /// A peer sends its certificate before it is authenticated.
+    /// Certificate parsing must not panic, because a peer sends its certificate before it is authenticated.
     #[test]
     fn a_truncated_certificate_is_refused_and_no_changed_byte_causes_a_panic() {
         for file in ["server.pem", "version-1.pem", "names/07.pem"] {
@@ -87,7 +87,7 @@ mod tests {
                     let mut changed = whole.clone();
                     changed[at] = byte;
                     if let Ok(parsed) = Certificate::parse(&changed) {
-                        drop((name::of(parsed.subject), hostname::all(&parsed)));
+                        drop((distinguished_name::format(parsed.subject), hostname_verification::all(&parsed)));
                     }
                 }
             }

@@ -1,5 +1,5 @@
-//! The handshake: rustls decides, and this module carries its messages to the socket and back, one record at a time. So no
-//! bytes that follow the handshake are taken for a part of it.
+//! Drives a rustls handshake over a socket. rustls is given one record at a time, so that it never consumes the
+//! application data that follows the handshake.
 use std::io;
 
 use bytes::{Buf, BytesMut};
@@ -10,30 +10,30 @@ use rustls::unbuffered::{ConnectionState, EncodeError, UnbufferedStatus};
 use rustls::{CommonState, Error};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use crate::explain::{self, Role};
+use crate::error_messages::{self, Role};
 use crate::record::{self, invalid};
 
-/// Most alerts that are sent after a failed handshake.
+/// The maximum number of records taken from rustls for sending after a failed handshake.
 const LAST_RECORDS_MAX: usize = 8;
-/// Most bytes that a refused client may still send before it has read the alert.
+/// The maximum number of bytes read and discarded from a rejected peer while it has yet to read the alert.
 const IGNORED_BYTES_MAX: usize = 64 * 1024;
 
-/// What a session needs next.
-pub enum Step {
-    /// Another call of [`Session::step`].
+/// The next action that a rustls handshake needs.
+pub enum HandshakeStep {
+    /// Call [`Session::step`] again, without any I/O.
     Again,
     Send,
     Receive,
 }
 
 pub trait Session {
-    /// Takes what it can from `received`, and adds to `sent` what must be sent. Returns how many bytes it has taken.
-    fn step(&mut self, received: &mut [u8], sent: &mut Vec<u8>) -> (usize, Result<Step, Error>);
+    /// Lets rustls process `received` and append to `sent`. Returns the bytes consumed and the next action.
+    fn step(&mut self, received: &mut [u8], sent: &mut Vec<u8>) -> (usize, Result<HandshakeStep, Error>);
     fn state(&self) -> &CommonState;
 }
 
 impl Session for UnbufferedServerConnection {
-    fn step(&mut self, received: &mut [u8], sent: &mut Vec<u8>) -> (usize, Result<Step, Error>) {
+    fn step(&mut self, received: &mut [u8], sent: &mut Vec<u8>) -> (usize, Result<HandshakeStep, Error>) {
         step(self.process_tls_records(received), sent)
     }
 
@@ -43,7 +43,7 @@ impl Session for UnbufferedServerConnection {
 }
 
 impl Session for UnbufferedClientConnection {
-    fn step(&mut self, received: &mut [u8], sent: &mut Vec<u8>) -> (usize, Result<Step, Error>) {
+    fn step(&mut self, received: &mut [u8], sent: &mut Vec<u8>) -> (usize, Result<HandshakeStep, Error>) {
         step(self.process_tls_records(received), sent)
     }
 
@@ -52,30 +52,37 @@ impl Session for UnbufferedClientConnection {
     }
 }
 
-fn step<Side>(status: UnbufferedStatus<'_, '_, Side>, sent: &mut Vec<u8>) -> (usize, Result<Step, Error>) {
+fn step<Endpoint>(
+    status: UnbufferedStatus<'_, '_, Endpoint>,
+    sent: &mut Vec<u8>,
+) -> (usize, Result<HandshakeStep, Error>) {
     let step = status.state.map(|state| match state {
         ConnectionState::EncodeTlsData(mut message) => {
             if let Err(EncodeError::InsufficientSize(needed)) = message.encode(&mut []) {
                 let at = sent.len();
                 sent.resize(at + needed.required_size, 0);
-                message.encode(&mut sent[at..]).expect("there is as much room as it has asked for");
+                message.encode(&mut sent[at..]).expect("the buffer has the size that rustls requires");
             }
-            Step::Again
+            HandshakeStep::Again
         }
         ConnectionState::TransmitTlsData(message) => {
             message.done();
-            Step::Send
+            HandshakeStep::Send
         }
-        _ => Step::Receive,
+        _ => HandshakeStep::Receive,
     });
     (status.discard, step)
 }
 
-/// Shakes hands. Returns the bytes received behind the last record of the handshake.
-pub async fn shake(session: &mut impl Session, connection: &mut Connection, role: Role<'_>) -> io::Result<BytesMut> {
+/// Runs the TLS handshake, and returns the bytes that were received after its last record.
+pub async fn handshake(
+    session: &mut impl Session,
+    connection: &mut Connection,
+    role: Role<'_>,
+) -> io::Result<BytesMut> {
     let mut received = BytesMut::new();
     let mut sent = Vec::new();
-    // The size of the whole records at the front of `received` that the session has been shown.
+    // The total size of the complete records at the start of `received` that rustls has been given.
     let mut shown = 0;
     let mut has_received = false;
     loop {
@@ -83,35 +90,34 @@ pub async fn shake(session: &mut impl Session, connection: &mut Connection, role
         received.advance(taken);
         shown -= taken;
         match step {
-            Ok(Step::Again) => {}
-            Ok(Step::Send) => {
+            Ok(HandshakeStep::Again) => {}
+            Ok(HandshakeStep::Send) => {
                 connection.sender.write_all(&sent).await?;
                 connection.sender.flush().await?;
                 sent.clear();
             }
-            Ok(Step::Receive) if !session.state().is_handshaking() => return Ok(received),
-            Ok(Step::Receive) => {
+            Ok(HandshakeStep::Receive) if !session.state().is_handshaking() => return Ok(received),
+            Ok(HandshakeStep::Receive) => {
                 let Some(len) = next_record(&mut received, shown, connection).await? else {
-                    let reason = explain::closed(role, has_received || !received.is_empty());
+                    let reason = error_messages::closed(role, has_received || !received.is_empty());
                     return Err(io::Error::new(io::ErrorKind::UnexpectedEof, reason));
                 };
                 shown += len;
                 has_received = true;
             }
             Err(error) => {
-                say_why(session, sent, connection).await;
-                return Err(invalid(explain::error(&error, role)));
+                send_alert(session, sent, connection).await;
+                return Err(invalid(error_messages::error(&error, role)));
             }
         }
     }
 }
 
-/// Waits for the record that follows the first `shown` bytes, and returns its length, or `None` if the peer has closed
-/// the connection.
+/// Reads the record after the first `shown` bytes and returns its length, or `None` at the end of the stream.
 async fn next_record(received: &mut BytesMut, shown: usize, connection: &mut Connection) -> io::Result<Option<usize>> {
     loop {
-        if received.first().is_some_and(|first| !record::KINDS.contains(first)) {
-            // No alert is sent: a client without TLS would take it for the length of a frame, and wait or make room for that.
+        if received.first().is_some_and(|first| !record::CONTENT_TYPES.contains(first)) {
+            // No alert is sent, because a plaintext client would misread it as the size of a huge response.
             return Err(invalid("the peer does not speak TLS: compare security.protocol of both sides"));
         }
         if let Some(len) = record::len(&received[shown..])? {
@@ -119,18 +125,18 @@ async fn next_record(received: &mut BytesMut, shown: usize, connection: &mut Con
         }
         match connection.receiver.read_buf(received).await {
             Ok(0) => return Ok(None),
-            // A listener without TLS closes the connection with unread bytes, which resets it.
+            // A plaintext listener closes the connection with data unread, which causes a TCP reset.
             Err(error) if error.kind() == io::ErrorKind::ConnectionReset => return Ok(None),
             read => read?,
         };
     }
 }
 
-/// Sends the alert of a failed session. Then reads what the peer still sends, since unread bytes would reset the connection
-/// before the peer has read the alert.
-async fn say_why(session: &mut impl Session, mut sent: Vec<u8>, connection: &mut Connection) {
+/// Sends the alert of a failed handshake, and then drains the peer's input. Closing with data unread would reset the
+/// connection before the peer has read the alert.
+async fn send_alert(session: &mut impl Session, mut sent: Vec<u8>, connection: &mut Connection) {
     for _ in 0..LAST_RECORDS_MAX {
-        // A failed session may only be stepped while it has something to write.
+        // After a failure, rustls may only be called while it has data to send.
         if !session.state().wants_write() {
             break;
         }

@@ -1,20 +1,18 @@
-//! `ottla bench produce` writes random records, as fast as the cluster takes them or at a given rate, and measures how long
-//! each one waits for its acknowledgement.
-use std::collections::VecDeque;
+//! `ottla bench produce` writes random records, at full speed or at a given rate, and measures each record's latency
+//! until it is acknowledged.
+use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use clap::Args;
+use client::producer::{AcknowledgedBatch, Producer, ProducerConfig, ProducerRecord};
 use env::{Env, Instant};
 
 use super::report::Report;
-use crate::connect::Connect;
-use crate::console::Console;
-use crate::failure::Failure;
-use crate::produce::input::Input;
-use crate::produce::partitioner::Partitioner;
-use crate::produce::sender::{Acknowledged, Batching, Sender};
-use crate::produce::{Acks, BUFFERED_BYTES_MAX, Codec, identity, partitions};
-use crate::table::Output;
+use crate::command_error::Failure;
+use crate::connection_args::ConnectionArgs;
+use crate::produce::{Acks, Codec};
+use crate::standard_streams::Console;
+use crate::table_output::Output;
 
 #[derive(Args, Debug)]
 pub struct Produce {
@@ -38,67 +36,63 @@ pub struct Produce {
     #[arg(long, value_name = "BYTES", default_value_t = 64 << 10, value_parser = clap::value_parser!(u32).range(1..=100 << 20))]
     batch_bytes: u32,
 
-    /// Send a smaller batch after this time
-    #[arg(long, value_name = "TIME", default_value = "5ms", value_parser = crate::connect::duration)]
+    /// Send a batch that is not full after this time, like linger.ms
+    #[arg(long, value_name = "TIME", default_value = "5ms", value_parser = crate::connection_args::duration)]
     linger: Duration,
 
-    /// How to compress batches; random values hardly become smaller
+    /// Compression codec; random values hardly compress
     #[arg(short = 'z', long, value_enum, default_value_t)]
     compression: Codec,
 
-    /// Which replicas must confirm: all in sync, the leader (1) or none (0)
+    /// Required acknowledgements: all in-sync replicas, the leader (1) or none (0)
     #[arg(long, value_enum, default_value_t)]
     acks: Acks,
 
-    /// Print a table for people or JSON for programs
+    /// Output format: a table or JSON
     #[arg(short, long, value_enum, default_value_t)]
     output: Output,
 
     #[command(flatten)]
-    connect: Connect,
+    connect: ConnectionArgs,
 }
 
-/// Each value is a slice of one random buffer, which is this much longer than a value.
+/// Each record value is a slice of one random buffer, which is this many bytes longer than a value.
 const RANDOM_BYTES: usize = 64 << 10;
-/// Records of at most this size are made in one go, before other tasks have a turn.
-const TURN_BYTES: usize = 256 << 10;
+/// The benchmark generates at most this many bytes of records before it handles responses again.
+const BURST_BYTES: usize = 256 << 10;
 
 impl Produce {
     pub async fn run(self, env: Env, console: &mut Console) -> Result<(), Failure> {
         let session = self.connect.session(&env, console)?;
-        let partitions = partitions(&session, &self.topic).await?;
-        let identity = if self.acks == Acks::All { Some(identity(&session).await?) } else { None };
-        let batching = Batching { bytes: self.batch_bytes as usize, linger: self.linger };
-        let acks = self.acks.code();
-        let compression = self.compression.compression();
-        let sender = Sender::new(session, self.topic.clone(), partitions, acks, compression, identity, batching);
+        let (acks, compression) = (self.acks.code(), self.compression.compression());
+        let (batch_bytes, linger) = (self.batch_bytes as usize, self.linger);
+        let config = ProducerConfig { acks, compression, batch_bytes, linger, ..ProducerConfig::default() };
+        let producer = Producer::open(session, self.topic, config).await?;
         let mut random = vec![0; RANDOM_BYTES + self.size as usize];
         env.rng.fill(&mut random);
-        let run = Run {
+        let run = ProduceBenchmark {
             began: env.clock.now(),
             report: Report::new(Some(self.num), env.clock.now()),
-            partitioner: Partitioner::new(partitions, None),
-            waiting: (0..partitions).map(|_| VecDeque::new()).collect(),
+            waiting: BTreeMap::new(),
             appended: 0,
             goal: self.num,
             random,
             size: self.size as usize,
             rate: self.rate,
-            sender,
+            producer,
             env,
         };
         run.measure(self.output, console).await
     }
 }
 
-struct Run {
+struct ProduceBenchmark {
     env: Env,
     began: Instant,
     report: Report,
-    sender: Sender,
-    partitioner: Partitioner,
-    /// When each unacknowledged record was made, by partition. `BUFFERED_BYTES_MAX` limits their number.
-    waiting: Vec<VecDeque<Instant>>,
+    producer: Producer,
+    /// The creation time of each unacknowledged record, by partition. The producer's buffer limits their number.
+    waiting: BTreeMap<i32, VecDeque<Instant>>,
     appended: u64,
     goal: u64,
     random: Vec<u8>,
@@ -106,28 +100,29 @@ struct Run {
     rate: Option<u64>,
 }
 
-impl Run {
+impl ProduceBenchmark {
     async fn measure(mut self, output: Output, console: &mut Console) -> Result<(), Failure> {
         let mut interrupted = console.interrupted();
         let mut was_interrupted = false;
-        while self.appended < self.goal || !self.sender.is_empty() {
+        while self.appended < self.goal || !self.producer.is_empty() {
             let now = self.env.clock.now();
             let due = self.due(now);
-            let has_room = self.sender.buffered_bytes() < BUFFERED_BYTES_MAX;
-            let wake = self.sender.dispatch(now, self.appended == self.goal);
-            let next = if self.appended < self.goal && has_room { self.due_at(self.appended + 1) } else { None };
-            let wake = wake.into_iter().chain(next).fold(self.report.moves_at(), Instant::min);
+            let has_capacity = self.producer.has_capacity();
+            let wake = self.producer.dispatch(now, self.appended == self.goal);
+            let next = if self.appended < self.goal && has_capacity { self.due_at(self.appended + 1) } else { None };
+            let wake = wake.into_iter().chain(next).fold(self.report.next_progress_at(), Instant::min);
             tokio::select! {
                 biased;
                 () = &mut interrupted, if !was_interrupted => {
-                    // Records that are made already are still sent. A second Ctrl-C ends the process at once.
+                    // After Ctrl-C, the records generated so far are still sent. A second Ctrl-C ends the process at
+                    // once.
                     (was_interrupted, self.goal) = (true, self.appended);
                 }
-                done = self.sender.completion() => {
-                    let acknowledged = self.sender.complete(done).await?;
+                done = self.producer.completion() => {
+                    let acknowledged = self.producer.complete(done).await?;
                     self.note(&acknowledged);
                 }
-                () = std::future::ready(()), if self.appended < due && has_room => self.make(due, now),
+                () = std::future::ready(()), if self.appended < due && has_capacity => self.make(due, now),
                 () = self.env.clock.sleep_until(wake) => {}
             }
             self.report.progress(self.env.clock.now(), console);
@@ -136,44 +131,39 @@ impl Run {
         if was_interrupted { Err(Failure::interrupted()) } else { Ok(()) }
     }
 
-    /// How many records should have been made by `now`.
+    /// Returns how many records should have been generated by `now` at the target rate.
     fn due(&self, now: Instant) -> u64 {
         let Some(rate) = self.rate else { return self.goal };
         let due = now.since(self.began).as_nanos() * u128::from(rate) / 1_000_000_000;
         u64::try_from(due).unwrap_or(u64::MAX).min(self.goal)
     }
 
-    /// When record number `count` is due. `None` without a rate.
+    /// Returns when record number `count` should be generated, or `None` if there is no target rate.
     fn due_at(&self, count: u64) -> Option<Instant> {
         let rate = self.rate?;
-        // Rounded up, so that `due` counts the record at that moment.
+        // Round up, so that `due` includes this record at the returned time.
         let nanos = (u128::from(count) * 1_000_000_000).div_ceil(u128::from(rate));
         Some(self.began + Duration::from_nanos(u64::try_from(nanos).unwrap_or(u64::MAX)))
     }
 
     fn make(&mut self, due: u64, now: Instant) {
         let mut made_bytes = 0;
-        while self.appended < due && made_bytes < TURN_BYTES {
+        while self.appended < due && made_bytes < BURST_BYTES {
             let at = (self.env.rng.next_u64() % RANDOM_BYTES as u64) as usize;
             let value = self.random[at..at + self.size].to_vec();
             self.appended += 1;
-            // A record that is made late has been waiting since it was due.
+            // Measure a late record's latency from the time when it was due, to avoid coordinated omission.
             let since = self.due_at(self.appended).map_or(now, |at| at.min(now));
-            let input =
-                Input { headers: Vec::new(), key: None, number: self.appended, timestamp_ms: None, value: Some(value) };
-            let partition = self.partitioner.choose(None, &*self.env.rng);
-            self.waiting[partition as usize].push_back(since);
-            if self.sender.append(partition, &input, now) {
-                self.partitioner.sealed(partition, &*self.env.rng);
-            }
+            let record = ProducerRecord { number: self.appended, value: Some(value), ..ProducerRecord::default() };
+            self.waiting.entry(self.producer.append(&record, now)).or_default().push_back(since);
             made_bytes += self.size.max(64);
         }
     }
 
-    fn note(&mut self, acknowledged: &[Acknowledged]) {
+    fn note(&mut self, acknowledged: &[AcknowledgedBatch]) {
         let now = self.env.clock.now();
-        for Acknowledged { partition, records, .. } in acknowledged {
-            for since in self.waiting[*partition as usize].drain(..*records as usize) {
+        for AcknowledgedBatch { partition, records, .. } in acknowledged {
+            for since in self.waiting.entry(*partition).or_default().drain(..*records as usize) {
                 self.report.times.add(now.since(since));
             }
             self.report.records += *records as u64;

@@ -1,50 +1,50 @@
-//! The report of a measurement: a progress line on a terminal while it runs, and one row of results at its end.
+//! Prints a benchmark's progress line while it runs, and one row of results at its end.
 use std::time::Duration;
 
+use counters::Latencies;
 use env::Instant;
 use serde_json::{Value, json};
-use tally::Latencies;
 
-use crate::console::Console;
-use crate::failure::Failure;
-use crate::table::{Output, Table};
+use crate::command_error::Failure;
+use crate::standard_streams::Console;
+use crate::table_output::{Output, Table};
 
-/// How often the progress line is renewed.
-const MOVES: Duration = Duration::from_millis(500);
+/// The interval at which the progress line is updated.
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(500);
 
 const BAR_WIDTH: usize = 20;
 
 pub struct Report {
     began: Instant,
-    /// How many records the measurement will have, if known.
+    /// The total number of records in the benchmark, if it is known.
     goal: Option<u64>,
     pub records: u64,
     pub bytes: u64,
-    /// One time for each record written, or for each fetch that brought records.
+    /// The latency of each produced record, or of each Fetch request that returned records.
     pub times: Latencies,
-    moves_at: Instant,
+    next_progress_at: Instant,
     records_then: u64,
     bytes_then: u64,
 }
 
 impl Report {
     pub fn new(goal: Option<u64>, now: Instant) -> Report {
-        let (records, bytes, moves_at) = (0, 0, now + MOVES);
+        let (records, bytes, next_progress_at) = (0, 0, now + PROGRESS_INTERVAL);
         let times = Latencies::default();
-        Report { began: now, goal, records, bytes, times, moves_at, records_then: 0, bytes_then: 0 }
+        Report { began: now, goal, records, bytes, times, next_progress_at, records_then: 0, bytes_then: 0 }
     }
 
-    /// When the progress line is next renewed.
-    pub fn moves_at(&self) -> Instant {
-        self.moves_at
+    /// Returns when the progress line is updated next.
+    pub fn next_progress_at(&self) -> Instant {
+        self.next_progress_at
     }
 
-    /// Renews the progress line if it is due. Only a terminal shows it.
+    /// Updates the progress line if the interval has passed. It is shown only on a terminal.
     pub fn progress(&mut self, now: Instant, console: &mut Console) {
-        if now < self.moves_at {
+        if now < self.next_progress_at {
             return;
         }
-        let seconds = (now.since(self.moves_at) + MOVES).as_secs_f64();
+        let seconds = (now.since(self.next_progress_at) + PROGRESS_INTERVAL).as_secs_f64();
         let share = match self.goal {
             Some(goal) if goal > 0 => bar(self.records as f64 / goal as f64),
             _ => String::new(),
@@ -54,7 +54,7 @@ impl Report {
         let p99 = self.times.quantile_ms(0.99);
         console.progress(&format!("{share}{records:.0} records/s  {mib:.1} MiB/s  p99 {p99:.1} ms"));
         (self.records_then, self.bytes_then) = (self.records, self.bytes);
-        self.moves_at = now + MOVES;
+        self.next_progress_at = now + PROGRESS_INTERVAL;
     }
 
     pub fn print(&self, now: Instant, output: Output, console: &mut Console) -> Result<(), Failure> {
@@ -92,7 +92,7 @@ impl Report {
     }
 }
 
-/// A progress bar for a share between 0 and 1.
+/// Draws a progress bar for a fraction between 0 and 1.
 fn bar(share: f64) -> String {
     let done = "#".repeat((share * BAR_WIDTH as f64) as usize);
     format!("[{done:<BAR_WIDTH$}] {:>5.1} %  ", share * 100.0)
@@ -102,7 +102,7 @@ fn mib(bytes: u64) -> f64 {
     bytes as f64 / f64::from(1 << 20)
 }
 
-/// Rounds to thousandths.
+/// Rounds to three decimal places.
 fn rounded(number: f64) -> f64 {
     (number * 1000.0).round() / 1000.0
 }

@@ -1,15 +1,15 @@
 //! `ottla log` inspects a data directory while no broker runs on it. It only reads, so it also works on a copy and on a
 //! read-only file system.
 mod dump;
-mod strays;
+mod stray_logs;
 mod verify;
 
 use clap::Subcommand;
 use env::{Env, Next, Worker};
 use tokio::sync::mpsc;
 
-use crate::console::Console;
-use crate::failure::Failure;
+use crate::command_error::Failure;
+use crate::standard_streams::Console;
 
 #[derive(Debug, Subcommand)]
 pub enum LogCommand {
@@ -26,19 +26,19 @@ pub async fn run(command: LogCommand, env: Env, console: &mut Console) -> Result
     }
 }
 
-/// Most results of a job that wait to be printed.
-const SAID_MAX: usize = 1024;
+/// The most results of a background job that may be queued for printing.
+const QUEUED_RESULTS_MAX: usize = 1024;
 
-/// Runs `job`, which waits for the disk, on a thread of its own. `take` gets its results, until the job has ended or somebody
-/// presses Ctrl-C.
+/// Runs `job`, which does blocking disk I/O, on its own thread. Passes its results to `take` until the job ends or the
+/// user presses Ctrl-C.
 async fn on_a_thread<T: Send + 'static>(
     env: &Env,
     console: &mut Console,
     job: impl FnOnce(&mpsc::Sender<T>) + Send + 'static,
     mut take: impl FnMut(&mut Console, T) -> Result<(), Failure>,
 ) -> Result<(), Failure> {
-    let (sender, mut said) = mpsc::channel(SAID_MAX);
-    let _worker = env.spawn.worker("log", Box::new(Once { job: Some((job, sender)) }));
+    let (sender, mut said) = mpsc::channel(QUEUED_RESULTS_MAX);
+    let _worker = env.spawn.worker("log", Box::new(OneShotWorker { job: Some((job, sender)) }));
     let mut interrupted = console.interrupted();
     loop {
         tokio::select! {
@@ -52,11 +52,11 @@ async fn on_a_thread<T: Send + 'static>(
     }
 }
 
-struct Once<J, T> {
+struct OneShotWorker<J, T> {
     job: Option<(J, mpsc::Sender<T>)>,
 }
 
-impl<J: FnOnce(&mpsc::Sender<T>) + Send, T: Send> Worker for Once<J, T> {
+impl<J: FnOnce(&mpsc::Sender<T>) + Send, T: Send> Worker for OneShotWorker<J, T> {
     fn step(&mut self) -> Next {
         if let Some((job, sender)) = self.job.take() {
             job(&sender);

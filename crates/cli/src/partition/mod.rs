@@ -1,16 +1,16 @@
-//! `ottla partition` acts on single partitions.
-mod elect;
+//! `ottla partition` has the commands that act on single partitions.
+mod leader_election;
 
 use clap::Subcommand;
 use env::Env;
 
-use crate::console::Console;
-use crate::failure::Failure;
+use crate::command_error::Failure;
+use crate::standard_streams::Console;
 
 #[derive(Debug, Subcommand)]
 pub enum PartitionCommand {
-    /// Give partitions back to their preferred leaders, or give a leader to partitions that have none
-    Elect(elect::Elect),
+    /// Run a preferred leader election, or an unclean election for partitions without a leader
+    Elect(leader_election::Elect),
 }
 
 pub async fn run(command: PartitionCommand, env: Env, console: &mut Console) -> Result<(), Failure> {

@@ -1,12 +1,12 @@
-//! Tests `ottla transaction` with transactions that are under way, that have ended, and that hang.
-use cli::completions::Names;
+//! Tests `ottla transaction` with ongoing, completed and hanging transactions.
+use cli::completions::NameKind;
 use parking_lot::{Mutex, MutexGuard};
 use serde_json::{Value, json};
 
-use crate::bed::{fed, live, ok, parsed, ran, row, topic};
-use crate::transactional::Producer;
+use crate::harness::{fed, live, ok, parsed, ran, row, topic};
+use crate::transactional_producer::Producer;
 
-/// Lets these tests run one at a time, since one of them deletes the coordinators' log with all transactions.
+/// Takes a lock that serializes these tests, since one of them deletes `__transaction_state` with all transactions.
 fn alone() -> MutexGuard<'static, ()> {
     static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
     ONE_AT_A_TIME.lock()
@@ -45,7 +45,7 @@ fn transactional_ids_are_listed_and_described_with_what_they_are_at() {
     assert_eq!(ids("--longer-than 0ms"), first, "what has ended lasts no longer");
     assert_eq!(ids("--longer-than 1h"), "");
     assert_eq!(ids(&format!("--topic {topic}")), first);
-    assert!(live(Names::TransactionalIds).contains(&second));
+    assert!(live(NameKind::TransactionalIds).contains(&second));
 
     let described = parsed(&format!("transaction describe {first} {second} -o json"));
     assert_eq!((&described[0]["timeout_ms"], &described[0]["epoch"]), (&json!(600_000), &json!(open.epoch)));
@@ -79,7 +79,7 @@ fn a_transaction_is_aborted_on_one_partition() {
     let abort = format!("transaction abort --topic {topic} --partition 0 --start-offset 3 -o json");
     let tried = ran(&format!("{abort} --dry-run"));
     assert_eq!(tried.code, 0, "{}", tried.err);
-    assert!(tried.err.contains(&format!("it does not hang: {id} has it under way")), "{}", tried.err);
+    assert!(tried.err.contains(&format!("it is not hanging: {id} has it in progress")), "{}", tried.err);
     assert_eq!(producer.last_stable_offset(&topic, 0), 3, "a dry run aborts nothing");
 
     let shown = parsed(&abort);
@@ -106,7 +106,7 @@ fn transactions_that_no_coordinator_knows_are_found_and_aborted() {
     producer.write(&topic, 1, 10 * MINUTE_MS);
     assert_eq!(hanging("--longer-than 1m"), json!([]), "its coordinator will end it");
 
-    // A coordinator keeps everything that it knows in this topic.
+    // Deleting `__transaction_state` makes the coordinators forget all transactions, so the open ones hang.
     ok("topic delete __transaction_state");
     producer.wait_until_forgotten();
     let found = hanging("");

@@ -1,25 +1,24 @@
-//! Creating, growing and deleting topics, by the rules and with the words of Kafka's `ControllerApis` and
-//! `ReplicationControlManager`.
+//! Creates, deletes and extends topics, like Kafka's `ControllerApis` and `ReplicationControlManager`.
 
-mod create;
-mod delete;
-mod partitions;
+mod create_partitions;
+mod create_topics;
+mod delete_topics;
 
 use metadata::{Partition, Replicas};
 use protocol::ErrorCode;
 use protocol::partition_record::PartitionRecord;
 use record::{BrokerId, TopicId};
 
-pub use self::create::{create, create_refused};
-pub use self::delete::{delete, delete_by_name, delete_refused};
-pub use self::partitions::{create_partitions, create_partitions_refused};
-use crate::answer::ApiError;
-use crate::machine::Machine;
+pub use self::create_partitions::{create_partitions, create_partitions_refused};
+pub use self::create_topics::{create, create_refused};
+pub use self::delete_topics::{delete, delete_by_name, delete_refused};
+use crate::api_error::ApiError;
+use crate::controller_state::ControllerState;
 use crate::partitions::default_directory;
 
-/// The first record of a partition. The first of its replicas that can lead does. `None` if no replica can.
-fn new_partition(machine: &Machine, topic: TopicId, index: usize, replicas: Replicas) -> Option<PartitionRecord> {
-    let image = &machine.image;
+/// Builds the record of a new partition, led by its first active replica. Returns `None` if no replica is active.
+fn new_partition(state: &ControllerState, topic: TopicId, index: usize, replicas: Replicas) -> Option<PartitionRecord> {
+    let image = &state.image;
     let isr: Replicas = replicas.iter().copied().filter(|id| image.brokers.is_active(*id)).collect();
     let partition = Partition {
         leader: Some(*isr.first()?),
@@ -31,8 +30,12 @@ fn new_partition(machine: &Machine, topic: TopicId, index: usize, replicas: Repl
     Some(partition.to_record(topic, index as i32, image.metadata_version()))
 }
 
-/// `validateManualPartitionAssignment`
-pub fn check_assignment(machine: &Machine, brokers: &[i32], replication_factor: Option<usize>) -> Result<(), ApiError> {
+/// Validates a manual replica assignment, like Kafka's `validateManualPartitionAssignment`.
+pub fn check_assignment(
+    state: &ControllerState,
+    brokers: &[i32],
+    replication_factor: Option<usize>,
+) -> Result<(), ApiError> {
     let refused = |text: String| Err(ApiError::new(ErrorCode::InvalidReplicaAssignment, text));
     if brokers.is_empty() {
         return refused("The manual partition assignment includes an empty replica list.".into());
@@ -40,12 +43,12 @@ pub fn check_assignment(machine: &Machine, brokers: &[i32], replication_factor: 
     let mut sorted = brokers.to_vec();
     sorted.sort_unstable();
     for (place, id) in sorted.iter().enumerate() {
-        let Some(broker) = machine.image.brokers.find(BrokerId(*id)) else {
+        let Some(broker) = state.image.brokers.find(BrokerId(*id)) else {
             return refused(format!(
                 "The manual partition assignment includes broker {id}, but no such broker is registered."
             ));
         };
-        if !broker.takes_replicas() {
+        if !broker.has_uncordoned_directory() {
             return refused(format!(
                 "The manual partition assignment includes broker {id}, but all its log directories are cordoned."
             ));

@@ -1,22 +1,22 @@
-//! Answers DescribeGroups, ListGroups and DeleteGroups, which operators send. Groups of all kinds are listed and
-//! deleted; consumer groups, share groups and streams groups are described by requests of their own.
+//! Handles DescribeGroups, ListGroups and DeleteGroups. Groups of all types are listed and deleted here; consumer,
+//! share and streams groups have describe requests of their own.
 
 use std::collections::BTreeSet;
 
-use machine::Step;
+use coordinator_runtime::Step;
 use protocol::ErrorCode;
 use protocol::delete_groups_response::DeletableGroupResult;
 use protocol::describe_groups_response::{DescribedGroup, DescribedGroupMember};
 use protocol::list_groups_request::ListGroupsRequest;
 use protocol::list_groups_response::{ListGroupsResponse, ListedGroup};
 
-use super::classic::Phase;
-use super::{Caller, GroupAnswer, GroupRecord, Groups, StreamsGroup};
+use super::classic::ClassicState;
+use super::{Caller, GroupRecord, GroupResponse, Groups, StreamsGroup};
 
-/// From this version on DescribeGroups answers an unknown group with an error and a message.
+/// From this version on, DescribeGroups returns an error and a message for an unknown group.
 const DESCRIBE_NOT_FOUND_VERSION: i16 = 6;
 const CLASSIC: &str = "classic";
-/// The type of consumer groups, and the protocol type of all groups whose members consume topics.
+/// The group type of consumer groups, and the protocol type of all groups whose members consume topics.
 const CONSUMER: &str = "consumer";
 const STREAMS: &str = "streams";
 
@@ -37,7 +37,7 @@ impl DeleteGroupError {
 
 impl<T> Groups<T> {
     pub(super) fn describe(&self, caller: &Caller, group_id: &str) -> DescribedGroup {
-        let Some(group) = self.find(group_id).filter(|_| !self.unseen.contains(group_id)) else {
+        let Some(group) = self.find(group_id).filter(|_| !self.unrecorded.contains(group_id)) else {
             let exists = self.consumers.contains_key(group_id)
                 || self.shares.contains(group_id)
                 || self.streams.contains(group_id);
@@ -55,8 +55,8 @@ impl<T> Groups<T> {
                 ..Default::default()
             };
         };
-        // Only a stable group has settled on a protocol.
-        let protocol = group.protocol_name.as_deref().filter(|_| group.phase == Phase::Stable);
+        // The protocol is reported only while the group is in the Stable state.
+        let protocol = group.protocol_name.as_deref().filter(|_| group.state == ClassicState::Stable);
         let members = group.members.values().map(|member| DescribedGroupMember {
             member_id: member.id.to_string(),
             group_instance_id: member.instance_id.clone(),
@@ -68,7 +68,7 @@ impl<T> Groups<T> {
         });
         DescribedGroup {
             group_id: group_id.to_owned(),
-            group_state: group.phase.name().to_owned(),
+            group_state: group.state.name().to_owned(),
             protocol_type: group.protocol_type.clone().unwrap_or_default(),
             protocol_data: protocol.unwrap_or_default().to_owned(),
             members: members.collect(),
@@ -76,7 +76,7 @@ impl<T> Groups<T> {
         }
     }
 
-    /// States and types match in upper and lower case. An unknown type matches no group.
+    /// Handles ListGroups. The state and type filters ignore case, and an unknown type matches no group.
     pub(super) fn list(&self, request: &ListGroupsRequest) -> ListGroupsResponse {
         let states: BTreeSet<String> = request.states_filter.iter().map(|state| state.trim().to_lowercase()).collect();
         let is_type_asked = |group: &ListedGroup| {
@@ -86,27 +86,28 @@ impl<T> Groups<T> {
         let is_asked = |group: &ListedGroup| {
             is_type_asked(group) && (states.is_empty() || states.contains(&group.group_state.to_lowercase()))
         };
-        let classic = self.groups.values().filter(|group| !self.unseen.contains(&group.id)).map(|group| ListedGroup {
-            group_id: group.id.to_string(),
-            protocol_type: group.protocol_type.clone().unwrap_or_default(),
-            group_state: group.phase.name().to_owned(),
-            group_type: CLASSIC.to_owned(),
-            ..Default::default()
-        });
+        let classic =
+            self.groups.values().filter(|group| !self.unrecorded.contains(&group.id)).map(|group| ListedGroup {
+                group_id: group.id.to_string(),
+                protocol_type: group.protocol_type.clone().unwrap_or_default(),
+                group_state: group.state.name().to_owned(),
+                group_type: CLASSIC.to_owned(),
+                ..Default::default()
+            });
         let consumers = self.consumers.iter().map(|(group_id, group)| ListedGroup {
             group_id: group_id.to_string(),
             protocol_type: CONSUMER.to_owned(),
-            group_state: group.phase().name().to_owned(),
+            group_state: group.state().name().to_owned(),
             group_type: CONSUMER.to_owned(),
             ..Default::default()
         });
-        // Kafka compares streams groups by other names, such as `not_ready`.
-        let is_in_states = |group: &StreamsGroup| states.is_empty() || states.contains(group.phase().name_in_filters());
+        // Kafka matches the states of streams groups by different names, such as `not_ready`.
+        let is_in_states = |group: &StreamsGroup| states.is_empty() || states.contains(group.state().name_in_filters());
         let streams =
             self.streams.iter().filter(|(_, group)| is_in_states(group)).map(|(group_id, group)| ListedGroup {
                 group_id: group_id.to_string(),
                 protocol_type: STREAMS.to_owned(),
-                group_state: group.phase().name().to_owned(),
+                group_state: group.state().name().to_owned(),
                 group_type: STREAMS.to_owned(),
                 ..Default::default()
             });
@@ -115,7 +116,7 @@ impl<T> Groups<T> {
         ListGroupsResponse { groups: groups.collect(), ..Default::default() }
     }
 
-    pub(super) fn delete_groups(&self, groups: &[String], ticket: T, step: &mut Step<Self>) {
+    pub(super) fn delete_groups(&self, groups: &[String], handle: T, step: &mut Step<Self>) {
         let mut results = Vec::with_capacity(groups.len());
         let mut deleted = BTreeSet::new();
         for group_id in groups {
@@ -128,10 +129,10 @@ impl<T> Groups<T> {
             let error_code = error.code();
             results.push(DeletableGroupResult { group_id: group_id.clone(), error_code, ..Default::default() });
         }
-        step.answer(ticket, GroupAnswer::DeleteGroups(results));
+        step.respond(handle, GroupResponse::DeleteGroups(results));
     }
 
-    /// Deletes the records of a group that has no members.
+    /// Writes the tombstones of a group that has no members.
     pub(super) fn delete_group(&self, group_id: &str, step: &mut Step<Self>) {
         let records = match (self.consumers.get(group_id), self.shares.get(group_id), self.streams.get(group_id)) {
             (Some(group), _, _) => group.delete(group_id),
@@ -143,7 +144,7 @@ impl<T> Groups<T> {
     }
 
     fn check_delete_group(&self, group_id: &str) -> Result<(), DeleteGroupError> {
-        let is_empty = self.find(group_id).map(|group| group.phase == Phase::Empty);
+        let is_empty = self.find(group_id).map(|group| group.state == ClassicState::Empty);
         let is_empty = is_empty.or_else(|| self.shares.get(group_id).map(|group| group.members.is_empty()));
         let is_empty = is_empty.or_else(|| self.consumers.get(group_id).map(|group| group.members.is_empty()));
         match is_empty.or_else(|| self.streams.get(group_id).map(|group| group.members.is_empty())) {

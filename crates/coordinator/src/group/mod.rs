@@ -1,7 +1,6 @@
-//! Groups of consumers, as Kafka 4.4's group coordinator serves them: who is a member, who consumes what, and which
-//! offsets are committed. In a classic group the members decide among themselves who consumes what, in a consumer group
-//! (KIP-848), a share group (KIP-932) or a streams group (KIP-1071) the coordinator decides. One [`GroupShard`] is one
-//! partition of `__consumer_offsets`.
+//! The group coordinator of Kafka 4.4: membership, assignments and committed offsets. In a classic group the members
+//! compute the assignment; in a consumer group (KIP-848), share group (KIP-932) or streams group (KIP-1071) the
+//! coordinator does. One [`GroupShard`] serves one partition of `__consumer_offsets`.
 
 mod admin;
 mod api;
@@ -9,30 +8,34 @@ mod classic;
 mod config;
 mod consumer;
 mod dynamic_configs;
-mod groups;
+mod error_responses;
 mod modern;
+mod monitoring_summaries;
 mod offsets;
-mod partition;
+mod partitioner;
 mod record;
-mod refusal;
 mod shard;
 mod share;
+mod state_machine;
 mod streams;
-mod summary;
 
-pub use api::{Caller, GroupAnswer, GroupRequest, Sight};
+pub use api::{Caller, GroupRequest, GroupResponse, VisibleTopics};
 pub use config::GroupConfig;
-pub use consumer::{Assignor, ConsumerChange, ConsumerGroupConfig, Matched, MigrationPolicy, Unmatched};
+pub use consumer::{
+    Assignor, ConsumerChange, ConsumerGroupConfig, MigrationPolicy, PatternMatches, UnresolvedPatterns,
+};
+pub use monitoring_summaries::{CommittedOffset, GroupState, GroupSummary};
 pub use offsets::DeletedTopic;
-pub use partition::partition_for;
+pub use partitioner::partition_for;
 pub use record::{GroupRecord, ReplayError, Replayed, TransactionalProducer};
-pub use shard::{Answers, GroupShard};
-pub use share::{Initialization, ShareChange, ShareGroupAnswer, ShareGroupConfig, ShareGroupRequest, SharePartitions};
+pub use shard::{GroupShard, Responses};
+pub use share::{
+    ShareChange, ShareGroupConfig, ShareGroupRequest, ShareGroupResponse, ShareInitialization, SharePartitions,
+};
 pub use streams::{StreamsChange, StreamsGroupConfig, StreamsHeartbeat};
-pub use summary::{CommittedOffset, GroupState, GroupSummary};
 
-pub(crate) use classic::Group;
+pub(crate) use classic::ClassicGroup;
 pub(crate) use consumer::ConsumerGroup;
-pub(crate) use groups::{Groups, Timer};
 pub(crate) use record::{key, read};
-pub(crate) use streams::{Streams, StreamsGroup};
+pub(crate) use state_machine::{Groups, Timer};
+pub(crate) use streams::{StreamsGroup, StreamsGroups};

@@ -1,6 +1,5 @@
-//! The requests and answers of a partition of share states. Kafka's requests name many partitions; each of these names
-//! one.
-use machine::Failure;
+//! The requests and responses of a share coordinator shard. Unlike Kafka's, each covers only one share partition.
+use coordinator_runtime::WriteFailure;
 use protocol::ErrorCode;
 use record::Offset;
 
@@ -9,87 +8,84 @@ use super::{ShareKey, StateBatch};
 #[derive(Clone, Debug)]
 pub struct ShareStateRequest {
     pub share: ShareKey,
-    /// The cluster has this partition.
+    /// Whether the topic partition exists in the cluster metadata.
     pub is_known: bool,
-    pub operation: Operation,
+    pub operation: StateOperation,
 }
 
 #[derive(Clone, Debug)]
-pub enum Operation {
+pub enum StateOperation {
     Delete,
-    /// The group begins anew with the partition, at `start_offset`. `None`: the first leader that is asked for records
-    /// finds the offset.
+    /// Initializes or resets the state at `start_offset`. With `None`, the first fetch determines the offset.
     Initialize {
         state_epoch: i32,
         start_offset: Option<Offset>,
     },
-    /// Reads the state for a new leader. From then on earlier leaders cannot write.
+    /// Reads the state for a new partition leader, and fences writes from earlier leader epochs.
     Read {
         leader_epoch: i32,
     },
-    /// Reads the state, and fences nobody.
+    /// Reads a summary of the state without fencing any leader.
     ReadSummary,
     Write(WriteState),
 }
 
-/// The state of one partition for one group, as a leader reads it.
+/// The state of a share partition, as returned by ReadShareGroupState.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct ReadState {
-    /// Grows each time that the group begins anew, as after its offsets were altered. Every write must name it.
+    /// The state epoch, which every write must carry. It is bumped when the state is initialized again.
     pub state_epoch: i32,
-    /// All records below are done. `None`: nobody has consumed yet, and `share.auto.offset.reset` of the group says
-    /// where it begins.
+    /// The share-partition start offset. It is `None` until the first fetch applies `share.auto.offset.reset`.
     pub start_offset: Option<Offset>,
-    /// The batches are in order, do not overlap, and are not below the start. Records between them were never
-    /// delivered.
+    /// The state batches: sorted, disjoint, and not below the start offset. Gaps were never delivered.
     pub batches: Vec<StateBatch>,
 }
 
-/// The state of one partition for one group, as a leader writes it.
+/// The state of a share partition, as sent in WriteShareGroupState.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct WriteState {
     pub state_epoch: i32,
     pub leader_epoch: i32,
-    /// The start never goes back: a lower one than the known one changes nothing.
+    /// The share-partition start offset. A value below the stored one is ignored.
     pub start_offset: Offset,
-    /// How many records from the start on are acknowledged or archived. `-1` if that is not known.
+    /// The number of acknowledged or archived records from the start offset on, or -1 if unknown.
     pub delivery_complete_count: i32,
     /// The batches that have changed since the last write.
     pub batches: Vec<StateBatch>,
 }
 
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
-pub struct Summary {
+pub struct StateSummary {
     pub state_epoch: i32,
     pub leader_epoch: i32,
-    /// `None`: nobody has consumed yet, or there is no state at all.
+    /// The share-partition start offset, or `None` if it is not set yet or there is no state.
     pub start_offset: Option<Offset>,
-    /// As in [`WriteState`].
+    /// The number of acknowledged or archived records from the start offset on, or -1 if unknown.
     pub delivery_complete_count: i32,
 }
 
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub enum ShareStateAnswer {
-    /// The answer to Delete, Initialize and Write.
+pub enum ShareStateResponse {
+    /// The response to Delete, Initialize and Write.
     Done(Result<(), ShareStateError>),
     Read(Result<ReadState, ShareStateError>),
-    Summary(Result<Summary, ShareStateError>),
+    Summary(Result<StateSummary, ShareStateError>),
 }
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum ShareStateError {
-    /// Another broker leads the partition by now.
+    /// A newer leader of the partition has read the state.
     FencedLeaderEpoch,
-    /// The group has begun anew.
+    /// The state has been initialized again with a newer state epoch.
     FencedStateEpoch,
     NegativeLeaderEpoch,
     NegativePartition,
     NegativeStateEpoch,
-    /// Nobody has initialized the group's state of this partition.
+    /// The state of this share partition has not been initialized.
     NotInitialized,
     UnknownPartition,
     /// The coordinator could not serve the request.
-    Unserved(ErrorCode),
+    Coordinator(ErrorCode),
 }
 
 impl ShareStateError {
@@ -102,83 +98,85 @@ impl ShareStateError {
             | ShareStateError::NegativeStateEpoch
             | ShareStateError::NotInitialized => ErrorCode::InvalidRequest,
             ShareStateError::UnknownPartition => ErrorCode::UnknownTopicOrPartition,
-            ShareStateError::Unserved(error) => error,
+            ShareStateError::Coordinator(error) => error,
         }
     }
 
     pub fn message(self) -> &'static str {
         match self {
             ShareStateError::FencedLeaderEpoch => "A later leader of the partition has read the state.",
-            ShareStateError::FencedStateEpoch => "The group has begun anew with this partition.",
+            ShareStateError::FencedStateEpoch => "The share partition was initialized again with a newer state epoch.",
             ShareStateError::NegativeLeaderEpoch => "LeaderEpoch is negative.",
             ShareStateError::NegativePartition => "Partition is negative.",
             ShareStateError::NegativeStateEpoch => "StateEpoch is negative.",
             ShareStateError::NotInitialized => "The group has no state of this partition.",
             ShareStateError::UnknownPartition => "There is no such partition.",
-            ShareStateError::Unserved(_) => "The share coordinator could not serve the request.",
+            ShareStateError::Coordinator(_) => "The share coordinator could not serve the request.",
         }
     }
 }
 
 impl ShareStateRequest {
-    pub fn refused(&self, error: ShareStateError) -> ShareStateAnswer {
+    pub fn refused(&self, error: ShareStateError) -> ShareStateResponse {
         match self.operation {
-            Operation::Delete | Operation::Initialize { .. } | Operation::Write(_) => {
-                ShareStateAnswer::Done(Err(error))
+            StateOperation::Delete | StateOperation::Initialize { .. } | StateOperation::Write(_) => {
+                ShareStateResponse::Done(Err(error))
             }
-            Operation::Read { .. } => ShareStateAnswer::Read(Err(error)),
-            Operation::ReadSummary => ShareStateAnswer::Summary(Err(error)),
+            StateOperation::Read { .. } => ShareStateResponse::Read(Err(error)),
+            StateOperation::ReadSummary => ShareStateResponse::Summary(Err(error)),
         }
     }
 }
 
-impl machine::Answer for ShareStateAnswer {
-    /// As Kafka's `CoordinatorOperationExceptionHelper`.
-    fn fail(&mut self, failure: Failure) {
-        let error = ShareStateError::Unserved(match failure {
-            Failure::Lost => ErrorCode::NotCoordinator,
-            Failure::NotEnoughReplicas | Failure::TimedOut => ErrorCode::CoordinatorNotAvailable,
-            Failure::NotInTransaction | Failure::ProducerRefused | Failure::TooLarge => ErrorCode::UnknownServerError,
+impl coordinator_runtime::Response for ShareStateResponse {
+    /// Maps a write failure to an error code, like Kafka's `CoordinatorOperationExceptionHelper`.
+    fn fail(&mut self, failure: WriteFailure) {
+        let error = ShareStateError::Coordinator(match failure {
+            WriteFailure::Unloaded => ErrorCode::NotCoordinator,
+            WriteFailure::NotEnoughReplicas | WriteFailure::TimedOut => ErrorCode::CoordinatorNotAvailable,
+            WriteFailure::NotInTransaction | WriteFailure::ProducerFenced | WriteFailure::TooLarge => {
+                ErrorCode::UnknownServerError
+            }
         });
         match self {
-            ShareStateAnswer::Done(done) => *done = Err(error),
-            ShareStateAnswer::Read(read) => *read = Err(error),
-            ShareStateAnswer::Summary(summary) => *summary = Err(error),
+            ShareStateResponse::Done(done) => *done = Err(error),
+            ShareStateResponse::Read(read) => *read = Err(error),
+            ShareStateResponse::Summary(summary) => *summary = Err(error),
         }
     }
 }
 
-impl ShareStateAnswer {
+impl ShareStateResponse {
     pub fn error(&self) -> Option<ShareStateError> {
         match self {
-            ShareStateAnswer::Done(done) => done.err(),
-            ShareStateAnswer::Read(read) => read.as_ref().err().copied(),
-            ShareStateAnswer::Summary(summary) => summary.err(),
+            ShareStateResponse::Done(done) => done.err(),
+            ShareStateResponse::Read(read) => read.as_ref().err().copied(),
+            ShareStateResponse::Summary(summary) => summary.err(),
         }
     }
 
     pub fn into_done(self) -> Result<(), ShareStateError> {
         match self {
-            ShareStateAnswer::Done(done) => done,
+            ShareStateResponse::Done(done) => done,
             other => other.mismatch(),
         }
     }
 
     pub fn into_read(self) -> Result<ReadState, ShareStateError> {
         match self {
-            ShareStateAnswer::Read(read) => read,
+            ShareStateResponse::Read(read) => read,
             other => other.mismatch(),
         }
     }
 
-    pub fn into_summary(self) -> Result<Summary, ShareStateError> {
+    pub fn into_summary(self) -> Result<StateSummary, ShareStateError> {
         match self {
-            ShareStateAnswer::Summary(summary) => summary,
+            ShareStateResponse::Summary(summary) => summary,
             other => other.mismatch(),
         }
     }
 
     fn mismatch(self) -> ! {
-        panic!("a ticket got the answer to another request: {self:?}")
+        panic!("the response is of another API than the request: {self:?}")
     }
 }

@@ -1,107 +1,108 @@
-//! One partition of `__transaction_state`, from loading to the loss of leadership. This is all that the server calls.
+//! The transaction coordinator for one partition of `__transaction_state`, from loading until the leadership is lost.
+//! It is the server's only entry point.
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use coordinator_runtime::{CoordinatorRuntime, Now, PartitionWriter, RuntimeLimits, StateMachine, TooManyRequests};
 use env::Instant;
-use machine::{Full, Limits, Machine, MachineLog, Now, Runner};
 use protocol::ErrorCode;
 use record::{Offset, ProducerId};
 
-use super::transactions::Transactions;
+use super::state_machine::Transactions;
 use super::{
-    Partitions, Producer, ReplayError, Transaction, TransactionAnswer, TransactionConfig, TransactionRecord,
-    TransactionRequest,
+    Partitions, Producer, ReplayError, Transaction, TransactionConfig, TransactionRecord, TransactionRequest,
+    TransactionResponse,
 };
-use crate::stage::Stage;
+use crate::shard_lifecycle::ShardState;
 
-/// Answers that are to be sent now, in this order.
-pub type Answers<T> = Vec<(T, TransactionAnswer)>;
+/// Responses that the caller must send now, in this order.
+pub type Responses<T> = Vec<(T, TransactionResponse)>;
 
-/// The transactional ids of one partition. A ticket `T` stands for whoever waits, and comes back exactly once.
+/// The transactional ids of one partition. `T` is the caller's handle for a request, and comes back with the response.
 pub struct TransactionShard<T> {
     config: Arc<TransactionConfig>,
-    stage: Stage<Transactions<T>, Transactions<T>>,
-    /// Transactions whose outcome is decided, each with the log's end behind its record. Nobody may hear of the outcome
-    /// before that is committed.
+    state: ShardState<Transactions<T>, Transactions<T>>,
+    /// Prepared transactions, each with the log end offset that must be committed before its markers may be sent.
     decided: VecDeque<(Offset, Arc<str>)>,
 }
 
-/// The end of a transaction, to be written to each of its partitions. When all of them have it, call
-/// [`TransactionShard::complete`], again and again until that returns true.
+/// The markers to write for a transaction. Afterwards, call [`TransactionShard::complete`] until it returns true.
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub struct Markers {
+pub struct TxnMarkers {
     pub transactional_id: Arc<str>,
     pub producer: Producer,
     pub commits: bool,
-    /// `transaction.version`, by whose rules the partitions judge the marker.
+    /// The `transaction.version`, which determines how the partitions validate the marker.
     pub version: i16,
     pub partitions: Partitions,
 }
 
 impl<T> TransactionShard<T> {
-    /// The partition must still be loaded, and refuses every request until then. `version` is the finalized
-    /// `transaction.version`.
+    /// Creates a shard that rejects every request until it is loaded. `version` is the finalized `transaction.version`.
     pub fn new(config: Arc<TransactionConfig>, version: i16) -> TransactionShard<T> {
         let transactions = Transactions::new(config.clone(), version);
-        TransactionShard { config, stage: Stage::Loading(transactions), decided: VecDeque::new() }
+        TransactionShard { config, state: ShardState::Loading(transactions), decided: VecDeque::new() }
     }
 
-    /// Takes one record of the partition, in the order of the log, control records left out.
+    /// Replays one record, in log order. The caller skips control records.
     pub fn replay(&mut self, offset: Offset, key: Option<&[u8]>, value: Option<&[u8]>) -> Result<(), ReplayError> {
-        let transactions = self.stage.loading();
+        let transactions = self.state.loading();
         let replayed = TransactionRecord::replay(key, value);
         match replayed.inspect_err(|error| tracing::error!(%offset, ?error, "a transaction's record cannot be read"))? {
             Some(record) => transactions.apply(&record),
-            None => tracing::warn!(%offset, "ignored a record of a version that this broker does not know"),
+            None => tracing::warn!(%offset, "skipped a record of an unknown version"),
         }
         Ok(())
     }
 
-    /// The whole log has been replayed.
+    /// Activates the shard after the whole log has been replayed.
     pub fn loaded(&mut self, log_end: Offset, high_watermark: Offset, now: Now) {
-        let limits = Limits { tickets_max: self.config.tickets_max, commit_timeout: self.config.commit_timeout };
-        let mut transactions = self.stage.end_loading();
+        let limits = RuntimeLimits {
+            pending_requests_max: self.config.pending_requests_max,
+            commit_timeout: self.config.commit_timeout,
+        };
+        let mut transactions = self.state.end_loading();
         transactions.loaded(now);
         let prepared = transactions.take_prepared().into_iter();
         self.decided = prepared.map(|transactional_id| (log_end, transactional_id)).collect();
-        self.stage = Stage::Active(Runner::new(transactions, log_end, high_watermark, limits));
+        self.state = ShardState::Active(CoordinatorRuntime::new(transactions, log_end, high_watermark, limits));
     }
 
-    /// The cluster has finalized this `transaction.version`.
+    /// Updates the finalized `transaction.version`.
     pub fn set_version(&mut self, version: i16) {
-        let transactions = match &mut self.stage {
-            Stage::Loading(transactions) => transactions,
-            Stage::Active(runner) => runner.machine_mut(),
-            Stage::Lost => return,
+        let transactions = match &mut self.state {
+            ShardState::Loading(transactions) => transactions,
+            ShardState::Active(runtime) => runtime.machine_mut(),
+            ShardState::Unloaded => return,
         };
         transactions.version = version;
     }
 
     pub fn request(
         &mut self,
-        log: &mut dyn MachineLog<TransactionRecord>,
+        log: &mut dyn PartitionWriter<TransactionRecord>,
         request: TransactionRequest,
-        ticket: T,
+        handle: T,
         now: Now,
-    ) -> Answers<T> {
+    ) -> Responses<T> {
         if let Some(error) = self.refused(&request) {
-            return vec![(ticket, request.refused(error))];
+            return vec![(handle, request.refused(error))];
         }
-        let Stage::Active(runner) = &mut self.stage else { panic!("a partition that loads refuses every request") };
+        let ShardState::Active(runtime) = &mut self.state else { panic!("only an active shard gets this far") };
         let full = request.refused(ErrorCode::CoordinatorNotAvailable);
-        let decided = runner.request(log, now, ticket, |transactions, ticket, step| {
-            transactions.decide(request, ticket, now, step);
+        let decided = runtime.request(log, now, handle, |transactions, handle, step| {
+            transactions.decide(request, handle, now, step);
         });
         let answers = match decided {
             Ok(answers) => answers,
-            Err(Full(ticket)) => vec![(ticket, full)],
+            Err(TooManyRequests(handle)) => vec![(handle, full)],
         };
-        self.stage.note_if_lost();
+        self.state.check_unloaded();
         self.note_prepared();
         answers
     }
 
-    /// Refuses requests without a look at their transactional id. Errors of the request itself come first, as in Kafka.
+    /// Rejects a request for reasons independent of the transaction's state. As in Kafka, validation comes first.
     fn refused(&self, request: &TransactionRequest) -> Option<ErrorCode> {
         if request.transactional_id().is_empty() {
             return Some(ErrorCode::InvalidRequest);
@@ -111,36 +112,37 @@ impl<T> TransactionShard<T> {
         {
             return Some(ErrorCode::InvalidTransactionTimeout);
         }
-        match &self.stage {
-            Stage::Active(_) => None,
-            Stage::Loading(_) => Some(ErrorCode::CoordinatorLoadInProgress),
-            Stage::Lost => Some(ErrorCode::NotCoordinator),
+        match &self.state {
+            ShardState::Active(_) => None,
+            ShardState::Loading(_) => Some(ErrorCode::CoordinatorLoadInProgress),
+            ShardState::Unloaded => Some(ErrorCode::NotCoordinator),
         }
     }
 
-    /// Gives the partition a producer id, after [`TransactionAnswer::NeedsProducerId`] or if
-    /// [`Self::take_lacks_producer_id`] says so.
+    /// Gives the shard a new producer id, after [`TransactionResponse::NeedsProducerId`] or when
+    /// [`Self::take_lacks_producer_id`] returns true.
     pub fn give_producer_id(&mut self, id: ProducerId) {
-        if let Some(transactions) = self.stage.machine_mut() {
+        if let Some(transactions) = self.state.machine_mut() {
             transactions.give_producer_id(id);
         }
     }
 
-    /// Whether a transaction can be aborted only with another producer id. Each sweep that meets one says so once.
+    /// Whether aborting a timed-out transaction needs a new producer id. Reading the flag clears it.
     pub fn take_lacks_producer_id(&mut self) -> bool {
-        self.stage.machine_mut().is_some_and(Transactions::take_lacks_producer_id)
+        self.state.machine_mut().is_some_and(Transactions::take_lacks_producer_id)
     }
 
-    /// The ends of transactions that are to be written now.
-    pub fn take_markers(&mut self) -> Vec<Markers> {
-        let Stage::Active(runner) = &self.stage else { return Vec::new() };
+    /// Returns the transaction markers that the caller must write now.
+    pub fn take_markers(&mut self) -> Vec<TxnMarkers> {
+        let ShardState::Active(runtime) = &self.state else { return Vec::new() };
         let mut markers = Vec::new();
-        while let Some((_, transactional_id)) = self.decided.pop_front_if(|(end, _)| *end <= runner.committed_end()) {
-            // After a load an id may be twice in the queue. Its entry tells what is left to do.
-            let Some(entry) = runner.machine().find(&transactional_id).filter(|entry| entry.state.is_prepared()) else {
+        while let Some((_, transactional_id)) = self.decided.pop_front_if(|(end, _)| *end <= runtime.high_watermark()) {
+            // After a load, an id may be queued twice, so check that its transaction is still prepared.
+            let Some(entry) = runtime.machine().find(&transactional_id).filter(|entry| entry.state.is_prepared())
+            else {
                 continue;
             };
-            markers.push(Markers {
+            markers.push(TxnMarkers {
                 producer: entry.producer,
                 commits: entry.state.is_commit(),
                 version: entry.client_version,
@@ -151,15 +153,14 @@ impl<T> TransactionShard<T> {
         markers
     }
 
-    /// Completes a transaction whose partitions all have the marker. False if the log did not take that: then call this
-    /// again.
+    /// Completes a transaction whose markers are all written. Returns false if the append failed and must be retried.
     pub fn complete(
         &mut self,
-        log: &mut dyn MachineLog<TransactionRecord>,
-        markers: &Markers,
+        log: &mut dyn PartitionWriter<TransactionRecord>,
+        markers: &TxnMarkers,
         now: Now,
-    ) -> (bool, Answers<T>) {
-        let answers = self.stage.step(log, now, |transactions, step| {
+    ) -> (bool, Responses<T>) {
+        let answers = self.state.step(log, now, |transactions, step| {
             transactions.complete(&markers.transactional_id, markers.producer, now, step);
         });
         self.note_prepared();
@@ -167,52 +168,52 @@ impl<T> TransactionShard<T> {
         (!self.find(&markers.transactional_id).is_some_and(is_open), answers)
     }
 
-    /// The high watermark of the partition has moved.
-    pub fn committed(&mut self, high_watermark: Offset) -> Answers<T> {
-        self.stage.committed(high_watermark)
+    /// Advances the high watermark, and returns the responses that were waiting for it.
+    pub fn committed(&mut self, high_watermark: Offset) -> Responses<T> {
+        self.state.committed(high_watermark)
     }
 
-    /// When [`TransactionShard::tick`] is due. Every other call may change it.
+    /// When [`TransactionShard::tick`] must be called next. Any other call may change this time.
     pub fn next_deadline(&self) -> Option<Instant> {
-        self.stage.next_deadline(|transactions| transactions.timers.next_deadline())
+        self.state.next_deadline(|transactions| transactions.timers.next_deadline())
     }
 
-    /// Fires the timers that are due, and fails answers that have waited too long.
-    pub fn tick(&mut self, log: &mut dyn MachineLog<TransactionRecord>, now: Now) -> Answers<T> {
+    /// Fires the timers that are due, and fails deferred responses that have timed out.
+    pub fn tick(&mut self, log: &mut dyn PartitionWriter<TransactionRecord>, now: Now) -> Responses<T> {
         let pop_due = |transactions: &mut Transactions<T>| transactions.timers.pop_due(now.at);
         let answers =
-            self.stage.tick(log, now, pop_due, |transactions, timer, step| transactions.timer(timer, now, step));
+            self.state.tick(log, now, pop_due, |transactions, timer, step| transactions.timer(timer, now, step));
         self.note_prepared();
         answers
     }
 
     pub fn is_loading(&self) -> bool {
-        matches!(self.stage, Stage::Loading(_))
+        matches!(self.state, ShardState::Loading(_))
     }
 
-    /// All tickets have been answered, and the partition must be loaded anew.
-    pub fn is_lost(&self) -> bool {
-        self.stage.is_lost()
+    /// Whether the shard was unloaded: all requests have their responses, and the partition must be loaded again.
+    pub fn is_unloaded(&self) -> bool {
+        self.state.is_unloaded()
     }
 
     pub fn find(&self, transactional_id: &str) -> Option<&Transaction> {
-        self.stage.machine()?.find(transactional_id)
+        self.state.machine()?.find(transactional_id)
     }
 
     /// All transactional ids of the partition, in order; none while it loads.
     pub fn all(&self) -> impl Iterator<Item = (&Arc<str>, &Transaction)> {
-        self.stage.machine().into_iter().flat_map(Transactions::all)
+        self.state.machine().into_iter().flat_map(Transactions::all)
     }
 
-    /// This broker leads the partition no longer.
-    pub fn resign(mut self) -> Answers<T> {
-        self.stage.resign()
+    /// Unloads the shard because this broker no longer leads the partition.
+    pub fn resign(mut self) -> Responses<T> {
+        self.state.resign()
     }
 
-    /// Call this after each step that writes: its outcomes wait until the records are committed.
+    /// Queues newly prepared transactions until their records are committed. It must be called after every write.
     fn note_prepared(&mut self) {
-        let Some(runner) = self.stage.active() else { return };
-        let (prepared, end) = (runner.machine_mut().take_prepared(), runner.written());
+        let Some(runtime) = self.state.active() else { return };
+        let (prepared, end) = (runtime.machine_mut().take_prepared(), runtime.written());
         self.decided.extend(prepared.into_iter().map(|transactional_id| (end, transactional_id)));
     }
 }

@@ -1,16 +1,16 @@
-//! CLOCK_MONOTONIC and the wall clock of the machine. Tasks wake within a millisecond after their time.
+//! The real clock: CLOCK_MONOTONIC and the host's wall clock. Timers have a resolution of one millisecond.
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use super::calls;
+use super::syscalls;
 use crate::{BoxFuture, Instant};
 
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Clock;
 
 impl crate::Clock for Clock {
-    /// The time since the machine was started. Every request asks several times, so nothing is subtracted.
+    /// The time since the host booted. No process start time is subtracted, since this is on every request's path.
     fn now(&self) -> Instant {
-        Instant(calls::monotonic_nanos())
+        Instant(syscalls::monotonic_nanos())
     }
 
     fn wall_ms(&self) -> i64 {

@@ -1,5 +1,6 @@
-//! Tasks on tokio, each worker on a thread of its own. A panic in either ends the process, since a broker whose
-//! controller, heartbeats or committer are dead must not look alive. Only the task of a connection dies alone.
+//! Runs tasks on tokio, and each worker on its own thread. A panic in either aborts the process, since a broker without
+//! its controller, heartbeats or journal writer must not look alive. A panic in a connection's task closes only that
+//! connection.
 use std::io::Write;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -10,7 +11,7 @@ use std::thread::{self, Thread};
 use tokio::runtime::Handle;
 
 use super::Clock;
-use crate::spawn::{Busy, Next, Worker, WorkerHandle};
+use crate::spawn::{Next, ThreadUsage, Worker, WorkerHandle};
 use crate::{BoxFuture, Clock as _};
 
 #[derive(Clone, Debug)]
@@ -19,7 +20,7 @@ pub struct Spawn {
     is_shutting_down: Arc<AtomicBool>,
 }
 
-/// Dropping this tells the tasks that their runtime shuts down. It then drops them in any order, so a task that panics
+/// Signals on drop that the runtime is shutting down. Tokio then drops tasks in any order, and a task that panics
 /// because another one is gone must not turn a normal exit into an abort.
 #[derive(Default)]
 pub(super) struct ShutdownGuard(Arc<AtomicBool>);
@@ -53,44 +54,42 @@ impl crate::Spawn for Spawn {
     fn connection(&self, future: BoxFuture<()>) {
         self.tokio.spawn(async move {
             if panics(future).await {
-                tell(format_args!(
-                    "the task of a connection panicked; that connection is closed, and the others go on"
-                ));
+                report(format_args!("the task of a connection panicked; only that connection is closed"));
             }
         });
     }
 
     fn worker(&self, name: &'static str, worker: Box<dyn Worker>) -> WorkerHandle {
-        let doorbell = Arc::new(Doorbell::default());
-        let (handle, stopped) = WorkerHandle::new(doorbell.clone().into());
+        let signal = Arc::new(WakeSignal::default());
+        let (handle, stopped) = WorkerHandle::new(signal.clone().into());
         let run = move || {
-            doorbell.thread.get_or_init(thread::current);
-            // Nothing of the worker is used after a panic: the process ends.
-            if catch_unwind(AssertUnwindSafe(|| run(worker, &doorbell))).is_err() {
+            signal.thread.get_or_init(thread::current);
+            // Unwind safety does not matter here, because the process aborts after a panic.
+            if catch_unwind(AssertUnwindSafe(|| run(worker, &signal))).is_err() {
                 abort("worker", name);
             }
             stopped();
         };
         let started = thread::Builder::new().name(name.to_owned()).spawn(run);
-        started.unwrap_or_else(|error| panic!("the system gives no thread for the worker `{name}`: {error}"));
+        started.unwrap_or_else(|error| panic!("cannot start a thread for the worker `{name}`: {error}"));
         handle
     }
 
-    fn busy(&self) -> Option<Busy> {
+    fn busy(&self) -> Option<ThreadUsage> {
         let metrics = self.tokio.metrics();
         let threads = metrics.num_workers();
-        Some(Busy { threads, time: (0..threads).map(|thread| metrics.worker_total_busy_duration(thread)).sum() })
+        Some(ThreadUsage { threads, time: (0..threads).map(|thread| metrics.worker_total_busy_duration(thread)).sum() })
     }
 }
 
-fn run(mut worker: Box<dyn Worker>, doorbell: &Doorbell) {
+fn run(mut worker: Box<dyn Worker>, signal: &WakeSignal) {
     loop {
-        // Reset before the step, so that a ring during the step leads to another one.
-        doorbell.rung.swap(false, Ordering::AcqRel);
+        // The flag is cleared before the step, so that a wake-up during the step causes another step.
+        signal.is_woken.swap(false, Ordering::AcqRel);
         match worker.step() {
             Next::Again => {}
             Next::At(at) => {
-                while !doorbell.rung.load(Ordering::Acquire) {
+                while !signal.is_woken.load(Ordering::Acquire) {
                     let left = at.since(Clock.now());
                     if left.is_zero() {
                         break;
@@ -99,7 +98,7 @@ fn run(mut worker: Box<dyn Worker>, doorbell: &Doorbell) {
                 }
             }
             Next::Idle => {
-                while !doorbell.rung.load(Ordering::Acquire) {
+                while !signal.is_woken.load(Ordering::Acquire) {
                     thread::park();
                 }
             }
@@ -109,20 +108,20 @@ fn run(mut worker: Box<dyn Worker>, doorbell: &Doorbell) {
 }
 
 #[derive(Default)]
-struct Doorbell {
-    rung: AtomicBool,
-    /// Empty until the thread has begun. The first step needs no ring.
+struct WakeSignal {
+    is_woken: AtomicBool,
+    /// The worker's thread, once it has started. Its first step runs without a wake-up.
     thread: OnceLock<Thread>,
 }
 
-impl Wake for Doorbell {
+impl Wake for WakeSignal {
     fn wake(self: Arc<Self>) {
         self.wake_by_ref();
     }
 
     fn wake_by_ref(self: &Arc<Self>) {
-        // Only the first ring since the step began needs the system call; the others see that it was rung.
-        if !self.rung.swap(true, Ordering::AcqRel)
+        // Only the first wake-up since the step began needs a system call to unpark the thread.
+        if !self.is_woken.swap(true, Ordering::AcqRel)
             && let Some(thread) = self.thread.get()
         {
             thread.unpark();
@@ -130,13 +129,13 @@ impl Wake for Doorbell {
     }
 }
 
-/// Writes to stderr if possible. `eprintln!` would panic if not, and the process would go on without its worker.
-fn tell(text: std::fmt::Arguments<'_>) {
+/// Writes to stderr and ignores errors. `eprintln!` would panic on an error, and so skip the abort that follows.
+fn report(text: std::fmt::Arguments<'_>) {
     let _ = writeln!(std::io::stderr(), "ottla: {text}");
 }
 
 fn abort(kind: &str, name: &str) -> ! {
-    tell(format_args!("the {kind} `{name}` panicked; the process ends, since it cannot keep its promises"));
+    report(format_args!("the {kind} `{name}` panicked; aborting the process"));
     std::process::abort()
 }
 

@@ -1,17 +1,17 @@
-//! The simulated world: a disk that loses what was not synced, a network that delays and cuts, a clock that jumps, and
-//! one thread that runs every node of a cluster. Nothing in it reads the machine: one seed gives one history.
-mod chance;
+//! The deterministic simulator: disks that lose unsynced data, a network with delays and partitions, clocks that jump,
+//! and a single thread that runs all nodes of a cluster. The same seed always produces the same run.
 mod clock;
-mod core;
 pub mod disk;
-mod machine;
+mod event_queue;
+mod host;
 mod net;
+mod random;
 mod settings;
+mod simulator_event_loop;
 mod thread;
-mod world;
 
-pub use chance::Chance;
 pub use disk::Disk;
-pub use machine::Machine;
+pub use host::Host;
+pub use random::SeededRng;
 pub use settings::{Settings, Trace};
-pub use world::{Report, World, simulate};
+pub use simulator_event_loop::{Report, World, simulate};

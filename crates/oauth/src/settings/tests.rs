@@ -1,4 +1,4 @@
-//! Configurations as users write them for Kafka, and what each mistake is told.
+//! Tests parsing of Kafka's OAuth client configs, and the error message for each mistake.
 use std::collections::BTreeMap;
 
 use super::*;
@@ -6,9 +6,9 @@ use super::*;
 const MODULE: &str = "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required";
 const URL: (&str, &str) = (ENDPOINT_URL, "https://issuer.example/token");
 
-fn read(values: &[(&str, &str)], options: &str) -> Result<TokenSettings, WrongValue> {
+fn read(values: &[(&str, &str)], options: &str) -> Result<TokenSettings, InvalidConfig> {
     let values: BTreeMap<&str, &str> = values.iter().copied().collect();
-    let login = Login::parse(&format!("{MODULE} {options};")).unwrap();
+    let login = JaasConfig::parse(&format!("{MODULE} {options};")).unwrap();
     TokenSettings::read(&|key| values.get(key).map(|value| (*value).to_owned()), &login)
 }
 
@@ -76,7 +76,7 @@ fn each_mistake_names_its_key_and_the_remedy() {
         (vec![URL, (retriever, "com.example.Own")], retriever, "com.example.Own, and Ottla has no JVM"),
         (vec![(ENDPOINT_URL, "file:///token"), bearer], ENDPOINT_URL, "must not be a file"),
         (vec![URL, bearer], "sasl.oauthbearer.assertion.private.key.file", "must be set"),
-        (vec![URL, ("sasl.login.retry.backoff.ms", "soon")], "sasl.login.retry.backoff.ms", "soon is none"),
+        (vec![URL, ("sasl.login.retry.backoff.ms", "soon")], "sasl.login.retry.backoff.ms", "soon is not"),
     ] {
         let options = if why.contains("soon") { "clientId=a clientSecret=b" } else { "" };
         let (wrong, rule, remedy) = read(&values, options).unwrap_err();

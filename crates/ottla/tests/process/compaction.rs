@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 use protocol::Records;
 use record::{BatchBuilder, Batches, Compression, Timestamp};
 
-use crate::broker::{Broker, Home, PATIENCE, QUIET};
-use crate::wire::{Wire, fetch, produce};
+use crate::broker::{Broker, QUIET, TIMEOUT, TestDir};
+use crate::raw_client::{RawClient, fetch, produce};
 
 const KEYS: usize = 500;
 const ROUNDS: usize = 12;
@@ -19,27 +19,27 @@ const COMPACTING: [&str; 6] = [
     "log.segment.bytes=1048576",
 ];
 
-/// A record for every key, of 800 bytes each.
-fn write_round(wire: &mut Wire, round: usize) {
+/// Produces one record of 800 bytes for every key.
+fn write_round(wire: &mut RawClient, round: usize) {
     let mut batch = BatchBuilder::new(Compression::None);
     for key in 0..KEYS {
         let value = format!("{round:0800}");
         batch.append(Timestamp(1), Some(format!("key-{key}").as_bytes()), Some(value.as_bytes()));
     }
     let mut request = produce("");
-    request.topic_data[0].partition_data[0].records = Some(Records::Here(batch.build().into()));
+    request.topic_data[0].partition_data[0].records = Some(Records::InMemory(batch.build().into()));
     assert_eq!(wire.ask(&request, 9).unwrap().responses[0].partition_responses[0].error_code, 0);
 }
 
-/// The number of records, and the round of the newest record of each key.
-fn read(wire: &mut Wire) -> (usize, BTreeMap<String, usize>) {
+/// Consumes the topic. Returns the number of records, and for each key the round that wrote its newest record.
+fn read(wire: &mut RawClient) -> (usize, BTreeMap<String, usize>) {
     let end = (KEYS * ROUNDS) as i64;
     let (mut count, mut from, mut newest) = (0, 0, BTreeMap::new());
     while from < end {
         let response = wire.ask(&fetch(from, 0), 12).unwrap();
         let partition = &response.responses[0].partitions[0];
         assert_eq!(partition.error_code, 0);
-        let Some(Records::Here(bytes)) = &partition.records else { panic!("records are never null") };
+        let Some(Records::InMemory(bytes)) = &partition.records else { panic!("records are never null") };
         assert!(!bytes.is_empty(), "nothing at {from}, below the end");
         for batch in Batches::new(bytes) {
             let batch = batch.unwrap();
@@ -57,18 +57,18 @@ fn read(wire: &mut Wire) -> (usize, BTreeMap<String, usize>) {
 
 #[test]
 fn a_compacted_topic_keeps_the_newest_of_every_key_while_it_runs_and_after_a_kill() {
-    let home = Home::new("compaction");
+    let home = TestDir::new("compaction");
     let arguments = [QUIET, &COMPACTING].concat();
     let broker = Broker::start_with(&home, &arguments);
-    let mut wire = Wire::connect(broker.address);
+    let mut wire = RawClient::connect(broker.address);
     wire.create_topic();
     (0..ROUNDS).for_each(|round| write_round(&mut wire, round));
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     let left = loop {
         let (count, newest) = read(&mut wire);
         assert_eq!(newest.len(), KEYS);
         assert!(newest.values().all(|round| *round == ROUNDS - 1), "{newest:?}");
-        // Two rounds fill a segment, and the last one is not compacted.
+        // Two rounds fill a segment, and the active segment is not compacted.
         if count <= 5 * KEYS {
             break count;
         }
@@ -77,6 +77,6 @@ fn a_compacted_topic_keeps_the_newest_of_every_key_while_it_runs_and_after_a_kil
     };
     broker.kill();
     let broker = Broker::start_with(&home, &arguments);
-    let (count, newest) = read(&mut Wire::connect(broker.address));
+    let (count, newest) = read(&mut RawClient::connect(broker.address));
     assert!(count <= left && newest.values().all(|round| *round == ROUNDS - 1), "{count}: {newest:?}");
 }

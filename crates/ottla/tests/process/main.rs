@@ -1,24 +1,26 @@
-//! Tests of the whole process: good and refused starts, stops, and the data afterwards. Each test runs the built binary with
-//! ports and directories of its own.
+//! Tests of the whole process: startup and its errors, shutdown, and the data afterwards. Each test runs the built
+//! binary with ports and directories of its own.
+mod api_docs_page;
 mod broker;
-mod commands;
+mod cluster_expansion;
+mod command_signals;
 mod compaction;
 mod completions;
-mod descriptors;
-mod formatted;
-mod growth;
-mod inspect;
+mod dev_cluster;
+mod duplicate_broker_id;
+mod earlier_releases;
+mod foreign_protocols_and_variables;
+mod kafka_storage_format;
+mod log_commands;
 mod log_dirs;
+mod log_levels;
 mod metrics;
-mod odd_kernels;
-mod one_id_twice;
-mod past;
-mod refusals;
-mod roles;
-mod secured;
-mod several;
-mod small_machines;
-mod starts;
-mod stops;
-mod strangers;
-mod wire;
+mod open_file_limit;
+mod process_roles;
+mod raw_client;
+mod resource_limits;
+mod security_init;
+mod shutdown;
+mod startup;
+mod startup_errors;
+mod syscall_faults;

@@ -1,4 +1,4 @@
-//! One function each way for every codec, over the crates that implement them.
+//! Dispatches compression and chunked decompression to the library of each codec.
 
 use std::cell::RefCell;
 use std::io::Cursor;
@@ -10,21 +10,21 @@ use zstd::stream::raw::{DParameter, Decoder, InBuffer, Operation, OutBuffer};
 
 use super::{Compression, CompressionError, gzip, lz4, snappy};
 
-/// gzip and zstd give about this much at once. The blocks of lz4 and snappy are as large as their writer made them.
-pub(super) const PIECE_BYTES: usize = 64 << 10;
+/// The approximate output of one gzip or zstd step. For lz4 and snappy, a step is one block of the writer's size.
+pub(super) const CHUNK_BYTES: usize = 64 << 10;
 
-/// `zstd`'s own limit for a decoder that was not told otherwise, and so Kafka's.
+/// The default window limit of a zstd decoder, which Kafka also uses.
 const ZSTD_WINDOW_LOG_MAX: u32 = 27;
 
-/// What a decoder may keep from one body to the next.
+/// Decoders that are reused from one batch to the next.
 #[derive(Default)]
 pub(super) struct Decoders {
     snappy: snap::raw::Decoder,
     zstd: Option<Decoder<'static>>,
 }
 
-/// Where the codec stands in one body.
-pub(super) enum Source<'a> {
+/// The decompression state within one batch body.
+pub(super) enum DecoderState<'a> {
     None(&'a [u8]),
     Gzip(Box<gzip::Members<'a>>),
     Snappy(snappy::Stream<'a>),
@@ -32,9 +32,9 @@ pub(super) enum Source<'a> {
     Zstd { bytes: &'a [u8], read: usize },
 }
 
-/// What one call has read.
-pub(super) struct Piece {
-    /// How many of the compressed bytes were read.
+/// The result of decompressing one chunk.
+pub(super) struct Chunk {
+    /// How many compressed bytes were consumed.
     pub read_bytes: usize,
     pub is_last: bool,
 }
@@ -44,36 +44,36 @@ impl Decoders {
         &mut self,
         compression: Compression,
         bytes: &'a [u8],
-    ) -> Result<Source<'a>, CompressionError> {
+    ) -> Result<DecoderState<'a>, CompressionError> {
         Ok(match compression {
-            Compression::None => Source::None(bytes),
-            Compression::Gzip => Source::Gzip(Box::new(gzip::Members::new(bytes)?)),
-            Compression::Snappy => Source::Snappy(snappy::Stream::new(bytes)?),
-            Compression::Lz4 => Source::Lz4(lz4::Frame::new(bytes)?),
+            Compression::None => DecoderState::None(bytes),
+            Compression::Gzip => DecoderState::Gzip(Box::new(gzip::Members::new(bytes)?)),
+            Compression::Snappy => DecoderState::Snappy(snappy::Stream::new(bytes)?),
+            Compression::Lz4 => DecoderState::Lz4(lz4::Frame::new(bytes)?),
             Compression::Zstd => {
                 self.begin_zstd().map_err(|error| corrupt(Compression::Zstd, error))?;
-                Source::Zstd { bytes, read: 0 }
+                DecoderState::Zstd { bytes, read: 0 }
             }
         })
     }
 
-    /// Appends the next piece to `out`: a block, or about `PIECE_BYTES`; it may be empty. `left_bytes_max` is what
-    /// the caller would still take: a block that claims more is not even begun.
+    /// Appends the next decompressed chunk to `out`: one block, or about `CHUNK_BYTES`, or nothing. A block that
+    /// declares more than `left_bytes_max` is rejected before it is decompressed.
     pub(super) fn more(
         &mut self,
-        source: &mut Source<'_>,
+        source: &mut DecoderState<'_>,
         left_bytes_max: usize,
         out: &mut Vec<u8>,
-    ) -> Result<Piece, CompressionError> {
+    ) -> Result<Chunk, CompressionError> {
         match source {
-            Source::None(bytes) => {
+            DecoderState::None(bytes) => {
                 out.extend_from_slice(bytes);
-                Ok(Piece { read_bytes: std::mem::take(bytes).len(), is_last: true })
+                Ok(Chunk { read_bytes: std::mem::take(bytes).len(), is_last: true })
             }
-            Source::Gzip(members) => members.more(out),
-            Source::Snappy(stream) => stream.more(&mut self.snappy, left_bytes_max, out),
-            Source::Lz4(frame) => frame.more(out),
-            Source::Zstd { bytes, read } => self.zstd(bytes, read, out),
+            DecoderState::Gzip(members) => members.more(out),
+            DecoderState::Snappy(stream) => stream.more(&mut self.snappy, left_bytes_max, out),
+            DecoderState::Lz4(frame) => frame.more(out),
+            DecoderState::Zstd { bytes, read } => self.zstd(bytes, read, out),
         }
     }
 
@@ -89,26 +89,26 @@ impl Decoders {
         decoder.reinit()
     }
 
-    fn zstd(&mut self, bytes: &[u8], read: &mut usize, out: &mut Vec<u8>) -> Result<Piece, CompressionError> {
+    fn zstd(&mut self, bytes: &[u8], read: &mut usize, out: &mut Vec<u8>) -> Result<Chunk, CompressionError> {
         if bytes.is_empty() {
-            return Ok(Piece { read_bytes: 0, is_last: true }); // As in zstd-jni, an empty body is whole.
+            return Ok(Chunk { read_bytes: 0, is_last: true }); // As in zstd-jni, an empty body is valid.
         }
         let decoder = self.zstd.as_mut().expect("the body was begun");
-        out.reserve(PIECE_BYTES);
+        out.reserve(CHUNK_BYTES);
         let written = out.len();
         let mut input = InBuffer::around(&bytes[*read..]);
-        // The buffer appends to the vector's spare capacity and sets its length.
+        // `OutBuffer` writes into the vector's spare capacity and updates its length.
         let mut output = OutBuffer::around_pos(out, written);
         let more = decoder.run(&mut input, &mut output).map_err(|error| corrupt(Compression::Zstd, error))?;
         let read_bytes = input.pos();
         *read += read_bytes;
         let is_last = more == 0 && *read == bytes.len();
         if !is_last && read_bytes == 0 && out.len() == written {
-            // The decoder wants bytes that are not there.
-            let reason = "the frame is cut off".to_string();
+            // The decoder made no progress, so the input is incomplete.
+            let reason = "the frame is truncated".to_string();
             return Err(CompressionError::Corrupt { compression: Compression::Zstd, reason });
         }
-        Ok(Piece { read_bytes, is_last })
+        Ok(Chunk { read_bytes, is_last })
     }
 }
 
@@ -123,15 +123,15 @@ pub(super) fn compress(compression: Compression, level: Option<i32>, bytes: &[u8
 }
 
 thread_local! {
-    // The last compressors of this thread, with their levels: making one costs as much as compressing some kilobytes.
+    // This thread's cached compressors and their levels. Creating one costs as much as compressing a few kilobytes.
     static DEFLATE: RefCell<Option<(flate2::Compression, Compress)>> = const { RefCell::new(None) };
     static ZSTD: RefCell<Option<(i32, Compressor<'static>)>> = const { RefCell::new(None) };
 }
 
-/// zstd's tables are as large as what is compressed. Tables for more than this are not kept.
+/// A zstd compressor is cached only for inputs up to this size, since its tables grow with the input.
 const ZSTD_KEPT_BYTES_MAX: usize = 64 << 10;
 
-/// One frame. It says how large its content is, so that a reader makes room for no more.
+/// Writes one zstd frame. It includes the content size, so that readers can allocate exactly.
 fn zstd(level: i32, bytes: &[u8], out: &mut Vec<u8>) {
     let new = || Compressor::new(level).expect("the level is in zstd's range");
     let compress = |compressor: &mut Compressor<'_>| {
@@ -139,7 +139,7 @@ fn zstd(level: i32, bytes: &[u8], out: &mut Vec<u8>) {
         let at = out.len() as u64;
         let mut end = Cursor::new(out);
         end.set_position(at);
-        compressor.compress_to_buffer(bytes, &mut end).expect("room was made for the worst");
+        compressor.compress_to_buffer(bytes, &mut end).expect("the worst case was reserved");
     };
     if bytes.len() > ZSTD_KEPT_BYTES_MAX {
         return compress(&mut new());
@@ -153,10 +153,10 @@ fn zstd(level: i32, bytes: &[u8], out: &mut Vec<u8>) {
     });
 }
 
-/// The widest window that there is, which is Java's too.
+/// The largest deflate window, which Java also uses.
 const WINDOW_BITS: u8 = 15;
 
-/// One gzip member.
+/// Writes one gzip member.
 fn deflate(level: flate2::Compression, bytes: &[u8], out: &mut Vec<u8>) {
     DEFLATE.with_borrow_mut(|kept| {
         let (_, deflate) = match kept {
@@ -170,7 +170,7 @@ fn deflate(level: flate2::Compression, bytes: &[u8], out: &mut Vec<u8>) {
         loop {
             out.reserve(rest.len() / 2 + 256);
             let before = deflate.total_in();
-            let status = deflate.compress_vec(rest, out, FlushCompress::Finish).expect("room was made");
+            let status = deflate.compress_vec(rest, out, FlushCompress::Finish).expect("space was reserved");
             rest = &rest[(deflate.total_in() - before) as usize..];
             if status == Status::StreamEnd {
                 break;

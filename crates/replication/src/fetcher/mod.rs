@@ -1,7 +1,7 @@
-//! Fetchers: one task for each leader that this node follows, which asks for all partitions of that leader in one
-//! request. The metadata says which partitions to follow, and `Partition` what an answer does to its log.
-mod answer;
-mod run;
+//! Replica fetchers: one task for each leader broker, which fetches all partitions followed from that broker in one
+//! request.
+mod fetch_loop;
+mod response;
 mod session;
 
 use std::collections::BTreeMap;
@@ -17,12 +17,12 @@ use record::{BrokerId, LeaderEpoch, TopicId};
 use tokio::sync::Notify;
 
 use crate::Partition;
-use crate::brokers::LiveBrokers;
+use crate::live_brokers::LiveBrokers;
 
 /// How followers fetch: Kafka's `replica.fetch.*` and `replica.socket.timeout.ms`.
 #[derive(Clone, Debug)]
 pub struct FetchSettings {
-    /// `replica.fetch.backoff.ms`: the longest pause after an error.
+    /// `replica.fetch.backoff.ms`: the maximum backoff after an error.
     pub backoff_max: Duration,
     /// `replica.fetch.max.bytes`
     pub partition_bytes_max: i32,
@@ -34,7 +34,7 @@ pub struct FetchSettings {
     pub wait_max: Duration,
     /// `replica.socket.timeout.ms`
     pub request_timeout: Duration,
-    /// The node's links, which hear of the outcome of each fetch.
+    /// Tracks the health of connections to other nodes. The outcome of each fetch is reported to it.
     pub links: Links,
 }
 
@@ -53,64 +53,64 @@ impl Default for FetchSettings {
 }
 
 pub(crate) struct Fetchers {
-    common: Arc<Common>,
+    common: Arc<FetcherContext>,
     by_leader: Mutex<BTreeMap<BrokerId, Arc<Fetcher>>>,
 }
 
-/// What all fetchers of a node share.
-struct Common {
+/// The state that all replica fetchers of a node share.
+struct FetcherContext {
     env: Env,
     node: BrokerId,
     settings: FetchSettings,
-    cluster: ArcSwap<Cluster>,
+    cluster: ArcSwap<ClusterView>,
 }
 
-/// What fetchers need to know of the cluster.
+/// The part of the cluster metadata that replica fetchers need.
 #[derive(Clone)]
-pub(crate) struct Cluster {
+pub(crate) struct ClusterView {
     pub brokers: Arc<LiveBrokers>,
     pub metadata_version: MetadataVersion,
 }
 
-type Key = (TopicId, i32);
+type PartitionKey = (TopicId, i32);
 
 /// Fetches the partitions that one leader leads.
 struct Fetcher {
-    common: Arc<Common>,
+    common: Arc<FetcherContext>,
     leader: BrokerId,
-    followed: Mutex<BTreeMap<Key, Followed>>,
+    followed: Mutex<BTreeMap<PartitionKey, FollowedPartition>>,
     /// Notified when `followed` or the cluster has changed.
     changed: Notify,
 }
 
 /// A partition that this node follows, in one leader epoch.
 #[derive(Clone)]
-struct Followed {
+struct FollowedPartition {
     partition: Arc<Partition>,
     epoch: LeaderEpoch,
     /// The partition is not fetched before this time. An error sets it.
     due: Instant,
-    /// The next pause after an error.
-    pause: Duration,
+    /// The backoff to apply after the next error.
+    backoff: Duration,
 }
 
-/// The first pause after an error. Each further error doubles the pause.
-const PAUSE_MIN: Duration = Duration::from_millis(10);
+/// The initial backoff after a fetch error. Each further error doubles it.
+const BACKOFF_MIN: Duration = Duration::from_millis(10);
 
 impl Fetchers {
     pub fn new(env: Env, node: BrokerId, settings: FetchSettings) -> Self {
-        let cluster = Cluster { brokers: Arc::default(), metadata_version: MetadataVersion::OLDEST };
-        let common = Common { env, node, settings, cluster: ArcSwap::from_pointee(cluster) };
+        let cluster = ClusterView { brokers: Arc::default(), metadata_version: MetadataVersion::OLDEST };
+        let common = FetcherContext { env, node, settings, cluster: ArcSwap::from_pointee(cluster) };
         Self { common: Arc::new(common), by_leader: Mutex::default() }
     }
 
-    /// Takes in a change of the cluster: brokers have come, gone or moved.
-    pub fn cluster_changed(&self, cluster: Cluster) {
+    /// Updates the fetchers after brokers have registered, left or changed their addresses.
+    pub fn cluster_changed(&self, cluster: ClusterView) {
         self.common.cluster.store(Arc::new(cluster));
         self.by_leader.lock().values().for_each(|fetcher| fetcher.changed.notify_one());
     }
 
-    /// From now on this partition is fetched from this leader in this epoch, and from nobody else.
+    /// Starts fetching the partition from this leader in this epoch, and stops fetching it from any other broker.
     pub fn follow(&self, partition: &Arc<Partition>, leader: BrokerId, epoch: LeaderEpoch) {
         self.forget_but(partition, Some(leader));
         let mut by_leader = self.by_leader.lock();
@@ -121,13 +121,13 @@ impl Fetchers {
                 followed: Mutex::default(),
                 changed: Notify::new(),
             });
-            self.common.env.spawn.task("fetcher", Box::pin(run::run(fetcher.clone())));
+            self.common.env.spawn.task("fetcher", Box::pin(fetch_loop::run(fetcher.clone())));
             fetcher
         });
         fetcher.follow(partition, epoch);
     }
 
-    /// This partition is fetched no longer.
+    /// Stops fetching the partition.
     pub fn forget(&self, partition: &Partition) {
         self.forget_but(partition, None);
     }
@@ -149,41 +149,41 @@ impl Fetcher {
         if known.is_some_and(|known| known.epoch == epoch && Arc::ptr_eq(&known.partition, partition)) {
             return;
         }
-        let new = Followed { partition: partition.clone(), epoch, due: Instant(0), pause: PAUSE_MIN };
+        let new = FollowedPartition { partition: partition.clone(), epoch, due: Instant(0), backoff: BACKOFF_MIN };
         followed.insert(key_of(partition), new);
         drop(followed);
         self.changed.notify_one();
     }
 
-    /// After an error the partition rests, and longer each time.
-    fn delay(&self, key: Key, epoch: LeaderEpoch) {
+    /// Backs off from the partition after an error, and doubles its backoff.
+    fn delay(&self, key: PartitionKey, epoch: LeaderEpoch) {
         let now = self.common.env.clock.now();
         if let Some(followed) = self.followed.lock().get_mut(&key).filter(|followed| followed.epoch == epoch) {
-            followed.due = now + followed.pause;
-            followed.pause = (followed.pause * 2).min(self.common.settings.backoff_max).max(PAUSE_MIN);
+            followed.due = now + followed.backoff;
+            followed.backoff = (followed.backoff * 2).min(self.common.settings.backoff_max).max(BACKOFF_MIN);
         }
     }
 
     fn delay_all(&self) {
-        let all: Vec<(Key, LeaderEpoch)> = self.followed.lock().iter().map(|(key, one)| (*key, one.epoch)).collect();
+        let all: Vec<(PartitionKey, LeaderEpoch)> =
+            self.followed.lock().iter().map(|(key, one)| (*key, one.epoch)).collect();
         all.into_iter().for_each(|(key, epoch)| self.delay(key, epoch));
     }
 
-    /// After a success the next pause is a short one again.
-    fn hasten(&self, key: Key) {
+    fn reset_backoff(&self, key: PartitionKey) {
         if let Some(followed) = self.followed.lock().get_mut(&key) {
-            followed.pause = PAUSE_MIN;
+            followed.backoff = BACKOFF_MIN;
         }
     }
 
-    /// The leader answers nothing more in this epoch. The metadata will bring another one.
-    fn give_up(&self, key: Key, epoch: LeaderEpoch) {
+    /// Stops fetching a partition whose leader epoch is fenced, until the metadata brings a new epoch.
+    fn give_up(&self, key: PartitionKey, epoch: LeaderEpoch) {
         if let Some(followed) = self.followed.lock().get_mut(&key).filter(|followed| followed.epoch == epoch) {
             followed.due = Instant::NEVER;
         }
     }
 }
 
-fn key_of(partition: &Partition) -> Key {
+fn key_of(partition: &Partition) -> PartitionKey {
     (partition.topic_id(), partition.name().partition)
 }

@@ -1,22 +1,22 @@
-//! Reads the JAAS file that `-Djava.security.auth.login.config` names: `Section { Module required option="value"; ... };`.
-//! The caller opens the file.
+//! Parses the JAAS file that `-Djava.security.auth.login.config` names, which has the form `Section { LoginModule
+//! required option="value"; ... };`.
 use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
 
 use env::tls::Secret;
 
-use super::{Login, Module, Words, module_named};
+use super::{JaasConfig, LoginModule, Tokenizer, module_named};
 
 const PROPERTY: &str = "java.security.auth.login.config";
 pub const CLIENT_SECTION: &str = "KafkaClient";
 const SERVER_SECTION: &str = "KafkaServer";
 
-/// A JAAS file. One that cannot be read has no sections, since a configuration may not need it.
+/// A parsed JAAS file. An unreadable file has no sections and is not fatal, since the configuration may not need it.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct JaasFile {
     pub path: String,
-    /// Why the file cannot be used. It completes a sentence about the file, and contains no secret.
+    /// Why the file cannot be used. The text is written to follow the file's name, and contains no secret.
     pub error: Option<String>,
     sections: BTreeMap<String, Vec<Entry>>,
 }
@@ -27,11 +27,11 @@ struct Entry {
     options: BTreeMap<String, Secret>,
 }
 
-/// The system properties that the options of a JVM set.
+/// The Java system properties that `-D` options set.
 type Properties<'t> = BTreeMap<&'t str, &'t str>;
 
 impl JaasFile {
-    /// Returns `None` if these options of a JVM, such as those in `KAFKA_OPTS`, name no JAAS file.
+    /// Reads the JAAS file named in JVM options such as `KAFKA_OPTS`, or returns `None` if they name none.
     pub fn named_in(java_options: &str, read: impl Fn(&Path) -> io::Result<String>) -> Option<JaasFile> {
         let is_quote = |letter: char| letter == '"' || letter == '\'';
         let properties: Properties<'_> = java_options
@@ -39,7 +39,7 @@ impl JaasFile {
             .filter_map(|option| option.trim_matches(is_quote).strip_prefix("-D")?.split_once('='))
             .map(|(name, value)| (name, value.trim_matches(is_quote)))
             .collect();
-        // A second `=` tells Java to read no other file. The name may be a URL.
+        // Java allows a second `=` before the file name (meaning "read no other file"), and a `file:` URL.
         let name = properties.get(PROPERTY)?.trim_start_matches('=');
         let path = name.strip_prefix("file://").or_else(|| name.strip_prefix("file:")).unwrap_or(name);
         let text = read(Path::new(path)).map_err(|error| format!("cannot be read: {error}"));
@@ -50,24 +50,24 @@ impl JaasFile {
         Some(JaasFile { path: path.to_owned(), error, sections })
     }
 
-    /// The name of the section for a listener. Its own section hides the general one completely (`JaasContext`).
+    /// Returns a listener's JAAS section name. Its own section replaces `KafkaServer` entirely (`JaasContext`).
     pub fn server_section(&self, listener: &str) -> String {
         let own = format!("{}.{SERVER_SECTION}", listener.to_lowercase());
         if self.sections.contains_key(&own) { own } else { SERVER_SECTION.to_owned() }
     }
 
-    /// The options of a login module in a section. If the module is there twice, the first value of each option counts.
-    pub fn login(&self, section: &str, module: Module) -> Option<Login> {
+    /// Returns the options of a login module in a section. If an option is repeated, its first value wins.
+    pub fn login(&self, section: &str, module: LoginModule) -> Option<JaasConfig> {
         let mut entries = self.entries(section).iter().filter(|entry| module_named(&entry.class) == Some(module));
         let mut options = entries.next()?.options.clone();
         for (name, value) in entries.flat_map(|entry| &entry.options) {
             options.entry(name.clone()).or_insert_with(|| value.clone());
         }
-        Some(Login { module, options })
+        Some(JaasConfig { module, options })
     }
 
-    /// The classes of those login modules in a section that are not Kafka's.
-    pub fn foreign_modules(&self, section: &str) -> impl Iterator<Item = &str> {
+    /// Returns the class names of the login modules in a section that are not Kafka's.
+    pub fn unknown_modules(&self, section: &str) -> impl Iterator<Item = &str> {
         self.entries(section).iter().map(|entry| entry.class.as_str()).filter(|class| module_named(class).is_none())
     }
 
@@ -77,24 +77,24 @@ impl JaasFile {
 }
 
 fn parse(text: &str, properties: &Properties<'_>) -> Result<BTreeMap<String, Vec<Entry>>, String> {
-    let mut words = Words { letters: text.trim_start_matches('\u{feff}').chars().peekable() };
+    let mut words = Tokenizer { letters: text.trim_start_matches('\u{feff}').chars().peekable() };
     sections(&mut words, properties).map_err(|why| {
         let line = 1 + text.matches('\n').count() - words.letters.filter(|letter| *letter == '\n').count();
         format!("has a mistake near line {line}: {why}")
     })
 }
 
-fn sections(words: &mut Words<'_>, properties: &Properties<'_>) -> Result<BTreeMap<String, Vec<Entry>>, String> {
+fn sections(words: &mut Tokenizer<'_>, properties: &Properties<'_>) -> Result<BTreeMap<String, Vec<Entry>>, String> {
     let mut sections = BTreeMap::new();
     while let Some(name) = words.next()? {
         words.next()?.filter(|word| word.is("{")).ok_or("a section must begin with its name and {")?;
-        // Other programs' sections may use system properties that only a JVM has.
+        // Only Kafka's sections are expanded; others may use system properties that only a JVM has.
         let is_kafkas = name.text == CLIENT_SECTION || name.text.ends_with(SERVER_SECTION);
         let mut entries = Vec::new();
         while let Some(class) = Some(words.next()?.ok_or("a section must end with };")?).filter(|word| !word.is("}")) {
             let mut options =
                 words.flag_and_options().map_err(|why| format!("a login module is invalid, since {why}"))?;
-            if is_kafkas && module_named(&class.text).is_some_and(|module| module != Module::Kerberos) {
+            if is_kafkas && module_named(&class.text).is_some_and(|module| module != LoginModule::Kerberos) {
                 for (option, value) in &mut options {
                     *value = expanded(value.reveal(), properties).map(Secret::new).ok_or_else(|| {
                         format!("the option {option} has a ${{...}} that is not set by a -D option in KAFKA_OPTS")
@@ -152,13 +152,13 @@ mod tests {
              Client {{ org.apache.zookeeper.Digest required keyTab=\"${{user.home}}\"; }};"
         ));
         assert_eq!(file.error, None);
-        let login = file.login(&file.server_section("OTHER"), Module::Plain).unwrap();
+        let login = file.login(&file.server_section("OTHER"), LoginModule::Plain).unwrap();
         let users: Vec<_> = login.users().map(|(name, password)| (name, password.reveal())).collect();
         assert_eq!(users, [("a", "w!"), ("b", "b")]);
-        assert_eq!(file.foreign_modules(SERVER_SECTION).count(), 0);
+        assert_eq!(file.unknown_modules(SERVER_SECTION).count(), 0);
         let own = file.server_section("SSL-IN");
-        assert_eq!(file.login(&own, Module::Plain), None);
-        assert_eq!(file.foreign_modules(&own).collect::<Vec<_>>(), ["com.example.Ldap"]);
+        assert_eq!(file.login(&own, LoginModule::Plain), None);
+        assert_eq!(file.unknown_modules(&own).collect::<Vec<_>>(), ["com.example.Ldap"]);
     }
 
     #[test]

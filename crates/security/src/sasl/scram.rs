@@ -1,5 +1,5 @@
-//! SCRAM (RFC 5802, RFC 7677), by the rules of Kafka's `ScramSaslServer`: a client proves its password without sending it. A
-//! delegation token can log in too, with its id as the name.
+//! SASL/SCRAM (RFC 5802, RFC 7677), following Kafka's `ScramSaslServer`: a client proves that it knows its password
+//! without sending it. Delegation tokens also authenticate by SCRAM, with the token id as the user name.
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use hmac::digest::KeyInit;
@@ -7,7 +7,7 @@ use hmac::{Hmac, Mac};
 use sha2::{Digest, Sha256, Sha512};
 use subtle::ConstantTimeEq;
 
-use super::{Decoy, Judge, Proven};
+use super::{Authenticated, CredentialProvider, DecoyCredential};
 use crate::Principal;
 
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
@@ -16,7 +16,7 @@ pub enum ScramHash {
     Sha512,
 }
 
-/// What a server keeps to check a password. Neither the password nor a client's proof can be computed from it.
+/// The data that a server stores to verify a SCRAM password. It reveals neither the password nor a client proof.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct ScramCredential {
     pub salt: Vec<u8>,
@@ -25,11 +25,11 @@ pub struct ScramCredential {
     pub iterations: u32,
 }
 
-/// `ScramMechanism.minIterations`
+/// The lowest iteration count that Kafka allows (`ScramMechanism.minIterations`).
 pub const ITERATIONS_MIN: u32 = 4096;
 /// The size of the server's random part of a nonce.
 const NONCE_BYTES: usize = 24;
-/// A first message must begin like this, which means no channel binding. Kafka takes no other.
+/// The prefix of a client-first message without channel binding, which is the only kind that Kafka accepts.
 const NO_BINDING: &str = "n,";
 const TOKEN_EXTENSION: &str = "tokenauth=true";
 
@@ -41,7 +41,7 @@ impl ScramHash {
         }
     }
 
-    /// The size of a hash.
+    /// The output size of the hash function, in bytes.
     fn bytes(self) -> usize {
         match self {
             ScramHash::Sha256 => 32,
@@ -56,7 +56,7 @@ impl ScramHash {
         }
     }
 
-    /// Hashes a password with its salt, slowly on purpose.
+    /// Computes SCRAM's SaltedPassword by PBKDF2, which is deliberately slow.
     pub fn salted(self, password: &[u8], salt: &[u8], iterations: u32) -> Vec<u8> {
         match self {
             ScramHash::Sha256 => pbkdf2::pbkdf2_hmac_array::<Sha256, 32>(password, salt, iterations).to_vec(),
@@ -64,12 +64,12 @@ impl ScramHash {
         }
     }
 
-    /// The two keys that a server keeps instead of a password (RFC 5802, section 3).
+    /// Derives StoredKey and ServerKey, which a server keeps instead of the password (RFC 5802, section 3).
     pub fn stored_and_server_key(self, salted: &[u8]) -> (Vec<u8>, Vec<u8>) {
         (self.hash(&self.hmac(salted, b"Client Key")), self.hmac(salted, b"Server Key"))
     }
 
-    /// A client's proof that it knows the password, and the signature of a server that knows it too.
+    /// Computes SCRAM's ClientProof and ServerSignature, by which each side proves that it knows the password.
     pub(super) fn proof(self, salted: &[u8], exchanged: &[u8]) -> (Vec<u8>, Vec<u8>) {
         let client_key = self.hmac(salted, b"Client Key");
         let signature = self.hmac(&self.hash(&client_key), exchanged);
@@ -96,30 +96,30 @@ impl ScramCredential {
     }
 }
 
-/// A login that has got its challenge, with all that is needed to check its last message.
-pub(super) struct Challenged {
+/// The server's state between sending its SCRAM challenge and verifying the client-final message.
+pub(super) struct ScramSession {
     hash: ScramHash,
-    /// `None` if there is no such user. The client learns that no earlier than it would learn of a wrong password.
-    proven: Option<Proven>,
+    /// The result of a valid proof. It is `None` for an unknown user, who fails just like a wrong password.
+    authenticated: Option<Authenticated>,
     credential: ScramCredential,
     nonce: String,
-    /// The header of the first message, which the last message must repeat.
+    /// The base64-encoded GS2 header of the client-first message, which the client-final message must repeat.
     binding: String,
-    /// The first message without its header, a comma, and the answer to it.
+    /// The start of SCRAM's AuthMessage: the bare client-first message, a comma, and the server-first message.
     exchanged: String,
 }
 
-/// The client's first message. Its attributes must have the order of the RFC.
-struct First<'m> {
-    /// The part before the name.
+/// A parsed SCRAM client-first message. Its attributes must be in the order that RFC 5802 prescribes.
+struct ClientFirstMessage<'m> {
+    /// The GS2 header, which precedes the user name.
     header: &'m str,
     bare: &'m str,
     user: String,
     nonce: &'m str,
-    is_by_token: bool,
+    is_token_authenticated: bool,
 }
 
-impl<'m> First<'m> {
+impl<'m> ClientFirstMessage<'m> {
     fn parse(message: &'m [u8]) -> Option<Self> {
         let text = std::str::from_utf8(message).ok()?;
         let authorized = text.strip_prefix(NO_BINDING)?;
@@ -131,26 +131,33 @@ impl<'m> First<'m> {
         if user.is_empty() || is_other(attribute(bare, "n=")?) {
             return None;
         }
-        let is_by_token = attributes.any(|extension| extension.eq_ignore_ascii_case(TOKEN_EXTENSION));
-        Some(Self { header: &text[..text.len() - bare.len()], bare, user, nonce, is_by_token })
+        let is_token_authenticated = attributes.any(|extension| extension.eq_ignore_ascii_case(TOKEN_EXTENSION));
+        Some(Self { header: &text[..text.len() - bare.len()], bare, user, nonce, is_token_authenticated })
     }
 }
 
-pub(super) fn challenge(hash: ScramHash, message: &[u8], judge: &dyn Judge) -> Option<(Vec<u8>, Challenged)> {
-    let First { header, bare, user, nonce, is_by_token } = First::parse(message)?;
-    // Made for known users too, so that the time of the answer does not tell them from others.
-    let Decoy { salt, iterations } = judge.decoy(hash, &user, is_by_token);
-    let found = match is_by_token {
-        true => judge.delegation_token(hash, &user).map(|token| {
+pub(super) fn challenge(
+    hash: ScramHash,
+    message: &[u8],
+    provider: &dyn CredentialProvider,
+) -> Option<(Vec<u8>, ScramSession)> {
+    let ClientFirstMessage { header, bare, user, nonce, is_token_authenticated } = ClientFirstMessage::parse(message)?;
+    // The decoy is computed for existing users too, so that response times do not reveal which users exist.
+    let DecoyCredential { salt, iterations } = provider.decoy(hash, &user, is_token_authenticated);
+    let found = match is_token_authenticated {
+        true => provider.delegation_token(hash, &user).map(|token| {
             let expires_ms = Some(token.expires_ms);
-            (Proven { principal: token.owner, is_by_token, expires_ms }, token.credential)
+            (Authenticated { principal: token.owner, is_token_authenticated, expires_ms }, token.credential)
         }),
-        false => judge.scram(hash, &user).map(|credential| {
-            (Proven { principal: Principal::user(user.as_str()), is_by_token, expires_ms: None }, credential)
+        false => provider.scram(hash, &user).map(|credential| {
+            (
+                Authenticated { principal: Principal::user(user.as_str()), is_token_authenticated, expires_ms: None },
+                credential,
+            )
         }),
     };
-    let (proven, credential) = match found.filter(|(_, credential)| credential.iterations >= ITERATIONS_MIN) {
-        Some((proven, credential)) => (Some(proven), credential),
+    let (authenticated, credential) = match found.filter(|(_, credential)| credential.iterations >= ITERATIONS_MIN) {
+        Some((authenticated, credential)) => (Some(authenticated), credential),
         None => {
             let key = vec![0; hash.bytes()];
             let (stored_key, server_key) = (key.clone(), key);
@@ -158,25 +165,26 @@ pub(super) fn challenge(hash: ScramHash, message: &[u8], judge: &dyn Judge) -> O
         }
     };
     let mut own = [0; NONCE_BYTES];
-    judge.random(&mut own);
+    provider.random(&mut own);
     let nonce = format!("{nonce}{}", BASE64.encode(own));
-    let answer = format!("r={nonce},s={},i={}", BASE64.encode(&credential.salt), credential.iterations);
-    let (binding, exchanged) = (BASE64.encode(header), format!("{bare},{answer}"));
-    Some((answer.into_bytes(), Challenged { hash, proven, credential, nonce, binding, exchanged }))
+    let response = format!("r={nonce},s={},i={}", BASE64.encode(&credential.salt), credential.iterations);
+    let (binding, exchanged) = (BASE64.encode(header), format!("{bare},{response}"));
+    Some((response.into_bytes(), ScramSession { hash, authenticated, credential, nonce, binding, exchanged }))
 }
 
-/// The user that a client's first message names.
+/// Returns the user name in a SCRAM client-first message.
 pub(super) fn user(message: &[u8]) -> Option<String> {
-    First::parse(message).map(|first| first.user)
+    ClientFirstMessage::parse(message).map(|first| first.user)
 }
 
-impl Challenged {
-    pub(super) fn finish(self, message: &[u8]) -> Option<(Vec<u8>, Proven)> {
-        let Self { hash, proven, credential, nonce, binding, exchanged } = self;
+impl ScramSession {
+    pub(super) fn finish(self, message: &[u8]) -> Option<(Vec<u8>, Authenticated)> {
+        let Self { hash, authenticated, credential, nonce, binding, exchanged } = self;
         let text = std::str::from_utf8(message).ok()?;
         let (without_proof, proof) = text.rsplit_once(",p=")?;
         let proof = BASE64.decode(proof).ok()?;
-        // librdkafka before 2.6.1 puts its own nonce in front once more. The proof still covers the server's.
+        // librdkafka before 2.6.1 sends its own nonce a second time, in front of the combined nonce. This is safe to
+        // accept, since the proof still covers the server's nonce.
         let repeats_nonce = |sent: &str| sent.strip_suffix(&nonce).is_some_and(|front| nonce.starts_with(front));
         let is_answer = attribute(without_proof, "c=") == Some(&*binding)
             && attribute(without_proof, "r=").is_some_and(repeats_nonce);
@@ -187,13 +195,13 @@ impl Challenged {
         }
         let client_key: Vec<u8> = proof.iter().zip(&signature).map(|(proof, signature)| proof ^ signature).collect();
         let is_right: bool = hash.hash(&client_key).ct_eq(&credential.stored_key).into();
-        let proven = proven.filter(|_| is_right)?;
+        let authenticated = authenticated.filter(|_| is_right)?;
         let signature = hash.hmac(&credential.server_key, exchanged.as_bytes());
-        Some((format!("v={}", BASE64.encode(signature)).into_bytes(), proven))
+        Some((format!("v={}", BASE64.encode(signature)).into_bytes(), authenticated))
     }
 }
 
-/// The value of an attribute such as `r=`.
+/// Returns the value of the attribute with the given prefix, such as `r=`, in a SCRAM message.
 pub(super) fn attribute<'m>(message: &'m str, name: &str) -> Option<&'m str> {
     message.split(',').find_map(|attribute| attribute.strip_prefix(name))
 }

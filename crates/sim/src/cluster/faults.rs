@@ -1,41 +1,40 @@
-//! The faults that may befall a cluster, for scenarios to call. They tell the ledger which brokers went down, lost
-//! their power or got another disk.
+//! The process, network and disk faults that can be injected into a cluster. Crashes, power losses and disk
+//! replacements are reported to the record checker.
 use std::ops::Range;
 use std::time::Duration;
 
-use env::sim::{Disk, Machine};
+use env::sim::{Disk, Host};
 use record::BrokerId;
 
-use super::{Broker, Cluster, Process, Seat};
+use super::Cluster;
+use crate::invariant_checks::record_invariants::MARK_PREFIX;
 
-/// A broker stops within this time after it was asked to.
+/// A controlled shutdown may take this long before the broker is killed.
 const STOP_MAX: Duration = Duration::from_secs(30);
 
 impl Cluster {
-    // Processes and machines.
-
-    /// Kills the processes of these brokers. Their kernels live.
+    /// Kills the processes of these brokers. Their page caches survive.
     pub fn kill(&mut self, brokers: impl IntoIterator<Item = BrokerId>) {
-        self.go_down(brokers, Machine::kill, false);
+        self.go_down(brokers, Host::kill, false);
     }
 
     /// Cuts the power of these brokers. Only a random part of the unsynced data survives.
     pub fn power_loss(&mut self, brokers: impl IntoIterator<Item = BrokerId>) {
-        self.go_down(brokers, Machine::power_loss, true);
+        self.go_down(brokers, Host::power_loss, true);
     }
 
-    fn go_down(&mut self, brokers: impl IntoIterator<Item = BrokerId>, how: fn(&Machine), loses_power: bool) {
+    fn go_down(&mut self, brokers: impl IntoIterator<Item = BrokerId>, how: fn(&Host), loses_power: bool) {
         for broker in brokers {
             let (machine, now) = (self.machine(broker).clone(), self.shared.now());
             if machine.is_up() {
                 how(&machine);
                 let place = self.of(broker).seat.place();
-                self.shared.ledger().standing.went_down(place, loses_power.then_some(now));
+                self.shared.checker().broker_history.went_down(place, loses_power.then_some(now));
             }
         }
     }
 
-    /// Boots the machines that are down, and starts their brokers.
+    /// Boots the hosts that are down, and starts their brokers.
     pub fn boot(&mut self, brokers: impl IntoIterator<Item = BrokerId>) {
         for broker in brokers {
             let place = self.of(broker).seat.place();
@@ -46,7 +45,7 @@ impl Cluster {
         }
     }
 
-    /// Stops a broker in order. Kills it in the end if it cannot stop, for example because it is cut off.
+    /// Shuts a broker down cleanly, and kills it if that takes too long, for example in a network partition.
     pub async fn stop(&mut self, broker: BrokerId) {
         let process = self.of(broker).process.clone();
         let patience = self.world.sleep(STOP_MAX);
@@ -58,7 +57,7 @@ impl Cluster {
         self.kill([broker]);
     }
 
-    /// Stops the threads of these brokers. Their connections live.
+    /// Suspends these brokers, as SIGSTOP would. Their connections stay open.
     pub fn pause(&self, brokers: impl IntoIterator<Item = BrokerId>) {
         brokers.into_iter().for_each(|broker| self.machine(broker).pause());
     }
@@ -69,45 +68,30 @@ impl Cluster {
 
     pub fn jump_clock(&self, broker: BrokerId, by_ms: i64) {
         self.machine(broker).jump_wall_ms(by_ms);
-        self.shared.ledger().wall_jumps(by_ms);
+        self.shared.checker().wall_jumps(by_ms);
     }
 
-    // The network between the nodes. Clients reach everybody.
+    // The hosts of all other brokers. Network partitions separate only brokers, never clients.
 
-    fn others(&self, broker: BrokerId) -> impl Iterator<Item = &Machine> {
-        let brokers = self.brokers.iter().filter(move |other| other.seat.id != broker);
-        brokers.chain(&self.controllers).map(|other| &other.machine)
+    fn others(&self, broker: BrokerId) -> impl Iterator<Item = &Host> {
+        self.brokers.iter().filter(move |other| other.seat.id != broker).map(|other| &other.machine)
     }
 
     pub fn isolate(&self, broker: BrokerId) {
-        self.others(broker).for_each(|other| self.world.part(self.machine(broker), other));
+        self.others(broker).for_each(|other| self.world.partition(self.machine(broker), other));
     }
 
     pub fn part(&self, one: BrokerId, other: BrokerId) {
-        self.world.part(self.machine(one), self.machine(other));
+        self.world.partition(self.machine(one), self.machine(other));
     }
 
-    /// Nothing that `from` sends gets through to `to`.
+    /// Drops all traffic from `from` to `to`, but not in the other direction.
     pub fn cut(&self, from: BrokerId, to: BrokerId) {
-        self.world.cut(self.machine(from), self.machine(to));
-    }
-
-    pub fn part_from_controllers(&self, broker: BrokerId) {
-        self.controllers.iter().for_each(|other| self.world.part(self.machine(broker), &other.machine));
+        self.world.partition_one_way(self.machine(from), self.machine(to));
     }
 
     pub fn slow_down(&self, one: BrokerId, other: BrokerId, by: Range<Duration>) {
         self.world.slow_down(self.machine(one), self.machine(other), by);
-    }
-
-    pub fn slow_down_to_controllers(&self, broker: BrokerId, by: &Range<Duration>) {
-        let controllers = self.controllers.iter();
-        controllers.for_each(|other| self.world.slow_down(self.machine(broker), &other.machine, by.clone()));
-    }
-
-    /// Breaks the connections to controllers. The bytes that the broker has sent still arrive.
-    pub fn lose_controllers(&self, broker: BrokerId) {
-        self.controllers.iter().for_each(|other| self.world.lose_connections(self.machine(broker), &other.machine));
     }
 
     /// Breaks all connections of a broker, those of clients too.
@@ -115,65 +99,26 @@ impl Cluster {
         self.world.reset_connections(self.machine(broker));
     }
 
-    /// A broker refuses new connections from other nodes, though it lives.
-    pub fn refuse(&self, broker: BrokerId) {
-        self.others(broker).for_each(|other| self.world.refuse(other, self.machine(broker)));
-    }
-
     pub fn heal(&self) {
         self.world.heal();
     }
-
-    // Controllers that have machines of their own.
-
-    pub fn has_controllers_apart(&self) -> bool {
-        !self.controllers.is_empty()
-    }
-
-    /// No controller does anything until [`Cluster::regain_quorum`].
-    pub fn lose_quorum(&self) {
-        assert!(self.has_controllers_apart(), "the brokers are the controllers here");
-        self.controllers.iter().for_each(|controller| controller.machine.pause());
-    }
-
-    pub fn regain_quorum(&self) {
-        self.controllers.iter().for_each(|controller| controller.machine.resume());
-    }
-
-    // Disks.
 
     pub fn stall_disk(&self, broker: BrokerId, span: Duration) {
         self.machine(broker).stall_disk(span);
     }
 
-    /// A copy of a running machine's disk, like a snapshot of its volume.
-    pub fn snapshot(&self, broker: BrokerId) -> Disk {
-        self.machine(broker).disk().fork().durable_image()
-    }
-
-    /// The machine must be down.
+    /// Replaces the disk of a broker, whose host must be down.
     pub fn replace_disk(&self, broker: BrokerId, disk: Disk) {
         let place = self.of(broker).seat.place();
         self.machine(broker).replace_disk(disk);
-        self.watch(place);
-        self.shared.ledger().standing.has_other_disk(place);
+        self.machine(broker).disk().watch_marks(MARK_PREFIX);
+        self.shared.checker().broker_history.has_other_disk(place);
     }
 
-    /// Starts a second machine with a copy of this broker's disk, which believes to be this broker. No client knows it.
-    pub fn start_double(&self, of: BrokerId) -> Broker {
-        let original = self.of(of);
-        let machine = self.world.machine_with("double", self.snapshot(of));
-        let mut addresses = original.seat.addresses.to_vec();
-        addresses[original.seat.place()].set_ip(machine.ip());
-        let seat = Seat { addresses: addresses.into(), ..original.seat.clone() };
-        let process: Process = self.software.start(&machine, &seat);
-        Broker { seat, machine, process }
-    }
-
-    /// Ends all faults: all brokers run and reach each other, and no disk stands still.
+    /// Ends all faults: heals the network, ends disk stalls, and resumes or restarts all brokers.
     pub fn recover(&mut self) {
         self.heal();
-        self.regain_quorum();
+
         let all = self.ids();
         self.resume(all.iter().copied());
         all.iter().for_each(|broker| self.machine(*broker).end_disk_stall());

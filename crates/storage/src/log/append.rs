@@ -1,5 +1,4 @@
-//! Appends: everything about a batch that is decided under the log's lock. The batch's checksum and records were
-//! checked before.
+//! The part of an append that runs under the log's lock. The batch's CRC and records have been validated before.
 use std::fmt;
 use std::sync::Arc;
 
@@ -7,59 +6,53 @@ use bytes::Bytes;
 use record::{BatchError, Batches, LeaderEpoch, Offset, Timestamp};
 
 use super::state::{LockedLogState, index_settings};
-use super::{Gate, Log, LogState};
-use crate::producer_state::{Checked, ProducerError, TransactionVersion};
-use crate::rare::Rare;
-use crate::roll::Incoming;
-use crate::segment::{Fault, Segment, Summary, check_next};
+use super::{AppendGate, Log, LogState};
+use crate::batch_validation::{Origin, Validated};
+use crate::coverage_counters::RareState;
+use crate::producer_state::{ProducerCheck, ProducerError, TransactionVersion};
+use crate::segment::{Fault, Segment, SegmentSummary, check_next};
+use crate::segment_roll::IncomingBatch;
 use crate::settings::Mutant;
-use crate::validate::{Origin, Validated};
 
-/// Where a batch has gone.
+/// The result of an append.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct AppendedBatch {
     pub base_offset: Offset,
     pub last_offset: Offset,
     pub log_append_time: Option<Timestamp>,
     pub log_start: Offset,
-    /// The answer waits until everything below is acknowledged: the end of this batch, or of a duplicate's original.
+    /// The produce response waits until the log is acknowledged up to here: the batch's end or, for a duplicate, the
+    /// end of the original.
     pub end: Offset,
-    /// Nothing was appended: the log holds this batch already.
+    /// Whether the log already had this batch, so that nothing was appended.
     pub is_duplicate: bool,
 }
 
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum AppendError {
+    /// The log has been deleted.
     Deleted,
-    /// A follower's batches do not continue its log.
-    NotNext {
-        expected: Offset,
-        found: Offset,
-    },
-    /// What a leader has sent holds no batch at this byte, or a damaged one.
-    NotWhole {
-        position: usize,
-    },
-    /// A follower's batches go back to an older leader.
-    OldEpoch {
-        latest: LeaderEpoch,
-        found: LeaderEpoch,
-    },
+    /// The fetched batches do not continue the follower's log.
+    NotContiguous { expected: Offset, found: Offset },
+    /// The data fetched from the leader has no valid batch at this byte position.
+    CorruptBatch { position: usize },
+    /// A fetched batch has an older leader epoch than the follower's log.
+    OldEpoch { latest: LeaderEpoch, found: LeaderEpoch },
+    /// The log directory is offline or shutting down.
     Offline,
-    /// No offset is left.
+    /// The log has run out of offsets.
     Overflow,
-    /// A truncation is going on. `LogDir::room` tells when it is over.
+    /// A truncation is in progress. `LogDir::capacity_changed` is notified when it ends.
     Paused,
+    /// The batch has an invalid producer epoch, sequence number or transaction state.
     Producer(ProducerError),
-    /// Acknowledged records may be lost behind this end: the next offsets were theirs.
-    Suspect {
-        end: Offset,
-    },
+    /// Disk damage may have lost acknowledged records after this offset, so their offsets must not be reused.
+    UnknownEnd { end: Offset },
 }
 
 impl Log {
-    /// Appends as the leader. `bytes` is what was validated. Does not wait for the disk: [`Appended::end`] says what to
-    /// wait for.
+    /// Appends a validated batch as the leader. Does not wait for the disk: the batch is safe once
+    /// [`Self::acknowledged_end`] reaches [`AppendedBatch::end`].
     pub fn append(
         &self,
         batch: &Validated,
@@ -75,7 +68,7 @@ impl Log {
         }
         if let Some(mut original) = check_producer(&state, batch, base_offset)? {
             if original.end > state.ends().durable_end {
-                self.shared.settings.reached(Rare::DuplicateInFlight);
+                self.shared.settings.reached(RareState::DuplicateInFlight);
             }
             if self.shared.settings.has(Mutant::AnswerDuplicateEarly) {
                 original.end = Offset::ZERO;
@@ -124,11 +117,10 @@ impl Log {
         })
     }
 
-    /// Appends as a follower, with the offsets and epochs that the leader gave. Checks the batches, and leaves out a
-    /// last one that is cut off, since a leader cuts its answer at the size that was asked for. Appends all others or
-    /// none.
+    /// Appends as a follower, keeping the leader's offsets and epochs. Validates the batches and ignores a partial last
+    /// one, since the leader cuts its response at the fetch size. Appends all complete batches or none.
     pub fn append_as_follower(&self, batches: &Bytes, now: Timestamp) -> Result<AppendedBatch, AppendError> {
-        let batches = &batches.slice(..sound_bytes(batches)?);
+        let batches = &batches.slice(..valid_bytes(batches)?);
         let mut state = self.enter()?;
         let first = state.ends().log_end;
         check_continuation(&state, batches)?;
@@ -166,30 +158,30 @@ impl Log {
         }
         let state = self.state();
         match state.gate() {
-            Gate::Open if state.is_suspect() => Err(AppendError::Suspect { end: state.ends().log_end }),
-            Gate::Open => Ok(state),
-            Gate::Paused => Err(AppendError::Paused),
-            Gate::Deleted => Err(AppendError::Deleted),
+            AppendGate::Open if state.has_unknown_end() => Err(AppendError::UnknownEnd { end: state.ends().log_end }),
+            AppendGate::Open => Ok(state),
+            AppendGate::Paused => Err(AppendError::Paused),
+            AppendGate::Deleted => Err(AppendError::Deleted),
         }
     }
 
-    /// Places the batch, rolls if need be, and puts the bytes into the tail.
+    /// Adds the batch to the log's in-memory buffer, after rolling a new segment if necessary.
     fn put(&self, state: &mut LogState, new: &NewBatch<'_>, now: Timestamp) {
         let incoming =
-            Incoming { size_bytes: new.size_bytes(), max_timestamp: new.max_timestamp, last_offset: new.last };
+            IncomingBatch { size_bytes: new.size_bytes(), max_timestamp: new.max_timestamp, last_offset: new.last };
         if state.rolls(&incoming, now) {
             self.roll(state, new.base, now);
         }
         state.append(new, &self.shared.budget);
     }
 
-    /// Goes on in a new segment that begins at `base`. Its file is made when its first piece is written.
+    /// Rolls a new segment that begins at `base`. Its file is created with the first write.
     pub(crate) fn roll(&self, state: &mut LogState, base: Offset, now: Timestamp) {
-        let segment = self.make_segment(state.config(), Summary::empty(base, now));
+        let segment = self.make_segment(state.config(), SegmentSummary::empty(base, now));
         state.roll(segment);
     }
 
-    pub(crate) fn make_segment(&self, config: &crate::LogConfig, summary: Summary) -> Arc<Segment> {
+    pub(crate) fn make_segment(&self, config: &crate::LogConfig, summary: SegmentSummary) -> Arc<Segment> {
         Segment::new(&self.shared.files, self.directory(), summary, index_settings(config))
     }
 
@@ -200,12 +192,12 @@ impl Log {
     }
 }
 
-/// A batch that has its offsets and no place in a segment yet.
+/// A batch that has its offsets but no position in a segment yet.
 pub(super) struct NewBatch<'a> {
     pub base: Offset,
     pub last: Offset,
     pub max_timestamp: Timestamp,
-    /// The batch's bytes, in two parts.
+    /// The batch's bytes, as two slices to be concatenated.
     pub parts: [&'a [u8]; 2],
 }
 
@@ -215,7 +207,7 @@ impl NewBatch<'_> {
     }
 }
 
-/// Checks the batch's producer. Returns an answer only if the batch is a duplicate.
+/// Validates the batch against the producer state. Returns the original append's result if it is a duplicate.
 fn check_producer(state: &LogState, batch: &Validated, offset: Offset) -> Result<Option<AppendedBatch>, AppendError> {
     let Some(producer) = &batch.producer else { return Ok(None) };
     if let Some(marker) = &batch.marker {
@@ -241,11 +233,11 @@ fn check_producer(state: &LogState, batch: &Validated, offset: Offset) -> Result
         return Ok(None);
     }
     match state.producers.check_client(producer, offset, state.verifications.of(producer.id))? {
-        Checked::Append => Ok(None),
-        Checked::Duplicate(original) => Ok(Some(AppendedBatch {
+        ProducerCheck::Append => Ok(None),
+        ProducerCheck::Duplicate(original) => Ok(Some(AppendedBatch {
             base_offset: original.first_offset(),
             last_offset: original.last_offset,
-            // Kafka answers with the original's timestamp, even if its producer set it (`UnifiedLog.append`).
+            // For a duplicate, Kafka returns the original batch's timestamp, even a CreateTime (`UnifiedLog.append`).
             log_append_time: Some(original.timestamp),
             log_start: state.ends().log_start,
             end: original.last_offset.next(),
@@ -254,21 +246,21 @@ fn check_producer(state: &LogState, batch: &Validated, offset: Offset) -> Result
     }
 }
 
-/// How many bytes of what a leader has sent are whole batches. Needs no lock, since checksums take time.
-fn sound_bytes(batches: &[u8]) -> Result<usize, AppendError> {
+/// Returns the length of the complete, valid batches in fetched data. Runs outside the lock, since CRCs are slow.
+fn valid_bytes(batches: &[u8]) -> Result<usize, AppendError> {
     let (mut position, mut expected_min) = (0, Offset::ZERO);
     for batch in Batches::new(batches) {
         let batch = match batch {
             Ok(batch) => batch,
             Err(BatchError::Truncated { .. }) => break,
-            Err(_) => return Err(AppendError::NotWhole { position }),
+            Err(_) => return Err(AppendError::CorruptBatch { position }),
         };
         match check_next(&batch, expected_min) {
             Ok(()) => (position, expected_min) = (position + batch.size_bytes(), batch.next_offset()),
             Err(Fault::Offsets { base, .. }) => {
-                return Err(AppendError::NotNext { expected: expected_min, found: base });
+                return Err(AppendError::NotContiguous { expected: expected_min, found: base });
             }
-            Err(_) => return Err(AppendError::NotWhole { position }),
+            Err(_) => return Err(AppendError::CorruptBatch { position }),
         }
     }
     Ok(position)
@@ -279,9 +271,9 @@ fn check_continuation(state: &LogState, batches: &[u8]) -> Result<(), AppendErro
     let mut latest = state.epochs.latest().map_or(LeaderEpoch::NONE, |latest| latest.epoch);
     for (index, batch) in Batches::new(batches).enumerate() {
         let batch = batch.expect("all were just parsed");
-        // Compaction leaves gaps, never overlaps.
+        // Compaction leaves gaps between batches, but never overlaps.
         if index == 0 && batch.base_offset() < expected {
-            return Err(AppendError::NotNext { expected, found: batch.base_offset() });
+            return Err(AppendError::NotContiguous { expected, found: batch.base_offset() });
         }
         if batch.partition_leader_epoch() < latest {
             return Err(AppendError::OldEpoch { latest, found: batch.partition_leader_epoch() });
@@ -304,10 +296,12 @@ impl fmt::Display for AppendError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             AppendError::Deleted => f.write_str("the log is deleted"),
-            AppendError::NotNext { expected, found } => {
+            AppendError::NotContiguous { expected, found } => {
                 write!(f, "a batch at offset {found} does not continue a log that ends at {expected}")
             }
-            AppendError::NotWhole { position } => write!(f, "no sound batch at byte {position} of the fetched data"),
+            AppendError::CorruptBatch { position } => {
+                write!(f, "no valid batch at byte {position} of the fetched data")
+            }
             AppendError::OldEpoch { latest, found } => {
                 write!(f, "a batch of leader epoch {found} after one of epoch {latest}")
             }
@@ -315,7 +309,7 @@ impl fmt::Display for AppendError {
             AppendError::Overflow => f.write_str("the log has no offset left"),
             AppendError::Paused => f.write_str("the log is paused"),
             AppendError::Producer(error) => error.fmt(f),
-            AppendError::Suspect { end } => write!(f, "acknowledged records behind offset {end} may be lost"),
+            AppendError::UnknownEnd { end } => write!(f, "acknowledged records after offset {end} may be lost"),
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Reads of whole batches. They return slices of the tail or of a file, which are sent without the log's lock.
+//! Reads of whole batches from a log. They return slices of memory or of a file, which are sent without the log's lock.
 use std::fmt;
 use std::io;
 use std::ops::Range;
@@ -8,19 +8,19 @@ use bytes::Bytes;
 use env::File;
 use record::{BatchHeader, Batches, HEADER_BYTES, Offset, TopicPartition};
 
-use super::damage::is_damage;
-use super::{Ends, Gate, Log, LogState};
+use super::damaged_offset_ranges::is_damage;
+use super::{AppendGate, Log, LogOffsets, LogState};
 use crate::leader_epochs::LeaderEpochs;
-use crate::segment::{Access, Located, ReadRequest, Segment, SegmentError, Written, fault_of};
+use crate::segment::{Access, FilePosition, ReadRequest, ReadResult, Segment, SegmentError, fault_of};
 
-/// What a read has found. Empty at the log's end, and where everything lies at or above the bound.
+/// The result of a read. It is empty at the log end offset, or if no batch lies below the upper bound.
 #[derive(Debug)]
 pub struct Read {
     pub slices: Vec<Slice>,
     pub size_bytes: usize,
-    /// No batch of the read reaches beyond this offset.
+    /// No returned batch extends beyond this offset.
     pub end: Offset,
-    pub ends: Ends,
+    pub ends: LogOffsets,
 }
 
 #[derive(Clone, Debug)]
@@ -38,57 +38,50 @@ impl Slice {
     }
 }
 
-/// Whole batches in a segment's file.
+/// A range of whole batches in a segment file.
 #[derive(Clone)]
 pub struct FileSlice {
     pub file: Arc<dyn File>,
     pub position: u64,
     pub size_bytes: usize,
-    /// No batch of the slice reaches beyond this offset.
+    /// No batch in the slice extends beyond this offset.
     end: Offset,
     log: Arc<Log>,
     segment: Arc<Segment>,
-    /// The offset that was asked for.
+    /// The requested fetch offset.
     from: Offset,
-    /// How far the file reached when the slice was made.
-    written: Written,
-    /// The batches were checked a moment ago, which has also brought them into the page cache: the slice may be sent as
-    /// it is.
+    /// How far the segment file had been written when the slice was created.
+    written: FilePosition,
+    /// Whether the batches were just verified, and so are in the page cache and may be sent without another check.
     pub is_checked: bool,
 }
 
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum ReadError {
-    /// Only the disk knows the place: `LogDir::read_cold` may ask it.
+    /// The read needs blocking disk I/O. The caller should retry with `LogDir::read_cold`.
     Cold,
-    /// A batch is damaged, and a survey of its segment has not found the damage.
-    Corrupt {
-        name: TopicPartition,
-        position: u64,
-        reason: String,
-    },
+    /// A batch failed its check, but a scan of the segment found no damage.
+    Corrupt { name: TopicPartition, position: u64, reason: String },
+    /// The log has been deleted.
     Deleted,
-    /// The records of this range are damaged or lost.
-    Faulty {
-        name: TopicPartition,
-        range: Range<Offset>,
-    },
+    /// The records in this range of offsets are damaged or lost.
+    Faulty { name: TopicPartition, range: Range<Offset> },
+    /// A segment file could not be read.
     Io(String),
+    /// The log directory is offline.
     Offline,
-    OutOfRange {
-        log_start: Offset,
-        log_end: Offset,
-    },
+    /// The fetch offset is below the log start offset or above the log end offset.
+    OutOfRange { log_start: Offset, log_end: Offset },
 }
 
 impl Log {
-    /// Finds batches from the one that holds `from` on, up to `bytes_max`, none that ends above `up_to`. With
-    /// `minimum_one` the first batch may be larger.
+    /// Returns up to `bytes_max` of batches, from the one that contains `from`, and none that ends above `up_to`. With
+    /// `minimum_one`, the first batch is returned even if it is larger.
     pub fn read(&self, from: Offset, bytes_max: usize, up_to: Offset, minimum_one: bool) -> Result<Read, ReadError> {
         self.read_with(from, bytes_max, up_to, minimum_one, Access::Cached)
     }
 
-    /// As [`Self::read`], but asks the disk where it must: not for a thread of the runtime.
+    /// Like [`Self::read`], but blocks on the disk if necessary. Must not be called on an async runtime thread.
     pub fn read_blocking(
         &self,
         from: Offset,
@@ -107,124 +100,124 @@ impl Log {
         minimum_one: bool,
         access: Access,
     ) -> Result<Read, ReadError> {
-        let mut surveys = 0;
-        let mut want = Want { from, bytes_max, up_to, minimum_one };
-        // Segments are read without the lock: below `written` no file changes.
+        let mut damage_scans = 0;
+        let mut bounds = ReadBounds { from, bytes_max, up_to, minimum_one };
+        // Segments are read without the lock, since a file does not change below `written`.
         loop {
             let (segment, written, then) = {
                 let state = self.state();
-                self.check_range(&state, want.from)?;
-                want.up_to = up_to.min(state.sound_end(want.from));
+                self.check_range(&state, bounds.from)?;
+                bounds.up_to = up_to.min(state.undamaged_end(bounds.from));
                 let ends = state.ends().public();
-                let mut read = Read { slices: Vec::new(), size_bytes: 0, end: want.from, ends };
-                if want.from >= want.up_to {
+                let mut read = Read { slices: Vec::new(), size_bytes: 0, end: bounds.from, ends };
+                if bounds.from >= bounds.up_to {
                     return Ok(read);
                 }
-                if want.from >= state.ends().written.offset {
-                    want.take_tail(&state, &mut read);
+                if bounds.from >= state.ends().written.offset {
+                    bounds.take_tail(&state, &mut read);
                     return Ok(read);
                 }
-                let index = state.files().index_of(want.from);
+                let index = state.files().index_of(bounds.from);
                 let segment = state.files().segments[index].clone();
                 let written = state.written_of(&segment);
                 let next = state.files().segments.get(index + 1).map(|next| next.base_offset());
                 (segment, written, next.unwrap_or(Offset(i64::MAX)).min(state.ends().written.offset))
             };
-            let read = || self.read_segment(&segment, written, &want, access);
+            let read = || self.read_segment(&segment, written, &bounds, access);
             let found = match (read(), access) {
-                // Compaction or retention has taken the file from under the reader.
+                // Compaction or retention removed the segment during the read.
                 (Err(_), _) if !self.state().files().holds(&segment) => continue,
-                // The survey has marked the damage: the next round refuses the range, or reads around it.
+                // The damaged offsets are now marked, so the next iteration fails for them or reads around them.
                 (Err(error), Access::Blocking)
-                    if is_damage(&error) && surveys < SURVEYS_MAX && self.survey(&segment)? =>
+                    if is_damage(&error) && damage_scans < DAMAGE_SCANS_MAX && self.scan_for_damage(&segment)? =>
                 {
-                    surveys += 1;
+                    damage_scans += 1;
                     continue;
                 }
-                // A read that may block will find out where the damage is.
-                (Err(error), Access::Cached) if is_damage(&error) => InFile::Cold,
+                // Locating the damage needs disk I/O, so the caller must retry with a blocking read.
+                (Err(error), Access::Cached) if is_damage(&error) => SegmentRead::Cold,
                 (found, _) => found?,
             };
             match found {
-                // One file a read, as in Kafka: what follows comes with the next fetch.
-                InFile::Found(slice) => {
-                    let (size_bytes, end) = (slice.size_bytes, slice.end.min(want.up_to));
+                // As in Kafka, a read returns data from only one segment. The next fetch gets the rest.
+                SegmentRead::Found(slice) => {
+                    let (size_bytes, end) = (slice.size_bytes, slice.end.min(bounds.up_to));
                     return Ok(Read { size_bytes, slices: vec![Slice::File(slice)], end, ends: self.ends() });
                 }
-                InFile::NoRoom => {
-                    return Ok(Read { slices: Vec::new(), size_bytes: 0, end: want.from, ends: self.ends() });
+                SegmentRead::TooLarge => {
+                    return Ok(Read { slices: Vec::new(), size_bytes: 0, end: bounds.from, ends: self.ends() });
                 }
-                InFile::Cold => return Err(ReadError::Cold),
-                InFile::Beyond => {}
+                SegmentRead::Cold => return Err(ReadError::Cold),
+                SegmentRead::Beyond => {}
             }
-            if then <= want.from {
-                return Err(ReadError::Io(format!("{}: offset {} is nowhere", self.name(), want.from)));
+            if then <= bounds.from {
+                return Err(ReadError::Io(format!("{}: offset {} is in no segment", self.name(), bounds.from)));
             }
-            want.from = then;
+            bounds.from = then;
         }
     }
 
     fn read_segment(
         &self,
         segment: &Arc<Segment>,
-        written: Written,
-        want: &Want,
+        written: FilePosition,
+        bounds: &ReadBounds,
         access: Access,
-    ) -> Result<InFile, SegmentError> {
+    ) -> Result<SegmentRead, SegmentError> {
         let request = ReadRequest {
-            from: want.from,
-            up_to: want.up_to,
-            bytes_max: want.bytes_max.min(u32::MAX as usize) as u32,
-            at_least_one: want.minimum_one,
+            from: bounds.from,
+            up_to: bounds.up_to,
+            bytes_max: bounds.bytes_max.min(u32::MAX as usize) as u32,
+            at_least_one: bounds.minimum_one,
             written,
         };
         match segment.read(&request, access)? {
-            Located::At(range) => Ok(InFile::Found(FileSlice {
+            ReadResult::At(range) => Ok(SegmentRead::Found(FileSlice {
                 file: range.file,
                 position: u64::from(range.position),
                 size_bytes: range.size_bytes as usize,
                 end: range.end,
-                log: self.me.upgrade().expect("it is being called"),
+                log: self.me.upgrade().expect("the log is alive"),
                 segment: segment.clone(),
-                from: want.from,
+                from: bounds.from,
                 written,
                 is_checked: false,
             })),
-            Located::End => Ok(InFile::Beyond),
-            Located::NoRoom => Ok(InFile::NoRoom),
-            Located::Cold => Ok(InFile::Cold),
+            ReadResult::End => Ok(SegmentRead::Beyond),
+            ReadResult::TooLarge => Ok(SegmentRead::TooLarge),
+            ReadResult::Cold => Ok(SegmentRead::Cold),
         }
     }
 }
 
-/// How many damaged segments one read surveys before it gives up.
-const SURVEYS_MAX: u32 = 3;
+/// How many times one read scans for damage before it gives up.
+const DAMAGE_SCANS_MAX: u32 = 3;
 
-enum InFile {
-    /// The wanted offset lies behind everything that this file holds.
+enum SegmentRead {
+    /// The requested offset is after the last batch in this segment file.
     Beyond,
-    /// The disk must be asked.
+    /// The read needs blocking disk I/O.
     Cold,
     Found(FileSlice),
-    NoRoom,
+    TooLarge,
 }
 
 #[derive(Clone, Copy)]
-struct Want {
+struct ReadBounds {
     from: Offset,
     bytes_max: usize,
     up_to: Offset,
     minimum_one: bool,
 }
 
-impl Want {
+impl ReadBounds {
     fn taken(&mut self, size_bytes: usize) {
         self.bytes_max = self.bytes_max.saturating_sub(size_bytes);
         self.minimum_one = false;
     }
 
     fn take_tail(&mut self, state: &LogState, read: &mut Read) {
-        let Want { from, up_to, .. } = *self;
+        let ReadBounds { from, up_to, .. } = *self;
         for batch in state.tail().from(from).take_while(|batch| batch.next <= up_to) {
             if batch.bytes.len() > self.bytes_max && !self.minimum_one {
                 break;
@@ -239,9 +232,9 @@ impl Want {
 
 impl Log {
     fn check_range(&self, state: &LogState, from: Offset) -> Result<(), ReadError> {
-        let Ends { log_start, log_end, .. } = state.ends().public();
+        let LogOffsets { log_start, log_end, .. } = state.ends().public();
         match state.gate() {
-            Gate::Deleted => Err(ReadError::Deleted),
+            AppendGate::Deleted => Err(ReadError::Deleted),
             _ if from < log_start || from > log_end => Err(ReadError::OutOfRange { log_start, log_end }),
             _ => match state.faulty_at(from) {
                 Some(range) => Err(ReadError::Faulty { name: self.name().clone(), range: range.clone() }),
@@ -251,7 +244,7 @@ impl Log {
     }
 }
 
-/// How far apart a range is probed for being in the page cache.
+/// The distance between probes that test whether a file range is in the page cache.
 const PROBE_BYTES: usize = 256 << 10;
 
 impl FileSlice {
@@ -260,10 +253,10 @@ impl FileSlice {
         position..position + self.size_bytes as u32
     }
 
-    /// Whether the slice may be sent as it is: its batches were checked, and a probe finds them in the page cache. The
-    /// probe may be wrong about a range that has just begun to leave the cache.
+    /// Whether the slice may be sent with `sendfile`: its batches have been verified, and probes find them in the page
+    /// cache. The probes may miss a range whose eviction has just begun.
     pub fn may_be_sent(&self) -> bool {
-        if !self.segment.proven().covers(&self.positions()) {
+        if !self.segment.verified().covers(&self.positions()) {
             return false;
         }
         let last = self.size_bytes.saturating_sub(1);
@@ -273,12 +266,12 @@ impl FileSlice {
             matches!(self.file.read_cached_at(&mut byte, self.position + place as u64), Ok(Some(1)))
         });
         if !is_cached {
-            self.segment.proven().forget(self.positions());
+            self.segment.verified().forget(self.positions());
         }
         is_cached
     }
 
-    /// Reads the slice from the page cache. `None` if it is not all there, or if a batch does not check.
+    /// Reads the slice from the page cache. Returns `None` if it is not fully cached or a batch is invalid.
     pub fn read_cached(&self) -> io::Result<Option<Bytes>> {
         let mut bytes = vec![0; self.size_bytes + self.next_header_bytes()];
         let read = self.file.read_cached_at(&mut bytes, self.position)?;
@@ -289,64 +282,62 @@ impl FileSlice {
         Ok(Some(bytes.into()))
     }
 
-    /// Reads and checks the slice; waits for the disk. If a batch is damaged, returns the batches before it, or an
-    /// error if there are none.
+    /// Reads and verifies the slice (blocking). Returns the batches before any damage, or an error if there are none.
     pub fn read_checked(&self) -> Result<Bytes, ReadError> {
         let epochs = self.log.epochs();
         let mut bytes = vec![0; self.size_bytes + self.next_header_bytes()];
         let read = self.file.read_at(&mut bytes, self.position).map_err(|error| {
-            self.segment.proven().forget(self.positions());
+            self.segment.verified().forget(self.positions());
             ReadError::Io(error.to_string())
         })?;
         bytes.truncate(read);
-        let Err((sound_bytes, reason)) = self.check(&bytes, &epochs) else {
-            self.segment.proven().add(self.positions());
+        let Err((valid_bytes, reason)) = self.check(&bytes, &epochs) else {
+            self.segment.verified().add(self.positions());
             bytes.truncate(self.size_bytes);
             return Ok(bytes.into());
         };
-        self.segment.proven().forget(self.positions());
-        self.log.survey(&self.segment)?;
+        self.segment.verified().forget(self.positions());
+        self.log.scan_for_damage(&self.segment)?;
         let positions = self.positions();
         let damage = self.segment.damage();
         let hit = damage
             .iter()
             .find(|damage| damage.positions.end > positions.start && damage.positions.start < positions.end);
-        let sound_bytes = match hit {
+        let valid_bytes = match hit {
             Some(damage) => damage.positions.start.saturating_sub(positions.start) as usize,
-            // The slice is sound: at most the batch behind it is damaged.
+            // The slice itself is valid. Only the batch after it can be damaged.
             None if self.check_batches(&bytes, &epochs).is_ok() => self.size_bytes,
-            None => sound_bytes,
+            None => valid_bytes,
         };
-        if sound_bytes == 0 {
+        if valid_bytes == 0 {
             return Err(match hit {
                 Some(damage) if damage.offsets.contains(&self.from) => {
                     ReadError::Faulty { name: self.log.name().clone(), range: damage.offsets.clone() }
                 }
-                // The wanted offset is not in the damaged range: the next read steps over the damage.
+                // The requested offset is outside the damaged range, so a retry will skip the damage.
                 Some(_) => ReadError::Cold,
                 None => ReadError::Corrupt { name: self.log.name().clone(), position: self.position, reason },
             });
         }
-        bytes.truncate(sound_bytes);
+        bytes.truncate(valid_bytes);
         Ok(bytes.into())
     }
 
-    /// Checks the slice, and leaves it in its file. If a batch is damaged, returns the sound ones before it, in memory.
-    /// Waits for the disk.
+    /// Verifies the slice (blocking) and returns it as a file slice. If a batch is damaged, returns the valid batches
+    /// before it in memory instead.
     pub(crate) fn checked(mut self) -> Result<Slice, ReadError> {
         let read = self.read_checked()?;
         self.is_checked = read.len() == self.size_bytes;
         Ok(if self.is_checked { Slice::File(self) } else { Slice::Memory(read) })
     }
 
-    /// How much to read of the batch behind the slice, whose base offset confirms the last batch's offsets.
+    /// How many header bytes of the following batch to read. Its base offset confirms the offsets of the last batch.
     fn next_header_bytes(&self) -> usize {
         let left = u64::from(self.written.position).saturating_sub(self.position + self.size_bytes as u64);
         HEADER_BYTES.min(left as usize)
     }
 
-    /// Checks the batches, and that the one behind them continues the last. An error says how many bytes are sound, and
-    /// what is wrong behind them.
+    /// Verifies the batches, and that the following batch continues them. An error has the valid length and the reason.
     fn check(&self, bytes: &[u8], epochs: &LeaderEpochs) -> Result<(), (usize, String)> {
         let (last, expected) = self.check_batches(bytes, epochs)?;
         if self.next_header_bytes() == 0 {
@@ -354,12 +345,12 @@ impl FileSlice {
         }
         match BatchHeader::parse(&bytes[self.size_bytes..]) {
             Ok(next) if next.base_offset() >= expected => Ok(()),
-            Ok(next) => Err((last, format!("offset {} comes behind {}", next.base_offset(), expected - 1))),
+            Ok(next) => Err((last, format!("offset {} comes after {}", next.base_offset(), expected - 1))),
             Err(error) => Err((last, error.to_string())),
         }
     }
 
-    /// Checks the batches of the slice alone. Returns where the last one begins, and the offset behind it.
+    /// Verifies only the slice's own batches. Returns the position of the last batch and its end offset.
     fn check_batches(&self, bytes: &[u8], epochs: &LeaderEpochs) -> Result<(usize, Offset), (usize, String)> {
         let range = &bytes[..self.size_bytes.min(bytes.len())];
         let mut batches = Batches::new(range);
@@ -398,7 +389,7 @@ impl From<SegmentError> for ReadError {
 impl fmt::Display for ReadError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            ReadError::Cold => f.write_str("the place is not known without reading from the disk"),
+            ReadError::Cold => f.write_str("the read would block on the disk"),
             ReadError::Corrupt { name, position, reason } => {
                 write!(f, "{name}: damaged batch at byte {position} of a segment: {reason}")
             }

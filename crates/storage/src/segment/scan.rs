@@ -1,5 +1,5 @@
-//! Reads a log file through, batch by batch, and checks everything: for recovery, and for whoever rebuilds what is
-//! derived from the log. Says where the file stops being a log, and why; decides nothing about what is behind.
+//! Reads a segment file sequentially and validates every batch, for recovery, compaction and rebuilding producer state.
+//! A scan reports where and why the valid data ends; the caller decides what to do about it.
 
 use std::ops::ControlFlow;
 
@@ -7,29 +7,28 @@ use env::File;
 use record::{BatchHeader, BatchView, HEADER_BYTES, Offset, Timestamp};
 
 use super::error::Fault;
-use super::walk::{REBUILD_STEP_BYTES, Step};
-use super::{Access, BatchPlace, Segment, SegmentError, Summary, Written};
+use super::header_scan::{HeaderStep, REBUILD_STEP_BYTES};
+use super::{Access, BatchPosition, FilePosition, Segment, SegmentError, SegmentSummary};
 
-/// What a scan has come to.
 #[derive(Debug)]
-pub struct Scanned {
+pub struct ScanResult {
     /// The end of the last batch that was visited.
-    pub end: Written,
-    /// `None` if the scan came to its limit, or the visitor ended it.
-    pub stop: Option<Stop>,
+    pub end: FilePosition,
+    /// Why the scan stopped early, or `None` if it reached its limit or the visitor ended it.
+    pub stop: Option<ScanStop>,
 }
 
-/// Why the next batch is not sound.
+/// Why the batch at which a scan stopped is invalid.
 #[derive(Debug)]
-pub struct Stop {
+pub struct ScanStop {
     pub fault: Fault,
 }
 
-/// How much is read at once. A larger batch is read alone.
+/// How many bytes are read at once, unless a single batch is larger.
 const STEP_BYTES: usize = 1 << 20;
 
-/// The part of the file that is in memory.
-pub(super) struct Buffer<'a> {
+/// A read buffer over a part of a segment file.
+pub(super) struct ScanBuffer<'a> {
     file: &'a dyn File,
     limit: u32,
     bytes: Vec<u8>,
@@ -37,76 +36,79 @@ pub(super) struct Buffer<'a> {
 }
 
 impl Segment {
-    /// Visits all batches from `from` on up to the position `up_to`, each whole, with its checksum right and its
-    /// offsets behind those of the one before.
+    /// Visits each batch from `from` up to byte position `up_to`, after checking its CRC and that its offsets increase.
     pub fn scan(
         &self,
-        from: Written,
+        from: FilePosition,
         up_to: u32,
-        visit: &mut dyn FnMut(&BatchView<'_>, BatchPlace) -> ControlFlow<()>,
-    ) -> Result<Scanned, SegmentError> {
+        visit: &mut dyn FnMut(&BatchView<'_>, BatchPosition) -> ControlFlow<()>,
+    ) -> Result<ScanResult, SegmentError> {
         if from.position >= up_to {
-            return Ok(Scanned { end: from, stop: None });
+            return Ok(ScanResult { end: from, stop: None });
         }
         self.scan_file(&*self.file()?, from, up_to, visit)
     }
 
-    /// As [`Self::scan`], in a file that somebody else has opened.
+    /// Like [`Self::scan`], but on a file that the caller has opened.
     pub(crate) fn scan_file(
         &self,
         file: &dyn File,
-        from: Written,
+        from: FilePosition,
         up_to: u32,
-        visit: &mut dyn FnMut(&BatchView<'_>, BatchPlace) -> ControlFlow<()>,
-    ) -> Result<Scanned, SegmentError> {
+        visit: &mut dyn FnMut(&BatchView<'_>, BatchPosition) -> ControlFlow<()>,
+    ) -> Result<ScanResult, SegmentError> {
         let mut end = from;
-        let mut buffer = Buffer::new(file, up_to);
+        let mut buffer = ScanBuffer::new(file, up_to);
         while end.position < up_to {
             let batch = match buffer.batch_at(end.position) {
                 Ok(batch) => batch,
                 Err(Fault::Io(error)) => return Err(self.error_at(end.position, error)),
-                Err(fault) => return Ok(Scanned { end, stop: Some(Stop { fault }) }),
+                Err(fault) => return Ok(ScanResult { end, stop: Some(ScanStop { fault }) }),
             };
             if let Err(fault) = check_next(&batch, end.offset) {
-                return Ok(Scanned { end, stop: Some(Stop { fault }) });
+                return Ok(ScanResult { end, stop: Some(ScanStop { fault }) });
             }
-            let place = BatchPlace::of(&batch, end.position);
+            let place = BatchPosition::of(&batch, end.position);
             end = place.end();
             if visit(&batch, place).is_break() {
                 break;
             }
         }
-        Ok(Scanned { end, stop: None })
+        Ok(ScanResult { end, stop: None })
     }
 
-    /// What the first `size_bytes` of the file hold, from the headers alone.
+    /// Computes the summary of the first `size_bytes` of the file, reading only batch headers.
     pub(crate) fn summary_of(
         &self,
         file: &dyn File,
         size_bytes: u32,
         created: Timestamp,
-    ) -> Result<Summary, SegmentError> {
+    ) -> Result<SegmentSummary, SegmentError> {
         let mut summary = self.empty_summary(created);
         self.add_to(&mut summary, file, size_bytes)?;
         Ok(summary)
     }
 
-    /// Adds what the file holds from the end of the summary up to `position`, from the headers alone.
-    pub(super) fn add_to(&self, summary: &mut Summary, file: &dyn File, position: u32) -> Result<(), SegmentError> {
-        let mut walk = self.walk(file, Access::Blocking, summary.size_bytes, position, REBUILD_STEP_BYTES);
+    /// Extends the summary with the batches from its end up to `position`, reading only their headers.
+    pub(super) fn add_to(
+        &self,
+        summary: &mut SegmentSummary,
+        file: &dyn File,
+        position: u32,
+    ) -> Result<(), SegmentError> {
+        let mut headers = self.scan_headers(file, Access::Blocking, summary.size_bytes, position, REBUILD_STEP_BYTES);
         loop {
-            let position = walk.position();
-            match walk.next() {
-                Step::Batch(place) => summary.add(&place),
-                Step::End | Step::Cold => return Ok(()),
-                Step::Fault(fault) => return Err(self.error_at(position, fault)),
+            let position = headers.position();
+            match headers.next() {
+                HeaderStep::Batch(place) => summary.add(&place),
+                HeaderStep::End | HeaderStep::Cold => return Ok(()),
+                HeaderStep::Fault(fault) => return Err(self.error_at(position, fault)),
             }
         }
     }
 }
 
-/// Checks that the next batch of a log, on the disk or sent by a leader, is sound, and that its offsets follow.
-/// Compaction leaves gaps before a batch and in it, and never removes its last offset.
+/// Checks a batch's CRC, and that it begins at or after `expected_min`. Gaps are allowed, since compaction leaves them.
 pub(crate) fn check_next(batch: &BatchView<'_>, expected_min: Offset) -> Result<(), Fault> {
     let (stored, computed) = (batch.crc(), batch.computed_crc());
     if stored != computed {
@@ -119,15 +121,15 @@ pub(crate) fn check_next(batch: &BatchView<'_>, expected_min: Offset) -> Result<
     Ok(())
 }
 
-impl<'a> Buffer<'a> {
-    pub fn new(file: &'a dyn File, limit: u32) -> Buffer<'a> {
-        Buffer { file, limit, bytes: Vec::new(), start: 0 }
+impl<'a> ScanBuffer<'a> {
+    pub fn new(file: &'a dyn File, limit: u32) -> ScanBuffer<'a> {
+        ScanBuffer { file, limit, bytes: Vec::new(), start: 0 }
     }
 
     pub fn batch_at(&mut self, position: u32) -> Result<BatchView<'_>, Fault> {
         self.fill(position, HEADER_BYTES)?;
         let size = BatchHeader::parse(self.from(position))?.size_bytes();
-        // A size beyond the limit leaves the batch cut off, and allocates nothing.
+        // A size beyond the limit causes no large allocation, and makes the batch fail to parse.
         self.fill(position, size)?;
         Ok(BatchView::parse(self.from(position))?)
     }
@@ -136,7 +138,7 @@ impl<'a> Buffer<'a> {
         &self.bytes[(position - self.start) as usize..]
     }
 
-    /// Sees to it that `wanted` bytes from `position` on are here, as far as the file has them below the limit.
+    /// Ensures that `wanted` bytes from `position` on are buffered, as far as the file has them below the limit.
     pub fn fill(&mut self, position: u32, wanted: usize) -> Result<(), Fault> {
         let left = (self.limit - position) as usize;
         let end = self.start as usize + self.bytes.len();

@@ -1,4 +1,4 @@
-//! Kafka's jars for tests that ask Kafka itself, and a directory for what they write.
+//! Helpers for tests that compare Ottla with Kafka's own code: a Java subprocess and a temporary directory.
 
 use std::io::{BufReader, Read, Write};
 use std::path::{Path, PathBuf};
@@ -7,7 +7,7 @@ use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
 mod jars;
 pub use jars::jars;
 
-/// A directory that is removed when this is dropped.
+/// A temporary directory that is removed on drop.
 pub struct Directory(pub PathBuf);
 
 impl Directory {
@@ -28,7 +28,7 @@ impl Drop for Directory {
 /// The leader epoch of everything that `LogOracle.java` appends.
 pub const LEADER_EPOCH: record::LeaderEpoch = record::LeaderEpoch(7);
 
-/// A running `LogOracle.java`, which answers questions, each answer behind its length.
+/// A running `LogOracle.java`, which applies requests to a Kafka log and sends length-prefixed responses.
 pub struct Oracle {
     process: Child,
     to: ChildStdin,
@@ -51,18 +51,18 @@ impl Oracle {
         Oracle { process, to, from }
     }
 
-    pub fn ask(&mut self, question: &[u8]) -> Vec<u8> {
-        self.to.write_all(question).unwrap();
+    pub fn request(&mut self, request: &[u8]) -> Vec<u8> {
+        self.to.write_all(request).unwrap();
         self.to.flush().unwrap();
         let mut length = [0; 4];
-        self.from.read_exact(&mut length).expect("an answer from Java");
+        self.from.read_exact(&mut length).expect("a response from Java");
         let mut answer = vec![0; u32::from_be_bytes(length) as usize];
         self.from.read_exact(&mut answer).unwrap();
         answer
     }
 
-    pub fn ask_text(&mut self, question: &[u8]) -> String {
-        String::from_utf8(self.ask(question)).unwrap()
+    pub fn request_text(&mut self, request: &[u8]) -> String {
+        String::from_utf8(self.request(request)).unwrap()
     }
 }
 

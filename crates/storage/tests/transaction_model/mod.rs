@@ -1,23 +1,23 @@
-//! A model of a log with keys and transactions, which is compacted, cut, deleted from, copied and lost to crashes.
-//! Readers of committed data must get the newest committed record of each key, and never one of an aborted transaction.
+//! A model of a keyed, transactional log under compaction, truncation, DeleteRecords, replication and crashes. A
+//! `read_committed` consumer must get the latest committed record of each key, and never an aborted one.
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use env::sim::Chance;
+use env::sim::SeededRng;
 use record::{Batches, Offset};
+use storage::batch_validation::Origin;
 use storage::producer_state::TransactionVersion;
-use storage::validate::Origin;
 use storage::{Log, LogConfig, Settings};
 
 use super::consumer::{CLIENT, Delivered, append, end, fetch, plain, transactional};
-use super::rig::{NOW, Rig, contents, contents_from, topic_id};
+use super::harness::{Harness, NOW, contents, contents_from, topic_id};
 
 pub const DELETE_RETENTION_MS: i64 = 1000;
 const KEYS: u64 = 12;
 
-/// A record as it was written, and when.
+/// A written record, and the time at which it was written.
 #[derive(Clone, Copy, Debug)]
 struct Written {
     key: u8,
@@ -33,55 +33,55 @@ struct Producer {
     open: Vec<(Offset, Written)>,
 }
 
-/// What was decided up to some end of the log.
+/// The expected producers and committed records as of some log end offset.
 #[derive(Clone, Default)]
-struct Decided {
+struct ExpectedState {
     producers: BTreeMap<i64, Producer>,
     committed: BTreeMap<Offset, Written>,
 }
 
 pub struct Model {
-    pub rig: Rig,
+    pub test: Harness,
     settings: Settings,
     config: LogConfig,
     version: TransactionVersion,
-    /// After each batch: where the log ended, and what was decided then.
-    history: Vec<(Offset, Decided)>,
-    /// The newest epoch that each producer's coordinator has given out.
+    /// The log end offset and the expected state after each batch.
+    history: Vec<(Offset, ExpectedState)>,
+    /// The latest epoch that the transaction coordinator has given to each producer.
     epochs: BTreeMap<i64, i16>,
-    /// What all replicas have: nothing below it is ever cut.
+    /// The high watermark, below which the log is never truncated.
     pub high_watermark: Offset,
     wall_ms: i64,
-    /// A follower's log, and since when it is behind.
+    /// A follower's log, and the time at which it stopped fetching.
     copy: Option<(Arc<Log>, i64)>,
-    /// Markers, and whether they have aborted records.
+    /// The offset of each marker, and whether it aborted any records.
     markers: BTreeMap<Offset, bool>,
-    found: Found,
+    found: Coverage,
 }
 
-/// How much of what the test is about has happened.
+/// Counts the events that the test is meant to cover.
 #[derive(Debug, Default)]
-pub struct Found {
-    /// Aborted transactions that had records above the log start, and how many of their markers are gone.
+pub struct Coverage {
+    /// The number of aborted transactions with records above the log start offset.
     pub aborted: usize,
     pub aborted_gone: usize,
     pub markers: usize,
     pub markers_gone: usize,
     pub compactions: u64,
     pub crashes: usize,
-    pub cuts: usize,
+    pub truncations: usize,
     pub copies: usize,
 }
 
-impl std::ops::AddAssign for Found {
-    fn add_assign(&mut self, other: Found) {
+impl std::ops::AddAssign for Coverage {
+    fn add_assign(&mut self, other: Coverage) {
         self.aborted += other.aborted;
         self.aborted_gone += other.aborted_gone;
         self.markers += other.markers;
         self.markers_gone += other.markers_gone;
         self.compactions += other.compactions;
         self.crashes += other.crashes;
-        self.cuts += other.cuts;
+        self.truncations += other.truncations;
         self.copies += other.copies;
     }
 }
@@ -100,34 +100,33 @@ pub fn config() -> LogConfig {
 
 impl Model {
     pub fn new(settings: Settings, version: TransactionVersion) -> Model {
-        let rig = Rig::new(settings.clone());
-        // If transactions have no epochs of their own, a producer that comes back goes on with a sequence that must
-        // still be known.
+        let test = Harness::new(settings.clone());
+        // Without epoch bumps, a returning producer continues its sequence, so its state must not expire.
         let expires = version == TransactionVersion::V2;
         let producer_expiration_ms = if expires { config().producer_expiration_ms } else { i64::MAX };
         let config = LogConfig { producer_expiration_ms, ..config() };
-        rig.create_with("t", config.clone());
+        test.create_with("t", config.clone());
         Model {
-            rig,
+            test,
             settings,
             config,
             version,
-            history: vec![(Offset::ZERO, Decided::default())],
+            history: vec![(Offset::ZERO, ExpectedState::default())],
             epochs: BTreeMap::new(),
             high_watermark: Offset::ZERO,
             wall_ms: NOW.0,
             copy: None,
             markers: BTreeMap::new(),
-            found: Found::default(),
+            found: Coverage::default(),
         }
     }
 
     pub fn log(&self) -> Arc<Log> {
-        self.rig.log("t")
+        self.test.log("t")
     }
 
-    /// Appends a batch, and notes what is decided then.
-    fn append(&mut self, bytes: Vec<u8>, origin: Origin, decide: impl FnOnce(&mut Decided, Offset)) {
+    /// Appends a batch, and records the expected state after it.
+    fn append(&mut self, bytes: Vec<u8>, origin: Origin, decide: impl FnOnce(&mut ExpectedState, Offset)) {
         let log = self.log();
         let appended = append(&log, bytes, origin).unwrap();
         let mut decided = self.decided().clone();
@@ -135,11 +134,11 @@ impl Model {
         self.history.push((appended.end, decided));
     }
 
-    fn decided(&self) -> &Decided {
+    fn decided(&self) -> &ExpectedState {
         &self.history.last().expect("it begins with the empty log").1
     }
 
-    pub fn write(&mut self, producer: Option<i64>, value: u64, chance: &mut Chance) {
+    pub fn write(&mut self, producer: Option<i64>, value: u64, chance: &mut SeededRng) {
         let written = Written {
             key: chance.in_range(0..KEYS) as u8,
             value: chance.happens(0.75).then_some(value),
@@ -184,7 +183,7 @@ impl Model {
         self.markers.insert(marker, has_aborted);
     }
 
-    /// The log ends at `end` again. Coordinators write lost markers again.
+    /// Rolls the model back to log end offset `end`, and writes lost markers again as the coordinator would.
     fn go_back(&mut self, end: Offset) {
         let index = self.history.iter().rposition(|(it, _)| *it == end).expect("a log ends where a batch does");
         self.history.truncate(index + 1);
@@ -196,60 +195,60 @@ impl Model {
         }
     }
 
-    pub fn crash(&mut self, cut: Option<Offset>, chance: &mut Chance) {
-        if cut.is_none() && chance.happens(0.5) {
-            self.rig.run_for(Duration::from_secs(2));
+    pub fn crash(&mut self, truncate: Option<Offset>, chance: &mut SeededRng) {
+        if truncate.is_none() && chance.happens(0.5) {
+            self.test.run_for(Duration::from_secs(2));
         }
-        // The crash comes mostly in the middle of some work.
-        self.rig.dir.compact();
+        // Starts a compaction and steps the background threads randomly, so that the crash interrupts some work.
+        self.test.dir.compact();
         for _ in 0..chance.index(120) {
-            let runnable = self.rig.world.runnable();
+            let runnable = self.test.process.runnable();
             if !runnable.is_empty() {
-                self.rig.world.step_at(*chance.pick(&runnable));
+                self.test.process.step_at(*chance.pick(&runnable));
             }
         }
-        // A truncation may be on its way.
-        let least_end = self.log().ends().durable_end.min(cut.unwrap_or(Offset(i64::MAX)));
-        self.found.compactions += self.rig.dir.counters().compactions;
-        let disk = if chance.happens(0.5) { self.rig.disk.kill() } else { self.rig.disk.power_loss(chance) };
-        self.rig.world.end();
+        // A pending truncation may or may not survive the crash.
+        let least_end = self.log().ends().durable_end.min(truncate.unwrap_or(Offset(i64::MAX)));
+        self.found.compactions += self.test.dir.counters().compactions;
+        let disk = if chance.happens(0.5) { self.test.disk.kill() } else { self.test.disk.power_loss(chance) };
+        self.test.process.end();
         let had_copy = self.copy.take().is_some();
-        self.rig = Rig::on(disk, self.settings.clone()).unwrap();
-        self.rig.world.set_wall_ms(self.wall_ms);
+        self.test = Harness::on(disk, self.settings.clone()).unwrap();
+        self.test.process.set_wall_ms(self.wall_ms);
         let log = self.log();
         log.configure(self.config.clone());
         assert!(log.ends().log_end >= least_end);
         self.go_back(log.ends().log_end);
-        if had_copy && let Some(copy) = self.rig.dir.log(topic_id("copy"), 0) {
-            self.rig.wait(self.rig.dir.delete_log(&copy)).unwrap();
+        if had_copy && let Some(copy) = self.test.dir.log(topic_id("copy"), 0) {
+            self.test.wait(self.test.dir.delete_log(&copy)).unwrap();
         }
         self.found.crashes += 1;
     }
 
-    pub fn cut(&mut self, chance: &mut Chance) {
+    pub fn truncate(&mut self, chance: &mut SeededRng) {
         let back = chance.index(self.history.len().min(40));
         let (to, _) = self.history[self.history.len() - 1 - back];
         if to >= self.high_watermark && to >= self.log().ends().log_start {
-            self.found.cuts += 1;
+            self.found.truncations += 1;
             let ticket = self.log().truncate_to(to);
             if chance.happens(0.3) {
                 self.crash(Some(to), chance);
             } else {
-                assert_eq!(self.rig.wait(ticket), Ok(to));
+                assert_eq!(self.test.wait(ticket), Ok(to));
                 self.go_back(to);
             }
         }
     }
 
-    /// Other replicas have some more, some time passes, and there may be something to compact.
-    pub fn pass(&mut self, chance: &mut Chance) {
-        self.rig.run();
+    /// Advances the high watermark and the clock, which may trigger a compaction.
+    pub fn pass(&mut self, chance: &mut SeededRng) {
+        self.test.run();
         let Range { start, end } = self.high_watermark.0..self.log().ends().durable_end.0;
         let to = if chance.happens(0.6) { end } else { start + chance.in_range(0..(end - start + 1) as u64) as i64 };
         self.learn_high_watermark(Offset(to));
         self.wall_ms += chance.in_range(0..DELETE_RETENTION_MS as u64) as i64;
-        self.rig.world.set_wall_ms(self.wall_ms);
-        self.rig.run_for(Duration::from_millis(chance.in_range(0..400)));
+        self.test.process.set_wall_ms(self.wall_ms);
+        self.test.run_for(Duration::from_millis(chance.in_range(0..400)));
     }
 
     fn learn_high_watermark(&mut self, to: Offset) {
@@ -257,15 +256,15 @@ impl Model {
         self.log().learn_high_watermark(self.high_watermark);
     }
 
-    pub fn check(&mut self, chance: &mut Chance) {
+    pub fn check(&mut self, chance: &mut SeededRng) {
         let log = self.log();
-        // A start knows only the high watermark of the last checkpoint.
+        // After a restart the log knows only the high watermark of the last checkpoint.
         log.learn_high_watermark(self.high_watermark);
         self.check_log(&log, chance);
     }
 
-    /// Reads the log from a random offset on, and judges what a consumer gets.
-    fn check_log(&self, log: &Log, chance: &mut Chance) {
+    /// Reads the log from a random offset on, and checks what a consumer would get.
+    fn check_log(&self, log: &Log, chance: &mut SeededRng) {
         let (start, log_end) = (self.log().ends().log_start, log.ends().log_end);
         if log.high_watermark_learned() == log_end {
             let is_open = self.decided().producers.values().any(|producer| !producer.open.is_empty());
@@ -277,17 +276,17 @@ impl Model {
         while at < stable {
             let next = fetch(log, at, 200 + chance.index(8000), &mut seen);
             if next == at {
-                break; // Compaction has left nothing up to the stable end.
+                break; // Compaction has removed everything between here and the last stable offset.
             }
             at = next;
         }
         seen.retain(|record| record.offset >= from);
-        judge(&seen, &self.decided().committed, from..stable, self.wall_ms);
+        check_delivered(&seen, &self.decided().committed, from..stable, self.wall_ms);
     }
 
-    /// A follower copies the log in two parts. The second part is compacted meanwhile, and the follower knows of
-    /// transactions only what the batches say.
-    pub fn follow(&mut self, chance: &mut Chance) {
+    /// Replicates the log to a follower in two calls, with compaction in between. The follower learns about
+    /// transactions only from the batches.
+    pub fn follow(&mut self, chance: &mut SeededRng) {
         if let Some((copy, since_ms)) = self.copy.take() {
             if self.wall_ms - since_ms < DELETE_RETENTION_MS {
                 self.copy_up_to(&copy, self.log().ends().log_end);
@@ -295,23 +294,23 @@ impl Model {
                 self.check_log(&copy, chance);
                 self.found.copies += 1;
             }
-            self.rig.wait(self.rig.dir.delete_log(&copy)).unwrap();
+            self.test.wait(self.test.dir.delete_log(&copy)).unwrap();
         } else {
-            let copy = self.rig.create("copy");
+            let copy = self.test.create("copy");
             self.copy_up_to(&copy, self.high_watermark);
             self.copy = Some((copy, self.wall_ms));
         }
     }
 
-    pub fn advance_log_start(&mut self, chance: &mut Chance) {
+    pub fn advance_log_start(&mut self, chance: &mut SeededRng) {
         let to = self.log().ends().log_start + chance.in_range(0..20) as i64;
         if to <= self.high_watermark {
-            self.rig.wait(self.log().advance_log_start(to)).unwrap();
+            self.test.wait(self.log().advance_log_start(to)).unwrap();
         }
     }
 
-    /// Ends the model, and counts what is left of the markers.
-    pub fn finish(mut self) -> Found {
+    /// Ends the test run, and counts how many markers compaction has removed.
+    pub fn finish(mut self) -> Coverage {
         let log = self.log();
         let bytes = contents(&log);
         let left = Batches::new(&bytes).map(Result::unwrap).filter(|batch| batch.is_control());
@@ -323,8 +322,8 @@ impl Model {
             self.found.aborted += usize::from(has_aborted);
             self.found.aborted_gone += usize::from(has_aborted) * is_gone;
         }
-        self.found.compactions += self.rig.dir.counters().compactions;
-        self.rig.world.end();
+        self.found.compactions += self.test.dir.counters().compactions;
+        self.test.process.end();
         self.found
     }
 
@@ -342,9 +341,9 @@ impl Model {
     }
 }
 
-/// Checks that only committed records were read, in order, and the newest of each key among them. A tombstone may be
-/// gone when its time is over, with everything that it has deleted.
-fn judge(seen: &[Delivered], committed: &BTreeMap<Offset, Written>, range: Range<Offset>, now_ms: i64) {
+/// Checks that only committed records were delivered, in order, including the latest of each key. A key may be missing
+/// altogether if its latest record is an expired tombstone.
+fn check_delivered(seen: &[Delivered], committed: &BTreeMap<Offset, Written>, range: Range<Offset>, now_ms: i64) {
     assert!(seen.is_sorted_by(|one, next| one.offset < next.offset), "out of order: {seen:?}");
     let mut last_seen = BTreeMap::new();
     for record in seen {

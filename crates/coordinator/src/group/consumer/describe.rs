@@ -1,4 +1,4 @@
-//! ConsumerGroupDescribe: who is in a group, what each member has, and what it is to have.
+//! Handles ConsumerGroupDescribe, which returns the members with their current and target assignments.
 
 use metadata::Image;
 use protocol::ErrorCode;
@@ -17,7 +17,7 @@ const USES_CONSUMER_PROTOCOL: i8 = 1;
 impl<T> Groups<T> {
     pub fn describe_consumer_group(&self, group_id: &str) -> DescribedGroup {
         let Some(group) = self.consumers.get(group_id) else {
-            // Clients show this message, even if they ask for a classic group next.
+            // Clients show this message to users, even if they fall back to DescribeGroups.
             let exists =
                 self.find(group_id).is_some() || self.shares.contains(group_id) || self.streams.contains(group_id);
             let what = if exists { "is not a consumer group" } else { "not found" };
@@ -31,7 +31,7 @@ impl<T> Groups<T> {
         let default = self.config.of_consumer_group(&self.image, group_id).default_assignor();
         DescribedGroup {
             group_id: group_id.to_owned(),
-            group_state: group.phase().name().to_owned(),
+            group_state: group.state().name().to_owned(),
             group_epoch: group.epoch,
             assignment_epoch: group.assignment_epoch,
             assignor_name: group.assignor(default).name().to_owned(),
@@ -43,18 +43,18 @@ impl<T> Groups<T> {
 
 impl ConsumerGroup {
     fn describe(&self, member_id: &str, member: &Member, image: &Image) -> DescribedMember {
-        let (metadata, progress) = (&member.metadata, &member.progress);
-        let mut held: Vec<&Partition> = progress.assigned.keys().chain(progress.revoking.keys()).collect();
+        let (metadata, current) = (&member.metadata, &member.current);
+        let mut held: Vec<&Partition> = current.assigned.keys().chain(current.revoking.keys()).collect();
         held.sort();
         DescribedMember {
             member_id: member_id.to_owned(),
             instance_id: metadata.instance_id.clone(),
             rack_id: metadata.rack_id.clone(),
-            member_epoch: progress.epoch,
+            member_epoch: current.epoch,
             client_id: metadata.client_id.clone(),
             client_host: metadata.client_host.clone(),
             subscribed_topic_names: metadata.subscribed_topic_names.clone(),
-            // Never null in Kafka's answers.
+            // Kafka never returns null for this field.
             subscribed_topic_regex: Some(metadata.subscribed_topic_regex.clone().unwrap_or_default()),
             assignment: assignment(held, image),
             target_assignment: assignment(&*self.target(member_id), image),
@@ -64,7 +64,7 @@ impl ConsumerGroup {
     }
 }
 
-/// Leaves out topics that are gone: they have no name for the answer.
+/// Builds a described assignment. Deleted topics are omitted, because their names are unknown.
 fn assignment<'p>(partitions: impl IntoIterator<Item = &'p Partition>, image: &Image) -> Assignment {
     let topics = by_topic(partitions).into_iter().filter_map(|(topic_id, partitions)| {
         let topic_name = image.topics.by_id(TopicId(topic_id.0))?.name.to_string();

@@ -1,53 +1,33 @@
-//! Encodes and decodes the records that a consumer group is made of (`GroupCoordinatorRecordHelpers`). All have one
-//! version.
+//! Encodes and decodes the records of consumer groups (`GroupCoordinatorRecordHelpers`). Each has only version 0.
 
-use protocol::consumer_group_current_member_assignment_key::{
-    ConsumerGroupCurrentMemberAssignmentKey, ConsumerGroupCurrentMemberAssignmentKeyView,
-};
-use protocol::consumer_group_current_member_assignment_value::{
-    ConsumerGroupCurrentMemberAssignmentValue, ConsumerGroupCurrentMemberAssignmentValueView,
-};
-use protocol::consumer_group_member_metadata_key::{
-    ConsumerGroupMemberMetadataKey, ConsumerGroupMemberMetadataKeyView,
-};
-use protocol::consumer_group_member_metadata_value::{
-    ConsumerGroupMemberMetadataValue, ConsumerGroupMemberMetadataValueView,
-};
-use protocol::consumer_group_metadata_key::{ConsumerGroupMetadataKey, ConsumerGroupMetadataKeyView};
-use protocol::consumer_group_metadata_value::{ConsumerGroupMetadataValue, ConsumerGroupMetadataValueView};
-use protocol::consumer_group_regular_expression_key::{
-    ConsumerGroupRegularExpressionKey, ConsumerGroupRegularExpressionKeyView,
-};
-use protocol::consumer_group_regular_expression_value::{
-    ConsumerGroupRegularExpressionValue, ConsumerGroupRegularExpressionValueView,
-};
-use protocol::consumer_group_target_assignment_member_key::{
-    ConsumerGroupTargetAssignmentMemberKey, ConsumerGroupTargetAssignmentMemberKeyView,
-};
-use protocol::consumer_group_target_assignment_member_value::{
-    ConsumerGroupTargetAssignmentMemberValue, ConsumerGroupTargetAssignmentMemberValueView,
-};
-use protocol::consumer_group_target_assignment_metadata_key::{
-    ConsumerGroupTargetAssignmentMetadataKey, ConsumerGroupTargetAssignmentMetadataKeyView,
-};
-use protocol::consumer_group_target_assignment_metadata_value::{
-    ConsumerGroupTargetAssignmentMetadataValue, ConsumerGroupTargetAssignmentMetadataValueView,
-};
-use protocol::{EncodeError, View, encode_with_version};
+use protocol::consumer_group_current_member_assignment_key::ConsumerGroupCurrentMemberAssignmentKey;
+use protocol::consumer_group_current_member_assignment_value::ConsumerGroupCurrentMemberAssignmentValue;
+use protocol::consumer_group_member_metadata_key::ConsumerGroupMemberMetadataKey;
+use protocol::consumer_group_member_metadata_value::ConsumerGroupMemberMetadataValue;
+use protocol::consumer_group_metadata_key::ConsumerGroupMetadataKey;
+use protocol::consumer_group_metadata_value::ConsumerGroupMetadataValue;
+use protocol::consumer_group_regular_expression_key::ConsumerGroupRegularExpressionKey;
+use protocol::consumer_group_regular_expression_value::ConsumerGroupRegularExpressionValue;
+use protocol::consumer_group_target_assignment_member_key::ConsumerGroupTargetAssignmentMemberKey;
+use protocol::consumer_group_target_assignment_member_value::ConsumerGroupTargetAssignmentMemberValue;
+use protocol::consumer_group_target_assignment_metadata_key::ConsumerGroupTargetAssignmentMetadataKey;
+use protocol::consumer_group_target_assignment_metadata_value::ConsumerGroupTargetAssignmentMetadataValue;
+use protocol::{EncodeError, Message, encode_with_version};
 
-use crate::group::record::{ReplayError, key, read};
+use crate::group::record::{ReplayError, key, read_value};
 
 const GROUP: i16 = 3;
 const MEMBER: i16 = 5;
 const TARGET_EPOCH: i16 = 6;
 const TARGET: i16 = 7;
-const PROGRESS: i16 = 8;
+const CURRENT_ASSIGNMENT: i16 = 8;
 const PATTERN: i16 = 16;
 const VERSION: i16 = 0;
 
-/// What a record changes in its group; without a value the record is a tombstone.
+/// A record of a consumer group. A record without a value is a tombstone.
 ///
-/// Kafka loads a log only if a member's `Progress` and `Target` go before its `Member`, and all of them before the `Group`.
+/// Kafka can replay the log only if the tombstones of a member's `CurrentAssignment` and `Target` precede that of its
+/// `Member`, and all of them precede that of the `Group`.
 #[derive(Clone, Debug, PartialEq)]
 pub enum ConsumerChange {
     Group(Option<ConsumerGroupMetadataValue>),
@@ -55,11 +35,12 @@ pub enum ConsumerChange {
         member_id: String,
         value: Option<ConsumerGroupMemberMetadataValue>,
     },
-    /// The topics that match a pattern of the group's members.
+    /// The topics that match a subscription regex of the group.
     Pattern {
         pattern: String,
         value: Option<ConsumerGroupRegularExpressionValue>,
     },
+    /// A member's current assignment. `ottla log dump` prints the variant's name, so it must stay.
     Progress {
         member_id: String,
         value: Option<ConsumerGroupCurrentMemberAssignmentValue>,
@@ -97,7 +78,10 @@ impl ConsumerChange {
             }
             ConsumerChange::Progress { member_id, .. } => {
                 let member_id = member_id.clone();
-                key(PROGRESS, &ConsumerGroupCurrentMemberAssignmentKey { group_id, member_id, ..Default::default() })
+                key(
+                    CURRENT_ASSIGNMENT,
+                    &ConsumerGroupCurrentMemberAssignmentKey { group_id, member_id, ..Default::default() },
+                )
             }
             ConsumerChange::Target { member_id, .. } => {
                 let member_id = member_id.clone();
@@ -120,50 +104,41 @@ impl ConsumerChange {
         })
     }
 
-    /// The group and its change, if the record is of a kind that consumer groups are made of.
+    /// Decodes a record into its group id and change. Returns `None` if it is not a consumer group record.
     pub(in crate::group) fn replay(
         kind: i16,
         key: &[u8],
         value: Option<&[u8]>,
     ) -> Result<Option<(String, ConsumerChange)>, ReplayError> {
-        let change = match kind {
+        Ok(Some(match kind {
             GROUP => {
-                let key = ConsumerGroupMetadataKeyView::decode(0, key).map_err(ReplayError::BadKey)?;
-                let value = read::<ConsumerGroupMetadataValueView<'_>>(kind, value)?;
-                (key.group_id, ConsumerChange::Group(value.map(|value| value.to_message())))
+                let key = ConsumerGroupMetadataKey::decode(0, key).map_err(ReplayError::BadKey)?;
+                (key.group_id, ConsumerChange::Group(read_value(kind, value)?))
             }
             MEMBER => {
-                let key = ConsumerGroupMemberMetadataKeyView::decode(0, key).map_err(ReplayError::BadKey)?;
-                let value = read::<ConsumerGroupMemberMetadataValueView<'_>>(kind, value)?;
-                let (member_id, value) = (key.member_id.to_owned(), value.map(|value| value.to_message()));
-                (key.group_id, ConsumerChange::Member { member_id, value })
+                let key = ConsumerGroupMemberMetadataKey::decode(0, key).map_err(ReplayError::BadKey)?;
+                (key.group_id, ConsumerChange::Member { member_id: key.member_id, value: read_value(kind, value)? })
             }
             TARGET_EPOCH => {
-                let key = ConsumerGroupTargetAssignmentMetadataKeyView::decode(0, key).map_err(ReplayError::BadKey)?;
-                let value = read::<ConsumerGroupTargetAssignmentMetadataValueView<'_>>(kind, value)?;
-                (key.group_id, ConsumerChange::TargetEpoch(value.map(|value| value.to_message())))
+                let key = ConsumerGroupTargetAssignmentMetadataKey::decode(0, key).map_err(ReplayError::BadKey)?;
+                (key.group_id, ConsumerChange::TargetEpoch(read_value(kind, value)?))
             }
             TARGET => {
-                let key = ConsumerGroupTargetAssignmentMemberKeyView::decode(0, key).map_err(ReplayError::BadKey)?;
-                let value = read::<ConsumerGroupTargetAssignmentMemberValueView<'_>>(kind, value)?;
-                let (member_id, value) = (key.member_id.to_owned(), value.map(|value| value.to_message()));
-                (key.group_id, ConsumerChange::Target { member_id, value })
+                let key = ConsumerGroupTargetAssignmentMemberKey::decode(0, key).map_err(ReplayError::BadKey)?;
+                (key.group_id, ConsumerChange::Target { member_id: key.member_id, value: read_value(kind, value)? })
             }
-            PROGRESS => {
-                let key = ConsumerGroupCurrentMemberAssignmentKeyView::decode(0, key).map_err(ReplayError::BadKey)?;
-                let value = read::<ConsumerGroupCurrentMemberAssignmentValueView<'_>>(kind, value)?;
-                let (member_id, value) = (key.member_id.to_owned(), value.map(|value| value.to_message()));
-                (key.group_id, ConsumerChange::Progress { member_id, value })
+            CURRENT_ASSIGNMENT => {
+                let key = ConsumerGroupCurrentMemberAssignmentKey::decode(0, key).map_err(ReplayError::BadKey)?;
+                (key.group_id, ConsumerChange::Progress { member_id: key.member_id, value: read_value(kind, value)? })
             }
             PATTERN => {
-                let key = ConsumerGroupRegularExpressionKeyView::decode(0, key).map_err(ReplayError::BadKey)?;
-                let value = read::<ConsumerGroupRegularExpressionValueView<'_>>(kind, value)?;
-                let (pattern, value) = (key.regular_expression.to_owned(), value.map(|value| value.to_message()));
-                (key.group_id, ConsumerChange::Pattern { pattern, value })
+                let key = ConsumerGroupRegularExpressionKey::decode(0, key).map_err(ReplayError::BadKey)?;
+                (
+                    key.group_id,
+                    ConsumerChange::Pattern { pattern: key.regular_expression, value: read_value(kind, value)? },
+                )
             }
             _ => return Ok(None),
-        };
-        let (group_id, change) = change;
-        Ok(Some((group_id.to_owned(), change)))
+        }))
     }
 }

@@ -1,17 +1,16 @@
-//! What consumer groups, share groups and streams groups have in common (Kafka's package `modern`): the epochs of
-//! members, the sender and the errors of a heartbeat, whose offsets count, and the changes of a group during one step.
-//! Knows neither subscriptions nor tasks.
+//! Code that consumer, share and streams groups have in common, like Kafka's package `modern`: member epochs, member
+//! lookup, heartbeat errors, offset validation, and the pending records of an operation.
 
-mod draft;
 mod epoch;
-mod offsets;
-mod refusal;
-mod roster;
-mod topics;
+mod heartbeat_error;
+mod members;
+mod metadata_hash;
+mod offset_validation;
+mod pending_records;
 
-pub(crate) use draft::{Draft, Recorded};
-pub(crate) use epoch::{AWAY, JOINS, LEAVES, MemberState, is_time_for_target};
-pub(crate) use offsets::{Standing, check_commit, check_fetch};
-pub(crate) use refusal::{GroupType, HeartbeatError, RefusedHeartbeat};
-pub(crate) use roster::{Enrolled, Roster, Sender};
-pub(crate) use topics::hash_topics;
+pub(crate) use epoch::{JOIN_EPOCH, LEAVE_EPOCH, MemberState, STATIC_LEAVE_EPOCH, is_time_for_target};
+pub(crate) use heartbeat_error::{GroupType, HeartbeatError, RefusedHeartbeat};
+pub(crate) use members::{HeartbeatSender, Members, ModernMember};
+pub(crate) use metadata_hash::hash_topics;
+pub(crate) use offset_validation::{EpochInfo, check_commit, check_fetch};
+pub(crate) use pending_records::{GroupDraft, ModernGroup};

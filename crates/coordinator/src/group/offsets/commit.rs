@@ -1,8 +1,8 @@
-//! OffsetCommit: a member, or a consumer that assigns itself, says how far it has come.
+//! Handles OffsetCommit, from group members and from consumers with manual assignment.
 
 use std::sync::Arc;
 
-use machine::{Now, Step};
+use coordinator_runtime::{Now, Step};
 use protocol::offset_commit_request::OffsetCommitRequest;
 use protocol::offset_commit_response::{
     OffsetCommitResponse, OffsetCommitResponsePartition, OffsetCommitResponseTopic,
@@ -10,21 +10,21 @@ use protocol::offset_commit_response::{
 use protocol::offset_commit_value::OffsetCommitValue;
 use protocol::{ErrorCode, Uuid};
 
-use crate::group::classic::{Group, MemberError, Phase};
-use crate::group::refusal::commit_refused;
-use crate::group::{Caller, GroupAnswer, GroupRecord, Groups};
+use crate::group::classic::{ClassicGroup, ClassicState, MemberError};
+use crate::group::error_responses::commit_refused;
+use crate::group::{Caller, GroupRecord, GroupResponse, Groups};
 
-/// From this version on OffsetCommit has an error for an unknown group.
+/// From this version on, OffsetCommit returns GROUP_ID_NOT_FOUND for an unknown group.
 const GROUP_ID_NOT_FOUND_VERSION: i16 = 9;
 
-/// The sender of a commit, as the request names it.
+/// The member fields of an OffsetCommit or TxnOffsetCommit request.
 pub(crate) struct Committer<'a> {
     pub generation: i32,
     pub member_id: &'a str,
     pub instance_id: Option<&'a str>,
     pub in_transaction: bool,
     pub version: i16,
-    /// The version of the request has an error for an unknown group.
+    /// Whether the request's version supports GROUP_ID_NOT_FOUND.
     pub knows_missing_groups: bool,
 }
 
@@ -52,7 +52,7 @@ impl<T> Groups<T> {
         &mut self,
         caller: &Caller,
         request: OffsetCommitRequest,
-        ticket: T,
+        handle: T,
         now: Now,
         step: &mut Step<Self>,
     ) {
@@ -68,12 +68,12 @@ impl<T> Groups<T> {
         let partitions = topics
             .flat_map(|topic| topic.partitions.iter().map(|one| (&*topic.name, topic.topic_id, one.partition_index)));
         if let Err(error) = self.check_commit(&request.group_id, &committer, partitions) {
-            return step.answer(ticket, GroupAnswer::OffsetCommit(commit_refused(&request, error)));
+            return step.respond(handle, GroupResponse::OffsetCommit(commit_refused(&request, error)));
         }
-        if let Some(mut turn) = self.turn(&request.group_id, now, step)
-            && matches!(turn.group.phase, Phase::Stable | Phase::PreparingRebalance { .. })
+        if let Some(mut context) = self.context(&request.group_id, now, step)
+            && matches!(context.group.state, ClassicState::Stable | ClassicState::PreparingRebalance { .. })
         {
-            turn.extend_session(&request.member_id);
+            context.extend_session(&request.member_id);
         }
         let expire_ms = match request.retention_time_ms {
             -1 => -1,
@@ -110,8 +110,8 @@ impl<T> Groups<T> {
             let (name, topic_id) = (topic.name, topic.topic_id);
             response.topics.push(OffsetCommitResponseTopic { name, topic_id, partitions, ..Default::default() });
         }
-        self.make_unseen_if_new(&request.group_id, now, step);
-        step.answer(ticket, GroupAnswer::OffsetCommit(response));
+        self.create_unrecorded_if_new(&request.group_id, now, step);
+        step.respond(handle, GroupResponse::OffsetCommit(response));
     }
 
     pub(super) fn check_commit<'p>(
@@ -128,11 +128,11 @@ impl<T> Groups<T> {
             return group.check_commit(committer, partitions.map(|(topic, _, index)| (topic, index)));
         }
         if self.shares.contains(group_id) {
-            return Err(ErrorCode::GroupIdNotFound); // A share group has no committed offsets, and changes no more.
+            return Err(ErrorCode::GroupIdNotFound); // A share group has no committed offsets, and is never converted.
         }
         let checked = match self.find(group_id) {
             Some(group) => group.check_commit(committer),
-            None if committer.generation < 0 => Ok(()), // A consumer that assigns itself.
+            None if committer.generation < 0 => Ok(()), // A consumer with manual assignment.
             None if committer.knows_missing_groups => Err(CommitError::GroupIdNotFound),
             None => Err(CommitError::IllegalGeneration),
         };
@@ -144,20 +144,20 @@ impl<T> Groups<T> {
         if fits { Ok(()) } else { Err(ErrorCode::OffsetMetadataTooLarge) }
     }
 
-    /// Makes a new group even if nothing of its first commit is written, as Kafka does.
-    pub(super) fn make_unseen_if_new(&mut self, group_id: &str, now: Now, step: &Step<Self>) {
+    /// Creates a new group in memory even if its first commit writes no record, as Kafka does.
+    pub(super) fn create_unrecorded_if_new(&mut self, group_id: &str, now: Now, step: &Step<Self>) {
         let exists = self.find(group_id).is_some() || self.consumers.contains_key(group_id);
         if step.records().is_empty() && !exists && !self.streams.contains(group_id) {
             self.find_or_create(group_id, now.wall_ms);
-            self.unseen.insert(Arc::from(group_id));
+            self.unrecorded.insert(Arc::from(group_id));
         }
     }
 }
 
-impl<T> Group<T> {
+impl<T> ClassicGroup<T> {
     fn check_commit(&self, committer: &Committer<'_>) -> Result<(), CommitError> {
         let &Committer { generation, member_id, instance_id, in_transaction, .. } = committer;
-        if generation < 0 && self.phase == Phase::Empty {
+        if generation < 0 && self.state == ClassicState::Empty {
             return Ok(());
         }
         if generation >= 0 || !member_id.is_empty() || instance_id.is_some() {
@@ -166,15 +166,15 @@ impl<T> Group<T> {
                 return Err(CommitError::IllegalGeneration);
             }
         } else if !in_transaction {
-            // A consumer that assigns itself may not commit to a group that has members.
+            // A consumer with manual assignment may not commit to a group that has members.
             return Err(CommitError::Member(MemberError::UnknownMemberId));
         }
-        match self.phase {
-            // Kafka asks no more of a transaction: before version 3 its commits do not even name a member.
+        match self.state {
+            // Kafka checks nothing more for a TxnOffsetCommit, which has no member id before version 3.
             _ if in_transaction => Ok(()),
-            // The member has joined a generation without knowing yet what it owns in it.
-            Phase::CompletingRebalance => Err(CommitError::RebalanceInProgress),
-            Phase::Empty | Phase::PreparingRebalance { .. } | Phase::Stable => Ok(()),
+            // The member has joined the new generation, but has not received its assignment yet.
+            ClassicState::CompletingRebalance => Err(CommitError::RebalanceInProgress),
+            ClassicState::Empty | ClassicState::PreparingRebalance { .. } | ClassicState::Stable => Ok(()),
         }
     }
 }

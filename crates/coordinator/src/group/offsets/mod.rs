@@ -1,10 +1,10 @@
-//! Committed offsets: where each group goes on reading. Kafka's `OffsetMetadataManager`.
+//! The committed offsets of all groups of a shard, like Kafka's `OffsetMetadataManager`.
 
 mod commit;
-mod delete;
-mod expire;
+mod deletion;
+mod expiration;
 mod fetch;
-mod transaction;
+mod txn_commit;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -24,48 +24,48 @@ pub struct DeletedTopic {
 }
 
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub(crate) struct Committed {
+pub(crate) struct OffsetAndMetadata {
     pub offset: i64,
     pub leader_epoch: i32,
     pub metadata: Box<str>,
     pub commit_ms: i64,
-    /// For clients of before 2.1, which choose the retention themselves.
+    /// The explicit expiry time, for clients older than 2.1 that set their own retention.
     pub expire_ms: Option<i64>,
-    /// Zero where the client did not say, or the record is older than Kafka 4.2.
+    /// The topic id. It is zero if the client sent none, or the record is older than Kafka 4.2.
     pub topic_id: Uuid,
-    /// Stands for the record's place in the log: later records have greater numbers.
+    /// A sequence number that orders offsets by their position in the log.
     pub number: u64,
 }
 
 /// The offsets that a group has committed for one partition.
 #[derive(Debug, Default)]
-pub(crate) struct OfPartition {
-    pub committed: Option<Committed>,
-    /// Offsets that count once the transaction of their producer is committed.
-    pub pending: BTreeMap<ProducerId, Committed>,
+pub(crate) struct PartitionOffsets {
+    pub committed: Option<OffsetAndMetadata>,
+    /// Transactional offsets, which take effect when their producer's transaction commits.
+    pub pending: BTreeMap<ProducerId, OffsetAndMetadata>,
 }
 
-type OfTopic = BTreeMap<i32, OfPartition>;
-type OfGroup = BTreeMap<Box<str>, OfTopic>;
-/// Group, topic and partition.
-type Place = (Arc<str>, Box<str>, i32);
+type TopicOffsets = BTreeMap<i32, PartitionOffsets>;
+type GroupOffsets = BTreeMap<Box<str>, TopicOffsets>;
+/// A group id, a topic name and a partition index.
+type OffsetKey = (Arc<str>, Box<str>, i32);
 
 #[derive(Debug, Default)]
 pub(crate) struct Offsets {
-    /// By group, topic and partition. No entry is empty.
-    groups: BTreeMap<Arc<str>, OfGroup>,
-    /// Where each open transaction has committed offsets. They are pending there, or have been deleted since.
-    transactions: BTreeMap<ProducerId, BTreeSet<Place>>,
-    /// How many offsets the log has brought so far.
+    /// The offsets by group, topic and partition. No entry is empty.
+    groups: BTreeMap<Arc<str>, GroupOffsets>,
+    /// The partitions for which each open transaction has written offsets. Some of these may have been deleted since.
+    transactions: BTreeMap<ProducerId, BTreeSet<OffsetKey>>,
+    /// The number of offset records applied so far.
     count: u64,
 }
 
 impl Offsets {
-    pub fn of_group(&self, group_id: &str) -> Option<&OfGroup> {
+    pub fn of_group(&self, group_id: &str) -> Option<&GroupOffsets> {
         self.groups.get(group_id)
     }
 
-    /// Topic, partition and offset of all that a group has committed.
+    /// Iterates over a group's committed offsets as (topic, partition, offset).
     pub fn committed(&self, group_id: &str) -> impl Iterator<Item = (&str, i32, i64)> {
         let topics = self.groups.get(group_id).into_iter().flatten();
         topics.flat_map(|(topic, partitions)| {
@@ -75,7 +75,7 @@ impl Offsets {
         })
     }
 
-    fn find(&self, group_id: &str, topic: &str, partition: i32) -> Option<&OfPartition> {
+    fn find(&self, group_id: &str, topic: &str, partition: i32) -> Option<&PartitionOffsets> {
         self.groups.get(group_id)?.get(topic)?.get(&partition)
     }
 
@@ -89,9 +89,9 @@ impl Offsets {
         }
     }
 
-    fn number(&mut self, value: &OffsetCommitValue) -> Committed {
+    fn number(&mut self, value: &OffsetCommitValue) -> OffsetAndMetadata {
         self.count += 1;
-        Committed {
+        OffsetAndMetadata {
             offset: value.offset,
             leader_epoch: value.leader_epoch,
             metadata: value.metadata.as_str().into(),
@@ -102,8 +102,8 @@ impl Offsets {
         }
     }
 
-    /// `change` must leave an offset.
-    fn change(&mut self, group_id: &str, topic: &str, partition: i32, change: impl FnOnce(&mut OfPartition)) {
+    /// Changes the offsets of a partition, creating its entry if needed. `change` must not leave the entry empty.
+    fn change(&mut self, group_id: &str, topic: &str, partition: i32, change: impl FnOnce(&mut PartitionOffsets)) {
         let of_group = match self.groups.get_mut(group_id) {
             Some(of_group) => of_group,
             None => self.groups.entry(Arc::from(group_id)).or_default(),
@@ -115,7 +115,7 @@ impl Offsets {
         change(of_topic.entry(partition).or_default());
     }
 
-    /// Removes pending offsets, too.
+    /// Removes the offsets of a partition, including pending transactional ones.
     fn remove(&mut self, group_id: &str, topic: &str, partition: i32) {
         let Some(of_group) = self.groups.get_mut(group_id) else { return };
         let Some(of_topic) = of_group.get_mut(topic) else { return };
@@ -129,7 +129,7 @@ impl Offsets {
     }
 }
 
-impl OfPartition {
+impl PartitionOffsets {
     fn is_empty(&self) -> bool {
         self.committed.is_none() && self.pending.is_empty()
     }

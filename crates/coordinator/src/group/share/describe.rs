@@ -1,4 +1,4 @@
-//! ShareGroupDescribe: who is in a share group, and which partitions each member fetches from.
+//! Handles ShareGroupDescribe, which returns the members and their assignments.
 
 use metadata::Image;
 use protocol::ErrorCode;
@@ -6,14 +6,14 @@ use protocol::share_group_describe_response::{Assignment, DescribedGroup, Member
 use record::TopicId;
 
 use super::assignor;
-use super::draft::by_topic;
 use super::group::Member;
 use crate::group::Groups;
+use crate::group::consumer::by_topic;
 
 impl<T> Groups<T> {
     pub fn describe_share_group(&self, group_id: &str) -> DescribedGroup {
         let Some(group) = self.shares.get(group_id) else {
-            let what = if self.is_of_another_kind(group_id) { "is not a share group" } else { "not found" };
+            let what = if self.is_of_another_type(group_id) { "is not a share group" } else { "not found" };
             return DescribedGroup {
                 error_code: ErrorCode::GroupIdNotFound.code(),
                 error_message: Some(format!("Group {group_id} {what}.")),
@@ -33,7 +33,7 @@ impl<T> Groups<T> {
     }
 }
 
-/// Leaves out topics that are gone: they have no name for the answer.
+/// Describes a member. Deleted topics are omitted, because their names are unknown.
 fn describe(member_id: &str, member: &Member, image: &Image) -> DescribedMember {
     let topics = by_topic(&member.assigned).into_iter().filter_map(|(topic_id, partitions)| {
         let topic_name = image.topics.by_id(TopicId(topic_id.0))?.name.to_string();

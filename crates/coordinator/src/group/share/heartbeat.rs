@@ -1,9 +1,9 @@
-//! ShareGroupHeartbeat: a member joins, says what has changed, and learns which partitions to fetch from. As partitions
-//! are shared, nobody has to give up anything first: a member reaches its target with its next heartbeat.
+//! Handles ShareGroupHeartbeat. Since partitions are shared, nothing has to be revoked first: a member reaches its
+//! target assignment with its next heartbeat.
 
 use std::collections::BTreeSet;
 
-use machine::{Now, Step};
+use coordinator_runtime::{Now, Step};
 use metadata::Image;
 use protocol::Uuid;
 use protocol::share_group_heartbeat_request::ShareGroupHeartbeatRequest;
@@ -12,31 +12,32 @@ use protocol::share_group_member_metadata_value::ShareGroupMemberMetadataValue;
 
 use super::ShareGroup;
 use super::assignor::{Subscriber, assign};
-use super::draft::{Draft, by_topic};
 use super::group::{Member, Partitions};
+use super::heartbeat_validation::{check, refused};
 use super::record::ShareChange;
-use super::request::{check, refused};
-use crate::group::modern::{HeartbeatError, JOINS, LEAVES, hash_topics, is_time_for_target};
-use crate::group::{Caller, GroupAnswer, Groups, Timer};
+use super::record_helpers::GroupDraft;
+use crate::group::consumer::by_topic;
+use crate::group::modern::{HeartbeatError, JOIN_EPOCH, LEAVE_EPOCH, hash_topics, is_time_for_target};
+use crate::group::{Caller, GroupResponse, Groups, Timer};
 
 impl<T> Groups<T> {
     pub fn share_heartbeat(
         &mut self,
         caller: &Caller,
         request: &ShareGroupHeartbeatRequest,
-        ticket: T,
+        handle: T,
         now: Now,
         step: &mut Step<Self>,
     ) {
         let answer = check(request).and_then(|()| match request.member_epoch {
-            LEAVES => self.leave_share_group(request, step),
-            _ => self.heartbeat_of_sharer(caller, request, now, step),
+            LEAVE_EPOCH => self.leave_share_group(request, step),
+            _ => self.handle_share_heartbeat(caller, request, now, step),
         });
         let answer = answer.unwrap_or_else(|error| refused(error, request, self));
-        step.answer(ticket, GroupAnswer::ShareGroupHeartbeat(answer));
+        step.respond(handle, GroupResponse::ShareGroupHeartbeat(answer));
     }
 
-    fn heartbeat_of_sharer(
+    fn handle_share_heartbeat(
         &mut self,
         caller: &Caller,
         request: &ShareGroupHeartbeatRequest,
@@ -46,11 +47,11 @@ impl<T> Groups<T> {
         let (group_id, member_id) = (request.group_id.as_str(), request.member_id.as_str());
         let config = self.config.of_share_group(&self.image, group_id);
         let group = self.shares.get(group_id);
-        // Groups of other kinds are never converted, not even without members.
-        if group.is_none() && (request.member_epoch != JOINS || self.is_of_another_kind(group_id)) {
+        // Groups of other types are never converted to share groups, not even when empty.
+        if group.is_none() && (request.member_epoch != JOIN_EPOCH || self.is_of_another_type(group_id)) {
             return Err(HeartbeatError::GroupNotFound);
         }
-        let mut draft = Draft::of(group_id, group);
+        let mut draft = GroupDraft::of(group_id, group);
         draft.check_member(request, config.members_max)?;
         let assigned_before = draft.members.get(member_id).map(|member| member.assigned.clone()).unwrap_or_default();
         let mut has_changed = draft.update_member(caller, request);
@@ -72,11 +73,11 @@ impl<T> Groups<T> {
         let timer = Timer::ShareSession(group_id.into(), member_id.into());
         self.timers.set(timer, now.at + config.session_timeout);
         let is_full = request.subscribed_topic_names.is_some();
-        let tells = request.member_epoch == JOINS || is_full || member.assigned != assigned_before;
+        let tells = request.member_epoch == JOIN_EPOCH || is_full || member.assigned != assigned_before;
         let is_under_way = self.shares.initializes(group_id, config.initialize_retry_interval, now.at);
         let initialization = draft.initialize_topics(group_id, is_under_way, &self.image);
         draft.commit(step);
-        self.shares.has_looked(group_id);
+        self.shares.mark_refreshed(group_id);
         if let Some(initialization) = initialization {
             self.shares.initialize(initialization, now.at);
         }
@@ -90,12 +91,12 @@ impl<T> Groups<T> {
     }
 }
 
-impl Draft<'_> {
-    /// Updates a member. Returns whether its topics have changed.
+impl GroupDraft<'_> {
+    /// Updates a member's metadata. Returns whether its subscription has changed.
     fn update_member(&mut self, caller: &Caller, request: &ShareGroupHeartbeatRequest) -> bool {
         let member_id = request.member_id.as_str();
         let before = self.members.get(member_id).map(|member| member.metadata.clone());
-        let mut metadata = before.clone().unwrap_or_else(unsaid);
+        let mut metadata = before.clone().unwrap_or_else(default_metadata);
         (metadata.client_id, metadata.client_host) = (caller.client_id.clone(), caller.host.clone());
         if request.rack_id.is_some() {
             metadata.rack_id.clone_from(&request.rack_id);
@@ -108,13 +109,13 @@ impl Draft<'_> {
         if before.as_ref() == Some(&metadata) {
             return false;
         }
-        let before = before.unwrap_or_else(unsaid);
+        let before = before.unwrap_or_else(default_metadata);
         let topics_changed = before.subscribed_topic_names != metadata.subscribed_topic_names;
         self.write(ShareChange::Member { member_id: member_id.to_owned(), value: Some(metadata) });
         topics_changed
     }
 
-    /// Writes the target of each member whose target changes, and the epoch that it is for.
+    /// Runs the assignor, and writes the changed target assignments and the assignment epoch.
     fn compute_target(&mut self, image: &Image, now_ms: i64) {
         let members = self.members.iter().map(|(member_id, member)| {
             let target = self.targets.get(member_id).cloned().unwrap_or_default();
@@ -122,7 +123,7 @@ impl Draft<'_> {
         });
         let targets = assign(&members.collect(), &self.assignable(image));
         for (member_id, target) in targets {
-            // A new member's target is written even if it is empty.
+            // A new member's target assignment is written even if it is empty.
             if self.targets.get(&member_id).is_none_or(|before| **before != target) {
                 self.write_target(&member_id, &target);
             }
@@ -138,13 +139,13 @@ impl Draft<'_> {
         }
         let topics = existing_topics_of(member, image);
         let mut assigned = self.targets.get(member_id).map(|target| Partitions::clone(target)).unwrap_or_default();
-        assigned.retain(|(topic_id, _)| topics.contains(topic_id)); // The target may be from before the subscription.
+        assigned.retain(|(topic_id, _)| topics.contains(topic_id)); // The target may predate the subscription.
         let mut next = Member { assigned, ..Member::clone(member) };
         if moves {
             (next.epoch, next.previous_epoch) = (self.assignment_epoch, member.epoch);
         }
         if next != **member {
-            self.write_progress(member_id, &next);
+            self.write_current_assignment(member_id, &next);
         }
     }
 }
@@ -156,9 +157,9 @@ impl ShareGroup {
             return Err(HeartbeatError::GroupFull { members_max });
         }
         match (member, request.member_epoch) {
-            (_, JOINS) => Ok(()),
+            (_, JOIN_EPOCH) => Ok(()),
             (None, _) => Err(HeartbeatError::UnknownMember),
-            // The answer that raised the epoch may have been lost.
+            // The response that bumped the epoch may have been lost, so the previous epoch is accepted too.
             (Some(member), epoch) if epoch == member.epoch => Ok(()),
             (Some(member), epoch) if epoch < member.epoch && epoch == member.previous_epoch => Ok(()),
             (Some(member), _) => {
@@ -168,8 +169,8 @@ impl ShareGroup {
     }
 }
 
-/// The metadata of a member that has said nothing yet. The message's own defaults are empty texts instead of null.
-fn unsaid() -> ShareGroupMemberMetadataValue {
+/// The metadata of a new member. The schema's default for the rack is an empty string instead of null.
+fn default_metadata() -> ShareGroupMemberMetadataValue {
     ShareGroupMemberMetadataValue { rack_id: None, ..Default::default() }
 }
 

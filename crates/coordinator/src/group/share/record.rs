@@ -1,49 +1,33 @@
-//! Encodes and decodes the records that a share group is made of (`GroupCoordinatorRecordHelpers`). All have one
-//! version.
+//! Encodes and decodes the records of share groups (`GroupCoordinatorRecordHelpers`). Each has only version 0.
 
-use protocol::share_group_current_member_assignment_key::{
-    ShareGroupCurrentMemberAssignmentKey, ShareGroupCurrentMemberAssignmentKeyView,
-};
-use protocol::share_group_current_member_assignment_value::{
-    ShareGroupCurrentMemberAssignmentValue, ShareGroupCurrentMemberAssignmentValueView,
-};
-use protocol::share_group_member_metadata_key::{ShareGroupMemberMetadataKey, ShareGroupMemberMetadataKeyView};
-use protocol::share_group_member_metadata_value::{ShareGroupMemberMetadataValue, ShareGroupMemberMetadataValueView};
-use protocol::share_group_metadata_key::{ShareGroupMetadataKey, ShareGroupMetadataKeyView};
-use protocol::share_group_metadata_value::{ShareGroupMetadataValue, ShareGroupMetadataValueView};
-use protocol::share_group_state_partition_metadata_key::{
-    ShareGroupStatePartitionMetadataKey, ShareGroupStatePartitionMetadataKeyView,
-};
-use protocol::share_group_state_partition_metadata_value::{
-    ShareGroupStatePartitionMetadataValue, ShareGroupStatePartitionMetadataValueView,
-};
-use protocol::share_group_target_assignment_member_key::{
-    ShareGroupTargetAssignmentMemberKey, ShareGroupTargetAssignmentMemberKeyView,
-};
-use protocol::share_group_target_assignment_member_value::{
-    ShareGroupTargetAssignmentMemberValue, ShareGroupTargetAssignmentMemberValueView,
-};
-use protocol::share_group_target_assignment_metadata_key::{
-    ShareGroupTargetAssignmentMetadataKey, ShareGroupTargetAssignmentMetadataKeyView,
-};
-use protocol::share_group_target_assignment_metadata_value::{
-    ShareGroupTargetAssignmentMetadataValue, ShareGroupTargetAssignmentMetadataValueView,
-};
-use protocol::{EncodeError, View, encode_with_version};
+use protocol::share_group_current_member_assignment_key::ShareGroupCurrentMemberAssignmentKey;
+use protocol::share_group_current_member_assignment_value::ShareGroupCurrentMemberAssignmentValue;
+use protocol::share_group_member_metadata_key::ShareGroupMemberMetadataKey;
+use protocol::share_group_member_metadata_value::ShareGroupMemberMetadataValue;
+use protocol::share_group_metadata_key::ShareGroupMetadataKey;
+use protocol::share_group_metadata_value::ShareGroupMetadataValue;
+use protocol::share_group_state_partition_metadata_key::ShareGroupStatePartitionMetadataKey;
+use protocol::share_group_state_partition_metadata_value::ShareGroupStatePartitionMetadataValue;
+use protocol::share_group_target_assignment_member_key::ShareGroupTargetAssignmentMemberKey;
+use protocol::share_group_target_assignment_member_value::ShareGroupTargetAssignmentMemberValue;
+use protocol::share_group_target_assignment_metadata_key::ShareGroupTargetAssignmentMetadataKey;
+use protocol::share_group_target_assignment_metadata_value::ShareGroupTargetAssignmentMetadataValue;
+use protocol::{EncodeError, Message, encode_with_version};
 
-use crate::group::record::{ReplayError, key, read};
+use crate::group::record::{ReplayError, key, read_value};
 
 const MEMBER: i16 = 10;
 const GROUP: i16 = 11;
 const TARGET_EPOCH: i16 = 12;
 const TARGET: i16 = 13;
-const PROGRESS: i16 = 14;
+const CURRENT_ASSIGNMENT: i16 = 14;
 const TOPICS: i16 = 15;
 const VERSION: i16 = 0;
 
-/// What a record changes in its group; without a value the record is a tombstone.
+/// A record of a share group. A record without a value is a tombstone.
 ///
-/// Kafka loads a log only if a member's `Progress` and `Target` go before its `Member`, and all of them before the `Group`.
+/// Kafka can replay the log only if the tombstones of a member's `CurrentAssignment` and `Target` precede that of its
+/// `Member`, and all of them precede that of the `Group`.
 #[derive(Clone, Debug, PartialEq)]
 pub enum ShareChange {
     Group(Option<ShareGroupMetadataValue>),
@@ -51,6 +35,7 @@ pub enum ShareChange {
         member_id: String,
         value: Option<ShareGroupMemberMetadataValue>,
     },
+    /// A member's current assignment. `ottla log dump` prints the variant's name, so it must stay.
     Progress {
         member_id: String,
         value: Option<ShareGroupCurrentMemberAssignmentValue>,
@@ -60,7 +45,7 @@ pub enum ShareChange {
         value: Option<ShareGroupTargetAssignmentMemberValue>,
     },
     TargetEpoch(Option<ShareGroupTargetAssignmentMetadataValue>),
-    /// The partitions whose state the group has, is getting, or is losing.
+    /// The partitions whose share state is initializing, initialized or being deleted.
     Topics(Option<ShareGroupStatePartitionMetadataValue>),
 }
 
@@ -86,7 +71,10 @@ impl ShareChange {
             }
             ShareChange::Progress { member_id, .. } => {
                 let member_id = member_id.clone();
-                key(PROGRESS, &ShareGroupCurrentMemberAssignmentKey { group_id, member_id, ..Default::default() })
+                key(
+                    CURRENT_ASSIGNMENT,
+                    &ShareGroupCurrentMemberAssignmentKey { group_id, member_id, ..Default::default() },
+                )
             }
             ShareChange::Target { member_id, .. } => {
                 let member_id = member_id.clone();
@@ -112,48 +100,38 @@ impl ShareChange {
         })
     }
 
-    /// The group and its change, if the record is of a kind that share groups are made of.
+    /// Decodes a record into its group id and change. Returns `None` if it is not a share group record.
     pub(in crate::group) fn replay(
         kind: i16,
         key: &[u8],
         value: Option<&[u8]>,
     ) -> Result<Option<(String, ShareChange)>, ReplayError> {
-        let (group_id, change) = match kind {
+        Ok(Some(match kind {
             GROUP => {
-                let key = ShareGroupMetadataKeyView::decode(0, key).map_err(ReplayError::BadKey)?;
-                let value = read::<ShareGroupMetadataValueView<'_>>(kind, value)?;
-                (key.group_id, ShareChange::Group(value.map(|value| value.to_message())))
+                let key = ShareGroupMetadataKey::decode(0, key).map_err(ReplayError::BadKey)?;
+                (key.group_id, ShareChange::Group(read_value(kind, value)?))
             }
             MEMBER => {
-                let key = ShareGroupMemberMetadataKeyView::decode(0, key).map_err(ReplayError::BadKey)?;
-                let value = read::<ShareGroupMemberMetadataValueView<'_>>(kind, value)?;
-                let (member_id, value) = (key.member_id.to_owned(), value.map(|value| value.to_message()));
-                (key.group_id, ShareChange::Member { member_id, value })
+                let key = ShareGroupMemberMetadataKey::decode(0, key).map_err(ReplayError::BadKey)?;
+                (key.group_id, ShareChange::Member { member_id: key.member_id, value: read_value(kind, value)? })
             }
-            PROGRESS => {
-                let key = ShareGroupCurrentMemberAssignmentKeyView::decode(0, key).map_err(ReplayError::BadKey)?;
-                let value = read::<ShareGroupCurrentMemberAssignmentValueView<'_>>(kind, value)?;
-                let (member_id, value) = (key.member_id.to_owned(), value.map(|value| value.to_message()));
-                (key.group_id, ShareChange::Progress { member_id, value })
+            CURRENT_ASSIGNMENT => {
+                let key = ShareGroupCurrentMemberAssignmentKey::decode(0, key).map_err(ReplayError::BadKey)?;
+                (key.group_id, ShareChange::Progress { member_id: key.member_id, value: read_value(kind, value)? })
             }
             TARGET => {
-                let key = ShareGroupTargetAssignmentMemberKeyView::decode(0, key).map_err(ReplayError::BadKey)?;
-                let value = read::<ShareGroupTargetAssignmentMemberValueView<'_>>(kind, value)?;
-                let (member_id, value) = (key.member_id.to_owned(), value.map(|value| value.to_message()));
-                (key.group_id, ShareChange::Target { member_id, value })
+                let key = ShareGroupTargetAssignmentMemberKey::decode(0, key).map_err(ReplayError::BadKey)?;
+                (key.group_id, ShareChange::Target { member_id: key.member_id, value: read_value(kind, value)? })
             }
             TARGET_EPOCH => {
-                let key = ShareGroupTargetAssignmentMetadataKeyView::decode(0, key).map_err(ReplayError::BadKey)?;
-                let value = read::<ShareGroupTargetAssignmentMetadataValueView<'_>>(kind, value)?;
-                (key.group_id, ShareChange::TargetEpoch(value.map(|value| value.to_message())))
+                let key = ShareGroupTargetAssignmentMetadataKey::decode(0, key).map_err(ReplayError::BadKey)?;
+                (key.group_id, ShareChange::TargetEpoch(read_value(kind, value)?))
             }
             TOPICS => {
-                let key = ShareGroupStatePartitionMetadataKeyView::decode(0, key).map_err(ReplayError::BadKey)?;
-                let value = read::<ShareGroupStatePartitionMetadataValueView<'_>>(kind, value)?;
-                (key.group_id, ShareChange::Topics(value.map(|value| value.to_message())))
+                let key = ShareGroupStatePartitionMetadataKey::decode(0, key).map_err(ReplayError::BadKey)?;
+                (key.group_id, ShareChange::Topics(read_value(kind, value)?))
             }
             _ => return Ok(None),
-        };
-        Ok(Some((group_id.to_owned(), change)))
+        }))
     }
 }

@@ -1,36 +1,34 @@
-//! Assigns tasks: a pure function from what the members have to the next target. It spreads tasks as evenly as
-//! possible, with as little state to restore as possible. Kafka's `StickyTaskAssignor`; where Kafka leaves the order to
-//! chance, the least id comes first.
+//! The sticky task assignor, like Kafka's `StickyTaskAssignor`: a pure function that spreads tasks evenly while
+//! minimizing state restoration. Where Kafka's order is unspecified, the smallest id comes first.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::tasks::{Assigned, Task, TaskSet};
+use super::tasks::{AssignedTasks, Task, TaskSet};
 
 /// The input of the assignor.
 #[derive(Debug, Default)]
-pub(super) struct Work<'a> {
-    /// The number of tasks of each subtopology, and whether they have state.
+pub(super) struct AssignorInput<'a> {
+    /// The task count of each subtopology, and whether it is stateful.
     pub subtopologies: BTreeMap<Arc<str>, (i32, bool)>,
-    pub members: BTreeMap<Arc<str>, Worker<'a>>,
+    pub members: BTreeMap<Arc<str>, MemberSpec<'a>>,
     pub standby_replicas: usize,
 }
 
 #[derive(Debug)]
-pub(super) struct Worker<'a> {
+pub(super) struct MemberSpec<'a> {
     pub process_id: &'a str,
-    pub assigned: &'a Assigned,
-    /// How far the member says to have restored each task's state.
+    pub assigned: &'a AssignedTasks,
+    /// The changelog offset that the member reports for each task's state.
     pub offsets: Option<&'a BTreeMap<Task, i64>>,
 }
 
 pub(super) type Targets = BTreeMap<Arc<str>, TaskSet>;
 
 /// The index of a member in [`Assignment::members`].
-type Place = usize;
-/// The rank of a member with a copy of a task's state, the least first: those that were told to keep one, then the most
-/// advanced.
-type Rank = (bool, std::cmp::Reverse<i64>, Place);
+type MemberIndex = usize;
+/// The sort key of a member that has a task's state: assigned standbys come first, then the highest offsets.
+type StandbyRank = (bool, std::cmp::Reverse<i64>, MemberIndex);
 
 struct Member {
     id: Arc<str>,
@@ -41,20 +39,20 @@ struct Member {
 
 #[derive(Default)]
 struct Process {
-    members: Vec<Place>,
+    members: Vec<MemberIndex>,
     tasks: BTreeSet<Task>,
-    /// The tasks given to the process. One that was given twice counts twice.
+    /// The number of tasks assigned to the process. A task that is assigned twice counts twice.
     count: usize,
 }
 
 impl Process {
-    /// The number of tasks for each member, with 32 binary places, so that processes can be compared.
+    /// The process's tasks per member, as a fixed-point number with 32 fractional bits.
     fn load(&self) -> u64 {
         ((self.count as u64) << 32) / self.members.len().max(1) as u64
     }
 }
 
-/// How many tasks a member may get. Once a member is full, the other tasks are divided anew among the other members.
+/// The maximum number of tasks per member. When a member reaches it, it is recomputed for the other members.
 struct Quota {
     tasks: usize,
     members: usize,
@@ -77,24 +75,25 @@ impl Quota {
 struct Assignment {
     members: Vec<Member>,
     processes: Vec<Process>,
-    /// Every process, by load.
+    /// The indexes of all processes, ordered by load.
     by_load: BTreeSet<(u64, usize)>,
     active: Quota,
     all: Quota,
 }
 
-impl Work<'_> {
+impl AssignorInput<'_> {
     pub fn assign(&self) -> Targets {
         let mut assignment = Assignment::new(self);
-        let places: BTreeMap<&str, Place> = self.members.keys().enumerate().map(|(place, id)| (&**id, place)).collect();
-        let mut runners: BTreeMap<&Task, Place> = BTreeMap::new();
+        let places: BTreeMap<&str, MemberIndex> =
+            self.members.keys().enumerate().map(|(place, id)| (&**id, place)).collect();
+        let mut owners: BTreeMap<&Task, MemberIndex> = BTreeMap::new();
         for (id, worker) in &self.members {
-            runners.extend(worker.assigned.active.keys().map(|task| (task, places[&**id])));
+            owners.extend(worker.assigned.active.keys().map(|task| (task, places[&**id])));
         }
-        let keepers = self.keepers(&places);
-        assignment.assign_active(self.tasks(false), &runners, &keepers);
+        let standbys = self.standbys(&places);
+        assignment.assign_active(self.tasks(false), &owners, &standbys);
         if self.standby_replicas > 0 {
-            assignment.assign_standby(self.tasks(true), self.standby_replicas, &runners, &keepers);
+            assignment.assign_standby(self.tasks(true), self.standby_replicas, &owners, &standbys);
         }
         assignment.members.into_iter().map(|member| (member.id, member.target)).collect()
     }
@@ -104,10 +103,9 @@ impl Work<'_> {
         subtopologies.flat_map(|(id, (count, _))| (0..*count).map(|partition| (id.clone(), partition))).collect()
     }
 
-    /// The members that have a copy of each task's state: first those that were told to keep one, then the most
-    /// advanced.
-    fn keepers(&self, places: &BTreeMap<&str, Place>) -> BTreeMap<&Task, Vec<Place>> {
-        let mut ranked: BTreeMap<&Task, Vec<Rank>> = BTreeMap::new();
+    /// The members that have local state for each task: assigned standbys first, then by descending offset.
+    fn standbys(&self, places: &BTreeMap<&str, MemberIndex>) -> BTreeMap<&Task, Vec<MemberIndex>> {
+        let mut ranked: BTreeMap<&Task, Vec<StandbyRank>> = BTreeMap::new();
         for (id, worker) in &self.members {
             let place = places[&**id];
             let offset = |task: &Task| worker.offsets.and_then(|offsets| offsets.get(task)).copied();
@@ -121,16 +119,16 @@ impl Work<'_> {
                 }
             }
         }
-        let keepers = ranked.into_iter().map(|(task, mut ranks)| {
+        let standbys = ranked.into_iter().map(|(task, mut ranks)| {
             ranks.sort_unstable();
             (task, ranks.into_iter().map(|(.., place)| place).collect())
         });
-        keepers.collect()
+        standbys.collect()
     }
 }
 
 impl Assignment {
-    fn new(work: &Work<'_>) -> Assignment {
+    fn new(work: &AssignorInput<'_>) -> Assignment {
         let (mut members, mut processes) = (Vec::new(), Vec::<Process>::new());
         let mut known: BTreeMap<&str, usize> = BTreeMap::new();
         for (id, worker) in &work.members {
@@ -151,7 +149,7 @@ impl Assignment {
         }
     }
 
-    fn give(&mut self, place: Place, task: &Task, is_active: bool) {
+    fn give(&mut self, place: MemberIndex, task: &Task, is_active: bool) {
         let member = &mut self.members[place];
         let process = &mut self.processes[member.process];
         self.by_load.remove(&(process.load(), member.process));
@@ -167,20 +165,24 @@ impl Assignment {
         self.all.given(member.tasks);
     }
 
-    fn has(&self, place: Place, task: &Task) -> bool {
+    fn has(&self, place: MemberIndex, task: &Task) -> bool {
         self.processes[self.members[place].process].tasks.contains(task)
     }
 
-    /// The member with the fewest tasks, of the process with the least load.
-    fn idlest(&self, is_possible: impl Fn(&Process) -> bool) -> Option<Place> {
+    /// Finds the member with the fewest tasks in the least loaded eligible process.
+    fn least_loaded(&self, is_possible: impl Fn(&Process) -> bool) -> Option<MemberIndex> {
         let mut processes = self.by_load.iter().map(|(_, process)| &self.processes[*process]);
         let process = processes.find(|process| is_possible(process))?;
         process.members.iter().copied().min_by_key(|place| self.members[*place].tasks)
     }
 
-    /// The first possible member, unless another has less to do, and its process too.
-    fn idlest_of(&self, places: &[Place], is_possible: impl Fn(Place) -> bool) -> Option<Place> {
-        let load = |place: Place| (self.processes[self.members[place].process].load(), self.members[place].tasks);
+    /// Picks the first eligible member, unless a later one has both fewer tasks and a less loaded process.
+    fn least_loaded_of(
+        &self,
+        places: &[MemberIndex],
+        is_possible: impl Fn(MemberIndex) -> bool,
+    ) -> Option<MemberIndex> {
+        let load = |place: MemberIndex| (self.processes[self.members[place].process].load(), self.members[place].tasks);
         let places = places.iter().copied().filter(|place| is_possible(*place));
         places.reduce(|best, place| {
             let (process, member) = load(place);
@@ -189,47 +191,47 @@ impl Assignment {
         })
     }
 
-    /// Gives each task to the member that runs it, else to one with a copy of its state, else to the idlest.
+    /// Assigns each active task to its previous owner, else to a member with its state, else to the least loaded one.
     fn assign_active(
         &mut self,
         mut tasks: Vec<Task>,
-        runners: &BTreeMap<&Task, Place>,
-        keepers: &BTreeMap<&Task, Vec<Place>>,
+        owners: &BTreeMap<&Task, MemberIndex>,
+        standbys: &BTreeMap<&Task, Vec<MemberIndex>>,
     ) {
         tasks.sort_by(|(left_id, left), (right_id, right)| (left, left_id).cmp(&(right, right_id)));
         tasks.retain(|task| {
-            let runner = runners.get(task).filter(|place| self.members[**place].tasks < self.active.per_member);
+            let runner = owners.get(task).filter(|place| self.members[**place].tasks < self.active.per_member);
             runner.inspect(|place| self.give(**place, task, true)).is_none()
         });
         tasks.retain(|task| {
-            let keeper = keepers.get(task).and_then(|places| self.idlest_of(places, |_| true));
+            let keeper = standbys.get(task).and_then(|places| self.least_loaded_of(places, |_| true));
             let keeper = keeper.filter(|place| self.members[*place].tasks < self.active.per_member);
             keeper.inspect(|place| self.give(*place, task, true)).is_none()
         });
         tasks.sort();
         for task in tasks {
-            let place = self.idlest(|_| true).expect("a group that is assigned tasks has members");
+            let place = self.least_loaded(|_| true).expect("a group that is assigned tasks has members");
             self.give(place, &task, true);
         }
     }
 
-    /// Gives copies to processes without the task. If there are too few, there are fewer copies.
+    /// Assigns standby tasks to processes that do not have the task yet, as far as there are such processes.
     fn assign_standby(
         &mut self,
         mut tasks: Vec<Task>,
         replicas: usize,
-        runners: &BTreeMap<&Task, Place>,
-        keepers: &BTreeMap<&Task, Vec<Place>>,
+        owners: &BTreeMap<&Task, MemberIndex>,
+        standbys: &BTreeMap<&Task, Vec<MemberIndex>>,
     ) {
         tasks.sort_by(|(left_id, left), (right_id, right)| (right, right_id).cmp(&(left, left_id)));
         let mut left = Vec::new();
         for task in tasks {
             for given in 0..replicas {
-                let has_room = |place: &Place| self.members[*place].tasks < self.all.per_member;
-                let runner = runners.get(&task).copied().filter(|place| !self.has(*place, &task)).filter(has_room);
+                let has_room = |place: &MemberIndex| self.members[*place].tasks < self.all.per_member;
+                let runner = owners.get(&task).copied().filter(|place| !self.has(*place, &task)).filter(has_room);
                 let keeper = || {
-                    let keepers = keepers.get(&task)?;
-                    self.idlest_of(keepers, |place| !self.has(place, &task)).filter(has_room)
+                    let standbys = standbys.get(&task)?;
+                    self.least_loaded_of(standbys, |place| !self.has(place, &task)).filter(has_room)
                 };
                 match runner.or_else(keeper) {
                     Some(place) => self.give(place, &task, false),
@@ -243,7 +245,7 @@ impl Assignment {
         left.sort_by(|left, right| right.cmp(left));
         for (task, replicas) in left {
             for _ in 0..replicas {
-                let Some(place) = self.idlest(|process| !process.tasks.contains(&task)) else { break };
+                let Some(place) = self.least_loaded(|process| !process.tasks.contains(&task)) else { break };
                 self.give(place, &task, false);
             }
         }

@@ -1,36 +1,35 @@
-//! Groups of Kafka Streams clients, whose coordinator hands out tasks (KIP-1071): it knows the topology of the application,
-//! sees to its internal topics, and decides who runs what and who keeps a copy of the state. Kafka's `StreamsGroup` and the
-//! part of `GroupMetadataManager` that moves it.
+//! Streams groups (KIP-1071): the coordinator knows the application's topology, has its internal topics created, and
+//! assigns active and standby tasks. This is Kafka's `StreamsGroup` and the related part of `GroupMetadataManager`.
 
 mod assignor;
 mod config;
-mod configured;
-mod delete;
+mod configured_topology;
+mod deletion;
 mod describe;
-mod draft;
 mod endpoints;
 mod group;
+mod groups;
 mod heartbeat;
-mod leave;
-mod live;
+mod heartbeat_response;
+mod heartbeat_status;
+mod heartbeat_validation;
 mod member;
-mod news;
-mod offsets;
-mod reconcile;
+mod member_removal;
+mod offset_validation;
+mod reconciliation;
 mod record;
-mod request;
-mod status;
-mod target;
+mod record_helpers;
+mod target_assignment;
 mod tasks;
 mod topology;
 
 pub use config::StreamsGroupConfig;
 pub use record::StreamsChange;
 
-pub(crate) use group::{StreamsGroup, StreamsPhase};
-pub(crate) use live::Streams;
+pub(crate) use group::{StreamsGroup, StreamsGroupState};
+pub(crate) use groups::StreamsGroups;
 
-/// The answer to a heartbeat, and topics that the server is to make in the name of the client.
+/// A heartbeat response, with the internal topics that the server must create on behalf of the client.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct StreamsHeartbeat {
     pub response: protocol::streams_group_heartbeat_response::StreamsGroupHeartbeatResponse,
@@ -38,11 +37,11 @@ pub struct StreamsHeartbeat {
 }
 
 impl StreamsHeartbeat {
-    /// Adds the outcome for the missing topics to the status that names them.
+    /// Appends the result of the topic creation to the MISSING_INTERNAL_TOPICS status.
     pub fn add_to_missing_topics(&mut self, detail: &str) {
         let mut statuses = self.response.status.iter_mut().flatten();
-        if let Some(told) = statuses.find(|told| told.status_code == status::MISSING_INTERNAL_TOPICS) {
-            told.status_detail += detail;
+        if let Some(status) = statuses.find(|status| status.status_code == heartbeat_status::MISSING_INTERNAL_TOPICS) {
+            status.status_detail += detail;
         }
     }
 }

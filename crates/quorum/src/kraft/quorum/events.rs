@@ -1,5 +1,5 @@
-//! The committed records, in order and without gaps, and whether this node leads. Nothing is queued: whoever asks for
-//! the next event reads it from the log, the newest ones from memory. So a slow reader holds back only itself.
+//! The stream of committed batches, snapshots and leadership changes that the controller consumes (like Kafka's
+//! `RaftClient.Listener`). Events are read from the log on demand, so a slow consumer delays only itself.
 use std::collections::VecDeque;
 use std::sync::Arc;
 
@@ -7,53 +7,53 @@ use bytes::Bytes;
 use record::{Batches, LeaderEpoch, Offset, OffsetAndEpoch, Timestamp};
 use storage::ReadError;
 
-use super::core::{Core, Phase};
+use super::driver::{Driver, Phase};
 use crate::kraft::records::{self, Content};
-use crate::kraft::store::Reader;
+use crate::kraft::store::SnapshotReader;
 
 #[derive(Debug)]
 pub enum Event {
-    /// A committed batch, whose first record is at `base`. A batch that the quorum itself wrote comes without records.
+    /// A committed batch that starts at offset `base`. For a KRaft control batch, `records` is empty.
     Batch { base: Offset, end: OffsetAndEpoch, append_time: Timestamp, records: Vec<Bytes> },
-    /// Replaces everything seen so far.
-    Snapshot { id: OffsetAndEpoch, pieces: SnapshotPieces },
-    /// This node leads, and its reader has got everything before `next`. The first record that it proposes will be
-    /// there, unless the quorum itself writes before.
+    /// A snapshot, which replaces the state built from all earlier events.
+    Snapshot { id: OffsetAndEpoch, records: SnapshotStream },
+    /// This node has become the leader, and the consumer has received all records of earlier epochs. The first proposed
+    /// record gets offset `next`, unless a control record is appended before it.
     Leading { epoch: LeaderEpoch, next: Offset },
-    /// This node no longer leads `epoch`: what it proposed may be lost, unless it is committed.
+    /// This node is no longer the leader of `epoch`. Its uncommitted proposals may be lost.
     Resigned { epoch: LeaderEpoch },
-    /// This node takes part no more: for example its disk has failed. No event follows.
+    /// This node has left the quorum, for example because its disk has failed. This is the last event.
     Failed { reason: String },
 }
 
 pub struct Events {
-    core: Arc<Core>,
-    /// `None` before the first event.
+    driver: Arc<Driver>,
+    /// The next offset to deliver. `None` before the first event.
     next: Option<Offset>,
     leading: Option<LeaderEpoch>,
     ready: VecDeque<Event>,
     is_over: bool,
 }
 
-/// Most bytes of one read.
+/// The maximum size of one read from the metadata log.
 const READ_BYTES: usize = 1 << 20;
 
-struct Facts {
+struct QuorumStatus {
     committed: Offset,
     log_start: Offset,
     log_end: Offset,
     snapshot: Option<OffsetAndEpoch>,
-    /// The epoch that this node leads, and where its first batch begins.
+    /// If this node is the leader, its epoch and the start offset of that epoch.
     leads: Option<(LeaderEpoch, Offset)>,
     phase: Phase,
 }
 
 impl Events {
-    pub(super) fn new(core: Arc<Core>) -> Self {
-        Self { core, next: None, leading: None, ready: VecDeque::new(), is_over: false }
+    pub(super) fn new(driver: Arc<Driver>) -> Self {
+        Self { driver, next: None, leading: None, ready: VecDeque::new(), is_over: false }
     }
 
-    /// `None` once the quorum is closed.
+    /// Waits for the next event. Returns `None` once the quorum is closed.
     pub async fn next(&mut self) -> Option<Event> {
         loop {
             if let Some(event) = self.ready.pop_front() {
@@ -62,46 +62,46 @@ impl Events {
             if self.is_over {
                 return None;
             }
-            let core = self.core.clone();
-            let changed = core.changed.notified();
+            let driver = self.driver.clone();
+            let changed = driver.changed.notified();
             let mut changed = std::pin::pin!(changed);
             changed.as_mut().enable();
-            let facts = self.facts();
-            match facts.phase {
+            let status = self.status();
+            match status.phase {
                 Phase::Running => {}
                 Phase::Closed => return None,
                 Phase::Failed(reason) => return Some(self.fail(reason)),
             }
-            let leads = facts.leads.map(|(epoch, _)| epoch);
+            let leads = status.leads.map(|(epoch, _)| epoch);
             if let Some(epoch) = self.leading.take_if(|epoch| leads != Some(*epoch)) {
                 return Some(Event::Resigned { epoch });
             }
-            let next = match (self.next, facts.snapshot) {
-                (Some(next), _) if next >= facts.log_start => next,
+            let next = match (self.next, status.snapshot) {
+                (Some(next), _) if next >= status.log_start => next,
                 (_, Some(id)) => return Some(self.snapshot(id)),
                 _ => Offset::ZERO,
             };
             self.next = Some(next);
-            if next < facts.committed {
-                self.read(next, facts.committed).await;
+            if next < status.committed {
+                self.read(next, status.committed).await;
                 continue;
             }
-            if let Some((epoch, start)) = facts.leads
+            if let Some((epoch, start)) = status.leads
                 && self.leading.is_none()
                 && next > start
             {
                 self.leading = Some(epoch);
-                return Some(Event::Leading { epoch, next: facts.log_end });
+                return Some(Event::Leading { epoch, next: status.log_end });
             }
             changed.await;
         }
     }
 
-    fn facts(&self) -> Facts {
-        let state = self.core.state.lock();
+    fn status(&self) -> QuorumStatus {
+        let state = self.driver.state.lock();
         let machine = &state.machine;
         let log = machine.log();
-        Facts {
+        QuorumStatus {
             committed: machine.committed(),
             log_start: log.start,
             log_end: log.end,
@@ -117,19 +117,19 @@ impl Events {
     }
 
     fn snapshot(&mut self, id: OffsetAndEpoch) -> Event {
-        match self.core.store.snapshots.reader(id) {
+        match self.driver.store.snapshots.reader(id) {
             Ok(reader) => {
                 self.next = Some(id.offset);
-                Event::Snapshot { id, pieces: SnapshotPieces { core: self.core.clone(), reader: Some(reader) } }
+                Event::Snapshot { id, records: SnapshotStream { driver: self.driver.clone(), reader: Some(reader) } }
             }
             Err(error) => self.fail(format!("the snapshot at {} cannot be read: {error}", id.offset)),
         }
     }
 
     async fn read(&mut self, from: Offset, committed: Offset) {
-        let read = match self.core.store.read(from, READ_BYTES, committed).await {
+        let read = match self.driver.store.read(from, READ_BYTES, committed).await {
             Ok(read) => read,
-            // The log has just been cut or begun anew, so the caller looks up again where to read.
+            // The log has just been truncated or reset, so the caller must determine the read position again.
             Err(ReadError::OutOfRange { .. } | ReadError::Deleted) => return,
             Err(error) => {
                 let event = self.fail(format!("the metadata log cannot be read at {from}: {error}"));
@@ -148,7 +148,7 @@ impl Events {
                     Ok(Event::Batch { base: batch.base_offset(), end, append_time: batch.max_timestamp(), records })
                 });
                 match event {
-                    Ok(Event::Batch { base, .. }) if Some(base) != self.next => return, // The log was replaced.
+                    Ok(Event::Batch { base, .. }) if Some(base) != self.next => return, // The log was reset meanwhile.
                     Ok(event) => {
                         if let Event::Batch { end, .. } = &event {
                             self.next = Some(end.offset);
@@ -166,23 +166,16 @@ impl Events {
 }
 
 /// The records of a snapshot, read one batch at a time as the caller asks for them.
-pub struct SnapshotPieces {
-    core: Arc<Core>,
-    reader: Option<Reader>,
+pub struct SnapshotStream {
+    driver: Arc<Driver>,
+    reader: Option<SnapshotReader>,
 }
 
-impl SnapshotPieces {
-    /// The values of the next records. `None` at the end of the snapshot.
+impl SnapshotStream {
+    /// The record values of the snapshot's next batch. Returns `None` at the end of the snapshot.
     pub async fn next(&mut self) -> Option<std::io::Result<Vec<Bytes>>> {
         while let Some(mut reader) = self.reader.take() {
-            let (answer, read) = tokio::sync::oneshot::channel();
-            let mut work = Some((answer, reader_job(move || (reader.read_batch(), reader))));
-            self.core.store.hands.give(move || {
-                if let Some((answer, job)) = work.take() {
-                    let _ = answer.send(job()); // Whoever asked may be gone.
-                }
-                true
-            });
+            let read = self.driver.store.io_thread.call(move || (reader.read_batch(), reader));
             let (content, reader) = read.await.ok()?;
             match content {
                 Ok(None) => return None,
@@ -198,14 +191,8 @@ impl SnapshotPieces {
     }
 }
 
-type ReaderJob = Box<dyn FnOnce() -> (std::io::Result<Option<Content>>, Reader) + Send>;
-
-fn reader_job(job: impl FnOnce() -> (std::io::Result<Option<Content>>, Reader) + Send + 'static) -> ReaderJob {
-    Box::new(job)
-}
-
-impl std::fmt::Debug for SnapshotPieces {
+impl std::fmt::Debug for SnapshotStream {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("SnapshotPieces")
+        f.write_str("SnapshotStream")
     }
 }

@@ -1,86 +1,85 @@
-//! What a log's lock protects, in named parts, and one method for each thing that can happen to a log. Others read the
-//! parts; only the methods here change the ends, the files and the tail, since these must fit each other. A changed
-//! state is checked when the lock is given back (`LogState::check`). Nothing here calls the disk, or puts a log into a
-//! worker's queue.
+//! The state that a log's lock protects, with one method for each state transition. Only these methods change the
+//! offsets, the segment list and the in-memory tail, which must stay consistent; `LogState::check` asserts that when
+//! the lock is released. Nothing here does disk I/O or queues the log for a worker.
 mod compaction;
-mod control;
-mod ends;
-mod files;
-mod held;
-mod queues;
-mod snapshots;
+mod lock_guard;
+mod offsets;
+mod pending_journaled_operations;
+mod producer_snapshots;
+mod segment_list;
+mod worker_queue_membership;
 
 use std::collections::VecDeque;
 use std::ops::Range;
 use std::sync::Arc;
 
-pub(crate) use compaction::Compaction;
-pub(crate) use control::{Control, Replacement};
-pub(crate) use ends::{LogEnds, Reach};
-pub(crate) use files::{DirectoryState, Files};
-pub(crate) use held::LockedLogState;
-pub(crate) use queues::Queues;
+pub(crate) use compaction::CompactionState;
+pub(crate) use lock_guard::LockedLogState;
+pub(crate) use offsets::{LogEnds, LogPosition};
+pub(crate) use pending_journaled_operations::{LogOperation, Replacement};
+use producer_snapshots::SnapshotSchedule;
 use record::{Offset, Timestamp};
-use snapshots::Snapshots;
+pub(crate) use segment_list::{DirectoryState, LogFiles};
+pub(crate) use worker_queue_membership::QueueMembership;
 
 use super::append::NewBatch;
-use super::{LogListener, LogStartError, Verifications, answer_now};
-use crate::budget::Budget;
-use crate::journal::record::SegmentPlace;
+use super::{LogListener, LogStartError, Verifications, resolve};
+use crate::in_memory_log_tail::Tail;
+use crate::journal::record::SegmentPosition;
 use crate::leader_epochs::LeaderEpochs;
+use crate::log_dir_shared_state::TicketSender;
+use crate::memory_budget::MemoryBudget;
 use crate::producer_state::ProducerState;
-use crate::roll::{Incoming, RollRules, should_roll};
-use crate::segment::{BatchPlace, IndexSettings, Segment, Summary, Written};
+use crate::segment::{BatchPosition, FilePosition, IndexSettings, Segment, SegmentSummary};
+use crate::segment_roll::{IncomingBatch, RollRules, should_roll};
 use crate::settings::{Durability, LogConfig};
-use crate::shared::TicketAnswer;
-use crate::tail::Tail;
 
 pub(crate) struct LogState {
-    gate: Gate,
+    gate: AppendGate,
     stays_below: Offset,
     config: LogConfig,
-    /// Retention removes nothing before the log is configured.
+    /// Whether the topic's configuration has been applied. Until then retention deletes nothing.
     pub is_configured: bool,
     pub listener: Option<Arc<dyn LogListener>>,
     ends: LogEnds,
-    files: Files,
+    files: LogFiles,
     tail: Tail,
     pub epochs: LeaderEpochs,
     pub producers: ProducerState,
     pub verifications: Verifications,
-    snapshots: Snapshots,
+    snapshots: SnapshotSchedule,
     pub faulty: Vec<Range<Offset>>,
-    pub queues: Queues,
-    pub compaction: Compaction,
-    /// The next group records these behind the log's data.
-    controls: Vec<Control>,
-    log_start_waiters: Vec<(Offset, TicketAnswer<Result<Offset, LogStartError>>)>,
-    /// The newest group that has changed this state. A checkpoint's entry is exact up to this group.
+    pub queues: QueueMembership,
+    pub compaction: CompactionState,
+    /// Pending operations such as truncations, which the next group commit journals after the log's data.
+    operations: Vec<LogOperation>,
+    log_start_waiters: Vec<(Offset, TicketSender<Result<Offset, LogStartError>>)>,
+    /// The newest journal commit that changed this state. A checkpoint of the log is exact up to that commit.
     lsn: u64,
-    /// The durability that the journal has on record. It is `Relaxed` only for a log of an earlier release, until the
-    /// log's first group: such a log's files hold records that the journal never had.
+    /// The durability recorded in the journal. It is `Relaxed` only for a log of an earlier release, until its first
+    /// commit: the files of such a log hold records that were never journaled.
     recorded_as: Durability,
-    /// A truncation or a reset is durable, and not yet applied in memory.
-    is_cutting: bool,
-    /// The record of the log's deletion is durable, not only asked for.
+    /// Whether a partial or full truncation is durable but not yet applied in memory.
+    is_truncating: bool,
+    /// Whether the log's deletion is durable, and not merely requested.
     is_gone: bool,
 }
 
-/// Whether the log takes appends.
+/// Whether the log accepts appends.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(crate) enum Gate {
+pub(crate) enum AppendGate {
     Open,
-    /// Until a truncation or a reset is durable and done.
+    /// Appends are rejected until a partial or full truncation is durable and applied.
     Paused,
     Deleted,
 }
 
-/// A log as a recovery has found it.
+/// The state of a log as recovery has restored it.
 pub(crate) struct RecoveredLog {
     pub log_start: Offset,
-    pub end: Reach,
-    pub written: Reach,
-    pub synced: Reach,
+    pub end: LogPosition,
+    pub written: LogPosition,
+    pub synced: LogPosition,
     pub tail: Tail,
     pub segments: VecDeque<Arc<Segment>>,
     pub dropped: Vec<Arc<Segment>>,
@@ -95,29 +94,28 @@ pub(crate) struct RecoveredLog {
 }
 
 impl LogState {
-    /// An empty log that begins at `start`.
     pub fn empty(start: Offset, segment: Arc<Segment>, config: LogConfig) -> Self {
         Self {
-            gate: Gate::Open,
+            gate: AppendGate::Open,
             stays_below: Offset(i64::MAX),
             config,
             is_configured: false,
             listener: None,
             ends: LogEnds::at(start),
-            files: Files::with(VecDeque::from([segment]), start),
+            files: LogFiles::with(VecDeque::from([segment]), start),
             tail: Tail::default(),
             epochs: LeaderEpochs::default(),
             producers: ProducerState::new(start),
             verifications: Verifications::default(),
-            snapshots: Snapshots::new(&ProducerState::new(start)),
+            snapshots: SnapshotSchedule::new(&ProducerState::new(start)),
             faulty: Vec::new(),
-            queues: Queues::default(),
-            compaction: Compaction::at(start),
-            controls: Vec::new(),
+            queues: QueueMembership::default(),
+            compaction: CompactionState::at(start),
+            operations: Vec::new(),
             log_start_waiters: Vec::new(),
             lsn: 0,
             recorded_as: Durability::Flush,
-            is_cutting: false,
+            is_truncating: false,
             is_gone: false,
         }
     }
@@ -125,40 +123,39 @@ impl LogState {
     pub fn recovered(log: RecoveredLog) -> Self {
         let RecoveredLog { end, synced, .. } = log;
         let ends = LogEnds { written: log.written, synced, ..LogEnds::at(end.offset) };
-        let mut files = Files::with(log.segments, synced.place.segment);
+        let mut files = LogFiles::with(log.segments, synced.place.segment);
         files.dropped = log.dropped;
         files.has_unsynced_names = log.has_unsynced_names;
         files.directory = DirectoryState { is_made: log.directory_is_made, is_synced: log.directory_is_made };
         let active = files.active().base_offset();
-        files.named = (synced.place.segment == active && synced.place.position > 0).then_some(active);
+        files.durable_segment = (synced.place.segment == active && synced.place.position > 0).then_some(active);
         let first = files.active().clone();
         let mut state = Self {
             ends: LogEnds { log_start: log.log_start, ..ends },
             files,
             tail: log.tail,
             epochs: log.epochs,
-            snapshots: Snapshots::new(&log.producers),
+            snapshots: SnapshotSchedule::new(&log.producers),
             producers: log.producers,
             faulty: log.faulty,
-            compaction: Compaction::at(log.compacted_end),
+            compaction: CompactionState::at(log.compacted_end),
             lsn: log.lsn,
             recorded_as: log.recorded_as,
             ..Self::empty(log.log_start, first, LogConfig::default())
         };
         state.unmark_below(log.log_start);
         if log.recorded_as == Durability::Relaxed {
-            state.gate = Gate::Paused;
-            state.controls.push(Control::Synced { end });
+            state.gate = AppendGate::Paused;
+            state.operations.push(LogOperation::Synced { end });
         }
         state
     }
 
-    /// Asserts what must hold whenever nobody has the lock, in release builds too: a state that contradicts itself must
-    /// not reach the disk.
+    /// Asserts the invariants, also in release builds, since an inconsistent state must not reach the disk.
     fn check(&self) {
-        let holds = self.ends.are_in_order(self.is_cutting)
-            & (self.gate != Gate::Open || !self.is_cutting)
-            & (self.gate == Gate::Deleted || !self.is_gone);
+        let holds = self.ends.are_in_order(self.is_truncating)
+            & (self.gate != AppendGate::Open || !self.is_truncating)
+            & (self.gate == AppendGate::Deleted || !self.is_gone);
         if !holds {
             self.fail();
         }
@@ -167,11 +164,11 @@ impl LogState {
     #[cold]
     fn fail(&self) {
         if !env::process::is_unwinding() {
-            panic!("a log contradicts itself: {:?}, gate {:?}, cutting {}", self.ends, self.gate, self.is_cutting);
+            panic!("inconsistent log state: {:?}, gate {:?}, truncating {}", self.ends, self.gate, self.is_truncating);
         }
     }
 
-    pub fn gate(&self) -> Gate {
+    pub fn gate(&self) -> AppendGate {
         self.gate
     }
 
@@ -183,7 +180,7 @@ impl LogState {
         &self.ends
     }
 
-    pub fn files(&self) -> &Files {
+    pub fn files(&self) -> &LogFiles {
         &self.files
     }
 
@@ -199,8 +196,8 @@ impl LogState {
         self.recorded_as
     }
 
-    pub fn is_cutting(&self) -> bool {
-        self.is_cutting
+    pub fn is_truncating(&self) -> bool {
+        self.is_truncating
     }
 
     pub fn is_gone(&self) -> bool {
@@ -211,28 +208,28 @@ impl LogState {
         self.config.durability == Durability::Relaxed
     }
 
-    /// Whether compaction may have removed records between those that the log still holds.
+    /// Whether compaction may have removed records from the log's current offset range.
     pub fn was_compacted(&self) -> bool {
         self.compaction.compacted_end() > self.ends.log_start
             || self.files.segments.iter().any(|segment| segment.generation() > 0)
     }
 
     pub fn acknowledged_end(&self) -> Offset {
-        if self.is_relaxed() { self.ends.lane_end } else { self.ends.durable_end }
+        if self.is_relaxed() { self.ends.journal_end } else { self.ends.durable_end }
     }
 
-    /// The end of the data that a group may take.
+    /// The end offset of the data that is available for the next group commit.
     pub fn tail_end(&self) -> Offset {
         self.tail.batches().next_back().map_or(self.ends.captured_end, |batch| batch.next)
     }
 
-    /// How far the file of this segment reaches.
-    pub fn written_of(&self, segment: &Segment) -> Written {
+    /// How far this segment's file has been written.
+    pub fn written_of(&self, segment: &Segment) -> FilePosition {
         self.files.written_of(segment, &self.ends)
     }
 
-    /// Whether a batch would go to a new segment.
-    pub fn rolls(&self, incoming: &Incoming, now: Timestamp) -> bool {
+    /// Whether this batch must go to a new segment.
+    pub fn rolls(&self, incoming: &IncomingBatch, now: Timestamp) -> bool {
         let rules = RollRules {
             segment_bytes_max: self.config.segment_bytes,
             segment_ms: self.config.segment_ms,
@@ -242,7 +239,7 @@ impl LogState {
         should_roll(&self.files.active().roll_state(), incoming, &rules, now).is_some()
     }
 
-    /// Bytes of the tail that may go to the segments now.
+    /// How many bytes of the buffered batches are durable in the journal, and so may be written to segments.
     pub fn writable_bytes(&self) -> usize {
         let durable_end = self.ends.durable_end;
         if durable_end >= self.ends.log_end {
@@ -262,96 +259,96 @@ impl LogState {
     }
 }
 
-/// Requests other than appends, and what becomes of them.
+/// Operations other than appends.
 impl LogState {
-    /// Asks the committer to record this in the journal, behind everything that was appended before.
-    pub fn ask(&mut self, control: Control) {
-        self.controls.push(control);
+    /// Queues an operation for the committer, which journals it after all earlier appends.
+    pub fn request(&mut self, operation: LogOperation) {
+        self.operations.push(operation);
     }
 
-    pub fn is_asked_anything(&self) -> bool {
-        !self.controls.is_empty()
+    pub fn has_operations(&self) -> bool {
+        !self.operations.is_empty()
     }
 
-    pub fn take_controls(&mut self) -> Vec<Control> {
-        std::mem::take(&mut self.controls)
+    pub fn take_operations(&mut self) -> Vec<LogOperation> {
+        std::mem::take(&mut self.operations)
     }
 
-    /// The group had no room for these controls: the next one takes them.
-    pub fn put_back(&mut self, controls: Vec<Control>) {
-        self.controls = controls;
+    /// Puts back operations that did not fit into this group commit, for the next one.
+    pub fn put_back(&mut self, operations: Vec<LogOperation>) {
+        self.operations = operations;
     }
 
-    /// Until `resume` no append comes in, and the log start does not rise above `stays_below`, since records there may
-    /// go.
+    /// Rejects appends until `resume`, and keeps the log start offset at or below `stays_below`, since later records
+    /// may be truncated.
     pub fn pause(&mut self, stays_below: Offset) {
-        assert_eq!(self.gate, Gate::Open, "only an open log is paused");
-        self.gate = Gate::Paused;
+        assert_eq!(self.gate, AppendGate::Open, "only an open log is paused");
+        self.gate = AppendGate::Paused;
         self.stays_below = stays_below;
     }
 
     pub fn resume(&mut self) {
-        if self.gate == Gate::Paused {
-            self.gate = Gate::Open;
+        if self.gate == AppendGate::Paused {
+            self.gate = AppendGate::Open;
         }
         self.stays_below = Offset(i64::MAX);
     }
 
-    /// The highest offset to which the log start may rise now.
+    /// The highest value to which the log start offset may be advanced now.
     pub fn log_start_max(&self) -> Offset {
         self.ends.log_end.min(self.stays_below)
     }
 
-    /// The latest log start that is on its way to the journal.
+    /// The highest log start offset that was requested and is not durable yet.
     pub fn coming_log_start(&self) -> Option<Offset> {
         self.log_start_waiters.iter().map(|(to, _)| *to).max()
     }
 
-    /// The log takes nothing more, and whoever waits for a log start gets an error.
+    /// Rejects further appends, and fails the pending requests to advance the log start offset.
     pub fn begin_deletion(&mut self) {
-        self.gate = Gate::Deleted;
+        self.gate = AppendGate::Deleted;
         for (_, waiter) in self.log_start_waiters.drain(..) {
-            answer_now(waiter, Err(LogStartError::Deleted));
+            resolve(waiter, Err(LogStartError::Deleted));
         }
     }
 
-    pub fn ask_log_start(&mut self, to: Offset, answer: TicketAnswer<Result<Offset, LogStartError>>) {
-        self.log_start_waiters.push((to, answer));
-        self.controls.push(Control::LogStart { to });
+    pub fn request_log_start(&mut self, to: Offset, sender: TicketSender<Result<Offset, LogStartError>>) {
+        self.log_start_waiters.push((to, sender));
+        self.operations.push(LogOperation::LogStart { to });
     }
 
-    /// The directory is offline: whoever waits learns that from a closed channel.
+    /// Drops all pending operations when the directory goes offline. Their callers see a closed channel.
     pub fn abandon(&mut self) -> Option<Arc<dyn LogListener>> {
-        self.controls.clear();
+        self.operations.clear();
         self.log_start_waiters.clear();
         self.listener.take()
     }
 
-    /// The journal has on record that everything an earlier release wrote past it is synced.
+    /// Records that the data which an earlier release wrote outside the journal is now synced.
     pub fn switch_is_durable(&mut self) {
         self.recorded_as = Durability::Flush;
     }
 
     pub fn deletion_is_durable(&mut self) {
-        assert_eq!(self.gate, Gate::Deleted, "a log is deleted because somebody has asked for it");
+        assert_eq!(self.gate, AppendGate::Deleted, "only a log whose deletion was requested is deleted");
         self.is_gone = true;
     }
 
-    /// The record of a truncation is durable: everything from `to` on is to go.
+    /// Records that a truncation to offset `to` is durable in the journal.
     pub fn truncation_is_durable(&mut self, to: Offset) {
-        assert!(!self.is_cutting && to <= self.ends.log_end, "a truncation shortens the log, one after the other");
+        assert!(!self.is_truncating && to <= self.ends.log_end, "a truncation shortens the log, one after the other");
         self.ends.durable_end = self.ends.durable_end.min(to);
-        self.ends.lane_end = self.ends.lane_end.min(to);
-        self.is_cutting = true;
+        self.ends.journal_end = self.ends.journal_end.min(to);
+        self.is_truncating = true;
     }
 
-    /// The record of a reset is durable: nothing that the log holds counts any more.
+    /// Records that a full truncation of the log is durable in the journal.
     pub fn reset_is_durable(&mut self) {
-        assert!(!self.is_cutting, "a truncation is applied before the next change is durable");
-        self.is_cutting = true;
+        assert!(!self.is_truncating, "a truncation is applied before the next change is durable");
+        self.is_truncating = true;
     }
 
-    /// A later log start is durable.
+    /// Applies a new log start offset that is durable in the journal, and resolves the requests that waited for it.
     pub fn move_log_start(&mut self, to: Offset) {
         if to > self.ends.log_start {
             self.ends.log_start = to;
@@ -363,7 +360,7 @@ impl LogState {
         let mut index = 0;
         while index < self.log_start_waiters.len() {
             if self.log_start_waiters[index].0 <= log_start {
-                answer_now(self.log_start_waiters.swap_remove(index).1, Ok(log_start));
+                resolve(self.log_start_waiters.swap_remove(index).1, Ok(log_start));
             } else {
                 index += 1;
             }
@@ -371,17 +368,20 @@ impl LogState {
     }
 }
 
-/// The way of a batch from its append to a synced file.
+/// State transitions that take a batch from its append to a synced segment.
 impl LogState {
-    /// Places a batch behind the last one.
-    pub(in crate::log) fn append(&mut self, new: &NewBatch<'_>, budget: &Budget) {
-        assert!(self.ends.log_end <= new.base && new.base <= new.last, "a batch goes behind the log's end");
+    /// Adds a batch at the end of the log, in memory.
+    pub(in crate::log) fn append(&mut self, new: &NewBatch<'_>, budget: &MemoryBudget) {
+        assert!(
+            self.ends.log_end <= new.base && new.base <= new.last,
+            "a batch is appended at or above the log end offset"
+        );
         let size_bytes = new.size_bytes();
         let place = self.files.next_place();
         self.tail.push(new.base, new.last.next(), place, new.parts, budget);
         self.queues.add_pending(size_bytes);
         self.snapshots.appended(size_bytes);
-        self.files.active().note(&BatchPlace {
+        self.files.active().note(&BatchPosition {
             base_offset: new.base,
             last_offset: new.last,
             max_timestamp: new.max_timestamp,
@@ -391,39 +391,40 @@ impl LogState {
         self.ends.log_end = new.last.next();
     }
 
-    /// The log goes on in this new segment.
+    /// Makes `segment` the new active segment.
     pub fn roll(&mut self, segment: Arc<Segment>) {
         let active = self.files.active().base_offset();
         assert!(active < segment.base_offset(), "no two segments of a log begin at the same offset");
         if self.tail.is_empty() {
-            // Everything is written: the next piece begins the new file.
-            self.ends.written.place = SegmentPlace { segment: segment.base_offset(), position: 0 };
+            // All data has been written, so the next write goes to the start of the new segment.
+            self.ends.written.place = SegmentPosition { segment: segment.base_offset(), position: 0 };
         }
         self.files.segments.push_back(segment);
     }
 
-    /// A group takes everything up to `end`.
+    /// Records that everything below `end` has been added to a group commit.
     pub fn capture(&mut self, end: Offset, size_bytes: usize) {
-        assert!(self.ends.captured_end <= end, "no group takes what an earlier one has taken");
+        assert!(self.ends.captured_end <= end, "no offset is in two commit batches");
         self.ends.captured_end = end;
         self.queues.take_pending(size_bytes);
     }
 
-    /// A group with everything below `end` is written. If the log was cut since the group took its data, only what is left
-    /// counts: other batches will come to these offsets.
-    pub fn group_is_written(&mut self, end: Offset) {
-        self.ends.lane_end = self.ends.lane_end.max(end.min(self.ends.captured_end));
+    /// Records that everything below `end` is written to the journal. If the log was truncated meanwhile, only the
+    /// remaining offsets count, since the others will be reused.
+    pub fn commit_is_written(&mut self, end: Offset) {
+        self.ends.journal_end = self.ends.journal_end.max(end.min(self.ends.captured_end));
     }
 
-    /// Every sync of this group, which had everything below `end`, has returned.
-    pub fn group_is_durable(&mut self, number: u64, end: Offset) {
+    /// Records that journal commit `number`, which includes everything below `end`, is durable.
+    pub fn commit_is_durable(&mut self, number: u64, end: Offset) {
         self.lsn = number;
-        self.group_is_written(end);
+        self.commit_is_written(end);
         self.ends.durable_end = self.ends.durable_end.max(end.min(self.ends.captured_end));
     }
 
-    /// A direct piece is synced. If the files have everything below it too, memory lets go of it.
-    pub fn direct_piece_is_durable(&mut self, from: Offset, to: Offset, budget: &Budget) {
+    /// Records that data written straight to its segment is synced, and frees its memory if all earlier data is in
+    /// segments too.
+    pub fn direct_write_is_durable(&mut self, from: Offset, to: Offset, budget: &MemoryBudget) {
         self.tail.mark_in_file(from, to);
         let is_all_synced = self.ends.synced.offset == from && self.ends.written.offset == from;
         if is_all_synced && self.ends.durable_end >= to && self.step_over_direct(budget) {
@@ -431,15 +432,15 @@ impl LogState {
         }
     }
 
-    /// Moves the written end over batches that went straight to the segments. True if it moved.
-    pub fn step_over_direct(&mut self, budget: &Budget) -> bool {
+    /// Advances the written position over batches that were written directly to segments. Returns whether it moved.
+    pub fn step_over_direct(&mut self, budget: &MemoryBudget) -> bool {
         let mut reach = self.ends.written;
         for batch in self.tail.from(reach.offset) {
             let is_next = batch.place == reach.place || batch.place.position == 0;
             if !batch.in_file || !is_next || batch.next > self.ends.durable_end {
                 break;
             }
-            reach = Reach { offset: batch.next, place: batch.place.after(batch.bytes.len() as u32) };
+            reach = LogPosition { offset: batch.next, place: batch.place.after(batch.bytes.len() as u32) };
         }
         if reach == self.ends.written {
             return false;
@@ -449,45 +450,45 @@ impl LogState {
         true
     }
 
-    /// A piece of the tail is in its segment, whose file now reaches to `reach`.
-    pub fn piece_is_written(&mut self, reach: Reach, budget: &Budget) {
-        assert!(self.ends.written.offset < reach.offset, "a piece goes where the files end");
+    /// Records that the buffered batches up to `reach` have been written to their segment, and frees their memory.
+    pub fn tail_is_written(&mut self, reach: LogPosition, budget: &MemoryBudget) {
+        assert!(self.ends.written.offset < reach.offset, "a segment write advances the written end");
         self.ends.written = reach;
         self.tail.forget_below(reach.offset, budget);
         self.step_over_roll();
     }
 
-    /// Moves the written end to the next segment if its own segment is complete.
+    /// Moves the written position to the next segment if the current one is completely written.
     pub fn step_over_roll(&mut self) {
         let place = self.ends.written.place;
         let index = self.files.segments.partition_point(|segment| segment.base_offset() <= place.segment);
         let Some(next) = self.files.segments.get(index) else { return };
         let segment = self.files.segment(place.segment);
         if segment.is_none_or(|segment| segment.summary().size_bytes <= place.position) {
-            self.ends.written.place = SegmentPlace { segment: next.base_offset(), position: 0 };
+            self.ends.written.place = SegmentPosition { segment: next.base_offset(), position: 0 };
         }
     }
 
-    /// The segment before the one that begins at `next` is full, and its indexes are complete.
+    /// Records that the segment before base offset `next` is full and its indexes are complete.
     pub fn segment_is_sealed(&mut self, next: Offset) {
         assert!(self.files.sealed_below < next, "segments are sealed once, in order");
         self.files.sealed_below = next;
     }
 
-    /// A sync of the segment that begins at `segment` has returned. When it began, the files reached to `written`.
-    pub fn segment_is_synced(&mut self, segment: Offset, written: Reach) {
+    /// Advances the recovery point after a sync of `segment`. `written` is the written position when the sync began.
+    pub fn segment_is_synced(&mut self, segment: Offset, written: LogPosition) {
         let mut reach = written;
         if reach.place.segment < segment {
             return;
         }
         if reach.place.segment > segment {
-            // The sync covers all of this segment, and nothing of the next one.
+            // The sync covers all of this segment, but nothing of the next.
             let segments = &self.files.segments;
             let Some(index) = segments.iter().position(|it| it.base_offset() > segment) else { return };
             if index == 0 || segments[index - 1].base_offset() != segment {
                 return;
             }
-            reach = Reach::start_of(segments[index].base_offset());
+            reach = LogPosition::start_of(segments[index].base_offset());
         }
         let synced = self.ends.synced;
         if synced.offset < reach.offset || synced.place.segment < reach.place.segment {
@@ -496,50 +497,54 @@ impl LogState {
     }
 }
 
-/// Names and files, as the flusher makes and removes them.
+/// Changes to the log's files and directory, which the flusher makes.
 impl LogState {
     pub fn directory_is_made(&mut self) {
         self.files.directory.is_made = true;
     }
 
-    /// True if a recovery may have made file names that are not synced. The caller must sync them.
+    /// Whether recovery may have created files without syncing the directory. Clears the flag: the caller must sync.
     pub fn take_unsynced_names(&mut self) -> bool {
         std::mem::take(&mut self.files.has_unsynced_names)
     }
 
-    /// True if the caller must ask the flusher to name the active segment.
+    /// Returns true if the caller must ask the flusher to create the active segment's file.
     #[must_use]
-    pub fn begin_naming(&mut self) -> bool {
-        !std::mem::replace(&mut self.files.is_naming, true)
+    pub fn begin_file_creation(&mut self) -> bool {
+        !std::mem::replace(&mut self.files.is_creating_file, true)
     }
 
-    /// The segment that begins at `named` has a durable name. `None` if there was no room for its file.
-    pub fn end_naming(&mut self, named: Option<Offset>) {
-        self.files.is_naming = false;
-        self.files.named = named.or(self.files.named);
+    /// Records which segment's file now exists durably. `None` means that the disk was full.
+    pub fn end_file_creation(&mut self, durable_segment: Option<Offset>) {
+        self.files.is_creating_file = false;
+        self.files.durable_segment = durable_segment.or(self.files.durable_segment);
     }
 
-    /// The log's directory has a durable name too.
+    /// Records that the log's own directory exists durably.
     pub fn directory_is_synced(&mut self) {
         self.files.directory.is_synced = true;
     }
 
-    /// Applies a durable truncation in memory: `left` is what stays of the log's last segment. Returns the segments
-    /// whose files are to go.
-    pub fn cut(&mut self, left: Summary, producers: ProducerState, budget: &Budget) -> VecDeque<Arc<Segment>> {
+    /// Applies a durable truncation in memory. `left` is the new last segment. Returns the segments to be removed.
+    pub fn truncate(
+        &mut self,
+        left: SegmentSummary,
+        producers: ProducerState,
+        budget: &MemoryBudget,
+    ) -> VecDeque<Arc<Segment>> {
         let to = left.end_offset;
-        assert!(self.is_cutting && to <= self.ends.log_end, "a truncation is durable before it is applied");
-        self.tail.cut(to, budget);
+        assert!(self.is_truncating && to <= self.ends.log_end, "a truncation is durable before it is applied");
+        self.tail.truncate(to, budget);
         self.unmark_from(to);
         let behind = self.files.segments.partition_point(|segment| segment.base_offset() <= left.base_offset).max(1);
         let removed = self.files.segments.split_off(behind);
-        self.files.active().cut(left);
-        let place = SegmentPlace { segment: left.base_offset, position: left.size_bytes };
-        let end = Reach { offset: to, place };
+        self.files.active().truncate(left);
+        let place = SegmentPosition { segment: left.base_offset, position: left.size_bytes };
+        let end = LogPosition { offset: to, place };
         let ends = &mut self.ends;
         ends.log_end = to;
         ends.captured_end = to;
-        ends.lane_end = ends.lane_end.min(to);
+        ends.journal_end = ends.journal_end.min(to);
         ends.durable_end = ends.durable_end.min(to);
         if ends.written.offset >= to {
             ends.written = end;
@@ -548,37 +553,43 @@ impl LogState {
             ends.synced = end;
         }
         self.files.sealed_below = self.files.sealed_below.min(left.base_offset);
-        self.files.named = self.files.named.filter(|named| *named <= left.base_offset);
+        self.files.durable_segment =
+            self.files.durable_segment.filter(|durable_segment| *durable_segment <= left.base_offset);
         self.epochs.truncate_from_end(to);
         self.producers = producers;
-        self.snapshots.cut(to);
-        self.compaction.cut(to, left.base_offset);
-        self.is_cutting = false;
+        self.snapshots.truncate(to);
+        self.compaction.truncate(to, left.base_offset);
+        self.is_truncating = false;
         removed
     }
 
-    /// Applies a durable reset in memory: the log is empty, and begins with `segment`. Returns all old segments.
-    pub fn restart(&mut self, log_start: Offset, segment: Arc<Segment>, budget: &Budget) -> VecDeque<Arc<Segment>> {
-        assert!(self.is_cutting, "a reset is durable before it is applied");
+    /// Applies a durable full truncation in memory, with `segment` as the only segment. Returns all the old segments.
+    pub fn restart(
+        &mut self,
+        log_start: Offset,
+        segment: Arc<Segment>,
+        budget: &MemoryBudget,
+    ) -> VecDeque<Arc<Segment>> {
+        assert!(self.is_truncating, "a reset is durable before it is applied");
         let base = segment.base_offset();
-        self.tail.cut(Offset(i64::MIN), budget);
+        self.tail.truncate(Offset(i64::MIN), budget);
         let mut removed: VecDeque<_> = std::mem::take(&mut self.files.dropped).into();
         removed.append(&mut self.files.segments);
         self.files.segments.push_back(segment);
         self.files.sealed_below = base;
-        self.files.named = None;
+        self.files.durable_segment = None;
         self.ends = LogEnds { log_start, ..LogEnds::at(base) };
         self.epochs = LeaderEpochs::default();
         self.producers = ProducerState::new(base);
-        self.snapshots.cut(Offset(i64::MIN));
+        self.snapshots.truncate(Offset(i64::MIN));
         self.faulty.clear();
         self.compaction.restart(base);
-        self.is_cutting = false;
+        self.is_truncating = false;
         removed
     }
 
-    /// Takes segments that lie wholly below the log start out of use, but not the one that is being written, nor the
-    /// one that appends go to. Returns them, and whether some were never synced.
+    /// Drops the segments entirely below the log start offset, except for the active one and any still being written.
+    /// Returns them, and whether any was never synced.
     pub fn drop_below_log_start(&mut self) -> (Vec<Arc<Segment>>, bool) {
         let mut dropped = Vec::new();
         let mut has_unsynced = false;
@@ -589,7 +600,7 @@ impl LogState {
             dropped.extend(self.files.segments.pop_front());
             if self.ends.synced.place.segment < next {
                 has_unsynced = true;
-                self.ends.synced = Reach::start_of(next);
+                self.ends.synced = LogPosition::start_of(next);
             }
             self.files.sealed_below = self.files.sealed_below.max(next);
         }
@@ -597,7 +608,7 @@ impl LogState {
         (dropped, has_unsynced)
     }
 
-    /// Returns the dropped segments that begin below `base`: their files may go.
+    /// Removes and returns the dropped segments that begin below `base`, whose files may now be deleted.
     pub fn take_dropped(&mut self, base: Offset) -> VecDeque<Arc<Segment>> {
         let dropped = std::mem::take(&mut self.files.dropped).into_iter();
         let (gone, later): (Vec<_>, Vec<_>) = dropped.partition(|segment| segment.base_offset() < base);
@@ -605,7 +616,7 @@ impl LogState {
         gone.into()
     }
 
-    /// Puts a compacted segment in the place of the segments that begin in `range`, and returns these.
+    /// Replaces the segments that begin in `range` with a compacted segment, and returns them.
     pub fn replace(
         &mut self,
         range: &Range<Offset>,
@@ -623,8 +634,8 @@ impl LogState {
     }
 
     /// Frees the memory of a deleted log.
-    pub fn forget_tail(&mut self, budget: &Budget) {
-        self.tail.cut(Offset(i64::MIN), budget);
+    pub fn forget_tail(&mut self, budget: &MemoryBudget) {
+        self.tail.truncate(Offset(i64::MIN), budget);
     }
 }
 

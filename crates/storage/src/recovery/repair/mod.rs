@@ -1,8 +1,8 @@
-//! Makes a log's files fit its map: what the journal has is written into the segments again, what lies beyond the end
-//! is cut, everything is synced. A repair may be repeated, so a crash anywhere in it does no harm.
-mod files;
-mod lost;
-mod reading;
+//! Makes a log's files match its recovery plan: journaled data is written to the segments again, anything beyond the
+//! end is truncated, and the files are synced. A repair is idempotent, so a crash during it is harmless.
+mod damaged_log_repair;
+mod file_reconciliation;
+mod segment_scan;
 
 use std::collections::VecDeque;
 use std::io::{ErrorKind, IoSlice};
@@ -14,61 +14,59 @@ use env::Env;
 use record::{BatchView, Batches, Offset, Timestamp};
 
 use super::OpenError;
-use super::map::{LogMap, Piece, Source};
-use crate::budget::Budget;
-use crate::journal::record::SegmentPlace;
-use crate::journal::walk::Walker;
-use crate::layout;
+use super::plan::{JournaledRange, RangeSource, RecoveryPlan};
+use crate::in_memory_log_tail::Tail;
+use crate::journal::record::SegmentPosition;
+use crate::journal::scan::JournalScanner;
 use crate::leader_epochs::LeaderEpochs;
-use crate::log::state::Reach;
+use crate::log::state::LogPosition;
+use crate::log_dir_layout;
+use crate::log_dir_shared_state::LogDirContext;
+use crate::memory_budget::MemoryBudget;
 use crate::producer_state::ProducerState;
-use crate::segment::{BatchPlace, IndexSettings, OpenFiles, Segment, Summary, Written};
+use crate::segment::{BatchPosition, FilePosition, IndexSettings, OpenFiles, Segment, SegmentSummary};
 use crate::settings::Durability;
-use crate::shared::Shared;
-use crate::tail::Tail;
 
-/// A log as it is after its repair.
-pub(crate) struct Repaired {
+pub(crate) struct RepairedLog {
     pub segments: VecDeque<Arc<Segment>>,
-    /// Segments below the log start, to be removed once both checkpoints know their producers.
+    /// Segments below the log start offset, to be deleted once both checkpoint files have the resulting producer state.
     pub dropped: Vec<Arc<Segment>>,
     pub epochs: LeaderEpochs,
     pub producers: ProducerState,
-    /// The log's end. Everything below is durable, in the journal or in files.
-    pub end: Reach,
-    /// How far the files reach; above it the tail begins.
-    pub written: Reach,
-    pub synced: Reach,
+    /// The log end offset. Everything below is durable, in the journal or in segments.
+    pub end: LogPosition,
+    /// How far the segment files are written. Later batches are buffered in memory.
+    pub written: LogPosition,
+    pub synced: LogPosition,
     pub tail: Tail,
     pub directory_is_made: bool,
-    /// Ranges whose records are lost.
+    /// Offset ranges whose records are lost.
     pub faulty: Vec<Range<Offset>>,
-    /// How many bytes of a relaxed log were found behind S and kept.
+    /// How many bytes of a `durability=relaxed` log were found above the recovery point and kept.
     pub kept_bytes: u64,
-    /// How many bytes behind the log's end were dropped.
+    /// How many bytes after the log's end were discarded.
     pub dropped_bytes: u64,
 }
 
-/// How a log is repaired. The journal keeps its records until the next checkpoints, so nothing of these need be written
-/// now.
+/// How much disk I/O the repair of a log does. Writes can be deferred, since the journal still has the data.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(crate) enum Mode {
-    /// Files are written and synced now: they hold records that the journal does not have, or that must go.
+pub(crate) enum RepairMode {
+    /// The files are written and synced now, since they hold unjournaled or truncated records.
     Synced,
-    /// Files are written now, and synced by the next checkpoint.
-    Written,
-    /// What the journal has becomes the log's tail again, and no file is touched.
+    /// The files are written now, and synced by the next checkpoint.
+    FilePosition,
+    /// The journaled data is restored to the log's in-memory buffer, and no file is touched.
     Tail,
 }
 
-/// The repair of one log, during the pass over the journal.
-pub(crate) struct Repair {
+/// The state of one log's repair during the pass over the journal.
+pub(crate) struct LogRepair {
     env: Env,
     files: Arc<OpenFiles>,
     directory: Arc<Path>,
-    durable_group: u64,
-    mode: Mode,
-    synced: Reach,
+    durable_commit: u64,
+    mode: RepairMode,
+    synced: LogPosition,
     log_id: u64,
     log_start: Offset,
     first: Offset,
@@ -76,53 +74,59 @@ pub(crate) struct Repair {
     tail: Tail,
     directory_is_made: bool,
     is_relaxed: bool,
-    open_cut: Option<Offset>,
-    /// The directory for committed records that the last truncation or reset has cut off.
-    kept_in: Option<PathBuf>,
+    unsynced_truncation: Option<Offset>,
+    /// The backup directory for committed records that the last partial or full truncation removed.
+    backup_dir: Option<PathBuf>,
     faulty: Vec<Range<Offset>>,
     /// Base offsets and generations of the segments that the checkpoint and the journal know.
     known: Vec<(Offset, u32)>,
-    /// A planted bug: producers are taken from the checkpoint also where the log was cut since.
+    /// Enables a deliberate bug for tests: the checkpoint's producer state is used even after a truncation.
     pub keeps_snapshot: bool,
 }
 
-/// The log as far as it is repaired.
+/// The part of the log that has been recovered so far.
 struct LogInRepair {
     segments: VecDeque<Arc<Segment>>,
     epochs: LeaderEpochs,
     producers: ProducerState,
-    /// Segments, epochs and producers have taken note of everything below.
+    /// The offset recovered so far: all batches below it have been applied to the segments, epochs and producers.
     noted: Offset,
 }
 
-impl Repair {
-    pub fn new(shared: &Shared, directory: Arc<Path>, durable_group: u64, map: &LogMap, mode: Mode) -> Repair {
-        // If S has moved, the log has a directory with a durable name.
-        let is_known = map.synced.place.position > 0 || map.synced.place.segment > map.log_start;
-        let kept_in = (map.set_aside > 0).then(|| layout::cut_dir(&directory, map.set_aside));
-        Repair {
+impl LogRepair {
+    pub fn new(
+        shared: &LogDirContext,
+        directory: Arc<Path>,
+        durable_commit: u64,
+        plan: &RecoveryPlan,
+        mode: RepairMode,
+    ) -> LogRepair {
+        // If the recovery point has ever advanced, the log's directory exists durably.
+        let is_known = plan.synced.place.position > 0 || plan.synced.place.segment > plan.log_start;
+        let backup_dir = (plan.set_aside > 0).then(|| log_dir_layout::set_aside_dir(&directory, plan.set_aside));
+        LogRepair {
             env: shared.env.clone(),
             files: shared.files.clone(),
             directory,
-            kept_in,
-            durable_group,
+            backup_dir,
+            durable_commit,
             mode,
-            synced: map.synced,
-            log_id: map.log_id,
-            log_start: map.log_start,
+            synced: plan.synced,
+            log_id: plan.log_id,
+            log_start: plan.log_start,
             first: Offset(i64::MIN),
             log: LogInRepair {
                 segments: VecDeque::new(),
                 epochs: LeaderEpochs::default(),
-                producers: ProducerState::new(map.synced.offset),
-                noted: map.synced.offset,
+                producers: ProducerState::new(plan.synced.offset),
+                noted: plan.synced.offset,
             },
             tail: Tail::default(),
             directory_is_made: is_known,
-            is_relaxed: map.durability == Durability::Relaxed,
-            open_cut: map.open_cut,
+            is_relaxed: plan.durability == Durability::Relaxed,
+            unsynced_truncation: plan.unsynced_truncation,
             faulty: Vec::new(),
-            known: map
+            known: plan
                 .entry
                 .iter()
                 .flat_map(|entry| &entry.segments)
@@ -132,22 +136,24 @@ impl Repair {
         }
     }
 
-    /// To be called before the first piece.
-    pub fn begin(&mut self, map: &mut LogMap) -> Result<(), OpenError> {
-        if self.mode != Mode::Tail {
-            self.make_directory(!map.pieces.is_empty())?;
+    /// Prepares the repair. Must be called before any data from the journal is applied.
+    pub fn begin(&mut self, plan: &mut RecoveryPlan) -> Result<(), OpenError> {
+        if self.mode != RepairMode::Tail {
+            self.make_directory(!plan.ranges.is_empty())?;
         }
-        if map.is_reset && map.pieces.is_empty() && self.directory_is_made {
-            // A reset log takes appends only when all older files are gone. This one has had none, so some may be left.
+        if plan.is_reset && plan.ranges.is_empty() && self.directory_is_made {
+            // A fully truncated log accepts appends only after its old files are gone. This log has had no appends
+            // since, so old files may remain.
             self.clear_directory()?;
         }
-        let mut log = self.begin_log(map)?;
-        self.synced = map.synced;
-        if log.noted < map.synced.offset {
-            // Segments were synced outside the journal since the entry was taken.
-            self.note_from_files(&mut log, map.synced)?;
+        let mut log = self.begin_log(plan)?;
+        self.synced = plan.synced;
+        if log.noted < plan.synced.offset {
+            // Segments with unjournaled data were synced after the checkpoint, so their batches must be read from the
+            // files.
+            self.note_from_files(&mut log, plan.synced)?;
         }
-        self.first = log.drop_below(map.log_start, &map.pieces);
+        self.first = log.drop_below(plan.log_start, &plan.ranges);
         self.log = log;
         Ok(())
     }
@@ -165,7 +171,7 @@ impl Repair {
         Ok(())
     }
 
-    /// Takes the log out, and leaves one without a segment in its place.
+    /// Takes the log out of `self`, leaving an empty placeholder.
     fn take_log(&mut self) -> LogInRepair {
         let empty = LogInRepair {
             segments: VecDeque::new(),
@@ -176,19 +182,24 @@ impl Repair {
         std::mem::replace(&mut self.log, empty)
     }
 
-    /// Takes the next piece, in the order of the journal.
-    pub fn take(&mut self, piece: &Piece, walker: &mut Walker<'_>, budget: &Budget) -> Result<(), OpenError> {
+    /// Applies the batches of the log's next journal record.
+    pub fn take(
+        &mut self,
+        range: &JournaledRange,
+        scanner: &mut JournalScanner<'_>,
+        budget: &MemoryBudget,
+    ) -> Result<(), OpenError> {
         let mut log = self.take_log();
-        let taken = self.restore(&mut log, piece, walker, budget);
+        let taken = self.restore(&mut log, range, scanner, budget);
         self.log = log;
         taken
     }
 
-    /// To be called after the last piece.
-    pub fn finish(mut self) -> Result<Repaired, OpenError> {
+    /// Completes the repair. Must be called after the log's last journal record has been applied.
+    pub fn finish(mut self) -> Result<RepairedLog, OpenError> {
         let mut log = self.take_log();
         let (mut kept_bytes, mut dropped_bytes) = (0, 0);
-        let has_files = self.mode == Mode::Synced && self.directory_is_made;
+        let has_files = self.mode == RepairMode::Synced && self.directory_is_made;
         if has_files && self.is_relaxed {
             (kept_bytes, dropped_bytes) = self.take_unsynced(&mut log)?;
         }
@@ -200,25 +211,25 @@ impl Repair {
             self.settle_files(&log)?;
         }
         let has_older = (self.first > Offset(i64::MIN) || log.noted == self.log_start)
-            && self.mode != Mode::Tail
+            && self.mode != RepairMode::Tail
             && self.directory_is_made;
         let dropped = if has_older { self.dropped(&log)? } else { Vec::new() };
         let last = log.segments.back().expect("a log has a segment").summary();
-        let place = SegmentPlace { segment: last.base_offset, position: last.size_bytes };
-        let end = Reach { offset: log.noted, place };
-        // Segments below the log start need no sync any more.
+        let place = SegmentPosition { segment: last.base_offset, position: last.size_bytes };
+        let end = LogPosition { offset: log.noted, place };
+        // Segments below the log start offset no longer need a sync.
         let synced = if self.synced.place.segment < self.first {
-            Reach { offset: self.first, place: SegmentPlace { segment: self.first, position: 0 } }
+            LogPosition { offset: self.first, place: SegmentPosition { segment: self.first, position: 0 } }
         } else {
             self.synced
         };
         let (written, synced) = match self.mode {
-            Mode::Synced => (end, end),
-            Mode::Written => (end, synced),
-            Mode::Tail => (synced, synced),
+            RepairMode::Synced => (end, end),
+            RepairMode::FilePosition => (end, synced),
+            RepairMode::Tail => (synced, synced),
         };
         let LogInRepair { segments, epochs, producers, .. } = log;
-        Ok(Repaired {
+        Ok(RepairedLog {
             segments,
             dropped,
             epochs,
@@ -234,7 +245,7 @@ impl Repair {
         })
     }
 
-    /// Empties the log: its start is durable, and the records below were not. Only a relaxed log can have such a gap.
+    /// Empties a log whose durable start offset is above its recovered end offset, as only `durability=relaxed` allows.
     fn reset(&self, log: &mut LogInRepair) {
         log.segments = VecDeque::from([self.empty_segment(self.log_start)]);
         log.noted = self.log_start;
@@ -242,57 +253,57 @@ impl Repair {
         log.epochs.truncate_from_start(self.log_start);
     }
 
-    /// Puts one piece into its segment or the tail, as far as it lies above S.
+    /// Restores a journal record's batches above the recovery point, to their segment or to the in-memory buffer.
     fn restore(
         &mut self,
         log: &mut LogInRepair,
-        piece: &Piece,
-        walker: &mut Walker<'_>,
-        budget: &Budget,
+        range: &JournaledRange,
+        scanner: &mut JournalScanner<'_>,
+        budget: &MemoryBudget,
     ) -> Result<(), OpenError> {
-        if matches!(piece.source, Source::Lost) {
-            return self.restore_lost(log, piece);
+        if matches!(range.source, RangeSource::Lost) {
+            return self.restore_lost(log, range);
         }
         let (synced, first) = (self.synced, self.first);
-        // Below the log start only the producers are of interest.
-        let is_dropped = piece.place.segment < first;
-        if is_dropped && piece.to <= log.noted {
+        // Batches below the log start offset are needed only for the producer state.
+        let is_dropped = range.place.segment < first;
+        if is_dropped && range.to <= log.noted {
             return Ok(());
         }
         let segment = if is_dropped {
-            self.segment(Summary::empty(piece.place.segment, Timestamp::NONE))
+            self.segment(SegmentSummary::empty(range.place.segment, Timestamp::NONE))
         } else {
-            let segment = self.segment_at(log, piece.place.segment);
-            if self.mode != Mode::Tail {
-                segment.open_or_create().map_err(|error| OpenError::Segment(error.to_string()))?;
+            let segment = self.segment_at(log, range.place.segment);
+            if self.mode != RepairMode::Tail {
+                segment.open_or_create()?;
             }
             segment
         };
-        if !is_dropped && piece.place.position > segment.summary().size_bytes {
-            // The records before this piece are lost, and their place in the file stays empty or damaged.
-            segment.skip_to(Written { position: piece.place.position, offset: piece.from });
+        if !is_dropped && range.place.position > segment.summary().size_bytes {
+            // The records before these batches are lost, and their space in the file stays empty or damaged.
+            segment.skip_to(FilePosition { position: range.place.position, offset: range.from });
         }
-        let bytes = match piece.source {
-            Source::Lost => unreachable!("seen to above"),
-            Source::Lane(lane) => walker.data(lane, piece.size_bytes)?,
-            Source::Direct { crc } => {
-                let Some(bytes) = self.whole_piece(&segment, piece, crc)? else {
+        let bytes = match range.source {
+            RangeSource::Lost => unreachable!("handled above"),
+            RangeSource::Journal(journal) => scanner.data(journal, range.size_bytes)?,
+            RangeSource::Direct { crc } => {
+                let Some(bytes) = self.read_direct_write(&segment, range, crc)? else {
                     if !is_dropped {
-                        let end = piece.place.position + piece.size_bytes;
-                        self.note_around_damage(log, &segment, Written { position: end, offset: piece.to })?;
+                        let end = range.place.position + range.size_bytes;
+                        self.note_around_damage(log, &segment, FilePosition { position: end, offset: range.to })?;
                     }
                     return Ok(());
                 };
                 bytes
             }
         };
-        let mut position = piece.place.position;
+        let mut position = range.place.position;
         let mut write_from = None;
         for batch in Batches::new(&bytes) {
-            let batch = batch.map_err(|error| OpenError::Segment(format!("a piece of the journal: {error}")))?;
-            let place = BatchPlace::of(&batch, position);
-            if batch.base_offset() >= synced.offset && self.mode == Mode::Tail && !is_dropped {
-                let place = SegmentPlace { position, ..piece.place };
+            let batch = batch.map_err(|error| OpenError::Segment(format!("batches in the journal: {error}")))?;
+            let place = BatchPosition::of(&batch, position);
+            if batch.base_offset() >= synced.offset && self.mode == RepairMode::Tail && !is_dropped {
+                let place = SegmentPosition { position, ..range.place };
                 self.tail.push(batch.base_offset(), batch.next_offset(), place, [batch.bytes(), &[]], budget);
             } else if batch.base_offset() >= synced.offset {
                 write_from.get_or_insert(position);
@@ -304,32 +315,37 @@ impl Repair {
                 log.note(&batch);
             }
             position += batch.size_bytes() as u32;
-            if batch.next_offset() >= piece.to {
-                break; // What a truncation has cut off may be gone already.
+            if batch.next_offset() >= range.to {
+                break; // The journal record's remaining batches were truncated, and may already be gone from the file.
             }
         }
-        let is_doubtful = matches!(piece.source, Source::Lane(_)) || piece.group > self.durable_group;
+        let is_doubtful = matches!(range.source, RangeSource::Journal(_)) || range.commit > self.durable_commit;
         if let Some(from) = write_from.filter(|_| is_doubtful && !is_dropped) {
-            let [skip, end] = [from, position].map(|at| (at - piece.place.position) as usize);
+            let [skip, end] = [from, position].map(|at| (at - range.place.position) as usize);
             let part = IoSlice::new(&bytes[skip..end]);
-            segment.write_at(&[part], from).map_err(|error| OpenError::Segment(error.to_string()))?;
+            segment.write_at(&[part], from)?;
         }
         Ok(())
     }
 
-    /// Reads a direct piece from its segment. `None` if it is not whole.
-    fn whole_piece(&self, segment: &Segment, piece: &Piece, crc: u32) -> Result<Option<Vec<u8>>, OpenError> {
-        let mut bytes = vec![0; piece.size_bytes as usize];
+    /// Reads data that bypassed the journal from its segment. Returns `None` if it is missing or fails its checksum.
+    fn read_direct_write(
+        &self,
+        segment: &Segment,
+        range: &JournaledRange,
+        crc: u32,
+    ) -> Result<Option<Vec<u8>>, OpenError> {
+        let mut bytes = vec![0; range.size_bytes as usize];
         let file = match segment.file() {
             Err(error) if error.io_kind() == Some(ErrorKind::NotFound) => return Ok(None),
-            file => file.map_err(|error| OpenError::Segment(error.to_string()))?,
+            file => file?,
         };
-        let read = file.read_at(&mut bytes, piece.place.position.into()).map_err(|error| self.io(error))?;
+        let read = file.read_at(&mut bytes, range.place.position.into()).map_err(|error| self.io(error))?;
         let is_whole = read == bytes.len() && crc32c::crc32c(&bytes) == crc;
-        Ok((piece.is_cut || is_whole).then_some(bytes))
+        Ok((range.is_truncated || is_whole).then_some(bytes))
     }
 
-    /// The segment that begins at `base`. A new one is put behind the last.
+    /// Returns the segment with base offset `base`, and appends a new one if there is none.
     fn segment_at(&self, log: &mut LogInRepair, base: Offset) -> Arc<Segment> {
         if let Some(segment) = log.segments.iter().find(|segment| segment.base_offset() == base) {
             return segment.clone();
@@ -337,18 +353,18 @@ impl Repair {
         let segment = self.empty_segment(base);
         if log.segments.len() == 1 && log.segments[0].summary().size_bytes == 0 && base != log.segments[0].base_offset()
         {
-            log.segments.clear(); // The log began with this empty segment.
+            log.segments.clear(); // The log's only segment is an empty placeholder, which the new segment replaces.
         }
         log.segments.push_back(segment.clone());
         segment
     }
 
-    fn segment(&self, summary: Summary) -> Arc<Segment> {
+    fn segment(&self, summary: SegmentSummary) -> Arc<Segment> {
         Segment::new(&self.files, self.directory.clone(), summary, IndexSettings::default())
     }
 
     fn empty_segment(&self, base: Offset) -> Arc<Segment> {
-        self.segment(Summary::empty(base, Timestamp(self.env.clock.wall_ms())))
+        self.segment(SegmentSummary::empty(base, Timestamp(self.env.clock.wall_ms())))
     }
 
     fn io(&self, error: std::io::Error) -> OpenError {
@@ -357,9 +373,9 @@ impl Repair {
 }
 
 impl LogInRepair {
-    /// Notes the producer and the epoch of the next batch. The caller notes the batch in its segment.
+    /// Applies the next batch to the producer state and leader epochs. The caller adds it to its segment.
     fn note(&mut self, batch: &BatchView<'_>) {
-        // The producers may come from a snapshot that knows this batch already.
+        // The producer state may come from a snapshot that already includes this batch.
         if batch.next_offset() > self.producers.end() {
             self.producers.apply(batch, batch.body());
         }
@@ -367,12 +383,12 @@ impl LogInRepair {
         self.noted = batch.next_offset();
     }
 
-    /// Drops segments that lie wholly below the log start; their files may be gone already. Returns where the first
-    /// segment that stays begins.
-    fn drop_below(&mut self, log_start: Offset, pieces: &[Piece]) -> Offset {
+    /// Drops the segments entirely below the log start offset, whose files may already be gone. Returns the base offset
+    /// of the first remaining segment.
+    fn drop_below(&mut self, log_start: Offset, ranges: &[JournaledRange]) -> Offset {
         let bases = self.segments.iter().map(|segment| segment.base_offset());
-        let pieces = pieces.iter().filter(|piece| !matches!(piece.source, Source::Lost));
-        let bases = bases.chain(pieces.map(|piece| piece.place.segment));
+        let ranges = ranges.iter().filter(|range| !matches!(range.source, RangeSource::Lost));
+        let bases = bases.chain(ranges.map(|range| range.place.segment));
         let first = bases.filter(|base| *base <= log_start).max().unwrap_or(Offset(i64::MIN));
         while self.segments.front().is_some_and(|segment| segment.base_offset() < first) {
             self.segments.pop_front();

@@ -1,0 +1,233 @@
+//! Reads TLS and SASL settings from the properties file of `--command-config`, which has the format that Kafka's own
+//! tools take. librdkafka's property names work too.
+mod client_properties;
+mod pem_stores;
+
+use std::path::Path;
+use std::time::Duration;
+
+use client::{Credentials, SecuritySettings};
+use env::Env;
+use env::tls::{Secret, TlsSettings};
+use oauth::{TokenRefresher, TokenSettings, TokenSource};
+use providers::Host;
+use security::jaas::{self, CLIENT_SECTION, JaasFile, LoginModule};
+use security::sasl::Mechanism;
+use security::tls::tls_settings;
+
+use crate::command_error::Failure;
+use client_properties::ClientProperties;
+
+/// The defaults that Kafka's Java client has for these properties.
+const DEFAULTS: [(&str, &str); 4] = [
+    ("ssl.enabled.protocols", "TLSv1.2,TLSv1.3"),
+    ("ssl.endpoint.identification.algorithm", "https"),
+    ("ssl.keystore.type", "JKS"),
+    ("ssl.truststore.type", "JKS"),
+];
+
+/// Returns a copy of `env` whose connections use the TLS and SASL settings in `file`. Adds warnings about the file to
+/// `warnings`.
+pub fn secured(
+    env: &Env,
+    file: &Path,
+    variables: &[(String, String)],
+    warnings: &mut Vec<String>,
+) -> Result<Env, Failure> {
+    let host = Host { disk: Some(&*env.disk), variables };
+    let in_file = |what: String| format!("{}: {what}", file.display());
+    let mut of_file = Vec::new();
+    let bytes = host.read(file).map_err(|error| error.to_string());
+    let login = bytes.and_then(|bytes| read(env, host, &bytes, &mut of_file));
+    warnings.extend(of_file.into_iter().map(in_file));
+    Ok(login.map_err(|what| Failure::usage(in_file(what)))?.secure(env))
+}
+
+fn read(env: &Env, host: Host<'_>, bytes: &[u8], warnings: &mut Vec<String>) -> Result<SecuritySettings, String> {
+    let properties = ClientProperties::parse(bytes, host, warnings)?;
+    let login = security_settings(env, host, &properties)?;
+    let unread = properties.unread();
+    if !unread.is_empty() {
+        let why = "Ottla does not read them, or not with this security.protocol and these other keys";
+        warnings.push(format!("these keys have no effect, because {why}: {}", unread.join(", ")));
+    }
+    Ok(login)
+}
+
+fn security_settings(env: &Env, host: Host<'_>, properties: &ClientProperties) -> Result<SecuritySettings, String> {
+    let protocol = properties.given("security.protocol").unwrap_or("PLAINTEXT").to_uppercase();
+    let (has_tls, has_sasl) = match protocol.as_str() {
+        "PLAINTEXT" => (false, false),
+        "SSL" => (true, false),
+        "SASL_PLAINTEXT" => (false, true),
+        "SASL_SSL" => (true, true),
+        _ => {
+            return Err(format!(
+                "security.protocol must be PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL, not {protocol}"
+            ));
+        }
+    };
+    let tls = match has_tls {
+        true => {
+            let tls = env.tls.as_ref().ok_or("this program was built without TLS")?;
+            Some(tls.client(&settings(host, properties)?).map_err(|error| with_librdkafkas_names(error, properties))?)
+        }
+        false => None,
+    };
+    Ok(SecuritySettings { tls, sasl: if has_sasl { Some(credentials(env, host, properties)?) } else { None } })
+}
+
+fn settings(host: Host<'_>, properties: &ClientProperties) -> Result<TlsSettings, String> {
+    let value = |key: &str| match properties.written(key) {
+        // Java disables host name verification with an empty value, and librdkafka with `none`.
+        Some(value) if key == "ssl.endpoint.identification.algorithm" && value.trim().eq_ignore_ascii_case("none") => {
+            None
+        }
+        Some(value) => Some(value.to_owned()),
+        None => DEFAULTS.iter().find(|(name, _)| *name == key).map(|(_, value)| (*value).to_owned()),
+    };
+    let mut settings = tls_settings(&value).map_err(|(key, rule, remedy)| format!("{key} {rule}; {remedy}"))?;
+    settings.truststore = pem_stores::truststore(properties, "ssl.ca", host).or(settings.truststore);
+    if settings.keystore.is_none() {
+        settings.keystore = pem_stores::keystore(properties, host)?;
+    }
+    Ok(settings)
+}
+
+/// Adds librdkafka's property names to a keystore or truststore error if the file uses them, since the error names
+/// Java's.
+fn with_librdkafkas_names(error: String, properties: &ClientProperties) -> String {
+    let keys = ["ssl.ca", "ssl.certificate", "ssl.key"].map(|key| [format!("{key}.location"), format!("{key}.pem")]);
+    let given: Vec<String> = keys.into_iter().flatten().filter(|key| properties.given(key).is_some()).collect();
+    if given.is_empty() { error } else { format!("{error} (in this file the stores come from {})", given.join(", ")) }
+}
+
+fn credentials(env: &Env, host: Host<'_>, properties: &ClientProperties) -> Result<Credentials, String> {
+    let given = |key: &str| properties.given(key);
+    let name = given("sasl.mechanism").or_else(|| given("sasl.mechanisms")).unwrap_or("GSSAPI");
+    let mechanism = name.parse().map_err(|()| {
+        let served = Mechanism::ALL.map(Mechanism::name).join(", ");
+        format!("sasl.mechanism must be one of {served} for these commands, and it is {name}")
+    })?;
+    if mechanism == Mechanism::OAuthBearer {
+        return token(env, host, properties);
+    }
+    if let (Some(user), Some(password)) = (given("sasl.username"), given("sasl.password")) {
+        return Ok(Credentials::Password { mechanism, user: user.to_owned(), password: Secret::new(password) });
+    }
+    let module = if mechanism == Mechanism::Plain { LoginModule::Plain } else { LoginModule::Scram };
+    let login = match given("sasl.jaas.config") {
+        Some(text) => parse(text)?,
+        None => login_in_jaas_file(host, module)?,
+    };
+    let (user, password) = login.credentials().ok_or("the JAAS login module has no username or no password")?;
+    let (user, password) = (user.to_owned(), password.clone());
+    let is_token = login.option("tokenauth").is_some_and(|value| value.reveal().eq_ignore_ascii_case("true"));
+    Ok(match is_token && mechanism != Mechanism::Plain {
+        true => Credentials::DelegationToken { mechanism, id: user, hmac: password },
+        false => Credentials::Password { mechanism, user, password },
+    })
+}
+
+fn parse(text: &str) -> Result<jaas::JaasConfig, String> {
+    jaas::JaasConfig::parse(text).map_err(|why| format!("sasl.jaas.config is not valid: {why}"))
+}
+
+/// Finds a login module in the JAAS file that `KAFKA_OPTS` names. It is used only if `sasl.jaas.config` is not set.
+fn login_in_jaas_file(host: Host<'_>, module: LoginModule) -> Result<jaas::JaasConfig, String> {
+    let missing = "sasl.jaas.config is missing, or sasl.username and sasl.password";
+    let file = host.variable("KAFKA_OPTS").and_then(|options| JaasFile::named_in(options, |path| host.read_text(path)));
+    let file = file.ok_or(missing)?;
+    file.login(CLIENT_SECTION, module).ok_or_else(|| {
+        let why = file.error.unwrap_or_else(|| format!("has no section {CLIENT_SECTION} with this mechanism's module"));
+        format!("{missing}, and the JAAS file {} (variable KAFKA_OPTS) {why}", file.path)
+    })
+}
+
+/// OAuth properties that have different names in Java and in librdkafka, as pairs in that order.
+const TOKEN_KEYS: [(&str, &str); 3] = [
+    ("sasl.oauthbearer.assertion.template.file", "sasl.oauthbearer.assertion.jwt.template.file"),
+    ("sasl.oauthbearer.client.credentials.client.id", "sasl.oauthbearer.client.id"),
+    ("sasl.oauthbearer.client.credentials.client.secret", "sasl.oauthbearer.client.secret"),
+];
+/// The token request must time out before the broker connection does, after 10 s, so that the error names the OAuth
+/// provider.
+const TOKEN_REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+const TOKEN_RETRIES_TIMEOUT: Duration = Duration::from_secs(4);
+const JWT_BEARER_RETRIEVER: &str = "org.apache.kafka.common.security.oauthbearer.JwtBearerJwtRetriever";
+const TOKEN_LOGIN: &str = "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required;";
+
+fn token(env: &Env, host: Host<'_>, properties: &ClientProperties) -> Result<Credentials, String> {
+    let given = |key: &str| properties.given(key);
+    // librdkafka contacts an OAuth provider only with the method `oidc`, which is the only method that Ottla has.
+    if given("sasl.oauthbearer.method").is_some_and(|method| !["default", "oidc"].contains(&&*method.to_lowercase())) {
+        return Err("sasl.oauthbearer.method must be oidc".to_owned());
+    }
+    let is_jwt_bearer = given("sasl.oauthbearer.grant.type").is_some_and(|grant| grant.ends_with(":jwt-bearer"));
+    let value = |key: &str| {
+        let other = || match key {
+            "sasl.oauthbearer.jwt.retriever.class" => is_jwt_bearer.then_some(JWT_BEARER_RETRIEVER),
+            _ => TOKEN_KEYS.iter().find(|(java, _)| *java == key).and_then(|(_, other)| given(other)),
+        };
+        given(key).or_else(other).map(str::to_owned)
+    };
+    let login = match given("sasl.jaas.config") {
+        Some(text) => parse(text)?,
+        None => login_in_jaas_file(host, LoginModule::OAuthBearer).or_else(|_| parse(TOKEN_LOGIN))?,
+    };
+    let settings = TokenSettings::read(&value, &login);
+    let mut settings = settings.map_err(|(key, rule, remedy)| format!("{key} {rule}; {remedy}"))?;
+    for extension in given("sasl.oauthbearer.extensions").into_iter().flat_map(|list| list.split(',')) {
+        let pair = extension.split_once('=');
+        let (name, value) = pair.ok_or("sasl.oauthbearer.extensions must be NAME=VALUE, separated by commas")?;
+        settings.extensions.push((name.trim().to_owned(), Secret::new(value.trim())));
+    }
+    if let TokenSource::Provider(endpoint) = &mut settings.source {
+        endpoint.tls.truststore =
+            pem_stores::truststore(properties, "https.ca", host).or(endpoint.tls.truststore.take());
+        endpoint.timeout = endpoint.timeout.min(TOKEN_REQUEST_TIMEOUT);
+        endpoint.retry_timeout = endpoint.retry_timeout.min(TOKEN_RETRIES_TIMEOUT);
+    }
+    Ok(TokenRefresher::start(env, settings.with_proxies(&oauth::Proxies::of(&env::process::variables()))).credentials())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn of(text: &str) -> Result<SecuritySettings, String> {
+        let runtime = env::real::Runtime::new(1).unwrap();
+        read(&runtime.env(), Host { disk: None, variables: &[] }, text.as_bytes(), &mut Vec::new())
+    }
+
+    #[test]
+    fn sasl_credentials_are_read_from_java_or_librdkafka_properties() {
+        let module = "org.apache.kafka.common.security.scram.ScramLoginModule";
+        let java = format!(
+            "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=SCRAM-SHA-512\n\
+             sasl.jaas.config={module} required username=\"a\" password=\"b\";"
+        );
+        let librdkafka =
+            "security.protocol=sasl_plaintext\nsasl.mechanisms=SCRAM-SHA-512\nsasl.username=a\nsasl.password=b";
+        for text in [java.as_str(), librdkafka] {
+            let Some(Credentials::Password { mechanism, user, password }) = of(text).unwrap().sasl else {
+                panic!("{text}")
+            };
+            assert_eq!((mechanism.name(), user.as_str(), password.reveal()), ("SCRAM-SHA-512", "a", "b"));
+        }
+        assert!(of("").unwrap().sasl.is_none());
+    }
+
+    #[test]
+    fn what_is_missing_is_named() {
+        for (text, why) in [
+            ("security.protocol=TLS", "security.protocol must be"),
+            ("security.protocol=SASL_PLAINTEXT", "it is GSSAPI"),
+            ("security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN", "sasl.jaas.config is missing"),
+            ("security.protocol=SSL", "built without TLS"),
+        ] {
+            let Err(error) = of(text) else { panic!("{text}") };
+            assert!(error.contains(why), "{text}: {error}");
+        }
+    }
+}

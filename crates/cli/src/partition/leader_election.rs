@@ -1,0 +1,77 @@
+//! `ottla partition elect` runs a preferred or an unclean leader election. It shows the partitions first, and asks for
+//! confirmation before an unclean election, which may lose records.
+
+use clap::{ArgGroup, Args};
+use client::admin::elections;
+use env::Env;
+
+use crate::command_error::Failure;
+use crate::connection_args::ConnectionArgs;
+use crate::standard_streams::Console;
+use crate::table_output::{Output, Table, counted};
+
+#[derive(Args, Debug)]
+#[command(group = ArgGroup::new("which").args(["topics", "all"]).required(true))]
+pub struct Elect {
+    /// Topics whose partitions get a leader election
+    #[arg(add = crate::completions::topics())]
+    topics: Vec<String>,
+
+    /// Elect leaders in all topics
+    #[arg(long)]
+    all: bool,
+
+    /// Only this partition of the topics; may be repeated
+    #[arg(short, long = "partition", value_name = "NUMBER", conflicts_with = "all")]
+    partitions: Vec<i32>,
+
+    /// For each leaderless partition, elect the running replica with the most records, even if it lacks acknowledged
+    /// records. Replicas that return later truncate those records and save them in separate files
+    #[arg(long)]
+    unclean: bool,
+
+    /// Only show which partitions would get an election
+    #[arg(short = 'd', long)]
+    dry_run: bool,
+
+    /// Do not ask for confirmation
+    #[arg(short, long)]
+    yes: bool,
+
+    /// Output format: a table or JSON
+    #[arg(short, long, value_enum, default_value_t)]
+    output: Output,
+
+    #[command(flatten)]
+    connect: ConnectionArgs,
+}
+
+impl Elect {
+    pub async fn run(self, env: Env, console: &mut Console) -> Result<(), Failure> {
+        let session = self.connect.session(&env, console)?;
+        let due = elections::plan(&session, &self.topics, &self.partitions, self.unclean).await?;
+        Table::of(&["TOPIC", "PARTITION", "LEADER", "RUNNING", "AWAY"], &due).print(self.output, console)?;
+        console.flush()?;
+        if due.is_empty() {
+            console.say(if self.unclean {
+                "every partition has a leader"
+            } else {
+                "every partition has its preferred leader"
+            });
+        }
+        if due.is_empty() || self.dry_run {
+            return Ok(());
+        }
+        if self.unclean {
+            let partitions = counted(due.len() as u64, "partition");
+            let question = format!("give up the records of {partitions} that no running replica has?");
+            console.confirm(&env, self.yes, &question, "no leader was elected").await?;
+        }
+        let failures = elections::execute(&session, &due, self.unclean).await?;
+        if failures.len() < due.len() {
+            console
+                .say(&format!("elected the leader of {}", counted((due.len() - failures.len()) as u64, "partition")));
+        }
+        console.end(failures)
+    }
+}

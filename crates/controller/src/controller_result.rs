@@ -1,0 +1,90 @@
+//! The result of a controller operation, like Kafka's `ControllerResult`: the records to write, the image with them
+//! applied, and the response. Computing it has no side effects.
+
+use metadata::{Delta, Image, ReplayError};
+use protocol::MetadataRecord;
+use record::BrokerId;
+
+use crate::api_error::ApiError;
+
+/// Kafka's `QuorumController.MAX_RECORDS_PER_USER_OP`. It also limits partitions per request and records per batch.
+pub const RECORDS_MAX: usize = 10_000;
+
+/// The records and the response of one operation. A response without records still waits for earlier records to be
+/// committed, since it may depend on them.
+pub struct Decision<A> {
+    pub draft: ImageDraft,
+    pub response: A,
+    pub note: Option<SoftStateUpdate>,
+}
+
+impl<A> Decision<A> {
+    pub fn nothing(response: A) -> Self {
+        Self { draft: ImageDraft::default(), response, note: None }
+    }
+}
+
+/// The records of an operation in progress, with an image to which they are applied at once.
+#[derive(Default)]
+pub struct ImageDraft {
+    image: Image,
+    records: Vec<MetadataRecord>,
+    fault: Option<ReplayError>,
+}
+
+impl ImageDraft {
+    pub fn of(image: &Image) -> Self {
+        Self { image: image.clone(), ..Self::default() }
+    }
+
+    /// The image with all records so far applied.
+    pub fn image(&self) -> &Image {
+        &self.image
+    }
+
+    pub fn records(&self) -> &[MetadataRecord] {
+        &self.records
+    }
+
+    pub fn push(&mut self, record: impl Into<MetadataRecord>) {
+        let record = record.into();
+        // Discard the delta, since no component acts on uncommitted changes.
+        let applied = match &record {
+            MetadataRecord::AbortTransaction(_)
+            | MetadataRecord::BeginTransaction(_)
+            | MetadataRecord::EndTransaction(_) => Ok(()),
+            record => self.image.apply(record.clone(), &mut Delta::default()),
+        };
+        if let Err(fault) = applied {
+            self.fault.get_or_insert(fault);
+        }
+        self.records.push(record);
+    }
+
+    /// Whether one request may write this many more records (`BoundedList`).
+    pub fn has_capacity_for(&self, records: usize) -> bool {
+        self.records.len() + records <= RECORDS_MAX
+    }
+
+    /// Returns the records and the resulting image. An error is a bug in the controller: such records must never be
+    /// written, since Kafka nodes would halt when replaying them.
+    pub fn finish(self) -> Result<(Vec<MetadataRecord>, Image), ReplayError> {
+        self.fault.map_or(Ok((self.records, self.image)), Err)
+    }
+}
+
+/// The error for a request that needs too many records (`BoundedListTooLongException`).
+pub fn too_many_records() -> ApiError {
+    ApiError::new(protocol::ErrorCode::PolicyViolation, "Unable to perform excessively large batch operation.")
+}
+
+/// A change of the active controller's in-memory state that an operation causes. It is not written to the log.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum SoftStateUpdate {
+    /// The sequence number of a broker's latest AlterPartition request.
+    Attempt { broker: BrokerId, epoch: i64, number: u64 },
+    /// A broker's heartbeat, with its metadata offset and whether it is in controlled shutdown.
+    Heartbeat { broker: BrokerId, offset: i64, is_shutting_down: bool },
+    /// A broker's session has ended, by timeout or otherwise.
+    SessionEnded { broker: BrokerId },
+}

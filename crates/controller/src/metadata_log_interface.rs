@@ -1,0 +1,61 @@
+//! The controller's interface to the metadata log. The KRaft quorum implements it, and tests have an in-memory version.
+//! Records are opaque bytes here; elections and storage are up to the implementation.
+
+use std::task::{Context, Poll};
+
+use bytes::Bytes;
+use env::BoxFuture;
+use record::{BrokerId, LeaderEpoch, Offset, OffsetAndEpoch, Timestamp};
+
+pub trait MetadataLog: Send + Sync {
+    /// The log end offset. Raft control records take offsets too.
+    fn next_offset(&self) -> Offset;
+    /// The high watermark, or `None` until this node has learned it from a leader.
+    fn high_watermark(&self) -> Option<Offset>;
+    /// The cluster's id, its voters, and the level of `kraft.version`.
+    fn quorum(&self) -> Quorum;
+    /// Appends one batch atomically if this node leads in `epoch` and the log ends at `expected`. An [`Event`] later
+    /// reports either the committed batch or the loss of leadership.
+    fn propose(&self, epoch: LeaderEpoch, expected: Offset, records: Vec<Bytes>) -> Result<(), ProposeError>;
+    /// Writes a snapshot of all records below `at` in the background. While one is being written, further calls do nothing.
+    fn take_snapshot(&self, at: OffsetAndEpoch, batches: Batches);
+    /// Rejects further proposals, and waits until the log has finished its pending work.
+    fn close(&self) -> BoxFuture<()>;
+}
+
+/// Batches of record values, which the iterator produces lazily.
+pub type Batches = Box<dyn Iterator<Item = Vec<Bytes>> + Send>;
+
+#[derive(Clone, Debug, Eq, PartialEq)]
+pub struct Quorum {
+    pub cluster_id: String,
+    pub voters: Vec<BrokerId>,
+    pub kraft_version: i16,
+}
+
+/// Why a batch was not appended.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum ProposeError {
+    /// The log has been closed, or has failed.
+    Closed,
+    /// The log does not end at the expected offset, because a Raft control record was appended.
+    Moved,
+    NotLeader,
+    TooLarge,
+}
+
+/// The ordered stream of the log's events. It ends when the log is closed or has failed.
+pub trait Events: Send {
+    fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<Option<Event>>;
+}
+
+pub enum Event {
+    /// A committed batch, which directly follows the previous one. `records` is empty for Raft control batches.
+    Batch { base: Offset, end: OffsetAndEpoch, append_time: Timestamp, records: Vec<Bytes> },
+    /// This node has become the leader. All batches of earlier epochs have been delivered.
+    Leading { epoch: LeaderEpoch },
+    /// This node is no longer the leader. Its uncommitted proposals may or may not survive.
+    Resigned { epoch: LeaderEpoch },
+    /// A snapshot, which replaces all earlier state.
+    Snapshot { id: OffsetAndEpoch, batches: Batches },
+}

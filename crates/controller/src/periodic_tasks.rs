@@ -1,0 +1,102 @@
+//! Schedules the controller's periodic tasks. There is no fixed tick: an idle node sleeps until the next task is due.
+
+use std::time::Duration;
+
+use env::Instant;
+
+use crate::broker_sessions::BrokerSessions;
+use crate::controller_state::ControllerState;
+
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum PeriodicTask {
+    ElectUncleanly,
+    FenceStaleBrokers,
+    ExpireTokens,
+    ElectPreferred,
+    NoOp,
+}
+
+/// The backoff before a failed task is retried.
+pub const RETRY_BACKOFF: Duration = Duration::from_millis(100);
+/// The delay before a long task continues, so that requests are handled in between.
+const CONTINUE_DELAY: Duration = Duration::from_millis(10);
+
+pub struct PeriodicTasks {
+    elect_uncleanly_at: Instant,
+    fence_stale_at: Instant,
+    expire_tokens_at: Instant,
+    elect_preferred_at: Instant,
+    proposed_at: Instant,
+}
+
+impl PeriodicTasks {
+    pub fn new(state: &ControllerState) -> Self {
+        let times = &state.options.times;
+        Self {
+            elect_uncleanly_at: state.now + times.unclean_election_interval,
+            fence_stale_at: state.now + times.session_max,
+            expire_tokens_at: state.now + times.token_check_interval,
+            elect_preferred_at: times.rebalance_interval.map_or(Instant::NEVER, |interval| state.now + interval),
+            proposed_at: state.now,
+        }
+    }
+
+    pub fn proposed(&mut self, now: Instant) {
+        self.proposed_at = now;
+    }
+
+    pub fn next(&self, state: &ControllerState) -> (PeriodicTask, Instant) {
+        let idle_max = state.options.times.idle_max.filter(|_| !is_alone(state));
+        let tasks = [
+            (PeriodicTask::FenceStaleBrokers, self.fence_stale_at),
+            (PeriodicTask::ExpireTokens, self.expire_tokens_at),
+            (PeriodicTask::NoOp, idle_max.map_or(Instant::NEVER, |idle| self.proposed_at + idle)),
+            (PeriodicTask::ElectPreferred, self.elect_preferred_at),
+            (PeriodicTask::ElectUncleanly, self.elect_uncleanly_at),
+        ];
+        tasks.into_iter().min_by_key(|(_, due)| *due).expect("the list has five tasks")
+    }
+
+    /// Schedules the next run of a task. An `outcome` of `None` means that the task failed.
+    pub fn done(&mut self, task: PeriodicTask, outcome: Option<TaskOutcome>, state: &ControllerState) {
+        let times = &state.options.times;
+        let next = |interval: Duration| match outcome {
+            None => state.now + RETRY_BACKOFF,
+            Some(TaskOutcome::Again) => state.now + CONTINUE_DELAY,
+            Some(TaskOutcome::At(at)) => at,
+            Some(TaskOutcome::Done) => state.now + interval,
+        };
+        match task {
+            PeriodicTask::ElectUncleanly => self.elect_uncleanly_at = next(times.unclean_election_interval),
+            PeriodicTask::FenceStaleBrokers => self.fence_stale_at = next(times.session_max),
+            PeriodicTask::ExpireTokens => self.expire_tokens_at = next(times.token_check_interval),
+            PeriodicTask::ElectPreferred => {
+                self.elect_preferred_at = next(times.rebalance_interval.unwrap_or(Duration::MAX));
+            }
+            PeriodicTask::NoOp => self.proposed_at = state.now,
+        }
+    }
+
+    /// Extends the broker sessions if the controller was stalled, and so could not receive heartbeats.
+    pub fn compensate_stall(&self, sessions: &BrokerSessions, late: Duration, now: Instant) {
+        if late > sessions.max / 4 {
+            tracing::warn!(late_ms = late.as_millis() as u64, "this controller was stalled; extending broker sessions");
+            sessions.extend_all(late, now);
+        }
+    }
+}
+
+/// The result of a periodic task, which determines when it runs next.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum TaskOutcome {
+    /// The task has more work to do, and continues soon.
+    Again,
+    At(Instant),
+    Done,
+}
+
+/// Whether this is a single-node cluster, which needs no NoOpRecords.
+fn is_alone(state: &ControllerState) -> bool {
+    let controllers = &state.image.controllers;
+    state.quorum.voters.len() <= 1 && state.image.brokers.len() <= 1 && controllers.iter().nth(1).is_none()
+}

@@ -1,0 +1,271 @@
+//! Reads and acquires records for a ShareFetch, and waits while there are too few, like Kafka's `DelayedShareFetch`.
+use std::sync::Arc;
+
+use broker::error_codes;
+use broker::required_acl_permissions::On;
+use broker::share::partitions::{self, FetchLock, LeaderSharePartition, ReadAttempt, ReadRecords};
+use broker::share::sessions::{PartitionOutcome, RequestedSharePartition, SessionKey, SharePartitionId};
+use coordinator::share_partition::{
+    AcquireMode, AcquireRequest, AcquiredRecords, FetchedBatches as Read, SharePartitionConfig,
+};
+use env::Instant;
+use network::response_sender::{Chunk, Chunks};
+use protocol::ErrorCode;
+use record::Offset;
+use replication::Partition;
+use replication::partition::{Fetch, Fetched, ReadError, Visibility};
+use replication::purgatory::{DelayedRequest, Registration, WaitCondition};
+
+use crate::broker_apis::request_context::Call;
+use crate::broker_apis::share::acknowledgements::key_of;
+
+/// The maximum number of bytes read for one response, which stay in memory until the client has received them.
+const READ_BYTES_MAX: usize = 4 << 20;
+
+/// The record and byte limits of a ShareFetch, and its acquire mode.
+pub struct FetchLimits {
+    pub mode: AcquireMode,
+    pub batch_records: i32,
+    pub records_max: i64,
+    pub bytes_min: usize,
+    pub bytes_max: usize,
+}
+
+/// The acquired records or the error of one partition.
+pub struct PartitionResult {
+    pub id: SharePartitionId,
+    pub error: ErrorCode,
+    pub acquired: Vec<AcquiredRecords>,
+    pub records: Chunks,
+}
+
+impl PartitionResult {
+    fn of_error(id: SharePartitionId, error: ErrorCode) -> Self {
+        Self { id, error, acquired: Vec::new(), records: Chunks::new() }
+    }
+
+    pub fn size_bytes(&self) -> u64 {
+        self.records.iter().map(Chunk::len).sum()
+    }
+
+    pub fn answered(&self) -> PartitionOutcome {
+        PartitionOutcome { id: self.id, has_records: self.size_bytes() > 0, is_error: self.error != ErrorCode::None }
+    }
+}
+
+/// A share partition that is being fetched, and the outcome of the last attempt to read it.
+struct PartitionFetch {
+    led: Arc<LeaderSharePartition>,
+    seen: LastAttempt,
+}
+
+enum LastAttempt {
+    /// Another fetch held the partition's fetch lock.
+    Busy,
+    /// No record could be acquired when the partition's change counter had this value.
+    Nothing {
+        changes: u64,
+    },
+    /// The partition was read up to this high watermark, but the fetch had too few bytes.
+    Read {
+        changes: u64,
+        high_watermark: Offset,
+    },
+    Failed(ErrorCode),
+}
+
+/// The result of reading one partition, together with the fetch lock that is still held for it.
+struct Reading {
+    target: usize,
+    fetch_lock: FetchLock,
+    fetched: Result<Fetched, ReadError>,
+}
+
+pub async fn fetch(
+    call: &Call,
+    session: &SessionKey,
+    asked: Vec<RequestedSharePartition>,
+    limits: &FetchLimits,
+    deadline: Instant,
+) -> Vec<PartitionResult> {
+    let (mut answers, mut targets) = (Vec::new(), Vec::new());
+    for asked in asked {
+        match find(call, session, &asked) {
+            Ok(led) => targets.push(PartitionFetch { led, seen: LastAttempt::Busy }),
+            Err(error) => answers.push(PartitionResult::of_error(asked.id, error)),
+        }
+    }
+    if targets.is_empty() || limits.bytes_max == 0 || limits.records_max <= 0 {
+        return answers;
+    }
+    let clock = &*call.broker.env.clock;
+    loop {
+        let is_late = clock.now() >= deadline;
+        let image = call.broker.image();
+        let rules = call.broker.share_partitions.rules(&image, &session.group_id);
+        let visibility = partitions::visibility(&image, &session.group_id);
+        let readings = read_all(&mut targets, limits, &rules, visibility).await;
+        let bytes: usize =
+            readings.iter().filter_map(|reading| reading.fetched.as_ref().ok()).map(|fetched| fetched.size_bytes).sum();
+        let is_any_wrong = readings.iter().any(|reading| reading.fetched.is_err());
+        if is_late || is_any_wrong || (!readings.is_empty() && bytes >= limits.bytes_min) {
+            let taking = RecordAcquirer { call, session, limits, rules: &rules };
+            answers.extend(taking.all(&targets, readings).await);
+            answers.extend(targets.iter().filter_map(PartitionFetch::failure));
+            return answers;
+        }
+        drop(readings);
+        let waiting = DelayedRequest::new(1);
+        let _registrations: Vec<Registration> = targets.iter().flat_map(|target| target.register(&waiting)).collect();
+        // Check again, because a change before the registration has triggered no wakeup.
+        if targets.iter().all(PartitionFetch::is_as_seen) {
+            waiting.until(clock, deadline).await;
+        }
+    }
+}
+
+/// Authorizes a requested partition and returns its share partition, if this broker leads it.
+fn find(
+    call: &Call,
+    session: &SessionKey,
+    asked: &RequestedSharePartition,
+) -> Result<Arc<LeaderSharePartition>, ErrorCode> {
+    let RequestedSharePartition { id, topic } = asked;
+    let topic = topic.as_ref().ok_or(ErrorCode::UnknownTopicId)?;
+    call.check(On::Topic(topic))?;
+    let image = call.broker.image();
+    let found = image.topics.by_id(id.topic).filter(|found| found.name == *topic);
+    let found = found.ok_or(ErrorCode::UnknownTopicOrPartition)?;
+    let partition: Arc<Partition> = call.broker.partition_of(found, id.partition)?;
+    call.broker.share_partitions.find_or_load(key_of(session, *id), &partition)
+}
+
+/// Reads every partition whose fetch lock is available. The byte limit is divided equally among them.
+async fn read_all(
+    targets: &mut [PartitionFetch],
+    limits: &FetchLimits,
+    rules: &SharePartitionConfig,
+    visibility: Visibility,
+) -> Vec<Reading> {
+    let mut fetch_locks = Vec::new();
+    for (index, target) in targets.iter_mut().enumerate() {
+        let changes = target.led.changes();
+        target.seen = match target.led.try_to_read(rules) {
+            ReadAttempt::Read(fetch_lock) => {
+                fetch_locks.push((index, fetch_lock));
+                LastAttempt::Read { changes, high_watermark: Offset::default() }
+            }
+            ReadAttempt::Busy => LastAttempt::Busy,
+            ReadAttempt::Nothing => LastAttempt::Nothing { changes },
+            ReadAttempt::Failed(error) => LastAttempt::Failed(error),
+        };
+    }
+    let bytes_max = limits.bytes_max.min(READ_BYTES_MAX) / fetch_locks.len().max(1);
+    let (mut readings, mut minimum_one) = (Vec::with_capacity(fetch_locks.len()), true);
+    for (index, fetch_lock) in fetch_locks {
+        let target = &mut targets[index];
+        let fetch = Fetch {
+            from: fetch_lock.from,
+            bytes_max,
+            minimum_one,
+            visibility,
+            leader_epoch: None,
+            last_fetched_epoch: None,
+        };
+        let fetched = target.led.partition.read(&fetch).await;
+        if let (Ok(fetched), LastAttempt::Read { high_watermark, .. }) = (&fetched, &mut target.seen) {
+            *high_watermark = fetched.high_watermark;
+            minimum_one &= fetched.size_bytes == 0;
+        }
+        readings.push(Reading { target: index, fetch_lock, fetched });
+    }
+    readings
+}
+
+impl PartitionFetch {
+    fn id(&self) -> SharePartitionId {
+        SharePartitionId { topic: self.led.key.topic, partition: self.led.key.partition }
+    }
+
+    fn failure(&self) -> Option<PartitionResult> {
+        let LastAttempt::Failed(error) = self.seen else { return None };
+        Some(PartitionResult::of_error(self.id(), error))
+    }
+
+    fn register(&self, waiting: &Arc<DelayedRequest>) -> Vec<Registration> {
+        match self.seen {
+            LastAttempt::Busy => vec![self.led.register_for_unlock(waiting)],
+            LastAttempt::Nothing { .. } => vec![self.led.register_for_change(waiting)],
+            LastAttempt::Read { high_watermark, .. } => vec![
+                self.led.register_for_change(waiting),
+                self.led.partition.register(WaitCondition::Committed(high_watermark.next()), waiting),
+            ],
+            LastAttempt::Failed(_) => Vec::new(), // A failed share partition is loaded again only by the next fetch.
+        }
+    }
+
+    fn is_as_seen(&self) -> bool {
+        match self.seen {
+            LastAttempt::Busy => self.led.is_being_read(),
+            LastAttempt::Nothing { changes } => self.led.changes() == changes,
+            LastAttempt::Read { changes, high_watermark } => {
+                let ends = self.led.partition.ends(None);
+                self.led.changes() == changes && ends.is_ok_and(|ends| ends.high_watermark == high_watermark)
+            }
+            LastAttempt::Failed(_) => true,
+        }
+    }
+}
+
+/// Acquires the fetched records for the requesting member.
+struct RecordAcquirer<'a> {
+    call: &'a Call,
+    session: &'a SessionKey,
+    limits: &'a FetchLimits,
+    rules: &'a SharePartitionConfig,
+}
+
+impl RecordAcquirer<'_> {
+    async fn all(&self, targets: &[PartitionFetch], readings: Vec<Reading>) -> Vec<PartitionResult> {
+        let (mut answers, mut records_left) = (Vec::with_capacity(readings.len()), self.limits.records_max);
+        for Reading { target, fetch_lock, fetched } in readings {
+            let target = &targets[target];
+            let read = match fetched {
+                Ok(fetched) => ReadRecords::of(&target.led.partition, fetched).await,
+                Err(ReadError::Log(storage::ReadError::OutOfRange { log_start, .. })) => {
+                    target.led.with(|machine| machine.log_start_moved(log_start));
+                    Ok(ReadRecords::default())
+                }
+                Err(error) => Err(error_codes::of_read(&error)),
+            };
+            answers.push(match read {
+                Ok(read) => {
+                    let answer = self.one(&target.led, &fetch_lock, &read, records_left, target.id());
+                    records_left -=
+                        answer.acquired.iter().map(|one| one.offsets.end.0 - one.offsets.start.0).sum::<i64>();
+                    answer
+                }
+                Err(error) => PartitionResult::of_error(target.id(), error),
+            });
+        }
+        answers
+    }
+
+    fn one(
+        &self,
+        led: &Arc<LeaderSharePartition>,
+        fetch_lock: &FetchLock,
+        read: &ReadRecords,
+        records_max: i64,
+        id: SharePartitionId,
+    ) -> PartitionResult {
+        let FetchLimits { mode, batch_records, .. } = *self.limits;
+        let wanted = AcquireRequest { member: &self.session.member, mode, batch_records, records_max };
+        let fetched = Read { from: fetch_lock.from, batches: &read.batches };
+        let acquired = led.acquire(&wanted, &fetched, self.rules, self.call.broker.env.clock.now());
+        self.call.broker.share_partitions.start_lock_timer(led);
+        let records = read.response_chunks(&acquired);
+        led.partition.traffic().bytes_out.add(records.iter().map(Chunk::len).sum());
+        PartitionResult { id, error: ErrorCode::None, acquired, records }
+    }
+}

@@ -1,0 +1,123 @@
+//! Divides the memory of this process (the host's, or its cgroup limit) among everything that buffers data for clients.
+//! All budgets together, plus the process itself and the allocator's overhead, stay an eighth below the limit.
+use node_config::Config;
+
+/// The memory budgets. They also cap the size of one request or response, possibly below the configured limit.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(crate) struct MemoryBudget {
+    /// The budget for record batches that are not yet written to their segments, across all log directories.
+    pub tails_bytes: usize,
+    /// The size of each log directory's buffer for one group commit to its journal (write-ahead log).
+    pub commit_batch_bytes: usize,
+    /// The budget for requests that are not yet processed. A single request may exceed it.
+    pub requests_bytes: usize,
+    request_bytes_max: usize,
+    /// The budget for records in responses, except those that are sent directly from files.
+    pub responses_bytes: usize,
+    response_bytes_max: usize,
+    /// The maximum size of the log cleaner's deduplication buffer.
+    pub keys_bytes_max: usize,
+    /// The size of each connection's socket buffers; `None` leaves it to the kernel.
+    socket_bytes: Option<usize>,
+}
+
+/// The cap on the default budget for requests and unwritten batches. More data would only wait for the same disk.
+const BUDGET_BYTES_MAX: u64 = 1 << 30;
+const BUDGET_BYTES_MIN: u64 = 8 << 20;
+const COMMIT_BATCH_BYTES: usize = 4 << 20;
+/// On hosts with less memory than this, socket buffers are limited: the kernel gives a connection up to 10 MiB.
+const SMALL_BYTES: u64 = 1 << 30;
+/// The size of the send and the receive buffer of a socket on a small host. Kafka's default is 100 KiB.
+const SOCKET_BYTES: usize = 128 << 10;
+
+impl MemoryBudget {
+    /// Budgets `ottla.memory.bytes`, or by default a quarter of the host's memory, for client data: half of that for
+    /// unwritten batches, a quarter for requests, and a quarter for responses.
+    pub fn of(config: &Config, machine_bytes: u64) -> MemoryBudget {
+        let of_clients = config.memory_bytes.unwrap_or(machine_bytes / 4).max(BUDGET_BYTES_MIN);
+        let budget = of_clients.min(config.memory_bytes.map_or(BUDGET_BYTES_MAX, |_| of_clients));
+        MemoryBudget {
+            tails_bytes: (budget / 2) as usize,
+            commit_batch_bytes: COMMIT_BATCH_BYTES.min((budget / 16) as usize),
+            requests_bytes: config.network.requests_bytes_max.unwrap_or(budget / 4) as usize,
+            request_bytes_max: (machine_bytes / 8).max(BUDGET_BYTES_MIN) as usize,
+            responses_bytes: (of_clients / 4) as usize,
+            response_bytes_max: (of_clients / 16) as usize,
+            keys_bytes_max: (of_clients / 2) as usize,
+            socket_bytes: (machine_bytes < SMALL_BYTES).then_some(SOCKET_BYTES),
+        }
+    }
+
+    /// Returns the configuration with all size limits reduced to fit this host's memory.
+    pub fn fit(&self, config: &Config) -> Config {
+        let mut fitting = config.clone();
+        let least = |size: &mut usize, bytes_max: usize| *size = bytes_max.min(*size);
+        least(&mut fitting.network.request_bytes_max, self.request_bytes_max);
+        least(&mut fitting.fetch.response_bytes_max, self.response_bytes_max);
+        least(&mut fitting.log.cleaner.key_bytes_max, self.keys_bytes_max);
+        let followed = &mut fitting.replication.fetch_response_bytes_max;
+        *followed = (*followed).min(i32::try_from(self.response_bytes_max).unwrap_or(i32::MAX));
+        let network = &mut fitting.network;
+        network.receive_buffer_bytes = network.receive_buffer_bytes.or(self.socket_bytes);
+        network.send_buffer_bytes = network.send_buffer_bytes.or(self.socket_bytes);
+        fitting
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use node_config::{Profile, Sources};
+
+    const MIB: u64 = 1 << 20;
+
+    fn config(overrides: &[&str]) -> Config {
+        let overrides: Vec<String> = overrides.iter().map(|text| text.to_string()).collect();
+        let sources = Sources {
+            profile: Profile::Server,
+            file: None,
+            variables: &[],
+            overrides: &overrides,
+            strict: true,
+            ephemeral: false,
+        };
+        Config::load(&sources).unwrap_or_else(|errors| panic!("{errors}"))
+    }
+
+    /// The most memory that may be in use at once, including one maximum-size request beyond the request budget.
+    fn held_bytes(config: &Config, machine_bytes: u64) -> u64 {
+        let memory = MemoryBudget::of(config, machine_bytes);
+        let fitting = memory.fit(config);
+        let shares = [memory.tails_bytes, memory.requests_bytes, memory.responses_bytes, memory.commit_batch_bytes];
+        let once = [fitting.network.request_bytes_max, fitting.log.cleaner.key_bytes_max];
+        shares.iter().chain(&once).sum::<usize>() as u64
+    }
+
+    #[test]
+    fn the_budgets_leave_memory_for_the_process_itself() {
+        for machine_mib in [128, 192, 256, 512, 1024, 4096, 24_000] {
+            let held = held_bytes(&config(&[]), machine_mib * MIB);
+            assert!(held <= machine_mib * MIB * 5 / 8, "{} of {machine_mib} MiB", held / MIB);
+        }
+    }
+
+    #[test]
+    fn a_large_machine_takes_what_is_configured() {
+        let config = config(&[]);
+        let memory = MemoryBudget::of(&config, 16 << 30);
+        let fitting = memory.fit(&config);
+        assert_eq!(fitting.network, config.network);
+        assert_eq!(fitting.replication, config.replication);
+        assert_eq!(fitting.fetch.response_bytes_max, config.fetch.response_bytes_max);
+        assert_eq!(fitting.log.cleaner.key_bytes_max, config.log.cleaner.key_bytes_max);
+        assert_eq!((memory.tails_bytes, memory.requests_bytes), (512 << 20, 256 << 20));
+    }
+
+    #[test]
+    fn configured_sizes_take_precedence() {
+        let config = config(&["ottla.memory.bytes=64MiB", "socket.send.buffer.bytes=4096"]);
+        let memory = MemoryBudget::of(&config, 16 << 30);
+        assert_eq!((memory.tails_bytes, memory.requests_bytes, memory.responses_bytes), (32 << 20, 16 << 20, 16 << 20));
+        assert_eq!(MemoryBudget::of(&config, 256 << 20).fit(&config).network.send_buffer_bytes, Some(4096));
+    }
+}

@@ -1,0 +1,270 @@
+//! Runs a node as a process, for `ottla server` and `ottla dev`: configuration, logging, shutdown and exit code.
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+use std::time::Duration;
+
+use env::real::Runtime;
+use env::{Disk, Env, Rng};
+use node::{ControllerOnlyNode, Node, Resources};
+use node_config::{Config, Profile, Sources};
+
+use tracing_subscriber::EnvFilter;
+use tracing_subscriber::layer::SubscriberExt;
+use tracing_subscriber::util::SubscriberInitExt;
+
+use crate::logging_rate_limiter::{self, LogLimiter};
+use crate::signals::Signals;
+use crate::{allocator, banner, logger_names};
+
+/// The options of the command line.
+pub struct ServerOptions {
+    pub profile: Profile,
+    pub file: Option<PathBuf>,
+    pub overrides: Vec<String>,
+    pub strict: bool,
+    pub ephemeral: bool,
+    /// The process ends when its parent does.
+    pub ends_with_parent: bool,
+}
+
+/// The limit on open files that is assumed if the system does not report one.
+const OPEN_FILES_AT_LEAST: u64 = 1024;
+/// With less memory than this, huge pages would waste too much.
+const LITTLE_MEMORY_BYTES: u64 = 1 << 30;
+/// A larger configuration file is refused.
+const FILE_BYTES_MAX: u64 = 16 << 20;
+/// The process exits after this time even if its shutdown is unfinished. The next start then recovers the log.
+const STOP_MAX: Duration = Duration::from_millis(1900);
+/// How often removing the temporary directory is attempted, since worker threads may still create files in it.
+const REMOVALS_MAX: usize = 100;
+
+/// Why the process ends with an error.
+enum Failure {
+    Config(String),
+    Start(String),
+    /// The node did not shut down cleanly, so the next start recovers the log.
+    Unsealed,
+}
+
+pub fn run(start: ServerOptions) -> ExitCode {
+    let log = start_log();
+    if start.ends_with_parent
+        && let Err(error) = env::child_process::end_with_parent()
+    {
+        tracing::warn!(%error, "this process may outlive the one that has started it");
+    }
+    let ended = match start.ephemeral {
+        true => temporary_directory().map_err(Failure::Start).and_then(|directory| {
+            let ended = run_in(start, log, Some(&directory));
+            remove(&directory);
+            ended
+        }),
+        false => run_in(start, log, None),
+    };
+    match ended {
+        Ok(()) => ExitCode::SUCCESS,
+        // Exit code 2 is the convention for wrong usage.
+        Err(Failure::Config(reason)) => {
+            eprintln!("{reason}");
+            ExitCode::from(2)
+        }
+        Err(Failure::Start(reason)) => {
+            eprintln!("ottla: {reason}");
+            ExitCode::FAILURE
+        }
+        Err(Failure::Unsealed) => ExitCode::FAILURE,
+    }
+}
+
+fn run_in(start: ServerOptions, log: Log, ephemeral: Option<&Path>) -> Result<(), Failure> {
+    let config = load(start, ephemeral).map_err(Failure::Config)?;
+    // One core is left to the thread that syncs the journal: most of a commit's latency is the hand-over between busy
+    // threads.
+    let runtime = Runtime::new(env::real::cores() - 1)
+        .map_err(|error| Failure::Start(format!("threads cannot be started: {error}")))?;
+    let (env, limiter) = (with_tls(runtime.env()), log.limiter.clone());
+    env.spawn
+        .task("log limiter", Box::pin(logging_rate_limiter::report_every_minute(limiter.clone(), env.clock.clone())));
+    let ended = match config.cluster.is_broker {
+        true => runtime.block_on(serve(env, &config, log)),
+        false => runtime.block_on(serve_controller(env, &config, log)),
+    };
+    limiter.end_minute();
+    ended
+}
+
+/// Adds TLS to the environment of a runtime.
+pub fn with_tls(env: Env) -> Env {
+    Env { tls: Some(tls::provider(env.disk.clone())), ..env }
+}
+
+/// The log levels in the syntax of OTTLA_LOG, and a function that changes them at runtime.
+struct Log {
+    directives: String,
+    change: Box<dyn Fn(&str) + Send>,
+    limiter: LogLimiter,
+}
+
+fn start_log() -> Log {
+    let filter = EnvFilter::try_from_env("OTTLA_LOG").unwrap_or_else(|_| EnvFilter::new("info"));
+    let directives = filter.to_string();
+    let log = tracing_subscriber::fmt()
+        .with_writer(std::io::stderr)
+        .with_ansi(env::process::stderr_is_terminal())
+        .with_target(false)
+        // Reporting a write error would panic if stderr is closed, and a broker must outlive the reader of its log.
+        .log_internal_errors(false)
+        .with_env_filter(EnvFilter::new(logger_names::with_crates(&directives)))
+        .with_filter_reloading();
+    let handle = log.reload_handle();
+    let limiter = LogLimiter::default();
+    log.finish().with(limiter.clone()).init();
+    let change = move |directives: &str| {
+        // This cannot fail: the broker itself makes the directives, and the handle lives as long as the process.
+        let changed = EnvFilter::try_new(logger_names::with_crates(directives)).map(|filter| handle.reload(filter));
+        if !matches!(changed, Ok(Ok(()))) {
+            tracing::error!(directives, "the log levels could not be changed");
+        }
+    };
+    Log { directives, change: Box::new(change), limiter }
+}
+
+pub fn load(start: ServerOptions, ephemeral: Option<&Path>) -> Result<Config, String> {
+    let disk = env::real::Disk;
+    let file = match &start.file {
+        Some(path) => {
+            let bytes = env::disk::read_file(&disk, path, FILE_BYTES_MAX);
+            Some((path.display().to_string(), bytes.map_err(|error| format!("{}: {error}", path.display()))?))
+        }
+        None => None,
+    };
+    let mut overrides = start.overrides;
+    if let Some(directory) = ephemeral {
+        // This override comes last, so that it takes precedence.
+        overrides.push(format!("log.dirs={}", directory.display()));
+    }
+    let sources = Sources {
+        profile: start.profile,
+        file: file.as_ref().map(|(name, bytes)| (name.as_str(), bytes.as_slice())),
+        variables: &env::process::variables(),
+        overrides: &overrides,
+        strict: start.strict,
+        ephemeral: start.ephemeral,
+    };
+    let config = Config::load_from(&sources, Some(&disk)).map_err(|errors| errors.to_string())?;
+    config.notes.iter().for_each(|note| tracing::warn!("{note}"));
+    Ok(config)
+}
+
+/// The memory and the open files that this process may use.
+fn resources() -> Resources {
+    let open_files_max = env::process::raise_open_files_limit().unwrap_or_else(|error| {
+        tracing::warn!(%error, "the limit on open files could not be raised");
+        Some(OPEN_FILES_AT_LEAST)
+    });
+    let memory_bytes = env::process::memory_bytes();
+    if memory_bytes < LITTLE_MEMORY_BYTES {
+        allocator::release_memory_eagerly();
+        env::process::disable_huge_pages();
+    }
+    Resources { memory_bytes, open_files_max: open_files_max.unwrap_or(u64::MAX) }
+}
+
+/// Runs a controller-only node. It needs no controlled shutdown, since all that it has acknowledged is on disk.
+async fn serve_controller(env: Env, config: &Config, log: Log) -> Result<(), Failure> {
+    let mut signals = Signals::listen(&env)
+        .map_err(|error| Failure::Start(format!("signal handlers cannot be installed: {error}")))?;
+    let started = ControllerOnlyNode::start(env.clone(), config, resources()).await;
+    signals.enable_graceful_stop();
+    let node = started.map_err(|error| Failure::Start(error.to_string()))?;
+    node.loggers().connect(&log.directives, log.change);
+    tracing::info!(cluster_id = node.cluster_id(), node_id = config.node_id, "started as a controller");
+    banner::log_addresses(node.addresses(), node.http());
+    tokio::select! {
+        biased;
+        () = signals.next() => {}
+        () = node.failed() => {
+            tracing::error!("the metadata log has failed: the controller stops");
+            return Err(Failure::Unsealed);
+        }
+    }
+    tracing::info!("stopping; a second signal ends the process at once");
+    stop_in_time(&env, &mut signals, node.stop()).await
+}
+
+async fn serve(env: Env, config: &Config, log: Log) -> Result<(), Failure> {
+    let mut signals = Signals::listen(&env)
+        .map_err(|error| Failure::Start(format!("signal handlers cannot be installed: {error}")))?;
+    if config.ephemeral {
+        // An ephemeral node must remove its directory, so even a signal during startup leads to a graceful stop.
+        signals.enable_graceful_stop();
+    }
+    let began = env.clock.now();
+    let started = Node::start(env.clone(), config, resources()).await;
+    signals.enable_graceful_stop();
+    let node = started.map_err(|error| Failure::Start(error.to_string()))?;
+    node.broker().loggers.connect(&log.directives, log.change);
+    tracing::info!(
+        cluster_id = node.broker().cluster_id,
+        node_id = node.broker().node_id.0,
+        took_ms = (env.clock.now() - began).as_millis() as u64,
+        "started; {}",
+        if node.was_clean() { "nothing had to be recovered" } else { "recovered: the last process was not stopped" }
+    );
+    banner::print(&node, config);
+    tokio::select! {
+        biased;
+        () = signals.next() => {}
+        reason = node.failed() => {
+            tracing::error!("{reason}: the broker stops");
+            return Err(Failure::Unsealed);
+        }
+    }
+    tracing::info!("stopping; a second signal ends the process at once");
+    tokio::select! {
+        biased;
+        () = node.leave() => {}
+        () = signals.next() => {
+            tracing::warn!("ended at once; the next start recovers the log");
+            return Err(Failure::Unsealed);
+        }
+    }
+    stop_in_time(&env, &mut signals, node.stop()).await
+}
+
+/// Waits for `stop` to finish. Fails on a second signal, or after `STOP_MAX`.
+async fn stop_in_time(env: &Env, signals: &mut Signals, stop: impl Future<Output = ()>) -> Result<(), Failure> {
+    let deadline = env.clock.sleep_until(env.clock.now() + STOP_MAX);
+    tokio::select! {
+        biased;
+        () = stop => {
+            tracing::info!("stopped");
+            return Ok(());
+        }
+        () = signals.next() => tracing::warn!("ended at once; the next start recovers the log"),
+        () = deadline => tracing::warn!("stopping took too long; the next start recovers the log"),
+    }
+    Err(Failure::Unsealed)
+}
+
+/// Makes a new temporary directory.
+pub fn temporary_directory() -> Result<PathBuf, String> {
+    let mut random = [0; 8];
+    env::real::Rng.fill(&mut random);
+    let name = format!("ottla-{:016x}", u64::from_be_bytes(random));
+    let path = env::process::temporary_directory(&name);
+    env::real::Disk.create_dir(&path).map_err(|error| format!("{} cannot be created: {error}", path.display()))?;
+    Ok(path)
+}
+
+pub fn remove(directory: &Path) {
+    let mut attempts = 0;
+    while let Err(error) = env::disk::remove_dir_all(&env::real::Disk, directory) {
+        attempts += 1;
+        // After an unclean shutdown, worker threads may still create files in the directory.
+        if attempts == REMOVALS_MAX {
+            tracing::warn!(%error, "{} could not be removed", directory.display());
+            return;
+        }
+    }
+}

@@ -1,0 +1,89 @@
+//! `ottla dev --brokers 3`: three processes, any of which may die.
+use std::time::{Duration, Instant};
+
+use rustix::process::{Pid, kill_process};
+
+use crate::broker::{ExitResult, OutputCapture, Signal, TIMEOUT, TestDir, client, ended, ottla, produce, run};
+
+/// Chooses a port below the ephemeral range. Each test process gets ports of its own.
+fn first_port() -> u16 {
+    20_000 + (std::process::id() % 1_000) as u16 * 10
+}
+
+struct Cluster {
+    home: TestDir,
+    bootstrap: String,
+}
+
+impl Cluster {
+    fn run(&self, arguments: &[&str]) -> ExitResult {
+        run(client(&self.home, &self.bootstrap, arguments))
+    }
+
+    fn produce(&self, lines: &str) {
+        produce(&self.home, &self.bootstrap, lines);
+    }
+}
+
+/// Finds the process id of the first broker in the printed banner.
+fn first(said: &str) -> Pid {
+    let behind = said.split("of the processes ").nth(1).expect("whom one may kill");
+    Pid::from_raw(behind.split(',').next().unwrap().parse().unwrap()).unwrap()
+}
+
+#[test]
+fn a_cluster_loses_a_broker_and_nothing_else() {
+    let home = TestDir::new("several");
+    let port = first_port();
+    let bootstrap = format!("localhost:{port},localhost:{},localhost:{}", port + 1, port + 2);
+    // These timeouts are so long that the test fails if the failover waits for them instead of noticing the closed
+    // connection.
+    let settings =
+        ["--override", "broker.session.timeout.ms=600000", "--override", "controller.quorum.fetch.timeout.ms=600000"];
+    let mut command = ottla(&home, &["dev", "--brokers", "3", "--port", &port.to_string()]);
+    let mut supervise = command.args(settings).spawn().unwrap();
+    let said = OutputCapture::to(supervise.stderr.take().unwrap());
+    let greeting = said.wait_for("topic describe letters");
+    let cluster = Cluster { home, bootstrap };
+    cluster.run(&["topic", "create", "letters", "-p", "6"]).with_code(0);
+    cluster.produce("before\n");
+    kill_process(first(&greeting), Signal::KILL).unwrap();
+    // The killed broker was also the active controller. The client waits until a new controller has elected new
+    // leaders.
+    cluster.produce("while it is away\n");
+    said.wait_for("Broker 1 starts again");
+    let in_sync = "1,2,3";
+    let deadline = Instant::now() + TIMEOUT;
+    loop {
+        let described = cluster.run(&["topic", "describe", "letters"]).with_code(0).out;
+        let is_whole = |line: &str| {
+            let mut isr: Vec<&str> = line.split_whitespace().nth(4).unwrap_or_default().split(',').collect();
+            isr.sort_unstable();
+            isr.join(",") == in_sync
+        };
+        if described.lines().filter(|line| is_whole(line)).count() == 6 {
+            break;
+        }
+        assert!(Instant::now() < deadline, "the broker does not come back into sync:\n{described}");
+        std::thread::sleep(Duration::from_millis(100));
+    }
+    cluster.produce("afterwards\n");
+    let read = cluster.run(&["consume", "letters", "--offset", "start:end"]).with_code(0).out;
+    let mut lines: Vec<&str> = read.lines().collect();
+    lines.sort_unstable();
+    assert_eq!(lines, ["afterwards", "before", "while it is away"]);
+    kill_process(Pid::from_child(&supervise), Signal::TERM).unwrap();
+    ended(supervise).with_code(0);
+    for number in 1..=3 {
+        let log = std::fs::read_to_string(cluster.home.join(&format!("ottla-cluster/broker-{number}.log"))).unwrap();
+        assert!(log.trim_end().ends_with("stopped"), "{log}");
+    }
+}
+
+#[test]
+fn what_each_broker_has_for_itself_cannot_be_overridden_for_all() {
+    let home = TestDir::new("several");
+    let ended = run(ottla(&home, &["dev", "--brokers", "3", "--override", "node.id=7"])).with_code(2);
+    assert!(ended.err.contains("node.id"), "{}", ended.err);
+    assert!(home.names().is_empty());
+}

@@ -1,0 +1,147 @@
+//! `ottla security init`: a broker with the generated files accepts only TLS clients that have the generated password.
+use std::os::unix::fs::PermissionsExt;
+
+use crate::broker::{Broker, OutputCapture, TestDir, client, free_port, ottla, run, server};
+
+#[test]
+fn following_the_output_of_security_init_gives_a_secured_broker() {
+    let home = TestDir::new("secured");
+    let made = run(ottla(&home, &["security", "init", "keys"])).with_code(0);
+    let keys = home.join("keys").canonicalize().unwrap();
+    let lines = keys.join("localhost.properties");
+    let data = "log.dirs=./ottla-data";
+    let said = format!("ottla server --config {} --override {data}\n", lines.display());
+    assert!(made.err.contains(&said), "{}", made.err);
+    for file in std::fs::read_dir(&keys).unwrap() {
+        let file = file.unwrap();
+        assert_eq!(file.metadata().unwrap().permissions().mode() & 0o777, 0o600, "{:?}", file.path());
+        assert!(made.out.contains(&file.path().display().to_string()), "{}", made.out);
+    }
+    let password = std::fs::read_to_string(keys.join("librdkafka.conf")).unwrap();
+    let password = password.lines().find_map(|line| line.strip_prefix("sasl.password=")).unwrap().to_owned();
+    assert!(password.len() >= 32 && !format!("{}{}", made.out, made.err).contains(&password));
+
+    // Add a second user as the generated file describes, and use a free port.
+    let server = std::fs::read_to_string(&lines).unwrap();
+    let users = format!("user_admin=\"{password}\"");
+    assert!(server.contains(&users), "{server}");
+    std::fs::write(&lines, server.replace(&users, &format!("{users} user_bob=\"b-secret\""))).unwrap();
+    let (port, directory) = (free_port(), lines.display().to_string());
+    let listens = format!("listeners=CLIENTS://localhost:{port}");
+    let advertised = format!("advertised.listeners=CLIENTS://localhost:{port}");
+    let quiet = "ottla.http.listener=";
+    let arguments = [
+        "server",
+        "--config",
+        &directory,
+        "--override",
+        data,
+        "--override",
+        &listens,
+        "--override",
+        &advertised,
+        "--override",
+        quiet,
+    ];
+    let mut broker = ottla(&home, &arguments).spawn().unwrap();
+    let said = OutputCapture::to(broker.stderr.take().unwrap());
+    said.wait_for("listening on CLIENTS://");
+
+    let bootstrap = format!("localhost:{port}");
+    let client = |config: Option<&str>| {
+        let mut command =
+            ottla(&home, &["topic", "create", "letters", "--if-not-exists", "--timeout", "10s", "-b", &bootstrap]);
+        command.args(config.map(|name| ["--command-config".into(), keys.join(name)]).into_iter().flatten());
+        run(command)
+    };
+    client(Some("client.properties")).with_code(0);
+    client(Some("librdkafka.conf")).with_code(0);
+    assert_ne!(client(None).status.code(), Some(0), "a client without TLS was let in");
+    let java = std::fs::read_to_string(keys.join("client.properties")).unwrap();
+    std::fs::write(keys.join("wrong.properties"), java.replace(&password, "wrong")).unwrap();
+    let refused = client(Some("wrong.properties"));
+    assert!(
+        refused.status.code() != Some(0) && refused.err.contains("Invalid username or password"),
+        "{}",
+        refused.err
+    );
+    let of_bob = java.replace(&password, "b-secret").replace("username=\"admin\"", "username=\"bob\"");
+    std::fs::write(keys.join("bob.properties"), of_bob).unwrap();
+    let described = |config: &str| {
+        let mut command = ottla(&home, &["topic", "describe", "letters", "--timeout", "10s", "-b", &bootstrap]);
+        command.args(["--command-config".into(), keys.join(config)]);
+        run(command)
+    };
+    described("client.properties").with_code(0);
+    let refused = described("bob.properties");
+    assert!(
+        refused.status.code() != Some(0) && refused.err.contains("TOPIC_AUTHORIZATION_FAILED"),
+        "{}{}",
+        refused.out,
+        refused.err
+    );
+    broker.kill().unwrap();
+    broker.wait().unwrap();
+}
+
+/// Controllers vote before they can read any ACL, so certificates and `super.users` have to be enough.
+#[test]
+fn three_secured_brokers_find_each_other_and_again_after_all_have_died() {
+    const HOSTS: [&str; 3] = ["127.0.0.1", "127.0.0.2", "127.0.0.3"];
+    let home = TestDir::new("secured-three");
+    let hosts = HOSTS.into_iter().flat_map(|host| ["--host", host]);
+    run(ottla(&home, &["security", "init", "keys"].into_iter().chain(hosts).collect::<Vec<_>>())).with_code(0);
+    let [clients, brokers, controllers] = [free_port(), free_port(), free_port()];
+    let voters = HOSTS.iter().zip(1..).map(|(host, id)| format!("{id}@{host}:{controllers}"));
+    let voters = format!("controller.quorum.voters={}", voters.collect::<Vec<_>>().join(","));
+    let start = &|host: &str| {
+        let advertised = format!("CLIENTS://{host}:{clients},BROKERS://{host}:{brokers}");
+        let settings = [
+            format!("log.dirs=data-{host}"),
+            format!("listeners={advertised},CONTROLLERS://{host}:{controllers}"),
+            format!("advertised.listeners={advertised}"),
+            voters.clone(),
+            "ottla.http.listener=".to_owned(),
+        ];
+        let mut command = server(&home, &settings);
+        command.arg("--config").arg(home.join("keys").join(format!("{host}.properties")));
+        Broker::spawn_with(command, "CLIENTS")
+    };
+    // All brokers are started before the test waits for any, since none becomes ready without a majority.
+    let start_all = || {
+        std::thread::scope(|scope| {
+            let starting = HOSTS.map(|host| scope.spawn(move || start(host)));
+            starting.map(|started| started.join().unwrap())
+        })
+    };
+    let ask = |arguments: &[&str]| {
+        let mut command = client(&home, format!("{}:{clients}", HOSTS[0]), arguments);
+        command.arg("--command-config").arg(home.join("keys/client.properties"));
+        run(command).with_code(0).out
+    };
+    let first = start_all();
+    ask(&["topic", "create", "letters", "--replicas", "3", "--timeout", "20s"]);
+    first.into_iter().for_each(Broker::kill);
+    let _second = start_all();
+    let described = ask(&["topic", "describe", "letters", "--timeout", "20s"]);
+    assert!(described.contains("letters"), "{described}");
+}
+
+#[test]
+fn nothing_that_is_there_is_overwritten() {
+    let home = TestDir::new("not-overwritten");
+    let init = |arguments: &[&str]| run(ottla(&home, &[&["security", "init"], arguments].concat()));
+    std::fs::create_dir(home.join("keys")).unwrap();
+    std::fs::write(home.join("keys/mine"), "precious").unwrap();
+    let refused = init(&["keys"]).with_code(1);
+    assert!(refused.err.contains("it has mine") && refused.err.contains("name another directory"), "{}", refused.err);
+    assert_eq!(std::fs::read_dir(home.join("keys")).unwrap().count(), 1);
+    init(&["other", "--host", "../up"]).with_code(2);
+    init(&["other", "--user", "a\"b"]).with_code(2);
+    let made = init(&["other", "--host", "kafka-1", "--host", "kafka-2", "-o", "json"]).with_code(0);
+    assert!(
+        made.out.starts_with('[') && made.out.contains("kafka-2.properties") && made.err.is_empty(),
+        "{}",
+        made.out
+    );
+}

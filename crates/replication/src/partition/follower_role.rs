@@ -1,0 +1,249 @@
+//! The follower's side of a partition: appends fetched records and truncates diverging ones. The rules are those of
+//! Kafka's `AbstractFetcherThread` and `ReplicaFetcherThread`.
+use std::sync::Arc;
+
+use bytes::Bytes;
+use record::{Batches, LeaderEpoch, Offset, Timestamp};
+use storage::{Log, TruncateError};
+
+use super::{AppendError, Follower, Partition, Role};
+use crate::planted_bugs::{Mutant, has};
+
+/// The offsets and epochs that a follower sends for one partition in a Fetch request.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(crate) struct FetchPosition {
+    pub leader_epoch: LeaderEpoch,
+    pub from: Offset,
+    /// The epoch of the follower's last record.
+    pub last_epoch: Option<LeaderEpoch>,
+    pub log_start: Offset,
+}
+
+#[derive(Debug)]
+pub(crate) enum FollowerError {
+    Append(storage::AppendError),
+    /// The response has a batch of this leader epoch, which is above that of the request.
+    LaterEpoch(LeaderEpoch),
+    /// The metadata or the log has changed since the request was sent, so the response is ignored.
+    StaleResponse,
+    OutOfSpace,
+    Truncate(TruncateError),
+}
+
+impl Partition {
+    /// Returns the next fetch position. `None` if this replica does not follow in this epoch, is being truncated, or is
+    /// offline: the leader would wrongly take its log as durable up to that offset.
+    pub(crate) fn position(&self, epoch: LeaderEpoch) -> Option<FetchPosition> {
+        if self.is_offline() {
+            return None;
+        }
+        let role = self.role.lock();
+        match &*role {
+            Role::Follower(follower) if follower.epoch == epoch && !follower.is_truncating => {}
+            _ => return None,
+        }
+        let log = self.log();
+        let ends = log.ends();
+        let last_epoch = log.latest_epoch().filter(|_| !has(Mutant::OmitLastFetchedEpoch));
+        Some(FetchPosition { leader_epoch: epoch, from: ends.log_end, last_epoch, log_start: ends.log_start })
+    }
+
+    /// Appends the batches that were fetched at the position `asked`. Returns the new log end offset.
+    pub(crate) async fn append_fetched(
+        &self,
+        asked: &FetchPosition,
+        batches: &Bytes,
+        now: Timestamp,
+    ) -> Result<Offset, FollowerError> {
+        match self.append_behind(asked, batches, now) {
+            // The leader's log start offset lies inside a batch (DeleteRecords), so this empty log restarts at that
+            // batch's base offset (`Partition.appendRecordsToFollowerOrFutureReplica`). The next response corrects the
+            // log start offset.
+            Err(FollowerError::Append(storage::AppendError::NotContiguous { found, .. }))
+                if asked.log_start == asked.from =>
+            {
+                self.begin_at_leader_start(asked, found).await?;
+                self.append_behind(&FetchPosition { from: found, log_start: found, ..*asked }, batches, now)
+            }
+            appended => appended,
+        }
+    }
+
+    fn append_behind(&self, asked: &FetchPosition, batches: &Bytes, now: Timestamp) -> Result<Offset, FollowerError> {
+        let role = self.role.lock();
+        let Role::Follower(follower) = &*role else { return Err(FollowerError::StaleResponse) };
+        let location = self.location.load();
+        if follower.epoch != asked.leader_epoch || location.log.ends().log_end != asked.from {
+            return Err(FollowerError::StaleResponse);
+        }
+        if self.is_paused() {
+            return Err(FollowerError::Append(storage::AppendError::Paused));
+        }
+        // A deposed leader may truncate and rewrite a file range before it has sent it (KAFKA-18723). Such batches have
+        // passed no divergence check, and their epoch would hide the divergence from the next leader.
+        let epochs = Batches::new(batches).map_while(Result::ok).map(|batch| batch.partition_leader_epoch());
+        if let Some(later) = epochs.max().filter(|epoch| *epoch > asked.leader_epoch) {
+            return Err(FollowerError::LaterEpoch(later));
+        }
+        let appended = location.log.append_as_follower(batches, now).map_err(FollowerError::Append)?;
+        self.traffic.replication_bytes_in.add(batches.len() as u64);
+        Ok(appended.end)
+    }
+
+    /// How far the log end offset is behind the leader's last reported high watermark. `None` unless this replica
+    /// follows a leader.
+    pub fn lag(&self) -> Option<i64> {
+        match &*self.role.lock() {
+            Role::Follower(Follower { leader: Some(_), leader_high_watermark, .. }) => {
+                Some((leader_high_watermark.0 - self.log().ends().log_end.0).max(0))
+            }
+            _ => None,
+        }
+    }
+
+    /// Registers a callback that runs once, when this replica has joined the ISR.
+    pub(crate) fn refill(&self, once_filled: Box<dyn FnOnce() + Send>) {
+        *self.once_filled.lock() = Some(once_filled);
+    }
+
+    /// Records that the metadata lists this replica in the ISR, so it has all committed records. Fetch responses need
+    /// not show that, since a fetch session omits unchanged partitions.
+    pub(crate) fn note_in_isr(&self) {
+        self.was_in_isr.store(true, std::sync::atomic::Ordering::Relaxed);
+        if let Some(once_filled) = self.once_filled.lock().take() {
+            once_filled();
+        }
+    }
+
+    /// Applies the high watermark and the log start offset from a Fetch response.
+    pub(crate) fn learn_from_leader(&self, asked: &FetchPosition, high_watermark: Offset, log_start: Offset) {
+        let mut role = self.role.lock();
+        let Role::Follower(follower) = &mut *role else { return };
+        if follower.epoch != asked.leader_epoch {
+            return;
+        }
+        follower.leader_high_watermark = high_watermark;
+        self.note_match(asked.leader_epoch);
+        let log = self.log();
+        let ends = log.ends();
+        let high_watermark = high_watermark.min(ends.log_end);
+        if high_watermark > log.high_watermark_learned() {
+            log.learn_high_watermark(high_watermark);
+        }
+        if log_start > ends.log_start && log_start <= high_watermark {
+            // The change is not awaited: if it fails, the next Fetch response repeats the leader's log start offset.
+            drop(log.advance_log_start(log_start));
+        }
+    }
+
+    /// Truncates this log after a diverging epoch response: in the leader's log, `epoch` ends at offset `end`. The next
+    /// Fetch reveals any remaining divergence.
+    pub(crate) async fn truncate_to_leader(
+        &self,
+        asked: &FetchPosition,
+        epoch: LeaderEpoch,
+        end: Offset,
+    ) -> Result<(), FollowerError> {
+        let log = self.begin_truncation(asked)?;
+        let to = match log.end_offset_for_epoch(epoch) {
+            _ if has(Mutant::TruncateToHighWatermark) => log.high_watermark_learned().min(end),
+            _ if has(Mutant::TruncateToLeaderEpochEnd) => end,
+            // This log has no records of `epoch`, so the next Fetch compares the preceding epoch.
+            Some((own, own_end)) if own != epoch => own_end,
+            Some((_, own_end)) => own_end.min(end),
+            None => end,
+        };
+        let ends = log.ends();
+        if has(Mutant::KeepEmptyEpochs) && to >= ends.log_end {
+            return self.end_truncation(Ok(to));
+        }
+        tracing::info!(
+            partition = %self.name, leader_epoch = asked.leader_epoch.0, from = to.0, log_end = ends.log_end.0,
+            "truncating records that the leader does not have"
+        );
+        // The leader's log prevails. Records that may have been acknowledged are first saved to a separate directory.
+        let truncation = match self.may_be_acknowledged(&log, to, asked.leader_epoch) {
+            true => log.truncate_and_set_aside(to.min(ends.log_end)),
+            false => log.truncate_committed_to(to.min(ends.log_end)),
+        };
+        let cut = match truncation.await {
+            // The log cannot be truncated at this offset, which never happens in an ordinary failover. It is emptied
+            // and refetched.
+            Ok(Err(TruncateError::ResetRequired)) => log.reset_and_set_aside(to.min(ends.log_start)).await,
+            cut => cut,
+        };
+        self.end_truncation(cut.unwrap_or(Err(TruncateError::Offline)))
+    }
+
+    /// Empties the log and restarts it at the leader's log start offset, which is above all local records.
+    pub(crate) async fn begin_at_leader_start(
+        &self,
+        asked: &FetchPosition,
+        start: Offset,
+    ) -> Result<(), FollowerError> {
+        let reset = self.begin_truncation(asked)?.reset_to(start).await;
+        self.end_truncation(reset.unwrap_or(Err(TruncateError::Offline)))
+    }
+
+    /// Whether the log is durable below `end`, or never will be because it is offline or was truncated.
+    pub(crate) fn is_safe_up_to(&self, end: Offset) -> bool {
+        let location = self.location.load();
+        location.directory.is_offline()
+            || location.log.acknowledged_end() >= end
+            || location.log.ends().log_end < end
+            || has(Mutant::FetchBeforeSync)
+    }
+
+    /// Marks the log as being truncated, which blocks fetching and leading until `end_truncation`.
+    fn begin_truncation(&self, asked: &FetchPosition) -> Result<Arc<Log>, FollowerError> {
+        let mut role = self.role.lock();
+        let Role::Follower(follower) = &mut *role else { return Err(FollowerError::StaleResponse) };
+        let log = self.log();
+        if follower.epoch != asked.leader_epoch || follower.is_truncating || log.ends().log_end != asked.from {
+            return Err(FollowerError::StaleResponse);
+        }
+        follower.is_truncating = true;
+        Ok(log)
+    }
+
+    /// Finishes a truncation, and becomes leader if the metadata has elected this replica meanwhile.
+    fn end_truncation(&self, cut: Result<Offset, TruncateError>) -> Result<(), FollowerError> {
+        let mut role = self.role.lock();
+        let Role::Follower(follower) = &mut *role else {
+            unreachable!("a replica does not become leader during a truncation")
+        };
+        assert!(follower.is_truncating, "a truncation is in progress");
+        follower.is_truncating = false;
+        let leads = follower.leads_after.take();
+        drop(role);
+        if let Some(leadership) = leads {
+            self.lead(&leadership);
+        }
+        cut.map(drop).map_err(FollowerError::Truncate)
+    }
+}
+
+impl FollowerError {
+    /// Converts the error from waiting for buffer space in a log directory.
+    pub fn of_no_space(error: AppendError) -> Self {
+        match error {
+            AppendError::Log(error) => Self::Append(error),
+            _ => Self::OutOfSpace,
+        }
+    }
+}
+
+impl std::fmt::Display for FollowerError {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::Append(error) => error.fmt(f),
+            Self::LaterEpoch(epoch) => write!(f, "a fetched batch has the later leader epoch {epoch}"),
+            Self::StaleResponse => f.write_str("the fetch response is stale"),
+            Self::OutOfSpace => f.write_str("the file system is full"),
+            Self::Truncate(error) => error.fmt(f),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

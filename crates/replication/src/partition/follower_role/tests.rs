@@ -1,0 +1,167 @@
+//! Tests of how a follower appends, truncates and resets its log, on a simulated disk.
+use std::time::Duration;
+
+use env::sim::{Settings, World};
+use record::{BatchBuilder, BrokerId, Compression, TopicId, TopicPartition};
+use storage::batch_validation::Rules;
+use storage::{Identity, LogConfig, LogDir};
+
+use super::*;
+
+const EPOCH: LeaderEpoch = LeaderEpoch(3);
+
+fn follower(world: &World) -> Arc<Partition> {
+    follower_in(&world.host("broker").env())
+}
+
+fn follower_in(env: &env::Env) -> Arc<Partition> {
+    let identity = Identity { cluster_id: None, node_id: 1 };
+    let directory = LogDir::open(env, "/data".as_ref(), &identity, storage::Settings::default()).expect("empty");
+    let name = TopicPartition::new("letters", 0);
+    let log = directory.create_log(name, TopicId([7; 16]), LogConfig::default(), None).expect("it is the first");
+    let partition = Partition::new(directory, log, Rules::default(), Arc::default(), Arc::default());
+    partition.follow(Some(BrokerId(2)), EPOCH);
+    partition
+}
+
+/// One batch with `records` records, as a leader sends it.
+fn batch(base: i64, records: i64) -> Bytes {
+    batch_in(EPOCH, base, records)
+}
+
+fn batch_in(epoch: LeaderEpoch, base: i64, records: i64) -> Bytes {
+    let mut batch = BatchBuilder::new(Compression::None);
+    batch.base_offset = Offset(base);
+    batch.partition_leader_epoch = epoch;
+    for _ in 0..records {
+        batch.append(Timestamp(1), Some(b"key"), Some(b"value"));
+    }
+    batch.build().into()
+}
+
+async fn take(partition: &Partition, batches: &Bytes) -> Offset {
+    let asked = partition.position(EPOCH).expect("it follows");
+    partition.append_fetched(&asked, batches, Timestamp(1)).await.expect("they fit")
+}
+
+fn simulate<F: Future<Output = ()> + Send + 'static>(scenario: impl FnOnce(World) -> F) {
+    env::sim::simulate(Settings::seed(1), scenario);
+}
+
+#[test]
+fn a_follower_that_ends_below_the_leader_s_log_start_begins_there() {
+    simulate(|world| async move {
+        let partition = follower(&world);
+        take(&partition, &batch(0, 5)).await;
+        let before = partition.position(EPOCH).expect("it follows");
+        partition.begin_at_leader_start(&before, Offset(100)).await.expect("it follows in this epoch");
+        let position = partition.position(EPOCH).expect("it follows on");
+        assert_eq!((position.from, position.log_start, position.last_epoch), (Offset(100), Offset(100), None));
+        assert_eq!(take(&partition, &batch(100, 2)).await, Offset(102));
+        // The response to an earlier request is stale now that the log has changed.
+        let late = partition.begin_at_leader_start(&before, Offset(50)).await;
+        assert!(matches!(late, Err(FollowerError::StaleResponse)), "{late:?}");
+        assert_eq!(partition.log().ends().log_end, Offset(102));
+    });
+}
+
+#[test]
+fn a_follower_begins_with_the_batch_within_which_the_leader_s_log_begins() {
+    simulate(|world| async move {
+        let partition = follower(&world);
+        let asked = partition.position(EPOCH).expect("it follows");
+        partition.begin_at_leader_start(&asked, Offset(100)).await.expect("it follows in this epoch");
+        assert_eq!(take(&partition, &batch(98, 5)).await, Offset(103));
+        assert_eq!(partition.log().ends().log_start, Offset(98));
+        let asked = partition.position(EPOCH).expect("it follows");
+        partition.learn_from_leader(&asked, Offset(103), Offset(100));
+        world.sleep(Duration::from_secs(1)).await;
+        assert_eq!(partition.log().ends().log_start, Offset(100));
+    });
+}
+
+#[test]
+fn a_batch_of_a_later_epoch_is_refused_until_the_follower_fetches_in_that_epoch() {
+    simulate(|world| async move {
+        let (partition, later) = (follower(&world), LeaderEpoch(4));
+        take(&partition, &batch(0, 1)).await;
+        let asked = partition.position(EPOCH).expect("it follows");
+        let mixed = Bytes::from([batch(1, 1), batch_in(later, 2, 1)].concat());
+        for rewritten in [&batch_in(later, 1, 1), &mixed] {
+            let refused = partition.append_fetched(&asked, rewritten, Timestamp(1)).await;
+            assert!(matches!(refused, Err(FollowerError::LaterEpoch(LeaderEpoch(4)))), "{refused:?}");
+            assert_eq!(partition.position(EPOCH), Some(asked));
+        }
+        partition.follow(Some(BrokerId(3)), later);
+        let asked = partition.position(later).expect("it follows");
+        assert_eq!(partition.append_fetched(&asked, &mixed, Timestamp(1)).await.expect("they fit"), Offset(3));
+    });
+}
+
+/// After an unclean election the follower truncates committed records, but saves them to a separate directory.
+#[test]
+fn a_leader_that_lacks_committed_records_is_followed() {
+    simulate(|world| async move {
+        let partition = follower(&world);
+        for base in 0..5 {
+            take(&partition, &batch(base, 1)).await;
+        }
+        let asked = partition.position(EPOCH).expect("it follows");
+        partition.learn_from_leader(&asked, Offset(4), Offset(0));
+        partition.truncate_to_leader(&asked, EPOCH, Offset(2)).await.expect("it follows in this epoch");
+        let log = partition.log();
+        assert_eq!((log.ends().log_end, log.high_watermark_learned()), (Offset(2), Offset(2)));
+        assert_eq!(take(&partition, &batch(2, 1)).await, Offset(3));
+    });
+}
+
+/// The follower has not learned any high watermark, as is the case after a crash.
+#[test]
+fn truncated_records_are_set_aside_unless_only_ordinary_failovers_followed_them() {
+    for (case, record_epoch, lossy_epoch, is_kept) in [
+        ("an ordinary failover", 2, 0, false),
+        ("an ordinary failover after an outage", 2, 2, false),
+        ("the leader was elected after an outage", 2, 3, true),
+        ("the leader before it was", 1, 2, true),
+        ("the leader lacks records of its own epoch", 3, 0, true),
+        ("the metadata is older than the records", 4, 0, true),
+    ] {
+        simulate(move |world| async move {
+            let env = world.host("broker").env();
+            let partition = follower_in(&env);
+            let (record_epoch, lossy_epoch) = (LeaderEpoch(record_epoch), LeaderEpoch(lossy_epoch));
+            partition.note_elections(&metadata::Partition { lossy_epoch, ..Default::default() });
+            take(&partition, &batch_in(LeaderEpoch(0), 0, 2)).await;
+            let dropped = batch_in(record_epoch, 2, 3);
+            partition.log().append_as_follower(&dropped, Timestamp(1)).expect("it continues the log");
+            let asked = partition.position(EPOCH).expect("it follows");
+            partition.truncate_to_leader(&asked, LeaderEpoch(0), Offset(2)).await.expect("it follows in this epoch");
+            assert_eq!(partition.log().ends().log_end, Offset(2), "{case}");
+            let kept =
+                storage::set_aside_backups::batches(&*env.disk, "/data".as_ref(), partition.name()).expect("readable");
+            assert_eq!(kept, Vec::from_iter(is_kept.then(|| dropped.to_vec())), "{case}");
+            assert_eq!(partition.directory().set_aside_count(), usize::from(is_kept), "{case}");
+        });
+    }
+}
+
+#[test]
+fn a_log_that_can_only_be_reset_is_set_aside_whole() {
+    simulate(|world| async move {
+        let env = world.host("broker").env();
+        let partition = follower_in(&env);
+        let asked = partition.position(EPOCH).expect("it follows");
+        partition.begin_at_leader_start(&asked, Offset(100)).await.expect("it follows in this epoch");
+        assert_eq!(partition.directory().set_aside_count(), 0);
+        let batches = [batch(100, 1), batch(101, 1)];
+        take(&partition, &batches.concat().into()).await;
+        partition.log().configure(LogConfig { compacts: true, segment_bytes: 100, ..LogConfig::default() });
+        take(&partition, &batch(102, 1)).await;
+        let asked = partition.position(EPOCH).expect("it follows");
+        partition.truncate_to_leader(&asked, EPOCH, Offset(101)).await.expect("it follows in this epoch");
+        assert_eq!(partition.log().ends().log_end, Offset(100));
+        let kept =
+            storage::set_aside_backups::batches(&*env.disk, "/data".as_ref(), partition.name()).expect("readable");
+        assert_eq!(kept.len(), 3);
+    });
+}

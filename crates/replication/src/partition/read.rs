@@ -1,0 +1,237 @@
+//! Reads of records and offsets on the leader. The rules are those of Kafka's `Partition.fetchRecords`.
+use std::sync::Arc;
+
+use bytes::Bytes;
+use record::{BrokerId, LeaderEpoch, Offset, Timestamp};
+use storage::producer_state::AbortedTransaction;
+use storage::{FileSlice, Slice, TimestampOffset};
+
+use super::{Location, Partition, Role};
+use crate::leader::{EpochError, FollowerFetch};
+use crate::planted_bugs::{Mutant, has};
+
+/// The reason why a read of records or offsets fails.
+#[derive(Debug)]
+pub enum ReadError {
+    FencedLeaderEpoch,
+    Log(storage::ReadError),
+    NotLeader,
+    /// The fetching broker is not a replica of this partition.
+    NotReplica,
+    UnknownLeaderEpoch,
+}
+
+/// The fetch isolation, which decides up to which offset a client may read.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum Visibility {
+    /// A `read_committed` consumer reads up to the last stable offset.
+    Committed,
+    /// A `read_uncommitted` consumer reads up to the high watermark.
+    Uncommitted,
+    /// Kafka's debugging consumer (replica id -2) reads up to the log end offset.
+    Debugging,
+    /// A follower reads up to the log end offset.
+    Replica(BrokerId),
+}
+
+pub struct Fetch {
+    pub from: Offset,
+    pub bytes_max: usize,
+    /// The first batch is returned even if it exceeds `bytes_max`.
+    pub minimum_one: bool,
+    pub visibility: Visibility,
+    pub leader_epoch: Option<LeaderEpoch>,
+    /// The leader epoch of the last record that the client has fetched (KIP-595).
+    pub last_fetched_epoch: Option<LeaderEpoch>,
+}
+
+#[derive(Default)]
+pub struct Fetched {
+    pub slices: Vec<Slice>,
+    pub size_bytes: usize,
+    pub high_watermark: Offset,
+    pub last_stable_offset: Offset,
+    pub log_start: Offset,
+    pub log_end: Offset,
+    /// For a `read_committed` consumer, the aborted transactions that overlap the returned records.
+    pub aborted: Option<Vec<AbortedTransaction>>,
+    /// The diverging epoch and its end offset, if the client must truncate its log.
+    pub diverging: Option<(LeaderEpoch, Offset)>,
+}
+
+/// A consistent snapshot of the leader's offsets.
+#[derive(Clone, Copy, Debug)]
+pub struct LeaderEnds {
+    pub log_start: Offset,
+    pub log_end: Offset,
+    pub high_watermark: Offset,
+    pub last_stable_offset: Offset,
+    pub epoch: LeaderEpoch,
+    /// The start offset of the current leader epoch.
+    pub epoch_start: Offset,
+}
+
+impl LeaderEnds {
+    /// Whether the high watermark may be returned as the latest offset. Until it reaches the start of the leader epoch,
+    /// clients may have seen a higher one from the previous leader (KIP-207).
+    pub fn is_high_watermark_current(&self) -> bool {
+        self.high_watermark >= self.epoch_start
+    }
+}
+
+impl Partition {
+    pub async fn read(&self, fetch: &Fetch) -> Result<Fetched, ReadError> {
+        loop {
+            let location = self.location();
+            match self.read_at(&location, fetch).await {
+                // The replica has moved to another directory during the read.
+                Err(ReadError::Log(storage::ReadError::Deleted)) if !Arc::ptr_eq(&location, &self.location.load()) => {}
+                read => return read,
+            }
+        }
+    }
+
+    async fn read_at(&self, location: &Location, fetch: &Fetch) -> Result<Fetched, ReadError> {
+        let ends = self.ends(fetch.leader_epoch)?;
+        let mut fetched = Fetched {
+            high_watermark: ends.high_watermark,
+            last_stable_offset: ends.last_stable_offset,
+            log_start: ends.log_start,
+            log_end: ends.log_end,
+            aborted: (fetch.visibility == Visibility::Committed).then(Vec::new),
+            ..Fetched::default()
+        };
+        if let Some(epoch) = fetch.last_fetched_epoch.filter(|_| !has(Mutant::SkipDivergenceCheck)) {
+            let (ours, end) = self.location.load().log.end_offset_for_epoch(epoch).ok_or(out_of_range(&ends))?;
+            if fetch.from < ends.log_start {
+                // A fetch offset below the log start is not reported as divergence, which would make a follower
+                // truncate needlessly.
+                return Err(out_of_range(&ends));
+            }
+            if ours < epoch || end < fetch.from {
+                if let (true, Visibility::Replica(follower)) = (has(Mutant::CountDivergingFetch), fetch.visibility) {
+                    let (LeaderEnds { log_start, log_end, .. }, from, at) = (ends, fetch.from, env::Instant(0));
+                    self.follower_fetched(&FollowerFetch { follower, broker_epoch: -1, from, log_start, log_end, at });
+                }
+                fetched.diverging = Some((ours, end));
+                return Ok(fetched);
+            }
+        }
+        let up_to = self.visible_end(&ends, fetch.visibility).map_err(|error| match error {
+            // A follower that sends a leader epoch may know of a reassignment that this broker does not
+            // (`followerReplicaOrThrow`).
+            ReadError::NotReplica if fetch.leader_epoch.is_some() => ReadError::UnknownLeaderEpoch,
+            error => error,
+        })?;
+        if fetch.from < ends.log_start || fetch.from > ends.log_end {
+            return Err(out_of_range(&ends));
+        }
+        let has_room = fetch.minimum_one || fetch.bytes_max > 0;
+        // A fetch between the last visible offset and the log end offset returns no records and no error.
+        if fetch.from < up_to && has_room {
+            let read = match location.log.read(fetch.from, fetch.bytes_max, up_to, fetch.minimum_one) {
+                Err(storage::ReadError::Cold) => {
+                    let Fetch { from, bytes_max, minimum_one, .. } = *fetch;
+                    ticket(location.directory.find_cold(&location.log, from, bytes_max, up_to, minimum_one)).await?
+                }
+                read => read.map_err(ReadError::Log)?,
+            };
+            // In an empty read, `end` is only the next offset after a gap, and may exceed the last visible offset.
+            assert!(read.size_bytes == 0 || read.end <= up_to, "a read stays below the fetch isolation's limit");
+            if let Some(aborted) = &mut fetched.aborted
+                && read.size_bytes > 0
+            {
+                *aborted = location.log.aborted_transactions(fetch.from..read.end).map_err(ReadError::Log)?;
+            }
+            fetched.size_bytes = read.size_bytes;
+            fetched.slices = read.slices;
+        }
+        Ok(fetched)
+    }
+
+    /// Returns the leader's offsets, if this broker is the leader and `leader_epoch` is current.
+    pub fn ends(&self, leader_epoch: Option<LeaderEpoch>) -> Result<LeaderEnds, ReadError> {
+        if self.is_offline() {
+            return Err(ReadError::Log(storage::ReadError::Offline));
+        }
+        let role = self.role.lock();
+        let Role::Leader(leader) = &*role else { return Err(ReadError::NotLeader) };
+        leader.check_epoch(leader_epoch).map_err(ReadError::from)?;
+        let log = &self.location.load().log;
+        let ends = log.ends();
+        let high_watermark = leader.high_watermark();
+        Ok(LeaderEnds {
+            log_start: ends.log_start,
+            log_end: ends.log_end,
+            high_watermark: high_watermark.max(ends.log_start),
+            last_stable_offset: log
+                .first_unstable_offset()
+                .map_or(high_watermark, |first| first.min(high_watermark))
+                .max(ends.log_start),
+            epoch: leader.epoch(),
+            epoch_start: leader.epoch_start(),
+        })
+    }
+
+    /// Returns the offset up to which a client with this isolation may read.
+    pub fn visible_end(&self, ends: &LeaderEnds, visibility: Visibility) -> Result<Offset, ReadError> {
+        match visibility {
+            Visibility::Committed => Ok(ends.last_stable_offset),
+            Visibility::Uncommitted => Ok(ends.high_watermark),
+            Visibility::Debugging => Ok(ends.log_end),
+            Visibility::Replica(id) => match &*self.role.lock() {
+                Role::Leader(leader) if leader.has_replica(id) => Ok(ends.log_end),
+                _ => Err(ReadError::NotReplica),
+            },
+        }
+    }
+
+    /// Finds the first record below `up_to` whose timestamp is at least `timestamp`.
+    pub async fn offset_for_timestamp(
+        &self,
+        timestamp: Timestamp,
+        up_to: Offset,
+    ) -> Result<Option<TimestampOffset>, ReadError> {
+        let found = self.log().offset_for_timestamp(timestamp, up_to);
+        ticket(found).await
+    }
+
+    pub async fn offset_of_max_timestamp(&self, up_to: Offset) -> Result<Option<TimestampOffset>, ReadError> {
+        let found = self.log().offset_of_max_timestamp(up_to);
+        ticket(found).await
+    }
+
+    /// OffsetForLeaderEpoch: returns the largest known epoch that is at most `epoch`, and its end offset.
+    pub fn end_offset_for_epoch(
+        &self,
+        current: Option<LeaderEpoch>,
+        epoch: LeaderEpoch,
+    ) -> Result<Option<(LeaderEpoch, Offset)>, ReadError> {
+        self.ends(current)?;
+        Ok(self.location.load().log.end_offset_for_epoch(epoch))
+    }
+
+    /// Reads a range of a segment that is not in the page cache, and checks its batches, on a thread of its own.
+    pub async fn read_cold(&self, slice: FileSlice) -> Result<Bytes, storage::ReadError> {
+        let read = self.location.load().directory.read_slice_cold(slice);
+        read.await.unwrap_or(Err(storage::ReadError::Offline))
+    }
+}
+
+fn out_of_range(ends: &LeaderEnds) -> ReadError {
+    ReadError::Log(storage::ReadError::OutOfRange { log_start: ends.log_start, log_end: ends.log_end })
+}
+
+/// Awaits the result of a storage thread. A closed channel means that the log directory has gone offline.
+async fn ticket<T>(ticket: storage::Ticket<Result<T, storage::ReadError>>) -> Result<T, ReadError> {
+    ticket.await.unwrap_or(Err(storage::ReadError::Offline)).map_err(ReadError::Log)
+}
+
+impl From<EpochError> for ReadError {
+    fn from(error: EpochError) -> Self {
+        match error {
+            EpochError::Fenced => Self::FencedLeaderEpoch,
+            EpochError::Unknown => Self::UnknownLeaderEpoch,
+        }
+    }
+}

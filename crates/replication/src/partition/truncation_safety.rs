@@ -1,0 +1,57 @@
+//! Decides whether records that the leader lacks may have been acknowledged, and so must be saved before a truncation.
+//! The replica's own high watermark lags too much to tell, so the decision uses the history of leader elections.
+use std::sync::atomic::{AtomicI32, Ordering};
+
+use record::{LeaderEpoch, Offset};
+use storage::Log;
+
+use super::Partition;
+
+pub(super) struct Elections {
+    /// The last leader epoch whose election may have lost records: see [`metadata::Partition::lossy_epoch`].
+    lossy_epoch: AtomicI32,
+    /// The last leader epoch in which this replica's log was seen to be a prefix of the leader's.
+    matched_epoch: AtomicI32,
+}
+
+impl Default for Elections {
+    fn default() -> Self {
+        Self { lossy_epoch: LeaderEpoch::NONE.0.into(), matched_epoch: LeaderEpoch::NONE.0.into() }
+    }
+}
+
+impl Partition {
+    /// Records the last election that may have lost records. Must be called before following in the assignment's epoch.
+    pub(crate) fn note_elections(&self, assignment: &metadata::Partition) {
+        self.elections.lossy_epoch.store(assignment.lossy_epoch.0, Ordering::Release);
+    }
+
+    /// Records that this replica's log is a prefix of the leader's log in this epoch.
+    pub(crate) fn note_match(&self, leader_epoch: LeaderEpoch) {
+        self.elections.matched_epoch.store(leader_epoch.0, Ordering::Release);
+    }
+
+    /// Whether the records from offset `from` on, which the leader of `leader_epoch` lacks, may have been acknowledged.
+    /// They were not if every later leader was elected from the ISR of a leader that was still running.
+    pub(super) fn may_be_acknowledged(&self, log: &Log, from: Offset, leader_epoch: LeaderEpoch) -> bool {
+        let Some(last) = last_record_epoch(log) else { return false };
+        let first = log.epoch_at(from).unwrap_or(LeaderEpoch::NONE);
+        // If the leader lacks records of its own leader epoch or a later one, its disk or its metadata was rolled back.
+        first.0 < self.elections.lossy_epoch.load(Ordering::Acquire) || last >= leader_epoch
+    }
+
+    /// Whether this replica may have acknowledged records that the leader of this assignment lacks, so that its log must
+    /// not be deleted.
+    pub(crate) fn may_have_only_copy(&self, assignment: &metadata::Partition) -> bool {
+        let Some(last) = last_record_epoch(&self.log()) else { return false };
+        let matched = last.max(LeaderEpoch(self.elections.matched_epoch.load(Ordering::Acquire)));
+        assignment.leader.is_none() || matched < assignment.lossy_epoch || matched > assignment.leader_epoch
+    }
+}
+
+/// The leader epoch of the last record, or `None` for an empty log. [`Log::latest_epoch`] also counts epochs without
+/// records.
+pub(crate) fn last_record_epoch(log: &Log) -> Option<LeaderEpoch> {
+    let ends = log.ends();
+    (ends.log_start < ends.log_end).then(|| log.epoch_at(Offset(ends.log_end.0 - 1)).unwrap_or(LeaderEpoch::NONE))
+}

@@ -1,0 +1,218 @@
+//! The log cleaner thread. It picks the dirtiest log, writes cleaned segments beside the old ones, syncs their
+//! directory, and records the swap in the journal. It goes on to the next group of segments once the swap is durable.
+//! Each step does at most one write or sync. The flusher removes the old segments.
+mod log_selection;
+mod orphan_files;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use env::{Instant, Next, Worker};
+use record::Offset;
+use tokio::sync::oneshot::error::TryRecvError;
+
+use crate::compaction::{CleanedSegment, CleanerProgress, CleanerRun, CompactionError, TransactionFindings};
+use crate::log::Log;
+use crate::log_dir_shared_state::{LogDirContext, Ticket};
+use crate::log_registry::LogRegistry;
+use crate::producer_snapshots;
+use crate::segment::Segment;
+use crate::settings::{CompactionSettings, Mutant};
+
+pub(crate) struct LogCleaner {
+    shared: Arc<LogDirContext>,
+    registry: Arc<LogRegistry>,
+    stage: CleanerStage,
+    /// When the current `log.cleaner.backoff.ms` began. `None` if the cleaner should check the logs at once.
+    backoff_since: Option<Instant>,
+    /// Ids of the logs whose directories were already searched for files left by a crash during compaction.
+    swept: BTreeSet<u64>,
+    /// Ids of the logs whose compaction failed. As in Kafka, they are not retried until the next restart.
+    uncleanable_logs: BTreeSet<u64>,
+    /// By log id: the log end offset when the cleaner last removed an entry from the log's aborted transaction list, or
+    /// at the first compaction since startup. Older checkpoints and producer snapshots may still have that entry. Once
+    /// the log is compacted up to this offset, neither recovery nor a truncation uses them any more.
+    forgotten_at: BTreeMap<u64, Offset>,
+    /// How many consecutive checks found segments due for compaction that had to wait for a checkpoint.
+    blocked_checks: u32,
+}
+
+enum CleanerStage {
+    Idle,
+    Sweep { orphans: Vec<PathBuf> },
+    Cleaning { log: Arc<Log>, run: Box<CleanerRun> },
+    SyncNames { log: Arc<Log>, run: Box<CleanerRun>, finished: CleanedSegment },
+    Replacing { log: Arc<Log>, run: Box<CleanerRun>, ticket: Ticket<()> },
+    Discard { segment: Arc<Segment> },
+}
+
+impl LogCleaner {
+    pub fn new(shared: Arc<LogDirContext>, registry: Arc<LogRegistry>) -> Self {
+        let backoff_since = Some(shared.env.clock.now());
+        Self {
+            shared,
+            registry,
+            stage: CleanerStage::Idle,
+            backoff_since,
+            swept: BTreeSet::new(),
+            uncleanable_logs: BTreeSet::new(),
+            forgotten_at: BTreeMap::new(),
+            blocked_checks: 0,
+        }
+    }
+
+    fn advance(&mut self) -> Next {
+        let stops = !self.shared.takes_appends();
+        match std::mem::replace(&mut self.stage, CleanerStage::Idle) {
+            CleanerStage::Idle | CleanerStage::Sweep { .. } if stops => {
+                self.shared.set_cleaner_stopped();
+                Next::Stop
+            }
+            CleanerStage::Cleaning { run, .. } if stops => self.discard(run.unfinished().cloned()),
+            CleanerStage::SyncNames { finished, .. } if stops => self.discard(Some(finished.target)),
+            CleanerStage::Idle => self.idle(),
+            CleanerStage::Sweep { orphans } => self.sweep_one(orphans),
+            CleanerStage::Cleaning { log, run } => self.run(log, run),
+            CleanerStage::SyncNames { log, run, finished } => self.sync_names(log, run, finished),
+            CleanerStage::Replacing { log, run, mut ticket } => match ticket.try_recv() {
+                Err(TryRecvError::Empty) => {
+                    self.stage = CleanerStage::Replacing { log, run, ticket };
+                    Next::Idle
+                }
+                Ok(()) => {
+                    self.stage = CleanerStage::Cleaning { log, run };
+                    Next::Again
+                }
+                // The log was deleted, with all its files.
+                Err(TryRecvError::Closed) => Next::Again,
+            },
+            CleanerStage::Discard { segment } => {
+                if let Err(error) = segment.remove_files() {
+                    tracing::warn!("an unfinished segment of a compaction cannot be removed: {error}");
+                }
+                Next::Again
+            }
+        }
+    }
+
+    fn run(&mut self, log: Arc<Log>, mut run: Box<CleanerRun>) -> Next {
+        let progress = run.step();
+        let io_bytes = run.take_io_bytes();
+        match progress {
+            Ok(CleanerProgress::More) => self.stage = CleanerStage::Cleaning { log, run },
+            Ok(CleanerProgress::Segment(finished)) => self.stage = CleanerStage::SyncNames { log, run, finished },
+            Ok(CleanerProgress::Done) => {
+                self.shared.counters.compactions.add(1);
+                self.backoff_since = None;
+            }
+            Err(error) => return self.fail(&log, &run, &error),
+        }
+        self.after(io_bytes)
+    }
+
+    /// Syncs the directory of the cleaned segment, then asks the committer thread to record the swap in the journal.
+    fn sync_names(&mut self, log: Arc<Log>, run: Box<CleanerRun>, finished: CleanedSegment) -> Next {
+        if let Some(marker) = finished.findings.dropped_marker
+            && let Err(error) = self.remove_snapshots(&log, marker)
+        {
+            tracing::warn!(log = %log.name(), "an old producer snapshot cannot be removed: {error}");
+            return self.discard(Some(finished.target));
+        }
+        if !self.shared.settings.has(Mutant::ReplaceBeforeDirectorySync)
+            && let Err(error) = self.shared.env.disk.sync_dir(&log.directory())
+        {
+            self.shared.go_offline("a sync of a directory failed", &error);
+            return Next::Stop;
+        }
+        let CleanedSegment { sources, target, compacted_end, findings } = finished;
+        let bytes = |segment: &Arc<Segment>| u64::from(segment.summary().size_bytes);
+        let compacted_end = compacted_end.unwrap_or(Offset::ZERO);
+        match log.begin_replace(&sources, target.clone(), compacted_end) {
+            Some(ticket) => {
+                self.shared.counters.compacted_bytes_before.add(sources.iter().map(bytes).sum());
+                self.shared.counters.compacted_bytes_after.add(bytes(&target));
+                self.forget_aborted(&log, &findings);
+                self.stage = CleanerStage::Replacing { log, run, ticket };
+                Next::Again
+            }
+            // Retention removed the segments first, or the log is being truncated. The compaction is retried later.
+            None => self.discard(Some(target)),
+        }
+    }
+
+    /// Removes the producer snapshots older than a transaction marker that compaction drops. A state rebuilt from such
+    /// a snapshot would never see the end of the transaction.
+    fn remove_snapshots(&self, log: &Log, marker: Offset) -> io::Result<()> {
+        let disk = &*self.shared.env.disk;
+        let ends = producer_snapshots::list(disk, &log.directory())?;
+        let mut older = ends.into_iter().filter(|end| *end <= marker);
+        older.try_for_each(|end| producer_snapshots::remove(disk, &log.directory(), end))
+    }
+
+    /// Removes from the log's aborted transaction list those of which only the marker remains. The markers stay for
+    /// now, since recovery may restore an older list.
+    fn forget_aborted(&mut self, log: &Log, findings: &TransactionFindings) {
+        if !findings.marker_only.is_empty() {
+            let mut state = log.state();
+            state.producers.forget_aborted(&findings.marker_only);
+            self.forgotten_at.insert(log.log_id(), state.ends().log_end);
+        }
+    }
+
+    fn discard(&mut self, segment: Option<Arc<Segment>>) -> Next {
+        if let Some(segment) = segment {
+            self.stage = CleanerStage::Discard { segment };
+        }
+        self.backoff_since = Some(self.now());
+        Next::Again
+    }
+
+    fn fail(&mut self, log: &Arc<Log>, run: &CleanerRun, error: &CompactionError) -> Next {
+        match error {
+            CompactionError::Segment(error) if error.is_out_of_space() => {
+                tracing::warn!(log = %log.name(), "no space for a compaction");
+            }
+            // A segment being compacted fell below a new log start offset, and the flusher thread has removed it.
+            CompactionError::Segment(error) if error.io_kind() == Some(std::io::ErrorKind::NotFound) => {}
+            CompactionError::Segment(error) if !error.is_damage() => {
+                self.shared.go_offline("a compaction failed", error);
+                return Next::Stop;
+            }
+            error => {
+                tracing::error!(log = %log.name(), "the log cannot be compacted: {error}");
+                self.uncleanable_logs.insert(log.log_id());
+            }
+        }
+        self.discard(run.unfinished().cloned())
+    }
+
+    /// Throttles the cleaner to `log.cleaner.io.max.bytes.per.second`.
+    fn after(&self, io_bytes: u64) -> Next {
+        let seconds = (io_bytes as f64 / self.settings().bytes_per_second_max).max(0.0);
+        let pause = Duration::try_from_secs_f64(seconds).unwrap_or(PAUSE_MAX).min(PAUSE_MAX);
+        if pause < PAUSE_MIN { Next::Again } else { Next::At(self.now() + pause) }
+    }
+
+    fn settings(&self) -> CompactionSettings {
+        *self.shared.compaction.lock()
+    }
+
+    fn now(&self) -> Instant {
+        self.shared.env.clock.now()
+    }
+}
+
+const PAUSE_MIN: Duration = Duration::from_micros(50);
+const PAUSE_MAX: Duration = Duration::from_secs(60);
+
+impl Worker for LogCleaner {
+    fn step(&mut self) -> Next {
+        if self.shared.is_offline() {
+            return Next::Stop;
+        }
+        self.advance()
+    }
+}

@@ -1,0 +1,259 @@
+//! Writes durable data from the logs' in-memory tails to their segments: in large writes, or after a second if there is
+//! little. Large writes start kernel writeback at once, so that a checkpoint's syncs have little left to do.
+use std::io::{ErrorKind, IoSlice};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use record::Offset;
+
+use super::{Flusher, StepResult, Work, fatal, io_error, segment_error};
+use crate::journal::record::SegmentPosition;
+use crate::log::Log;
+use crate::log::state::{LogPosition, LogState};
+use crate::segment::{FilePosition, Segment};
+
+/// The size limit of one segment write, so that other work does not wait long.
+const WRITE_BYTES_MAX: usize = 1 << 20;
+/// Writeback is started at once for writes of at least this size. For smaller ones it would cost a disk write each, and
+/// perhaps another for the same page a second later.
+const WRITEBACK_BYTES_MIN: usize = 64 << 10;
+/// The most buffers in one vectored write.
+const PARTS_MAX: usize = 1024;
+
+impl Log {
+    /// Queues the log for the flusher if it has data to write. Returns true if the flusher should be woken.
+    pub(crate) fn schedule_flush(self: &Arc<Self>, state: &mut LogState) -> bool {
+        if state.queues.is_ready() {
+            return false;
+        }
+        let writable = state.writable_bytes();
+        let has_snapshot_due = state.has_snapshot_due() && state.files().directory.is_made;
+        if writable == 0 && !has_snapshot_due {
+            return false;
+        }
+        let mut work = self.shared.work.lock();
+        if writable >= self.shared.settings.segment_write_bytes || has_snapshot_due {
+            let is_new = state.queues.join_ready();
+            assert!(is_new, "checked above");
+            work.ready.push_back(Arc::downgrade(self));
+            return true;
+        }
+        if state.queues.join_aging() {
+            let is_first = work.aging.is_empty();
+            work.aging.push_back((
+                self.shared.env.clock.now() + self.shared.settings.segment_write_delay,
+                Arc::downgrade(self),
+            ));
+            // The flusher sleeps until the first log in the queue is due, so it is woken only if the queue was empty.
+            return is_first || self.shared.budget.is_under_pressure();
+        }
+        self.shared.budget.is_under_pressure()
+    }
+}
+
+impl Flusher {
+    pub(super) fn step_segment_writes(&mut self) -> StepResult {
+        if self.is_waiting_for_space() {
+            return Ok(Work::Idle);
+        }
+        loop {
+            if self.leaves_tails() {
+                return Ok(Work::Idle);
+            }
+            if self.writing.is_none() {
+                let Some(log) = self.shared.work.lock().ready.pop_front() else { return Ok(Work::Idle) };
+                let Some(log) = log.upgrade() else { continue };
+                log.state().queues.leave_ready();
+                self.writing = Some(log);
+            }
+            let log = self.writing.clone().expect("just set");
+            match self.flush_tail(&log) {
+                Ok(Work::Idle) => self.writing = None,
+                other => return other,
+            }
+        }
+    }
+
+    /// Moves logs to the ready queue when their data has waited long enough, or at once if memory is short.
+    pub(super) fn step_aging(&mut self) -> StepResult {
+        let now = self.now();
+        if let Some(until) = self.full_until.filter(|until| *until > now) {
+            return Ok(Work::Later(until));
+        }
+        let mut work = self.shared.work.lock();
+        let mut moved = false;
+        let leaves_tails = self.leaves_tails();
+        while let Some((at, log)) = work.aging.front() {
+            if leaves_tails {
+                return Ok(Work::Idle);
+            }
+            if *at > now && !self.shared.budget.is_under_pressure() && self.closing.is_none() {
+                break;
+            }
+            let log = log.upgrade();
+            work.aging.pop_front();
+            let Some(log) = log else { continue };
+            // Lock order: the log's lock must be taken before the queue's.
+            drop(work);
+            {
+                let mut state = log.state();
+                state.queues.leave_aging();
+                if !state.tail().is_empty() && state.queues.join_ready() {
+                    self.shared.work.lock().ready.push_back(Arc::downgrade(&log));
+                    moved = true;
+                }
+            }
+            work = self.shared.work.lock();
+        }
+        match work.aging.front() {
+            _ if moved => Ok(Work::Done),
+            Some((at, _)) => Ok(Work::Later(*at)),
+            None => Ok(Work::Idle),
+        }
+    }
+
+    pub(super) fn is_waiting_for_space(&mut self) -> bool {
+        let Some(until) = self.full_until else { return false };
+        if self.now() < until {
+            return true;
+        }
+        self.full_until = None;
+        false
+    }
+
+    /// Makes the next disk call to write the log's buffered batches to its segments, if any are left to write.
+    pub(super) fn flush_tail(&mut self, log: &Arc<Log>) -> StepResult {
+        let snapshot = log.state().take_snapshot(log.log_id(), self.shared.settings.snapshot_bytes);
+        if let Some((producers, info)) = snapshot {
+            self.write_snapshot(log, &producers, &info);
+            return Ok(Work::Done);
+        }
+        let next = {
+            let mut state = log.state();
+            // A log's data is flushed until the log's deletion is durable, since a crash could bring the log back.
+            // After that its directory may be gone, so nothing is written or synced there.
+            if state.is_gone() {
+                return Ok(Work::Idle);
+            }
+            if state.take_unsynced_names() {
+                self.dirty_directories.insert(log.directory());
+                self.dirty_directories.insert(self.shared.path.clone());
+            }
+            let before = state.ends().written.place.segment;
+            if state.step_over_direct(&self.shared.budget) {
+                // Data that bypassed the journal is already synced, but only a sync by the flusher advances the
+                // recovery point.
+                let segments = state.files().segments.iter().filter(|segment| segment.base_offset() >= before);
+                let passed = segments.take_while(|segment| segment.base_offset() <= state.ends().written.place.segment);
+                self.dirty.extend(passed.map(|segment| ((log.log_id(), segment.base_offset()), segment.clone())));
+            }
+            next_write(&mut state)
+        };
+        let (segment, position, end, parts) = match next {
+            NextWrite::Nothing => return Ok(Work::Idle),
+            NextWrite::Index(segment, written) => {
+                segment.write_indexes(written).map_err(|error| segment_error("an index", &error))?;
+                return Ok(Work::Done);
+            }
+            NextWrite::Seal(segment, next) => {
+                segment.seal().map_err(|error| segment_error("the index of a full segment", &error))?;
+                log.state().segment_is_sealed(next);
+                self.dirty_directories.insert(log.directory());
+                return Ok(Work::Done);
+            }
+            NextWrite::Write { segment, position, end, parts } => (segment, position, end, parts),
+        };
+        let is_dirty = self.dirty.contains_key(&(log.log_id(), segment.base_offset()));
+        if !is_dirty && self.dirty.len() >= self.shared.settings.dirty_segments_max() {
+            self.sync_some_segments();
+            return Ok(Work::Done);
+        }
+        if self.make_file(log, &segment)? == Work::Done {
+            return Ok(Work::Done);
+        }
+        let size_bytes: usize = parts.iter().map(Bytes::len).sum();
+        let slices: Vec<IoSlice<'_>> = parts.iter().map(|part| IoSlice::new(part)).collect();
+        // The segment is marked dirty first, because even a failed write may change the file.
+        self.dirty.insert((log.log_id(), segment.base_offset()), segment.clone());
+        segment.write_at(&slices, position).map_err(|error| segment_error("a write to a segment failed", &error))?;
+        let reached = position + size_bytes as u32;
+        if size_bytes >= WRITEBACK_BYTES_MIN {
+            segment.start_writeback(position..reached).map_err(|error| fatal("a write to a segment failed", &error))?;
+        }
+        {
+            let place = SegmentPosition { segment: segment.base_offset(), position: reached };
+            log.state().tail_is_written(LogPosition { offset: end, place }, &self.shared.budget);
+        }
+        self.shared.counters.segment_writes.add(1);
+        self.shared.counters.segment_write_bytes.add(size_bytes as u64);
+        Ok(Work::Done)
+    }
+
+    /// Creates the log's directory and then the segment's file, one per step.
+    pub(super) fn make_file(&mut self, log: &Arc<Log>, segment: &Arc<Segment>) -> StepResult {
+        if !log.state().files().directory.is_made {
+            match self.shared.env.disk.create_dir(&log.directory()) {
+                Err(error) if error.kind() != ErrorKind::AlreadyExists => {
+                    return Err(io_error("a log's directory cannot be made", &error));
+                }
+                _ => {}
+            }
+            log.state().directory_is_made();
+            self.dirty_directories.insert(self.shared.path.clone());
+            return Ok(Work::Done);
+        }
+        // Even a segment that was written before may lack its file, if it was removed while the broker was down.
+        let is_new = segment.open_or_create().map_err(|error| segment_error("a segment cannot be made", &error))?;
+        if is_new {
+            self.dirty_directories.insert(log.directory());
+            return Ok(Work::Done);
+        }
+        Ok(Work::Idle)
+    }
+}
+
+enum NextWrite {
+    /// The log has no durable data left to write.
+    Nothing,
+    /// Enough index entries are pending to be worth a write.
+    Index(Arc<Segment>, FilePosition),
+    /// The segment is full and completely written, so its indexes can be finished. The offset is the next segment's
+    /// base.
+    Seal(Arc<Segment>, Offset),
+    /// Write these batches, which end at offset `end`, at this byte position of the segment.
+    Write { segment: Arc<Segment>, position: u32, end: Offset, parts: Vec<Bytes> },
+}
+
+fn next_write(state: &mut LogState) -> NextWrite {
+    state.step_over_roll();
+    if state.files().sealed_below < state.ends().written.place.segment {
+        let index =
+            state.files().segments.partition_point(|segment| segment.base_offset() < state.files().sealed_below);
+        if let (Some(segment), Some(next)) = (state.files().segments.get(index), state.files().segments.get(index + 1))
+            && segment.base_offset() < state.ends().written.place.segment
+        {
+            return NextWrite::Seal(segment.clone(), next.base_offset());
+        }
+    }
+    let place = state.ends().written.place;
+    if let Some(first) = state.tail().from(state.ends().written.offset).next() {
+        assert!(first.place == place || first.in_file, "the tail continues where the files end");
+    }
+    let (mut size_bytes, mut end, mut parts) = (0, state.ends().written.offset, Vec::new());
+    for batch in state.tail().from(state.ends().written.offset) {
+        let fits = parts.is_empty() || size_bytes + batch.bytes.len() <= WRITE_BYTES_MAX && parts.len() < PARTS_MAX;
+        let belongs = batch.place.segment == place.segment && !batch.in_file;
+        if !fits || !belongs || batch.next > state.ends().durable_end {
+            break;
+        }
+        size_bytes += batch.bytes.len();
+        end = batch.next;
+        parts.push(batch.bytes.clone());
+    }
+    let segment = state.files().segment(place.segment).expect("what is to be written has a segment").clone();
+    if parts.is_empty() {
+        let written = state.written_of(&segment);
+        return if segment.indexes_due(written) { NextWrite::Index(segment, written) } else { NextWrite::Nothing };
+    }
+    NextWrite::Write { segment, position: place.position, end, parts }
+}

@@ -1,0 +1,138 @@
+//! A pool of threads that fsync files in parallel, so that many syncs cost about one disk round trip. The committer and
+//! the flusher each submit one set of files at a time, and help to sync it while they wait.
+use std::path::Path;
+use std::sync::Arc;
+
+use env::{Next, Worker};
+use parking_lot::Mutex;
+
+use crate::log_dir_shared_state::LogDirContext;
+use crate::segment::Segment;
+
+/// The thread that submitted a set of syncs. The committer's set has priority, since acknowledgements wait for it.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(crate) enum SyncOwner {
+    Committer,
+    Flusher,
+}
+
+pub(crate) enum SyncTarget {
+    Segment(Arc<Segment>),
+    Directory(Arc<Path>),
+}
+
+#[derive(Default)]
+pub(crate) struct Syncs {
+    committer: Mutex<SyncSet>,
+    flusher: Mutex<SyncSet>,
+}
+
+#[derive(Default)]
+struct SyncSet {
+    waiting: Vec<SyncTarget>,
+    running: usize,
+    has_failed: bool,
+}
+
+/// The result of trying to sync the next of the files that one thread has submitted.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(crate) enum SyncProgress {
+    Synced,
+    /// Other threads are still syncing submitted files. The last to finish wakes the thread that submitted them.
+    Running,
+    /// All submitted files have been synced.
+    Nothing,
+    /// A sync failed, and the log directory is offline.
+    Failed,
+}
+
+impl Syncs {
+    fn of(&self, owner: SyncOwner) -> &Mutex<SyncSet> {
+        match owner {
+            SyncOwner::Committer => &self.committer,
+            SyncOwner::Flusher => &self.flusher,
+        }
+    }
+}
+
+impl LogDirContext {
+    /// Submits a file and wakes a sync thread. That thread or `owner` syncs the file, whichever is free first.
+    pub fn sync_soon(&self, owner: SyncOwner, sync: SyncTarget) {
+        let waiting = self.sync_later(owner, sync);
+        self.wake_syncer(waiting);
+    }
+
+    /// Submits a file without waking a sync thread, so that `owner` syncs it. Returns the number of waiting files.
+    pub fn sync_later(&self, owner: SyncOwner, sync: SyncTarget) -> usize {
+        let mut set = self.syncs.of(owner).lock();
+        set.waiting.push(sync);
+        set.waiting.len()
+    }
+
+    /// Whether all files that `owner` submitted have been synced.
+    pub fn has_synced_all(&self, owner: SyncOwner) -> bool {
+        let set = self.syncs.of(owner).lock();
+        set.running == 0 && set.waiting.is_empty() && !set.has_failed
+    }
+
+    /// Syncs one of the files that `owner` submitted.
+    pub fn sync_next(&self, owner: SyncOwner) -> SyncProgress {
+        let sync = {
+            let mut set = self.syncs.of(owner).lock();
+            match set.waiting.pop() {
+                _ if set.has_failed => return SyncProgress::Failed,
+                None if set.running > 0 => return SyncProgress::Running,
+                None => return SyncProgress::Nothing,
+                Some(sync) => {
+                    set.running += 1;
+                    sync
+                }
+            }
+        };
+        let failed = match sync {
+            SyncTarget::Segment(segment) => {
+                self.counters.segment_syncs.add(1);
+                segment.sync().err().map(|error| ("a sync of a segment failed", error.to_string()))
+            }
+            SyncTarget::Directory(path) => {
+                let synced = self.env.disk.sync_dir(&path);
+                synced.err().map(|error| ("a sync of a directory failed", error.to_string()))
+            }
+        };
+        let is_last = {
+            let mut set = self.syncs.of(owner).lock();
+            assert!(set.running > 0, "a sync ends once");
+            set.running -= 1;
+            // The failure is recorded under the same lock, so that the submitter cannot mistake its files for synced.
+            set.has_failed |= failed.is_some();
+            set.running == 0 && set.waiting.is_empty()
+        };
+        if let Some((what, error)) = failed {
+            self.go_offline(what, &error);
+            return SyncProgress::Failed;
+        }
+        if is_last {
+            match owner {
+                SyncOwner::Committer => self.wake_committer(),
+                SyncOwner::Flusher => self.wake_flusher(),
+            }
+        }
+        SyncProgress::Synced
+    }
+}
+
+pub(crate) struct Syncer {
+    pub shared: Arc<LogDirContext>,
+}
+
+impl Worker for Syncer {
+    fn step(&mut self) -> Next {
+        if [SyncOwner::Committer, SyncOwner::Flusher]
+            .into_iter()
+            .any(|owner| self.shared.sync_next(owner) == SyncProgress::Synced)
+        {
+            return Next::Again;
+        }
+        if self.shared.has_stopped() { Next::Stop } else { Next::Idle }
+    }
+}

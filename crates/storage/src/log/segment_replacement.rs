@@ -1,0 +1,82 @@
+//! The last step of compaction: the journal records that a cleaned segment replaces some old ones, and once that is
+//! durable the segment list is changed under the lock. Readers of an old segment keep using its open file, or retry.
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use record::Offset;
+use tokio::sync::oneshot;
+
+use super::state::Replacement;
+use super::{AppendGate, Log, LogOperation, LogState};
+use crate::flusher::FlusherJob;
+use crate::log_dir_shared_state::Ticket;
+use crate::segment::Segment;
+use crate::settings::Mutant;
+
+impl Log {
+    /// Starts replacing `sources` with `segment`, whose file and directory must already be synced. Returns `None` if
+    /// they can no longer be replaced; the caller then discards `segment`. The result arrives after the swap, and is an
+    /// error if the log was deleted.
+    pub(crate) fn begin_replace(
+        &self,
+        sources: &[Arc<Segment>],
+        segment: Arc<Segment>,
+        compacted_end: Offset,
+    ) -> Option<Ticket<()>> {
+        let mut state = self.state();
+        let range = may_replace(&state, sources)?;
+        // Recovery (`recovery::plan`) rejects a journal record that violates this condition.
+        let summary = segment.summary();
+        assert!(
+            summary.base_offset == range.start && summary.end_offset <= range.end,
+            "a compacted segment lies where its sources were"
+        );
+        let (sender, ticket) = oneshot::channel();
+        state.compaction.begin_replacing();
+        state.request(LogOperation::Replace(Replacement { range, segment, compacted_end, sender }));
+        self.enqueue(&mut state);
+        drop(state);
+        if self.shared.settings.has(Mutant::RemoveReplacedEarly) {
+            self.remove_replaced(sources.iter().cloned().collect());
+        }
+        self.shared.wake_committer();
+        Some(ticket)
+    }
+
+    /// Swaps in the cleaned segment, once the journal record of the replacement is durable.
+    pub(crate) fn replace_segments(&self, state: &mut LogState, replacement: Replacement) {
+        state.compaction.end_replacing();
+        if state.gate() == AppendGate::Deleted {
+            return; // The log's deletion removes all its files anyway.
+        }
+        let Replacement { range, segment, compacted_end, sender } = replacement;
+        let removed = state.replace(&range, segment, compacted_end);
+        self.remove_replaced(removed);
+        super::resolve(sender, ());
+        self.shared.wake_cleaner();
+    }
+
+    fn remove_replaced(&self, removed: VecDeque<Arc<Segment>>) {
+        let log = self.me.upgrade().expect("the log is alive");
+        self.shared.give(FlusherJob::RemoveSegments { log, removed });
+    }
+}
+
+/// Returns the offset range of `sources`, if they are consecutive segments of the log and so old that journal replay
+/// would not write to them, whichever checkpoint it starts from.
+fn may_replace(state: &LogState, sources: &[Arc<Segment>]) -> Option<std::ops::Range<Offset>> {
+    let first = sources.first()?.base_offset();
+    let index = state.files().segments.partition_point(|segment| segment.base_offset() < first);
+    let are_there = sources
+        .iter()
+        .enumerate()
+        .all(|(at, source)| state.files().segments.get(index + at).is_some_and(|segment| Arc::ptr_eq(segment, source)));
+    let end = state.files().segments.get(index + sources.len())?.base_offset();
+    let is_quiet = state.gate() == AppendGate::Open && !state.is_truncating() && !state.compaction.is_replacing();
+    let below = state.compaction.checkpointed.replaceable_below();
+    let is_old =
+        [below, state.ends().synced.place.segment, state.ends().written.place.segment, state.files().sealed_below];
+    // If compaction was disabled meanwhile, the log may have been truncated since the offset map was built.
+    (are_there && is_quiet && state.config().compacts && is_old.into_iter().all(|bound| end <= bound))
+        .then_some(first..end)
+}

@@ -1,0 +1,100 @@
+//! Transaction verification (KIP-890). The request to the transaction coordinator is sent without the log's lock, so a
+//! marker may arrive before the response and make it stale. Each verification therefore gets a guard, and the first
+//! batch of a transaction is appended only if its guard is still valid.
+use std::collections::BTreeMap;
+
+use record::{ProducerEpoch, ProducerId, Sequence};
+
+use super::Log;
+use crate::producer_state::{ProducerBatch, ProducerError, Verification};
+
+/// Identifies one verification, like Kafka's `VerificationGuard`. A log never issues the same guard twice.
+#[derive(Clone, Copy, Debug, Default, Eq, Ord, PartialEq, PartialOrd)]
+pub struct VerificationGuard(pub u64);
+
+impl VerificationGuard {
+    /// The guard for a batch whose transaction was already open, and so needed no verification.
+    pub const NONE: VerificationGuard = VerificationGuard(0);
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Verifications {
+    entries: BTreeMap<ProducerId, VerificationEntry>,
+    last: u64,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct VerificationEntry {
+    guard: VerificationGuard,
+    epoch: ProducerEpoch,
+    lowest_sequence: Sequence,
+    supports_epoch_bump: bool,
+}
+
+/// The limit on pending verifications. The oldest are evicted, and their producers must retry.
+const ENTRIES_MAX: usize = 10_000;
+
+impl Verifications {
+    fn begin(&mut self, batch: &ProducerBatch, supports_epoch_bump: bool) -> VerificationGuard {
+        if self.entries.len() >= ENTRIES_MAX && !self.entries.contains_key(&batch.id) {
+            let oldest = self.entries.iter().min_by_key(|(_, entry)| entry.guard).map(|(id, _)| *id);
+            oldest.map(|id| self.entries.remove(&id));
+        }
+        let last = &mut self.last;
+        let entry = self.entries.entry(batch.id).or_insert_with(|| {
+            *last += 1;
+            let (epoch, lowest_sequence) = (batch.epoch, batch.first_sequence);
+            VerificationEntry { guard: VerificationGuard(*last), epoch, lowest_sequence, supports_epoch_bump }
+        });
+        if batch.epoch > entry.epoch {
+            (entry.epoch, entry.lowest_sequence) = (batch.epoch, batch.first_sequence);
+        } else if batch.epoch == entry.epoch {
+            entry.lowest_sequence = entry.lowest_sequence.min(batch.first_sequence);
+        }
+        entry.guard
+    }
+
+    pub fn holds(&self, id: ProducerId, guard: VerificationGuard) -> bool {
+        self.entries.get(&id).is_some_and(|entry| entry.guard == guard)
+    }
+
+    pub fn of(&self, id: ProducerId) -> Option<Verification> {
+        let VerificationEntry { lowest_sequence, supports_epoch_bump, .. } = *self.entries.get(&id)?;
+        Some(Verification { lowest_sequence, supports_epoch_bump })
+    }
+
+    /// Discards the producer's verification, because its transaction is now open or has ended.
+    pub fn end(&mut self, id: ProducerId) {
+        self.entries.remove(&id);
+    }
+
+    /// Discards the producer's verification after a marker has bumped its epoch to `epoch`. A verification with that
+    /// epoch belongs to the next transaction, and is kept.
+    pub fn end_before(&mut self, id: ProducerId, epoch: ProducerEpoch) {
+        if self.entries.get(&id).is_some_and(|entry| entry.epoch != epoch) {
+            self.entries.remove(&id);
+        }
+    }
+
+    /// Discards all verifications, because this replica now follows another leader.
+    pub fn clear(&mut self) {
+        self.entries.clear();
+    }
+}
+
+impl Log {
+    /// Returns the guard for a verification request to the transaction coordinator, or `None` if the transaction is
+    /// already open on this partition and needs no verification.
+    pub fn begin_verification(
+        &self,
+        batch: &ProducerBatch,
+        supports_epoch_bump: bool,
+    ) -> Result<Option<VerificationGuard>, ProducerError> {
+        let mut state = self.state();
+        state.producers.check_epoch(batch, state.ends().log_end)?;
+        if state.producers.has_open_transaction(batch.id, batch.epoch) {
+            return Ok(None);
+        }
+        Ok(Some(state.verifications.begin(batch, supports_epoch_bump)))
+    }
+}

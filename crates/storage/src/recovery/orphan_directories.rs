@@ -1,0 +1,57 @@
+//! Handles log subdirectories that neither the checkpoint nor the journal knows.
+use std::io::ErrorKind;
+
+use super::plan::RecoveryPlans;
+use super::{OpenError, io_error, sync_dir};
+use crate::coverage_counters::RareState;
+use crate::log_dir_layout;
+use crate::log_dir_shared_state::LogDirContext;
+
+/// The highest plausible log id. A foreign directory with a larger number must not exhaust the ids.
+const LOG_ID_MAX: u64 = 1 << 48;
+
+/// Removes the directories of deleted logs. Unknown directories are moved to `set-aside/` for the operator, and their
+/// log ids are never reused.
+pub(super) fn set_orphans_aside(
+    shared: &LogDirContext,
+    plans: &mut RecoveryPlans,
+    checkpointed_log_id: u64,
+) -> Result<(), OpenError> {
+    let disk = &*shared.env.disk;
+    let root = &shared.path;
+    let known_before = plans.next_log_id;
+    for entry in disk.read_dir(root).map_err(|error| io_error(root, &error))? {
+        let Some(log_id) = log_dir_layout::parse_log_dir(&entry.name).filter(|_| entry.is_dir) else { continue };
+        if log_id < LOG_ID_MAX {
+            plans.next_log_id = plans.next_log_id.max(log_id + 1);
+        }
+        if plans.logs.contains_key(&log_id) {
+            continue;
+        }
+        let path = root.join(&entry.name);
+        // If the journal may have lost the creation of logs, a directory unknown to the checkpoint may be a live log's.
+        let is_deleted = log_id < checkpointed_log_id || plans.deleted.contains(&log_id);
+        if log_id < known_before && (is_deleted || !plans.may_lack_logs) {
+            shared.settings.reached(RareState::OrphanOfDeleted);
+            env::disk::remove_dir_all(disk, &path).map_err(|error| io_error(&path, &error))?;
+            continue;
+        }
+        let aside = root.join(log_dir_layout::SET_ASIDE);
+        match disk.create_dir(&aside) {
+            Err(error) if error.kind() != ErrorKind::AlreadyExists => return Err(io_error(&aside, &error)),
+            _ => {}
+        }
+        shared.settings.reached(RareState::OrphanSetAside);
+        tracing::warn!(directory = %path.display(), "no checkpoint or journal record knows this log: its directory is set aside");
+        let mut to = aside.join(&entry.name);
+        for attempt in 1.. {
+            match disk.read_dir(&to) {
+                Err(error) if error.kind() == ErrorKind::NotFound => break,
+                _ => to = aside.join(format!("{}.{attempt}", entry.name)),
+            }
+        }
+        disk.rename(&path, &to).map_err(|error| io_error(&path, &error))?;
+        sync_dir(disk, &aside)?;
+    }
+    Ok(())
+}

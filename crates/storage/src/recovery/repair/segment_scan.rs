@@ -1,0 +1,221 @@
+//! Recovers from the segment files the batches that are below the recovery point or were never journaled.
+use std::collections::VecDeque;
+use std::io::{ErrorKind, IoSlice};
+use std::ops::ControlFlow;
+
+use record::{BatchView, LeaderEpoch, Offset};
+
+use super::{LogInRepair, LogRepair, OpenError};
+use crate::checkpoint::CheckpointEntry;
+use crate::journal::record::SegmentPosition;
+use crate::leader_epochs::LeaderEpochs;
+use crate::log::state::LogPosition;
+use crate::producer_snapshots;
+use crate::producer_state::ProducerState;
+use crate::recovery::plan::RecoveryPlan;
+use crate::segment::{FilePosition, Segment, SegmentSummary};
+
+impl LogRepair {
+    /// Builds the log from its state in the checkpoint, as far as later truncations have left that valid.
+    pub(super) fn begin_log(&self, plan: &mut RecoveryPlan) -> Result<LogInRepair, OpenError> {
+        let Some(entry) = plan.entry.take() else {
+            // The log is newer than the checkpoint, so its segments count as empty unless the journal says they were
+            // synced.
+            let base = plan.base;
+            return Ok(LogInRepair {
+                segments: VecDeque::from([self.empty_segment(base)]),
+                epochs: LeaderEpochs::default(),
+                producers: ProducerState::new(base),
+                noted: base,
+            });
+        };
+        let cut = plan.truncated_to.filter(|cut| *cut < entry.end);
+        let Some(cut) = cut else {
+            return Ok(LogInRepair {
+                segments: entry.segments.iter().map(|summary| self.segment(*summary)).collect(),
+                epochs: entry.epochs,
+                producers: entry.producers,
+                noted: entry.end,
+            });
+        };
+        let CheckpointEntry { segments, epochs, producers, .. } = &entry;
+        if let Some(log) = self.after_truncation(plan, &entry, cut)? {
+            return Ok(log);
+        }
+        // The batches below the truncation offset are read again, starting from the latest producer snapshot.
+        let left = cut.min(plan.synced.offset);
+        let first = segments[0].base_offset;
+        let mut log = LogInRepair {
+            segments: VecDeque::new(),
+            epochs: epochs.clone(),
+            producers: ProducerState::new(first),
+            noted: first,
+        };
+        log.epochs.truncate_from_end(left);
+        if let Some(known) = self.newest_snapshot(&log.epochs, first, left)? {
+            log.producers = known;
+        }
+        for (index, summary) in segments.iter().enumerate().filter(|(_, summary)| summary.base_offset < left) {
+            let next = segments.get(index + 1).map_or(Offset(i64::MAX), |next| next.base_offset);
+            if next <= log.producers.end().min(left) {
+                log.segments.push_back(self.segment(*summary));
+                log.noted = next;
+                continue;
+            }
+            let empty = SegmentSummary::empty(summary.base_offset, summary.created);
+            log.segments.push_back(self.segment(SegmentSummary { generation: summary.generation, ..empty }));
+            let until = summary.end_offset.min(left);
+            self.note_active(&mut log, until)?;
+        }
+        if self.keeps_snapshot {
+            log.producers = producers.clone();
+        } else {
+            log.producers.keep_below(left, producers);
+        }
+        // A compacted segment takes no appends and may end before the log does, so an empty one is added.
+        if log.segments.back().is_none_or(|last| last.generation() > 0) {
+            log.segments.push_back(self.empty_segment(left));
+            log.noted = left;
+        }
+        if plan.synced.offset == left {
+            let last = log.segments.back().expect("ensured above").summary();
+            plan.synced.place = SegmentPosition { segment: last.base_offset, position: last.size_bytes };
+        }
+        Ok(log)
+    }
+
+    /// Builds the log from the journal record of its truncation. Returns `None` if the record lacks the segment
+    /// summary, or if there is no producer snapshot at the truncation offset.
+    fn after_truncation(
+        &self,
+        plan: &mut RecoveryPlan,
+        entry: &CheckpointEntry,
+        cut: Offset,
+    ) -> Result<Option<LogInRepair>, OpenError> {
+        let Some(left) = plan.left.filter(|left| left.generation == 0 && !self.keeps_snapshot) else { return Ok(None) };
+        let mut epochs = entry.epochs.clone();
+        epochs.truncate_from_end(cut);
+        let producers = match entry.producers.is_empty() {
+            true => Some(ProducerState::new(cut)),
+            false => self.newest_snapshot(&epochs, cut, cut)?,
+        };
+        let Some(producers) = producers else { return Ok(None) };
+        let before = entry.segments.iter().filter(|summary| summary.base_offset < left.base_offset);
+        let segments = before.chain([&left]).map(|summary| self.segment(*summary)).collect();
+        if plan.synced.offset == cut {
+            plan.synced.place = SegmentPosition { segment: left.base_offset, position: left.size_bytes };
+        }
+        Ok(Some(LogInRepair { segments, epochs, producers, noted: cut }))
+    }
+
+    fn newest_snapshot(
+        &self,
+        epochs: &LeaderEpochs,
+        from: Offset,
+        up_to: Offset,
+    ) -> Result<Option<ProducerState>, OpenError> {
+        producer_snapshots::newest(&*self.env.disk, &self.directory, self.log_id, epochs, (from, up_to))
+            .map_err(|error| self.io(error))
+    }
+
+    /// Recovers the synced segments whose data was never journaled, in offset order.
+    pub(super) fn note_from_files(&mut self, log: &mut LogInRepair, until: LogPosition) -> Result<(), OpenError> {
+        self.note_active(log, until.offset)?;
+        for base in self.segment_files()? {
+            // There may be a gap below the log start offset, where a `durability=relaxed` log was fully truncated.
+            let follows = base == log.noted || base > log.noted && base <= self.log_start;
+            if follows && base < until.offset && base > log.segments[0].base_offset() {
+                log.noted = base;
+                log.segments.push_back(self.empty_segment(base));
+                self.note_active(log, until.offset)?;
+            }
+        }
+        if log.noted < until.offset {
+            self.note_damaged_files(log, until)?;
+        }
+        Ok(())
+    }
+
+    /// Recovers the batches below `until` from the last segment's file.
+    fn note_active(&self, log: &mut LogInRepair, until: Offset) -> Result<u64, OpenError> {
+        self.note_while(log, &mut |batch, _| batch.last_offset() < until)
+    }
+
+    fn note_while(
+        &self,
+        log: &mut LogInRepair,
+        belongs: &mut dyn FnMut(&BatchView<'_>, &LeaderEpochs) -> bool,
+    ) -> Result<u64, OpenError> {
+        let segment = log.segments.back().expect("a log has a segment").clone();
+        let size = match segment.file() {
+            Ok(file) => file.len().map_err(|error| self.io(error))?,
+            Err(error) if error.io_kind() == Some(ErrorKind::NotFound) => return Ok(0),
+            Err(error) => return Err(error.into()),
+        };
+        let summary = segment.summary();
+        let from = FilePosition { position: summary.size_bytes, offset: log.noted };
+        let before = summary.size_bytes;
+        segment.scan(from, size.min(u32::MAX.into()) as u32, &mut |batch, place| {
+            if !belongs(batch, &log.epochs) {
+                return ControlFlow::Break(());
+            }
+            segment.note(&place);
+            log.note(batch);
+            ControlFlow::Continue(())
+        })?;
+        Ok(u64::from(segment.summary().size_bytes - before))
+    }
+
+    /// Recovers the valid batches above the recovery point of a `durability=relaxed` log. Returns the bytes kept and
+    /// the bytes that follow them.
+    pub(super) fn take_unsynced(&self, log: &mut LogInRepair) -> Result<(u64, u64), OpenError> {
+        let kept = self.take_following(log, self.unsynced_truncation.unwrap_or(Offset(i64::MAX)))?;
+        let active = log.segments.back().expect("a log has a segment");
+        let size = match active.file() {
+            Ok(file) => file.len().map_err(|error| self.io(error))?,
+            Err(_) => 0,
+        };
+        Ok((kept, size.saturating_sub(active.summary().size_bytes.into())))
+    }
+
+    /// Recovers further contiguous batches from the files, up to `limit`, and returns their size. They are rewritten,
+    /// since a clean page in the page cache may never have reached the disk.
+    pub(super) fn take_following(&self, log: &mut LogInRepair, limit: Offset) -> Result<u64, OpenError> {
+        let mut taken_bytes = 0;
+        loop {
+            let segment = log.segments.back().expect("a log has a segment").clone();
+            let from = segment.summary().size_bytes;
+            let mut next = log.noted;
+            let taken = self.note_while(log, &mut |batch, epochs| {
+                let latest = epochs.latest().map_or(LeaderEpoch::NONE, |latest| latest.epoch);
+                let follows = batch.base_offset() == next && batch.partition_leader_epoch() >= latest;
+                next = batch.next_offset();
+                follows && batch.last_offset() < limit
+            })?;
+            if taken > 0 {
+                self.rewrite(&segment, from, taken)?;
+                taken_bytes += taken;
+            }
+            let follows = |base: &Offset| *base == log.noted && *base > segment.base_offset() && *base < limit;
+            let Some(base) = self.segment_files()?.into_iter().find(follows) else { return Ok(taken_bytes) };
+            log.segments.push_back(self.empty_segment(base));
+        }
+    }
+
+    fn rewrite(&self, segment: &Segment, from: u32, size_bytes: u64) -> Result<(), OpenError> {
+        let file = segment.file()?;
+        let mut at = from;
+        let end = from + size_bytes as u32;
+        let mut bytes = vec![0; (1 << 20).min(size_bytes as usize)];
+        while at < end {
+            let len = bytes.len().min((end - at) as usize);
+            let read = file.read_at(&mut bytes[..len], at.into()).map_err(|error| self.io(error))?;
+            if read < len {
+                return Err(self.io(ErrorKind::UnexpectedEof.into()));
+            }
+            segment.write_at(&[IoSlice::new(&bytes[..len])], at)?;
+            at += len as u32;
+        }
+        Ok(())
+    }
+}

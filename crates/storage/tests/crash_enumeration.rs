@@ -1,0 +1,62 @@
+//! Exhaustive crash tests. They combine sequences of operations, every point at which the process can be killed or lose
+//! power, the subsets of unsynced writes that survive, and further crashes during recovery. Acknowledged data must
+//! survive, nothing else may appear, and recovered data must survive a later power loss.
+//!
+//! By default sequences of three operations are sampled. `OTTLA_ENUMERATION=10` runs ten times as much, including all
+//! of them.
+
+use crate::crash_model::{self, Bounds, Op, Report, enumerate, sample};
+
+const OPS: &[Op] = &Op::ALL;
+
+fn factor() -> u64 {
+    std::env::var("OTTLA_ENUMERATION").ok().and_then(|text| text.parse().ok()).unwrap_or(1)
+}
+
+fn print(name: &str, report: &Report) {
+    println!("{name}: {report}");
+    assert!(report.recoveries > 0);
+}
+
+#[test]
+fn every_sequence_of_one_and_two_operations_survives() {
+    let mut report = Report::default();
+    let bounds = Bounds { outcomes_max: 8 * factor() as usize, second_crashes: 1, seed: 1 };
+    for length in 1..=2 {
+        enumerate(OPS, length, &bounds, &mut report);
+    }
+    print("one and two", &report);
+}
+
+#[test]
+fn every_sequence_of_three_operations_survives() {
+    let mut report = Report::default();
+    let bounds = Bounds { outcomes_max: 2 * factor() as usize, second_crashes: 0, seed: 2 };
+    if factor() < 10 {
+        sample(OPS, 3, 300 * factor(), &bounds, &mut report);
+    } else {
+        enumerate(OPS, 3, &bounds, &mut report);
+    }
+    print("three", &report);
+}
+
+#[test]
+fn sampled_sequences_of_four_and_five_operations_survive() {
+    let mut report = Report::default();
+    let bounds = Bounds { outcomes_max: 3, second_crashes: 1, seed: 3 };
+    sample(OPS, 4, 60 * factor(), &bounds, &mut report);
+    sample(OPS, 5, 60 * factor(), &bounds, &mut report);
+    print("four and five", &report);
+}
+
+/// Tests one sequence of operations with many more crashes than the others get. `OTTLA_SEQUENCE` selects another.
+#[test]
+fn one_sequence_survives_many_crashes() {
+    let asked = std::env::var("OTTLA_SEQUENCE").unwrap_or_else(|_| "Append Roll Truncate".to_owned());
+    let find = |name: &str| *OPS.iter().find(|op| format!("{op:?}") == name).unwrap_or_else(|| panic!("no {name}"));
+    let sequence: Vec<Op> = asked.split_whitespace().map(find).collect();
+    let mut report = Report::default();
+    let bounds = Bounds { outcomes_max: 20, second_crashes: 2, seed: 3 };
+    crash_model::run_one(&sequence, &bounds, &mut report);
+    print(&asked, &report);
+}
