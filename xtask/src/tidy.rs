@@ -123,7 +123,7 @@ fn check_layers(metadata: &serde_json::Value, findings: &mut String) -> Vec<(Str
 }
 
 fn is_unit_test(place: &Path) -> bool {
-    place.iter().any(|part| part == "tests" || part.to_string_lossy().ends_with("tests.rs"))
+    place.iter().any(|part| part == "tests" || part == "tests.rs")
 }
 
 fn check_file(place: &Path, package: &str, layer: usize, text: &str, findings: &mut String) {
