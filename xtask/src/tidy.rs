@@ -9,8 +9,8 @@ use crate::{cargo_metadata, config_test_coverage, import_cycles, unlisted_test_f
 
 /// The layers, bottom up. A crate may use only crates of lower layers (ARCHITECTURE.md).
 const LAYERS: &[&[&str]] = &[
-    &["env", "counters"],
-    &["configs", "protocol", "record", "security", "tls"],
+    &["env", "counters", "planted-bugs"],
+    &["balancer", "configs", "protocol", "record", "security", "tls"],
     &["storage", "coordinator-runtime", "client", "providers"],
     &["quorum", "oauth"],
     &["metadata"],

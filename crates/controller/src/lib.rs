@@ -36,6 +36,8 @@ mod startup_config;
 mod tests;
 mod topics;
 
+#[cfg(feature = "mutants")]
+pub use crate::planted_bugs::{Mutant, plant};
 pub use brokers::OldProcess;
 pub use configs::RequestOrigin;
 pub use configs::broker_validation::BrokerValidator;
@@ -45,8 +47,6 @@ pub use event_loop::start;
 pub use metadata_loader::OnUpdate;
 pub use mutation_quota::MutationQuota;
 pub use partitions::{attempt, set_attempt};
-#[cfg(feature = "mutants")]
-pub use planted_bugs::{Mutant, plant};
 pub use startup_config::{
     CheckBroker, ControllerOptions, ControllerTimeouts, Placement, SnapshotPolicy, TopicDefaults,
 };

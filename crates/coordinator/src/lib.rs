@@ -9,9 +9,9 @@ pub mod share_partition;
 pub mod share_state;
 pub mod transaction;
 
+#[cfg(feature = "mutants")]
+pub use crate::planted_bugs::{Mutant, plant};
 pub use group::{
     Caller, DeletedTopic, GroupConfig, GroupRecord, GroupRequest, GroupResponse, GroupShard, ReplayError, Responses,
     TransactionalProducer, partition_for,
 };
-#[cfg(feature = "mutants")]
-pub use planted_bugs::{Mutant, plant};

@@ -2,8 +2,7 @@
 //! consumer group bug must change a test transcript, and the randomized tests must find those that clients can observe.
 //! The simulator must find the bugs of share groups and streams groups.
 
-#[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum Mutant {
+planted_bugs::declare! {
     // Bugs in consumer groups.
     /// The assignor starts from the members' current assignments instead of their previous target.
     AssignorForgetsTarget,
@@ -67,25 +66,4 @@ impl Mutant {
     pub const OF_SHARE_GROUPS: [Mutant; 4] =
         [Mutant::AcknowledgedUnwritten, Mutant::AcquiredIsFree, Mutant::HolesArePassed, Mutant::ReleaseForgetsDelivery];
     pub const OF_STREAMS_GROUPS: [Mutant; 1] = [Mutant::TargetFreesTasks];
-}
-
-#[cfg(feature = "mutants")]
-std::thread_local! {
-    static PLANTED: std::cell::Cell<Option<Mutant>> = const { std::cell::Cell::new(None) };
-}
-
-/// Enables a planted bug in the coordinators and share partitions of this thread.
-#[cfg(feature = "mutants")]
-pub fn plant(mutant: Option<Mutant>) {
-    PLANTED.set(mutant);
-}
-
-#[cfg(feature = "mutants")]
-pub(crate) fn has(mutant: Mutant) -> bool {
-    PLANTED.get() == Some(mutant)
-}
-
-#[cfg(not(feature = "mutants"))]
-pub(crate) const fn has(_mutant: Mutant) -> bool {
-    false
 }

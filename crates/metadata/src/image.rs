@@ -7,8 +7,8 @@ use protocol::Uuid;
 use record::{BrokerId, OffsetAndEpoch, ProducerId, TopicId};
 
 use crate::{
-    Acls, Brokers, Configs, Controllers, DelegationTokens, Features, MetadataVersion, Partition, Quotas, RemovedTopics,
-    ScramCredentials, Topics,
+    Acls, Brokers, Configs, Controllers, DelegationTokens, Features, MetadataVersion, OperationState, Partition,
+    Quotas, RemovedTopics, ScramCredentials, Topics,
 };
 
 #[derive(Clone, Debug, Default)]
@@ -19,6 +19,7 @@ pub struct Image {
     pub brokers: Brokers,
     pub controllers: Controllers,
     pub configs: Configs,
+    pub operations: OperationState,
     pub features: Arc<Features>,
     pub quotas: Quotas,
     pub scram: ScramCredentials,

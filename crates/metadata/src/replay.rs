@@ -219,6 +219,10 @@ impl Image {
                 self.scram.decoy_secret = value.map(Into::into);
                 return Ok(());
             }
+            Resource::BrokerDefault if let Some(key) = name.strip_prefix(crate::operation_state::PREFIX) => {
+                self.operations.set(key, value);
+                return Ok(());
+            }
             Resource::BrokerDefault => match ottla_configs::of_name_in_log(&name) {
                 Some((id, key)) => {
                     // Kafka's controllers do not delete this Ottla-only config with its topic, so the topic may be

@@ -11,7 +11,9 @@ use protocol::topic_record::TopicRecord;
 use protocol::user_scram_credential_record::UserScramCredentialRecord;
 
 use crate::ottla_configs::config_record;
-use crate::{Image, MetadataVersion, QuotaEntity, Resource, ScramCredentials, ScramKey, ScramMechanism};
+use crate::{
+    Image, MetadataVersion, OperationState, QuotaEntity, Resource, ScramCredentials, ScramKey, ScramMechanism,
+};
 
 /// The size of the serialized records at which a snapshot batch is full.
 const BATCH_BYTES: usize = 256 * 1024;
@@ -63,6 +65,7 @@ enum SnapshotCursor {
     Acl(Uuid),
     Scram(ScramKey),
     DelegationToken(String),
+    OperationState(String),
 }
 
 impl SnapshotCursor {
@@ -169,6 +172,15 @@ impl SnapshotCursor {
                         return Some(SnapshotCursor::DelegationToken(token.token_id.clone()));
                     }
                     batch.push((**token).clone());
+                }
+                Some(SnapshotCursor::OperationState(String::new()))
+            }
+            SnapshotCursor::OperationState(from) => {
+                for (key, value) in image.operations.iter_from(&from) {
+                    if batch.is_full() {
+                        return Some(SnapshotCursor::OperationState(key.to_owned()));
+                    }
+                    batch.push(OperationState::record(key, Some(value)));
                 }
                 None
             }

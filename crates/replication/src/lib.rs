@@ -21,9 +21,9 @@ pub mod stray_logs;
 mod topic_config;
 pub mod topic_metrics;
 
+#[cfg(feature = "mutants")]
+pub use crate::planted_bugs::{Mutant, plant};
 pub use fetcher::FetchSettings;
 pub use log_dir_placement::Placement;
 pub use partition::Partition;
-#[cfg(feature = "mutants")]
-pub use planted_bugs::{Mutant, plant};
 pub use replica_manager::{Replicas, ReplicationSettings};

@@ -1,7 +1,7 @@
 //! Bugs that can be planted in replication on purpose, to show that the simulation finds them. Only builds with the
 //! feature `mutants` contain them.
-#[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum Mutant {
+
+planted_bugs::declare! {
     /// The leader counts the fetch offset of a follower whose log diverges from its own.
     CountDivergingFetch,
     /// A follower fetches again before it has synced its records, so the leader takes them for durable.
@@ -34,47 +34,4 @@ pub enum Mutant {
     TruncateToHighWatermark,
     /// A diverging follower truncates to the leader's end offset of the epoch, and ignores its own (KIP-279).
     TruncateToLeaderEpochEnd,
-}
-
-#[cfg(feature = "mutants")]
-impl Mutant {
-    pub const ALL: &[Mutant] = &[
-        Mutant::CountDivergingFetch,
-        Mutant::FetchBeforeSync,
-        Mutant::IgnoreFollowerWithoutFetch,
-        Mutant::IgnoreJoiningFollower,
-        Mutant::IgnoreLeaderSync,
-        Mutant::IgnoreLeavingFollower,
-        Mutant::IgnoreMinIsr,
-        Mutant::JoinBeforeEpochStart,
-        Mutant::JoinWithStaleBrokerEpoch,
-        Mutant::KeepEmptyEpochs,
-        Mutant::KeepHighestFetchOffset,
-        Mutant::KeepPendingIsr,
-        Mutant::OmitLastFetchedEpoch,
-        Mutant::SkipDivergenceCheck,
-        Mutant::TruncateToHighWatermark,
-        Mutant::TruncateToLeaderEpochEnd,
-    ];
-}
-
-#[cfg(feature = "mutants")]
-thread_local! {
-    static PLANTED: std::cell::Cell<Option<Mutant>> = const { std::cell::Cell::new(None) };
-}
-
-/// Plants a bug in all simulated nodes of this thread. `None` removes it.
-#[cfg(feature = "mutants")]
-pub fn plant(mutant: Option<Mutant>) {
-    PLANTED.set(mutant);
-}
-
-#[cfg(feature = "mutants")]
-pub(crate) fn has(mutant: Mutant) -> bool {
-    PLANTED.get() == Some(mutant)
-}
-
-#[cfg(not(feature = "mutants"))]
-pub(crate) const fn has(_mutant: Mutant) -> bool {
-    false
 }

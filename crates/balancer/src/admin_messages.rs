@@ -1,0 +1,167 @@
+//! The private requests of `ottla broker`, `ottla cluster balance` and `ottla partition move` to the active controller.
+//!
+//! They travel as JSON in a tagged field of a request without topics: of ListPartitionReassignments if they change
+//! nothing, and otherwise of AlterPartitionReassignments. So they are forwarded, authorized and audited like those. A
+//! controller of Kafka or of an older release skips the field, and its response has none.
+
+use serde::{Deserialize, Serialize};
+
+use crate::plan::{Blocked, Move};
+
+/// The tag of the field, in requests and responses.
+pub const TAG: u32 = 0x0774_6c71;
+
+#[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Request {
+    Status,
+    /// Returns what the operation would do, or why it would be refused.
+    Preview(Operation),
+    /// Checks the operation again, and does all of it or nothing. Repeating it does no harm.
+    Run(Operation),
+}
+
+#[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Operation {
+    /// Evens out the cluster. The job ends once it has copied `bytes_max`, which a preview does not need.
+    Balance {
+        bytes_max: Option<u64>,
+    },
+    CancelBalance,
+    /// Moves all replicas off the brokers, and gives them no new ones. With `remove`, each is unregistered once it is
+    /// empty, stopped and no voter. `force` starts a drain that cannot end yet.
+    Drain {
+        brokers: Vec<i32>,
+        remove: bool,
+        force: bool,
+    },
+    CancelDrain {
+        brokers: Vec<i32>,
+    },
+    /// Reassigns partitions and pins them. `force` accepts what [`Preview::warnings`] names.
+    Move {
+        assignments: Vec<Assignment>,
+        force: bool,
+    },
+    /// Lets the balancer move pinned partitions of a topic again; all of them if `partitions` is empty.
+    Unpin {
+        topic: String,
+        partitions: Vec<i32>,
+    },
+    /// Takes or renews the cluster's one maintenance lease. `force` ignores partitions that have too few replicas to
+    /// keep their min ISR during any restart, and a quorum with too few voters to keep its majority.
+    BeginMaintenance {
+        broker: i32,
+        force: bool,
+    },
+    EndMaintenance {
+        broker: i32,
+    },
+}
+
+#[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
+pub struct Assignment {
+    pub topic: String,
+    pub partition: i32,
+    pub replicas: Vec<i32>,
+}
+
+#[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Response {
+    Status(Status),
+    /// The response to a preview, and to an operation that was accepted.
+    Accepted(Preview),
+    /// Nothing was changed. Each reason is a sentence with the remedy.
+    Refused {
+        reasons: Vec<String>,
+        /// Whether the same request may succeed later without the operator's help.
+        is_retriable: bool,
+    },
+}
+
+#[derive(Clone, Debug, Default, Deserialize, Eq, PartialEq, Serialize)]
+#[serde(default)]
+pub struct Preview {
+    /// The first [`LISTED_MAX`] moves. The controller plans again as it goes, so later targets may differ.
+    pub moves: Vec<Move>,
+    pub move_count: u64,
+    pub bytes: u64,
+    pub blocked: Vec<Blocked>,
+    /// What is at risk, in sentences.
+    pub warnings: Vec<String>,
+}
+
+/// The most moves that one response lists.
+pub const LISTED_MAX: usize = 10_000;
+
+#[derive(Clone, Debug, Default, Deserialize, Eq, PartialEq, Serialize)]
+#[serde(default)]
+pub struct Status {
+    /// All registered brokers, also fenced ones, by id.
+    pub brokers: Vec<BrokerStatus>,
+    /// The first [`LISTED_MAX`] reassignments that are under way, whoever has started them.
+    pub moving: Vec<MoveProgress>,
+    /// For each reason, what is under way or still to be started.
+    pub remaining: Vec<Remaining>,
+    /// Whether a job of `ottla cluster balance` runs.
+    pub is_balancing: bool,
+    /// Why something does not move.
+    pub blocked: Vec<Blocked>,
+}
+
+#[derive(Clone, Debug, Default, Deserialize, Eq, PartialEq, Serialize)]
+#[serde(default)]
+pub struct BrokerStatus {
+    pub id: i32,
+    pub rack: Option<String>,
+    /// For how long this controller has known the broker to be fenced, if it is.
+    pub fenced_for_ms: Option<u64>,
+    pub is_voter: bool,
+    pub is_new: bool,
+    pub is_draining: bool,
+    pub is_removing: bool,
+    pub is_in_maintenance: bool,
+    pub replicas: u64,
+    pub leaders: u64,
+    /// The size of its replicas. This and the next two are `None` without a report from the broker.
+    pub replica_bytes: Option<u64>,
+    /// The use of its fullest log directory.
+    pub disk_percent: Option<u8>,
+    pub free_bytes: Option<u64>,
+}
+
+#[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
+pub struct MoveProgress {
+    #[serde(flatten)]
+    pub planned: Move,
+    pub copied_bytes: u64,
+}
+
+#[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
+pub struct Remaining {
+    pub reason: crate::plan::Reason,
+    pub moves: u64,
+    pub bytes: u64,
+}
+
+impl Request {
+    pub fn to_json(&self) -> Vec<u8> {
+        serde_json::to_vec(self).expect("a request has no map with keys other than strings")
+    }
+
+    pub fn from_json(json: &[u8]) -> Result<Self, String> {
+        serde_json::from_slice(json).map_err(|error| error.to_string())
+    }
+}
+
+impl Response {
+    pub fn to_json(&self) -> Vec<u8> {
+        serde_json::to_vec(self).expect("a response has no map with keys other than strings")
+    }
+
+    pub fn from_json(json: &[u8]) -> Result<Self, String> {
+        serde_json::from_slice(json).map_err(|error| error.to_string())
+    }
+}

@@ -1,0 +1,106 @@
+//! What the planner is asked for, and what it returns.
+
+use serde::{Deserialize, Serialize};
+
+/// The goals beyond healing and draining, which the model itself asks for.
+#[derive(Clone, Copy, Debug)]
+pub struct Goals {
+    /// Whether directories above `disk_percent_max` are relieved.
+    pub relieve_disks: bool,
+    pub balance: Balance,
+    /// The use at which a directory is relieved. A move fills a directory to 5 points less at most, and a move that
+    /// heals to 5 points more.
+    pub disk_percent_max: u8,
+    /// The plan ends after this many moves. They are the most urgent ones.
+    pub moves_max: usize,
+}
+
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum Balance {
+    Off,
+    /// Replicas and leaderships move only to new brokers.
+    NewBrokers,
+    /// Rack spread is repaired, and the load of all brokers is evened out.
+    All,
+}
+
+#[derive(Clone, Debug, Default, Deserialize, Eq, PartialEq, Serialize)]
+pub struct Plan {
+    /// The moves, the most urgent first. A partition has at most one.
+    pub moves: Vec<Move>,
+    pub blocked: Vec<Blocked>,
+}
+
+/// A new assignment for one partition.
+#[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
+pub struct Move {
+    pub topic: String,
+    pub partition: i32,
+    pub old_replicas: Vec<i32>,
+    /// The first one is the preferred leader. If only the order changes, nothing is copied.
+    pub new_replicas: Vec<i32>,
+    /// The bytes to copy, for all new replicas together.
+    pub bytes: u64,
+    pub reason: Reason,
+}
+
+/// Why a partition moves, the most urgent reason first.
+#[derive(Clone, Copy, Debug, Deserialize, Eq, Ord, PartialEq, PartialOrd, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Reason {
+    Heal,
+    Drain,
+    RelieveDisk,
+    RepairRacks,
+    BalanceLeaders,
+    Balance,
+    /// An operator or a tool has chosen the replicas.
+    Requested,
+}
+
+/// A goal that cannot be met now. Partitions with the same goal, broker and cause share one entry.
+#[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
+pub struct Blocked {
+    pub reason: Reason,
+    /// The broker that replicas should leave or go to.
+    pub broker: Option<i32>,
+    pub cause: Cause,
+    /// How many partitions are affected.
+    pub partitions: u64,
+    /// A sentence for operators, with the remedy.
+    pub message: String,
+}
+
+/// The kinds of obstacles. Their names are values of metric labels and of JSON output.
+#[derive(Clone, Copy, Debug, Deserialize, Eq, Ord, PartialEq, PartialOrd, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Cause {
+    /// The partition has no leader to copy from.
+    NoLeader,
+    /// No broker that may get replicas is left, or none in a rack that keeps the rack spread.
+    NoTarget,
+    NoSpace,
+    Pinned,
+    /// An operator has cancelled a move of the partition recently.
+    Cancelled,
+    /// The partition has a reassignment that somebody else has started.
+    OtherReassignment,
+    /// The waiting time of healing or balancing is not over.
+    Waiting,
+    /// A config switches healing or balancing off.
+    Disabled,
+    /// A node runs Kafka or an older release.
+    MixedCluster,
+    /// The controller is newly elected, or lacks the reports of some brokers.
+    NoReports,
+    /// The fenced broker still fetches or accepts connections.
+    NetworkSplit,
+    /// A whole rack, or over a quarter of the brokers, is away.
+    LargeOutage,
+    Maintenance,
+    /// A move makes no progress, or a throttle is below the write rate.
+    Stalled,
+    /// A later release has sent a cause that this one does not know.
+    #[serde(other)]
+    Other,
+}

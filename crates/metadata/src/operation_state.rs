@@ -1,0 +1,45 @@
+//! What the controller stores about draining, maintenance, balancing and pinned partitions. A record of an unknown type
+//! would stop Kafka's nodes, so each entry is a cluster-wide broker default named `ottla.state.<key>`, which they keep.
+//! The image holds the entries apart from the configs, so no config request reads or changes them.
+
+use std::sync::Arc;
+
+use protocol::config_record::ConfigRecord;
+
+use crate::ottla_configs::config_record;
+use crate::{PersistentMap, Resource};
+
+/// The prefix of the entries' names in the metadata log.
+pub const PREFIX: &str = "ottla.state.";
+/// The longest value that a ConfigRecord can hold.
+pub const VALUE_BYTES_MAX: usize = i16::MAX as usize;
+
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct OperationState(PersistentMap<String, Arc<str>>);
+
+impl OperationState {
+    pub fn get(&self, key: &str) -> Option<&str> {
+        self.0.get(key).map(|value| &**value)
+    }
+
+    /// The entries whose keys begin with `prefix`, each with the rest of its key.
+    pub fn with_prefix<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = (&'a str, &'a str)> {
+        self.iter_from(prefix).map_while(move |(key, value)| Some((key.strip_prefix(prefix)?, value)))
+    }
+
+    /// Builds the record that sets or deletes an entry.
+    pub fn record(key: &str, value: Option<&str>) -> ConfigRecord {
+        config_record(&Resource::BrokerDefault, None, &format!("{PREFIX}{key}"), value)
+    }
+
+    pub(crate) fn iter_from<'a>(&'a self, from: &str) -> impl Iterator<Item = (&'a str, &'a str)> + use<'a> {
+        self.0.range_from(from).map(|(key, value)| (key.as_str(), &**value))
+    }
+
+    pub(crate) fn set(&mut self, key: &str, value: Option<String>) {
+        match value {
+            Some(value) => self.0.insert(key.to_owned(), value.into()),
+            None => self.0.remove(key),
+        };
+    }
+}
