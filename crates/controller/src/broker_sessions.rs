@@ -9,7 +9,9 @@ use env::Instant;
 use metadata::Image;
 use record::BrokerId;
 
+use crate::broker_loads::BrokerLoads;
 use crate::disk_health::DiskHealth;
+use crate::move_metrics::MoveMetrics;
 
 #[derive(Debug)]
 pub struct BrokerSessions {
@@ -17,6 +19,8 @@ pub struct BrokerSessions {
     pub max: Duration,
     /// The health of the brokers' disks, as reported in heartbeats.
     pub disks: DiskHealth,
+    pub loads: BrokerLoads,
+    pub moves: MoveMetrics,
     /// The last heartbeat of each broker, or `None` while this node is not the active controller.
     contacts: Mutex<Option<BTreeMap<BrokerId, LastHeartbeat>>>,
 }
@@ -32,7 +36,8 @@ struct LastHeartbeat {
 
 impl BrokerSessions {
     pub fn new(max: Duration) -> Self {
-        Self { max, disks: DiskHealth::default(), contacts: Mutex::default() }
+        let (loads, moves) = Default::default();
+        Self { max, disks: DiskHealth::default(), loads, moves, contacts: Mutex::default() }
     }
 
     fn contacts(&self) -> MutexGuard<'_, Option<BTreeMap<BrokerId, LastHeartbeat>>> {
@@ -44,6 +49,7 @@ impl BrokerSessions {
     /// broker gets a full session, after which a dead one is fenced (KAFKA-18138).
     pub fn begin(&self, image: &Image, now: Instant) {
         self.disks.forget_all();
+        self.loads.forget_all();
         let unfenced = image.brokers.unfenced();
         *self.contacts() = Some(
             unfenced
@@ -55,6 +61,8 @@ impl BrokerSessions {
     /// Stops tracking when this controller is no longer active.
     pub fn end(&self) {
         *self.contacts() = None;
+        self.loads.forget_all();
+        self.moves.publish(&Default::default());
     }
 
     /// Records a heartbeat, unless its broker epoch is stale. Returns whether this node is the active controller.

@@ -10,6 +10,7 @@ use counters::{Counter, Histogram};
 use env::{Clock, Instant};
 use metadata::Image;
 use metadata::disk_health::DiskReport;
+use metadata::load_report::LoadReport;
 use protocol::ErrorCode;
 use protocol::allocate_producer_ids_request::AllocateProducerIdsRequest;
 use protocol::allocate_producer_ids_response::AllocateProducerIdsResponse;
@@ -63,12 +64,14 @@ use record::BrokerId;
 use security::Principal;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 
+use crate::broker_loads::ClusterLoad;
 use crate::broker_sessions::BrokerSessions;
 use crate::brokers::{self, OldProcess};
 use crate::configs::RequestOrigin;
 use crate::configs::broker_validation::BrokerValidator;
 use crate::controller_result::Decision;
 use crate::controller_state::ControllerState;
+use crate::move_metrics::MoveSummary;
 use crate::mutation_quota::MutationQuota;
 use crate::pending_request::{Message, PendingRequest};
 use crate::startup_config::ControllerOptions;
@@ -109,6 +112,15 @@ pub struct ControllerMetrics {
 impl ControllerHandle {
     pub fn counts(&self) -> &ControllerMetrics {
         &self.counts
+    }
+
+    /// What the brokers have reported of their load. It is empty unless this node is the active controller.
+    pub fn loads(&self) -> ClusterLoad {
+        self.sessions.loads.snapshot()
+    }
+
+    pub fn moves(&self) -> MoveSummary {
+        self.sessions.moves.summary()
     }
 
     /// Returns a handle that applies a client's mutation quota.
@@ -285,7 +297,15 @@ impl ControllerHandle {
         }
         let disks = DiskReport::from_fields(&request.unknown_tagged_fields);
         self.sessions.disks.on_heartbeat(broker, request.broker_epoch, disks, &self.image.load(), now);
-        self.decide(now + HEARTBEAT_WAIT_MAX, request, brokers::heartbeat, brokers::heartbeat_refused).await
+        let receipt = LoadReport::from_fields(&request.unknown_tagged_fields).map(|report| {
+            self.sessions.loads.on_heartbeat(broker, request.broker_epoch, report, &self.image.load(), now)
+        });
+        let mut response =
+            self.decide(now + HEARTBEAT_WAIT_MAX, request, brokers::heartbeat, brokers::heartbeat_refused).await;
+        if let Some(receipt) = receipt {
+            receipt.add_to(&mut response.unknown_tagged_fields);
+        }
+        response
     }
 
     /// Fences a broker whose process has died, without waiting for its session timeout. The evidence is that its

@@ -18,6 +18,7 @@ pub mod disk_health;
 mod disk_rollback_detection;
 mod features;
 mod image;
+pub mod load_report;
 mod loader;
 mod metadata_version;
 pub mod operation_state;

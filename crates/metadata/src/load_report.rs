@@ -1,0 +1,197 @@
+//! What a broker tells the controller about its disk space, and the sizes and traffic of its replicas, in a tagged field
+//! of BrokerHeartbeat. Reports form a series: the first ones list every replica, and later ones only those that have
+//! changed. None of this is in the metadata log.
+
+use protocol::{Reader, TaggedField, Uuid, Writer};
+use record::{BrokerId, TopicId};
+
+use crate::PartitionId;
+use crate::tagged_fields::{self, LOAD_REPORT};
+
+/// The most replicas, directories and fenced brokers in one report. Together they keep it within 64 KiB.
+pub const REPLICAS_MAX: usize = 1_200;
+pub const DIRECTORIES_MAX: usize = 256;
+pub const FETCHERS_MAX: usize = 512;
+
+#[derive(Clone, Debug, Default, Eq, PartialEq)]
+pub struct LoadReport {
+    /// Grows by one with each report of a broker process, so that the controller notices lost and late ones.
+    pub sequence: u64,
+    /// Whether the broker begins to list all its replicas with this report.
+    pub is_first: bool,
+    /// Whether the series has listed all replicas by the end of this report.
+    pub is_complete: bool,
+    /// The online log directories whose space is known.
+    pub directories: Vec<DirectoryLoad>,
+    /// The fenced brokers that have fetched from this one since its previous report.
+    pub fenced_fetchers: Vec<BrokerId>,
+    /// `None` stands for a replica that the broker no longer has.
+    pub replicas: Vec<(PartitionId, Option<ReplicaLoad>)>,
+}
+
+#[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
+pub struct DirectoryLoad {
+    pub id: Uuid,
+    /// The used and the available bytes of the file system, as `df` counts them: blocks reserved for root are in neither.
+    pub used_bytes: u64,
+    pub free_bytes: u64,
+    /// Directories of one broker that have the same number share a file system.
+    pub file_system: u16,
+    /// Whether the directory is neither cordoned nor on a failing disk.
+    pub takes_replicas: bool,
+}
+
+#[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
+pub struct ReplicaLoad {
+    /// For a replica that a reassignment adds, this is what has been copied so far.
+    pub size_bytes: u64,
+    /// Only a leader measures rates, and it needs a few seconds for the first.
+    pub rates: Option<Rates>,
+}
+
+/// Moving averages of the bytes per second that clients write and read. Replication is not included.
+#[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
+pub struct Rates {
+    pub write: u64,
+    pub read: u64,
+}
+
+/// The controller's response to a report. Controllers of Kafka and of older releases send none.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum LoadReceipt {
+    Accepted,
+    /// The controller lacks an earlier report of the series, so the broker must begin a new one.
+    SendAll,
+}
+
+const REMOVED: i8 = 0;
+const WITH_SIZE: i8 = 1;
+const WITH_RATES: i8 = 2;
+
+impl LoadReport {
+    pub fn add_to(&self, fields: &mut Vec<TaggedField>) {
+        tagged_fields::set(fields, LOAD_REPORT, |to| {
+            write_amount(to, self.sequence);
+            to.bool(self.is_first);
+            to.bool(self.is_complete);
+            to.unsigned_varint(self.directories.len() as u32);
+            self.directories.iter().for_each(|directory| directory.write(to));
+            to.unsigned_varint(self.fenced_fetchers.len() as u32);
+            self.fenced_fetchers.iter().for_each(|broker| to.i32(broker.0));
+            to.unsigned_varint(self.replicas.len() as u32);
+            self.replicas.iter().for_each(|(id, load)| write_replica(to, *id, *load));
+        });
+    }
+
+    pub fn from_fields(fields: &[TaggedField]) -> Option<LoadReport> {
+        tagged_fields::read(fields, LOAD_REPORT, |from| LoadReport {
+            sequence: read_amount(from),
+            is_first: from.bool(),
+            is_complete: from.bool(),
+            directories: tagged_fields::list(from, DIRECTORIES_MAX, DirectoryLoad::read),
+            fenced_fetchers: tagged_fields::list(from, FETCHERS_MAX, |from| BrokerId(from.i32())),
+            replicas: tagged_fields::list(from, REPLICAS_MAX, read_replica),
+        })
+    }
+}
+
+impl DirectoryLoad {
+    fn write(&self, to: &mut Writer<'_>) {
+        to.uuid(&self.id);
+        write_amount(to, self.used_bytes);
+        write_amount(to, self.free_bytes);
+        to.u16(self.file_system);
+        to.bool(self.takes_replicas);
+    }
+
+    fn read(from: &mut Reader<'_>) -> Self {
+        let (id, used_bytes, free_bytes) = (from.uuid(), read_amount(from), read_amount(from));
+        Self { id, used_bytes, free_bytes, file_system: from.u16(), takes_replicas: from.bool() }
+    }
+}
+
+impl LoadReceipt {
+    pub fn add_to(self, fields: &mut Vec<TaggedField>) {
+        tagged_fields::set(fields, LOAD_REPORT, |to| to.bool(self == Self::SendAll));
+    }
+
+    pub fn from_fields(fields: &[TaggedField]) -> Option<LoadReceipt> {
+        tagged_fields::read(fields, LOAD_REPORT, |from| if from.bool() { Self::SendAll } else { Self::Accepted })
+    }
+}
+
+fn write_replica(to: &mut Writer<'_>, (topic, index): PartitionId, load: Option<ReplicaLoad>) {
+    to.uuid(&Uuid(topic.0));
+    to.i32(index);
+    let Some(load) = load else { return to.i8(REMOVED) };
+    to.i8(if load.rates.is_some() { WITH_RATES } else { WITH_SIZE });
+    write_amount(to, load.size_bytes);
+    if let Some(rates) = load.rates {
+        write_amount(to, rates.write);
+        write_amount(to, rates.read);
+    }
+}
+
+fn read_replica(from: &mut Reader<'_>) -> (PartitionId, Option<ReplicaLoad>) {
+    let (id, kind) = ((TopicId(from.uuid().0), from.i32()), from.i8());
+    let load = (kind != REMOVED).then(|| ReplicaLoad {
+        size_bytes: read_amount(from),
+        rates: (kind == WITH_RATES).then(|| Rates { write: read_amount(from), read: read_amount(from) }),
+    });
+    (id, load)
+}
+
+fn write_amount(to: &mut Writer<'_>, amount: u64) {
+    to.i64(i64::try_from(amount).unwrap_or(i64::MAX));
+}
+
+fn read_amount(from: &mut Reader<'_>) -> u64 {
+    u64::try_from(from.i64()).unwrap_or(0)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const LEADER: ReplicaLoad = ReplicaLoad { size_bytes: 5 << 40, rates: Some(Rates { write: 7, read: 9 }) };
+
+    #[test]
+    fn a_report_is_read_as_it_was_written_and_a_truncated_one_is_absent() {
+        let topic = TopicId([3; 16]);
+        let directory =
+            DirectoryLoad { id: Uuid([1; 16]), used_bytes: 2, free_bytes: 3, file_system: 4, takes_replicas: true };
+        let follower = ReplicaLoad { rates: None, ..LEADER };
+        let report = LoadReport {
+            sequence: 12,
+            is_first: false,
+            is_complete: true,
+            directories: vec![directory],
+            fenced_fetchers: vec![BrokerId(5)],
+            replicas: vec![((topic, 0), Some(LEADER)), ((topic, 1), None), ((topic, 2), Some(follower))],
+        };
+        let mut fields = Vec::new();
+        report.add_to(&mut fields);
+        assert_eq!(LoadReport::from_fields(&fields), Some(report));
+        for length in 0..fields[0].value.len() {
+            let truncated = TaggedField { tag: LOAD_REPORT, value: fields[0].value.slice(..length) };
+            assert_eq!(LoadReport::from_fields(&[truncated]), None);
+        }
+    }
+
+    #[test]
+    fn the_largest_report_has_at_most_64_kib_and_a_larger_one_is_refused() {
+        let mut report = LoadReport {
+            directories: vec![DirectoryLoad::default(); DIRECTORIES_MAX],
+            fenced_fetchers: vec![BrokerId(1); FETCHERS_MAX],
+            replicas: vec![((TopicId([3; 16]), 0), Some(LEADER)); REPLICAS_MAX],
+            ..Default::default()
+        };
+        let mut fields = Vec::new();
+        report.add_to(&mut fields);
+        assert!(fields[0].value.len() <= 64 << 10);
+        assert_eq!(LoadReport::from_fields(&fields).as_ref(), Some(&report));
+        report.replicas.push(report.replicas[0]);
+        report.add_to(&mut fields);
+        assert_eq!(LoadReport::from_fields(&fields), None);
+    }
+}
