@@ -10,6 +10,11 @@ use crate::plan::{Blocked, Move};
 
 /// The tag of the field, in requests and responses.
 pub const TAG: u32 = 0x0774_6c71;
+/// An empty field with this tag marks an AlterPartitionReassignments request whose replicas a command has chosen, and
+/// not its user. Such a request pins no partition.
+pub const PLANNED_TAG: u32 = 0x0774_6c7f;
+/// The longest JSON of a request. It holds 10,000 assignments with topic names of the greatest length.
+pub const REQUEST_BYTES_MAX: usize = 4 * 1024 * 1024;
 
 #[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
 #[serde(rename_all = "kebab-case")]

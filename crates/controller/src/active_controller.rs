@@ -14,7 +14,7 @@ use record::{LeaderEpoch, Offset};
 use crate::bootstrap::activation_records;
 use crate::broker_sessions::BrokerSessions;
 use crate::controller_handle::ControllerMetrics;
-use crate::controller_result::{Decision, ImageDraft, RECORDS_MAX, SoftStateUpdate};
+use crate::controller_result::{Decision, ImageDraft, SoftStateUpdate, batch_lengths};
 use crate::controller_state::{ControllerState, note_registration};
 use crate::metadata_loader::MetadataLoader;
 use crate::metadata_log_interface::{MetadataLog, ProposeError};
@@ -189,7 +189,8 @@ impl ActiveController {
         let mut written = 0;
         let mut refused = None;
         // Only fencing or removing a broker can exceed one batch. Each of those records is valid on its own.
-        for batch in values.chunks(RECORDS_MAX) {
+        for length in batch_lengths(&records) {
+            let batch = &values[written..written + length];
             refused = self.log.propose(self.epoch, self.state.next_offset, batch.to_vec()).err();
             if refused.is_some() {
                 break;

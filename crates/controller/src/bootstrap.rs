@@ -1,7 +1,7 @@
 //! The records that a controller writes on activation (`ActivationRecordsGenerator`). They bootstrap the feature levels
 //! of an empty log, and abort a metadata transaction that an earlier controller left open.
 
-use metadata::{MetadataVersion, Resource};
+use metadata::{MetadataVersion, OperationState, Resource};
 use protocol::MetadataRecord;
 use protocol::abort_transaction_record::AbortTransactionRecord;
 use protocol::begin_transaction_record::BeginTransactionRecord;
@@ -12,7 +12,7 @@ use protocol::feature_level_record::FeatureLevelRecord;
 use crate::controller_result::ImageDraft;
 use crate::controller_state::{ControllerState, ELIGIBLE_LEADER_REPLICAS};
 use crate::features::MIN_ISR;
-use crate::scram_decoy_secret;
+use crate::{pinned_partitions, scram_decoy_secret};
 
 /// The feature levels that a new cluster finalizes if the administrator has chosen none.
 const FEATURES: [(&str, i16); 6] = [
@@ -34,6 +34,7 @@ pub fn activation_records(state: &ControllerState, has_open_transaction: bool) -
         // A Kafka controller or an older release may have written SCRAM credentials without the secret from which fake
         // salts for unknown users are derived.
         scram_decoy_secret::add_if_missing(state, &mut draft);
+        pinned_partitions::unpin_deleted_topics(state, &mut draft);
         return draft;
     }
     let mut first = state.options.bootstrap_records.clone();
@@ -60,6 +61,8 @@ pub fn activation_records(state: &ControllerState, has_open_transaction: bool) -
             ..Default::default()
         });
     }
+    // Only a new cluster gets here: a migrated log and a recovered quorum begin with their feature levels.
+    draft.push(OperationState::created_record());
     scram_decoy_secret::add_if_missing(state, &mut draft);
     if is_whole {
         draft.push(EndTransactionRecord::default());

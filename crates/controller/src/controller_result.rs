@@ -1,7 +1,7 @@
 //! The result of a controller operation, like Kafka's `ControllerResult`: the records to write, the image with them
 //! applied, and the response. Computing it has no side effects.
 
-use metadata::{Delta, Image, ReplayError};
+use metadata::{Delta, Image, ReplayError, operation_state};
 use protocol::MetadataRecord;
 use record::BrokerId;
 
@@ -29,6 +29,8 @@ impl<A> Decision<A> {
 pub struct ImageDraft {
     image: Image,
     records: Vec<MetadataRecord>,
+    /// How many of the records count against the limit of a request.
+    counted: usize,
     fault: Option<ReplayError>,
 }
 
@@ -58,12 +60,13 @@ impl ImageDraft {
         if let Err(fault) = applied {
             self.fault.get_or_insert(fault);
         }
+        self.counted += usize::from(is_counted(&record));
         self.records.push(record);
     }
 
     /// Whether one request may write this many more records (`BoundedList`).
     pub fn has_capacity_for(&self, records: usize) -> bool {
-        self.records.len() + records <= RECORDS_MAX
+        self.counted + records <= RECORDS_MAX
     }
 
     /// Returns the records and the resulting image. An error is a bug in the controller: such records must never be
@@ -71,6 +74,26 @@ impl ImageDraft {
     pub fn finish(self) -> Result<(Vec<MetadataRecord>, Image), ReplayError> {
         self.fault.map_or(Ok((self.records, self.image)), Err)
     }
+}
+
+/// Whether a record counts against [`RECORDS_MAX`]. Entries of the operation state do not, since Kafka has none: a
+/// request that Kafka accepts must fit, and its entries must be in the same batch as its changes.
+fn is_counted(record: &MetadataRecord) -> bool {
+    !matches!(record, MetadataRecord::Config(config) if config.name.starts_with(operation_state::PREFIX))
+}
+
+/// Splits the records of an operation into batches. Each entry of the operation state stays with the record before it.
+pub fn batch_lengths(records: &[MetadataRecord]) -> Vec<usize> {
+    let (mut lengths, mut counted) = (vec![0], 0);
+    for record in records {
+        if is_counted(record) && counted == RECORDS_MAX {
+            lengths.push(0);
+            counted = 0;
+        }
+        counted += usize::from(is_counted(record));
+        *lengths.last_mut().expect("the list begins with one length") += 1;
+    }
+    lengths
 }
 
 /// The error for a request that needs too many records (`BoundedListTooLongException`).

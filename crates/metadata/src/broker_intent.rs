@@ -1,5 +1,6 @@
 //! What operators have asked of single brokers, as entries of the [`OperationState`].
 
+use protocol::Uuid;
 use protocol::config_record::ConfigRecord;
 use record::BrokerId;
 
@@ -7,6 +8,7 @@ use crate::OperationState;
 
 const DRAIN: &str = "drain.";
 const MAINTENANCE: &str = "maintenance";
+const RETURNING: &str = "returning.";
 
 /// A broker that gives all of its replicas away, and gets no new ones.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -16,12 +18,15 @@ pub enum Drain {
     Remove,
 }
 
-/// The cluster's one permission to stop a broker.
+/// The cluster's one permission to stop a node.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct MaintenanceLease {
+    /// The node, which may also be only a controller.
     pub broker: BrokerId,
-    /// The broker's epoch when the lease was granted. A higher one shows that the broker has restarted since.
+    /// The broker's epoch when the lease was granted, or -1. A higher one shows that the broker has restarted since.
     pub broker_epoch: i64,
+    /// The incarnation id of the node's controller at the grant, or zero. It shows a restart of a node without a broker.
+    pub controller_incarnation: Uuid,
     /// The metadata offset of the grant or of its last renewal.
     pub granted_at_offset: i64,
 }
@@ -41,7 +46,17 @@ impl OperationState {
             broker: BrokerId(numbers.next()?.parse().ok()?),
             broker_epoch: numbers.next()?.parse().ok()?,
             granted_at_offset: numbers.next()?.parse().ok()?,
+            controller_incarnation: Uuid(numbers.next().unwrap_or("0").parse::<u128>().ok()?.to_be_bytes()),
         })
+    }
+
+    /// The brokers whose maintenance is over, and which are getting their leaderships back.
+    pub fn returning(&self) -> impl Iterator<Item = BrokerId> {
+        self.with_prefix(RETURNING).filter_map(|(id, _)| id.parse().ok().map(BrokerId))
+    }
+
+    pub fn returning_record(broker: BrokerId, is_returning: bool) -> ConfigRecord {
+        OperationState::record(&format!("{RETURNING}{broker}"), is_returning.then_some("true"))
     }
 }
 
@@ -58,7 +73,10 @@ impl Drain {
 
 impl MaintenanceLease {
     pub fn record(lease: Option<MaintenanceLease>) -> ConfigRecord {
-        let value = lease.map(|lease| format!("{},{},{}", lease.broker, lease.broker_epoch, lease.granted_at_offset));
+        let value = lease.map(|lease| {
+            let incarnation = u128::from_be_bytes(lease.controller_incarnation.0);
+            format!("{},{},{},{incarnation}", lease.broker, lease.broker_epoch, lease.granted_at_offset)
+        });
         OperationState::record(MAINTENANCE, value.as_deref())
     }
 }

@@ -10,7 +10,7 @@ use record::BrokerId;
 
 use crate::copy_on_write_map::PersistentMap;
 use crate::tagged_fields::{self, HAS_LOST_RECORDS};
-use crate::{JournalPositions, MetadataVersion, replica_log_comparison};
+use crate::{JournalPositions, MetadataVersion, ottla_version};
 
 /// Kafka's `BrokerRegistration`.
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -52,7 +52,7 @@ impl Broker {
 
     /// Whether the broker reports the state of its logs for leaderless partitions. Kafka and older releases do not.
     pub fn reports_logs(&self) -> bool {
-        self.features.contains_key(replica_log_comparison::FEATURE)
+        self.features.contains_key(ottla_version::FEATURE)
     }
 
     /// Whether a replica in this directory can be served (`BrokerRegistration.hasOnlineDir`).

@@ -13,6 +13,7 @@ use crate::{PersistentMap, Resource};
 pub const PREFIX: &str = "ottla.state.";
 /// The longest value that a ConfigRecord can hold.
 pub const VALUE_BYTES_MAX: usize = i16::MAX as usize;
+const CREATED: &str = "created";
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct OperationState(PersistentMap<String, Arc<str>>);
@@ -30,6 +31,17 @@ impl OperationState {
     /// Builds the record that sets or deletes an entry.
     pub fn record(key: &str, value: Option<&str>) -> ConfigRecord {
         config_record(&Resource::BrokerDefault, None, &format!("{PREFIX}{key}"), value)
+    }
+
+    /// Whether a release with balancing has created the cluster. If not, its replicas may have been assigned explicitly
+    /// without being pinned.
+    pub fn is_created_with_balancing(&self) -> bool {
+        self.get(CREATED).is_some()
+    }
+
+    /// Builds the record for a new cluster's bootstrap. Its value is the highest level of `ottla.version`.
+    pub fn created_record() -> ConfigRecord {
+        Self::record(CREATED, Some(&crate::ottla_version::LEVELS.end().to_string()))
     }
 
     pub(crate) fn iter_from<'a>(&'a self, from: &str) -> impl Iterator<Item = (&'a str, &'a str)> + use<'a> {

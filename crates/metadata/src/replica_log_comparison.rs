@@ -1,8 +1,6 @@
 //! Brokers' reports on their logs of leaderless partitions, and the comparison of two such logs for a leader election,
 //! as proposed in KIP-966. The reports are a tagged field of BrokerHeartbeat, which Kafka's controllers skip.
 
-use std::ops::RangeInclusive;
-
 use protocol::broker_heartbeat_request::BrokerHeartbeatRequest;
 use protocol::{Reader, Uuid, Writer};
 use record::{LeaderEpoch, Offset, TopicId};
@@ -10,9 +8,6 @@ use record::{LeaderEpoch, Offset, TopicId};
 use crate::PartitionId;
 use crate::tagged_fields::{self, LOG_REPORTS};
 
-/// The feature by which a broker's registration announces that it sends log reports. It is never finalized.
-pub const FEATURE: &str = "ottla.version";
-pub const FEATURE_LEVELS: RangeInclusive<i16> = 0..=1;
 /// The maximum number of log reports in one BrokerHeartbeat.
 pub const REPORTS_MAX: usize = 5_000;
 /// The maximum number of leader epoch entries in one log report.

@@ -1,10 +1,11 @@
 //! Changes the replication factor of topics, with AlterPartitionReassignments. Replicas that remain do not move.
 use std::collections::BTreeMap;
 
-use protocol::ErrorCode;
+use balancer::admin_messages::PLANNED_TAG;
 use protocol::alter_partition_reassignments_request::{
     AlterPartitionReassignmentsRequest, ReassignablePartition, ReassignableTopic,
 };
+use protocol::{ErrorCode, TaggedField};
 use serde::Serialize;
 
 use super::PartialResult;
@@ -55,7 +56,9 @@ pub async fn start(session: &Session, plan: &[Reassignment]) -> Result<Vec<Error
         ReassignableTopic { name: of_topic[0].topic.clone(), partitions, ..Default::default() }
     });
     let (topics, timeout_ms) = (topics.collect(), session.timeout_ms());
-    let request = AlterPartitionReassignmentsRequest { topics, timeout_ms, ..Default::default() };
+    let unknown_tagged_fields = vec![TaggedField { tag: PLANNED_TAG, value: Default::default() }];
+    let request =
+        AlterPartitionReassignmentsRequest { topics, timeout_ms, unknown_tagged_fields, ..Default::default() };
     let response = session.call_controller(&request, 0..=1, |response| response.error_code).await?;
     Error::check("the cluster", response.error_code, response.error_message.as_deref())?;
     let mut errors = Vec::new();

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use metadata::replica_log_comparison;
+use metadata::ottla_version;
 use metadata::{Broker, Endpoint, LastRun, MetadataVersion, directory_id};
 use protocol::ErrorCode;
 use protocol::broker_registration_request::BrokerRegistrationRequest;
@@ -46,7 +46,7 @@ pub fn register(
     let mut has_lost_records = same.is_some_and(|same| same.has_lost_records);
     if same.is_none() && !has(Mutant::KeepLeadershipOverRestart) {
         let shutdown = known.map_or(ShutdownKind::Unclean, |known| judge_last_run(known, &LastRun::of(request)));
-        let reports_logs = request.features.iter().any(|feature| feature.name == replica_log_comparison::FEATURE);
+        let reports_logs = request.features.iter().any(|feature| feature.name == ottla_version::FEATURE);
         has_lost_records = shutdown == ShutdownKind::Unclean && !state.is_elr_enabled() && reports_logs;
         leave(state, &mut draft, id, if state.is_elr_enabled() { shutdown } else { ShutdownKind::Clean }, |_| true);
     }

@@ -14,9 +14,8 @@ use protocol::{ErrorCode, HashOrder};
 use record::BrokerId;
 
 use super::alter_config_ops::{Operation, changed_list};
-use super::{altered, incrementally_altered, repeated};
+use super::{altered, check_config_name, incrementally_altered, repeated};
 use crate::api_error::ApiError;
-use crate::scram_decoy_secret;
 use crate::startup_config::CheckBroker;
 
 /// Validates config changes on the broker that received the request.
@@ -124,9 +123,8 @@ impl BrokerValidator<'_> {
     fn check_broker(&self, resource: &Resource, configs: &[RequestedConfig<'_>]) -> Result<(), ApiError> {
         let mut changes: BTreeMap<&str, Option<String>> = BTreeMap::new();
         for (name, operation, value) in configs {
-            // The name of the secret for fake SCRAM salts is refused on the broker too, since a Kafka controller would
-            // accept it.
-            scram_decoy_secret::check_config_name(name)?;
+            // Reserved names are refused on the broker too, since a Kafka controller would accept them.
+            check_config_name(name)?;
             let Some(operation) = Operation::of(*operation) else {
                 return Err(invalid(format!("Unknown operations type {operation}")));
             };

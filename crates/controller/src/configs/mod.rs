@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use metadata::configs::{check_client_metrics, check_group, check_topic};
 use metadata::ottla_configs::config_record;
-use metadata::{Overrides, Resource};
+use metadata::{Overrides, Resource, operation_state};
 use protocol::alter_configs_request::AlterConfigsRequest;
 use protocol::alter_configs_response::{AlterConfigsResourceResponse as Altered, AlterConfigsResponse};
 use protocol::clear_elr_record::ClearElrRecord;
@@ -157,7 +157,9 @@ pub fn alter_legacy(
                 wanted.configs.iter().map(|config| (config.name.clone(), config.value.clone())).collect();
             let present = state.image.configs.of(&resource).into_iter().flat_map(Overrides::iter);
             let dropped = present.map(|(name, _)| name.to_owned()).filter(|name| !changes.contains_key(name));
-            let dropped: Vec<String> = dropped.collect();
+            // Tools that predate IncrementalAlterConfigs send only the keys they know, and must not switch healing on or off.
+            let is_broker = wanted.resource_type == Resource::BROKER_TYPE;
+            let dropped: Vec<String> = dropped.filter(|name| !(is_broker && name.starts_with("ottla."))).collect();
             updater.alter(&resource, changes, &dropped)
         });
         responses.push(altered(wanted.resource_type, &wanted.resource_name, outcome));
@@ -186,6 +188,18 @@ fn resource_of(key: (i8, &str), repeated: &BTreeSet<(i8, &str)>) -> Result<Resou
         (other, name) => Resource::of(other, name)
             .ok_or_else(|| ApiError::new(ErrorCode::UnsupportedVersion, format!("Unknown resource type {other}."))),
     }
+}
+
+/// Refuses the names under which the controller stores its own state.
+fn check_config_name(name: &str) -> Result<(), ApiError> {
+    if name.starts_with(operation_state::PREFIX) {
+        let text = format!(
+            "{name} is not a configuration: the controller stores its state under this name. Use `ottla broker`, \
+             `ottla cluster balance` or `ottla partition`."
+        );
+        return Err(ApiError::new(ErrorCode::InvalidConfig, text));
+    }
+    scram_decoy_secret::check_config_name(name)
 }
 
 struct ConfigUpdater<'m> {
@@ -238,7 +252,7 @@ impl ConfigUpdater<'_> {
         value: Option<&str>,
     ) -> Result<(), ApiError> {
         let invalid = |text: &str| Err(ApiError::new(ErrorCode::InvalidConfig, text));
-        scram_decoy_secret::check_config_name(name)?;
+        check_config_name(name)?;
         let is_elr_enabled = self.state.is_elr_enabled();
         match (resource, name, value) {
             (Resource::Broker(_), MIN_ISR, _) if is_elr_enabled => {

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use balancer::admin_messages::PLANNED_TAG;
 use metadata::{Partition, PartitionId, Replicas, Topic};
 use protocol::ErrorCode;
 use protocol::alter_partition_reassignments_request::{AlterPartitionReassignmentsRequest, ReassignablePartition};
@@ -20,6 +21,7 @@ use super::{PartitionUpdater, can_lead};
 use crate::api_error::ApiError;
 use crate::controller_result::{Decision, ImageDraft, too_many_records};
 use crate::controller_state::ControllerState;
+use crate::pinned_partitions::{PinChange, PinChanges};
 use crate::topics::check_assignment;
 
 pub fn reassign_refused(
@@ -43,8 +45,13 @@ pub fn reassign(
     request: &AlterPartitionReassignmentsRequest,
 ) -> Decision<AlterPartitionReassignmentsResponse> {
     let may_change_factor = request.allow_replication_factor_change;
-    let mut reassigning =
-        Reassigner { updater: PartitionUpdater::new(state, None), draft: ImageDraft::of(&state.image) };
+    let is_planned = request.unknown_tagged_fields.iter().any(|field| field.tag == PLANNED_TAG);
+    let mut reassigning = Reassigner {
+        updater: PartitionUpdater::new(state, None),
+        draft: ImageDraft::of(&state.image),
+        pins: PinChanges::default(),
+        pin_change: if is_planned { PinChange::Planned } else { PinChange::Assigned },
+    };
     let responses = request.topics.iter().map(|topic| ReassignableTopicResponse {
         name: topic.name.clone(),
         partitions: topic
@@ -61,6 +68,7 @@ pub fn reassign(
         responses: responses.collect(),
         ..Default::default()
     };
+    reassigning.pins.write(state, &mut reassigning.draft);
     Decision { draft: reassigning.draft, response, note: None }
 }
 
@@ -77,6 +85,9 @@ fn response(index: i32, outcome: Result<(), ApiError>) -> ReassignablePartitionR
 struct Reassigner<'m> {
     updater: PartitionUpdater<'m>,
     draft: ImageDraft,
+    pins: PinChanges,
+    /// What a reassignment of this request means for the partition's pin.
+    pin_change: PinChange,
 }
 
 impl Reassigner<'_> {
@@ -93,7 +104,10 @@ impl Reassigner<'_> {
         match &wanted.replicas {
             None => self.cancel(&topic, index, partition),
             Some(target) => self.begin((topic.id, index), partition, target, may_change_factor),
-        }
+        }?;
+        self.pins
+            .note((topic.id, index), if wanted.replicas.is_some() { self.pin_change } else { PinChange::Cancelled });
+        Ok(())
     }
 
     fn begin(

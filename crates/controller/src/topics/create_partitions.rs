@@ -6,13 +6,14 @@ use protocol::ErrorCode;
 use protocol::create_partitions_request::{CreatePartitionsRequest, CreatePartitionsTopic};
 use protocol::create_partitions_response::{CreatePartitionsResponse, CreatePartitionsTopicResult};
 use protocol::partition_record::PartitionRecord;
+use record::TopicId;
 
 use super::{assigned, check_assignment, new_partition};
 use crate::api_error::ApiError;
 use crate::controller_result::{Decision, ImageDraft, RECORDS_MAX};
 use crate::controller_state::ControllerState;
 use crate::mutation_quota::MutationQuota;
-use crate::replica_placement;
+use crate::{pinned_partitions, replica_placement};
 
 pub fn create_partitions_refused(request: &CreatePartitionsRequest, code: ErrorCode) -> CreatePartitionsResponse {
     refused(request, &code.into())
@@ -56,7 +57,11 @@ pub fn create_partitions(
     for topic in single() {
         let outcome = grow(state, topic).and_then(|grown| {
             quota.take(grown.len())?;
+            let first = grown.first().map(|record| (TopicId(record.topic_id.0), record.partition_id));
             grown.into_iter().for_each(|record| draft.push(record));
+            if let Some((id, first)) = first.filter(|_| topic.assignments.is_some()) {
+                pinned_partitions::pin_new(&mut draft, id, first..topic.count);
+            }
             Ok(())
         });
         results.push(result(&topic.name, outcome));

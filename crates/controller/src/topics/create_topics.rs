@@ -9,14 +9,14 @@ use protocol::create_topics_request::{CreatableTopic, CreateTopicsRequest};
 use protocol::create_topics_response::{CreatableTopicResult, CreateTopicsResponse};
 use protocol::topic_record::TopicRecord;
 use protocol::{ErrorCode, MetadataRecord, Uuid};
-use record::BrokerId;
+use record::{BrokerId, TopicId};
 
 use super::{assigned, check_assignment, check_topic_name, new_partition};
 use crate::api_error::ApiError;
 use crate::controller_result::{Decision, ImageDraft, RECORDS_MAX, too_many_records};
 use crate::controller_state::ControllerState;
 use crate::mutation_quota::MutationQuota;
-use crate::replica_placement;
+use crate::{pinned_partitions, replica_placement};
 
 /// The name of KRaft's own log, which no topic may have.
 const CLUSTER_METADATA_TOPIC: &str = "__cluster_metadata";
@@ -70,6 +70,9 @@ pub fn create(
                     return Decision::nothing(refused(request, &too_many_records()));
                 }
                 new.into_iter().for_each(|record| draft.push(record));
+                if !topic.assignments.is_empty() {
+                    pinned_partitions::pin_new(&mut draft, TopicId(result.topic_id.0), 0..result.num_partitions);
+                }
                 result
             }
             Err(error) => failed(&topic.name, error),

@@ -14,6 +14,7 @@ use crate::api_error::ApiError;
 use crate::controller_result::{Decision, ImageDraft, too_many_records};
 use crate::controller_state::ControllerState;
 use crate::mutation_quota::MutationQuota;
+use crate::pinned_partitions;
 
 /// Converts the topic names of a request before version 6 to the layout of version 6.
 pub fn delete_by_name(names: impl IntoIterator<Item = String>) -> Vec<DeleteTopicState> {
@@ -105,6 +106,7 @@ fn remove(state: &ControllerState, draft: &mut ImageDraft, id: TopicId, name: &s
         return Err(too_many_records());
     }
     own.into_iter().for_each(|name| draft.push(config_record(&resource, Some(id), name, None)));
+    pinned_partitions::unpin_topic(draft, id);
     draft.push(RemoveTopicRecord { topic_id: Uuid(id.0), ..Default::default() });
     Ok(())
 }

@@ -9,7 +9,7 @@ use broker::features::FEATURES;
 use broker::logging_rate_limit::LogLimit;
 use controller::ControllerHandle;
 use env::Env;
-use metadata::MetadataVersion;
+use metadata::{MetadataVersion, ottla_version};
 use node_config::Config;
 use protocol::broker_registration_request::{self, BrokerRegistrationRequest};
 use protocol::controller_registration_request::{ControllerRegistrationRequest, Feature, Listener};
@@ -41,11 +41,12 @@ pub(crate) fn controller_request(
         max_supported_version: *feature.versions.end(),
         ..Default::default()
     };
+    let release = broker::features::Feature { name: ottla_version::FEATURE, versions: ottla_version::LEVELS };
     ControllerRegistrationRequest {
         controller_id: config.node_id,
         incarnation_id: Uuid(random_id(env)),
         listeners: endpoints.into_iter().map(listener).collect(),
-        features: FEATURES.iter().map(feature).collect(),
+        features: FEATURES.iter().chain([&release]).map(feature).collect(),
         ..Default::default()
     }
 }

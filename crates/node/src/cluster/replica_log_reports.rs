@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use env::{Env, Instant};
+use metadata::ottla_version;
 use metadata::replica_log_comparison::{self, REPORTS_MAX};
 use metadata::{JournalPositions, LastRun, PartitionId};
 use parking_lot::Mutex;
@@ -50,9 +51,9 @@ impl LogReports {
         }
         last_run.add_to(registration);
         registration.features.push(Feature {
-            name: replica_log_comparison::FEATURE.to_owned(),
-            min_supported_version: *replica_log_comparison::FEATURE_LEVELS.start(),
-            max_supported_version: *replica_log_comparison::FEATURE_LEVELS.end(),
+            name: ottla_version::FEATURE.to_owned(),
+            min_supported_version: *ottla_version::LEVELS.start(),
+            max_supported_version: *ottla_version::LEVELS.end(),
             ..Default::default()
         });
         let sent = ReportProgress { noted, positions_due: env.clock.now(), cursor: None };

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use metadata::replica_log_comparison::{self, FEATURE};
+use metadata::ottla_version::FEATURE;
+use metadata::replica_log_comparison;
 use metadata::{JournalPositions, LastRun};
 use protocol::broker_heartbeat_request::BrokerHeartbeatRequest;
 use protocol::broker_registration_request::Feature;

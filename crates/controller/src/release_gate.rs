@@ -1,0 +1,31 @@
+//! Keeps healing, balancing and their commands off while a node runs Kafka or an older release. Such a broker reports no
+//! load, and such a controller would ignore drains and the maintenance lease once it is elected.
+
+use record::BrokerId;
+
+use crate::controller_state::ControllerState;
+
+/// The brokers, fenced or not, and the voters that run Kafka or an older release, ordered by id.
+pub fn older_nodes(state: &ControllerState) -> Vec<BrokerId> {
+    // This controller needs no registration to know its own release, and has none if it has no listener.
+    let other_voters = state.quorum.voters.iter().copied().filter(|id| *id != state.options.node_id);
+    state.image.nodes_without_balancing(other_voters)
+}
+
+/// Returns the reason, with the remedy, if a node runs Kafka or an older release. Brokers that are being drained do not
+/// count, nor do those in `leaving`, since that is how an operator gets rid of them.
+pub fn check(state: &ControllerState, leaving: &[BrokerId]) -> Result<(), String> {
+    let mut nodes = older_nodes(state);
+    nodes.retain(|id| !leaving.contains(id) && state.image.operations.drain_of(*id).is_none());
+    let ids: Vec<String> = nodes.iter().map(BrokerId::to_string).collect();
+    match &ids[..] {
+        [] => Ok(()),
+        [id] => Err(format!(
+            "Node {id} runs Kafka or an older release of Ottla. Upgrade it, or remove it with `ottla broker remove {id}`."
+        )),
+        ids => Err(format!(
+            "Nodes {} run Kafka or an older release of Ottla. Upgrade them, or remove them with `ottla broker remove`.",
+            ids.join(", ")
+        )),
+    }
+}
