@@ -7,5 +7,6 @@ mod disk_conformance;
 mod net_conformance;
 mod sim_disk;
 mod sim_faults;
+mod sim_limits;
 mod sim_world;
 mod spawn_conformance;

@@ -7,8 +7,9 @@ use std::sync::{Arc, Mutex};
 use std::task::{Poll, Waker};
 use std::time::Duration;
 
+use super::bandwidth::Bandwidth;
 use super::clock::Clock;
-use super::disk::{Call, Disk};
+use super::disk::{Call, Disk, PAGE};
 use super::event_queue::{Event, SimCore, lock};
 use super::net::{Link, Net, Side};
 use super::random::SeededRng;
@@ -34,6 +35,9 @@ pub struct HostCore {
     sync_delay_ns: AtomicU64,
     /// The workers that are blocked on the frozen disk. `None` if the disk is not frozen.
     frozen: Mutex<Option<Vec<Arc<Thread>>>>,
+    disk_bandwidth: Bandwidth,
+    pub send_bandwidth: Bandwidth,
+    pub receive_bandwidth: Bandwidth,
     state: Mutex<HostState>,
 }
 
@@ -86,6 +90,9 @@ impl HostCore {
             disk_stalls_until: AtomicU64::new(0),
             sync_delay_ns: AtomicU64::new(0),
             frozen: Mutex::default(),
+            disk_bandwidth: Bandwidth::default(),
+            send_bandwidth: Bandwidth::default(),
+            receive_bandwidth: Bandwidth::default(),
             state: Mutex::new(state),
         })
     }
@@ -260,6 +267,17 @@ impl Host {
         self.core.sync_delay_ns.store(by.as_nanos() as u64, Ordering::Relaxed);
     }
 
+    /// From now on the writes and cold reads of all threads share this bandwidth, and a sync waits for those before it.
+    pub fn limit_disk(&self, bytes_per_second: u64) {
+        self.core.disk_bandwidth.limit(bytes_per_second);
+    }
+
+    /// From now on all connections to other hosts share this bandwidth, in each direction.
+    pub fn limit_network(&self, bytes_per_second: u64) {
+        self.core.send_bandwidth.limit(bytes_per_second);
+        self.core.receive_bandwidth.limit(bytes_per_second);
+    }
+
     /// Plans a power loss during a mutating disk call, after `operations` further calls have succeeded.
     pub fn power_loss_in(&self, operations: u64) {
         let disk = self.disk();
@@ -368,7 +386,12 @@ impl HostProcess {
             return 0;
         }
         let (core, settings) = (self.core(), &self.core().settings);
-        let mut busy_ns = work.written_bytes * 1000 / settings.write_bytes_per_us;
+        if work.writes + work.cold_reads + work.syncs == 0 {
+            return 0;
+        }
+        let shared_ns =
+            self.host.disk_bandwidth.transfer(core.now(), work.written_bytes + work.cold_reads * PAGE as u64);
+        let mut busy_ns = shared_ns.unwrap_or(work.written_bytes * 1000 / settings.write_bytes_per_us);
         if work.writes > 0 {
             busy_ns += core.span_ns(&settings.write_ns);
         }

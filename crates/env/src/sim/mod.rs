@@ -1,5 +1,6 @@
 //! The deterministic simulator: disks that lose unsynced data, a network with delays and partitions, clocks that jump,
 //! and a single thread that runs all nodes of a cluster. The same seed always produces the same run.
+mod bandwidth;
 mod clock;
 pub mod disk;
 mod event_queue;

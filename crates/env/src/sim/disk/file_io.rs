@@ -70,18 +70,18 @@ impl DiskState {
         len: usize,
         at: u64,
     ) -> io::Result<()> {
-        let (boot, wall_ms) = (self.boot, self.wall_ms);
+        let (boot, wall_ms, volume) = (self.boot, self.wall_ms, self.file(inode).volume);
         self.faults.heal(inode, at..at + len as u64);
         let mut end = at;
         let mut full = false;
         for (index, within, part) in split(at, len) {
             let before = self.file(inode).visible.page(index).cloned();
-            if before.is_none() && self.free_bytes() < PAGE as u64 {
+            if before.is_none() && self.volumes.space(volume).free_bytes < PAGE as u64 {
                 full = true;
                 break;
             }
             if before.is_none() {
-                self.used_bytes += PAGE as u64;
+                self.volumes.0[volume].used_bytes += PAGE as u64;
             }
             end = at + part.end as u64;
             let changed = sectors(&within);
@@ -109,7 +109,8 @@ impl DiskState {
             file.modified_ms = wall_ms;
             let gone = file.visible.set_len(len);
             file.cached.truncate(len.div_ceil(PAGE as u64));
-            state.used_bytes -= (gone * PAGE) as u64;
+            let volume = file.volume;
+            state.volumes.0[volume].used_bytes -= (gone * PAGE) as u64;
             state.push(path.clone(), Change::Length { inode, len });
             Ok(())
         })
@@ -221,13 +222,5 @@ impl DiskState {
 
     pub fn modified_ms(&self, inode: InodeId) -> i64 {
         self.file(inode).modified_ms
-    }
-
-    pub fn free_bytes(&self) -> u64 {
-        self.total_bytes.saturating_sub(self.used_bytes)
-    }
-
-    pub fn set_free_bytes(&mut self, free: u64) {
-        self.total_bytes = self.used_bytes + free;
     }
 }

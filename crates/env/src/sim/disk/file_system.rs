@@ -10,6 +10,7 @@ use super::faults::{Call, Faults};
 use super::pages::{Content, PAGE, Page, Sectors};
 use super::power_loss::{Fate, with_prerequisites};
 use super::record_durability_tracker::Marks;
+use super::volumes::{VolumeId, Volumes};
 use super::{DiskWork, Operation};
 use crate::disk::DirEntry;
 use crate::sim::SeededRng;
@@ -42,8 +43,7 @@ pub struct DiskState {
     links: BTreeMap<InodeId, u32>,
     /// Inodes without any directory entry that have not been freed yet. Open files stay until they are closed.
     nameless: Vec<InodeId>,
-    pub total_bytes: u64,
-    pub used_bytes: u64,
+    pub volumes: Volumes,
     /// The number of power losses so far. Each one invalidates the page cache.
     pub boot: u64,
 }
@@ -81,6 +81,7 @@ pub struct File {
     pub visible: Content,
     pub durable: Content,
     named: bool,
+    pub volume: VolumeId,
     pub modified_ms: i64,
     /// The value of `DiskState::boot` for which `cached` is valid. After a power loss nothing is cached.
     boot: u64,
@@ -148,8 +149,7 @@ impl DiskState {
             open: BTreeMap::new(),
             links: BTreeMap::from([(ROOT, 1)]), // The root directory is never freed.
             nameless: Vec::new(),
-            total_bytes: 1 << 40,
-            used_bytes: 0,
+            volumes: Volumes::default(),
             boot: 0,
         }
     }
@@ -163,7 +163,12 @@ impl DiskState {
         self.locks.clear();
         self.faults.clear_errors();
         self.sweep();
-        self.used_bytes = self.inodes.values().map(|inode| (inode.pages() * PAGE) as u64).sum();
+        self.volumes.0.iter_mut().for_each(|volume| volume.used_bytes = 0);
+        for inode in self.inodes.values() {
+            if let Inode::File(file) = &**inode {
+                self.volumes.0[file.volume].used_bytes += (file.visible.pages() * PAGE) as u64;
+            }
+        }
     }
 
     pub fn check_power(&self) -> io::Result<()> {
@@ -208,7 +213,8 @@ impl DiskState {
             state.faults.check(call, &text)?;
             let inode = state.next_inode;
             state.next_inode += 1;
-            let file = File { named: true, modified_ms: state.wall_ms, boot: state.boot, ..File::default() };
+            let volume = state.volumes.of(path);
+            let file = File { named: true, volume, modified_ms: state.wall_ms, boot: state.boot, ..File::default() };
             let new = if dir { Inode::Dir(Dir::default()) } else { Inode::File(file) };
             state.inodes.insert(inode, Arc::new(new));
             state.set_names(&text, vec![(parent, name, Some(inode))]);
@@ -238,6 +244,9 @@ impl DiskState {
             let inode = state.child(from_dir, &from_name)?;
             if components(to)?.starts_with(&components(from)?) && from != to {
                 return Err(errno(libc::EINVAL));
+            }
+            if !state.is_dir(inode) && state.file(inode).volume != state.volumes.of(to) {
+                return Err(errno(libc::EXDEV));
             }
             let replaced = state.dir(to_dir)?.visible.get(&to_name).copied();
             if replaced == Some(inode) {
@@ -364,7 +373,7 @@ impl DiskState {
             && !file.named
             && !self.open.contains_key(&inode)
         {
-            self.used_bytes -= (file.visible.pages() * PAGE) as u64;
+            self.volumes.0[file.volume].used_bytes -= (file.visible.pages() * PAGE) as u64;
             let Inode::File(file) = self.inode_mut(inode) else { unreachable!("looked at above") };
             file.visible = Content::default();
         }
@@ -583,15 +592,6 @@ impl Crash {
                 *skip -= u64::from(is_of_kind && !is_due);
                 is_due
             }
-        }
-    }
-}
-
-impl Inode {
-    fn pages(&self) -> usize {
-        match self {
-            Inode::Dir(_) => 0,
-            Inode::File(file) => file.visible.pages(),
         }
     }
 }

@@ -9,6 +9,7 @@ mod file_system;
 mod pages;
 mod power_loss;
 mod record_durability_tracker;
+mod volumes;
 
 use std::io::{self, IoSlice};
 use std::ops::Range;
@@ -262,7 +263,13 @@ impl Disk {
     }
 
     pub fn set_free_bytes(&self, free: u64) {
-        self.state().set_free_bytes(free);
+        self.state().volumes.set_free_bytes(free);
+    }
+
+    /// Makes the directory at this absolute path a file system of its own, or resizes it. Files of other programs take
+    /// `foreign_bytes` of it. Files that exist before the first call stay on the file system where they were created.
+    pub fn mount(&self, path: impl AsRef<Path>, total_bytes: u64, foreign_bytes: u64) {
+        self.state().volumes.mount(path.as_ref(), total_bytes, foreign_bytes);
     }
 
     /// Frees the disk's memory after the process has ended, since reference cycles may keep this handle alive.
@@ -341,7 +348,7 @@ impl crate::disk::Disk for Disk {
         let state = self.state();
         state.check_power()?;
         state.find(path)?;
-        Ok(Space { free_bytes: state.free_bytes(), total_bytes: state.total_bytes, file_system_id: 1 })
+        Ok(state.volumes.space(state.volumes.of(path)))
     }
 
     fn lock(&self, path: &Path, name: &str) -> io::Result<Box<dyn Lock>> {

@@ -99,6 +99,17 @@ impl Link {
         self.core().network.arrival(self.core(), Some(self.route(side)))
     }
 
+    /// Queues bytes of `side` at the network interfaces of both hosts, and returns how long the slower one takes.
+    fn transfer_ns(&self, side: Side, bytes: usize) -> u64 {
+        let (from, to) = (&self.boot(side).host, &self.boot(side.other()).host);
+        if from.id == to.id {
+            return 0;
+        }
+        let now = self.core().now();
+        let sent = from.send_bandwidth.transfer(now, bytes as u64);
+        sent.max(to.receive_bandwidth.transfer(now, bytes as u64)).unwrap_or(0)
+    }
+
     fn boot(&self, side: Side) -> &Arc<HostProcess> {
         &self.ends[side as usize].0
     }
@@ -239,7 +250,7 @@ impl Link {
             end.sent.extend(&part[..taken]);
             left -= taken;
         }
-        end.arrives_last = end.arrives_last.max(self.arrival(side));
+        end.arrives_last = end.arrives_last.max(self.arrival(side) + self.transfer_ns(side, bytes));
         end.in_flight.push_back((end.arrives_last, bytes));
         self.schedule_delivery(end, side);
         Poll::Ready(Ok(bytes))
