@@ -18,6 +18,7 @@ pub mod purgatory;
 pub mod replica_manager;
 mod stalled_followers;
 pub mod stray_logs;
+pub mod throttle;
 mod topic_config;
 pub mod topic_metrics;
 
