@@ -88,7 +88,7 @@ pub enum Reassignment {
 pub enum Mobility {
     #[default]
     Free,
-    /// It has moved recently, and does not move again only to even out the load.
+    /// It has moved recently, and does not move again only to even out the load, unless it goes to a new broker.
     RecentlyMoved,
     /// Its replicas were assigned explicitly, and move only to heal or to drain.
     Pinned,

@@ -5,3 +5,8 @@
 pub mod admin_messages;
 pub mod cluster_model;
 pub mod plan;
+pub mod planner;
+mod planted_bugs;
+
+#[cfg(feature = "mutants")]
+pub use crate::planted_bugs::{Mutant, plant};

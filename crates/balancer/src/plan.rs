@@ -29,6 +29,8 @@ pub struct Plan {
     /// The moves, the most urgent first. A partition has at most one.
     pub moves: Vec<Move>,
     pub blocked: Vec<Blocked>,
+    /// What the moves give up, in sentences.
+    pub warnings: Vec<String>,
 }
 
 /// A new assignment for one partition.

@@ -1,0 +1,127 @@
+//! The space in a broker's log directories while replicas are copied. A replica takes space at both ends of its move.
+
+use crate::cluster_model::{Broker, Directory, Partition};
+use crate::planted_bugs::{Mutant, has};
+
+/// A slow rate of copying, from which the time is estimated in which a moving partition grows.
+const COPY_BYTES_PER_SECOND: u64 = 16 << 20;
+/// Beyond this time, retention is assumed to delete as much as producers write.
+const GROWTH_SECONDS_MAX: u64 = 3600;
+/// How far the limits for incoming replicas are from the use at which a directory is relieved.
+const MARGIN_PERCENT: u8 = 5;
+
+/// The use to which a move may fill a directory, and to which a directory is relieved.
+pub fn fill_percent_max(disk_percent_max: u8) -> u8 {
+    if disk_percent_max >= 100 { 100 } else { disk_percent_max.saturating_sub(MARGIN_PERCENT) }
+}
+
+pub fn heal_percent_max(disk_percent_max: u8) -> u8 {
+    disk_percent_max.saturating_add(MARGIN_PERCENT).min(100)
+}
+
+/// The space that a new replica still needs, with what producers write while it is copied.
+pub fn bytes_needed(partition: &Partition, copied_bytes: u64) -> u64 {
+    let missing = partition.size_bytes.saturating_sub(copied_bytes);
+    let seconds = missing.div_ceil(COPY_BYTES_PER_SECOND).min(GROWTH_SECONDS_MAX);
+    missing.saturating_add(partition.write_rate.saturating_mul(seconds))
+}
+
+#[derive(Clone, Copy)]
+pub struct DirectorySpace {
+    reported: Directory,
+    incoming_bytes: u64,
+    outgoing_bytes: u64,
+}
+
+impl DirectorySpace {
+    pub fn capacity(&self) -> u64 {
+        self.reported.used_bytes.saturating_add(self.reported.free_bytes)
+    }
+
+    /// The bytes by which the directory is above `percent` once all moves have ended.
+    pub fn bytes_above(&self, percent: u8) -> u64 {
+        self.peak_bytes().saturating_sub(self.outgoing_bytes).saturating_sub(self.bytes_at(percent))
+    }
+
+    pub fn permille(&self) -> u64 {
+        (u128::from(self.peak_bytes()) * 1000 / u128::from(self.capacity().max(1))) as u64
+    }
+
+    fn has_room(&self, bytes: u64, percent: u8) -> bool {
+        self.reported.is_target && self.peak_bytes().saturating_add(bytes) <= self.bytes_at(percent)
+    }
+
+    fn peak_bytes(&self) -> u64 {
+        self.reported.used_bytes.saturating_add(self.incoming_bytes)
+    }
+
+    fn bytes_at(&self, percent: u8) -> u64 {
+        (u128::from(self.capacity()) * u128::from(percent.min(100)) / 100) as u64
+    }
+}
+
+#[derive(Default)]
+pub struct BrokerSpace {
+    pub directories: Vec<DirectorySpace>,
+    /// Whether replicas arrive one after the other. Those that arrive together all see the same directory as the
+    /// emptiest one.
+    is_sequential: bool,
+}
+
+impl BrokerSpace {
+    pub fn new(broker: &Broker, is_sequential: bool) -> Self {
+        let space = |&reported| DirectorySpace { reported, incoming_bytes: 0, outgoing_bytes: 0 };
+        Self { directories: broker.directories.iter().map(space).collect(), is_sequential }
+    }
+
+    pub fn capacity(&self) -> u64 {
+        self.directories.iter().fold(0, |sum, directory| sum.saturating_add(directory.capacity()))
+    }
+
+    /// The directory into which the broker puts its next replica.
+    pub fn next_directory(&self) -> Option<usize> {
+        let free = |directory: &DirectorySpace| {
+            let arrived = if self.is_sequential { directory.incoming_bytes } else { 0 };
+            directory.reported.free_bytes.saturating_sub(arrived)
+        };
+        let targets = self.directories.iter().enumerate().filter(|(_, directory)| directory.reported.is_target);
+        // Of two directories with equal free bytes the broker may take either, and the larger one is the fuller one.
+        targets.max_by_key(|(_, directory)| (free(directory), directory.peak_bytes())).map(|(index, _)| index)
+    }
+
+    pub fn has_room(&self, bytes: u64, percent: u8) -> bool {
+        if has(Mutant::SpaceByBroker) {
+            let sum = |of: &dyn Fn(&DirectorySpace) -> u64| self.directories.iter().map(of).sum::<u64>();
+            return sum(&DirectorySpace::peak_bytes) + bytes <= sum(&|directory| directory.bytes_at(percent));
+        }
+        self.next_directory().is_some_and(|index| self.directories[index].has_room(bytes, percent))
+    }
+
+    /// Whether another directory may take the replica once the moves into the emptiest one have ended.
+    pub fn has_room_later(&self, bytes: u64, percent: u8) -> bool {
+        !self.is_sequential
+            && self.next_directory().is_some_and(|index| self.directories[index].incoming_bytes > 0)
+            && self.directories.iter().any(|directory| directory.has_room(bytes, percent))
+    }
+
+    /// The index of a replica's directory, if the model names it or the broker has no other.
+    pub fn locate(&self, directory: Option<u16>) -> Option<usize> {
+        let only = (self.directories.len() == 1).then_some(0);
+        directory.map(usize::from).or(only).filter(|&index| index < self.directories.len())
+    }
+
+    pub fn reserve(&mut self, directory: Option<usize>, bytes: u64) {
+        if let Some(index) = directory.filter(|_| !has(Mutant::IgnoreIncomingBytes)) {
+            let incoming = &mut self.directories[index].incoming_bytes;
+            *incoming = incoming.saturating_add(bytes);
+        }
+    }
+
+    /// Notes that bytes will leave. That ends the need for relief, but makes no room for other replicas yet.
+    pub fn release(&mut self, directory: Option<u16>, bytes: u64) {
+        if let Some(index) = self.locate(directory) {
+            let outgoing = &mut self.directories[index].outgoing_bytes;
+            *outgoing = outgoing.saturating_add(bytes);
+        }
+    }
+}

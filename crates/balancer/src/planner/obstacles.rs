@@ -1,0 +1,154 @@
+//! Why replicas cannot move, counted by goal and broker, and put into sentences with a remedy.
+
+use std::collections::BTreeMap;
+
+use super::draft::Draft;
+use crate::plan::{Blocked, Cause, Reason};
+
+/// From `TooFewBrokers` on, a later obstacle means that a broker came closer to taking the replica.
+#[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
+pub enum Obstacle {
+    NoLeader,
+    Cancelled,
+    Pinned,
+    /// A directory is too full, and holds no replica that could leave.
+    OtherFiles,
+    TooFewBrokers,
+    TooFewRacks,
+    FailedTargets,
+    NoSpace,
+    /// The replica fits in a later round, so this is not reported.
+    DirectoryBusy,
+}
+
+#[derive(Default)]
+pub struct Obstacles {
+    partitions: BTreeMap<(Reason, usize, Obstacle), u64>,
+    /// For each broker, how many of its lost replicas are rebuilt at the cost of a rack.
+    racks_given_up: BTreeMap<usize, u64>,
+}
+
+impl Obstacles {
+    pub fn add(&mut self, reason: Reason, broker: usize, obstacle: Obstacle, partitions: u64) {
+        *self.partitions.entry((reason, broker, obstacle)).or_default() += partitions;
+    }
+
+    pub fn give_up_rack(&mut self, broker: usize) {
+        *self.racks_given_up.entry(broker).or_default() += 1;
+    }
+
+    pub fn blocked(&self, draft: &Draft) -> Vec<Blocked> {
+        let mut entries: Vec<Blocked> = Vec::new();
+        for (&(reason, broker, obstacle), &partitions) in &self.partitions {
+            let Some((cause, explanation)) = explain(draft, reason, broker, obstacle) else { continue };
+            let broker = draft.brokers[broker].id;
+            let message = format!("{}: {explanation}", what_fails(reason, broker, partitions));
+            match entries
+                .iter_mut()
+                .rev()
+                .take_while(|entry| (entry.reason, entry.broker) == (reason, Some(broker)))
+                .find(|entry| entry.cause == cause)
+            {
+                Some(entry) => {
+                    entry.partitions += partitions;
+                    entry.message = format!("{} {message}", entry.message);
+                }
+                None => entries.push(Blocked { reason, broker: Some(broker), cause, partitions, message }),
+            }
+        }
+        entries
+    }
+
+    pub fn warnings(&self, draft: &Draft) -> Vec<String> {
+        let warning = |(&broker, &count): (&usize, &u64)| {
+            format!(
+                "Healing broker {} leaves {} in fewer racks, because no broker in {} can take the replicas. Add a \
+                 broker there, and then run `ottla cluster balance`.",
+                draft.brokers[broker].id,
+                counted(count, "partition"),
+                wanted_rack(draft, broker),
+            )
+        };
+        self.racks_given_up.iter().map(warning).collect()
+    }
+}
+
+pub fn counted(count: u64, noun: &str) -> String {
+    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
+}
+
+fn wanted_rack(draft: &Draft, broker: usize) -> String {
+    draft.brokers[broker].rack.map_or("a further rack".into(), |(_, name)| format!("rack {name} or in a further rack"))
+}
+
+fn what_fails(reason: Reason, broker: i32, partitions: u64) -> String {
+    let replicas = counted(partitions, "replica");
+    match reason {
+        Reason::Heal => format!("{replicas} of broker {broker} cannot be rebuilt"),
+        Reason::Drain | Reason::Requested => format!("{replicas} cannot leave broker {broker}"),
+        Reason::RelieveDisk if partitions == 0 => format!("A log directory of broker {broker} stays too full"),
+        Reason::RelieveDisk => format!("{replicas} cannot leave a full log directory of broker {broker}"),
+        Reason::RepairRacks => format!("{replicas} of broker {broker} cannot move to a further rack"),
+        Reason::Balance | Reason::BalanceLeaders => {
+            format!("The load of broker {broker} stays uneven, since {replicas} cannot move")
+        }
+    }
+}
+
+fn explain(draft: &Draft, reason: Reason, broker: usize, obstacle: Obstacle) -> Option<(Cause, String)> {
+    let (cause, text) = match obstacle {
+        Obstacle::DirectoryBusy => return None,
+        Obstacle::NoLeader => (
+            Cause::NoLeader,
+            "a partition without a leader cannot be copied. Start a broker that has its data; `ottla cluster health` \
+             names the other ways to a leader."
+                .into(),
+        ),
+        Obstacle::Cancelled => (
+            Cause::Cancelled,
+            "a partition is left alone for an hour after its move was cancelled. Wait, or move it with `ottla \
+             partition move`."
+                .into(),
+        ),
+        Obstacle::Pinned => (
+            Cause::Pinned,
+            "replicas that were assigned explicitly move only to heal or to drain. Move or unpin them with `ottla \
+             partition move`."
+                .into(),
+        ),
+        Obstacle::OtherFiles => {
+            (Cause::NoSpace, "other files than its replicas fill the disk. Delete them, or enlarge the disk.".into())
+        }
+        Obstacle::TooFewBrokers => (
+            Cause::NoTarget,
+            format!(
+                "a further broker is needed than the {} that can get replicas. Add a broker, bring one back that is \
+                 down or cordoned, or lower the replication factor.",
+                draft.targets_by_load.len(),
+            ),
+        ),
+        Obstacle::TooFewRacks => (
+            Cause::NoTarget,
+            format!(
+                "each possible target would leave the partition in too few racks. Add a broker in {}, or choose a \
+                 target with `ottla partition move`.",
+                wanted_rack(draft, broker),
+            ),
+        ),
+        Obstacle::FailedTargets => (
+            Cause::NoTarget,
+            "a move to each possible target has failed recently. Check the logs of those brokers; the move is tried \
+             again later."
+                .into(),
+        ),
+        Obstacle::NoSpace => (
+            Cause::NoSpace,
+            format!(
+                "the log directory of each possible target would be more than {} % full. Add a broker or a disk, \
+                 delete data, or raise ottla.balance.disk.percent.max.",
+                draft.percent_max(reason),
+            ),
+        ),
+    };
+    Some((cause, text))
+}
