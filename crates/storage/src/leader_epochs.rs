@@ -34,13 +34,18 @@ impl LeaderEpochs {
     /// Records that `epoch` begins at `start`, and returns whether anything changed. Conflicting entries are removed:
     /// they belong to leaders whose records were never committed. A batch without an epoch is ignored.
     pub fn assign(&mut self, epoch: LeaderEpoch, start: Offset) -> bool {
-        let known = self.latest().is_some_and(|latest| latest.epoch == epoch && latest.start <= start);
-        if known || epoch.is_none() || start.is_none() {
+        let continues = |last: Option<&EpochStart>| last.is_some_and(|last| last.epoch == epoch && last.start <= start);
+        if continues(self.entries.last()) || epoch.is_none() || start.is_none() {
             return false;
         }
         let entries = Arc::make_mut(&mut self.entries);
-        while entries.pop_if(|last| last.epoch >= epoch || last.start >= start).is_some() {}
-        entries.push(EpochStart { epoch, start });
+        // A checkpoint may still have an epoch without records that a follower has dropped since, which is not
+        // journaled. The epoch before it then continues, and keeps its start.
+        while entries.pop_if(|last| last.start >= start).is_some() {}
+        if !continues(entries.last()) {
+            while entries.pop_if(|last| last.epoch >= epoch).is_some() {}
+            entries.push(EpochStart { epoch, start });
+        }
         true
     }
 
@@ -214,6 +219,13 @@ mod tests {
         assert!(changing.assign(LeaderEpoch(2), Offset(30)));
         assert_eq!(listed(&changing), [(1, 0), (2, 30)]);
         assert!(!changing.assign(LeaderEpoch(-1), Offset(40)));
+    }
+
+    #[test]
+    fn an_epoch_that_continues_after_one_without_records_keeps_its_start() {
+        let mut changing = epochs(&[(1, 0), (2, 10), (6, 20)]);
+        assert!(changing.assign(LeaderEpoch(2), Offset(20)));
+        assert_eq!(listed(&changing), [(1, 0), (2, 10)]);
     }
 
     #[test]

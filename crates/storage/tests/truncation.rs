@@ -5,7 +5,7 @@ use std::time::Duration;
 use env::Disk as _;
 use env::sim::SeededRng;
 use record::{LeaderEpoch, Offset};
-use storage::{Log, LogConfig, Settings};
+use storage::{Durability, Log, LogConfig, Settings};
 
 use crate::harness::{Harness, append, batch, contents, idempotent_batch, settings, sized_idempotent_batch};
 
@@ -139,6 +139,32 @@ fn an_empty_leader_epoch_is_forgotten_even_if_no_record_is_truncated() {
     assert_eq!(test.wait(log.truncate_to(Offset(3))), Ok(Offset(3)));
     assert_eq!(log.latest_epoch(), Some(LeaderEpoch(1)));
     assert_eq!(log.end_offset_for_epoch(LeaderEpoch(1)), Some((LeaderEpoch(1), Offset(3))));
+}
+
+#[test]
+fn an_empty_leader_epoch_in_the_checkpoint_costs_neither_later_records_nor_their_epoch() {
+    for durability in [Durability::Flush, Durability::Relaxed] {
+        let config = LogConfig { durability, ..LogConfig::default() };
+        let test = Harness::new(settings());
+        let log = test.create_with("a", config.clone());
+        append(&log, &batch(1, 3, 10)).unwrap();
+        log.assign_epoch(LeaderEpoch(5), Offset(3));
+        test.close();
+
+        let test = Harness::on(test.disk.kill(), settings()).unwrap();
+        let log = test.log("a");
+        log.configure(config);
+        assert_eq!(log.latest_epoch(), Some(LeaderEpoch(5)));
+        assert_eq!(test.wait(log.truncate_to(Offset(3))), Ok(Offset(3)));
+        append(&log, &batch(2, 3, 10)).unwrap();
+        test.run();
+        let disk = test.disk.kill();
+        test.process.end();
+
+        let test = Harness::on(disk, settings()).unwrap();
+        let log = test.log("a");
+        assert_eq!((log.ends().log_end, log.epoch_at(Offset(0))), (Offset(6), Some(LeaderEpoch(1))), "{durability:?}");
+    }
 }
 
 #[test]

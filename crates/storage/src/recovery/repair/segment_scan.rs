@@ -3,7 +3,7 @@ use std::collections::VecDeque;
 use std::io::{ErrorKind, IoSlice};
 use std::ops::ControlFlow;
 
-use record::{BatchView, LeaderEpoch, Offset};
+use record::{BatchView, Offset};
 
 use super::{LogInRepair, LogRepair, OpenError};
 use crate::checkpoint::CheckpointEntry;
@@ -187,7 +187,8 @@ impl LogRepair {
             let from = segment.summary().size_bytes;
             let mut next = log.noted;
             let taken = self.note_while(log, &mut |batch, epochs| {
-                let latest = epochs.latest().map_or(LeaderEpoch::NONE, |latest| latest.epoch);
+                // The checkpoint's latest epoch does not count if it has no records: a follower may have dropped it.
+                let latest = producer_snapshots::last_epoch(epochs, next);
                 let follows = batch.base_offset() == next && batch.partition_leader_epoch() >= latest;
                 next = batch.next_offset();
                 follows && batch.last_offset() < limit
