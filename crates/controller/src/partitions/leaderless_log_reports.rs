@@ -73,6 +73,7 @@ impl LeaderlessPartitions {
             candidates,
             lacks_report,
             last_leader,
+            is_relaxed: state.topic_rules(id.0).is_some_and(|rules| rules.is_relaxed),
         })
     }
 

@@ -29,6 +29,8 @@ pub struct LogComparison<'a> {
     /// Whether `ottla.leader.election.wait.ms` has passed while waiting for offline replicas.
     pub is_wait_over: bool,
     pub last_leader: Option<BrokerId>,
+    /// Whether the topic has `durability=relaxed`, so that a mere crash makes a replica ineligible.
+    pub is_relaxed: bool,
 }
 
 /// Whether an election may lose acknowledged records.
@@ -97,10 +99,17 @@ impl<'a> LogComparison<'a> {
     }
 
     /// Picks the newest log, or the last leader's if that has committed records which the newest lacks.
+    ///
+    /// A crash can lose the high watermark that would prove this. On a relaxed topic a crash is also the usual reason
+    /// why nobody is eligible, so there the last leader's log counts unless it shows a sign of a rollback.
     fn best_untrusted(&self, may_lead: impl Fn(&Candidate<'_>) -> bool) -> Option<Candidate<'a>> {
         let newest = self.candidates.iter().copied().filter(may_lead).min_by_key(|it| Reverse(it.log.position()))?;
         let last_leader = self.candidates.iter().copied().find(|candidate| Some(candidate.broker) == self.last_leader);
-        Some(last_leader.filter(|leader| leader.log.has_committed_beyond(newest.log)).unwrap_or(newest))
+        let has_only_crashed = |leader: &Candidate<'_>| {
+            self.is_relaxed && leader.is_in_place && !leader.log.is_damaged && !self.is_behind(leader.log)
+        };
+        let has_committed = |leader: &Candidate<'_>| leader.log.has_committed_beyond(newest.log);
+        Some(last_leader.filter(|leader| has_committed(leader) || has_only_crashed(leader)).unwrap_or(newest))
     }
 
     /// Picks the best log. Among equal logs, an ISR or ELR member wins, then the first in assignment order.

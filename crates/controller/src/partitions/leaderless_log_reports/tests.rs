@@ -269,6 +269,15 @@ fn a_crash_costs_eligibility_only_in_relaxed_topics() {
 }
 
 #[test]
+fn after_all_replicas_of_a_relaxed_topic_have_crashed_the_last_leaders_log_beats_a_later_epoch_that_it_lacks() {
+    let mut cluster = Cluster::after_outage(&[("durability", "relaxed")]);
+    cluster.start(1, Disk::Crashed, log(&[(0, 0), (1, 100)], 105, 0));
+    cluster.start(2, Disk::Crashed, up_to(200));
+    cluster.start(3, Disk::Crashed, up_to(190));
+    assert_eq!(cluster.leader(), Some(2));
+}
+
+#[test]
 fn without_an_eligible_replica_the_best_log_leads_once_all_are_back_with_their_disks() {
     for (disk, leader) in [(Disk::Unknown, Some(2)), (Disk::New, None)] {
         let mut cluster = Cluster::after_outage(&[]);
