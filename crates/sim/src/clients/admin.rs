@@ -9,6 +9,7 @@ use protocol::create_topics_request::{
 };
 use protocol::delete_records_request::{DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic};
 use protocol::delete_topics_request::{DeleteTopicState, DeleteTopicsRequest};
+use protocol::elect_leaders_request::{ElectLeadersRequest, TopicPartitions};
 use protocol::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
 };
@@ -26,6 +27,8 @@ const CREATE_TOPICS_VERSION: i16 = 7;
 const DELETE_TOPICS_VERSION: i16 = 6;
 const DELETE_RECORDS_VERSION: i16 = 2;
 const ALTER_CONFIGS_VERSION: i16 = 1;
+const ELECT_LEADERS_VERSION: i16 = 2;
+const UNCLEAN_ELECTION: i8 = 1;
 const TOPIC_RESOURCE: i8 = 2;
 const GROUP_RESOURCE: i8 = 32;
 /// The replication factor in a cluster with enough brokers.
@@ -237,6 +240,17 @@ impl Admin {
             })
             .await;
         self.shared.checker().delete_records_done(id, partition, log_start);
+    }
+
+    /// Requests unclean elections for those of the topic's partitions that have no leader.
+    pub async fn elect_uncleanly(&mut self, topic: &str, partitions: usize) {
+        let partitions = (0..partitions as i32).collect();
+        let request = ElectLeadersRequest {
+            election_type: UNCLEAN_ELECTION,
+            topic_partitions: Some(vec![TopicPartitions { topic: topic.to_owned(), partitions, ..Default::default() }]),
+            ..Default::default()
+        };
+        self.retry(&request, ELECT_LEADERS_VERSION, |response| (response.error_code == 0).then_some(())).await;
     }
 
     /// Sets one config of a group, which need not exist yet.

@@ -65,6 +65,8 @@ const INSPECTION_INTERVAL: Duration = Duration::from_millis(5);
 const FAULT_INTERVAL_MS: std::ops::Range<u64> = 20..1_500;
 /// Within this time after the last fault, all ISRs must be full, all partitions writable, and all requests answered.
 const HEALED_MAX: Duration = Duration::from_secs(30);
+/// How long after the last fault an operator steps in.
+const OPERATOR_AFTER: Duration = Duration::from_secs(20);
 
 struct ClusterRun {
     cluster: Cluster,
@@ -238,7 +240,16 @@ impl ClusterRun {
         self.cluster.recover();
         let (began, places) = (self.now(), self.cluster.places());
         let ends: Vec<i64> = places.iter().map(|place| self.known_end(*place)).collect();
+        // If a relaxed topic has lost a disk and its other replicas have crashed, only an operator may elect a leader.
+        let mut may_need_operator = self.done.strikes.contains_key(&ClusterFault::DiskWiped);
         while !self.are_all_in_sync() {
+            if may_need_operator && self.now() - began > OPERATOR_AFTER {
+                may_need_operator = false;
+                let mut admin = Admin::new(self.env(), self.cluster.shared.clone(), self.chance.fork());
+                for topic in topics(self.targets.len()).iter().filter(|topic| topic.promise == Guarantee::Relaxed) {
+                    admin.elect_uncleanly(topic.name, topic.partitions).await;
+                }
+            }
             self.wait(began, "an ISR is still not full").await;
         }
         self.done.healed_in = self.now() - began;
