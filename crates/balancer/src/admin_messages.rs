@@ -27,7 +27,7 @@ pub enum Request {
 }
 
 #[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
-#[serde(rename_all = "kebab-case")]
+#[serde(deny_unknown_fields, rename_all = "kebab-case")]
 pub enum Operation {
     /// Evens out the cluster. The job ends once it has copied `bytes_max`, which a preview does not need.
     Balance {
@@ -66,6 +66,7 @@ pub enum Operation {
 }
 
 #[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
+#[serde(deny_unknown_fields)]
 pub struct Assignment {
     pub topic: String,
     pub partition: i32,
@@ -157,6 +158,9 @@ impl Request {
     }
 
     pub fn from_json(json: &[u8]) -> Result<Self, String> {
+        if json.len() > REQUEST_BYTES_MAX {
+            return Err(format!("it has {} bytes, and the limit is {REQUEST_BYTES_MAX}", json.len()));
+        }
         serde_json::from_slice(json).map_err(|error| error.to_string())
     }
 }

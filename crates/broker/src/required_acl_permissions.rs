@@ -244,6 +244,8 @@ pub static OF_CONTROLLERS: &[RequiredPermission] = required_permissions![
 /// The permissions that a controller checks for requests that it answers itself and that brokers never forward.
 #[rustfmt::skip]
 pub static UNFORWARDED: &[RequiredPermission] = required_permissions![
+    // A node may ask whether it can be restarted with the permission that it has anyway.
+    ListPartitionReassignments Cluster ClusterAction FallsBack,
     DescribeConfigs Topic DescribeConfigs FailsResource,
     DescribeConfigs Group DescribeConfigs FailsResource,
     DescribeConfigs Cluster DescribeConfigs FailsResource,

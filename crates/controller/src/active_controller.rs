@@ -21,7 +21,7 @@ use crate::metadata_log_interface::{MetadataLog, ProposeError};
 use crate::pending_request::QueuedRequest;
 use crate::periodic_tasks::{PeriodicTask, PeriodicTasks, RETRY_BACKOFF, TaskOutcome};
 use crate::startup_config::ControllerOptions;
-use crate::{brokers, delegation_tokens, partitions};
+use crate::{brokers, delegation_tokens, maintenance, partitions};
 
 /// The maximum number of uncommitted proposals. At this limit, no new request is handled.
 const PROPOSALS_MAX: usize = 128;
@@ -74,6 +74,7 @@ impl ActiveController {
         let state = ControllerState {
             image,
             registered_at: loader.registered_at(),
+            lease_timer: Default::default(),
             rng: env.rng.clone(),
             sessions,
             quorum: log.quorum(),
@@ -212,6 +213,7 @@ impl ActiveController {
         if written > 0 {
             self.counts.records.add(written as u64);
             self.periodic.proposed(self.state.now);
+            self.periodic.schedule_maintenance(&self.state);
             let (end, proposed_at) = (self.state.next_offset, self.state.now);
             self.deferred.push_back(DeferredResponses { end, proposed_at, requests: Vec::new() });
         }
@@ -255,6 +257,7 @@ impl ActiveController {
         self.state.wall_ms = self.clock.wall_ms();
         self.periodic.compensate_stall(&self.state.sessions, now - due, now);
         let outcome = self.decide_internal(match task {
+            PeriodicTask::SuperviseMaintenance => maintenance::supervise,
             PeriodicTask::ElectUncleanly => partitions::elect_uncleanly,
             PeriodicTask::FenceStaleBrokers => brokers::sweep,
             PeriodicTask::ExpireTokens => delegation_tokens::sweep,

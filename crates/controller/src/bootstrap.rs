@@ -12,6 +12,7 @@ use protocol::feature_level_record::FeatureLevelRecord;
 use crate::controller_result::ImageDraft;
 use crate::controller_state::{ControllerState, ELIGIBLE_LEADER_REPLICAS};
 use crate::features::MIN_ISR;
+use crate::planted_bugs::{Mutant, has};
 use crate::{pinned_partitions, scram_decoy_secret};
 
 /// The feature levels that a new cluster finalizes if the administrator has chosen none.
@@ -35,6 +36,9 @@ pub fn activation_records(state: &ControllerState, has_open_transaction: bool) -
         // salts for unknown users are derived.
         scram_decoy_secret::add_if_missing(state, &mut draft);
         pinned_partitions::unpin_deleted_topics(state, &mut draft);
+        if has(Mutant::KeepLeaseInMemory) && state.image.operations.maintenance().is_some() {
+            draft.push(metadata::MaintenanceLease::record(None));
+        }
         return draft;
     }
     let mut first = state.options.bootstrap_records.clone();

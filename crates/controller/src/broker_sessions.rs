@@ -30,8 +30,8 @@ struct LastHeartbeat {
     /// The broker epoch in the heartbeat.
     epoch: i64,
     at: Instant,
-    /// Whether this controller has received a heartbeat, rather than assumed one on activation.
-    has_heartbeat: bool,
+    /// When this controller last received a heartbeat. Unlike `at`, this is neither assumed on activation nor extended.
+    received_at: Option<Instant>,
 }
 
 impl BrokerSessions {
@@ -53,7 +53,7 @@ impl BrokerSessions {
         let unfenced = image.brokers.unfenced();
         *self.contacts() = Some(
             unfenced
-                .map(|broker| (broker.id, LastHeartbeat { epoch: broker.epoch, at: now, has_heartbeat: false }))
+                .map(|broker| (broker.id, LastHeartbeat { epoch: broker.epoch, at: now, received_at: None }))
                 .collect(),
         );
     }
@@ -70,7 +70,7 @@ impl BrokerSessions {
         let mut contacts = self.contacts();
         let Some(contacts) = &mut *contacts else { return false };
         if image.brokers.find(broker).is_some_and(|known| known.epoch == epoch) {
-            contacts.insert(broker, LastHeartbeat { epoch, at: now, has_heartbeat: true });
+            contacts.insert(broker, LastHeartbeat { epoch, at: now, received_at: Some(now) });
         }
         true
     }
@@ -84,7 +84,11 @@ impl BrokerSessions {
 
     /// Whether this controller has received a heartbeat from the broker since it became active.
     pub fn has_heartbeat(&self, broker: BrokerId) -> bool {
-        self.contacts().as_ref().and_then(|contacts| contacts.get(&broker)).is_some_and(|contact| contact.has_heartbeat)
+        self.last_heartbeat_at(broker).is_some()
+    }
+
+    pub fn last_heartbeat_at(&self, broker: BrokerId) -> Option<Instant> {
+        self.contacts().as_ref()?.get(&broker)?.received_at
     }
 
     pub fn remove(&self, broker: BrokerId) {

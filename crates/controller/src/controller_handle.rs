@@ -377,7 +377,7 @@ impl ControllerHandle {
         response.unwrap_or_else(|error| refused(&request, error))
     }
 
-    async fn send<A: Send + 'static>(
+    pub(crate) async fn send<A: Send + 'static>(
         &self,
         deadline: Instant,
         decide: impl Fn(&ControllerState) -> Decision<A> + Send + 'static,

@@ -1,6 +1,6 @@
 //! The state of the active controller: the image including uncommitted records, and state that is not persisted.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -13,6 +13,7 @@ use record::{BrokerId, Offset, TopicId};
 use crate::api_error::ApiError;
 use crate::broker_sessions::BrokerSessions;
 use crate::controller_result::SoftStateUpdate;
+use crate::maintenance::LeaseTimer;
 use crate::metadata_log_interface::Quorum;
 use crate::partitions::LeaderlessPartitions;
 use crate::startup_config::ControllerOptions;
@@ -20,6 +21,7 @@ use crate::startup_config::ControllerOptions;
 pub struct ControllerState {
     pub image: Image,
     pub registered_at: Registrations,
+    pub lease_timer: Cell<Option<LeaseTimer>>,
     pub options: Arc<ControllerOptions>,
     pub rng: Arc<dyn env::Rng>,
     pub sessions: Arc<BrokerSessions>,

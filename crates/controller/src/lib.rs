@@ -6,6 +6,7 @@
 
 mod acls;
 mod active_controller;
+mod admin_requests;
 mod api_error;
 mod bootstrap;
 pub mod broker_loads;
@@ -21,6 +22,7 @@ mod delegation_tokens;
 mod disk_health;
 mod event_loop;
 mod features;
+mod maintenance;
 mod metadata_loader;
 pub mod metadata_log_interface;
 pub mod move_metrics;
@@ -33,6 +35,7 @@ mod planted_bugs;
 mod producer_ids;
 mod release_gate;
 mod replica_placement;
+mod requested_moves;
 mod scram;
 mod scram_decoy_secret;
 mod startup_config;

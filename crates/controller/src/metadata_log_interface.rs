@@ -4,7 +4,7 @@
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
-use env::BoxFuture;
+use env::{BoxFuture, Instant};
 use record::{BrokerId, LeaderEpoch, Offset, OffsetAndEpoch, Timestamp};
 
 pub trait MetadataLog: Send + Sync {
@@ -30,6 +30,8 @@ pub type Batches = Box<dyn Iterator<Item = Vec<Bytes>> + Send>;
 pub struct Quorum {
     pub cluster_id: String,
     pub voters: Vec<BrokerId>,
+    /// When each of the other voters last had the whole log, as far as this node knows as their leader.
+    pub caught_up_at: Vec<(BrokerId, Instant)>,
     pub kraft_version: i16,
 }
 

@@ -6,9 +6,11 @@ use env::Instant;
 
 use crate::broker_sessions::BrokerSessions;
 use crate::controller_state::ControllerState;
+use crate::maintenance;
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum PeriodicTask {
+    SuperviseMaintenance,
     ElectUncleanly,
     FenceStaleBrokers,
     ExpireTokens,
@@ -22,6 +24,7 @@ pub const RETRY_BACKOFF: Duration = Duration::from_millis(100);
 const CONTINUE_DELAY: Duration = Duration::from_millis(10);
 
 pub struct PeriodicTasks {
+    supervise_maintenance_at: Instant,
     elect_uncleanly_at: Instant,
     fence_stale_at: Instant,
     expire_tokens_at: Instant,
@@ -33,6 +36,7 @@ impl PeriodicTasks {
     pub fn new(state: &ControllerState) -> Self {
         let times = &state.options.times;
         Self {
+            supervise_maintenance_at: next_supervision(state),
             elect_uncleanly_at: state.now + times.unclean_election_interval,
             fence_stale_at: state.now + times.session_max,
             expire_tokens_at: state.now + times.token_check_interval,
@@ -45,16 +49,22 @@ impl PeriodicTasks {
         self.proposed_at = now;
     }
 
+    /// Schedules the supervision of maintenance if new records need it.
+    pub fn schedule_maintenance(&mut self, state: &ControllerState) {
+        self.supervise_maintenance_at = self.supervise_maintenance_at.min(next_supervision(state));
+    }
+
     pub fn next(&self, state: &ControllerState) -> (PeriodicTask, Instant) {
         let idle_max = state.options.times.idle_max.filter(|_| !is_alone(state));
         let tasks = [
             (PeriodicTask::FenceStaleBrokers, self.fence_stale_at),
+            (PeriodicTask::SuperviseMaintenance, self.supervise_maintenance_at),
             (PeriodicTask::ExpireTokens, self.expire_tokens_at),
             (PeriodicTask::NoOp, idle_max.map_or(Instant::NEVER, |idle| self.proposed_at + idle)),
             (PeriodicTask::ElectPreferred, self.elect_preferred_at),
             (PeriodicTask::ElectUncleanly, self.elect_uncleanly_at),
         ];
-        tasks.into_iter().min_by_key(|(_, due)| *due).expect("the list has five tasks")
+        tasks.into_iter().min_by_key(|(_, due)| *due).expect("the list is not empty")
     }
 
     /// Schedules the next run of a task. An `outcome` of `None` means that the task failed.
@@ -67,6 +77,7 @@ impl PeriodicTasks {
             Some(TaskOutcome::Done) => state.now + interval,
         };
         match task {
+            PeriodicTask::SuperviseMaintenance => self.supervise_maintenance_at = next_supervision(state),
             PeriodicTask::ElectUncleanly => self.elect_uncleanly_at = next(times.unclean_election_interval),
             PeriodicTask::FenceStaleBrokers => self.fence_stale_at = next(times.session_max),
             PeriodicTask::ExpireTokens => self.expire_tokens_at = next(times.token_check_interval),
@@ -93,6 +104,14 @@ pub enum TaskOutcome {
     Again,
     At(Instant),
     Done,
+}
+
+fn next_supervision(state: &ControllerState) -> Instant {
+    if maintenance::needs_supervision(&state.image) {
+        state.now + maintenance::SUPERVISE_INTERVAL
+    } else {
+        Instant::NEVER
+    }
 }
 
 /// Whether this is a single-node cluster, which needs no NoOpRecords.

@@ -14,7 +14,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use env::net::{Receive, Send};
 use env::tls::Secret;
-use env::{Clock, Listener};
+use env::{BoxFuture, Clock, Listener};
 use subtle::ConstantTimeEq;
 use tokio::io::Join;
 
@@ -28,6 +28,9 @@ pub trait Status: std::marker::Send + Sync + 'static {
     /// Returns a function that writes the metrics that `query` selects, or an error message if the query is invalid.
     fn metrics(self: Arc<Self>, query: &[(String, String)]) -> Result<WriteMetrics, String>;
 }
+
+/// Finds out whether the node may be stopped now. The error has the reasons, one in each line.
+pub type AskRestartable = Arc<dyn Fn() -> BoxFuture<Result<(), String>> + std::marker::Send + Sync>;
 
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Health {
@@ -46,6 +49,7 @@ pub async fn serve(
     listener: Box<dyn Listener>,
     clock: Arc<dyn Clock>,
     status: Arc<dyn Status>,
+    ask_restartable: AskRestartable,
     login: Option<Secret>,
 ) -> io::Result<()> {
     let guarded = Router::new().route("/metrics", get(metrics));
@@ -56,6 +60,7 @@ pub async fn serve(
     let routes = Router::new()
         .route("/health/live", get(live))
         .route("/health/ready", get(ready))
+        .route("/health/restartable", get(move || restartable(ask_restartable())))
         .merge(guarded)
         .with_state(status);
     axum::serve(AxumListener { listener, clock }, routes).await
@@ -93,6 +98,13 @@ async fn live(State(status): State<Arc<dyn Status>>) -> impl IntoResponse {
 
 async fn ready(State(status): State<Arc<dyn Status>>, RawQuery(query): RawQuery) -> impl IntoResponse {
     readiness(status.health(), &query.unwrap_or_default())
+}
+
+async fn restartable(verdict: BoxFuture<Result<(), String>>) -> impl IntoResponse {
+    match verdict.await {
+        Ok(()) => (StatusCode::OK, "restartable\n".to_owned()),
+        Err(reasons) => (StatusCode::SERVICE_UNAVAILABLE, format!("not restartable: {reasons}\n")),
+    }
 }
 
 fn readiness(health: Health, query: &str) -> (StatusCode, String) {

@@ -5,7 +5,7 @@ use std::sync::{Arc, OnceLock};
 use client::Links;
 use env::tls::CertificateLifetime;
 use env::{Clock, Env, ListenOptions};
-use http_server::{Health, Status, WriteMetrics};
+use http_server::{AskRestartable, Health, Status, WriteMetrics};
 use metadata::Image;
 use metrics::{BrokerMetrics, ControllerMetrics, DiskSample, NodeProbe};
 use network::connection_quotas::ListenerCounts;
@@ -17,6 +17,7 @@ use storage::LogDir;
 use crate::auth::certificates::Certificates;
 use crate::cluster::broker_lifecycle::BrokerLifecycle;
 use crate::cluster::cluster_metadata::{AwaitedNodes, ClusterMetadata};
+use crate::cluster::restart_verdict::RestartVerdict;
 use crate::cluster_time::clock;
 use crate::disks::disk_monitor::{DiskHealth, DiskStatus};
 use crate::listeners::client_listeners::ListenerStatus;
@@ -35,6 +36,7 @@ struct StartingStatus {
     links: Links,
     lifecycle: OnceLock<Arc<BrokerLifecycle>>,
     started: OnceLock<Arc<dyn Status>>,
+    restart_verdict: OnceLock<RestartVerdict>,
     unsupported_classes: Option<String>,
 }
 
@@ -47,6 +49,11 @@ impl HttpEndpoints {
     /// Makes the health check report why no controller accepts the starting broker.
     pub fn follow(&self, lifecycle: Arc<BrokerLifecycle>) {
         drop(self.status.lifecycle.set(lifecycle));
+    }
+
+    /// Makes `/health/restartable` ask the active controller.
+    pub fn ask_with(&self, verdict: RestartVerdict) {
+        drop(self.status.restart_verdict.set(verdict));
     }
 
     /// Ends the startup phase: from now on `status` provides the health and the metrics.
@@ -99,6 +106,7 @@ pub(crate) async fn begin(env: &Env, config: &Config, metadata: &ClusterMetadata
         links: metadata.links.clone(),
         lifecycle: OnceLock::new(),
         started: OnceLock::new(),
+        restart_verdict: OnceLock::new(),
         unsupported_classes: crate::settings::unsupported_classes::notice(config),
     });
     let Some(wanted) = &config.http else { return Ok(HttpEndpoints { address: None, status }) };
@@ -121,8 +129,13 @@ pub(crate) async fn begin(env: &Env, config: &Config, metadata: &ClusterMetadata
     };
     let local = listener.local_address();
     let (clock, served, login) = (env.clock.clone(), status.clone(), wanted.login.clone());
+    let asked = status.clone();
+    let ask_restartable: AskRestartable = Arc::new(move || {
+        let status = asked.clone();
+        Box::pin(async move { status.restart_verdict.get().ok_or("The node is starting.")?.ask().await })
+    });
     let serving = async move {
-        if let Err(error) = http_server::serve(listener, clock, served, login).await {
+        if let Err(error) = http_server::serve(listener, clock, served, ask_restartable, login).await {
             tracing::error!(%error, "HTTP has stopped");
         }
     };

@@ -15,6 +15,7 @@ use crate::auth::audit_log::AuditLog;
 use crate::auth::connection_security::{ListenerSecurities, OutboundEnvs};
 use crate::cluster::cluster_metadata::ClusterMetadata;
 use crate::cluster::registration;
+use crate::cluster::restart_verdict::RestartVerdict;
 use crate::cluster_time::clock::ClusterClock;
 use crate::cluster_time::clock_sync::ClockSync;
 use crate::disks::disk_monitor::DiskHealth;
@@ -85,6 +86,7 @@ impl SharedServer {
         let here = socket_server.serve_controllers(node_id, &metadata, listeners);
         let here = config.cluster.is_controller.then_some(here);
         let to_controller = Arc::new(controller_channel(&outbound.to_controllers, config, &metadata, here));
+        http_endpoints.ask_with(RestartVerdict::new(env.clock.clone(), to_controller.clone(), config.node_id));
         // Even a single controller registers, so that tools can find it, unless it has no listener for them to reach.
         if config.cluster.is_controller && !endpoints.is_empty() {
             let registers = registration::keep_controller_registered(

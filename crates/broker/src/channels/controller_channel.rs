@@ -46,9 +46,11 @@ pub enum Purpose {
     ProducerIds,
     /// ControllerRegistration requests, by which a controller node registers itself.
     Registration,
+    /// The requests behind `/health/restartable`, which wait for the heartbeats of other brokers.
+    RestartVerdict,
 }
 
-const PURPOSES: usize = 6;
+const PURPOSES: usize = 7;
 /// The backoff before a retry, while no active controller is known or the response is NOT_CONTROLLER.
 const RETRY_BACKOFF: Duration = Duration::from_millis(50);
 /// How often a pending request checks whether its target is still the active controller.
@@ -307,6 +309,7 @@ impl Purpose {
             Purpose::Heartbeat => "heartbeat",
             Purpose::ProducerIds => "producer-ids",
             Purpose::Registration => "registration",
+            Purpose::RestartVerdict => "restart-verdict",
         }
     }
 }

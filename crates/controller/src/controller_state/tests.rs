@@ -46,10 +46,16 @@ pub fn state(image: Image) -> ControllerState {
     ControllerState {
         image,
         registered_at: Registrations::new(),
+        lease_timer: Cell::default(),
         options: Arc::new(options),
         rng: Arc::new(SeededRng(1.into())),
         sessions,
-        quorum: Quorum { cluster_id: CLUSTER.into(), voters: vec![BrokerId(1)], kraft_version: 1 },
+        quorum: Quorum {
+            cluster_id: CLUSTER.into(),
+            voters: vec![BrokerId(1)],
+            caught_up_at: Vec::new(),
+            kraft_version: 1,
+        },
         now: Instant(0),
         wall_ms: 0,
         expiry_ms: None,

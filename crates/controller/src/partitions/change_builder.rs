@@ -33,6 +33,8 @@ pub struct ChangeRules<'a> {
     pub min_isr: usize,
     /// Whether a broker's replica could lead now: the broker is active, and the replica's log directory is online.
     pub can_lead: &'a dyn Fn(BrokerId) -> bool,
+    /// Whether a broker is about to be stopped, so that it is elected only if no other replica can be.
+    pub is_in_maintenance: &'a dyn Fn(BrokerId) -> bool,
     /// Returns the log directory for a new replica on a broker.
     pub default_directory: &'a dyn Fn(BrokerId) -> Uuid,
 }
@@ -211,7 +213,9 @@ impl<'a> ChangeBuilder<'a> {
         };
         let can_lead = |broker: &BrokerId| has_everything(broker) && (rules.can_lead)(*broker);
         let preferred = self.replicas.first().filter(|_| self.election == Election::Preferred);
-        let mut candidates = preferred.into_iter().chain(&self.before.leader).chain(&self.replicas);
+        let stays = |broker: &&BrokerId| !(rules.is_in_maintenance)(**broker);
+        let first = preferred.filter(stays).into_iter().chain(&self.before.leader);
+        let mut candidates = first.chain(self.replicas.iter().filter(stays)).chain(&self.replicas);
         if let Some(leader) = candidates.find(|broker| can_lead(broker)) {
             return (Some(*leader), true);
         }

@@ -7,6 +7,7 @@ mod leader_and_isr_updates;
 mod leader_election;
 mod leaderless_log_reports;
 mod log_based_election;
+mod maintenance_leaders;
 mod reassignment;
 mod replica_directories;
 mod unhealthy_disk_failover;
@@ -21,6 +22,7 @@ use self::change_builder::{ChangeBuilder, ChangeRules, Election};
 pub use self::leader_and_isr_updates::{ShutdownKind, elect_leaderless, leave};
 pub use self::leader_election::{elect, elect_preferred, elect_refused, elect_uncleanly};
 pub use self::leaderless_log_reports::{LeaderlessPartitions, take_reports};
+pub use self::maintenance_leaders::{move_leaders_off, return_leaders};
 pub use self::reassignment::{list_reassignments, list_reassignments_refused, reassign, reassign_refused};
 pub use self::replica_directories::{assign, assign_refused};
 pub use self::unhealthy_disk_failover::demote;
@@ -62,6 +64,7 @@ impl<'m> PartitionUpdater<'m> {
             can_lead: &|broker| {
                 self.gone != Some(broker) && !self.passed_over.contains(&broker) && can_lead(image, &partition, broker)
             },
+            is_in_maintenance: &|broker| image.operations.maintenance().is_some_and(|lease| lease.broker == broker),
             default_directory: &|broker| default_directory(image, broker),
         };
         let mut change = ChangeBuilder::of(&partition);

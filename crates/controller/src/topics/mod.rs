@@ -20,8 +20,9 @@ use crate::partitions::default_directory;
 fn new_partition(state: &ControllerState, topic: TopicId, index: usize, replicas: Replicas) -> Option<PartitionRecord> {
     let image = &state.image;
     let isr: Replicas = replicas.iter().copied().filter(|id| image.brokers.is_active(*id)).collect();
+    let in_maintenance = image.operations.maintenance().map(|lease| lease.broker);
     let partition = Partition {
-        leader: Some(*isr.first()?),
+        leader: Some(*isr.iter().find(|id| Some(**id) != in_maintenance).or(isr.first())?),
         isr,
         directories: replicas.iter().map(|id| default_directory(image, *id)).collect(),
         replicas,

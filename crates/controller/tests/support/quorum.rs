@@ -156,6 +156,7 @@ impl MetadataLog for Node {
         Facts {
             cluster_id: super::CLUSTER.into(),
             voters: self.quorum.state().listeners.keys().copied().collect(),
+            caught_up_at: Vec::new(),
             kraft_version: 1,
         }
     }

@@ -1,4 +1,5 @@
 //! Describes, for the audit log, what a request to the controller changes. Secrets are never included.
+use bytes::Bytes;
 use metadata::{Operation, PatternType, Permission, Resource, ResourceType};
 use protocol::add_raft_voter_request::AddRaftVoterRequestView;
 use protocol::alter_client_quotas_request::AlterClientQuotasRequestView;
@@ -17,8 +18,9 @@ use protocol::remove_raft_voter_request::RemoveRaftVoterRequestView;
 use protocol::unregister_broker_request::UnregisterBrokerRequestView;
 use protocol::unregister_controller_request::UnregisterControllerRequestView;
 use protocol::update_features_request::UpdateFeaturesRequestView;
-use protocol::{ApiKey, RequestFrame};
+use protocol::{ApiKey, RequestFrame, View};
 
+use super::admin_operations;
 use super::resource_descriptions::Subjects;
 
 /// Returns what the request changes, or `None` if it is not an audited request. A malformed body has no subjects.
@@ -76,6 +78,9 @@ pub(crate) fn changes_at_controller(frame: &RequestFrame<'_>) -> Option<Subjects
         ApiKey::AddRaftVoter => Subjects::of(frame, |request: AddRaftVoterRequestView<'_>| {
             Subjects::one(format!("controller {}", request.voter_id))
         }),
+        ApiKey::AlterPartitionReassignments if let Some(json) = admin_request(frame) => {
+            admin_operations::subjects(&json)?
+        }
         ApiKey::AlterPartitionReassignments => {
             Subjects::of(frame, |request: AlterPartitionReassignmentsRequestView<'_>| {
                 let partitions = request.topics.iter().flat_map(|topic| {
@@ -111,6 +116,13 @@ pub(crate) fn changes_at_controller(frame: &RequestFrame<'_>) -> Option<Subjects
         }),
         _ => return None,
     })
+}
+
+/// The JSON of an `ottla` command's operation, if an AlterPartitionReassignments request carries one.
+fn admin_request(frame: &RequestFrame<'_>) -> Option<Bytes> {
+    let request = AlterPartitionReassignmentsRequestView::decode(frame.api_version, frame.body).ok()?;
+    let fields = request.unknown_tagged_fields.to_fields(&[]);
+    fields.into_iter().find(|field| field.tag == balancer::admin_messages::TAG).map(|field| field.value)
 }
 
 fn resource(kind: i8, name: &str) -> String {

@@ -1,4 +1,5 @@
 //! Describes the changes that requests make to the cluster, for the audit log.
+mod admin_operations;
 pub(crate) mod broker_changes;
 pub(crate) mod controller_changes;
 pub(crate) mod pending_audit_event;

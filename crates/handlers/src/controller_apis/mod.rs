@@ -1,5 +1,6 @@
 //! The handlers of controller listeners, like Kafka's `ControllerApis`.
 mod acls;
+mod admin_requests;
 mod api_versions;
 mod authorization;
 mod broker_lifecycle;

@@ -1,15 +1,18 @@
 //! Authorizes the KRaft requests (votes, log and snapshot fetches, voter changes) and passes them to the quorum.
 use broker::required_acl_permissions::{self, On};
+use protocol::ErrorCode;
 use protocol::add_raft_voter_response::AddRaftVoterResponse;
 use protocol::begin_quorum_epoch_response::BeginQuorumEpochResponse;
 use protocol::describe_quorum_response::DescribeQuorumResponse;
 use protocol::end_quorum_epoch_response::EndQuorumEpochResponse;
 use protocol::fetch_response::FetchResponse;
 use protocol::fetch_snapshot_response::FetchSnapshotResponse;
+use protocol::remove_raft_voter_request::RemoveRaftVoterRequest;
 use protocol::remove_raft_voter_response::RemoveRaftVoterResponse;
 use protocol::update_raft_voter_response::UpdateRaftVoterResponse;
 use protocol::vote_response::VoteResponse;
 use quorum::kraft::RequestContext;
+use record::BrokerId;
 
 use super::request_context::{ControllerCall, ControllerResult};
 
@@ -65,7 +68,20 @@ pub async fn add_voter(call: ControllerCall) -> ControllerResult {
 
 pub async fn remove_voter(call: ControllerCall) -> ControllerResult {
     check!(call, RemoveRaftVoterResponse, error_message);
-    call.reply(&call.node.quorum.remove_raft_voter(&call.message()?).await)
+    let request: RemoveRaftVoterRequest = call.message()?;
+    // The maintenance lease was granted on the present voters, and fewer may have no majority without its holder.
+    let holder = call.node.image().operations.maintenance().map(|lease| lease.broker);
+    let is_voter = |id: &BrokerId| call.node.quorum.voters().iter().any(|voter| voter.key.id == *id);
+    if let Some(holder) = holder.filter(|id| id.value() != request.voter_id && is_voter(id)) {
+        let error_message = Some(format!(
+            "Voter {holder} is in maintenance, and the quorum may need voter {} meanwhile. Wait until that has ended, \
+             or end it with `ottla broker maintenance {holder} --end`.",
+            request.voter_id
+        ));
+        let error_code = ErrorCode::InvalidRequest.code();
+        return call.reply(&RemoveRaftVoterResponse { error_code, error_message, ..Default::default() });
+    }
+    call.reply(&call.node.quorum.remove_raft_voter(&request).await)
 }
 
 pub async fn update_voter(call: ControllerCall) -> ControllerResult {

@@ -88,7 +88,8 @@ impl MetadataLog for QuorumLog {
     fn quorum(&self) -> metadata_log_interface::Quorum {
         let voters: Vec<BrokerId> = self.quorum.voters().iter().map(|voter| voter.key.id).collect();
         let cluster_id = self.quorum.cluster_id().unwrap_or_default();
-        metadata_log_interface::Quorum { cluster_id, voters, kraft_version: self.quorum.kraft_version() }
+        let (caught_up_at, kraft_version) = (self.quorum.voters_caught_up_at(), self.quorum.kraft_version());
+        metadata_log_interface::Quorum { cluster_id, voters, caught_up_at, kraft_version }
     }
 
     fn propose(

@@ -10,3 +10,4 @@ pub(crate) mod metadata_log;
 pub(crate) mod metadata_subscribers;
 pub(crate) mod registration;
 pub(crate) mod replica_log_reports;
+pub(crate) mod restart_verdict;

@@ -230,6 +230,11 @@ impl Quorum {
         self.driver.state.lock().machine.voters().clone()
     }
 
+    /// When each voter last had the whole log. Only the leader knows that.
+    pub fn voters_caught_up_at(&self) -> Vec<(BrokerId, env::Instant)> {
+        self.driver.state.lock().machine.voters_caught_up_at()
+    }
+
     /// What keeps this node from forming or joining a cluster, for each address that it waits for.
     pub fn waiting(&self) -> Vec<FormationBlocker> {
         self.driver.state.lock().machine.waiting()

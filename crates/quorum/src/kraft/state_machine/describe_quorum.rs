@@ -1,6 +1,6 @@
 //! The leader's view of the voters and observers, for the DescribeQuorum API.
 use env::Instant;
-use record::{LeaderEpoch, Offset};
+use record::{BrokerId, LeaderEpoch, Offset};
 
 use super::{EpochState, RaftStateMachine};
 use crate::kraft::replica::{Endpoints, ReplicaKey};
@@ -23,6 +23,11 @@ pub struct ReplicaDescription {
 }
 
 impl RaftStateMachine {
+    pub fn voters_caught_up_at(&self) -> Vec<(BrokerId, Instant)> {
+        let EpochState::Leader(leading) = &self.state else { return Vec::new() };
+        leading.voters.iter().filter_map(|(id, progress)| Some((*id, progress.caught_up_at?))).collect()
+    }
+
     /// Describes the replication progress of all replicas. Returns `None` if this replica is not the leader.
     pub fn describe(&mut self, now: Instant) -> Option<QuorumDescription> {
         let voters = self.voters.latest().clone();

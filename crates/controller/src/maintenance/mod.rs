@@ -1,0 +1,195 @@
+//! The cluster's one maintenance lease, which permits an operator to stop a node. Kafka has no equivalent: its
+//! controlled shutdown does not look at min ISR. The lease is in the metadata log, so a failover cannot grant a second.
+//!
+//! A grant always refers to the node's present process. The lease ends once a later process has caught up, on request,
+//! or when the node has been stopped for an hour without a renewal. It never expires while the present process runs,
+//! since its operator may still stop it at any moment.
+
+mod restart_safety;
+
+use std::time::Duration;
+
+use balancer::admin_messages::{Preview, Response};
+use env::Instant;
+use metadata::{Image, MaintenanceLease, OperationState};
+use protocol::Uuid;
+use record::BrokerId;
+
+pub use self::restart_safety::has_contact;
+use crate::admin_requests::refused;
+use crate::controller_result::{Decision, ImageDraft};
+use crate::controller_state::ControllerState;
+use crate::periodic_tasks::TaskOutcome;
+use crate::{partitions, release_gate};
+
+/// How often [`supervise`] runs while there is a lease, or a broker gets its leaderships back.
+pub const SUPERVISE_INTERVAL: Duration = Duration::from_secs(1);
+/// How many leaderships return in each interval, so that the clients do not all reconnect at once.
+const RETURNED_LEADERS_MAX: usize = 100;
+const LEASE_DURATION: Duration = Duration::from_secs(3600);
+
+/// The monotonic times of the present lease. A new controller begins them again, which only makes the lease longer.
+#[derive(Clone, Copy, Debug)]
+pub struct LeaseTimer {
+    /// Identifies the grant or renewal that the times belong to.
+    granted_at_offset: i64,
+    expires_at: Instant,
+    warn_at: Instant,
+}
+
+/// Decides whether a node may be stopped now. Other nodes count only if they were heard from at `alive_since` or later.
+pub fn judge(state: &ControllerState, node: BrokerId, force: bool, alive_since: Option<Instant>) -> Response {
+    if let Err(reason) = check_exists(state, node).and_then(|()| release_gate::check(state, &[])) {
+        return refused(reason);
+    }
+    let later = |reason: String| Response::Refused { reasons: vec![reason], is_retriable: true };
+    let lease = state.image.operations.maintenance();
+    let fenced = state.image.brokers.find(node).filter(|broker| broker.fenced);
+    let is_down = fenced.is_some_and(|broker| !state.sessions.is_live(node, broker.epoch, state.now));
+    match lease {
+        Some(MaintenanceLease { broker: holder, .. }) if holder != node => later(format!(
+            "Node {holder} is in maintenance. Wait until it has restarted and caught up, or end its maintenance with \
+             `ottla broker maintenance {holder} --end`."
+        )),
+        // This lease is about to end by itself, so it cannot cover another stop.
+        Some(lease) if has_restarted(&state.image, lease) && !is_down => {
+            later(format!("Node {node} has restarted and is still catching up. Wait until its maintenance has ended."))
+        }
+        // The holder's partitions lose nothing more once it is down, and its operator may need more time.
+        _ => restart_safety::check(state, node, force, alive_since, lease.is_some() && is_down),
+    }
+}
+
+/// Grants or renews the lease after [`judge`] has accepted that, and moves the node's leaderships away.
+pub fn grant(state: &ControllerState, node: BrokerId) -> ImageDraft {
+    let mut draft = ImageDraft::of(&state.image);
+    let (broker_epoch, controller_incarnation) = process_of(&state.image, node);
+    let granted_at_offset = state.next_offset.value();
+    let lease = MaintenanceLease { broker: node, broker_epoch, controller_incarnation, granted_at_offset };
+    draft.push(MaintenanceLease::record(Some(lease)));
+    if state.image.operations.returning().any(|broker| broker == node) {
+        draft.push(OperationState::returning_record(node, false));
+    }
+    partitions::move_leaders_off(state, &mut draft, node);
+    tracing::info!(%node, "the node is in maintenance, and may be stopped");
+    draft
+}
+
+/// Ends a node's lease on request. This works beside older nodes too, since the holder may have been rolled back.
+pub fn end(state: &ControllerState, node: BrokerId) -> Decision<Response> {
+    let (mut draft, mut warnings) = (ImageDraft::of(&state.image), Vec::new());
+    match state.image.operations.maintenance() {
+        Some(lease) if lease.broker == node => release(&mut draft, node),
+        _ if let Err(reason) = check_exists(state, node) => return Decision::nothing(refused(reason)),
+        Some(lease) => {
+            warnings.push(format!("Node {node} is not in maintenance. Node {} is, and stays so.", lease.broker))
+        }
+        None => {}
+    }
+    Decision { draft, response: Response::Accepted(Preview { warnings, ..Preview::default() }), note: None }
+}
+
+/// Whether [`supervise`] has anything to do.
+pub fn needs_supervision(image: &Image) -> bool {
+    image.operations.maintenance().is_some() || image.operations.returning().next().is_some()
+}
+
+/// The periodic task that keeps leaderships off the lease's holder, ends the lease, and brings the leaderships back.
+pub fn supervise(state: &ControllerState) -> Decision<TaskOutcome> {
+    let mut draft = ImageDraft::of(&state.image);
+    if let Some(lease @ MaintenanceLease { broker: node, .. }) = state.image.operations.maintenance() {
+        let is_back = || has_restarted(&state.image, lease) && has_caught_up(state, node);
+        if check_exists(state, node).is_err() || is_back() {
+            tracing::info!(%node, "the maintenance of the node has ended");
+            release(&mut draft, node);
+        } else if has_expired(state, lease) {
+            tracing::warn!(%node, "the maintenance lease has expired: the node has not caught up within an hour");
+            release(&mut draft, node);
+        } else {
+            partitions::move_leaders_off(state, &mut draft, node);
+        }
+    }
+    let mut elections_left = RETURNED_LEADERS_MAX;
+    for broker in draft.image().operations.returning().collect::<Vec<_>>() {
+        elections_left -= partitions::return_leaders(state, &mut draft, broker, elections_left);
+        if state.image.brokers.find(broker).is_none() || elections_left > 0 && is_in_all_isrs(&state.image, broker) {
+            draft.push(OperationState::returning_record(broker, false));
+        }
+    }
+    Decision { draft, response: TaskOutcome::Done, note: None }
+}
+
+fn release(draft: &mut ImageDraft, node: BrokerId) {
+    draft.push(MaintenanceLease::record(None));
+    if draft.image().brokers.find(node).is_some() {
+        draft.push(OperationState::returning_record(node, true));
+    }
+}
+
+fn check_exists(state: &ControllerState, node: BrokerId) -> Result<(), String> {
+    let image = &state.image;
+    match image.brokers.find(node).is_some()
+        || image.controllers.find(node).is_some()
+        || state.quorum.voters.contains(&node)
+    {
+        true => Ok(()),
+        false => Err(format!("The cluster has no node {node}. `ottla broker list` shows its brokers.")),
+    }
+}
+
+/// Identifies the node's present process: by its broker epoch, or else by its controller's incarnation id.
+fn process_of(image: &Image, node: BrokerId) -> (i64, Uuid) {
+    match image.brokers.find(node) {
+        Some(broker) => (broker.epoch, Uuid::ZERO),
+        None => (-1, image.controllers.find(node).map_or(Uuid::ZERO, |controller| controller.incarnation_id)),
+    }
+}
+
+fn has_restarted(image: &Image, lease: MaintenanceLease) -> bool {
+    process_of(image, lease.broker) != (lease.broker_epoch, lease.controller_incarnation)
+}
+
+fn has_caught_up(state: &ControllerState, node: BrokerId) -> bool {
+    let is_broker = state.image.brokers.find(node).is_some();
+    (!state.quorum.voters.contains(&node) || restart_safety::is_voter_ready(state, node, None))
+        && (!is_broker || is_in_all_isrs(&state.image, node))
+}
+
+/// Whether the broker is active and in sync wherever it can be. It cannot catch up with a partition without a leader.
+fn is_in_all_isrs(image: &Image, broker: BrokerId) -> bool {
+    let mut partitions = image.topics.iter().flat_map(|topic| topic.partitions.iter());
+    image.brokers.is_active(broker)
+        && partitions.all(|(_, partition)| {
+            !partition.replicas.contains(&broker)
+                || partition.isr.contains(&broker)
+                || partition.adding.contains(&broker)
+                || partition.leader.is_none()
+        })
+}
+
+/// Advances the lease's timer, which runs only once the process that got the lease has stopped.
+fn has_expired(state: &ControllerState, lease: MaintenanceLease) -> bool {
+    let (node, granted_at_offset, in_an_hour) = (lease.broker, lease.granted_at_offset, state.now + LEASE_DURATION);
+    let known = state.lease_timer.get().filter(|timer| timer.granted_at_offset == granted_at_offset);
+    let mut timer = known.unwrap_or(LeaseTimer { granted_at_offset, expires_at: in_an_hour, warn_at: in_an_hour });
+    let is_up = match state.image.brokers.find(node) {
+        Some(broker) => !broker.fenced,
+        None => restart_safety::is_voter_ready(state, node, None),
+    };
+    if is_up && !has_restarted(&state.image, lease) {
+        timer.expires_at = in_an_hour;
+        if state.now >= timer.warn_at {
+            timer.warn_at = in_an_hour;
+            tracing::warn!(
+                %node,
+                "the node has been in maintenance for over an hour and was not stopped; restart it, or run `ottla broker \
+                 maintenance {node} --end`"
+            );
+        }
+    }
+    state.lease_timer.set(Some(timer));
+    state.now >= timer.expires_at
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,37 @@
+//! Describes, for the audit log, the operation of an `ottla` command (`balancer::admin_messages`).
+use balancer::admin_messages::{Operation, Request};
+
+use super::resource_descriptions::Subjects;
+
+/// Returns what the request changes, or `None` if it only reads.
+pub(super) fn subjects(json: &[u8]) -> Option<Subjects> {
+    let operation = match Request::from_json(json) {
+        Ok(Request::Run(operation)) => operation,
+        Ok(Request::Status | Request::Preview(_)) => return None,
+        Err(_) => return Some(Subjects::one("unreadable operation".to_owned())),
+    };
+    let forced = |force: bool| if force { " (forced)" } else { "" };
+    Some(match operation {
+        Operation::Balance { .. } => Subjects::one("balance cluster".to_owned()),
+        Operation::CancelBalance => Subjects::one("cancel balance of cluster".to_owned()),
+        Operation::Drain { brokers, remove, force } => {
+            let verb = if remove { "remove" } else { "drain" };
+            brokers.iter().map(|id| format!("{verb} broker {id}{}", forced(force))).collect()
+        }
+        Operation::CancelDrain { brokers } => brokers.iter().map(|id| format!("cancel drain of broker {id}")).collect(),
+        Operation::Move { assignments, force } => assignments
+            .iter()
+            .map(|one| format!("move partition {}-{} to {:?}{}", one.topic, one.partition, one.replicas, forced(force)))
+            .collect(),
+        Operation::Unpin { topic, partitions } if partitions.is_empty() => {
+            Subjects::one(format!("unpin topic {topic}"))
+        }
+        Operation::Unpin { topic, partitions } => {
+            partitions.iter().map(|index| format!("unpin partition {topic:.249}-{index}")).collect()
+        }
+        Operation::BeginMaintenance { broker, force } => {
+            Subjects::one(format!("begin maintenance of node {broker}{}", forced(force)))
+        }
+        Operation::EndMaintenance { broker } => Subjects::one(format!("end maintenance of node {broker}")),
+    })
+}

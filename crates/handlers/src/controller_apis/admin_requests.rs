@@ -1,0 +1,78 @@
+//! Decodes, authorizes and answers the private requests of the `ottla` commands, which are a tagged field of
+//! ListPartitionReassignments and AlterPartitionReassignments (`balancer::admin_messages`).
+use balancer::admin_messages::{Operation, Request, Response, TAG};
+use broker::required_acl_permissions::On;
+use network::audit_events::truncated;
+use protocol::{ApiKey, ErrorCode, Message, TaggedField};
+
+use super::request_context::{ControllerCall, ControllerResult};
+
+/// The top-level fields of the response. A refusal by the controller has no error code, only its reasons in the field.
+pub struct Outcome {
+    pub error_code: i16,
+    pub error_message: Option<String>,
+    pub fields: Vec<TaggedField>,
+}
+
+/// Returns the JSON of the admin request among a request's tagged fields, if it has one.
+pub fn find(fields: &[TaggedField]) -> Option<&[u8]> {
+    fields.iter().find(|field| field.tag == TAG).map(|field| &field.value[..])
+}
+
+/// Handles an admin request. `response` builds the response of the API that has carried it.
+pub async fn handle<M: Message>(
+    call: &ControllerCall,
+    json: &[u8],
+    has_topics: bool,
+    response: impl FnOnce(Outcome) -> M,
+) -> ControllerResult {
+    let (error, error_message, answer) = match authorize(call, json).map(|()| decode(call, json, has_topics)) {
+        Err(error) => (error, None, None),
+        Ok(Err(reason)) => {
+            let refusal = Response::Refused { reasons: vec![reason.clone()], is_retriable: false };
+            (ErrorCode::InvalidRequest, Some(reason), Some(refusal))
+        }
+        Ok(Ok(request)) => match call.node.controller.administer(request).await {
+            Ok(answer) => (ErrorCode::None, None, Some(answer)),
+            Err(error) => (error, None, None),
+        },
+    };
+    let fields = answer.iter().map(|answer| TaggedField { tag: TAG, value: answer.to_json().into() }).collect();
+    let mut reply = call.reply(&response(Outcome { error_code: error.code(), error_message, fields }))?;
+    if let (ErrorCode::None, ApiKey::AlterPartitionReassignments, Some(Response::Refused { .. })) =
+        (error, call.api_key, answer)
+    {
+        // The audit log must not show a refused operation as a change that was made.
+        reply.errors.push(ErrorCode::PolicyViolation.code());
+    }
+    Ok(reply)
+}
+
+/// Checks the permission of the carrying API. A node that asks for `/health/restartable` may have only ClusterAction.
+fn authorize(call: &ControllerCall, json: &[u8]) -> Result<(), ErrorCode> {
+    let is_of_node = call.api_key == ApiKey::ListPartitionReassignments
+        && !call.requester.was_forwarded
+        && call.may_unforwarded(On::Cluster)
+        && matches!(Request::from_json(json), Ok(Request::Preview(Operation::BeginMaintenance { .. })));
+    if is_of_node { Ok(()) } else { call.check(On::Cluster) }
+}
+
+fn decode(call: &ControllerCall, json: &[u8], has_topics: bool) -> Result<Request, String> {
+    if has_topics {
+        return Err("A request of an `ottla` command must name no topics outside of its tagged field.".to_owned());
+    }
+    let request = Request::from_json(json).map_err(|error| {
+        format!(
+            "The active controller cannot read the request: {}. If the command is of a later release, upgrade the \
+             controllers.",
+            truncated(&error)
+        )
+    })?;
+    match (&request, call.api_key) {
+        (Request::Run(_), ApiKey::ListPartitionReassignments) => {
+            Err("ListPartitionReassignments changes nothing. Send the operation in AlterPartitionReassignments."
+                .to_owned())
+        }
+        _ => Ok(request),
+    }
+}
