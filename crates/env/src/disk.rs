@@ -107,6 +107,8 @@ pub fn is_exhausted(error: &io::Error) -> bool {
 pub struct Space {
     pub free_bytes: u64,
     pub total_bytes: u64,
+    /// Blocks that are reserved for root are neither used nor free, as in `df`.
+    pub used_bytes: u64,
     /// Identifies the file system, so that callers can detect directories that share one.
     pub file_system_id: u64,
 }

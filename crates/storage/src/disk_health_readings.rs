@@ -28,6 +28,7 @@ pub(crate) struct DiskObservations {
     pub is_committing: AtomicBool,
     /// The last reading of the free space, while the disk is nearly full.
     low_space: Mutex<Option<Space>>,
+    space: Mutex<Option<Space>>,
 }
 
 impl LogDir {
@@ -41,10 +42,21 @@ impl LogDir {
     pub fn low_space(&self) -> Option<Space> {
         *self.shared().observed.low_space.lock()
     }
+
+    /// The file system's space at the flusher's last reading. This never waits for the disk.
+    pub fn space(&self) -> Option<Space> {
+        *self.shared().observed.space.lock()
+    }
+
+    /// Makes an idle flusher read the space again, since other programs may use the file system too.
+    pub fn refresh_space(&self) {
+        self.shared().wake_flusher();
+    }
 }
 
 impl LogDirContext {
     pub fn note_space(&self, space: Space) {
+        *self.observed.space.lock() = Some(space);
         let mut low_space = self.observed.low_space.lock();
         *low_space = is_low(space, low_space.is_some()).then_some(space);
     }
@@ -63,7 +75,10 @@ mod tests {
     #[test]
     fn a_disk_is_nearly_full_below_a_tenth_and_until_it_has_clearly_more() {
         let is_low = |free_gib: u64, total_gib: u64, was_low| {
-            is_low(Space { free_bytes: free_gib << 30, total_bytes: total_gib << 30, file_system_id: 1 }, was_low)
+            is_low(
+                Space { free_bytes: free_gib << 30, total_bytes: total_gib << 30, used_bytes: 0, file_system_id: 1 },
+                was_low,
+            )
         };
         assert!(is_low(9, 100, false) && !is_low(11, 100, false));
         assert!(is_low(11, 100, true) && !is_low(13, 100, true));

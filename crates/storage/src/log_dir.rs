@@ -278,6 +278,11 @@ impl LogDir {
         self.inner.registry.keep_stray(log);
     }
 
+    /// Undoes [`Self::keep_stray`], unless the partition has another log here. The caller configures the log again.
+    pub fn restore_stray(&self, log: &Log) -> bool {
+        self.inner.registry.restore_stray(log)
+    }
+
     /// The number of backups of truncated records in `set-aside/`. Removals by the operator show within a few seconds.
     pub fn set_aside_count(&self) -> usize {
         self.inner.shared.set_aside.get()

@@ -12,6 +12,8 @@ pub(crate) const BROKER_EPOCH: &str = "broker-epoch";
 pub(crate) const ACCEPT_LOSS: &str = "accept-loss";
 /// The operator creates this file to delete logs that the cluster metadata does not know.
 pub(crate) const DROP_STRAYS: &str = "drop-strays";
+/// The file with the ids of the stray logs that only the operator may delete.
+pub(crate) const KEPT_STRAYS: &str = "kept-strays";
 /// The subdirectory with the files of the journal, the write-ahead log shared by all partitions.
 pub(crate) const JOURNAL: &str = "lane";
 /// The marker file of a future log, which is being copied from another log directory.

@@ -73,6 +73,16 @@ impl LogRegistry {
         }
     }
 
+    /// Makes a stray its partition's log again, unless the partition has another one.
+    pub fn restore_stray(&self, log: &Log) -> bool {
+        let (mut state, key) = (self.state.lock(), (log.topic_id(), log.name().partition));
+        let is_restored = !state.by_topic.contains_key(&key) && state.strays.remove(&log.log_id());
+        if is_restored {
+            state.by_topic.insert(key, log.log_id());
+        }
+        is_restored
+    }
+
     pub fn strays(&self) -> Vec<Arc<Log>> {
         let state = self.state.lock();
         state.strays.iter().filter_map(|id| state.by_id.get(id).cloned()).collect()

@@ -94,6 +94,7 @@ impl crate::disk::Disk for Disk {
         Ok(Space {
             free_bytes: bytes(found.f_bavail),
             total_bytes: bytes(found.f_blocks),
+            used_bytes: bytes(found.f_blocks.saturating_sub(found.f_bfree)),
             file_system_id: fs::metadata(path)?.dev(),
         })
     }

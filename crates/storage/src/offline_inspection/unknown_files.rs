@@ -11,7 +11,7 @@ use crate::recovery::io_error;
 use crate::recovery::plan::RecoveryPlans;
 
 /// File names that are expected in a log directory or in the metadata log's directory.
-const KNOWN: [&str; 16] = [
+const KNOWN: [&str; 17] = [
     log_dir_layout::BROKER_EPOCH,
     log_dir_layout::LOCK,
     log_dir_layout::META,
@@ -19,6 +19,7 @@ const KNOWN: [&str; 16] = [
     log_dir_layout::CHECKPOINTS[1],
     log_dir_layout::ACCEPT_LOSS,
     log_dir_layout::DROP_STRAYS,
+    log_dir_layout::KEPT_STRAYS,
     log_dir_layout::JOURNAL,
     log_dir_layout::SET_ASIDE,
     "metadata",

@@ -44,7 +44,7 @@ impl Volumes {
     pub fn space(&self, id: VolumeId) -> Space {
         let Volume { total_bytes, used_bytes, foreign_bytes, .. } = self.0[id];
         let free_bytes = total_bytes.saturating_sub(used_bytes + foreign_bytes);
-        Space { free_bytes, total_bytes, file_system_id: id as u64 + 1 }
+        Space { free_bytes, total_bytes, used_bytes: total_bytes - free_bytes, file_system_id: id as u64 + 1 }
     }
 
     /// Resizes every volume so that it has this much free space.
