@@ -83,6 +83,16 @@ pub struct Settings {
     pub fetch_bytes_max: usize,
     /// `max.request.partition.size.limit`
     pub request_partitions_max: usize,
+    /// `replica.selector.class`
+    pub replica_selector: Option<ReplicaSelector>,
+}
+
+/// How leaders choose the replica that a consumer reads from (KIP-392).
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum ReplicaSelector {
+    /// A Java class that only Kafka's brokers can run. They may send any consumer to this broker, which chooses nobody.
+    Other,
+    RackAware,
 }
 
 /// The advertised address and the rack of a broker.

@@ -21,4 +21,4 @@ pub mod suspected_dead_brokers;
 pub mod transaction_marker;
 pub mod transactions;
 
-pub use self::broker::{Broker, NodeAddress, Settings};
+pub use self::broker::{Broker, NodeAddress, ReplicaSelector, Settings};

@@ -40,5 +40,5 @@ pub use listeners::{Endpoint, Listener, SecurityProtocol};
 pub use per_ip_overrides::per_ip_overrides;
 pub use raw_config_values::{Setting, Settings, Source};
 pub use roles_and_quorum::{ClusterConfig, QuorumConfig};
-pub use validation::SHARE_GROUP_BOUNDS;
+pub use validation::{RACK_AWARE_SELECTOR, SHARE_GROUP_BOUNDS};
 pub use voters::Voter;

@@ -6,6 +6,9 @@ use crate::http_listener::{HttpListener, http};
 use crate::per_ip_overrides::per_ip_overrides;
 use crate::raw_config_values::{Settings, log_dirs, without_duplicates};
 
+/// The only value of `replica.selector.class` that has an effect.
+pub const RACK_AWARE_SELECTOR: &str = "org.apache.kafka.common.replica.RackAwareReplicaSelector";
+
 /// The bounded share group configs. Each entry has the keys of the default, the minimum and the maximum.
 pub const SHARE_GROUP_BOUNDS: [[&str; 3]; 3] = [
     [
@@ -154,6 +157,13 @@ pub(crate) fn warnings(settings: &Settings, stays_alone: bool) -> Vec<String> {
     if settings.is_written("sasl.jaas.config") {
         let form = "listener.name.LISTENER.MECHANISM.sasl.jaas.config, in lower case";
         notes.push(format!("sasl.jaas.config has no effect on a server, as in Kafka; write {form}"));
+    }
+    // Another class is only warned about, since earlier releases started with it.
+    if let Some(class) = settings.some_text("replica.selector.class").filter(|class| *class != RACK_AWARE_SELECTOR) {
+        notes.push(format!(
+            "replica.selector.class names the Java class {class}, which Ottla cannot load, so this broker sends no \
+             consumer to a follower; write {RACK_AWARE_SELECTOR}, or take it out"
+        ));
     }
     let dirs = log_dirs(settings);
     if without_duplicates(dirs.clone()).len() < dirs.len() {

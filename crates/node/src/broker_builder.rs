@@ -150,6 +150,7 @@ pub(crate) fn build_broker(shared: &SharedServer, cluster_id: String, logs: &Log
             token_key: config.settings.secret("delegation.token.secret.key"),
             fetch_bytes_max: config.fetch.response_bytes_max,
             request_partitions_max: config.describe_topic_partitions_max,
+            replica_selector: component_settings::replica_selector(config),
         },
     })
 }

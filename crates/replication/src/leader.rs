@@ -15,6 +15,7 @@ pub use self::stall_detection::{STALL_CHECKS, StallCheck};
 use crate::live_brokers::LiveBrokers;
 use crate::planted_bugs::{Mutant, has};
 
+mod read_replicas;
 mod stall_detection;
 
 /// The state that a partition's leader keeps during one leader epoch.
@@ -65,6 +66,8 @@ struct Follower {
     /// The log directory that the metadata names for this replica.
     directory: Uuid,
     stall: Stall,
+    /// The high watermark in the last Fetch response. It is kept only for a follower that may serve consumers.
+    high_watermark_sent: Option<Offset>,
 }
 
 /// The contents of a follower's Fetch that has passed the leader epoch and divergence checks.
@@ -197,6 +200,7 @@ impl Leader {
                     caught_up_at: self.isr.contains(&id).then_some(self.now),
                     directory: Uuid::ZERO,
                     stall: Stall::default(),
+                    high_watermark_sent: None,
                 });
             }
         }

@@ -20,6 +20,7 @@ use crate::topic_metrics::Traffic;
 
 mod append;
 mod delete_records;
+mod follower_reads;
 mod follower_role;
 mod leader_role;
 mod read;
@@ -29,7 +30,7 @@ pub use append::{Acks, AppendError};
 pub use delete_records::DeleteRecordsError;
 pub(crate) use follower_role::{FetchPosition, FollowerError};
 pub use leader_role::FetchEffects;
-pub use read::{Fetch, Fetched, LeaderEnds, ReadError, Visibility};
+pub use read::{Fetch, Fetched, ReadError, ReadRole, ReplicaEnds, Visibility};
 pub(crate) use truncation_safety::last_record_epoch;
 
 pub struct Partition {
@@ -75,8 +76,9 @@ enum Role {
 struct Follower {
     leader: Option<BrokerId>,
     epoch: LeaderEpoch,
-    /// The high watermark in the leader's last Fetch response.
-    leader_high_watermark: Offset,
+    /// The high watermark in the leader's last Fetch response, or `None` before the first in this leader epoch.
+    leader_high_watermark: Option<Offset>,
+    is_in_isr: bool,
     /// The log is being truncated, so the replica must not become leader at its current end offset.
     is_truncating: bool,
     /// A leadership that arrived during the truncation, and starts when that has finished.
@@ -183,6 +185,9 @@ impl Partition {
                 location.log.assign_epoch(leader.epoch(), leader.epoch_start());
             }
             location.log.learn_high_watermark(leader.high_watermark());
+        } else {
+            // A fetch session repeats the high watermark only when it changes.
+            location.log.learn_high_watermark(self.log().high_watermark_learned());
         }
         location.log.set_listener(Arc::new(LogEvents(Arc::downgrade(self))));
         let before = self.location.swap(location);
@@ -333,7 +338,7 @@ impl Partition {
 
 impl Follower {
     fn of(leader: Option<BrokerId>, epoch: LeaderEpoch) -> Self {
-        Self { leader, epoch, leader_high_watermark: Offset(0), is_truncating: false, leads_after: None }
+        Self { leader, epoch, leader_high_watermark: None, is_in_isr: false, is_truncating: false, leads_after: None }
     }
 }
 

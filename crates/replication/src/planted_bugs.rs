@@ -28,6 +28,8 @@ planted_bugs::declare! {
     KeepPendingIsr,
     /// A follower sends no last fetched epoch, so the leader cannot detect divergence.
     OmitLastFetchedEpoch,
+    /// A follower serves consumers up to its log end offset instead of its high watermark.
+    ServeFollowerLogEnd,
     /// The leader does not compare a follower's last fetched epoch with its own log.
     SkipDivergenceCheck,
     /// A diverging follower truncates to its high watermark (KIP-101).

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use env::Env;
@@ -155,6 +156,17 @@ impl Replicas {
         if awaits_others {
             self.waiting.push(partition);
         }
+    }
+
+    /// `replica.fetch.wait.max.ms`
+    pub fn fetch_wait_max(&self) -> Duration {
+        self.settings.fetch.wait_max
+    }
+
+    /// Whether the leader has responded within `silence_max` to a Fetch for this follower, and without an error.
+    pub fn has_heard_from_leader(&self, partition: &Partition, silence_max: Duration) -> bool {
+        let responded_at = partition.leader(self.node_id).0.and_then(|id| self.fetchers.responded_at(partition, id));
+        responded_at.is_some_and(|at| self.env.clock.now() <= at + silence_max)
     }
 
     /// Schedules an ISR check of every led partition, since followers may have fallen behind.
@@ -402,6 +414,7 @@ impl Replicas {
             }
             leader => {
                 partition.follow(leader, wanted.leader_epoch);
+                partition.set_follower_in_isr(wanted.isr.contains(&self.node_id));
                 match leader {
                     Some(leader) => self.fetchers.follow(&partition, leader, wanted.leader_epoch),
                     None => self.fetchers.forget(&partition),

@@ -234,6 +234,13 @@ pub(crate) fn replication(config: &Config, links: client::Links) -> ReplicationS
     }
 }
 
+pub(crate) fn replica_selector(config: &Config) -> Option<broker::ReplicaSelector> {
+    config.settings.some_text("replica.selector.class").map(|class| match class {
+        node_config::RACK_AWARE_SELECTOR => broker::ReplicaSelector::RackAware,
+        _ => broker::ReplicaSelector::Other,
+    })
+}
+
 fn placement(config: &Config) -> Placement {
     match config.settings.text("ottla.replica.placement") {
         Some("round-robin") => Placement::RoundRobin,

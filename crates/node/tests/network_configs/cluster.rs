@@ -78,6 +78,11 @@ impl Cluster {
         self.running.remove(&id);
     }
 
+    /// Drops all packets between two nodes.
+    pub fn disconnect(&self, one: i32, other: i32) {
+        self.world.partition(&self.machines[&one], &self.machines[&other]);
+    }
+
     /// Stops a node cleanly. Its host stays up.
     pub async fn stop(&mut self, id: i32) {
         Box::pin(self.running.remove(&id).expect("it runs").stop()).await;

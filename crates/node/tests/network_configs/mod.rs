@@ -3,6 +3,7 @@
 mod clients;
 mod cluster;
 mod controllers;
+mod follower_reads;
 mod replication;
 mod request_recorder;
 

@@ -81,6 +81,8 @@ struct Fetcher {
     followed: Mutex<BTreeMap<PartitionKey, FollowedPartition>>,
     /// Notified when `followed` or the cluster has changed.
     changed: Notify,
+    /// When the last Fetch response without a top-level error arrived.
+    responded_at: Mutex<Instant>,
 }
 
 /// A partition that this node follows, in one leader epoch.
@@ -120,11 +122,19 @@ impl Fetchers {
                 leader,
                 followed: Mutex::default(),
                 changed: Notify::new(),
+                responded_at: Mutex::new(Instant(0)),
             });
             self.common.env.spawn.task("fetcher", Box::pin(fetch_loop::run(fetcher.clone())));
             fetcher
         });
         fetcher.follow(partition, epoch);
+    }
+
+    /// When the leader last responded, or `None` if the partition has been backing off after an error since then.
+    pub fn responded_at(&self, partition: &Partition, leader: BrokerId) -> Option<Instant> {
+        let fetcher = self.by_leader.lock().get(&leader)?.clone();
+        let due = fetcher.followed.lock().get(&key_of(partition))?.due;
+        Some(*fetcher.responded_at.lock()).filter(|at| due <= *at)
     }
 
     /// Stops fetching the partition.

@@ -42,6 +42,7 @@ impl Fetcher {
                 return Ok(());
             }
         }
+        *self.responded_at.lock() = self.common.env.clock.now();
         let (mut diverging, mut out_of_range) = (Vec::new(), Vec::new());
         let (mut refusal, mut is_served) = (None, false);
         for topic in answer.responses {

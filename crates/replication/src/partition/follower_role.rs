@@ -95,7 +95,7 @@ impl Partition {
     pub fn lag(&self) -> Option<i64> {
         match &*self.role.lock() {
             Role::Follower(Follower { leader: Some(_), leader_high_watermark, .. }) => {
-                Some((leader_high_watermark.0 - self.log().ends().log_end.0).max(0))
+                Some((leader_high_watermark.unwrap_or(Offset::ZERO).0 - self.log().ends().log_end.0).max(0))
             }
             _ => None,
         }
@@ -122,13 +122,15 @@ impl Partition {
         if follower.epoch != asked.leader_epoch {
             return;
         }
-        follower.leader_high_watermark = high_watermark;
+        let before = follower.leader_high_watermark.replace(high_watermark);
         self.note_match(asked.leader_epoch);
         let log = self.log();
         let ends = log.ends();
         let high_watermark = high_watermark.min(ends.log_end);
-        if high_watermark > log.high_watermark_learned() {
+        if high_watermark > log.high_watermark_learned() || Some(high_watermark) > before {
             log.learn_high_watermark(high_watermark);
+            // Consumers that read from this follower wait for the high watermark (KAFKA-14334).
+            self.watch.committed_advanced(high_watermark);
         }
         if log_start > ends.log_start && log_start <= high_watermark {
             // The change is not awaited: if it fails, the next Fetch response repeats the leader's log start offset.

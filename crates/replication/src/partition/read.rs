@@ -1,10 +1,10 @@
-//! Reads of records and offsets on the leader. The rules are those of Kafka's `Partition.fetchRecords`.
+//! Reads of records and offsets. The rules are those of Kafka's `Partition.fetchRecords`.
 use std::sync::Arc;
 
 use bytes::Bytes;
 use record::{BrokerId, LeaderEpoch, Offset, Timestamp};
 use storage::producer_state::AbortedTransaction;
-use storage::{FileSlice, Slice, TimestampOffset};
+use storage::{FileSlice, Log, Slice, TimestampOffset};
 
 use super::{Location, Partition, Role};
 use crate::leader::{EpochError, FollowerFetch};
@@ -34,6 +34,14 @@ pub enum Visibility {
     Replica(BrokerId),
 }
 
+/// The role in which a replica serves a read.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum ReadRole {
+    /// Only consumers read from followers (KIP-392).
+    Follower,
+    Leader,
+}
+
 pub struct Fetch {
     pub from: Offset,
     pub bytes_max: usize,
@@ -59,19 +67,33 @@ pub struct Fetched {
     pub diverging: Option<(LeaderEpoch, Offset)>,
 }
 
-/// A consistent snapshot of the leader's offsets.
+/// A consistent snapshot of a replica's offsets.
 #[derive(Clone, Copy, Debug)]
-pub struct LeaderEnds {
+pub struct ReplicaEnds {
     pub log_start: Offset,
     pub log_end: Offset,
     pub high_watermark: Offset,
     pub last_stable_offset: Offset,
     pub epoch: LeaderEpoch,
-    /// The start offset of the current leader epoch.
+    /// The start offset of the current leader epoch. A follower does not know it, and has 0.
     pub epoch_start: Offset,
 }
 
-impl LeaderEnds {
+impl ReplicaEnds {
+    #[inline]
+    pub(super) fn of(log: &Log, high_watermark: Offset, epoch: LeaderEpoch, epoch_start: Offset) -> Self {
+        let ends = log.ends();
+        let last_stable_offset = log.first_unstable_offset().map_or(high_watermark, |first| first.min(high_watermark));
+        Self {
+            log_start: ends.log_start,
+            log_end: ends.log_end,
+            high_watermark: high_watermark.max(ends.log_start),
+            last_stable_offset: last_stable_offset.max(ends.log_start),
+            epoch,
+            epoch_start,
+        }
+    }
+
     /// Whether the high watermark may be returned as the latest offset. Until it reaches the start of the leader epoch,
     /// clients may have seen a higher one from the previous leader (KIP-207).
     pub fn is_high_watermark_current(&self) -> bool {
@@ -80,10 +102,15 @@ impl LeaderEnds {
 }
 
 impl Partition {
-    pub async fn read(&self, fetch: &Fetch) -> Result<Fetched, ReadError> {
+    /// Reads records on the leader.
+    pub fn read(&self, fetch: &Fetch) -> impl Future<Output = Result<Fetched, ReadError>> {
+        self.read_as(ReadRole::Leader, fetch)
+    }
+
+    pub async fn read_as(&self, role: ReadRole, fetch: &Fetch) -> Result<Fetched, ReadError> {
         loop {
             let location = self.location();
-            match self.read_at(&location, fetch).await {
+            match self.read_at(&location, role, fetch).await {
                 // The replica has moved to another directory during the read.
                 Err(ReadError::Log(storage::ReadError::Deleted)) if !Arc::ptr_eq(&location, &self.location.load()) => {}
                 read => return read,
@@ -91,8 +118,8 @@ impl Partition {
         }
     }
 
-    async fn read_at(&self, location: &Location, fetch: &Fetch) -> Result<Fetched, ReadError> {
-        let ends = self.ends(fetch.leader_epoch)?;
+    async fn read_at(&self, location: &Location, role: ReadRole, fetch: &Fetch) -> Result<Fetched, ReadError> {
+        let ends = self.ends_as(role, fetch.leader_epoch)?;
         let mut fetched = Fetched {
             high_watermark: ends.high_watermark,
             last_stable_offset: ends.last_stable_offset,
@@ -110,7 +137,7 @@ impl Partition {
             }
             if ours < epoch || end < fetch.from {
                 if let (true, Visibility::Replica(follower)) = (has(Mutant::CountDivergingFetch), fetch.visibility) {
-                    let (LeaderEnds { log_start, log_end, .. }, from, at) = (ends, fetch.from, env::Instant(0));
+                    let (ReplicaEnds { log_start, log_end, .. }, from, at) = (ends, fetch.from, env::Instant(0));
                     self.follower_fetched(&FollowerFetch { follower, broker_epoch: -1, from, log_start, log_end, at });
                 }
                 fetched.diverging = Some((ours, end));
@@ -150,31 +177,27 @@ impl Partition {
     }
 
     /// Returns the leader's offsets, if this broker is the leader and `leader_epoch` is current.
-    pub fn ends(&self, leader_epoch: Option<LeaderEpoch>) -> Result<LeaderEnds, ReadError> {
+    pub fn ends(&self, leader_epoch: Option<LeaderEpoch>) -> Result<ReplicaEnds, ReadError> {
         if self.is_offline() {
             return Err(ReadError::Log(storage::ReadError::Offline));
         }
         let role = self.role.lock();
         let Role::Leader(leader) = &*role else { return Err(ReadError::NotLeader) };
         leader.check_epoch(leader_epoch).map_err(ReadError::from)?;
-        let log = &self.location.load().log;
-        let ends = log.ends();
-        let high_watermark = leader.high_watermark();
-        Ok(LeaderEnds {
-            log_start: ends.log_start,
-            log_end: ends.log_end,
-            high_watermark: high_watermark.max(ends.log_start),
-            last_stable_offset: log
-                .first_unstable_offset()
-                .map_or(high_watermark, |first| first.min(high_watermark))
-                .max(ends.log_start),
-            epoch: leader.epoch(),
-            epoch_start: leader.epoch_start(),
-        })
+        Ok(ReplicaEnds::of(&self.location.load().log, leader.high_watermark(), leader.epoch(), leader.epoch_start()))
+    }
+
+    /// Returns the offsets of this replica, if it has that role and `leader_epoch` is current.
+    #[inline]
+    pub fn ends_as(&self, role: ReadRole, leader_epoch: Option<LeaderEpoch>) -> Result<ReplicaEnds, ReadError> {
+        match role {
+            ReadRole::Follower => self.follower_ends(leader_epoch),
+            ReadRole::Leader => self.ends(leader_epoch),
+        }
     }
 
     /// Returns the offset up to which a client with this isolation may read.
-    pub fn visible_end(&self, ends: &LeaderEnds, visibility: Visibility) -> Result<Offset, ReadError> {
+    pub fn visible_end(&self, ends: &ReplicaEnds, visibility: Visibility) -> Result<Offset, ReadError> {
         match visibility {
             Visibility::Committed => Ok(ends.last_stable_offset),
             Visibility::Uncommitted => Ok(ends.high_watermark),
@@ -218,7 +241,7 @@ impl Partition {
     }
 }
 
-fn out_of_range(ends: &LeaderEnds) -> ReadError {
+fn out_of_range(ends: &ReplicaEnds) -> ReadError {
     ReadError::Log(storage::ReadError::OutOfRange { log_start: ends.log_start, log_end: ends.log_end })
 }
 

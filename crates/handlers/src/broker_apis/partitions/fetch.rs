@@ -2,6 +2,7 @@
 //! The rules are those of Kafka's `ReplicaManager.fetchMessages` and `DelayedFetch`.
 mod partition;
 mod reader;
+mod replica_selection;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,8 +21,8 @@ use protocol::fetch_response::{FetchResponse, FetchableTopicResponse, PartitionD
 use protocol::{ErrorCode, Uuid};
 use record::Offset;
 use replication::leader::FollowerFetch;
-use replication::partition::Partition;
-use replication::purgatory::{DelayedRequest, Registration};
+use replication::partition::{Partition, ReadRole};
+use replication::purgatory::{DelayedRequest, Registration, WaitCondition};
 
 use self::partition::PartitionFetch;
 use self::reader::{Follower, Reader};
@@ -136,26 +137,53 @@ async fn read_enough(call: &Call, reader: &Reader, targets: &mut [PartitionFetch
         if targets.is_empty() || is_enough(reader, targets) || clock.now() >= deadline {
             return;
         }
+        let waiting = DelayedRequest::new(1);
+        let Some(_high_watermarks) = watch_high_watermarks(reader, targets, &waiting) else {
+            return read_all(call, reader, targets).await;
+        };
         // Every partition was read without an error, or `is_enough` would have returned true.
-        let seen: Vec<(&Arc<Partition>, Offset)> = targets
+        let seen: Vec<(&Arc<Partition>, ReadRole, Offset)> = targets
             .iter_mut()
             .filter_map(|target| {
                 let fetched = target.read.as_mut().ok()?;
                 fetched.slices.clear(); // A waiting Fetch must not pin the memory of the logs.
-                Some((target.partition.as_ref().ok()?, reader.seen(fetched)))
+                Some((target.partition.as_ref().ok()?, target.role, reader.seen(fetched)))
             })
             .collect();
-        let waiting = DelayedRequest::new(1);
-        let watch = |(partition, seen): &(&Arc<Partition>, Offset)| partition.register(reader.more(*seen), &waiting);
+        let watch = |(partition, _, seen): &(&Arc<Partition>, ReadRole, Offset)| {
+            partition.register(reader.more(*seen), &waiting)
+        };
         let _registrations: Vec<Registration> = seen.iter().map(watch).collect();
         // Check the offsets again, because records that arrived before the registration have triggered no wakeup.
-        let stands = |(partition, seen): &(&Arc<Partition>, Offset)| {
-            partition.ends(None).is_ok_and(|ends| reader.end_of(&ends) == *seen)
+        let stands = |(partition, role, seen): &(&Arc<Partition>, ReadRole, Offset)| {
+            partition.ends_as(*role, None).is_ok_and(|ends| reader.end_of(&ends) == *seen)
         };
         if seen.iter().all(stands) && !waiting.until(clock, deadline).await {
             return read_all(call, reader, targets).await;
         }
     }
+}
+
+/// Lets a follower that serves consumers wait for the high watermarks that would make more of its records readable.
+/// Returns `None` if one of them has already advanced, or the follower has not been sent one in this leader epoch.
+fn watch_high_watermarks(
+    reader: &Reader,
+    targets: &[PartitionFetch],
+    waiting: &Arc<DelayedRequest>,
+) -> Option<Vec<Registration>> {
+    let mut registrations = Vec::new();
+    let Some(follower) = reader.follower.filter(|follower| follower.serves_consumers) else {
+        return Some(registrations);
+    };
+    for target in targets {
+        let Ok(partition) = &target.partition else { continue };
+        let sent = partition.high_watermark_sent(follower.id)?;
+        if sent < target.from() {
+            registrations.push(partition.register(WaitCondition::Committed(sent.next()), waiting));
+            partition.ends(None).ok().filter(|ends| ends.high_watermark <= sent)?;
+        }
+    }
+    Some(registrations)
 }
 
 /// Updates the leader's view of a follower from its fetch offsets, as of the request's arrival, unless it diverges.
@@ -168,7 +196,7 @@ fn note_follower(call: &Call, follower: Follower, targets: &mut [PartitionFetch]
             continue;
         }
         if fetched.diverging.is_none() {
-            let Follower { id: follower, broker_epoch } = follower;
+            let Follower { id: follower, broker_epoch, .. } = follower;
             let (from, log_start, log_end) = (target.from(), target.log_start(), fetched.log_end);
             let fetch = FollowerFetch { follower, broker_epoch, from, log_start, log_end, at };
             replicas.follower_fetched(partition, &fetch);
@@ -185,7 +213,7 @@ async fn read_all(call: &Call, reader: &Reader, targets: &mut [PartitionFetch]) 
         if !minimum_one && is_late() {
             bytes_left = 0;
         }
-        target.read = target.fetch(reader, bytes_left, minimum_one).await;
+        target.read = target.fetch(call, reader, bytes_left, minimum_one).await;
         if let Ok(fetched) = &target.read {
             bytes_left = bytes_left.saturating_sub(fetched.size_bytes);
             minimum_one &= fetched.size_bytes == 0;
@@ -231,7 +259,7 @@ fn is_enough(reader: &Reader, targets: &[PartitionFetch]) -> bool {
     let mut bytes = 0;
     for target in targets {
         match &target.read {
-            Ok(fetched) if fetched.diverging.is_some() => return true,
+            Ok(fetched) if fetched.diverging.is_some() || target.preferred.is_some() => return true,
             Ok(fetched) => bytes += fetched.size_bytes,
             Err(_) => return true,
         }
@@ -263,8 +291,9 @@ fn answer(
         FetchResponse { error_code: session.error.code(), session_id: session.session_id, ..Default::default() };
     for target in &targets {
         target.count(is_follower);
+        target.note_high_watermark_sent(reader);
         if target.in_response {
-            let data = target.data(&call, &mut response.node_endpoints);
+            let data = target.data(&call, reader, &mut response.node_endpoints);
             add(&mut response.responses, &target.key.topic, data);
         }
     }

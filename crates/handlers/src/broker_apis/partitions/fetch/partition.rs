@@ -11,11 +11,12 @@ use network::response_memory::Reservation;
 use network::response_sender::{Chunk, Chunks};
 use protocol::fetch_response::{AbortedTransaction, EpochEndOffset, LeaderIdAndEpoch, NodeEndpoint, PartitionData};
 use protocol::{ErrorCode, Records};
-use record::{LeaderEpoch, Offset, TopicId};
-use replication::partition::{Fetch, Fetched, Partition, ReadError};
+use record::{BrokerId, LeaderEpoch, Offset, TopicId};
+use replication::partition::{Fetch, Fetched, Partition, ReadError, ReadRole};
 use storage::{FileSlice, Slice};
 
 use super::reader::Reader;
+use super::replica_selection;
 use crate::broker_apis::request_context::Call;
 
 /// From this size, a cached file range is sent with `sendfile`. For a smaller one, a copy and `writev` are cheaper.
@@ -32,6 +33,12 @@ pub struct PartitionFetch {
     /// The local replica, or the error that prevents reading it.
     pub partition: Result<Arc<Partition>, ErrorCode>,
     pub read: Result<Fetched, ErrorCode>,
+    /// The role in which the local replica was read.
+    pub role: ReadRole,
+    /// The follower that the consumer is sent to, instead of getting records.
+    pub preferred: Option<BrokerId>,
+    /// Whether a follower that serves consumers has yet to be sent this high watermark in this leader epoch.
+    is_high_watermark_new: bool,
     /// The fetched records, in the form in which they are written to the socket.
     pub chunks: Chunks,
     pub in_response: bool,
@@ -61,7 +68,18 @@ impl PartitionFetch {
         let allowed = of_follower.unwrap_or_else(|| name.map_or(Ok(()), |name| call.check(On::Topic(name))));
         let partition = allowed.and(found).and_then(|topic| call.broker.partition_of(topic, key.partition));
         let read = Err(partition.as_ref().err().copied().unwrap_or(ErrorCode::None));
-        Self { key, request, topic, partition, read, chunks: Chunks::new(), in_response: false }
+        Self {
+            key,
+            request,
+            topic,
+            partition,
+            read,
+            role: ReadRole::Leader,
+            preferred: None,
+            is_high_watermark_new: false,
+            chunks: Chunks::new(),
+            in_response: false,
+        }
     }
 
     pub fn from(&self) -> Offset {
@@ -77,10 +95,16 @@ impl PartitionFetch {
         self.chunks.iter().map(Chunk::len).sum()
     }
 
-    pub async fn fetch(&self, reader: &Reader, bytes_left: usize, minimum_one: bool) -> Result<Fetched, ErrorCode> {
+    pub async fn fetch(
+        &mut self,
+        call: &Call,
+        reader: &Reader,
+        bytes_left: usize,
+        minimum_one: bool,
+    ) -> Result<Fetched, ErrorCode> {
         let partition = self.partition.as_ref().map_err(|&error| error)?;
         let known = |epoch: i32| (epoch >= 0).then_some(LeaderEpoch(epoch));
-        let fetch = Fetch {
+        let mut fetch = Fetch {
             from: Offset(self.request.fetch_offset),
             bytes_max: (self.request.bytes_max.max(0) as usize).min(bytes_left),
             minimum_one,
@@ -88,13 +112,40 @@ impl PartitionFetch {
             leader_epoch: known(self.request.current_leader_epoch),
             last_fetched_epoch: known(self.request.last_fetched_epoch),
         };
-        partition.read(&fetch).await.map_err(|error| {
+        if let Some(selection) = &reader.selection {
+            self.role = if partition.is_leader() { ReadRole::Leader } else { ReadRole::Follower };
+            self.preferred = selection.preferred(&call.broker, partition, fetch.from);
+            if self.preferred.is_some() {
+                (fetch.bytes_max, fetch.minimum_one) = (0, false);
+            }
+        }
+        let fetched = partition.read_as(self.role, &fetch).await.map_err(|error| {
             // A range that is already known to be corrupt (`Faulty`) was logged when it was found.
             if let ReadError::Log(error @ (storage::ReadError::Corrupt { .. } | storage::ReadError::Io(_))) = &error {
                 tracing::error!(partition = %partition.name(), %error, "records cannot be read");
             }
             error_codes::of_read(&error)
-        })
+        })?;
+        if let Some(follower) = reader.follower.filter(|follower| follower.serves_consumers) {
+            self.is_high_watermark_new = partition.high_watermark_sent(follower.id) != Some(fetched.high_watermark);
+        }
+        if let (ReadRole::Follower, Some(selection)) = (self.role, &reader.selection) {
+            let end = if fetched.aborted.is_some() { fetched.last_stable_offset } else { fetched.high_watermark };
+            // Only the leader can tell whether a consumer has diverged, since this log may merely be shorter.
+            if fetched.diverging.is_some() || selection.sends_back(&call.broker, partition, fetch.from < end) {
+                return Err(ErrorCode::NotLeaderOrFollower);
+            }
+        }
+        Ok(fetched)
+    }
+
+    /// Records the high watermark that the response tells a follower which serves consumers.
+    pub fn note_high_watermark_sent(&self, reader: &Reader) {
+        if let Some(follower) = reader.follower.filter(|_| self.is_high_watermark_new && self.in_response)
+            && let (Ok(partition), Ok(fetched @ Fetched { diverging: None, .. })) = (&self.partition, &self.read)
+        {
+            partition.note_high_watermark_sent(follower.id, fetched.high_watermark);
+        }
     }
 
     /// Records this partition's response in the topic's traffic metrics.
@@ -117,15 +168,18 @@ impl PartitionFetch {
             high_watermark: fetched.map_or(UNKNOWN, |fetched| fetched.high_watermark.0),
             log_start_offset: fetched.map_or(UNKNOWN, |fetched| fetched.log_start.0),
             error: fetched.is_none(),
-            must_respond: fetched.is_some_and(|fetched| fetched.diverging.is_some()),
+            must_respond: fetched.is_some_and(|fetched| fetched.diverging.is_some())
+                || self.preferred.is_some()
+                || self.is_high_watermark_new,
         };
         let Self { key, request, topic, in_response, .. } = self;
         FetchedPartition { key, request, topic: topic.as_ref(), answer, in_response }
     }
 
-    pub fn data(&self, call: &Call, endpoints: &mut Vec<NodeEndpoint>) -> PartitionData {
+    pub fn data(&self, call: &Call, reader: &Reader, endpoints: &mut Vec<NodeEndpoint>) -> PartitionData {
         match &self.read {
             Ok(fetched) => self.of_fetched(fetched),
+            Err(error) if reader.selection.is_some() => self.of_error_with_way_back(call, *error, endpoints),
             Err(error) => self.of_error(call, *error, endpoints),
         }
     }
@@ -147,9 +201,40 @@ impl PartitionFetch {
             log_start_offset: fetched.log_start.0,
             diverging_epoch: diverging.unwrap_or_default(),
             aborted_transactions: fetched.aborted.as_ref().map(|all| all.iter().map(aborted).collect()),
+            preferred_read_replica: self.preferred.map_or(-1, |replica| replica.0),
             records: Some(records),
             ..Default::default()
         }
+    }
+
+    /// Builds the error for a consumer that may have come here to read from a follower.
+    fn of_error_with_way_back(
+        &self,
+        call: &Call,
+        error: ErrorCode,
+        endpoints: &mut Vec<NodeEndpoint>,
+    ) -> PartitionData {
+        let error = match (self.role, error) {
+            // The leader may have the records that this follower lacks. After Kafka's OFFSET_OUT_OF_RANGE some clients
+            // reset their offset or stop, and after CORRUPT_MESSAGE an application may skip records.
+            (ReadRole::Follower, ErrorCode::OffsetOutOfRange | ErrorCode::CorruptMessage) => {
+                ErrorCode::NotLeaderOrFollower
+            }
+            _ => error,
+        };
+        let mut data = self.of_error(call, error, endpoints);
+        if matches!(error, ErrorCode::NotLeaderOrFollower | ErrorCode::KafkaStorageError) {
+            let image = call.broker.image();
+            let topic = match &self.key.topic {
+                TopicKey::Id(id) => image.topics.by_id(TopicId(id.0)),
+                TopicKey::Name(name) => image.topics.by_name(name),
+            };
+            let partition = topic.and_then(|topic| topic.partitions.find(self.key.partition)).map(|found| &**found);
+            let leader =
+                replica_selection::way_back(&call.broker, partition, LeaderEpoch(self.request.current_leader_epoch));
+            data.preferred_read_replica = leader.map_or(-1, |leader| leader.0);
+        }
+        data
     }
 
     fn of_error(&self, call: &Call, error: ErrorCode, endpoints: &mut Vec<NodeEndpoint>) -> PartitionData {

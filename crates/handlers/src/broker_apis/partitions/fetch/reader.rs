@@ -1,9 +1,10 @@
 //! The sender of a Fetch, a consumer or a follower, and how far and how much it may read.
 use protocol::fetch_request::FetchRequestView;
 use record::{BrokerId, Offset};
-use replication::partition::{Fetched, LeaderEnds, Visibility};
+use replication::partition::{Fetched, ReplicaEnds, Visibility};
 use replication::purgatory::WaitCondition;
 
+use super::replica_selection::{self, ReplicaSelection};
 use crate::broker_apis::request_context::Call;
 
 /// The replica id of Kafka's debugging consumer, which reads up to the log end offset.
@@ -15,12 +16,16 @@ pub struct Follower {
     pub id: BrokerId,
     /// The follower's broker epoch, or -1 before Fetch version 15.
     pub broker_epoch: i64,
+    /// Whether consumers may read from the follower, so that its Fetch ends when the high watermark advances.
+    pub serves_consumers: bool,
 }
 
 /// The consumer or follower that fetches, with its isolation level and byte limits.
 pub struct Reader {
     pub visibility: Visibility,
     pub follower: Option<Follower>,
+    /// It is set for a consumer that may read from followers.
+    pub selection: Option<Box<ReplicaSelection>>,
     pub bytes_min: usize,
     pub bytes_max: usize,
 }
@@ -37,11 +42,25 @@ impl Reader {
             _ if request.isolation_level == 1 => Visibility::Committed,
             _ => Visibility::Uncommitted,
         };
-        let follower = (replica_id >= 0).then_some(Follower { id: BrokerId(replica_id), broker_epoch });
+        let follower = (replica_id >= 0).then_some(BrokerId(replica_id)).map(|id| Follower {
+            id,
+            broker_epoch,
+            serves_consumers: replica_selection::may_serve_consumers(&call.broker, id),
+        });
+        let selection = match visibility {
+            Visibility::Committed | Visibility::Uncommitted => ReplicaSelection::of(call, request.rack_id),
+            Visibility::Debugging | Visibility::Replica(_) => None,
+        };
         let quota_bytes_max = if follower.is_some() { usize::MAX } else { call.fetch_bytes_max() };
         let settings = &call.broker.settings;
         let bytes_max = (request.max_bytes.max(0) as usize).min(settings.fetch_bytes_max).min(quota_bytes_max);
-        Self { visibility, follower, bytes_min: (request.min_bytes.max(0) as usize).min(bytes_max), bytes_max }
+        Self {
+            visibility,
+            follower,
+            selection,
+            bytes_min: (request.min_bytes.max(0) as usize).min(bytes_max),
+            bytes_max,
+        }
     }
 
     /// Returns the end that this reader waits on: the log end offset for a follower, else the high watermark.
@@ -49,7 +68,7 @@ impl Reader {
         if self.follower.is_some() { fetched.log_end } else { fetched.high_watermark }
     }
 
-    pub fn end_of(&self, ends: &LeaderEnds) -> Offset {
+    pub fn end_of(&self, ends: &ReplicaEnds) -> Offset {
         if self.follower.is_some() { ends.log_end } else { ends.high_watermark }
     }
 

@@ -1,0 +1,71 @@
+//! Reading from followers (KIP-392) on one partition: what a follower may serve to a consumer, and the leader's choice of
+//! that follower.
+use std::time::Duration;
+
+use env::Instant;
+use record::{BrokerId, LeaderEpoch, Offset};
+
+use super::{Partition, ReadError, ReplicaEnds, Role};
+use crate::planted_bugs::{Mutant, has};
+
+impl Partition {
+    /// Returns the offsets up to which this follower serves consumers. Kafka's followers serve in any state. This one
+    /// must be in the ISR and must have passed the divergence check of the current leader, so that it holds no record
+    /// below its high watermark that the leader lacks.
+    pub(super) fn follower_ends(&self, leader_epoch: Option<LeaderEpoch>) -> Result<ReplicaEnds, ReadError> {
+        if self.is_offline() {
+            return Err(ReadError::Log(storage::ReadError::Offline));
+        }
+        let role = self.role.lock();
+        let Role::Follower(follower) = &*role else { return Err(ReadError::NotLeader) };
+        match leader_epoch {
+            Some(epoch) if epoch < follower.epoch => return Err(ReadError::FencedLeaderEpoch),
+            Some(epoch) if epoch > follower.epoch => return Err(ReadError::UnknownLeaderEpoch),
+            _ => {}
+        }
+        let is_serving = follower.is_in_isr && !follower.is_truncating;
+        let of_leader = follower.leader_high_watermark.filter(|_| is_serving).ok_or(ReadError::NotLeader)?;
+        let log = &self.location.load().log;
+        let high_watermark = match has(Mutant::ServeFollowerLogEnd) {
+            true => log.ends().log_end,
+            false => of_leader.min(log.high_watermark_learned()),
+        };
+        Ok(ReplicaEnds::of(log, high_watermark, follower.epoch, Offset::ZERO))
+    }
+
+    /// Records whether the metadata lists this follower in the ISR. Leaving it wakes the consumers that wait here.
+    pub(crate) fn set_follower_in_isr(&self, is_in_isr: bool) {
+        let mut role = self.role.lock();
+        let Role::Follower(follower) = &mut *role else { return };
+        let has_left = std::mem::replace(&mut follower.is_in_isr, is_in_isr) && !is_in_isr;
+        drop(role);
+        if has_left {
+            self.watch.committed_advanced(Offset(i64::MAX));
+        }
+    }
+
+    /// On the leader, chooses an `eligible` follower that can serve a consumer from this offset, and that has fetched
+    /// within `silence_max`.
+    pub fn read_replica(
+        &self,
+        from: Offset,
+        now: Instant,
+        silence_max: Duration,
+        eligible: impl Fn(BrokerId) -> bool,
+    ) -> Option<BrokerId> {
+        let Role::Leader(leader) = &*self.role.lock() else { return None };
+        leader.read_replica(from, |fetched_at| now.max(fetched_at).since(fetched_at) <= silence_max, eligible)
+    }
+
+    /// On the leader, returns the high watermark that this follower was last sent in this leader epoch.
+    pub fn high_watermark_sent(&self, follower: BrokerId) -> Option<Offset> {
+        let Role::Leader(leader) = &*self.role.lock() else { return None };
+        leader.high_watermark_sent(follower)
+    }
+
+    pub fn note_high_watermark_sent(&self, follower: BrokerId, high_watermark: Offset) {
+        if let Role::Leader(leader) = &mut *self.role.lock() {
+            leader.note_high_watermark_sent(follower, high_watermark);
+        }
+    }
+}
