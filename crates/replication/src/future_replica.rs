@@ -9,13 +9,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use env::Clock;
-use parking_lot::Mutex;
 use protocol::Uuid;
 use record::{Batches, Offset, Timestamp};
 use storage::{CreateError, Log, LogDir, LogListener, ReadError, Slice};
 use tokio::sync::Notify;
 
+use crate::directory_moves::{MovePace, Moves};
 use crate::partition::{Location, Partition};
+use crate::throttle::Throttle;
 
 /// The interval for polling whether a write has become durable, such as the creation of the future log.
 const POLL_INTERVAL: Duration = Duration::from_millis(1);
@@ -77,37 +78,6 @@ pub enum MoveError {
 enum MoveAborted {
     Cancelled,
     Failed(String),
-}
-
-/// The queue of partitions that wait to be copied to another log directory, in request order.
-#[derive(Default)]
-pub struct Moves {
-    waiting: Mutex<std::collections::VecDeque<std::sync::Weak<Partition>>>,
-    wake: Notify,
-}
-
-impl Moves {
-    pub(crate) fn push(&self, partition: &Arc<Partition>) {
-        let mut waiting = self.waiting.lock();
-        // A partition is queued only once, however often its destination changes.
-        if !waiting.iter().any(|other| other.as_ptr() == Arc::as_ptr(partition)) {
-            waiting.push_back(Arc::downgrade(partition));
-        }
-        drop(waiting);
-        self.wake.notify_one();
-    }
-
-    pub async fn next(&self) -> Arc<Partition> {
-        loop {
-            if let Some(partition) = self.waiting.lock().pop_front() {
-                match partition.upgrade() {
-                    Some(partition) => return partition,
-                    None => continue,
-                }
-            }
-            self.wake.notified().await;
-        }
-    }
 }
 
 impl Partition {
@@ -207,8 +177,8 @@ impl Partition {
 
     /// Copies the log until the future log is complete and durable, with appends paused. Returns the directory to
     /// report to the controller, after which the move cannot be cancelled, or `None` if it was cancelled or has failed.
-    pub async fn copy(self: &Arc<Self>, clock: &dyn Clock) -> Option<Uuid> {
-        match self.fill(clock).await {
+    pub async fn copy(self: &Arc<Self>, moves: &Moves, clock: &dyn Clock) -> Option<Uuid> {
+        match self.fill(MovePace::new(moves), clock).await {
             Ok(directory) => Some(directory),
             Err(MoveAborted::Cancelled) => None,
             Err(MoveAborted::Failed(reason)) => {
@@ -219,7 +189,7 @@ impl Partition {
         }
     }
 
-    async fn fill(self: &Arc<Self>, clock: &dyn Clock) -> Result<Uuid, MoveAborted> {
+    async fn fill(self: &Arc<Self>, mut pace: MovePace<'_>, clock: &dyn Clock) -> Result<Uuid, MoveAborted> {
         let offline = || MoveAborted::Failed("a log directory is offline".to_owned());
         loop {
             let (copy, arrival, replacements, is_marked) = {
@@ -257,7 +227,9 @@ impl Partition {
             }
             // Only durable records are copied: after a power loss the source could reuse the offsets of unsynced ones.
             if end < ends.durable_end {
-                self.copy_some(&source, &copy, end..ends.durable_end, replacements, clock).await?;
+                if pace.admits(self, ends.durable_end - end, clock).await {
+                    self.copy_some(&source, &copy, end..ends.durable_end, replacements, pace.throttle, clock).await?;
+                }
                 continue;
             }
             if !self.is_paused() {
@@ -327,11 +299,13 @@ impl Partition {
         copy: &Arc<Location>,
         Range { start: from, end: up_to }: Range<Offset>,
         replacements: u64,
+        throttle: &Throttle,
         clock: &dyn Clock,
     ) -> Result<(), MoveAborted> {
         let mut room = pin!(copy.directory.capacity_changed().notified());
         room.as_mut().enable();
         let bytes_max = COPY_BYTES_MAX.min(copy.directory.memory_bytes_max() / COPY_MEMORY_SHARE);
+        let bytes_max = if self.is_paused() { bytes_max } else { bytes_max.min(throttle.read_bytes_max()) };
         if !copy.directory.admits(bytes_max) && !copy.directory.is_offline() {
             room.await;
             return Ok(());
@@ -344,6 +318,7 @@ impl Partition {
         if read.slices.is_empty() {
             return Err(MoveAborted::Failed(format!("nothing can be read at offset {from}")));
         }
+        throttle.record(read.size_bytes as u64, clock.now());
         let now = Timestamp(clock.wall_ms());
         let memory = |slice| match slice {
             Slice::Memory(bytes) => bytes,

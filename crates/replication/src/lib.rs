@@ -4,6 +4,7 @@ pub mod alter_partition;
 mod batch_validation;
 mod damaged_replicas;
 pub mod delayed_produce;
+pub mod directory_moves;
 pub mod failing_disks;
 mod fetcher;
 pub mod future_replica;

@@ -18,8 +18,9 @@ use storage::{CreateError, Log, LogConfig, LogDir, LogDirs};
 use crate::alter_partition::{self, Controller, IsrChanges, PartitionQueue};
 use crate::batch_validation::DecompressionPermits;
 use crate::damaged_replicas;
+use crate::directory_moves::Moves;
 use crate::fetcher::{ClusterView, FetchSettings, Fetchers};
-use crate::future_replica::{MoveError, Moves};
+use crate::future_replica::MoveError;
 use crate::leader::{FollowerFetch, LagMax};
 use crate::live_brokers::LiveBrokers;
 use crate::log_dir_placement::{MissingLog, Placement, Replica, ReplicaPlace};
@@ -314,6 +315,9 @@ impl Replicas {
             self.apply_partition(&update.image, topic, index);
         }
         self.expects_logs.store(false, Ordering::Relaxed);
+        if !update.delta.configs.is_empty() {
+            self.moves.configure(&update.image, self.node_id, self.env.clock.now());
+        }
         self.resume_moves(&update.image);
         for resource in &update.delta.configs {
             match resource {

@@ -132,7 +132,7 @@ impl FailureHandler {
             while !self.is_where_the_metadata_says(&partition) {
                 self.env.clock.sleep_until(self.env.clock.now() + RETRY_BACKOFF / 10).await;
             }
-            let Some(directory) = partition.copy(&*self.env.clock).await else { continue };
+            let Some(directory) = partition.copy(self.replicas.moves(), &*self.env.clock).await else { continue };
             let assignment = ((partition.topic_id(), partition.name().partition), directory);
             // The controller may have applied the assignment even if no response came, so retry until there is one.
             while !assign(&self.to_controller, self.broker(), vec![assignment]).await.is_empty() {

@@ -3,6 +3,7 @@
 mod clients;
 mod cluster;
 mod controllers;
+mod directory_moves;
 mod follower_reads;
 mod replication;
 mod request_recorder;

@@ -1,0 +1,86 @@
+//! Tests the throttle of moves between log directories.
+use std::time::Duration;
+
+use protocol::alter_replica_log_dirs_request::{
+    AlterReplicaLogDir, AlterReplicaLogDirTopic, AlterReplicaLogDirsRequest,
+};
+
+use super::cluster::{Cluster, TOPIC, with_nodes};
+use super::{assert_seconds, seconds};
+use crate::test_client::records::{batch_of, produce_request};
+
+const BROKER: i8 = 4;
+
+/// Runs `test` on a broker whose partition has two megabytes in the directory `/a`.
+fn with_partition<F: Future<Output = ()> + Send + 'static>(test: impl FnOnce(Cluster) -> F + Send + 'static) {
+    with_nodes(1, &["log.dirs=/a,/b"], |cluster| async move {
+        cluster.create(&[1]).await;
+        cluster.move_to("/a").await;
+        cluster.until_in("/a").await;
+        let mut wire = cluster.connect(1).await;
+        for _ in 0..200 {
+            wire.produce(&produce_request(TOPIC, 0, batch_of(&"v".repeat(10_000)))).await.unwrap();
+        }
+        test(cluster).await;
+    });
+}
+
+impl Cluster {
+    /// Sets the throttle of one broker, or with an empty name the default of all.
+    async fn throttle_moves(&self, broker: &str, rate: i64) {
+        let config = format!("replica.alter.log.dirs.io.max.bytes.per.second={rate}");
+        self.alter(&mut self.connect(1).await, BROKER, broker, &[&config]).await;
+    }
+
+    async fn move_to(&self, path: &str) {
+        let topics =
+            vec![AlterReplicaLogDirTopic { name: TOPIC.to_owned(), partitions: vec![0], ..Default::default() }];
+        let dirs = vec![AlterReplicaLogDir { path: path.to_owned(), topics, ..Default::default() }];
+        let response = self.connect(1).await.ask(&AlterReplicaLogDirsRequest { dirs, ..Default::default() }, 2).await;
+        assert_eq!(response.expect("a response").results[0].partitions[0].error_code, 0);
+    }
+
+    fn is_in(&self, path: &str) -> bool {
+        self.running[&1].broker().replica(TOPIC, 0).unwrap().directory().path().ends_with(path)
+    }
+
+    async fn until_in(&self, path: &str) -> Duration {
+        self.until(|cluster| cluster.is_in(path)).await
+    }
+}
+
+#[test]
+fn a_move_between_directories_keeps_to_its_throttle() {
+    with_partition(|mut cluster| async move {
+        cluster.move_to("/b").await;
+        assert_seconds(cluster.until_in("/b").await, 0.0..3.0);
+        cluster.throttle_moves("", 100_000).await;
+        cluster.move_to("/a").await;
+        assert_seconds(cluster.until_in("/a").await, 18.5..22.0);
+        // The broker's own throttle overrides the default, also after a restart.
+        cluster.throttle_moves("1", 200_000).await;
+        cluster.stop(1).await;
+        cluster.kill(1).await;
+        cluster.start([1]).await.unwrap();
+        cluster.move_to("/b").await;
+        assert_seconds(cluster.until_in("/b").await, 9.0..11.5);
+    });
+}
+
+#[test]
+fn a_throttled_move_holds_up_no_producer_and_ends_when_the_throttle_is_raised() {
+    with_partition(|cluster| async move {
+        cluster.throttle_moves("1", 0).await;
+        cluster.move_to("/b").await;
+        let mut wire = cluster.connect(1).await;
+        for _ in 0..10 {
+            cluster.world.sleep(seconds(1.0)).await;
+            let began = cluster.world.now();
+            wire.produce(&produce_request(TOPIC, 0, batch_of("a"))).await.unwrap();
+            assert_seconds(cluster.world.now().since(began), 0.0..0.5);
+        }
+        assert!(cluster.is_in("/a"));
+        cluster.throttle_moves("1", i64::MAX).await;
+        assert_seconds(cluster.until_in("/b").await, 0.0..3.0);
+    });
+}
