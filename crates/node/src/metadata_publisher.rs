@@ -18,6 +18,7 @@ pub(crate) struct MetadataPublisher {
     lifecycle: Arc<BrokerLifecycle>,
     services: Arc<Services>,
     removed_topics: Arc<DeletedTopicsFile>,
+    has_old_metadata_log: bool,
     /// Whether this process's registration has appeared in a metadata image yet.
     is_registered: bool,
 }
@@ -35,6 +36,7 @@ impl MetadataPublisher {
             lifecycle: lifecycle.clone(),
             services: services.clone(),
             removed_topics: metadata.removed_topics.clone(),
+            has_old_metadata_log: metadata.has_old_log,
             is_registered: false,
         };
         metadata.subscribers.subscribe(Box::new(move |update: &Update| publisher.publish(update)));
@@ -60,7 +62,7 @@ impl MetadataPublisher {
             }
         } else if own.is_some() {
             self.is_registered = true;
-            self.replicas.settle_strays(&self.removed_topics.complete(image));
+            self.replicas.settle_strays(&self.removed_topics.complete(image), self.has_old_metadata_log);
             self.services.apply(&Update { delta: Delta::of_all(image), image: image.clone() });
         }
         self.lifecycle.applied(image.position.offset.value() - 1, own.is_some_and(|own| !own.fenced));

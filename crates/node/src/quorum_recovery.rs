@@ -23,7 +23,7 @@ const UNFINISHED: &str = "metadata.recovering";
 /// The directory name of the recovered log once it is complete. A startup that finds it renames it into place.
 const NEXT: &str = "metadata.next";
 /// The directory name of a replaced metadata log. A number is appended.
-const OLD: &str = "metadata.old";
+const OLD: &str = MetadataDir::OLD_LOG;
 /// The lost tail of the metadata log may have assigned offsets (which are broker epochs), producer ids, leader epochs
 /// and partition epochs. The recovered log skips this many of each, so that none is used twice.
 const OFFSET_GAP: i64 = 1 << 32;

@@ -5,7 +5,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use env::Env;
-use metadata::{Partition as Assignment, directory_id};
+use metadata::{Image, Partition as Assignment, directory_id};
 use protocol::Uuid;
 use record::BrokerId;
 
@@ -45,7 +45,7 @@ impl Replicas {
                 continue;
             }
             let config = image.topic_config(&partition.name().topic, node, self.broker_configs());
-            if given_up < GIVEN_UP_MAX && others_have_all(wanted, node, config.min_insync_replicas as usize) {
+            if given_up < GIVEN_UP_MAX && others_have_all(&image, wanted, node, config.min_insync_replicas as usize) {
                 given_up += 1;
                 tracing::warn!(
                     partition = %partition.name(),
@@ -57,8 +57,14 @@ impl Replicas {
     }
 }
 
-fn others_have_all(wanted: &Assignment, node: BrokerId, in_sync_min: usize) -> bool {
-    let others = wanted.replicas.iter().filter(|replica| **replica != node);
+/// Replicas that a reassignment adds, and offline ones during it, are not waited for: the new ones cannot copy
+/// past the damage while this replica leads, so the reassignment would never end.
+fn others_have_all(image: &Image, wanted: &Assignment, node: BrokerId, in_sync_min: usize) -> bool {
+    let is_awaited = |replica: BrokerId| {
+        let is_away = wanted.is_reassigning() && image.is_offline(wanted, replica);
+        wanted.isr.contains(&replica) || !(wanted.adding.contains(&replica) || is_away)
+    };
+    let others = wanted.replicas.iter().filter(|replica| **replica != node && is_awaited(**replica));
     let in_sync = others.clone().filter(|replica| wanted.isr.contains(replica)).count();
     in_sync > 0 && in_sync >= in_sync_min && in_sync == others.count()
 }

@@ -2,6 +2,7 @@
 //! cluster metadata, and contains no request handlers.
 pub mod alter_partition;
 mod batch_validation;
+mod client_rates;
 mod damaged_replicas;
 pub mod delayed_produce;
 pub mod directory_moves;
@@ -11,11 +12,14 @@ pub mod future_replica;
 pub mod leader;
 mod leaderless_log_reports;
 mod live_brokers;
+pub mod load_reporter;
 pub mod log_dir_placement;
+mod log_dir_space;
 pub mod log_dirs_tagged_field;
 pub mod partition;
 mod planted_bugs;
 pub mod purgatory;
+mod reassigned_logs;
 pub mod replica_manager;
 mod stalled_followers;
 pub mod stray_logs;

@@ -12,6 +12,8 @@ use storage::{Log, LogDir, LogDirs};
 use tokio::sync::Notify;
 
 use crate::failing_disks::FailingDisks;
+use crate::load_reporter::LoadReporter;
+use crate::log_dir_space::INCOMING_MAX;
 
 /// At most this many preferred log directories are kept for partitions that do not exist here yet. Kafka has no limit.
 const PREFERENCES_MAX: usize = 10_000;
@@ -97,8 +99,16 @@ impl Placement {
 
     /// Finds the replica's log, or a directory for a new one. `assigned` is the directory in the metadata, which
     /// prevails after an interrupted move. If it no longer exists, the caller reports the new directory only once the
-    /// replica has caught up, so that it cannot become leader earlier.
-    pub fn place(&self, name: &TopicPartition, topic_id: TopicId, assigned: Uuid, missing: MissingLog) -> ReplicaPlace {
+    /// replica has caught up, so that it cannot become leader earlier. `choose` may overrule Kafka's choice of the
+    /// directory with the fewest logs.
+    pub fn place(
+        &self,
+        name: &TopicPartition,
+        topic_id: TopicId,
+        assigned: Uuid,
+        missing: MissingLog,
+        choose: impl FnOnce() -> Option<LogDir>,
+    ) -> ReplicaPlace {
         let replica = (topic_id, name.partition);
         let is_gone = self.is_gone(assigned);
         if !directory_id::is_reserved(assigned) && !is_gone {
@@ -147,7 +157,7 @@ impl Placement {
             }
             MissingLog::Create | MissingLog::Expected => {
                 let preferred = self.preferences.lock().remove(name).and_then(|id| self.online_by_id(Uuid(id.0)));
-                match preferred.or_else(|| self.emptiest()) {
+                match preferred.or_else(choose).or_else(|| self.emptiest()) {
                     Some(directory) => {
                         tell(Uuid(directory.id().0));
                         ReplicaPlace::New(directory)
@@ -162,9 +172,25 @@ impl Placement {
     /// is used anyway, since the controller has already assigned the replica.
     fn emptiest(&self) -> Option<LogDir> {
         let is_free = |directory: &LogDir| !self.is_cordoned(directory.path());
-        let is_good = |directory: &LogDir| is_free(directory) && !self.failing_disks.is_avoided(Uuid(directory.id().0));
+        let is_good = |directory: &LogDir| self.takes_replicas(directory);
         let free = self.directories.with_fewest_logs(is_good).or_else(|| self.directories.with_fewest_logs(is_free));
         free.or_else(|| self.directories.with_fewest_logs(|_| true)).cloned()
+    }
+
+    /// Whether the directory is neither cordoned nor on a failing disk.
+    pub(crate) fn takes_replicas(&self, directory: &LogDir) -> bool {
+        !self.is_cordoned(directory.path()) && !self.failing_disks.is_avoided(Uuid(directory.id().0))
+    }
+
+    /// Returns the directory for a replica that a reassignment adds, if Kafka's rule does not apply.
+    pub(crate) fn for_incoming(&self, (topic_id, index): Replica, loads: &LoadReporter) -> Option<LogDir> {
+        self.directories.online().nth(1)?;
+        // A newer log hides a stray only within its directory. Beside it, a restart could find two replicas.
+        let has_stray = |directory: &&LogDir| {
+            directory.strays().iter().any(|log| log.topic_id() == topic_id && log.name().partition == index)
+        };
+        let of_stray = self.directories.online().find(has_stray).cloned();
+        of_stray.or_else(|| self.with_most_free_bytes(&loads.incoming(INCOMING_MAX)?))
     }
 
     fn online_by_id(&self, id: Uuid) -> Option<LogDir> {

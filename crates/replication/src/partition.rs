@@ -23,6 +23,7 @@ mod delete_records;
 mod follower_reads;
 mod follower_role;
 mod leader_role;
+mod load;
 mod read;
 mod truncation_safety;
 
@@ -47,6 +48,7 @@ pub struct Partition {
     rules: ArcSwap<Rules>,
     permits: Arc<DecompressionPermits>,
     traffic: Arc<Traffic>,
+    pub(crate) load: load::PartitionLoad,
     role: Mutex<Role>,
     elections: truncation_safety::Elections,
     /// A callback for when the replica rejoins the ISR. It is set while the replica is refetched onto a new disk.
@@ -115,6 +117,7 @@ impl Partition {
             rules: ArcSwap::from_pointee(rules),
             permits,
             traffic,
+            load: load::PartitionLoad::default(),
             role: Mutex::new(Role::Follower(Follower::of(None, LeaderEpoch::NONE))),
             elections: truncation_safety::Elections::default(),
             once_filled: Mutex::default(),

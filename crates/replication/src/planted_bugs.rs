@@ -2,8 +2,12 @@
 //! feature `mutants` contain them.
 
 planted_bugs::declare! {
+    /// What a new replica copies counts as client traffic of the partition in load reports.
+    CountCatchUpAsLoad,
     /// The leader counts the fetch offset of a follower whose log diverges from its own.
     CountDivergingFetch,
+    /// A broker that returns deletes the log of a partition that has moved away, whatever its ISR and leader epoch are.
+    DropStrayAtOnce,
     /// A follower fetches again before it has synced its records, so the leader takes them for durable.
     FetchBeforeSync,
     /// The high watermark does not wait for an ISR member that has not fetched in this leader epoch.

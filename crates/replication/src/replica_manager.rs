@@ -8,6 +8,7 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use env::Env;
 use metadata::configs::{BrokerConfigs, Durability, TopicConfig};
+use metadata::load_report::LoadReport;
 use metadata::{Image, MissingReplica, Resource, Topic, Update};
 use parking_lot::{Mutex, RwLock};
 use protocol::Uuid;
@@ -23,8 +24,10 @@ use crate::fetcher::{ClusterView, FetchSettings, Fetchers};
 use crate::future_replica::MoveError;
 use crate::leader::{FollowerFetch, LagMax};
 use crate::live_brokers::LiveBrokers;
+use crate::load_reporter::LoadReporter;
 use crate::log_dir_placement::{MissingLog, Placement, Replica, ReplicaPlace};
 use crate::partition::{FetchEffects, Leadership, Location, Partition};
+use crate::reassigned_logs::{LEADER_MAY_LACK_RECORDS, ReassignedLog, ReassignedLogs, has_witnessed_removal};
 use crate::stalled_followers;
 use crate::stray_logs;
 use crate::topic_config;
@@ -47,6 +50,8 @@ pub struct Replicas {
     topics: RwLock<FxHashMap<Arc<str>, ByIndex>>,
     permits: Arc<DecompressionPermits>,
     traffic: TrafficByTopic,
+    load_reporter: LoadReporter,
+    reassigned: ReassignedLogs,
     moves: Moves,
     /// The future logs of directory moves that were in progress when the broker last stopped.
     interrupted_moves: Mutex<Vec<Location>>,
@@ -107,6 +112,8 @@ impl Replicas {
             traffic: TrafficByTopic::default(),
             is_replaced: AtomicBool::new(false),
             has_had_relaxed_logs: AtomicBool::new(false),
+            load_reporter: LoadReporter::default(),
+            reassigned: ReassignedLogs::default(),
             moves: Moves::default(),
             interrupted_moves: Mutex::default(),
             expects_logs: AtomicBool::new(true),
@@ -201,6 +208,16 @@ impl Replicas {
         self.traffic.read()
     }
 
+    pub fn load_reporter(&self) -> &LoadReporter {
+        &self.load_reporter
+    }
+
+    /// Returns the load report for the next heartbeat. The [`LoadReporter`] must be told what became of it.
+    pub fn load_report(&self) -> LoadReport {
+        let directories = self.placement.directory_loads();
+        LoadReport { directories, ..self.load_reporter.next_report(self.env.clock.now()) }
+    }
+
     /// Counts the ISR shrinks and expansions since the broker started.
     pub fn isr_changes(&self) -> &IsrChanges {
         &self.isr_changes
@@ -249,8 +266,10 @@ impl Replicas {
     }
 
     /// Uses the first metadata image after startup to keep or delete stray logs, which belong to no assigned replica.
-    pub fn settle_strays(&self, image: &Image) {
-        let interrupted_moves = stray_logs::settle(image, self.node_id, self.directories());
+    /// If `has_replaced_metadata`, the logs may stem from metadata that the cluster has lost, and none counts as moved.
+    pub fn settle_strays(&self, image: &Image, has_replaced_metadata: bool) {
+        let reassigned = (!has_replaced_metadata).then_some(&self.reassigned);
+        let interrupted_moves = stray_logs::settle(image, self.node_id, self.directories(), reassigned);
         self.interrupted_moves.lock().extend(interrupted_moves);
         let lost = self.lost_with_directories(image);
         if lost > 0 {
@@ -303,7 +322,7 @@ impl Replicas {
 
     /// Applies a metadata update to the local replicas, without blocking.
     pub fn apply(&self, update: &Update) {
-        self.image.store(update.image.clone());
+        let before = self.image.swap(update.image.clone());
         if !update.delta.brokers.is_empty() || update.delta.features {
             self.brokers_changed(&update.image);
         }
@@ -312,9 +331,10 @@ impl Replicas {
         }
         for &(topic_id, index) in &update.delta.partitions {
             let topic = update.image.topics.by_id(topic_id).expect("a delta names partitions of topics that exist");
-            self.apply_partition(&update.image, topic, index);
+            self.partition_changed(&before, &update.image, topic, index);
         }
         self.expects_logs.store(false, Ordering::Relaxed);
+        self.load_reporter.start();
         if !update.delta.configs.is_empty() {
             self.moves.configure(&update.image, self.node_id, self.env.clock.now());
         }
@@ -332,34 +352,51 @@ impl Replicas {
         let disks = self.placement.failing_disks().clone();
         let brokers = Arc::new(LiveBrokers::of(image, &self.settings.inter_broker_listener).with_disks(disks));
         self.brokers.store(brokers.clone());
+        self.load_reporter.set_fenced(image.brokers.iter().filter(|broker| broker.fenced).map(|broker| broker.id));
         self.fetchers.cluster_changed(ClusterView { brokers, metadata_version: image.metadata_version() });
         self.check_followers();
     }
 
-    /// Removes a replica that was reassigned to other brokers or is corrupt.
-    fn remove_replica(&self, topic: &Topic, index: i32, wanted: &metadata::Partition) {
+    fn partition_changed(&self, before: &Image, image: &Image, topic: &Topic, index: i32) {
+        let (id, Some(wanted)) = ((topic.id, index), topic.partitions.find(index)) else { return };
+        self.reassigned.partition_changed(id, wanted, self.node_id);
+        if wanted.replicas.contains(&self.node_id) {
+            return self.apply_partition(image, topic, index);
+        }
+        let Some(partition) = self.take_replica(topic, index) else { return };
+        let has_witnessed = has_witnessed_removal(before, image, id, self.node_id);
+        if !self.reassigned.forget_restored(id) && has_witnessed && !partition.may_have_only_copy(wanted) {
+            return self.delete(&partition, None);
+        }
+        self.stop(&partition);
+        let location = Location { directory: partition.directory(), log: partition.log() };
+        self.reassigned.add(ReassignedLog { location, matched_epoch: partition.matched_epoch() }, wanted);
+    }
+
+    /// Removes a replica that was reassigned to other brokers or is corrupt from the served ones.
+    fn take_replica(&self, topic: &Topic, index: i32) -> Option<Arc<Partition>> {
         self.not_found.lock().remove(&(topic.id, index));
         let mut topics = self.topics.write();
-        let Some(partitions) = topics.get_mut(&topic.name) else { return };
-        let Some(partition) = partitions.get(&index).filter(|partition| partition.topic_id() == topic.id) else {
-            return;
-        };
-        let partition = partition.clone();
+        let partitions = topics.get_mut(&topic.name)?;
+        let partition = partitions.get(&index).filter(|partition| partition.topic_id() == topic.id)?.clone();
         partitions.remove(&index);
         if partitions.is_empty() {
             topics.remove(&topic.name);
             self.traffic.forget(&topic.name);
         }
-        drop(topics);
-        let reason = "it is no replica any more, but the partition's leader may lack acknowledged records that it has";
-        self.delete(&partition, partition.may_have_only_copy(wanted).then_some(reason));
+        Some(partition)
+    }
+
+    fn stop(&self, partition: &Arc<Partition>) {
+        self.fetchers.forget(partition);
+        self.load_reporter.forget(partition);
+        partition.follow(None, partition.leader_epoch());
+        partition.abandon_move();
     }
 
     /// Stops the replica and deletes its log. With a `reason_to_keep`, the log stays on disk as a stray log.
     fn delete(&self, partition: &Arc<Partition>, reason_to_keep: Option<&str>) {
-        self.fetchers.forget(partition);
-        partition.follow(None, partition.leader_epoch());
-        partition.abandon_move();
+        self.stop(partition);
         match reason_to_keep {
             Some(reason) => stray_logs::keep(&partition.directory(), &partition.log(), reason),
             None => drop(partition.directory().delete_log(&partition.log())),
@@ -373,6 +410,7 @@ impl Replicas {
             let strays = directory.strays().into_iter().filter(|log| log.topic_id() == topic.id);
             strays.for_each(|log| drop(directory.delete_log(&log)));
         }
+        self.reassigned.forget_topic(topic.id);
         self.not_found.lock().retain(|(topic_id, _)| *topic_id != topic.id);
         let mut topics = self.topics.write();
         // The topic may have been recreated under the same name.
@@ -391,9 +429,6 @@ impl Replicas {
     fn apply_partition(&self, image: &Image, topic: &Topic, index: i32) {
         // Metadata recovered from an older copy may lack a local partition. The next startup keeps its log as a stray.
         let Some(wanted) = topic.partitions.find(index) else { return };
-        if !wanted.replicas.contains(&self.node_id) {
-            return self.remove_replica(topic, index, wanted);
-        }
         let config = image.topic_config(&topic.name, self.node_id, &self.broker_configs);
         let Some(partition) = self.replica(topic, index, wanted, &config) else { return };
         // Being in the ISR of a leaderless partition proves nothing: without the ELR feature, the last ISR member stays
@@ -403,6 +438,7 @@ impl Replicas {
         }
         self.has_had_relaxed_logs.fetch_or(config.durability == Durability::Relaxed, Ordering::Relaxed);
         partition.note_elections(wanted);
+        self.load_reporter.track(&partition, wanted, self.node_id, self.env.clock.now());
         match wanted.leader.filter(|_| !self.is_replaced.load(Ordering::Relaxed)) {
             Some(leader) if leader == self.node_id => {
                 self.fetchers.forget(&partition);
@@ -439,7 +475,8 @@ impl Replicas {
             && partition.topic_id() == topic.id
         {
             if damaged_replicas::is_given_up(&partition, wanted, self.node_id) {
-                self.remove_replica(topic, index, wanted);
+                self.take_replica(topic, index);
+                self.delete(&partition, partition.may_have_only_copy(wanted).then_some(LEADER_MAY_LACK_RECORDS));
                 return self.replica(topic, index, wanted, config);
             }
             if let Some(assigned) = wanted.directory_of(self.node_id)
@@ -460,7 +497,9 @@ impl Replicas {
         };
         let assigned = wanted.directory_of(self.node_id)?;
         let is_gone = self.placement.is_gone(assigned);
-        let (directory, log) = match self.placement.place(&name, topic.id, assigned, missing) {
+        let is_incoming = wanted.adding.contains(&self.node_id);
+        let choose = || is_incoming.then(|| self.placement.for_incoming((topic.id, index), &self.load_reporter))?;
+        let (directory, log) = match self.placement.place(&name, topic.id, assigned, missing, choose) {
             ReplicaPlace::Here(directory, log) => {
                 log.configure(log_config);
                 (directory, log)

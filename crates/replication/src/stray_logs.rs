@@ -1,7 +1,7 @@
 //! Handles stray logs: logs found at startup that the metadata does not assign to this broker or directory. Such a log
-//! is deleted only if its topic is known to be deleted, or if it is the leftover of a completed move. Any other is kept
-//! for the administrator, like Kafka's `-stray` directories, since the metadata may be an older copy or another
-//! cluster's.
+//! is deleted only if its topic is known to be deleted, if it is the leftover of a completed move, or by the rule of
+//! `reassigned_logs`. Any other is kept for the administrator, like Kafka's `-stray` directories, since the metadata may
+//! be an older copy or another cluster's.
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -10,6 +10,7 @@ use record::{BrokerId, Offset, TopicId};
 use storage::{Log, LogDir, LogDirs};
 
 use crate::partition::{Location, last_record_epoch};
+use crate::reassigned_logs::{ReassignedLog, ReassignedLogs, Verdict};
 
 /// A log that was found on disk at startup.
 #[derive(Clone, Copy, Debug)]
@@ -32,6 +33,8 @@ pub enum StrayAction {
     Copy,
     Deleted(&'static str),
     Kept(&'static str),
+    /// The partition has no replica on this broker. Its ISR and its leader epoch decide what happens to the log.
+    Reassigned,
 }
 
 /// Classifies the logs found on one broker as replicas, future logs or stray logs.
@@ -64,6 +67,7 @@ impl<'a> LogClassifier<'a> {
             Err(MissingReplica::Topic) if self.removed.contains(&log.topic_id) => {
                 return Some(StrayAction::Deleted("its topic is gone"));
             }
+            Err(MissingReplica::Replica) if newest.is_none() => return Some(StrayAction::Reassigned),
             Err(unplaced) if newest.is_none() => return Some(StrayAction::Kept(unplaced.reason())),
             Err(_) => None,
         };
@@ -100,8 +104,14 @@ fn fate_of_hidden(log: &FoundLog, newest: &FoundLog, replica: Option<&FoundLog>)
     }
 }
 
-/// Keeps or deletes all stray logs, and returns the future logs of interrupted directory moves.
-pub(crate) fn settle(image: &Image, node_id: BrokerId, directories: &LogDirs) -> Vec<Location> {
+/// Keeps or deletes all stray logs, and returns the future logs of interrupted directory moves. Without `reassigned`,
+/// the logs of partitions that are on other brokers are kept too.
+pub(crate) fn settle(
+    image: &Image,
+    node_id: BrokerId,
+    directories: &LogDirs,
+    reassigned: Option<&ReassignedLogs>,
+) -> Vec<Location> {
     let logs_of = |directory: &LogDir| [directory.strays(), directory.logs()].concat();
     let logs_by_directory: Vec<(&LogDir, Vec<Arc<Log>>)> =
         directories.online().map(|directory| (directory, logs_of(directory))).collect();
@@ -121,6 +131,7 @@ pub(crate) fn settle(image: &Image, node_id: BrokerId, directories: &LogDirs) ->
     let mut interrupted_moves = Vec::new();
     for (directory, logs) in all {
         let drops = directory.is_to_drop_strays();
+        let (kept_before, mut kept) = (read_kept(directory), BTreeSet::new());
         for (found, log) in logs {
             let fate = match judge.fate(&found) {
                 Some(StrayAction::Deleted(_))
@@ -138,19 +149,55 @@ pub(crate) fn settle(image: &Image, node_id: BrokerId, directories: &LogDirs) ->
                 }
                 Some(StrayAction::Kept(reason)) if !drops => {
                     keep(directory, &log, reason);
+                    kept.insert(found.log_id);
                     continue;
                 }
+                Some(StrayAction::Reassigned) if !drops => {
+                    let is_new = kept_before.as_ref().is_some_and(|kept| !kept.contains(&found.log_id));
+                    let location = Location { directory: directory.clone(), log };
+                    if settle_reassigned(image, location, reassigned.filter(|_| is_new)) == Verdict::Keep {
+                        kept.insert(found.log_id);
+                    }
+                    continue;
+                }
+                Some(StrayAction::Reassigned) => MissingReplica::Replica.reason(),
                 Some(StrayAction::Deleted(reason) | StrayAction::Kept(reason)) => reason,
             };
             tracing::info!(partition = %log.name(), topic_id = %log.topic_id(), "a stray log is deleted: {reason}");
             // The deletion is not awaited: after a crash the next startup makes the same decision.
             drop(directory.delete_log(&log));
         }
+        if kept_before.as_ref() != Some(&kept)
+            && let Err(error) = directory.write_kept_strays(&kept)
+        {
+            tracing::error!(directory = %directory.path().display(), %error, "the file kept-strays cannot be written");
+        }
         if drops {
             directory.has_dropped_strays();
         }
     }
     interrupted_moves
+}
+
+/// The ids of the logs that an earlier start has kept. If they cannot be read, any log may be among them.
+fn read_kept(directory: &LogDir) -> Option<BTreeSet<u64>> {
+    let warn = |error: &std::io::Error| {
+        tracing::warn!(
+            directory = %directory.path().display(), %error,
+            "the file kept-strays cannot be read, so all stray logs of this directory are kept"
+        );
+    };
+    directory.read_kept_strays().inspect_err(warn).ok()
+}
+
+fn settle_reassigned(image: &Image, location: Location, reassigned: Option<&ReassignedLogs>) -> Verdict {
+    let assignment = image.topics.partition((location.log.topic_id(), location.log.name().partition));
+    if let Some((reassigned, assignment)) = reassigned.zip(assignment) {
+        return reassigned.add(ReassignedLog::found(location), assignment);
+    }
+    let reason = "the partition has no replica on this broker, and its replicas may lack records of this log";
+    keep(&location.directory, &location.log, reason);
+    Verdict::Keep
 }
 
 /// Keeps the log on disk as a stray log, and logs an error for the administrator.

@@ -17,6 +17,9 @@ pub struct Traffic {
     pub replication_bytes_in: Counter,
     /// Bytes sent to followers.
     pub replication_bytes_out: Counter,
+    /// The part of the replication bytes that is for replicas which a reassignment adds.
+    pub reassignment_bytes_in: Counter,
+    pub reassignment_bytes_out: Counter,
     /// Counted by partition: a Produce to two partitions of a topic counts twice, as in Kafka.
     pub produce_requests: Counter,
     pub fetch_requests: Counter,
@@ -33,6 +36,8 @@ pub struct TrafficSums {
     pub bytes_out: u64,
     pub replication_bytes_in: u64,
     pub replication_bytes_out: u64,
+    pub reassignment_bytes_in: u64,
+    pub reassignment_bytes_out: u64,
     pub produce_requests: u64,
     pub fetch_requests: u64,
     pub failed_produce_requests: u64,
@@ -47,6 +52,8 @@ impl Traffic {
             bytes_out: self.bytes_out.value(),
             replication_bytes_in: self.replication_bytes_in.value(),
             replication_bytes_out: self.replication_bytes_out.value(),
+            reassignment_bytes_in: self.reassignment_bytes_in.value(),
+            reassignment_bytes_out: self.reassignment_bytes_out.value(),
             produce_requests: self.produce_requests.value(),
             fetch_requests: self.fetch_requests.value(),
             failed_produce_requests: self.failed_produce_requests.value(),
@@ -62,6 +69,8 @@ impl TrafficSums {
         self.bytes_out += other.bytes_out;
         self.replication_bytes_in += other.replication_bytes_in;
         self.replication_bytes_out += other.replication_bytes_out;
+        self.reassignment_bytes_in += other.reassignment_bytes_in;
+        self.reassignment_bytes_out += other.reassignment_bytes_out;
         self.produce_requests += other.produce_requests;
         self.fetch_requests += other.fetch_requests;
         self.failed_produce_requests += other.failed_produce_requests;

@@ -1,6 +1,6 @@
 //! Predicts what the broker's next start will do with stray logs, which the cluster metadata does not list as its
 //! replicas (`replication::stray_logs`). Skips a log whose replica is in a directory that was not verified.
-use metadata::Image;
+use metadata::{Image, MissingReplica};
 use record::BrokerId;
 use replication::stray_logs::{FoundLog, LogClassifier, StrayAction};
 use storage::offline_inspection::{Finding, LogReport, Remedy, Report};
@@ -28,9 +28,15 @@ fn found(report: &Report, log: &LogReport) -> Option<FoundLog> {
 }
 
 fn finding(report: &Report, log: &LogReport, fate: StrayAction) -> Option<Finding> {
+    let elsewhere = MissingReplica::Replica.reason();
     let (reason, remedy) = match fate {
         StrayAction::Copy => return None,
         StrayAction::Deleted(why) => (format!("the next start deletes it: {why}"), Remedy::Nothing),
+        StrayAction::Reassigned if report.drops_strays => return finding(report, log, StrayAction::Kept(elsewhere)),
+        StrayAction::Reassigned => {
+            let rule = "the broker deletes the log once the partition has a full ISR, unless it may have the only copy of records";
+            (format!("{elsewhere}; {rule}"), Remedy::Stray)
+        }
         StrayAction::Kept(why) if report.drops_strays => {
             (format!("the next start deletes it, as drop-strays asks: {why}"), Remedy::Nothing)
         }

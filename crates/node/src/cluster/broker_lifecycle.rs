@@ -214,6 +214,7 @@ impl BrokerLifecycle {
         if matches!(answer, Err(CallError::Encode { .. })) && request.cordoned_log_dirs.take().is_some() {
             answer = controller.call_within(Purpose::Heartbeat, &request, timeout).await;
         }
+        let has_more_load = self.log_reports.answered(answer.as_ref().ok());
         let answer = match answer {
             Ok(answer) => answer,
             Err(error) => {
@@ -234,7 +235,7 @@ impl BrokerLifecycle {
                 state.offline_reported = state.offline_reported.max(offline_reported);
                 drop(state);
                 self.state_changed.notify_waiters();
-                if has_more_reports {
+                if has_more_reports || has_more_load {
                     self.heartbeat_now();
                 }
                 Some(answer)

@@ -28,6 +28,8 @@ pub(crate) struct ClusterMetadata {
     pub controller: ControllerHandle,
     pub subscribers: Arc<Subscribers>,
     pub removed_topics: Arc<DeletedTopicsFile>,
+    /// Whether `ottla quorum recover` or `rejoin` has replaced this node's metadata log, and the old one is still there.
+    pub has_old_log: bool,
     pub doubts: Arc<SuspectedBrokers>,
     pub links: Links,
 }
@@ -86,7 +88,8 @@ impl ClusterMetadata {
         if !config.controller_listeners.is_empty() || !config.cluster.is_controller {
             env.spawn.task("quorum notices", Box::pin(log_notices(env.clone(), quorum.clone(), controller.clone())));
         }
-        Ok(ClusterMetadata { quorum, controller, subscribers, removed_topics, doubts, links })
+        let has_old_log = directory.has_old_log(&*env.disk);
+        Ok(ClusterMetadata { quorum, controller, subscribers, removed_topics, has_old_log, doubts, links })
     }
 
     /// Waits until the cluster has an id. There is no timeout, because the other nodes may be started hours later.

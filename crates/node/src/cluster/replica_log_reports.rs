@@ -1,16 +1,18 @@
 //! The reports about its logs that a broker sends to the controller, so that leader elections can pick the replica with
 //! the most data. The registration describes the previous run. Heartbeats carry the position of each journal
-//! (write-ahead log), and the log ends of leaderless partitions.
+//! (write-ahead log), the log ends of leaderless partitions, and the load report for balancing.
 use std::sync::Arc;
 use std::time::Duration;
 
 use env::{Env, Instant};
+use metadata::load_report::LoadReceipt;
 use metadata::ottla_version;
 use metadata::replica_log_comparison::{self, REPORTS_MAX};
 use metadata::{JournalPositions, LastRun, PartitionId};
 use parking_lot::Mutex;
 use protocol::Uuid;
 use protocol::broker_heartbeat_request::BrokerHeartbeatRequest;
+use protocol::broker_heartbeat_response::BrokerHeartbeatResponse;
 use protocol::broker_registration_request::{BrokerRegistrationRequest, Feature};
 use record::Offset;
 use replication::Replicas;
@@ -92,10 +94,21 @@ impl LogReports {
             sent.positions_due = now + POSITIONS_INTERVAL;
             positions(&self.replicas, LogDir::journal_position).add_to(&mut request.unknown_tagged_fields);
         }
+        self.replicas.load_report().add_to(&mut request.unknown_tagged_fields);
         let reports = self.replicas.log_reports(sent.cursor);
         replica_log_comparison::set_reports(request, &reports);
         sent.cursor = reports.get(REPORTS_MAX - 1).map(|last| last.partition);
         sent.cursor.is_some()
+    }
+
+    /// Handles the outcome of a heartbeat. Returns whether more of the load report is waiting for the next one.
+    pub fn answered(&self, response: Option<&BrokerHeartbeatResponse>) -> bool {
+        let reporter = self.replicas.load_reporter();
+        let Some(response) = response.filter(|response| response.error_code == 0) else {
+            reporter.lost();
+            return false;
+        };
+        reporter.answered(LoadReceipt::from_fields(&response.unknown_tagged_fields))
     }
 }
 

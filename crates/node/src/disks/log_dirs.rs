@@ -35,6 +35,16 @@ pub(crate) struct MetadataDir {
 }
 
 impl MetadataDir {
+    /// A metadata log that was replaced is renamed to this, with a dot and a number.
+    pub const OLD_LOG: &str = "metadata.old";
+
+    /// Whether a replaced metadata log is here, or may be (blocking).
+    pub fn has_old_log(&self, disk: &dyn env::Disk) -> bool {
+        let entries = disk.read_dir(self.path()).ok();
+        let is_old = |name: &str| name.rsplit_once('.').is_some_and(|(front, _)| front == Self::OLD_LOG);
+        entries.is_none_or(|entries| entries.iter().any(|entry| is_old(&entry.name)))
+    }
+
     /// Inspects the configured directories without creating any, and migrates a metadata log of the old format 1.
     pub async fn find(env: &Env, config: &Config) -> Result<MetadataDir, StartError> {
         let path = config.metadata_log_dir.as_ref().unwrap_or(&config.log_dirs[0]);

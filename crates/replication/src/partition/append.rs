@@ -183,7 +183,7 @@ impl Partition {
         drop(role);
         self.watch.appended(appended.end);
         self.traffic.messages_in.add((appended.last_offset.next().0 - appended.base_offset.0) as u64);
-        self.traffic.bytes_in.add(bytes.len() as u64);
+        self.count_produced(bytes.len() as u64);
         if let Some(high_watermark) = advanced {
             self.committed(high_watermark);
         }

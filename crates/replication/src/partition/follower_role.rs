@@ -86,7 +86,7 @@ impl Partition {
             return Err(FollowerError::LaterEpoch(later));
         }
         let appended = location.log.append_as_follower(batches, now).map_err(FollowerError::Append)?;
-        self.traffic.replication_bytes_in.add(batches.len() as u64);
+        self.count_fetched_from_leader(batches.len() as u64);
         Ok(appended.end)
     }
 

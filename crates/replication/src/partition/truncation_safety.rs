@@ -31,6 +31,10 @@ impl Partition {
         self.elections.matched_epoch.store(leader_epoch.0, Ordering::Release);
     }
 
+    pub(crate) fn matched_epoch(&self) -> LeaderEpoch {
+        LeaderEpoch(self.elections.matched_epoch.load(Ordering::Acquire))
+    }
+
     /// Whether the records from offset `from` on, which the leader of `leader_epoch` lacks, may have been acknowledged.
     /// They were not if every later leader was elected from the ISR of a leader that was still running.
     pub(super) fn may_be_acknowledged(&self, log: &Log, from: Offset, leader_epoch: LeaderEpoch) -> bool {
@@ -44,7 +48,7 @@ impl Partition {
     /// not be deleted.
     pub(crate) fn may_have_only_copy(&self, assignment: &metadata::Partition) -> bool {
         let Some(last) = last_record_epoch(&self.log()) else { return false };
-        let matched = last.max(LeaderEpoch(self.elections.matched_epoch.load(Ordering::Acquire)));
+        let matched = last.max(self.matched_epoch());
         assignment.leader.is_none() || matched < assignment.lossy_epoch || matched > assignment.leader_epoch
     }
 }

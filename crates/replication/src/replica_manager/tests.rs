@@ -124,7 +124,7 @@ fn a_log_in_another_directory_is_deleted_only_if_the_replica_has_its_records() {
             broker.create_log(1, &[1, 1]);
             let record = broker.assignment(&[NODE, OTHER], 2, 2).to_record(TOPIC, 0, MetadataVersion::NEWEST);
             broker.image.apply(record.into(), &mut Delta::default()).unwrap();
-            broker.replicas.settle_strays(&broker.image);
+            broker.replicas.settle_strays(&broker.image, false);
             assert_eq!(broker.logs(), (1, strays));
         });
     }

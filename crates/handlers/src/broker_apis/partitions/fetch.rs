@@ -44,6 +44,9 @@ pub fn handle(call: Call) -> impl Future<Output = RequestResult> {
         let partitions = std::mem::take(&mut context.partitions);
         // A follower is authorized once for the cluster, and a consumer once for each topic.
         let of_follower = reader.follower.map(|_| call.check(On::Cluster));
+        if let (Some(follower), Some(Ok(()))) = (reader.follower, of_follower) {
+            call.broker.replicas.load_reporter().note_fetch(follower.id);
+        }
         let find = |asked| PartitionFetch::find(&call, asked, of_follower);
         let mut targets: Vec<PartitionFetch> = partitions.into_iter().map(find).collect();
         read_enough(&call, &reader, &mut targets, deadline).await;
@@ -290,7 +293,7 @@ fn answer(
     let mut response =
         FetchResponse { error_code: session.error.code(), session_id: session.session_id, ..Default::default() };
     for target in &targets {
-        target.count(is_follower);
+        target.count(reader.follower.map(|follower| follower.id));
         target.note_high_watermark_sent(reader);
         if target.in_response {
             let data = target.data(&call, reader, &mut response.node_endpoints);

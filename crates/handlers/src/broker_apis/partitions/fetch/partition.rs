@@ -149,14 +149,14 @@ impl PartitionFetch {
     }
 
     /// Records this partition's response in the topic's traffic metrics.
-    pub fn count(&self, is_follower: bool) {
+    pub fn count(&self, follower: Option<record::BrokerId>) {
         let Ok(partition) = &self.partition else { return };
         let traffic = partition.traffic();
         traffic.fetch_requests.add(1);
-        match &self.read {
-            Ok(_) if is_follower => traffic.replication_bytes_out.add(self.size_bytes()),
-            Ok(_) => traffic.bytes_out.add(self.size_bytes()),
-            Err(error) => traffic.failed_fetch_requests.add(error_codes::is_failed_fetch(*error).into()),
+        match (&self.read, follower) {
+            (Ok(_), Some(follower)) => partition.count_sent_to_follower(follower, self.size_bytes()),
+            (Ok(_), None) => partition.count_consumed(self.size_bytes()),
+            (Err(error), _) => traffic.failed_fetch_requests.add(error_codes::is_failed_fetch(*error).into()),
         }
     }
 

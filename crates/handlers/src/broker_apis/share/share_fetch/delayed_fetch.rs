@@ -265,7 +265,7 @@ impl RecordAcquirer<'_> {
         let acquired = led.acquire(&wanted, &fetched, self.rules, self.call.broker.env.clock.now());
         self.call.broker.share_partitions.start_lock_timer(led);
         let records = read.response_chunks(&acquired);
-        led.partition.traffic().bytes_out.add(records.iter().map(Chunk::len).sum());
+        led.partition.count_consumed(records.iter().map(Chunk::len).sum());
         PartitionResult { id, error: ErrorCode::None, acquired, records }
     }
 }
