@@ -83,6 +83,13 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $value }} partitions that {{ $labels.instance }} leads have a replica out of sync"
+      # Healing that waits for ottla.heal.after.ms or for a broker in maintenance, or is switched off, is as the operator wants it.
+      - alert: OttlaHealingBlocked
+        expr: ottla_moves_blocked_partitions{reason="heal", cause!~"waiting|disabled|maintenance"} > 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $value }} partitions have lost a replica that is not being rebuilt ({{ $labels.cause }}); `ottla cluster health` has the remedy"
       # An observer follows an active controller. That one may be Kafka's, or not be scraped.
       - alert: OttlaNoController
         expr: sum by (cluster_id) (kafka_controller_kafkacontroller_activecontrollercount * on (job, instance) group_left (cluster_id) ottla_node_info) != 1 unless on (cluster_id) (kafka_server_raftmetrics_current_state{current_state="observer"} * on (job, instance) group_left (cluster_id) ottla_node_info)

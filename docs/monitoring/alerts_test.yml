@@ -125,6 +125,9 @@ tests:
       - { series: 'ottla_log_faulty_ranges{job="ottla", instance="a1"}', values: 1x120 }
       - { series: 'ottla_log_set_aside_directories{job="ottla", instance="a1"}', values: 1x120 }
       - { series: 'ottla_log_strays{job="ottla", instance="a1"}', values: 1x120 }
+      - { series: 'ottla_moves_blocked_partitions{job="ottla", instance="a1", reason="heal", cause="no-space"}', values: 4x120 }
+      - { series: 'ottla_moves_blocked_partitions{job="ottla", instance="a1", reason="heal", cause="waiting"}', values: 4x120 }
+      - { series: 'ottla_moves_blocked_partitions{job="ottla", instance="a1", reason="balance", cause="pinned"}', values: 4x120 }
       - { series: 'ottla_commit_seconds_bucket{job="ottla", instance="a1", le="0.25"}', values: 0+90x120 }
       - { series: 'ottla_commit_seconds_bucket{job="ottla", instance="a1", le="1"}', values: 0+100x120 }
       - { series: 'ottla_commit_seconds_bucket{job="ottla", instance="a1", le="+Inf"}', values: 0+100x120 }
@@ -147,6 +150,7 @@ tests:
           - { labels: '{alertname="OttlaOfflinePartitions"}', value: 1 }
           - { labels: '{alertname="OttlaUnderMinIsr"}', value: 1 }
           - { labels: '{alertname="OttlaUnderReplicated"}', value: 1 }
+          - { labels: '{alertname="OttlaHealingBlocked"}', value: 1 }
           - { labels: '{alertname="OttlaCommitsAreSlow"}', value: 1 }
           - { labels: '{alertname="OttlaProducersWait"}', value: 1 }
           - { labels: '{alertname="OttlaThreadsAreBusy"}', value: 1 }

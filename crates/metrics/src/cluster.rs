@@ -5,6 +5,7 @@ use http_server::prometheus_format::ScraperGone;
 use quorum::kraft::Quorum;
 
 use crate::metric_sources::{MetricsSource, NodeProbe, Reading};
+use crate::moves;
 use crate::sample_writer::MetricsWriter;
 
 /// The values of Kafka's `BrokerState` enum.
@@ -66,6 +67,7 @@ pub async fn write_controller(
     let applied = image.position.offset.0 - 1;
     report.one("kafka_controller_kafkacontroller_lastappliedrecordoffset", applied).await?;
     report.one("kafka_server_brokermetadatametrics_last_applied_record_offset", applied).await?;
+    moves::write(report, controller).await?;
     let unclean = controller.counts().unclean_elections.value();
     report.one("kafka_controller_controllerstats_uncleanleaderelections_total", unclean).await?;
     report

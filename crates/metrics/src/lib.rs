@@ -11,6 +11,7 @@ mod metric_definitions;
 mod metric_family;
 mod metric_sources;
 mod monitoring_docs_page;
+mod moves;
 mod partitions;
 mod requests;
 mod sample_writer;

@@ -12,6 +12,7 @@ pub struct Section {
 pub const SECTIONS: &[Section] = &[
     Section { heading: "Cluster and controller", families: CLUSTER },
     Section { heading: "Replicas", families: REPLICAS },
+    Section { heading: "Healing, draining and balancing", families: MOVES },
     Section { heading: "Traffic by topic", families: TRAFFIC },
     Section { heading: "Requests and connections", families: REQUESTS },
     Section { heading: "Topics and partitions", families: PARTITIONS },
@@ -83,7 +84,7 @@ const REPLICAS: &[Family] = &[
     strimzi(Gauge, "kafka_server_replicamanager_leadercount", &[], "Partitions that this broker leads"),
     strimzi(Gauge, "kafka_server_replicamanager_partitioncount", &[], "Replicas on this broker"),
     strimzi(Gauge, "kafka_server_replicamanager_underreplicatedpartitions", &[],
-        "Partitions led here that have a replica outside the ISR"),
+        "Partitions led here whose ISR is smaller than their replication factor; a reassignment alone does not count"),
     strimzi(Gauge, "kafka_server_replicamanager_underminisrpartitioncount", &[],
         "Partitions led here whose ISR is smaller than min.insync.replicas"),
     strimzi(Gauge, "kafka_server_replicamanager_atminisrpartitioncount", &[],
@@ -98,6 +99,30 @@ const REPLICAS: &[Family] = &[
         "The greatest lag of this broker's followers, in records behind the leader's high watermark"),
     strimzi(Gauge, "kafka_server_fetcherlagmetrics_consumerlag", &["topic", "partition"],
         "Records by which a follower on this broker lags behind its leader's high watermark"),
+];
+
+#[rustfmt::skip]
+const MOVES: &[Family] = &[
+    strimzi(Gauge, "kafka_server_replicamanager_reassigningpartitions", &[],
+        "Partitions led here that are being reassigned"),
+    strimzi(Counter, "kafka_server_brokertopicmetrics_reassignmentbytesin_total", &[],
+        "Bytes of batches fetched for replicas that a reassignment adds here")
+        .or("kafka_server_brokertopicmetrics_reassignmentbytesinpersec"),
+    strimzi(Counter, "kafka_server_brokertopicmetrics_reassignmentbytesout_total", &[],
+        "Bytes of batches sent to replicas that a reassignment adds")
+        .or("kafka_server_brokertopicmetrics_reassignmentbytesoutpersec"),
+    own(Gauge, "ottla_moves_remaining", &["reason"],
+        "Moves that are under way or still to be started; 0 on all nodes but the active controller"),
+    own(Gauge, "ottla_moves_remaining_bytes", &["reason"], "Bytes that the remaining moves have yet to copy")
+        .in_unit("bytes"),
+    own(Gauge, "ottla_moves_blocked_partitions", &["reason", "cause"],
+        "Partitions that should move and do not; `ottla cluster health` explains the cause"),
+    own(Counter, "ottla_moves_finished_total", &["reason"],
+        "Moves that have finished while this node was the active controller"),
+    own(Counter, "ottla_moves_cancelled_total", &["reason"],
+        "Moves that were cancelled while this node was the active controller"),
+    own(Gauge, "ottla_broker_draining", &["id"], "1 for each broker that is being drained or removed"),
+    own(Gauge, "ottla_broker_in_maintenance", &["id"], "1 for the broker that has the maintenance lease"),
 ];
 
 #[rustfmt::skip]

@@ -24,6 +24,9 @@ pub struct PartitionRow {
     lag: Option<i64>,
     is_preferred: bool,
     replicas: usize,
+    /// The replicas without those that a reassignment adds, as in Kafka's `AssignmentState`.
+    replication_factor: usize,
+    is_reassigning: bool,
     in_sync: usize,
     in_sync_min: usize,
     log_start: i64,
@@ -64,6 +67,8 @@ pub async fn rows(broker: &Broker) -> Vec<PartitionRow> {
                 lag: here.as_ref().and_then(|partition| partition.lag()),
                 is_preferred: partition.leader.is_some() && partition.leader.as_ref() == partition.replicas.first(),
                 replicas: partition.replicas.len(),
+                replication_factor: partition.replicas.iter().filter(|it| !partition.adding.contains(it)).count(),
+                is_reassigning: partition.is_reassigning(),
                 in_sync: partition.isr.len(),
                 in_sync_min: here.as_ref().and_then(|partition| partition.in_sync_min()).unwrap_or(0),
                 log_start: ends.map_or(-1, |ends| ends.log_start.0),
@@ -85,7 +90,7 @@ pub async fn rows(broker: &Broker) -> Vec<PartitionRow> {
 
 impl PartitionRow {
     fn is_under_replicated(&self) -> bool {
-        self.in_sync < self.replicas
+        self.in_sync < self.replication_factor
     }
 }
 
@@ -101,6 +106,7 @@ pub async fn write_sums(
     report.one("kafka_server_replicamanager_partitioncount", count(&|row| row.is_here)).await?;
     let under_replicated = led(&|row| row.is_under_replicated());
     report.one("kafka_server_replicamanager_underreplicatedpartitions", under_replicated).await?;
+    report.one("kafka_server_replicamanager_reassigningpartitions", led(&|row| row.is_reassigning)).await?;
     let under_min = led(&|row| row.in_sync < row.in_sync_min);
     report.one("kafka_server_replicamanager_underminisrpartitioncount", under_min).await?;
     let at_min = led(&|row| row.in_sync == row.in_sync_min);
@@ -138,6 +144,8 @@ pub async fn write_traffic(report: &mut MetricsWriter, broker: &Broker) -> Resul
         ("kafka_server_brokertopicmetrics_failedfetchrequests_total", |sums| sums.failed_fetch_requests),
     ];
     let (topics, all) = broker.replicas.traffic();
+    report.one("kafka_server_brokertopicmetrics_reassignmentbytesin_total", all.reassignment_bytes_in).await?;
+    report.one("kafka_server_brokertopicmetrics_reassignmentbytesout_total", all.reassignment_bytes_out).await?;
     let mut rows: Vec<(Option<Arc<str>>, TrafficSums)> = vec![(None, all)];
     if report.selection.shows_topics(topics.len()) {
         rows.extend(topics.into_iter().map(|(topic, sums)| (Some(topic), sums)));
@@ -203,7 +211,7 @@ async fn write_partitions(
         ("kafka_topic_partition_oldest_offset", |row| row.log_start),
         ("kafka_log_log_logstartoffset", |row| row.log_start),
         ("kafka_log_log_logendoffset", |row| row.log_end),
-        ("kafka_cluster_partition_replicascount", |row| row.replicas as i64),
+        ("kafka_cluster_partition_replicascount", |row| row.replication_factor as i64),
         ("kafka_cluster_partition_insyncreplicascount", |row| row.in_sync as i64),
         ("kafka_cluster_partition_underreplicated", |row| row.is_under_replicated().into()),
         ("kafka_cluster_partition_underminisr", |row| (row.in_sync < row.in_sync_min).into()),
