@@ -113,8 +113,20 @@ pub struct Status {
     pub remaining: Vec<Remaining>,
     /// Whether a job of `ottla cluster balance` runs.
     pub is_balancing: bool,
+    /// How the last such job has ended, if none runs.
+    pub last_balance: Option<BalanceEnd>,
     /// Why something does not move.
     pub blocked: Vec<Blocked>,
+}
+
+#[derive(Clone, Copy, Debug, Deserialize, Eq, PartialEq, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum BalanceEnd {
+    /// No further move helps.
+    Balanced,
+    /// The next move would exceed the job's `bytes_max`.
+    BytesExhausted,
+    Cancelled,
 }
 
 #[derive(Clone, Debug, Default, Deserialize, Eq, PartialEq, Serialize)]

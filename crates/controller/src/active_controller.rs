@@ -11,6 +11,7 @@ use protocol::no_op_record::NoOpRecord;
 use protocol::{ErrorCode, MetadataRecord};
 use record::{LeaderEpoch, Offset};
 
+use crate::balancing::{self, Balancing};
 use crate::bootstrap::activation_records;
 use crate::broker_sessions::BrokerSessions;
 use crate::controller_handle::ControllerMetrics;
@@ -72,6 +73,7 @@ impl ActiveController {
         let (image, has_open_transaction) = loader.stable();
         sessions.begin(&image, now);
         let state = ControllerState {
+            balancing: Balancing::new(loader.absences(), &image, now, env.clock.wall_ms()),
             image,
             registered_at: loader.registered_at(),
             lease_timer: Default::default(),
@@ -206,12 +208,13 @@ impl ActiveController {
             true => image,
             false => {
                 let mut beginning = ImageDraft::of(&self.state.image);
-                records.into_iter().take(written).for_each(|record| beginning.push(record));
+                records.iter().take(written).cloned().for_each(|record| beginning.push(record));
                 beginning.finish().expect("a prefix of valid records is valid").1
             }
         };
         if written > 0 {
             self.counts.records.add(written as u64);
+            self.state.balancing.note_records(&records[..written], &self.state.image, self.state.now);
             self.periodic.proposed(self.state.now);
             self.periodic.schedule_maintenance(&self.state);
             let (end, proposed_at) = (self.state.next_offset, self.state.now);
@@ -257,6 +260,7 @@ impl ActiveController {
         self.state.wall_ms = self.clock.wall_ms();
         self.periodic.compensate_stall(&self.state.sessions, now - due, now);
         let outcome = self.decide_internal(match task {
+            PeriodicTask::Balance => return self.run_balancing_round(),
             PeriodicTask::SuperviseMaintenance => maintenance::supervise,
             PeriodicTask::ElectUncleanly => partitions::elect_uncleanly,
             PeriodicTask::FenceStaleBrokers => brokers::sweep,
@@ -265,6 +269,13 @@ impl ActiveController {
             PeriodicTask::NoOp => no_op,
         });
         self.periodic.done(task, outcome, &self.state);
+    }
+
+    fn run_balancing_round(&mut self) {
+        self.refresh_state();
+        balancing::prepare_round(&mut self.state);
+        let events = self.decide_internal(balancing::decide_round);
+        balancing::conclude_round(&mut self.state, events);
     }
 
     /// Deactivates the controller after it lost the leadership. The fate of uncommitted proposals is unknown, so

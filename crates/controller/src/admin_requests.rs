@@ -11,7 +11,7 @@ use record::BrokerId;
 use crate::controller_handle::ControllerHandle;
 use crate::controller_result::Decision;
 use crate::controller_state::ControllerState;
-use crate::{maintenance, requested_moves};
+use crate::{balancing, maintenance, requested_moves};
 
 /// How often a request for the maintenance lease checks whether the other nodes have shown that they are alive.
 const CONTACT_CHECK_INTERVAL: Duration = Duration::from_millis(50);
@@ -53,7 +53,7 @@ impl ControllerHandle {
 /// Decides a request. For the maintenance lease, only nodes that were heard from at `alive_since` or later count.
 pub fn decide(state: &ControllerState, request: &Request, alive_since: Option<Instant>) -> Decision<Response> {
     let (operation, is_preview) = match request {
-        Request::Status => return Decision::nothing(refused("This controller does not balance.".to_owned())),
+        Request::Status => return Decision::nothing(Response::Status(balancing::status(state))),
         Request::Preview(operation) => (operation, true),
         Request::Run(operation) => (operation, false),
     };
@@ -61,7 +61,7 @@ pub fn decide(state: &ControllerState, request: &Request, alive_since: Option<In
         Operation::Balance { .. }
         | Operation::CancelBalance
         | Operation::Drain { .. }
-        | Operation::CancelDrain { .. } => Decision::nothing(refused("This controller does not balance.".to_owned())),
+        | Operation::CancelDrain { .. } => balancing::run(state, operation),
         Operation::Move { assignments, force } => requested_moves::start(state, assignments, *force, is_preview),
         Operation::Unpin { topic, partitions } => requested_moves::unpin(state, topic, partitions),
         Operation::BeginMaintenance { broker, force } => {

@@ -11,6 +11,7 @@ use protocol::{ErrorCode, MetadataRecord};
 use record::{BrokerId, Offset, TopicId};
 
 use crate::api_error::ApiError;
+use crate::balancing::Balancing;
 use crate::broker_sessions::BrokerSessions;
 use crate::controller_result::SoftStateUpdate;
 use crate::maintenance::LeaseTimer;
@@ -22,6 +23,7 @@ pub struct ControllerState {
     pub image: Image,
     pub registered_at: Registrations,
     pub lease_timer: Cell<Option<LeaseTimer>>,
+    pub balancing: Balancing,
     pub options: Arc<ControllerOptions>,
     pub rng: Arc<dyn env::Rng>,
     pub sessions: Arc<BrokerSessions>,

@@ -8,6 +8,7 @@ mod acls;
 mod active_controller;
 mod admin_requests;
 mod api_error;
+mod balancing;
 mod bootstrap;
 pub mod broker_loads;
 mod broker_sessions;
@@ -45,6 +46,7 @@ mod topics;
 
 #[cfg(feature = "mutants")]
 pub use crate::planted_bugs::{Mutant, plant};
+pub use balancing::records_after_recovery;
 pub use brokers::OldProcess;
 pub use configs::RequestOrigin;
 pub use configs::broker_validation::BrokerValidator;

@@ -9,6 +9,7 @@ use metadata::{Image, LoadError, Loader, MetadataVersion, Update};
 use protocol::MetadataRecord;
 use record::{Offset, OffsetAndEpoch};
 
+use crate::balancing::Absences;
 use crate::controller_handle::ControllerMetrics;
 use crate::controller_state::{Registrations, note_registration};
 use crate::metadata_log_interface::{Batches, MetadataLog};
@@ -26,6 +27,7 @@ const RECORD_OVERHEAD_BYTES: u64 = 10;
 pub struct MetadataLoader {
     loader: Loader,
     registered_at: Registrations,
+    absences: Absences,
     published: Arc<ArcSwap<Image>>,
     on_update: OnUpdate,
     counts: Arc<ControllerMetrics>,
@@ -48,6 +50,7 @@ impl MetadataLoader {
         Self {
             loader: Loader::default(),
             registered_at: Registrations::new(),
+            absences: Absences::default(),
             published,
             on_update,
             counts,
@@ -59,9 +62,20 @@ impl MetadataLoader {
         }
     }
 
-    pub fn apply(&mut self, base: Offset, end: OffsetAndEpoch, records: &[bytes::Bytes]) -> Result<(), LoadError> {
+    pub fn apply(
+        &mut self,
+        base: Offset,
+        end: OffsetAndEpoch,
+        records: &[bytes::Bytes],
+        now: Instant,
+    ) -> Result<(), LoadError> {
         for (place, value) in records.iter().enumerate() {
-            self.load(value, base + place as i64)?;
+            let record = MetadataRecord::decode(value).map_err(LoadError::Unreadable)?;
+            let affects_absences = Absences::is_affected_by(&record);
+            self.load(record, base + place as i64)?;
+            if affects_absences {
+                self.absences.observe(&self.loader.image().brokers, now);
+            }
             self.bytes_since_snapshot += value.len() as u64 + RECORD_OVERHEAD_BYTES;
         }
         self.loader.advance(end);
@@ -75,16 +89,16 @@ impl MetadataLoader {
         // offset has seen them all.
         let last = Offset(id.offset.value() - 1);
         for value in batches.flatten() {
-            self.load(&value, last)?;
+            self.load(MetadataRecord::decode(&value).map_err(LoadError::Unreadable)?, last)?;
         }
         self.loader.end_snapshot();
         self.loader.advance(id);
+        self.absences.observe(&self.loader.image().brokers, now);
         (self.bytes_since_snapshot, self.last_snapshot_at) = (0, now);
         Ok(())
     }
 
-    fn load(&mut self, value: &[u8], offset: Offset) -> Result<(), LoadError> {
-        let record = MetadataRecord::decode(value).map_err(LoadError::Unreadable)?;
+    fn load(&mut self, record: MetadataRecord, offset: Offset) -> Result<(), LoadError> {
         note_registration(&mut self.registered_at, &record, offset);
         if let MetadataRecord::PartitionChange(change) = &record
             && change.leader_recovery_state == RECOVERING
@@ -140,6 +154,10 @@ impl MetadataLoader {
     /// The image that a newly active controller starts from, and whether it must abort a metadata transaction.
     pub fn stable(&self) -> (Image, bool) {
         (self.loader.stable_image().clone(), self.loader.is_in_transaction())
+    }
+
+    pub fn absences(&self) -> Absences {
+        self.absences.clone()
     }
 
     pub fn registered_at(&self) -> Registrations {

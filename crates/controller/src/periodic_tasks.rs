@@ -10,6 +10,7 @@ use crate::maintenance;
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum PeriodicTask {
+    Balance,
     SuperviseMaintenance,
     ElectUncleanly,
     FenceStaleBrokers,
@@ -63,6 +64,7 @@ impl PeriodicTasks {
             (PeriodicTask::NoOp, idle_max.map_or(Instant::NEVER, |idle| self.proposed_at + idle)),
             (PeriodicTask::ElectPreferred, self.elect_preferred_at),
             (PeriodicTask::ElectUncleanly, self.elect_uncleanly_at),
+            (PeriodicTask::Balance, state.balancing.next_round_at()),
         ];
         tasks.into_iter().min_by_key(|(_, due)| *due).expect("the list is not empty")
     }
@@ -77,6 +79,7 @@ impl PeriodicTasks {
             Some(TaskOutcome::Done) => state.now + interval,
         };
         match task {
+            PeriodicTask::Balance => {} // It schedules its own rounds.
             PeriodicTask::SuperviseMaintenance => self.supervise_maintenance_at = next_supervision(state),
             PeriodicTask::ElectUncleanly => self.elect_uncleanly_at = next(times.unclean_election_interval),
             PeriodicTask::FenceStaleBrokers => self.fence_stale_at = next(times.session_max),

@@ -6,6 +6,18 @@ planted_bugs::declare! {
     AcceptLateAlterPartition,
     /// The maintenance lease is kept in memory only, so a new controller knows nothing of it.
     KeepLeaseInMemory,
+    /// A move of the controller completes although the ISR then falls below min ISR.
+    CompleteBelowMinIsr,
+    /// The wait before healing is measured by the wall clock.
+    HealByWallClock,
+    /// Healing goes on although a rack, or over a quarter of the brokers, is away.
+    HealInRackOutage,
+    /// Healing goes on although the fenced broker still fetches or sends heartbeats.
+    HealInSplit,
+    /// The entry that makes a move the controller's own is written a round after the reassignment.
+    OwnershipInLaterBatch,
+    /// A move drops the old replica when it starts, and not once the new one is in sync.
+    RemoveBeforeAdd,
     /// A restarted broker stays leader and ISR member, in the same leader epochs.
     KeepLeadershipOverRestart,
     /// The controller does not notice that a broker has come back with an older copy of its disk.

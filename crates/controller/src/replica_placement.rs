@@ -24,13 +24,24 @@ pub fn place(
     // A stopped broker keeps its controlled shutdown flag, but counts like any other fenced broker.
     let usable =
         brokers.filter(|broker| (broker.fenced || !broker.in_controlled_shutdown) && broker.has_uncordoned_directory());
-    let usable: Vec<&Broker> = usable.collect();
+    let mut usable: Vec<&Broker> = usable.collect();
+    let is_draining = |id: BrokerId| state.image.operations.drain_of(id).is_some();
+    let staying = || usable.iter().filter(|broker| !is_draining(broker.id));
+    // A draining broker gets replicas only if there are too few others.
+    if staying().count() >= replication_factor.max(0) as usize && staying().any(|broker| !broker.fenced) {
+        usable.retain(|broker| !is_draining(broker.id));
+    }
     let demoted = with_demoted_as_fenced(state, &usable);
     let usable = demoted.as_ref().map_or(usable, |brokers| brokers.iter().collect());
-    match state.options.placement {
+    let mut assignments = match state.options.placement {
         Placement::RackAware => place_in_racks(&usable, partitions.len(), replication_factor, &*state.rng),
         Placement::RoundRobin => place_round_robin(&usable, partitions, replication_factor),
+    }?;
+    for replicas in assignments.iter_mut().filter(|replicas| is_draining(replicas[0])) {
+        let leader = replicas.iter().position(|id| !is_draining(*id) && state.image.brokers.is_active(*id));
+        replicas.swap(0, leader.unwrap_or(0));
     }
+    Ok(assignments)
 }
 
 /// Marks brokers whose disks are all unhealthy (demoted) as fenced, so that they are placed last and never as leaders.

@@ -219,9 +219,11 @@ fn replay(found: &InspectedLog) -> Result<(Image, Option<Timestamp>), metadata::
 }
 
 /// Fences all brokers, clears all leaders and ISRs, and skips the epochs and ids that the lost records may have used.
+/// It also ends all drains and balancing, and switches healing off.
 fn reset_leadership(image: &mut Image) -> Result<(), ReplayError> {
     let (before, version) = (image.clone(), image.metadata_version());
     let mut apply = |record: protocol::MetadataRecord| image.apply(record, &mut Delta::default());
+    controller::records_after_recovery(&before).into_iter().try_for_each(|record| apply(record.into()))?;
     for broker in before.brokers.unfenced() {
         apply(FenceBrokerRecord { id: broker.id.0, epoch: broker.epoch, ..Default::default() }.into())?;
     }

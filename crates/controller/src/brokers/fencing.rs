@@ -8,6 +8,7 @@ use protocol::unregister_broker_response::UnregisterBrokerResponse;
 use record::BrokerId;
 
 use crate::api_error::ApiError;
+use crate::balancing;
 use crate::controller_result::{Decision, ImageDraft, RECORDS_MAX, SoftStateUpdate, too_many_records};
 use crate::controller_state::ControllerState;
 use crate::partitions::{ShutdownKind, leave};
@@ -73,13 +74,12 @@ fn refused(error: ApiError) -> UnregisterBrokerResponse {
 /// remains in the ELR until another registers with its id, which counts as an unclean shutdown.
 pub fn unregister(state: &ControllerState, request: &UnregisterBrokerRequest) -> Decision<UnregisterBrokerResponse> {
     let id = BrokerId(request.broker_id);
-    let Some(broker) = state.image.brokers.find(id) else {
+    if state.image.brokers.find(id).is_none() {
         let text = format!("Broker ID {id} is not currently registered");
         return Decision::nothing(refused(ApiError::new(ErrorCode::BrokerIdNotRegistered, text)));
-    };
+    }
     let mut draft = ImageDraft::of(&state.image);
-    leave(state, &mut draft, id, ShutdownKind::Unregistered, |_| true);
-    draft.push(UnregisterBrokerRecord { broker_id: id.value(), broker_epoch: broker.epoch, ..Default::default() });
+    remove_registration(state, &mut draft, id);
     if draft.records().len() > RECORDS_MAX {
         return Decision::nothing(refused(too_many_records()));
     }
@@ -88,4 +88,11 @@ pub fn unregister(state: &ControllerState, request: &UnregisterBrokerRequest) ->
         response: UnregisterBrokerResponse::default(),
         note: Some(SoftStateUpdate::SessionEnded { broker: id }),
     }
+}
+
+pub fn remove_registration(state: &ControllerState, draft: &mut ImageDraft, id: BrokerId) {
+    let Some(broker) = state.image.brokers.find(id) else { return };
+    leave(state, draft, id, ShutdownKind::Unregistered, |_| true);
+    draft.push(UnregisterBrokerRecord { broker_id: id.value(), broker_epoch: broker.epoch, ..Default::default() });
+    balancing::forget_broker(draft, id);
 }

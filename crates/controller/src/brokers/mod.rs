@@ -5,6 +5,6 @@ mod fencing;
 mod heartbeat;
 mod registration;
 
-pub use self::fencing::{suspect, sweep, unregister, unregister_refused};
+pub use self::fencing::{remove_registration, suspect, sweep, unregister, unregister_refused};
 pub use self::heartbeat::{heartbeat, heartbeat_refused};
 pub use self::registration::{OldProcess, register, register_refused};

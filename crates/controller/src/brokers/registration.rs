@@ -10,6 +10,7 @@ use protocol::broker_registration_response::BrokerRegistrationResponse;
 use record::BrokerId;
 
 use crate::api_error::ApiError;
+use crate::balancing;
 use crate::controller_result::{Decision, ImageDraft, SoftStateUpdate};
 use crate::controller_state::ControllerState;
 use crate::partitions::{ShutdownKind, leave};
@@ -79,6 +80,9 @@ pub fn register(
         journal_positions: same.map(|same| same.journal_positions.clone()).unwrap_or_default(),
         has_lost_records,
     };
+    if known.is_none() {
+        balancing::note_first_registration(state, &mut draft, &broker);
+    }
     // Write the registration last: if only some batches of partition changes are written, the broker retries.
     draft.push(broker.to_record(state.image.metadata_version()));
     let response = BrokerRegistrationResponse { broker_epoch: broker.epoch, ..Default::default() };

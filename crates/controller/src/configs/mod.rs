@@ -22,6 +22,7 @@ use record::BrokerId;
 
 use self::alter_config_ops::{Operation, changed_list};
 use crate::api_error::ApiError;
+use crate::balancing::CLUSTER_WIDE_KEYS;
 use crate::controller_result::{Decision, ImageDraft};
 use crate::controller_state::ControllerState;
 use crate::features::MIN_ISR;
@@ -255,6 +256,9 @@ impl ConfigUpdater<'_> {
         check_config_name(name)?;
         let is_elr_enabled = self.state.is_elr_enabled();
         match (resource, name, value) {
+            (Resource::Broker(_), name, Some(_)) if CLUSTER_WIDE_KEYS.contains(&name) => {
+                invalid(&format!("{name} applies to the whole cluster. Set it as the default of all brokers."))
+            }
             (Resource::Broker(_), MIN_ISR, _) if is_elr_enabled => {
                 invalid("Broker-level min.insync.replicas cannot be altered while ELR is enabled.")
             }

@@ -44,6 +44,7 @@ pub fn state(image: Image) -> ControllerState {
     let sessions = Arc::new(BrokerSessions::new(SESSION));
     sessions.begin(&image, Instant(0));
     ControllerState {
+        balancing: Balancing::new(Default::default(), &image, Instant(0), 0),
         image,
         registered_at: Registrations::new(),
         lease_timer: Cell::default(),

@@ -7,6 +7,7 @@ use protocol::partition_change_record::PartitionChangeRecord;
 use record::BrokerId;
 
 use super::log_based_election::{LogComparison, Unclean, Winner};
+use crate::planted_bugs::{Mutant, has};
 
 /// How to elect a leader when the current one cannot stay.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
@@ -35,6 +36,8 @@ pub struct ChangeRules<'a> {
     pub can_lead: &'a dyn Fn(BrokerId) -> bool,
     /// Whether a broker is about to be stopped, so that it is elected only if no other replica can be.
     pub is_in_maintenance: &'a dyn Fn(BrokerId) -> bool,
+    /// Whether the partition's reassignment is one that the controller looks after.
+    pub is_own_move: &'a dyn Fn() -> bool,
     /// Returns the log directory for a new replica on a broker.
     pub default_directory: &'a dyn Fn(BrokerId) -> Uuid,
 }
@@ -81,7 +84,7 @@ impl<'a> ChangeBuilder<'a> {
         rules: &ChangeRules<'_>,
     ) -> Option<PartitionChangeRecord> {
         let before = self.before;
-        self.complete_reassignment();
+        self.complete_reassignment(rules);
         let mut elr = self.eligible(rules);
         // While the partition has a leader, a restarted broker is removed from its ISR. So the live ISR members have
         // not restarted, and their logs need not be compared.
@@ -144,7 +147,7 @@ impl<'a> ChangeBuilder<'a> {
     }
 
     /// Drops the removing replicas once all adding replicas are in the ISR (`maybeCompleteReassignment`).
-    fn complete_reassignment(&mut self) {
+    fn complete_reassignment(&mut self, rules: &ChangeRules<'_>) {
         if self.adding.is_empty() && self.removing.is_empty() {
             return;
         }
@@ -156,6 +159,14 @@ impl<'a> ChangeBuilder<'a> {
         let is_complete =
             are_in_sync(&self.adding) && (self.adding.len() >= self.removing.len() || are_in_sync(&replicas));
         if !is_complete || !self.removing.is_empty() && isr.is_empty() {
+            return;
+        }
+        // Kafka completes even if the ISR falls below its minimum. The controller's own moves wait, as long as the old
+        // replica has every acknowledged record.
+        let has_records =
+            |broker| [&self.isr, &self.before.isr, &self.before.elr].iter().any(|set| set.contains(broker));
+        let weakens = isr.len() < rules.min_isr.min(replicas.len()) && self.removing.iter().any(has_records);
+        if weakens && (rules.is_own_move)() && !has(Mutant::CompleteBelowMinIsr) {
             return;
         }
         (self.isr, self.replicas) = (isr, replicas);

@@ -2,6 +2,7 @@
 //! Kafka's `ReplicationControlManager`.
 
 mod alter_partition;
+pub mod automatic_moves;
 mod change_builder;
 mod leader_and_isr_updates;
 mod leader_election;
@@ -26,6 +27,7 @@ pub use self::maintenance_leaders::{move_leaders_off, return_leaders};
 pub use self::reassignment::{list_reassignments, list_reassignments_refused, reassign, reassign_refused};
 pub use self::replica_directories::{assign, assign_refused};
 pub use self::unhealthy_disk_failover::demote;
+use crate::balancing::OwnedMove;
 use crate::controller_result::ImageDraft;
 use crate::controller_state::{ControllerState, TopicRules, TopicRulesCache};
 
@@ -65,6 +67,7 @@ impl<'m> PartitionUpdater<'m> {
                 self.gone != Some(broker) && !self.passed_over.contains(&broker) && can_lead(image, &partition, broker)
             },
             is_in_maintenance: &|broker| image.operations.maintenance().is_some_and(|lease| lease.broker == broker),
+            is_own_move: &|| OwnedMove::under_way(image, id).is_some(),
             default_directory: &|broker| default_directory(image, broker),
         };
         let mut change = ChangeBuilder::of(&partition);

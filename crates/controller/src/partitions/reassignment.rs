@@ -19,6 +19,7 @@ use record::BrokerId;
 
 use super::{PartitionUpdater, can_lead};
 use crate::api_error::ApiError;
+use crate::balancing::yield_to_operator;
 use crate::controller_result::{Decision, ImageDraft, too_many_records};
 use crate::controller_state::ControllerState;
 use crate::pinned_partitions::{PinChange, PinChanges};
@@ -136,6 +137,7 @@ impl Reassigner<'_> {
             // Keep the replicas that an earlier reassignment was adding, if they are in the new target.
             adding = partition.adding.iter().copied().filter(|broker| target.contains(broker)).collect();
         }
+        yield_to_operator(&mut self.draft, id, false);
         self.updater.change(&mut self.draft, id, |change, _| {
             change.replicas = target.iter().chain(&removing).copied().collect();
             (change.removing, change.adding) = (removing, adding);
@@ -165,6 +167,7 @@ impl Reassigner<'_> {
                 return Err(ApiError::new(ErrorCode::InvalidReplicaAssignment, text));
             }
         }
+        yield_to_operator(&mut self.draft, (topic.id, index), true);
         self.updater.change(&mut self.draft, (topic.id, index), |change, rules| {
             (change.replicas, change.isr) = (replicas, isr);
             change.adding.clear();

@@ -59,7 +59,7 @@ pub(super) fn prefers_demoted(state: &ControllerState, id: PartitionId) -> bool 
     partition.preferred_leader().is_some_and(|preferred| is_demoted(state, partition, preferred))
 }
 
-fn is_demoted(state: &ControllerState, partition: &Partition, broker: BrokerId) -> bool {
+pub(super) fn is_demoted(state: &ControllerState, partition: &Partition, broker: BrokerId) -> bool {
     partition.directory_of(broker).is_some_and(|directory| state.sessions.disks.is_demoted(broker, directory))
 }
 

@@ -41,6 +41,7 @@ impl TestController {
                 note_registration(&mut self.state.registered_at, record, self.state.next_offset);
                 self.state.next_offset = self.state.next_offset.next();
             }
+            self.state.balancing.note_records(&records, &image, self.state.now);
             self.state.image = image;
         } else {
             self.written.clear();

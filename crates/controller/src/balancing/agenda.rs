@@ -1,0 +1,95 @@
+//! The moves that are planned and not started yet.
+
+use std::collections::BTreeMap;
+
+use balancer::admin_messages::Remaining;
+use balancer::plan::{Balance, Blocked, Goals, Move, Reason};
+use balancer::planner;
+use record::BrokerId;
+
+use super::intent::Intent;
+use super::model_builder;
+use super::move_slots::owned_move;
+use super::settings::Settings;
+use crate::broker_loads::ClusterLoad;
+use crate::controller_state::ControllerState;
+
+/// The most moves in the queue. It is planned again before it runs empty.
+const QUEUE_MAX: usize = 20_000;
+
+#[derive(Clone, Debug, Default)]
+pub struct Agenda {
+    pub intent: Intent,
+    /// The moves that can start as soon as their brokers have a free slot, the most urgent first.
+    pub queue: Vec<Move>,
+    /// Whether the queue lacks moves that must wait for newer reports.
+    pub is_partial: bool,
+    /// All that is left to start, including the second and third moves of a partition.
+    pub remaining: RemainingMoves,
+    pub blocked: Vec<Blocked>,
+    pub warnings: Vec<String>,
+}
+
+#[derive(Clone, Debug, Default)]
+pub struct RemainingMoves(BTreeMap<Reason, Remaining>);
+
+impl Agenda {
+    /// Builds no model if the intent asks for nothing.
+    pub fn of(state: &ControllerState, loads: &ClusterLoad, intent: Intent) -> Self {
+        if intent.is_empty() {
+            return Self::default();
+        }
+        let (model, goals) = (model_builder::build(state, loads, &intent), goals(state, &intent));
+        let mut next = planner::plan(&model, &Goals { moves_max: QUEUE_MAX, ..goals });
+        let mut queue = std::mem::take(&mut next.moves);
+        let is_at_rest = queue.is_empty() && state.image.topics.reassigning().next().is_none();
+        let whole = if is_at_rest { next } else { planner::preview(&model, &goals) };
+
+        let history = &state.balancing.history;
+        let relieves = |planned: &Move, is_one: &dyn Fn(BrokerId) -> bool| {
+            planned.reason == Reason::RelieveDisk && owned_move(planned).removing().into_iter().any(is_one)
+        };
+        let is_futile = |planned: &Move| relieves(planned, &|broker| history.is_relief_futile(broker));
+        queue.retain(|planned| !is_futile(planned));
+        // A disk that has just lost a replica looks too full until its next report, and would be relieved twice.
+        let (relieved, planned_count) = (history.just_relieved(), queue.len());
+        queue.retain(|planned| !relieves(planned, &|broker| relieved.contains(&broker)));
+
+        let mut remaining = RemainingMoves::default();
+        for planned in whole.moves.iter().filter(|planned| !is_futile(planned)) {
+            remaining.add(planned.reason, owned_move(planned).adding().len().max(1) as u64, planned.bytes);
+        }
+        let is_partial = queue.len() < planned_count;
+        Self { intent, queue, is_partial, remaining, blocked: whole.blocked, warnings: whole.warnings }
+    }
+}
+
+pub fn goals(state: &ControllerState, intent: &Intent) -> Goals {
+    Goals {
+        relieve_disks: intent.relieves_disks || intent.runs_job,
+        balance: match (intent.runs_job, intent.new_brokers.is_empty()) {
+            (true, _) => Balance::All,
+            (false, false) => Balance::NewBrokers,
+            (false, true) => Balance::Off,
+        },
+        disk_percent_max: Settings::of(state).disk_percent_max,
+        moves_max: usize::MAX,
+    }
+}
+
+impl RemainingMoves {
+    pub fn add(&mut self, reason: Reason, moves: u64, bytes: u64) {
+        let sum = self.0.entry(reason).or_insert(Remaining { reason, moves: 0, bytes: 0 });
+        (sum.moves, sum.bytes) = (sum.moves + moves, sum.bytes.saturating_add(bytes));
+    }
+
+    pub fn remove_one(&mut self, reason: Reason, bytes: u64) {
+        if let Some(sum) = self.0.get_mut(&reason) {
+            (sum.moves, sum.bytes) = (sum.moves.saturating_sub(1), sum.bytes.saturating_sub(bytes));
+        }
+    }
+
+    pub fn into_list(self) -> Vec<Remaining> {
+        self.0.into_values().filter(|sum| sum.moves > 0).collect()
+    }
+}

@@ -1,0 +1,324 @@
+//! Decides what may be healed, drained and balanced now, and gives the reason for everything that is held back. This
+//! takes time in proportion to the number of brokers, and not of partitions.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use balancer::plan::{Blocked, Cause, Reason};
+use metadata::{Broker, Drain, Image, Partition};
+use record::BrokerId;
+
+use super::absences::Location;
+use super::model_builder::{disk_percent, is_target};
+use super::replica_counts::ReplicaCounts;
+use super::settings::{BALANCE_AFTER, HEAL_AFTER, MINUTE, Settings};
+use super::stored_state::{BalanceJob, new_brokers};
+use crate::broker_loads::ClusterLoad;
+use crate::controller_state::ControllerState;
+use crate::planted_bugs::{Mutant, has};
+use crate::release_gate;
+
+/// Balancing waits this long for a fenced broker. Without it a restart would change the goal, or end the job early.
+const RESTART_WAIT: Duration = Duration::from_secs(300);
+
+/// What the planner is asked for. The default asks for nothing.
+#[derive(Clone, Debug, Default, Eq, PartialEq)]
+pub struct Intent {
+    pub lost: BTreeMap<Location, HealScope>,
+    pub draining: BTreeSet<BrokerId>,
+    pub new_brokers: BTreeSet<BrokerId>,
+    pub relieves_disks: bool,
+    pub runs_job: bool,
+}
+
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum HealScope {
+    All,
+    /// In a large outage, only a partition that cannot be written gets a new replica.
+    BelowMinIsr,
+}
+
+/// Why a goal is held back, with a sentence that names the remedy.
+pub type Hold = (Cause, String);
+
+impl Intent {
+    pub fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
+
+    pub fn reason_to_leave(&self, image: &Image, partition: &Partition, broker: BrokerId) -> Option<Reason> {
+        let heal = self.heals(image, partition, broker, 0).map(|_| Reason::Heal);
+        heal.or_else(|| self.draining.contains(&broker).then_some(Reason::Drain))
+    }
+
+    /// Whether this replica is to be rebuilt elsewhere, and under which rule.
+    pub fn heals(&self, image: &Image, partition: &Partition, broker: BrokerId, min_isr: usize) -> Option<HealScope> {
+        if self.lost.is_empty() || partition.leader.is_some() && partition.isr.contains(&broker) {
+            return None;
+        }
+        let scope = *self.lost.get(&Location::of_offline_replica(image, partition, broker)?)?;
+        let replication_factor = partition.replicas.len() - partition.adding.len().min(partition.replicas.len());
+        (scope == HealScope::All || partition.isr.len() < min_isr.min(replication_factor)).then_some(scope)
+    }
+}
+
+pub struct Assessor<'a> {
+    state: &'a ControllerState,
+    counts: &'a ReplicaCounts,
+    loads: &'a ClusterLoad,
+    settings: Settings,
+    intent: Intent,
+    holds: Vec<Blocked>,
+}
+
+impl<'a> Assessor<'a> {
+    pub fn new(state: &'a ControllerState, counts: &'a ReplicaCounts, loads: &'a ClusterLoad) -> Self {
+        Self { state, counts, loads, settings: Settings::of(state), intent: Intent::default(), holds: Vec::new() }
+    }
+
+    pub fn assess(mut self) -> (Intent, Vec<Blocked>) {
+        self.assess_healing();
+        self.assess_drains();
+        self.assess_job();
+        self.assess_new_brokers();
+        self.assess_disks();
+        (self.intent, self.holds)
+    }
+
+    fn hold(&mut self, reason: Reason, broker: Option<BrokerId>, partitions: u64, what: &str, (cause, why): Hold) {
+        let broker = broker.map(BrokerId::value);
+        self.holds.push(Blocked { reason, broker, cause, partitions, message: format!("{what}. {why}") });
+    }
+
+    fn assess_healing(&mut self) {
+        for (location, partitions) in &self.counts.offline {
+            let drain = self.state.image.operations.drain_of(location.broker);
+            let hold = match drain {
+                Some(Drain::Remove) if self.command_hold(&[]).is_none() => None,
+                // The drain moves these replicas, and says why if it cannot.
+                Some(_) => continue,
+                None => self.healing_hold(*location),
+            };
+            let Some(hold) = hold else {
+                self.intent.lost.insert(*location, HealScope::All);
+                continue;
+            };
+            if hold.0 == Cause::LargeOutage {
+                self.intent.lost.insert(*location, HealScope::BelowMinIsr);
+            }
+            let what = format!("The replicas on {location} are offline, and are not being rebuilt");
+            self.hold(Reason::Heal, Some(location.broker), *partitions, &what, hold);
+        }
+    }
+
+    fn healing_hold(&self, location: Location) -> Option<Hold> {
+        let (state, id) = (self.state, location.broker);
+        let remedy = match location.directory {
+            None => format!(" If the broker is gone for good, run `ottla broker remove {id}`."),
+            Some(_) => String::new(),
+        };
+        let Some(wait) = self.settings.heal_after else {
+            return Some((Cause::Disabled, format!("Healing is off, because {HEAL_AFTER} is -1.{remedy}")));
+        };
+        if let Err(why) = release_gate::check(state, &[]) {
+            return Some((Cause::MixedCluster, why));
+        }
+        if state.image.operations.maintenance().is_some_and(|lease| lease.broker == id) {
+            return Some((Cause::Maintenance, format!("The broker is in maintenance.{remedy}")));
+        }
+        let mut absent_for = self.unchanged_for(location);
+        if has(Mutant::HealByWallClock) {
+            absent_for += state.balancing.wall_clock_lead(state);
+        }
+        if absent_for < wait {
+            let seconds = (wait - absent_for).as_secs() + 1;
+            return Some((Cause::Waiting, format!("Healing begins in {seconds} s ({HEAL_AFTER}).{remedy}")));
+        }
+        let hold = self.new_controller_hold(wait).or_else(|| self.reports_hold(false));
+        if hold.is_some() || location.directory.is_some() {
+            return hold;
+        }
+        let (cause, why) = self.split_hold(id).or_else(|| self.outage_hold(id))?;
+        Some((cause, why + &remedy))
+    }
+
+    fn unchanged_for(&self, location: Location) -> Duration {
+        self.state.now - self.state.balancing.absences.since(location, self.state.now)
+    }
+
+    /// Holds if a fenced broker is evidently running.
+    pub fn split_hold(&self, id: BrokerId) -> Option<Hold> {
+        let (state, broker) = (self.state, self.state.image.brokers.find(id)?);
+        let recent = self.settings.at_most_heal_wait(MINUTE).max(state.sessions.max);
+        let why = if self.loads.last_fetch_of(id).is_some_and(|at| state.now - at < recent) {
+            "The broker still fetches from other brokers, so it is only cut off from the controller. Repair the network."
+        } else if state.sessions.is_live(id, broker.epoch, state.now) {
+            "The broker is fenced, but still sends heartbeats. Its log says why it does not serve."
+        } else {
+            return None;
+        };
+        (!has(Mutant::HealInSplit)).then(|| (Cause::NetworkSplit, why.to_owned()))
+    }
+
+    /// Holds if so many brokers are away that they are likely to return, and that copying would overload the others.
+    fn outage_hold(&self, id: BrokerId) -> Option<Hold> {
+        if has(Mutant::HealInRackOutage) {
+            return None;
+        }
+        let image = &self.state.image;
+        // A broker that has been healed or is being drained is no part of a new outage.
+        let is_member = |broker: &&Broker| {
+            !broker.fenced || self.counts.replicas(broker.id) > 0 && image.operations.drain_of(broker.id).is_none()
+        };
+        let members = || image.brokers.iter().map(|broker| &**broker).filter(is_member);
+        let rack = image.brokers.find(id)?.rack.as_deref();
+        let in_rack = || members().filter(|broker| broker.rack.as_deref() == rack);
+        let (away, all) = (members().filter(|broker| broker.fenced).count(), members().count());
+        let outage = match rack {
+            Some(rack) if in_rack().count() >= 2 && in_rack().all(|broker| broker.fenced) => {
+                format!("All brokers of rack {rack} are away")
+            }
+            _ if away >= 2 && away * 4 > all => format!("{away} of {all} brokers are away"),
+            _ => return None,
+        };
+        Some((Cause::LargeOutage, format!("{outage}, so only partitions below min ISR get a new replica.")))
+    }
+
+    fn new_controller_hold(&self, wait: Duration) -> Option<Hold> {
+        let is_new = self.state.now - self.state.balancing.active_since < wait.min(MINUTE);
+        is_new
+            .then(|| (Cause::NoReports, "The controller has just been elected, and waits for all brokers.".to_owned()))
+    }
+
+    /// Holds until each unfenced broker has reported its disks and, with `needs_sizes`, all its replicas.
+    fn reports_hold(&self, needs_sizes: bool) -> Option<Hold> {
+        let has_reported = |broker: &Broker| {
+            self.loads
+                .of(broker.id)
+                .is_some_and(|load| load.epoch == broker.epoch && (load.is_complete || !needs_sizes))
+        };
+        let older = release_gate::older_nodes(self.state);
+        let mut brokers = self.state.image.brokers.unfenced();
+        let silent = brokers.find(|broker| !has_reported(broker) && !older.contains(&broker.id))?;
+        Some((Cause::NoReports, format!("Broker {} has not reported its disks and replicas yet.", silent.id)))
+    }
+
+    /// What holds back even the moves that an operator has asked for. `leaving` brokers may run any release.
+    pub fn command_hold(&self, leaving: &[BrokerId]) -> Option<Hold> {
+        let mixed = release_gate::check(self.state, leaving).err().map(|why| (Cause::MixedCluster, why));
+        mixed.or_else(|| self.reports_hold(true))
+    }
+
+    fn assess_drains(&mut self) {
+        for (id, _) in self.state.image.operations.draining().filter(|(id, _)| self.counts.replicas(*id) > 0) {
+            match self.command_hold(&[]) {
+                None => drop(self.intent.draining.insert(id)),
+                Some(hold) => {
+                    let what = format!("The drain of broker {id} is paused");
+                    self.hold(Reason::Drain, Some(id), self.counts.replicas(id), &what, hold);
+                }
+            }
+        }
+    }
+
+    /// What holds back every move that only evens out the cluster.
+    pub fn balancing_hold(&self) -> Option<Hold> {
+        if let Some(hold) = self.command_hold(&[]) {
+            return Some(hold);
+        }
+        let image = &self.state.image;
+        if let Some(lease) = image.operations.maintenance() {
+            return Some((Cause::Maintenance, format!("Node {} is in maintenance.", lease.broker)));
+        }
+        let away = image.brokers.iter().filter(|broker| !broker.is_active());
+        away.filter(|broker| image.operations.drain_of(broker.id).is_none()).find_map(|broker| {
+            let (id, wait) = (broker.id, self.settings.at_most_heal_wait(RESTART_WAIT));
+            if !broker.fenced || self.unchanged_for(Location::of_broker(id)) < wait {
+                return Some((Cause::Waiting, format!("Broker {id} is down or stopping, and may return soon.")));
+            }
+            let (cause, _) = self.split_hold(id).or_else(|| self.outage_hold(id))?;
+            Some((cause, format!("Broker {id} is fenced, in a network split or a large outage.")))
+        })
+    }
+
+    /// What holds back the balancing that no operator has asked for.
+    fn automatic_hold(&self) -> Option<Hold> {
+        let Some(wait) = self.settings.balance_after else {
+            let why = format!(
+                "Automatic balancing is off: {BALANCE_AFTER} is -1, or is unset in a cluster that an earlier release \
+                 created. Set it, or run `ottla cluster balance`."
+            );
+            return Some((Cause::Disabled, why));
+        };
+        self.balancing_hold().or_else(|| self.new_controller_hold(wait))
+    }
+
+    fn assess_job(&mut self) {
+        if BalanceJob::of(&self.state.image).is_some() {
+            match self.balancing_hold() {
+                None => self.intent.runs_job = true,
+                Some(hold) => self.hold(Reason::Balance, None, 0, "The balance job is paused", hold),
+            }
+        }
+    }
+
+    fn assess_new_brokers(&mut self) {
+        let image = &self.state.image;
+        let registered = new_brokers(image).filter_map(|id| image.brokers.find(id));
+        let up: Vec<&Broker> = registered.filter(|broker| !broker.fenced).map(|broker| &**broker).collect();
+        if up.is_empty() {
+            return;
+        }
+        let hold = match self.intent.runs_job {
+            true => None,
+            false => self.automatic_hold().or_else(|| self.new_brokers_hold(&up)),
+        };
+        for broker in up {
+            let unfit = || (Cause::NoTarget, "Its log directories are cordoned or unhealthy.".to_owned());
+            match hold.clone().or_else(|| (!is_target(self.state, self.loads, broker)).then(unfit)) {
+                None => drop(self.intent.new_brokers.insert(broker.id)),
+                // The operator, who has switched balancing off, has given it replicas in some other way.
+                Some((Cause::Disabled, _)) if self.counts.replicas(broker.id) > 0 => {}
+                Some(hold) => {
+                    let what = format!("The new broker {} does not get its share yet", broker.id);
+                    self.hold(Reason::Balance, Some(broker.id), 0, &what, hold);
+                }
+            }
+        }
+    }
+
+    /// Waits for the newest broker, so that brokers that are added together share one plan and no replica moves twice.
+    /// The oldest one waits twice the configured time at most.
+    fn new_brokers_hold(&self, brokers: &[&Broker]) -> Option<Hold> {
+        let wait = self.settings.balance_after?;
+        let up_for = || brokers.iter().map(|broker| self.unchanged_for(Location::of_broker(broker.id)));
+        let left = wait.saturating_sub(up_for().min()?).min(wait.saturating_mul(2).saturating_sub(up_for().max()?));
+        let seconds = left.as_secs() + 1;
+        (!left.is_zero()).then(|| (Cause::Waiting, format!("Balancing begins in {seconds} s ({BALANCE_AFTER}).")))
+    }
+
+    fn assess_disks(&mut self) {
+        let brokers = &self.state.image.brokers;
+        if brokers.len() < 2 {
+            return;
+        }
+        let limit = self.settings.disk_percent_max;
+        for broker in brokers.unfenced() {
+            let Some(percent) = disk_percent(self.loads, broker.id).filter(|percent| *percent > limit) else {
+                continue;
+            };
+            let futile = || {
+                let why = "Moving replicas away has freed no space on it. Look for other files on its file system.";
+                self.state.balancing.history.is_relief_futile(broker.id).then(|| (Cause::NoSpace, why.to_owned()))
+            };
+            match self.automatic_hold().filter(|_| !self.intent.runs_job).or_else(futile) {
+                None => self.intent.relieves_disks = true,
+                Some(hold) => {
+                    let what =
+                        format!("A log directory of broker {} is {percent} % full, and is not relieved", broker.id);
+                    self.hold(Reason::RelieveDisk, Some(broker.id), 0, &what, hold);
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,37 @@
+//! Heals, drains and balances the cluster. The metadata log has only the intent and the moves under way, so a new
+//! controller just plans again. Each round has three steps: [`prepare_round`] observes and plans, [`decide_round`]
+//! produces the records and may be repeated, and [`conclude_round`] takes note of what was proposed.
+
+mod absences;
+mod agenda;
+mod intent;
+mod model_builder;
+mod move_history;
+mod move_slots;
+mod move_supervision;
+mod operations;
+mod replica_counts;
+mod round;
+mod scheduler;
+mod settings;
+mod status;
+mod stored_state;
+mod throttles;
+
+use balancer::cluster_model::ClusterModel;
+
+pub use self::absences::Absences;
+pub use self::operations::run;
+pub use self::round::decide as decide_round;
+pub use self::scheduler::{Balancing, conclude_round, prepare_round};
+pub use self::settings::CLUSTER_WIDE_KEYS;
+pub use self::status::status;
+pub use self::stored_state::{
+    OwnedMove, forget_broker, note_first_registration, records_after_recovery, yield_to_operator,
+};
+use crate::controller_state::ControllerState;
+
+/// The cluster as the planner sees it, without any replica that is to be healed or drained.
+pub fn model(state: &ControllerState) -> ClusterModel {
+    model_builder::build(state, &state.sessions.loads.snapshot(), &intent::Intent::default())
+}

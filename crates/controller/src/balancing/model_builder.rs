@@ -1,0 +1,192 @@
+//! Builds the planner's model from the metadata image, the brokers' load reports and the controller's intent.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use balancer::cluster_model::{self as model, ClusterModel, Mobility, Reassignment};
+use metadata::load_report::DirectoryLoad;
+use metadata::{Broker, Partition, PartitionId, Topic};
+use protocol::Uuid;
+use record::BrokerId;
+
+use super::intent::{HealScope, Intent};
+use super::stored_state::cancelled_partitions;
+use crate::broker_loads::ClusterLoad;
+use crate::controller_state::ControllerState;
+
+/// Builds the model, with brokers ordered by id, topics by name and partitions by index.
+pub fn build(state: &ControllerState, loads: &ClusterLoad, intent: &Intent) -> ClusterModel {
+    let mut builder = ModelBuilder {
+        state,
+        loads,
+        intent,
+        cancelled: cancelled_partitions(&state.image).collect(),
+        brokers: BTreeMap::new(),
+        directory_indexes: BTreeMap::new(),
+        model: ClusterModel::default(),
+    };
+    state.image.brokers.iter().for_each(|broker| builder.add_broker(broker));
+    state.image.topics.iter().for_each(|topic| builder.add_topic(topic));
+    ClusterModel { brokers: builder.brokers.into_values().collect(), ..builder.model }
+}
+
+/// Whether a broker may get new replicas.
+pub fn is_target(state: &ControllerState, loads: &ClusterLoad, broker: &Broker) -> bool {
+    let load = loads.of(broker.id).filter(|load| load.epoch == broker.epoch);
+    let has_directory = load.is_some_and(|load| load.directories.iter().any(|it| takes_replicas(state, broker, it)));
+    has_directory && may_lead(state, broker)
+}
+
+/// Whether a broker may get leaderships.
+pub fn may_lead(state: &ControllerState, broker: &Broker) -> bool {
+    let operations = &state.image.operations;
+    broker.is_active()
+        && operations.drain_of(broker.id).is_none()
+        && operations.maintenance().is_none_or(|lease| lease.broker != broker.id)
+        && !state.sessions.disks.is_wholly_demoted(broker)
+}
+
+fn takes_replicas(state: &ControllerState, broker: &Broker, directory: &DirectoryLoad) -> bool {
+    let is_cordoned = broker.cordoned.as_ref().is_some_and(|cordoned| cordoned.contains(&directory.id));
+    directory.takes_replicas && !is_cordoned && !state.sessions.disks.is_demoted(broker.id, directory.id)
+}
+
+/// The use of a directory, rounded up as `df` does.
+pub fn percent_used(directory: &DirectoryLoad) -> u8 {
+    let total = u128::from(directory.used_bytes) + u128::from(directory.free_bytes);
+    (u128::from(directory.used_bytes) * 100).div_ceil(total.max(1)) as u8
+}
+
+/// The use of a broker's fullest directory.
+pub fn disk_percent(loads: &ClusterLoad, broker: BrokerId) -> Option<u8> {
+    loads.of(broker)?.directories.iter().map(percent_used).max()
+}
+
+/// The reported size of one broker's replica.
+pub fn replica_bytes(loads: &ClusterLoad, broker: BrokerId, id: PartitionId) -> Option<u64> {
+    Some(loads.of(broker)?.replicas.get(&id)?.size_bytes)
+}
+
+/// Accounts for bytes that a broker will write to a directory, or to the one that it picks for an incoming replica.
+fn reserve(broker: &mut model::Broker, directory: Option<u16>, bytes: u64) {
+    let directory = match directory {
+        Some(index) => broker.directories.get_mut(usize::from(index)),
+        None => broker.directories.iter_mut().filter(|it| it.is_target).max_by_key(|it| it.free_bytes),
+    };
+    if let Some(directory) = directory {
+        let bytes = bytes.min(directory.free_bytes);
+        directory.used_bytes = directory.used_bytes.saturating_add(bytes);
+        directory.free_bytes -= bytes;
+    }
+}
+
+struct ModelBuilder<'a> {
+    state: &'a ControllerState,
+    loads: &'a ClusterLoad,
+    intent: &'a Intent,
+    cancelled: BTreeSet<PartitionId>,
+    brokers: BTreeMap<BrokerId, model::Broker>,
+    directory_indexes: BTreeMap<(BrokerId, Uuid), u16>,
+    model: ClusterModel,
+}
+
+impl ModelBuilder<'_> {
+    fn add_broker(&mut self, broker: &Broker) {
+        let load = self.loads.of(broker.id).filter(|_| !broker.fenced);
+        // Directories on one file system share their space, so they are one directory to the planner.
+        let mut file_systems: Vec<u16> = Vec::new();
+        let mut directories: Vec<model::Directory> = Vec::new();
+        for reported in load.iter().flat_map(|load| &load.directories) {
+            let index = file_systems.iter().position(|known| *known == reported.file_system).unwrap_or_else(|| {
+                let (used_bytes, free_bytes) = (reported.used_bytes, reported.free_bytes);
+                file_systems.push(reported.file_system);
+                directories.push(model::Directory { used_bytes, free_bytes, is_target: false });
+                directories.len() - 1
+            });
+            directories[index].is_target |= takes_replicas(self.state, broker, reported);
+            self.directory_indexes.insert((broker.id, reported.id), index as u16);
+        }
+        let modelled = model::Broker {
+            id: broker.id.value(),
+            rack: broker.rack.clone(),
+            is_up: !broker.fenced,
+            is_target: is_target(self.state, self.loads, broker),
+            is_draining: self.intent.draining.contains(&broker.id),
+            is_new: self.intent.new_brokers.contains(&broker.id),
+            directories,
+        };
+        self.brokers.insert(broker.id, modelled);
+    }
+
+    fn add_topic(&mut self, topic: &Topic) {
+        let min_isr = self.state.topic_rules(topic.id).map_or(1, |rules| rules.min_isr);
+        let pinned = self.state.image.operations.pinned(topic.id);
+        let loads: Vec<_> = topic
+            .partitions
+            .iter()
+            .map(|(index, partition)| self.loads.partition((topic.id, index), partition))
+            .collect();
+        // An unknown size counts as the largest of its topic.
+        let largest = loads.iter().flatten().map(|load| load.size_bytes).max().unwrap_or(0);
+        for ((index, partition), load) in topic.partitions.iter().zip(loads) {
+            let id = (topic.id, index);
+            let size_bytes = load.map_or(largest, |load| load.size_bytes);
+            let rates = load.and_then(|load| load.rates).unwrap_or_default();
+            let mut modelled = model::Partition {
+                topic: self.model.topics.len(),
+                index,
+                replicas: partition.replicas.iter().map(|it| self.replica(id, partition, *it, size_bytes)).collect(),
+                leader: partition.leader.map(BrokerId::value),
+                size_bytes,
+                write_rate: rates.write,
+                read_rate: rates.read,
+                mobility: match () {
+                    () if self.cancelled.contains(&id) => Mobility::Cancelled,
+                    () if pinned.contains(index) => Mobility::Pinned,
+                    () if self.state.balancing.history.has_moved_enough(id, partition) => Mobility::RecentlyMoved,
+                    () => Mobility::Free,
+                },
+                excluded_targets: self.state.balancing.history.failed_targets(id).map(BrokerId::value).collect(),
+            };
+            self.mark_lost(&mut modelled, partition, min_isr);
+            self.model.partitions.push(modelled);
+        }
+        self.model.topics.push(model::Topic {
+            name: topic.name.to_string(),
+            is_internal: topic.is_internal(),
+            min_isr,
+        });
+    }
+
+    fn replica(&mut self, id: PartitionId, partition: &Partition, broker: BrokerId, size_bytes: u64) -> model::Replica {
+        let is_draining = self.intent.draining.contains(&broker);
+        let unregistered = || model::Broker { id: broker.value(), is_draining, ..Default::default() };
+        let modelled = self.brokers.entry(broker).or_insert_with(unregistered);
+        let directory =
+            partition.directory_of(broker).and_then(|it| self.directory_indexes.get(&(broker, it)).copied());
+        let is_in_sync = partition.leader.is_some() && partition.isr.contains(&broker);
+        let held_bytes = || replica_bytes(self.loads, broker, id).unwrap_or(0);
+        let reassignment = if partition.adding.contains(&broker) {
+            Some(Reassignment::Adding { copied_bytes: held_bytes() })
+        } else {
+            partition.removing.contains(&broker).then_some(Reassignment::Removing)
+        };
+        // The last report lacks what a lagging replica has yet to copy, and may be older than the end of a move.
+        let may_grow = !is_in_sync || self.state.balancing.history.has_just_moved(id);
+        if may_grow && reassignment.is_none() && !self.state.image.is_offline(partition, broker) {
+            reserve(modelled, directory, size_bytes.saturating_sub(held_bytes()));
+        }
+        model::Replica { broker: broker.value(), directory, is_in_sync, is_lost: false, reassignment }
+    }
+
+    fn mark_lost(&self, modelled: &mut model::Partition, partition: &Partition, min_isr: usize) {
+        let mut gets_a_copy = partition.is_reassigning();
+        for replica in &mut modelled.replicas {
+            replica.is_lost = match self.intent.heals(&self.state.image, partition, BrokerId(replica.broker), min_isr) {
+                Some(HealScope::All) => true,
+                Some(HealScope::BelowMinIsr) => !gets_a_copy,
+                None => false,
+            };
+            gets_a_copy |= replica.is_lost;
+        }
+    }
+}

@@ -1,0 +1,133 @@
+//! The decision of one round: the records that supervise and start moves, end jobs and remove drained brokers. Like
+//! every decision it changes nothing itself, since it is repeated or dropped if its records cannot be proposed.
+
+use balancer::admin_messages::BalanceEnd;
+use balancer::plan::Reason;
+use metadata::{Drain, MaintenanceLease, PartitionId};
+use record::BrokerId;
+
+use super::absences::Location;
+use super::intent::Assessor;
+use super::move_supervision::CancelReason;
+use super::replica_counts::ReplicaCounts;
+use super::settings::{MINUTE, Settings};
+use super::stored_state::{BalanceJob, OwnedMove, cancelled_record, forget_broker, new_broker_record, new_brokers};
+use crate::broker_loads::ClusterLoad;
+use crate::brokers;
+use crate::controller_result::{Decision, ImageDraft, SoftStateUpdate};
+use crate::controller_state::ControllerState;
+
+/// A round stops after this many records, far below the limit of a batch. So a move and its entry are never split.
+const RECORDS_PER_ROUND: usize = 2_000;
+
+pub struct Round<'a> {
+    pub state: &'a ControllerState,
+    pub loads: &'a ClusterLoad,
+    pub settings: Settings,
+    pub draft: ImageDraft,
+    pub events: RoundEvents,
+}
+
+/// What a round has done. The controller takes note of it once the round's records are proposed.
+#[derive(Debug, Default)]
+pub struct RoundEvents {
+    /// The places in the agenda's queue of the moves that were started or are obsolete, in ascending order.
+    pub dequeued: Vec<usize>,
+    pub started: Vec<(PartitionId, OwnedMove)>,
+    pub cancelled: Vec<(PartitionId, OwnedMove, CancelReason)>,
+    pub changed_leader: Vec<PartitionId>,
+    /// Whether a move was passed over because the job has too few bytes left.
+    pub is_over_budget: bool,
+    pub balancing_end: Option<BalanceEnd>,
+    pub removed: Option<BrokerId>,
+}
+
+pub fn decide(state: &ControllerState) -> Decision<RoundEvents> {
+    let mut round = Round {
+        state,
+        loads: &state.balancing.loads,
+        settings: Settings::of(state),
+        draft: ImageDraft::of(&state.image),
+        events: RoundEvents::default(),
+    };
+    for (id, owned) in &state.balancing.unwritten {
+        round.draft.push(OwnedMove::record(*id, Some(owned)));
+    }
+    round.supervise_moves();
+    round.start_moves();
+    round.end_balancing();
+    round.delete_stale_entries();
+    round.remove_drained_broker();
+    let note = round.events.removed.map(|broker| SoftStateUpdate::SessionEnded { broker });
+    Decision { draft: round.draft, response: round.events, note }
+}
+
+impl Round<'_> {
+    pub fn is_full(&self) -> bool {
+        self.draft.records().len() >= RECORDS_PER_ROUND
+    }
+
+    /// Ends the job, and the wait of new brokers for their share, once a plan of the newest state has nothing to start.
+    fn end_balancing(&mut self) {
+        let (state, balancing) = (self.state, &self.state.balancing);
+        let intent = &balancing.intent;
+        let is_automatic = |(_, owned): (_, Option<OwnedMove>)| owned.is_some_and(|it| it.reason != Reason::Requested);
+        let is_done = (intent.runs_job || !intent.new_brokers.is_empty())
+            && balancing.has_final_agenda()
+            && self.draft.records().is_empty()
+            && self.events.dequeued.len() == balancing.agenda.queue.len()
+            && !OwnedMove::all(&state.image).any(is_automatic);
+        // The planner passes over partitions that a restarted broker is still catching up with.
+        let has_just_started = |id| state.now - balancing.absences.since(Location::of_broker(id), state.now) < MINUTE;
+        let awaits_isr = || state.image.brokers.unfenced().any(|broker| has_just_started(broker.id));
+        if !is_done || balancing.counts.has_lagging && awaits_isr() {
+            return;
+        }
+        let end = if self.events.is_over_budget { BalanceEnd::BytesExhausted } else { BalanceEnd::Balanced };
+        if intent.runs_job {
+            BalanceJob::end(&mut self.draft, end);
+        }
+        intent.new_brokers.iter().for_each(|broker| self.draft.push(new_broker_record(*broker, false)));
+        self.events.balancing_end = Some(end);
+    }
+
+    fn delete_stale_entries(&mut self) {
+        let (state, image) = (self.state, &self.state.image);
+        for id in state.balancing.history.expired_cancellations(state.now).take(RECORDS_PER_ROUND) {
+            self.draft.push(cancelled_record(id, false));
+        }
+        let is_gone = |id: &BrokerId| {
+            image.brokers.find(*id).is_none() && !state.balancing.counts.offline.contains_key(&Location::of_broker(*id))
+        };
+        let with_entries = image.operations.draining().map(|(id, _)| id).chain(new_brokers(image));
+        with_entries.filter(is_gone).for_each(|id| forget_broker(&mut self.draft, id));
+    }
+
+    /// Unregisters one broker that is to be removed, once it is empty, stopped and no voter.
+    fn remove_drained_broker(&mut self) {
+        let (state, counts) = (self.state, &self.state.balancing.counts);
+        let removing = state.image.operations.draining().filter(|(_, drain)| *drain == Drain::Remove);
+        let mut empty = removing.map(|(id, _)| id).filter(|id| counts.replicas(*id) == 0);
+        let Some(id) = empty.find(|id| removal_obstacle(state, self.loads, *id).is_none()) else { return };
+        // The counts may be older than a topic that has just been created.
+        if ReplicaCounts::of(self.draft.image()).replicas(id) > 0 || self.draft.image().brokers.find(id).is_none() {
+            return;
+        }
+        if state.image.operations.maintenance().is_some_and(|lease| lease.broker == id) {
+            self.draft.push(MaintenanceLease::record(None));
+        }
+        brokers::remove_registration(state, &mut self.draft, id);
+        self.events.removed = Some(id);
+    }
+}
+
+/// Why an empty broker cannot be unregistered yet.
+pub fn removal_obstacle(state: &ControllerState, loads: &ClusterLoad, id: BrokerId) -> Option<String> {
+    if state.quorum.voters.contains(&id) {
+        return Some(format!("It is a voter. Run `ottla broker remove {id}` again to take it out of the quorum."));
+    }
+    // A process that still runs would register again, and get its share as a new broker.
+    let is_running = !state.image.brokers.find(id)?.fenced
+        || Assessor::new(state, &state.balancing.counts, loads).split_hold(id).is_some();
+    is_running.then(|| "Stop its process.".to_owned())
+}
