@@ -1,4 +1,5 @@
-//! `ottla cluster` shows a cluster's brokers, controllers, features and APIs, and whether it is healthy.
+//! `ottla cluster` shows a cluster's brokers, controllers, features and APIs, and whether it is healthy, and balances it.
+mod balance;
 mod health;
 mod voter;
 
@@ -10,7 +11,7 @@ use env::Env;
 use crate::command_error::Failure;
 use crate::connection_args::ConnectionArgs;
 use crate::standard_streams::Console;
-use crate::table_output::{Output, Table, to_json};
+use crate::table_output::{Output, Table, listed, to_json};
 use health::Health;
 
 #[derive(Debug, Subcommand)]
@@ -18,8 +19,10 @@ pub enum ClusterCommand {
     /// Show brokers, controllers, partition counts and features; with --apis also the API versions that all brokers
     /// support
     Info(Info),
-    /// Check brokers, controllers and replicas; the exit code is 10 if there is a problem
+    /// Check brokers, controllers and replicas, and show what moves; the exit code is 10 if there is a problem
     Health(Health),
+    /// Even out replicas, leaderships and disk use, and repair the spread over racks
+    Balance(balance::Balance),
     /// Add and remove voters of the metadata quorum
     #[command(subcommand)]
     Voter(voter::VoterCommand),
@@ -43,6 +46,7 @@ pub async fn run(command: ClusterCommand, env: Env, console: &mut Console) -> Re
     match command {
         ClusterCommand::Info(info) => info.run(env, console).await,
         ClusterCommand::Health(health) => health.run(env, console).await,
+        ClusterCommand::Balance(balance) => balance.run(env, console).await,
         ClusterCommand::Voter(command) => voter::run(command, env, console).await,
     }
 }
@@ -80,11 +84,4 @@ fn print(description: ClusterDescription, console: &mut Console) -> Result<(), F
         console.print("")?;
         table.print(Output::Table, console)
     })
-}
-
-fn listed(ids: &[i32]) -> String {
-    match ids {
-        [] => "-".to_owned(),
-        ids => ids.iter().map(i32::to_string).collect::<Vec<_>>().join(","),
-    }
 }

@@ -18,6 +18,10 @@ pub enum Exit {
     Unreachable = 5,
     /// The command has found corrupt data or an unhealthy cluster.
     Unhealthy = 10,
+    /// The operation is refused now, but may be accepted later.
+    NotNow = 11,
+    /// The operation was started, but has ended before its goal.
+    Unfinished = 12,
     Interrupted = 130,
 }
 
@@ -41,6 +45,10 @@ impl Failure {
 
     pub fn not_found(what: impl Into<String>) -> Failure {
         Failure { exit: Exit::NotFound, ..Failure::new(what) }
+    }
+
+    pub fn unfinished(what: impl Into<String>) -> Failure {
+        Failure { exit: Exit::Unfinished, ..Failure::new(what) }
     }
 
     pub fn interrupted() -> Failure {
@@ -78,7 +86,7 @@ fn remedy(hint: Hint) -> String {
             "`ottla topic create {topic}` creates it; the broker does not do so itself (auto.create.topics.enable)"
         ),
         Hint::DisableIdempotence => "--no-idempotence works without one",
-        Hint::ListBrokers => "`ottla cluster info` lists the brokers",
+        Hint::ListBrokers => "`ottla broker list` lists the brokers",
         Hint::ListGroups => "`ottla group list` lists the groups",
         Hint::ListTopics => "`ottla topic list` lists the topics",
         Hint::ListTransactions => "`ottla transaction list` lists the transactional ids",
@@ -93,6 +101,7 @@ fn remedy(hint: Hint) -> String {
             "start it as a controller of this cluster first; `ottla cluster info` lists it as an observer then"
         }
         Hint::Text(text) => return text,
+        Hint::UpgradeCluster => "all nodes must run this release or a later one; `ottla partition move` works with any",
     };
     text.to_owned()
 }

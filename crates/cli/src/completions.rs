@@ -1,4 +1,4 @@
-//! `ottla completions` prints a shell completion script for commands, options, topics, groups and transactional ids. At
+//! `ottla completions` prints a shell completion script for commands, options, brokers, topics, groups and transactional ids. At
 //! each Tab the script runs `ottla`, which has one second to fetch the names from the cluster.
 use std::ffi::{OsStr, OsString};
 use std::path::Path;
@@ -7,7 +7,7 @@ use std::time::Duration;
 use clap::{Args, ValueEnum};
 use clap_complete::engine::{ArgValueCompleter, CompletionCandidate};
 use clap_complete::env::{CompleteEnv, Shells};
-use client::admin::{groups, topics, transactions};
+use client::admin::{brokers, groups, topics, transactions};
 use client::{Address, ConnectionOptions, Error, Session};
 use env::{BoxFuture, Env};
 
@@ -55,6 +55,7 @@ pub fn print_candidates(command: fn() -> clap::Command, arguments: Vec<OsString>
 /// The kinds of names that shell completion fetches from the cluster.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum NameKind {
+    Brokers,
     Groups,
     Topics,
     TransactionalIds,
@@ -62,6 +63,10 @@ pub enum NameKind {
 
 pub(crate) fn topics() -> ArgValueCompleter {
     ArgValueCompleter::new(|start: &OsStr| candidates(NameKind::Topics, start))
+}
+
+pub(crate) fn brokers() -> ArgValueCompleter {
+    ArgValueCompleter::new(|start: &OsStr| candidates(NameKind::Brokers, start))
 }
 
 pub(crate) fn groups() -> ArgValueCompleter {
@@ -115,6 +120,7 @@ pub async fn live(env: Env, bootstrap: &str, names: NameKind) -> Vec<String> {
     let deadline = env.clock.now() + TIME_MAX;
     let asked: BoxFuture<Result<Vec<String>, Error>> = Box::pin(async move {
         Ok(match names {
+            NameKind::Brokers => brokers::ids(&session).await?.iter().map(i32::to_string).collect(),
             NameKind::Groups => groups::names(&session).await?,
             NameKind::Topics => topics::list(&session, false).await?.into_iter().map(|listing| listing.topic).collect(),
             NameKind::TransactionalIds => transactions::ids(&session).await?,

@@ -3,6 +3,7 @@
 
 mod acl;
 mod bench;
+mod broker;
 mod cluster;
 mod command_config;
 mod command_error;
@@ -13,6 +14,7 @@ mod consume;
 mod group;
 mod log;
 mod offset_syntax;
+mod operation;
 mod partition;
 mod produce;
 mod record_format;
@@ -28,6 +30,7 @@ use env::Env;
 
 pub use acl::AclCommand;
 pub use bench::BenchCommand;
+pub use broker::BrokerCommand;
 pub use cluster::ClusterCommand;
 pub use command_error::{Exit, Failure};
 pub use completions::Completions;
@@ -51,7 +54,10 @@ pub enum Command {
     /// Measure a cluster's produce and consume throughput and latency
     #[command(subcommand)]
     Bench(BenchCommand),
-    /// Show the cluster's nodes and features, and check its health
+    /// List, drain and remove brokers, and prepare their restart
+    #[command(subcommand)]
+    Broker(BrokerCommand),
+    /// Show the cluster's nodes and features, check its health, and balance it
     #[command(subcommand)]
     Cluster(ClusterCommand),
     /// Print a shell completion script for commands, topics and groups
@@ -67,7 +73,7 @@ pub enum Command {
     /// Inspect the data directory of a stopped broker
     #[command(subcommand)]
     Log(LogCommand),
-    /// Elect leaders of partitions
+    /// List and move partitions, and elect their leaders
     #[command(subcommand)]
     Partition(PartitionCommand),
     /// Produce records from stdin
@@ -88,13 +94,14 @@ pub async fn run(command: Command, env: Env, mut console: Console) -> u8 {
     let done = match command {
         Command::Acl(command) => acl::run(*command, env, &mut console).await,
         Command::Bench(command) => bench::run(command, env, &mut console).await,
-        Command::Cluster(command) => cluster::run(command, env, &mut console).await,
+        Command::Broker(command) => Box::pin(broker::run(command, env, &mut console)).await,
+        Command::Cluster(command) => Box::pin(cluster::run(command, env, &mut console)).await,
         Command::Completions(completions) => completions::run(&completions, &mut console),
         Command::Config(command) => config::run(command, env, &mut console).await,
         Command::Consume(consume) => consume::run(consume, env, &mut console).await,
         Command::Group(command) => group::run(command, env, &mut console).await,
         Command::Log(command) => log::run(command, env, &mut console).await,
-        Command::Partition(command) => partition::run(command, env, &mut console).await,
+        Command::Partition(command) => Box::pin(partition::run(command, env, &mut console)).await,
         Command::Produce(produce) => produce::run(produce, env, &mut console).await,
         Command::Security(command) => security::run(command, &env, &mut console),
         Command::Topic(command) => topic::run(command, env, &mut console).await,

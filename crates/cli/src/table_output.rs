@@ -1,4 +1,6 @@
 //! Prints rows of results as an aligned table or as JSON.
+use std::time::Duration;
+
 use clap::ValueEnum;
 use serde::Serialize;
 use serde_json::{Map, Value};
@@ -19,11 +21,12 @@ pub enum Output {
 pub struct Table {
     columns: &'static [&'static str],
     rows: Vec<Vec<Value>>,
+    has_sizes: bool,
 }
 
 impl Table {
     pub fn new(columns: &'static [&'static str]) -> Table {
-        Table { columns, rows: Vec::new() }
+        Table { columns, rows: Vec::new(), has_sizes: false }
     }
 
     /// Builds a table from the fields of `rows`. A column shows the field of its name in lower case, unless it is written
@@ -32,7 +35,12 @@ impl Table {
         let keys: Vec<String> = columns.iter().map(|column| heading_and_key(column).1).collect();
         let cells =
             |row: Value| keys.iter().map(|key| row.get(key).expect("each column names a field").clone()).collect();
-        Table { columns, rows: rows.into_iter().map(to_json).map(cells).collect() }
+        Table { columns, rows: rows.into_iter().map(to_json).map(cells).collect(), has_sizes: false }
+    }
+
+    /// Shows the fields that have `bytes` in their name with a unit. JSON keeps the exact numbers.
+    pub fn with_sizes(self) -> Table {
+        Table { has_sizes: true, ..self }
     }
 
     pub fn row(&mut self, row: Vec<Value>) {
@@ -61,7 +69,12 @@ impl Table {
     /// Formats the table's lines. Each column is as wide as its widest cell, and numbers are right-aligned.
     fn lines(&self) -> Vec<String> {
         let head: Vec<String> = self.columns.iter().map(|column| heading_and_key(column).0.to_owned()).collect();
-        let cells: Vec<Vec<String>> = self.rows.iter().map(|row| row.iter().map(cell).collect()).collect();
+        let is_size: Vec<bool> =
+            self.columns.iter().map(|it| self.has_sizes && heading_and_key(it).1.contains("bytes")).collect();
+        let text =
+            |(value, is_size): (&Value, &bool)| value.as_u64().filter(|_| *is_size).map_or_else(|| cell(value), size);
+        let cells: Vec<Vec<String>> =
+            self.rows.iter().map(|row| row.iter().zip(&is_size).map(text).collect()).collect();
         let width = |column: usize| {
             let widths = cells.iter().map(|row| row[column].chars().count());
             widths.max().unwrap_or(0).max(head[column].chars().count())
@@ -106,6 +119,31 @@ fn cell(value: &Value) -> String {
 /// Formats a count with its noun, as in "1 record" or "2 records".
 pub fn counted(count: u64, noun: &str) -> String {
     format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
+}
+
+/// Formats ids as in "1,2,3".
+pub fn listed(ids: &[i32]) -> String {
+    match ids {
+        [] => "-".to_owned(),
+        ids => ids.iter().map(i32::to_string).collect::<Vec<_>>().join(","),
+    }
+}
+
+/// Formats a size as in "512B" or "1.5GiB". It has no space, so that it is one word of a table's line.
+pub fn size(bytes: u64) -> String {
+    match (bytes.max(1).ilog2() / 10) as usize {
+        0 => format!("{bytes}B"),
+        power => format!("{:.1}{}iB", bytes as f64 / (1u64 << (10 * power)) as f64, &"KMGTPE"[power - 1..power]),
+    }
+}
+
+/// Formats a time as in "45s", "3m20s" or "2h5m".
+pub fn time_span(time: Duration) -> String {
+    match time.as_secs() {
+        seconds @ ..60 => format!("{seconds}s"),
+        seconds @ ..3600 => format!("{}m{}s", seconds / 60, seconds % 60),
+        seconds => format!("{}h{}m", seconds / 3600, seconds % 3600 / 60),
+    }
 }
 
 #[cfg(test)]

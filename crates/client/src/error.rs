@@ -45,6 +45,7 @@ pub enum Hint {
     SkipToOffset(i64),
     StartController,
     Text(String),
+    UpgradeCluster,
 }
 
 impl<T: Into<String>> From<T> for Hint {

@@ -10,7 +10,7 @@ use protocol::{ErrorCode, Request};
 use record::TopicPartition;
 use tokio::sync::oneshot;
 
-use crate::{Address, CallError, Client, Cluster, Connection, ConnectionOptions, Error, Purpose, Topics};
+use crate::{Address, CallError, Client, Cluster, Connection, ConnectionOptions, Error, ErrorKind, Purpose, Topics};
 
 #[derive(Clone)]
 pub struct Session {
@@ -26,9 +26,41 @@ pub(crate) const METADATA_PROPAGATION_MAX: Duration = Duration::from_secs(5);
 /// The backoff before a request is retried after a retriable error.
 pub(crate) const RETRY_BACKOFF: Duration = Duration::from_millis(100);
 
+/// How long an operation waits for a response that it can do without. A controller election ends within this time.
+const OPTIONAL_RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
+
 impl Session {
     pub fn new(env: Env, bootstrap: Vec<Address>, options: ConnectionOptions) -> Session {
         Session { timeout: options.request_timeout, client: Client::new(env.clone(), bootstrap, options), env }
+    }
+
+    /// The timeout of each request, and of the retries of each operation.
+    pub fn timeout(&self) -> Duration {
+        self.timeout
+    }
+
+    pub(crate) fn with_timeout_max(&self, timeout_max: Duration) -> Session {
+        Session { timeout: self.timeout.min(timeout_max), ..self.clone() }
+    }
+
+    /// Returns a session for a request to the controller that the caller can do without. It gives up soon, and has its
+    /// own connections, because a request without a response blocks those behind it.
+    pub(crate) fn for_optional_request(&self) -> Session {
+        Session { client: self.client.detached(), ..self.with_timeout_max(OPTIONAL_RESPONSE_TIMEOUT) }
+    }
+
+    /// Repeats `attempt`, which must be idempotent, while brokers or the controller are unreachable and the timeout is
+    /// not over. The metadata is refreshed in between, so that the next attempt goes to a running broker.
+    pub(crate) async fn across_restarts<T>(&self, attempt: impl AsyncFn() -> Result<T, Error>) -> Result<T, Error> {
+        let deadline = self.deadline();
+        loop {
+            let result = attempt().await;
+            let is_unreachable = result.as_ref().is_err_and(|error| error.kind == ErrorKind::Unreachable);
+            if !is_unreachable || self.client.cluster().brokers.is_empty() || !self.backoff(deadline).await {
+                return result;
+            }
+            let _ = self.client.metadata(Topics::None).await;
+        }
     }
 
     pub(crate) fn deadline(&self) -> Instant {

@@ -1,14 +1,16 @@
 //! `ottla cluster health` prints the problems of brokers, controllers and replicas, each with its remedy.
 use clap::Args;
 use client::admin::health::{self, FailingDisk, HealthReport, TaggedFieldDecoders, WaitingElections};
+use client::admin::move_health::MoveHealth;
 use env::Env;
 use protocol::TaggedField;
 use serde_json::json;
 
 use crate::command_error::{Exit, Failure};
 use crate::connection_args::ConnectionArgs;
+use crate::operation::remaining_and_blocked;
 use crate::standard_streams::Console;
-use crate::table_output::{Output, Table, to_json};
+use crate::table_output::{Output, Table, counted, to_json};
 
 #[derive(Args, Debug)]
 pub struct Health {
@@ -42,6 +44,9 @@ impl Health {
                 console.print(&format!("healthy: {counts}, all replicas in sync"))?;
             }
             Output::Table => print(&report, console)?,
+        }
+        if let Some(moves) = report.moves.as_ref().filter(|_| self.output == Output::Table) {
+            print_moves(moves, console)?;
         }
         console.flush()?;
         // The failure is silent because the output has already named the problems.
@@ -97,9 +102,25 @@ fn print(report: &HealthReport, console: &mut Console) -> Result<(), Failure> {
         Problem::list("replicas that cannot be elected", &report.replicas_unelectable, Some(unelectable_remedy)),
     ]);
     problems.extend(report.elections_waiting.as_ref().map(waiting_elections));
+    let stalled = || report.moves.iter().flat_map(MoveHealth::stalled);
+    let count = stalled().map(|it| it.partitions.max(1) as usize).sum();
+    let brokers: Vec<String> = stalled().filter_map(|it| Some(format!("broker:{}", it.broker?))).collect();
+    problems.push(Problem { count, ..Problem::list("moves that make no progress", &brokers, None) });
     problems.retain(|problem| problem.count > 0);
     Table::of(&["COUNT", "PROBLEM=title", "WHICH"], &problems).print(Output::Table, console)?;
     problems.into_iter().filter_map(|it| it.remedy).try_for_each(|remedy| console.print(&format!("\n{remedy}")))
+}
+
+/// Prints what moves, and why something does not. A cluster at rest has no such lines.
+fn print_moves(moves: &MoveHealth, console: &mut Console) -> Result<(), Failure> {
+    let mut lines: Vec<String> =
+        moves.brokers.iter().map(|it| format!("broker {}: {}", it.id, it.operations.join(", "))).collect();
+    if moves.moving > 0 {
+        let partitions = counted(moves.moving as u64, "partition");
+        lines.push(format!("moving: {partitions}, which `ottla partition list --moving` shows"));
+    }
+    lines.extend(remaining_and_blocked(&moves.remaining, &moves.blocked));
+    if lines.is_empty() { Ok(()) } else { console.print(&format!("\n{}", lines.join("\n"))) }
 }
 
 fn missing_majority(voters: &[i32]) -> Problem {

@@ -4,10 +4,10 @@ use client::Address;
 use client::admin::quorum;
 use env::Env;
 
-use super::listed;
 use crate::command_error::Failure;
 use crate::connection_args::ConnectionArgs;
 use crate::standard_streams::Console;
+use crate::table_output::listed;
 
 #[derive(Debug, Subcommand)]
 pub enum VoterCommand {

@@ -7,6 +7,7 @@ use env::Env;
 
 use crate::command_error::Failure;
 use crate::connection_args::ConnectionArgs;
+use crate::operation::ProgressBar;
 use crate::standard_streams::Console;
 use crate::table_output::{Output, Table, counted};
 
@@ -50,7 +51,8 @@ impl Elect {
     pub async fn run(self, env: Env, console: &mut Console) -> Result<(), Failure> {
         let session = self.connect.session(&env, console)?;
         let due = elections::plan(&session, &self.topics, &self.partitions, self.unclean).await?;
-        Table::of(&["TOPIC", "PARTITION", "LEADER", "RUNNING", "AWAY"], &due).print(self.output, console)?;
+        Table::of(&["TOPIC", "PARTITION", "LEADER", "RUNNING", "AWAY", "NEW_LEADER"], &due)
+            .print(self.output, console)?;
         console.flush()?;
         if due.is_empty() {
             console.say(if self.unclean {
@@ -58,6 +60,13 @@ impl Elect {
             } else {
                 "every partition has its preferred leader"
             });
+        }
+        if !due.is_empty() {
+            let risk = match self.unclean {
+                true => "acknowledged records that no running replica has are lost",
+                false => "no record is at risk",
+            };
+            console.say(&format!("{}: nothing is copied, and {risk}", counted(due.len() as u64, "election")));
         }
         if due.is_empty() || self.dry_run {
             return Ok(());
@@ -67,7 +76,20 @@ impl Elect {
             let question = format!("give up the records of {partitions} that no running replica has?");
             console.confirm(&env, self.yes, &question, "no leader was elected").await?;
         }
-        let failures = elections::execute(&session, &due, self.unclean).await?;
+        let (mut interrupted, mut failures) = (console.interrupted(), Vec::new());
+        let (mut left, mut bar) = (due.len() as u64, ProgressBar::new("election", due.len() as u64, 0));
+        for chunk in due.chunks(elections::PARTITIONS_PER_REQUEST_MAX) {
+            bar.show(env.clock.now(), left, 0, console);
+            let outcome = tokio::select! { biased;
+                () = &mut interrupted => {
+                    Err(Failure::interrupted().remedy("elected leaders stay; the same command elects the others"))
+                }
+                errors = elections::execute(&session, chunk, self.unclean) => errors.map_err(Failure::from),
+            };
+            console.end_progress();
+            failures.extend(outcome?);
+            left -= chunk.len() as u64;
+        }
         if failures.len() < due.len() {
             console
                 .say(&format!("elected the leader of {}", counted((due.len() - failures.len()) as u64, "partition")));

@@ -7,9 +7,11 @@ use protocol::api_versions_request::ApiVersionsRequest;
 use protocol::api_versions_response::ApiVersionsResponse;
 use protocol::describe_cluster_request::DescribeClusterRequest;
 use protocol::describe_configs_request::{DescribeConfigsRequest, DescribeConfigsResource};
+use record::TopicPartition;
 use serde::Serialize;
 
 use super::configs::ResourceKind;
+use super::partitions;
 use super::quorum::{self, Quorum};
 use crate::{Cluster, Error, Partition, Purpose, Session, Topic, Topics};
 
@@ -114,26 +116,43 @@ pub(super) async fn brokers(session: &Session) -> Result<Vec<BrokerDescription>,
 impl PartitionCounts {
     async fn of(session: &Session, cluster: &Cluster) -> PartitionCounts {
         let all = || cluster.topics.iter().flat_map(|topic| &topic.partitions);
+        // As in Kafka, a replica that a reassignment is adding does not count as missing from the ISR.
+        let mut ongoing = BTreeMap::new();
+        if all().any(|partition| partition.leader >= 0 && partition.isr.len() < partition.replicas.len()) {
+            ongoing = partitions::ongoing(&session.for_optional_request()).await.unwrap_or_default();
+        }
+        let is_under_replicated = |topic: &Topic, partition: &Partition| {
+            let adding = || {
+                ongoing.get(&TopicPartition::new(topic.name.as_str(), partition.index)).map_or(0, |it| it.adding.len())
+            };
+            let missing = partition.replicas.len().saturating_sub(partition.isr.len());
+            partition.leader >= 0 && missing > 0 && missing > adding()
+        };
         // Min ISR is capped at the replica count, so only topics with an under-replicated partition can be under min
         // ISR.
-        let lacking: Vec<&Topic> =
-            cluster.topics.iter().filter(|topic| topic.partitions.iter().any(is_under_replicated)).collect();
+        let lacking: Vec<&Topic> = cluster
+            .topics
+            .iter()
+            .filter(|topic| topic.partitions.iter().any(|one| is_under_replicated(topic, one)))
+            .collect();
         let min_isrs = min_isrs(session, &lacking).await.unwrap_or_default();
         let under_min_isr = |topic: &&Topic| {
             let min_isr = *min_isrs.get(&topic.name)?;
-            Some(topic.partitions.iter().filter(|one| is_under_replicated(one) && one.isr.len() < min_isr).count())
+            Some(
+                topic
+                    .partitions
+                    .iter()
+                    .filter(|one| is_under_replicated(topic, one) && one.isr.len() < min_isr)
+                    .count(),
+            )
         };
         PartitionCounts {
             total: all().count(),
-            under_replicated: all().filter(|partition| is_under_replicated(partition)).count(),
+            under_replicated: cluster.partitions().filter(|(topic, one)| is_under_replicated(topic, one)).count(),
             under_min_isr: lacking.iter().map(under_min_isr).sum(),
             offline: all().filter(|partition| partition.leader < 0).count(),
         }
     }
-}
-
-fn is_under_replicated(partition: &Partition) -> bool {
-    partition.leader >= 0 && partition.isr.len() < partition.replicas.len()
 }
 
 /// Returns `min.insync.replicas` of those topics whose configs the client may describe.

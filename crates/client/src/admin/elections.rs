@@ -4,6 +4,7 @@ use protocol::elect_leaders_request::{ElectLeadersRequest, TopicPartitions};
 use record::TopicPartition;
 use serde::Serialize;
 
+use super::balancing::check_controller_response;
 use crate::request_routing::by_topic;
 use crate::{Error, Partition, Session, Topic, Topics};
 
@@ -15,10 +16,12 @@ pub struct Election {
     pub leader: Option<i32>,
     pub running: Vec<i32>,
     pub away: Vec<i32>,
+    /// The preferred leader. In an unclean election it is `None`, since the controller compares the logs.
+    pub new_leader: Option<i32>,
 }
 
 /// The controller rejects an ElectLeaders request with more than 10,000 partitions.
-const PARTITIONS_PER_REQUEST_MAX: usize = 5_000;
+pub const PARTITIONS_PER_REQUEST_MAX: usize = 5_000;
 
 /// Finds the partitions that need an unclean or a preferred election. Empty `topics` or `indexes` stand for all.
 pub async fn plan(
@@ -43,7 +46,8 @@ pub async fn plan(
     let election = |(topic, partition): (&Topic, &Partition)| {
         let (running, away) = partition.replicas.iter().partition(|replica| cluster.brokers.contains_key(replica));
         let leader = Some(partition.leader).filter(|leader| *leader >= 0);
-        Election { topic: topic.name.clone(), partition: partition.index, leader, running, away }
+        let new_leader = partition.replicas.first().copied().filter(|_| !unclean);
+        Election { topic: topic.name.clone(), partition: partition.index, leader, running, away, new_leader }
     };
     Ok(cluster.partitions().filter(is_due).map(election).collect())
 }
@@ -63,8 +67,11 @@ pub async fn execute(session: &Session, plan: &[Election], unclean: bool) -> Res
                 timeout_ms: session.timeout_ms(),
                 ..Default::default()
             };
-            let response = session.call_controller(&request, 1..=2, |response| response.error_code).await?;
-            Error::check("the cluster", response.error_code, None)?;
+            let send = async || {
+                let response = session.client.controller().await?.call_within(&request, 1..=2, session.timeout).await?;
+                check_controller_response(response.error_code, None).map(|()| response)
+            };
+            let response = session.across_restarts(send).await?;
             let mut may_retry = None;
             for topic in response.replica_election_results {
                 for result in topic.partition_result {

@@ -11,6 +11,7 @@ use protocol::{ApiKey, TaggedField};
 use record::TopicPartition;
 use serde::Serialize;
 
+use super::move_health::{self, MoveHealth};
 use super::{cluster, quorum};
 use crate::{Cluster, Connection, Error, ErrorKind, Partition, Session, Topics, voters_tagged_field};
 
@@ -30,6 +31,8 @@ pub struct HealthReport {
     /// The replicas on running brokers that cannot become leader, each as `topic-partition@broker`.
     pub replicas_unelectable: Vec<String>,
     pub elections_waiting: Option<WaitingElections>,
+    /// What moves, and why something does not. It is `None` if no controller tells.
+    pub moves: Option<MoveHealth>,
     /// The message of each broker in `brokers_with_records_set_aside` about the records that it saved when it truncated
     /// a log.
     #[serde(skip)]
@@ -81,13 +84,18 @@ pub async fn check(session: &Session, decoders: TaggedFieldDecoders) -> Result<H
     let unreachable = check_controllers(session, &running, &mut report).await?;
     running.retain(|id| !unreachable.contains(id));
     report.brokers_away = brokers.iter().map(|broker| broker.id).filter(|id| !running.contains(id)).collect();
-    for (topic, Partition { index, leader, isr, replicas, .. }) in cluster.partitions() {
+    let mut out_of_sync = Vec::new();
+    for (topic, partition @ Partition { index, leader, isr, replicas, .. }) in cluster.partitions() {
         if *leader < 0 || unreachable.contains(leader) {
             report.partitions_leaderless.push(format!("{}-{index}", topic.name));
         } else if isr.len() < replicas.len() {
-            report.partitions_out_of_sync.push(format!("{}-{index}", topic.name));
+            out_of_sync.push((TopicPartition::new(topic.name.as_str(), *index), partition));
         }
     }
+    if !report.majority_missing {
+        report.moves = move_health::check(&session.for_optional_request(), &running, &mut out_of_sync).await.ok();
+    }
+    report.partitions_out_of_sync = out_of_sync.iter().map(|(id, _)| id.to_string()).collect();
     check_elections(session, &cluster, &mut report).await;
     report.disks_failing = (decoders.failing_disks)(&tagged_fields(session, Vec::new()).await?);
     let notices = set_aside_notices(session, &running, decoders.set_aside).await;
@@ -96,6 +104,7 @@ pub async fn check(session: &Session, decoders: TaggedFieldDecoders) -> Result<H
     let partitions = [&report.partitions_leaderless, &report.partitions_out_of_sync, &report.replicas_unelectable];
     report.healthy = !report.majority_missing
         && report.disks_failing.is_empty()
+        && report.moves.as_ref().is_none_or(|moves| moves.stalled().next().is_none())
         && nodes.into_iter().all(Vec::is_empty)
         && partitions.into_iter().all(Vec::is_empty);
     Ok(report)

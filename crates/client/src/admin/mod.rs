@@ -1,6 +1,9 @@
 //! Admin operations, as functions of a [`Session`](crate::Session). Their results serialize to the JSON that the commands
 //! print. A destructive operation has two steps, a plan that can be shown to the user and its execution.
 pub mod acls;
+pub mod balancing;
+pub mod broker_removal;
+pub mod brokers;
 pub mod cluster;
 pub mod committed_offsets;
 pub mod configs;
@@ -8,9 +11,15 @@ pub mod delete_records;
 pub mod elections;
 pub mod groups;
 pub mod health;
+mod log_dir_usage;
 mod log_end_offsets;
+pub mod maintenance;
+pub mod move_health;
 pub mod offset_reset;
 pub mod open_transactions;
+pub mod operation_progress;
+pub mod partition_moves;
+pub mod partitions;
 pub mod quorum;
 pub mod reassignments;
 mod share_groups;

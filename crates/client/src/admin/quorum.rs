@@ -178,7 +178,7 @@ async fn change<R: Request>(
     }
 }
 
-fn is_transient(code: i16) -> bool {
+pub(super) fn is_transient(code: i16) -> bool {
     matches!(
         ErrorCode::from_code(code),
         Some(ErrorCode::NotLeaderOrFollower | ErrorCode::NotController | ErrorCode::RequestTimedOut)

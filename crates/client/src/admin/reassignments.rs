@@ -6,10 +6,13 @@ use protocol::alter_partition_reassignments_request::{
     AlterPartitionReassignmentsRequest, ReassignablePartition, ReassignableTopic,
 };
 use protocol::{ErrorCode, TaggedField};
+use record::TopicPartition;
 use serde::Serialize;
 
 use super::PartialResult;
-use crate::{Broker, Error, Partition, Session, Topics};
+use super::balancing::{self, check_controller_response};
+use crate::request_routing::by_topic;
+use crate::{Broker, Error, Hint, Partition, Session, Topics};
 
 /// A partition with its current and its new replicas.
 #[derive(Serialize)]
@@ -29,6 +32,11 @@ pub async fn plan(session: &Session, names: &[String], wanted: usize) -> Partial
         return Err(Error::new(format!("{wanted} replicas need as many brokers, and the cluster has {brokers}")));
     }
     let mut spread = ReplicaPlacer::of(&cluster.brokers, cluster.topics.iter().flat_map(|topic| &topic.partitions));
+    // A client that gets no status cannot start a reassignment either, so its plan may ignore drains.
+    if let Ok(Some(status)) = balancing::status_if_supported(&session.for_optional_request()).await {
+        spread.draining = status.brokers.iter().filter(|it| it.is_draining || it.is_removing).map(|it| it.id).collect();
+    }
+    let targets = cluster.brokers.keys().filter(|id| !spread.draining.contains(id)).count();
     let (mut plan, mut errors) = (Vec::new(), Vec::new());
     let mut seen = std::collections::BTreeSet::new();
     for name in names.iter().filter(|name| seen.insert(*name)) {
@@ -37,6 +45,10 @@ pub async fn plan(session: &Session, names: &[String], wanted: usize) -> Partial
             continue;
         };
         for partition in topic.partitions.iter().filter(|partition| partition.replicas.len() != wanted) {
+            if wanted > partition.replicas.len().max(targets) {
+                let message = format!("{wanted} replicas need as many brokers, and only {targets} are not draining");
+                return Err(Error::new(message).hint(Hint::ListBrokers));
+            }
             let (old, new) = (partition.replicas.clone(), spread.replicas(partition, wanted));
             plan.push(Reassignment { topic: name.clone(), partition: partition.index, old, new });
         }
@@ -46,26 +58,42 @@ pub async fn plan(session: &Session, names: &[String], wanted: usize) -> Partial
 
 /// Starts the reassignments. Returns the errors of those that the controller rejects.
 pub async fn start(session: &Session, plan: &[Reassignment]) -> Result<Vec<Error>, Error> {
-    let partition = |it: &Reassignment| ReassignablePartition {
-        partition_index: it.partition,
-        replicas: Some(it.new.clone()),
+    let target = |it: &Reassignment| (TopicPartition::new(it.topic.as_str(), it.partition), Some(it.new.clone()));
+    let targets: Vec<_> = plan.iter().map(target).collect();
+    let unpinned = TaggedField { tag: PLANNED_TAG, value: Default::default() };
+    Ok(alter(session, &targets, vec![unpinned]).await?.into_values().collect())
+}
+
+/// Sends AlterPartitionReassignments, in which a partition without new replicas has its reassignment cancelled. Returns
+/// the errors of the partitions that the controller rejects.
+pub(super) async fn alter(
+    session: &Session,
+    targets: &[(TopicPartition, Option<Vec<i32>>)],
+    unknown_tagged_fields: Vec<TaggedField>,
+) -> Result<BTreeMap<TopicPartition, Error>, Error> {
+    let replicas: BTreeMap<&TopicPartition, &Option<Vec<i32>>> = targets.iter().map(|(id, new)| (id, new)).collect();
+    let partition = |id: &TopicPartition| ReassignablePartition {
+        partition_index: id.partition,
+        replicas: replicas[id].clone(),
         ..Default::default()
     };
-    let topics = plan.chunk_by(|left, right| left.topic == right.topic).map(|of_topic| {
-        let partitions = of_topic.iter().map(partition).collect();
-        ReassignableTopic { name: of_topic[0].topic.clone(), partitions, ..Default::default() }
-    });
-    let (topics, timeout_ms) = (topics.collect(), session.timeout_ms());
-    let unknown_tagged_fields = vec![TaggedField { tag: PLANNED_TAG, value: Default::default() }];
+    let topic = |name, partitions| ReassignableTopic { name, partitions, ..Default::default() };
+    let (topics, timeout_ms) = (by_topic(replicas.keys().copied(), partition, topic), session.timeout_ms());
     let request =
         AlterPartitionReassignmentsRequest { topics, timeout_ms, unknown_tagged_fields, ..Default::default() };
-    let response = session.call_controller(&request, 0..=1, |response| response.error_code).await?;
-    Error::check("the cluster", response.error_code, response.error_message.as_deref())?;
-    let mut errors = Vec::new();
-    for topic in response.responses {
+    let send = async || {
+        let response = session.client.controller().await?.call_within(&request, 0..=1, session.timeout).await?;
+        check_controller_response(response.error_code, response.error_message.as_deref())?;
+        Ok(response.responses)
+    };
+    let mut errors = BTreeMap::new();
+    for topic in session.across_restarts(send).await? {
         for partition in topic.partitions {
-            let name = format!("{}-{}", topic.name, partition.partition_index);
-            errors.extend(Error::check(&name, partition.error_code, partition.error_message.as_deref()).err());
+            let id = TopicPartition::new(topic.name.as_str(), partition.partition_index);
+            if let Err(error) = Error::check(&id.to_string(), partition.error_code, partition.error_message.as_deref())
+            {
+                errors.insert(id, error);
+            }
         }
     }
     Ok(errors)
@@ -75,6 +103,8 @@ pub async fn start(session: &Session, plan: &[Reassignment]) -> Result<Vec<Error
 struct ReplicaPlacer<'a> {
     brokers: &'a BTreeMap<i32, Broker>,
     counts: BTreeMap<i32, usize>,
+    /// The brokers that get no new replicas.
+    draining: Vec<i32>,
 }
 
 impl<'a> ReplicaPlacer<'a> {
@@ -83,7 +113,7 @@ impl<'a> ReplicaPlacer<'a> {
         for replica in partitions.flat_map(|partition| &partition.replicas) {
             *counts.entry(*replica).or_default() += 1;
         }
-        Self { brokers, counts }
+        Self { brokers, counts, draining: Vec::new() }
     }
 
     /// Returns the new replica list of a partition. Existing replicas keep their order, since the first is the
@@ -91,9 +121,11 @@ impl<'a> ReplicaPlacer<'a> {
     fn replicas(&mut self, partition: &Partition, wanted: usize) -> Vec<i32> {
         let mut replicas = partition.replicas.clone();
         while replicas.len() > wanted {
-            // Remove the replicas outside the ISR first, and the leader last.
+            // Remove the replicas outside the ISR first, then those on draining brokers, and the leader last.
             let is_out_of_sync = |id: &i32| !partition.isr.contains(id) && *id != partition.leader;
             let late = replicas.iter().rposition(is_out_of_sync);
+            let late =
+                late.or_else(|| replicas.iter().rposition(|id| self.draining.contains(id) && *id != partition.leader));
             let place = late.or_else(|| replicas.iter().rposition(|id| *id != partition.leader)).unwrap_or(0);
             let gone = replicas.remove(place);
             self.counts.entry(gone).and_modify(|count| *count -= 1);
@@ -101,7 +133,7 @@ impl<'a> ReplicaPlacer<'a> {
         while replicas.len() < wanted {
             let rack = |id: &i32| self.brokers.get(id).and_then(|broker| broker.rack.clone());
             let racks: Vec<_> = replicas.iter().filter_map(rack).collect();
-            let free = self.brokers.keys().filter(|id| !replicas.contains(id));
+            let free = self.brokers.keys().filter(|id| !replicas.contains(id) && !self.draining.contains(id));
             let shares_rack = |id: &i32| rack(id).is_some_and(|rack| racks.contains(&rack));
             let next = free.min_by_key(|id| (shares_rack(id), self.counts[*id], **id));
             let next = *next.expect("there are as many brokers as replicas");

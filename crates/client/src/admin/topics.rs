@@ -223,7 +223,11 @@ pub async fn await_deleted(session: &Session, names: &[String]) -> Result<(), Er
 }
 
 /// Polls a broker's metadata for a few seconds until `holds` is true, because brokers lag behind the controller.
-async fn await_metadata(session: &Session, names: &[String], holds: impl Fn(&Cluster) -> bool) -> Result<(), Error> {
+pub(super) async fn await_metadata(
+    session: &Session,
+    names: &[String],
+    holds: impl Fn(&Cluster) -> bool,
+) -> Result<(), Error> {
     let deadline = session.env.clock.now() + METADATA_PROPAGATION_MAX.min(session.timeout);
     loop {
         let cluster = session.topics(names).await?;

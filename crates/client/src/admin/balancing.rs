@@ -1,0 +1,108 @@
+//! Sends the private requests of [`balancer::admin_messages`] to the active controller, through any broker. They are
+//! retried while brokers or the controller restart, since repeating them does no harm.
+use balancer::admin_messages::{Operation, Preview, Request, Response, Status, TAG};
+use protocol::alter_partition_reassignments_request::AlterPartitionReassignmentsRequest;
+use protocol::list_partition_reassignments_request::ListPartitionReassignmentsRequest;
+use protocol::{ApiKey, ErrorCode, TaggedField};
+
+use crate::{Error, ErrorKind, Hint, Session};
+
+/// The controller's response to an operation: what it does, or why it is refused.
+pub type Verdict = Result<Preview, Refusal>;
+
+/// The reasons why nothing was changed.
+#[derive(Clone, Debug, Eq, PartialEq)]
+pub struct Refusal {
+    pub reasons: Vec<String>,
+    /// Whether the same operation may succeed later without the operator's help.
+    pub is_retriable: bool,
+}
+
+pub async fn status(session: &Session) -> Result<Status, Error> {
+    status_if_supported(session).await?.ok_or_else(unsupported)
+}
+
+/// Returns `None` if the active controller runs Kafka or an older release.
+pub async fn status_if_supported(session: &Session) -> Result<Option<Status>, Error> {
+    match send(session, &Request::Status).await? {
+        None => Ok(None),
+        Some(Response::Status(status)) => Ok(Some(status)),
+        Some(Response::Refused { reasons, .. }) => Err(Error::new(reasons.join(" "))),
+        Some(Response::Accepted(_)) => Err(Error::new("the controller's response has no status")),
+    }
+}
+
+/// Returns what the operation would do, and changes nothing.
+pub async fn preview(session: &Session, operation: &Operation) -> Result<Verdict, Error> {
+    verdict(session, &Request::Preview(operation.clone())).await?.ok_or_else(unsupported)
+}
+
+/// Starts the operation. The controller carries it out, whether or not this client stays connected.
+pub async fn run(session: &Session, operation: &Operation) -> Result<Verdict, Error> {
+    verdict(session, &Request::Run(operation.clone())).await?.ok_or_else(unsupported)
+}
+
+/// Fails unless all `ids` are registered brokers.
+pub fn check_brokers_exist(status: &Status, ids: &[i32]) -> Result<(), Error> {
+    let unknown = ids.iter().find(|id| status.brokers.iter().all(|broker| broker.id != **id));
+    unknown.map_or(Ok(()), |id| Err(no_such_broker(*id)))
+}
+
+pub(super) fn no_such_broker(id: i32) -> Error {
+    Error::not_found(format!("there is no broker {id}")).hint(Hint::ListBrokers)
+}
+
+fn unsupported() -> Error {
+    Error::new("the active controller runs Kafka or an older release of Ottla, which cannot do this")
+        .hint(Hint::UpgradeCluster)
+}
+
+/// Returns `None` if the active controller runs Kafka or an older release.
+pub(super) async fn verdict(session: &Session, request: &Request) -> Result<Option<Verdict>, Error> {
+    match send(session, request).await? {
+        None => Ok(None),
+        Some(Response::Accepted(preview)) => Ok(Some(Ok(preview))),
+        Some(Response::Refused { reasons, is_retriable }) => Ok(Some(Err(Refusal { reasons, is_retriable }))),
+        Some(Response::Status(_)) => Err(Error::new("the controller's response has no plan")),
+    }
+}
+
+async fn send(session: &Session, request: &Request) -> Result<Option<Response>, Error> {
+    let fields = session.across_restarts(async || send_once(session, request).await).await?;
+    let response = fields.iter().find(|field| field.tag == TAG).map(|field| Response::from_json(&field.value));
+    response.transpose().map_err(|error| {
+        Error::new(format!("the controller's response cannot be read: {error}"))
+            .hint("use the command of the release that the cluster runs")
+    })
+}
+
+/// Returns the tagged fields of the response.
+async fn send_once(session: &Session, request: &Request) -> Result<Vec<TaggedField>, Error> {
+    let connection = session.client.controller().await?;
+    if connection.version_of(ApiKey::ListPartitionReassignments, 0..=0).is_err() {
+        return Ok(Vec::new());
+    }
+    let unknown_tagged_fields = vec![TaggedField { tag: TAG, value: request.to_json().into() }];
+    let timeout_ms = session.timeout_ms();
+    let (code, message, fields) = if let Request::Run(_) = request {
+        let request = AlterPartitionReassignmentsRequest { timeout_ms, unknown_tagged_fields, ..Default::default() };
+        let response = connection.call_within(&request, 0..=1, session.timeout).await?;
+        (response.error_code, response.error_message, response.unknown_tagged_fields)
+    } else {
+        let request = ListPartitionReassignmentsRequest { timeout_ms, topics: Some(Vec::new()), unknown_tagged_fields };
+        let response = connection.call_within(&request, 0..=0, session.timeout).await?;
+        (response.error_code, response.error_message, response.unknown_tagged_fields)
+    };
+    check_controller_response(code, message.as_deref())?;
+    Ok(fields)
+}
+
+/// Checks the top-level error of a controller's response. A change of the controller counts as unreachable.
+pub(super) fn check_controller_response(code: i16, message: Option<&str>) -> Result<(), Error> {
+    Error::check("the cluster", code, message).map_err(|error| match error.code {
+        Some(ErrorCode::NotController | ErrorCode::BrokerNotAvailable) => {
+            Error { kind: ErrorKind::Unreachable, ..error }
+        }
+        _ => error,
+    })
+}

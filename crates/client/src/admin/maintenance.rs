@@ -1,0 +1,52 @@
+//! Observes a broker's maintenance: the wait for the cluster's one lease, and the handover of its leaderships.
+use balancer::admin_messages::Operation;
+
+use super::balancing::{self, Refusal, Verdict};
+use super::operation_progress::{Progress, observer};
+use super::quorum;
+use crate::{Error, Session, Topics};
+
+/// Fails unless the node is a registered broker or a member of the metadata quorum.
+pub async fn check_node_exists(session: &Session, id: i32) -> Result<(), Error> {
+    let Err(error) = balancing::check_brokers_exist(&balancing::status(session).await?, &[id]) else { return Ok(()) };
+    let quorum = quorum::describe(session).await?;
+    if quorum.is_some_and(|it| it.voters.contains(&id) || it.observers.contains(&id)) { Ok(()) } else { Err(error) }
+}
+
+/// Returns whether the lease would be granted now.
+pub async fn preview(session: &Session, broker: i32, force: bool) -> Result<Verdict, Error> {
+    balancing::preview(&observer(session).await?, &Operation::BeginMaintenance { broker, force }).await
+}
+
+/// Takes the lease if it is granted now.
+pub async fn take_lease(session: &Session, broker: i32, force: bool) -> Result<Progress, Error> {
+    progress(balancing::run(&observer(session).await?, &Operation::BeginMaintenance { broker, force }).await?)
+}
+
+/// Observes how the holder of the lease hands over its leaderships.
+pub async fn handover(session: &Session, broker: i32, force: bool) -> Result<Progress, Error> {
+    let session = observer(session).await?;
+    let status = balancing::status(&session).await?;
+    // A node that is only a controller leads no partitions.
+    let Some(holder) = status.brokers.iter().find(|it| it.id == broker) else { return Ok(Progress::Done) };
+    if !holder.is_in_maintenance {
+        return Ok(Progress::Unfinished(format!("the maintenance of broker {broker} has ended; do not stop it")));
+    }
+    let mut left = holder.leaders;
+    if force && left > 0 {
+        // A partition without another in-sync replica keeps its leader, which `force` has accepted.
+        let cluster = session.client.metadata(Topics::All).await?;
+        let staying = cluster.partitions().filter(|(_, it)| it.leader == broker && it.isr.len() == 1);
+        left = left.saturating_sub(staying.count() as u64);
+    }
+    Ok(if left == 0 { Progress::Done } else { Progress::Running { left, bytes_left: 0, obstacles: Vec::new() } })
+}
+
+/// Converts a verdict for a caller that waits until the lease is granted.
+pub fn progress(verdict: Verdict) -> Result<Progress, Error> {
+    match verdict {
+        Ok(_) => Ok(Progress::Done),
+        Err(Refusal { reasons, is_retriable: true }) => Ok(Progress::waiting(reasons)),
+        Err(Refusal { reasons, .. }) => Err(Error::new(reasons.join("\n  "))),
+    }
+}
