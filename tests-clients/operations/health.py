@@ -206,6 +206,32 @@ def a_silent_heartbeat_connection_is_replaced_and_a_fenced_broker_is_not_ready(c
     cluster.wait_until_healthy()
 
 
+def a_node_says_whether_it_may_be_restarted(cluster):
+    def wait_for_verdict(node_id, status, words):
+        def holds():
+            found, text = cluster[node_id].get("/health/restartable")
+            return found == status and words in text
+
+        wait_until(holds, f"/health/restartable of node {node_id} is {status} and says '{words}'")
+
+    cluster[3].keys = {"process.roles": "controller", "listeners": f"CONTROLLER://{cluster[3].controller_address}"}
+    cluster.keys = {"broker.heartbeat.interval.ms": 200}
+    cluster.start(1, 2, 3, 4)
+    for node in cluster.running():
+        node.wait_until_ready()
+    cluster.create_topic("letters", [[1, 2, 4]], via=[1])
+    # A probe reserves nothing, so one node after the other gets a yes.
+    for node_id in (1, 3, 4):
+        wait_for_verdict(node_id, 200, "restartable")
+
+    cluster.stop(2)
+    expect_equal(cluster[4].get("/health/restartable")[0], 503, "the first verdict after another broker has stopped")
+    wait_for_verdict(4, 503, "letters-0")
+    wait_for_verdict(3, 503, "no caught-up majority")
+    cluster.kill(1)
+    wait_for_verdict(4, 503, "active controller")
+
+
 if __name__ == "__main__":
     run(a_node_without_a_majority_responds_and_stops_cleanly,
         a_silent_heartbeat_connection_is_replaced_and_a_fenced_broker_is_not_ready,
@@ -214,4 +240,5 @@ if __name__ == "__main__":
         a_clean_stop_and_a_missing_topic_do_not_fill_the_log,
         a_broker_serves_under_a_controller_with_the_heartbeats_of_kafka_4_2,
         a_stopped_broker_is_not_waited_for,
+        a_node_says_whether_it_may_be_restarted,
         a_broker_says_that_it_catches_up)

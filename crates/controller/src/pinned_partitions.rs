@@ -82,3 +82,6 @@ pub fn unpin_deleted_topics(state: &ControllerState, draft: &mut ImageDraft) {
     let deleted = state.image.operations.pinned_topics().filter(|id| state.image.topics.by_id(*id).is_none());
     deleted.take(RECORDS_MAX).for_each(|topic| unpin_topic(draft, topic));
 }
+
+#[cfg(test)]
+mod tests;

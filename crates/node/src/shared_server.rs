@@ -86,7 +86,7 @@ impl SharedServer {
         let here = socket_server.serve_controllers(node_id, &metadata, listeners);
         let here = config.cluster.is_controller.then_some(here);
         let to_controller = Arc::new(controller_channel(&outbound.to_controllers, config, &metadata, here));
-        http_endpoints.ask_with(RestartVerdict::new(env.clock.clone(), to_controller.clone(), config.node_id));
+        http_endpoints.ask_with(RestartVerdict::new(env.clone(), to_controller.clone(), config.node_id));
         // Even a single controller registers, so that tools can find it, unless it has no listener for them to reach.
         if config.cluster.is_controller && !endpoints.is_empty() {
             let registers = registration::keep_controller_registered(

@@ -151,6 +151,7 @@ async fn check_whole(home: &BrokerHost, node: &Node, what: &str) {
     let config = |name| image.configs.value(&topic, name);
     assert_eq!((config("retention.ms"), config("durability")), (Some("-1"), Some("relaxed")), "{what}");
     assert_eq!(image.features.level("eligible.leader.replicas.version"), Some(1), "{what}");
+    assert!(!image.operations.is_created_with_balancing(), "{what}");
     assert_eq!(image.next_producer_id.value(), 7000, "{what}");
     let mut wire = home.connect().await;
     for index in 0..2 {

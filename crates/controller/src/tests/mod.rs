@@ -7,5 +7,7 @@ mod invariants;
 mod jars;
 mod kafka_differences;
 mod kafka_process;
+pub mod operated_cluster;
 mod random_scenarios;
+mod reserved_state;
 pub mod test_controller;

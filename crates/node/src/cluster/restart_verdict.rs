@@ -5,56 +5,62 @@ use std::time::Duration;
 
 use balancer::admin_messages::{Operation, Request, Response, TAG};
 use broker::channels::controller_channel::{ControllerChannel, Purpose};
-use env::{Clock, Instant};
+use env::{Env, Instant};
 use protocol::list_partition_reassignments_request::ListPartitionReassignmentsRequest;
 use protocol::{ErrorCode, TaggedField};
-use tokio::sync::Mutex;
+use tokio::sync::{Mutex, oneshot};
 
 /// The least time between two requests to the controller, however many probes there are.
 const REQUEST_INTERVAL_MIN: Duration = Duration::from_secs(1);
 /// The controller waits up to ten seconds for the other nodes' heartbeats.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(12);
 
+#[derive(Clone)]
 pub(crate) struct RestartVerdict {
-    clock: Arc<dyn Clock>,
+    env: Env,
     controller: Arc<ControllerChannel>,
     node_id: i32,
-    /// The last request. The lock is held during a request, so that only one is under way.
-    last: Mutex<Option<LastRequest>>,
+    /// When the last request was sent, and its verdict. The lock is held during a request, so only one is under way.
+    last: Arc<Mutex<Option<(Instant, Verdict)>>>,
 }
 
-struct LastRequest {
-    sent_at: Instant,
-    /// `None` if the probe that sent the request has given up.
-    verdict: Option<Result<(), String>>,
-}
+/// The error has the reasons why the node must not be stopped now.
+type Verdict = Result<(), String>;
 
 impl RestartVerdict {
-    pub fn new(clock: Arc<dyn Clock>, controller: Arc<ControllerChannel>, node_id: i32) -> Self {
-        Self { clock, controller, node_id, last: Mutex::default() }
+    pub fn new(env: Env, controller: Arc<ControllerChannel>, node_id: i32) -> Self {
+        Self { env, controller, node_id, last: Arc::default() }
     }
 
-    /// Returns the reasons if this node must not be stopped now. Probes that wait together share a request, but none
-    /// gets the verdict of a request that was sent before it arrived: another node may have been stopped since.
-    pub async fn ask(&self) -> Result<(), String> {
-        let arrived_at = self.clock.now();
-        let mut last = self.last.lock().await;
+    /// Probes that wait together share a request, but none gets the verdict of a request that was sent before it
+    /// arrived: another node may have been stopped since.
+    pub async fn ask(&self) -> Verdict {
+        let clock = &self.env.clock;
+        let arrived_at = clock.now();
+        let mut last = self.last.clone().lock_owned().await;
         match &*last {
-            Some(LastRequest { sent_at, verdict: Some(verdict) }) if *sent_at > arrived_at => return verdict.clone(),
-            Some(LastRequest { sent_at, .. }) => self.clock.sleep_until(*sent_at + REQUEST_INTERVAL_MIN).await,
+            Some((sent_at, verdict)) if *sent_at > arrived_at => return verdict.clone(),
+            Some((sent_at, _)) => clock.sleep_until(*sent_at + REQUEST_INTERVAL_MIN).await,
             None => {}
         }
-        let request = last.insert(LastRequest { sent_at: self.clock.now(), verdict: None });
-        let verdict = tokio::select! { biased;
-            verdict = self.ask_controller() => verdict,
-            () = self.clock.sleep_until(request.sent_at + REQUEST_TIMEOUT) => {
-                Err("The active controller does not respond.".to_owned())
-            }
+        // The request has a task of its own, so that probes which give up cannot pile requests up at the controller.
+        let (this, (reply, replied)) = (self.clone(), oneshot::channel());
+        let request = async move {
+            let sent_at = this.env.clock.now();
+            let verdict = tokio::select! { biased;
+                verdict = this.ask_controller() => verdict,
+                () = this.env.clock.sleep_until(sent_at + REQUEST_TIMEOUT) => {
+                    Err("The active controller does not respond.".to_owned())
+                }
+            };
+            *last = Some((sent_at, verdict.clone()));
+            drop(reply.send(verdict));
         };
-        request.verdict.insert(verdict).clone()
+        self.env.spawn.task("restart verdict", Box::pin(request));
+        replied.await.unwrap_or_else(|_| Err("The node is stopping.".to_owned()))
     }
 
-    async fn ask_controller(&self) -> Result<(), String> {
+    async fn ask_controller(&self) -> Verdict {
         let preview = Request::Preview(Operation::BeginMaintenance { broker: self.node_id, force: false });
         let request = ListPartitionReassignmentsRequest {
             topics: Some(Vec::new()),

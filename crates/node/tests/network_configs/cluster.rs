@@ -10,6 +10,7 @@ use metadata::Image;
 use node::{Node, Resources, StartError};
 use node_config::{Config, Profile, Sources};
 use protocol::create_topics_request::{CreatableReplicaAssignment, CreatableTopic, CreateTopicsRequest};
+use protocol::describe_quorum_request::{self, DescribeQuorumRequest};
 use protocol::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
 };
@@ -83,6 +84,13 @@ impl Cluster {
         self.world.partition(&self.machines[&one], &self.machines[&other]);
     }
 
+    /// Ends a node without a word to its peers, whose connections stay open.
+    pub async fn cut_power(&mut self, id: i32) {
+        self.machines[&id].power_loss();
+        self.machines[&id].down().await;
+        self.running.remove(&id);
+    }
+
     /// Stops a node cleanly. Its host stays up.
     pub async fn stop(&mut self, id: i32) {
         Box::pin(self.running.remove(&id).expect("it runs").stop()).await;
@@ -114,6 +122,24 @@ impl Cluster {
     pub fn files(&self, directory: &str) -> Vec<String> {
         let entries = self.machines[&1].env().disk.read_dir(Path::new(directory)).unwrap_or_default();
         entries.into_iter().map(|entry| entry.name).collect()
+    }
+
+    pub fn read_file(&self, id: i32, path: &str) -> String {
+        let bytes = env::disk::read_file(&*self.machines[&id].env().disk, Path::new(path), 1 << 20);
+        String::from_utf8(bytes.expect("the file exists")).expect("it is text")
+    }
+
+    pub async fn active_controller(&self) -> i32 {
+        let partitions = vec![describe_quorum_request::PartitionData::default()];
+        let topic_name = "__cluster_metadata".to_owned();
+        let topics = vec![describe_quorum_request::TopicData { topic_name, partitions, ..Default::default() }];
+        let response = self.connect(1).await.ask(&DescribeQuorumRequest { topics, ..Default::default() }, 1).await;
+        response.expect("a response").topics[0].partitions[0].leader_id
+    }
+
+    pub async fn connect_to_controller(&self, id: i32) -> TestConnection {
+        let address = SocketAddr::new(self.machines[&id].ip(), CONTROLLER_PORT);
+        TestConnection::new(self.client.env().net.connect(address).await.expect("it listens"))
     }
 
     pub async fn connect(&self, id: i32) -> TestConnection {

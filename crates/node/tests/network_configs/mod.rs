@@ -5,6 +5,7 @@ mod cluster;
 mod controllers;
 mod directory_moves;
 mod follower_reads;
+mod maintenance;
 mod replication;
 mod request_recorder;
 
