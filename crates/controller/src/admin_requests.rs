@@ -62,7 +62,7 @@ pub fn decide(state: &ControllerState, request: &Request, alive_since: Option<In
         | Operation::CancelBalance
         | Operation::Drain { .. }
         | Operation::CancelDrain { .. } => balancing::run(state, operation),
-        Operation::Move { assignments, force } => requested_moves::start(state, assignments, *force, is_preview),
+        Operation::Move { assignments, force } => requested_moves::start(state, assignments, *force),
         Operation::Unpin { topic, partitions } => requested_moves::unpin(state, topic, partitions),
         Operation::BeginMaintenance { broker, force } => {
             match maintenance::judge(state, BrokerId(*broker), *force, alive_since) {

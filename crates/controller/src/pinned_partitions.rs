@@ -3,9 +3,11 @@
 
 use std::collections::BTreeMap;
 
+use balancer::plan::Reason;
 use metadata::{PartitionId, PinnedPartitions};
 use record::TopicId;
 
+use crate::balancing::OwnedMove;
 use crate::controller_result::{ImageDraft, RECORDS_MAX};
 use crate::controller_state::ControllerState;
 
@@ -37,7 +39,9 @@ impl PinChanges {
             };
             // A provisional pin outlives its reassignment, so it must not be mistaken for part of a later one.
             let was_provisional = |index: &i32| {
-                let is_balancer_move = || operations.get(&format!("move.{topic}.{index}")).is_some();
+                let is_balancer_move = || {
+                    OwnedMove::under_way(before, (topic, *index)).is_some_and(|owned| owned.reason != Reason::Requested)
+                };
                 old_provisional.contains(*index) && is_reassigning(before, *index) && !is_balancer_move()
             };
             let of_kind = |kind| changes.iter().filter(move |(_, change)| **change == kind).map(|(index, _)| *index);
@@ -60,10 +64,13 @@ impl PinChanges {
     }
 }
 
-/// Pins the partitions that CreateTopics or CreatePartitions has assigned explicitly.
-pub fn pin_new(draft: &mut ImageDraft, topic: TopicId, indexes: impl IntoIterator<Item = i32>) {
-    let pinned = draft.image().operations.pinned(topic).with(indexes);
-    draft.push(pinned.record(topic));
+/// Pins partitions that were assigned explicitly without a reassignment, for example when they were created.
+pub fn pin(draft: &mut ImageDraft, topic: TopicId, indexes: impl IntoIterator<Item = i32>) {
+    let old = draft.image().operations.pinned(topic);
+    let pinned = old.with(indexes);
+    if pinned != old {
+        draft.push(pinned.record(topic));
+    }
 }
 
 /// Deletes all pins of a topic.

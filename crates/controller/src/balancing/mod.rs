@@ -21,14 +21,16 @@ mod throttles;
 use balancer::cluster_model::ClusterModel;
 
 pub use self::absences::Absences;
+pub use self::move_slots::owned_move;
 pub use self::operations::run;
 pub use self::round::decide as decide_round;
 pub use self::scheduler::{Balancing, conclude_round, prepare_round};
-pub use self::settings::CLUSTER_WIDE_KEYS;
+pub use self::settings::{CLUSTER_WIDE_KEYS, Settings};
 pub use self::status::status;
 pub use self::stored_state::{
     OwnedMove, forget_broker, note_first_registration, records_after_recovery, yield_to_operator,
 };
+pub use self::throttles::Throttle;
 use crate::controller_state::ControllerState;
 
 /// The cluster as the planner sees it, without any replica that is to be healed or drained.

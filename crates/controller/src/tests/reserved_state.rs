@@ -1,13 +1,17 @@
 //! Tests that only a new cluster is marked as created, and that config requests leave Ottla's own state alone.
 
-use metadata::{OperationState, Resource};
+use std::sync::Arc;
+
+use metadata::{Image, MetadataVersion, OperationState, Resource};
 use protocol::ErrorCode;
 use protocol::alter_configs_request::{AlterConfigsRequest, AlterConfigsResource, AlterableConfig};
+use protocol::feature_level_record::FeatureLevelRecord;
 
 use super::test_controller::TestController;
 use crate::bootstrap::activation_records;
 use crate::configs::{self, RequestOrigin};
 use crate::controller_result::{Decision, ImageDraft};
+use crate::controller_state::tests::state;
 
 /// Replaces the cluster-wide broker configs with the old AlterConfigs, and returns the error code.
 fn replace_defaults(world: &mut TestController, configs: &[(&str, &str)]) -> i16 {
@@ -20,6 +24,14 @@ fn replace_defaults(world: &mut TestController, configs: &[(&str, &str)]) -> i16
         AlterConfigsResource { resource_type: Resource::BROKER_TYPE, configs: configs.collect(), ..Default::default() };
     let request = AlterConfigsRequest { resources: vec![resource], ..Default::default() };
     world.execute(configs::alter_legacy(&world.state, &request, RequestOrigin::Client)).responses[0].error_code
+}
+
+#[test]
+fn a_cluster_that_the_format_tool_of_kafka_has_prepared_is_marked_as_created() {
+    let mut state = state(Image::default());
+    let level = FeatureLevelRecord { name: MetadataVersion::FEATURE.into(), feature_level: 7, ..Default::default() };
+    Arc::get_mut(&mut state.options).expect("nothing shares them").bootstrap_records = vec![level.into()];
+    assert!(activation_records(&state, false).image().operations.is_created_with_balancing());
 }
 
 #[test]

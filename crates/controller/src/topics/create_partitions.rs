@@ -60,7 +60,7 @@ pub fn create_partitions(
             let first = grown.first().map(|record| (TopicId(record.topic_id.0), record.partition_id));
             grown.into_iter().for_each(|record| draft.push(record));
             if let Some((id, first)) = first.filter(|_| topic.assignments.is_some()) {
-                pinned_partitions::pin_new(&mut draft, id, first..topic.count);
+                pinned_partitions::pin(&mut draft, id, first..topic.count);
             }
             Ok(())
         });

@@ -71,7 +71,7 @@ pub fn create(
                 }
                 new.into_iter().for_each(|record| draft.push(record));
                 if !topic.assignments.is_empty() {
-                    pinned_partitions::pin_new(&mut draft, TopicId(result.topic_id.0), 0..result.num_partitions);
+                    pinned_partitions::pin(&mut draft, TopicId(result.topic_id.0), 0..result.num_partitions);
                 }
                 result
             }
