@@ -90,7 +90,7 @@ fn main() {
         let leaders = LeaderCache::new(brokers);
         for broker in 0..brokers {
             let (leaders, chance) = (leaders.clone(), chance.fork());
-            let consumer = Consumer { env: env.clone(), shared: shared.clone(), chance, leaders, broker };
+            let consumer = Consumer { env: env.clone(), shared: shared.clone(), chance, leaders, broker, rack: None };
             env.spawn.task("consumer", Box::pin(consumer.run()));
         }
         while shared.checker().counts.acknowledged < wanted {

@@ -268,7 +268,7 @@ impl SingleBrokerRun {
         for _ in 0..2 {
             let env = self.world.host("consumer").env();
             let (shared, chance, leaders) = (self.shared.clone(), self.chance.fork(), LeaderCache::new(1));
-            let consumer = Consumer { env: env.clone(), shared, chance, leaders, broker: 0 };
+            let consumer = Consumer { env: env.clone(), shared, chance, leaders, broker: 0, rack: None };
             env.spawn.task("consumer", Box::pin(consumer.run()));
         }
         let hastening = self.admin().shorten_offsets_segments();

@@ -38,6 +38,17 @@ pub async fn fetch(
     bytes_max: i32,
     wait: Duration,
 ) -> Result<BTreeMap<usize, Fetched>, ConnectionError> {
+    fetch_in_rack(wire, "", topic, from, bytes_max, wait).await
+}
+
+async fn fetch_in_rack(
+    wire: &mut BrokerConnection,
+    rack: &str,
+    topic: Uuid,
+    from: &[(usize, i64)],
+    bytes_max: i32,
+    wait: Duration,
+) -> Result<BTreeMap<usize, Fetched>, ConnectionError> {
     let partition = |(partition, offset): &(usize, i64)| FetchPartition {
         partition: *partition as i32,
         fetch_offset: *offset,
@@ -50,6 +61,7 @@ pub async fn fetch(
         min_bytes: 1,
         max_bytes: bytes_max.saturating_mul(4),
         topics: vec![topic],
+        rack_id: rack.to_owned(),
         ..Default::default()
     };
     wire.send(&request, FETCH_VERSION).await?;
@@ -113,6 +125,8 @@ pub struct Consumer {
     pub chance: SeededRng,
     pub leaders: LeaderCache,
     pub broker: usize,
+    /// The broker's rack. With one, the consumer also reads the partitions that the broker follows.
+    pub rack: Option<String>,
 }
 
 impl Consumer {
@@ -140,7 +154,8 @@ impl Consumer {
             };
             let bytes_max = *self.chance.pick(&[1 << 10, 16 << 10, 64 << 10, 256 << 10]);
             let wait = Duration::from_millis(self.chance.in_range(0..20));
-            let fetched = fetch(&mut wire, topic, &from, bytes_max, wait).await?;
+            let rack = self.rack.as_deref().unwrap_or_default();
+            let fetched = fetch_in_rack(&mut wire, rack, topic, &from, bytes_max, wait).await?;
             for (partition, asked) in from {
                 let fetched = fetched.get(&partition).expect("a response for each partition");
                 let next = self.take((topic, partition), asked, fetched, generation);
@@ -175,8 +190,9 @@ impl Consumer {
             };
             (partition, offset)
         };
-        let is_led = |partition: &usize| self.leaders.of((topic, *partition)) == Some(self.broker);
-        let from: Vec<(usize, i64)> = (0..partitions).filter(is_led).map(&mut from).collect();
+        let is_read =
+            |partition: &usize| self.rack.is_some() || self.leaders.of((topic, *partition)) == Some(self.broker);
+        let from: Vec<(usize, i64)> = (0..partitions).filter(is_read).map(&mut from).collect();
         (!from.is_empty()).then_some((topic, from))
     }
 

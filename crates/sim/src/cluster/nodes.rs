@@ -67,6 +67,17 @@ impl Nodes {
         Self { settings, controllers, times, state: Arc::default() }
     }
 
+    /// Gives each broker a rack of its own, and lets consumers read from followers.
+    pub fn with_racks(mut self) -> Self {
+        let selector = format!("replica.selector.class={}", node_config::RACK_AWARE_SELECTOR);
+        self.times = self.times.iter().cloned().chain([selector, "broker.rack={rack}".to_owned()]).collect();
+        self
+    }
+
+    pub fn rack_of(broker: BrokerId) -> String {
+        format!("rack-{broker}")
+    }
+
     fn state(&self) -> MutexGuard<'_, NodesState> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -135,7 +146,8 @@ fn config(seat: &NodeIdentity, controllers: usize, times: &[String]) -> Config {
         ("share.coordinator.state.topic.replication.factor", replicas.to_string()),
     ];
     let keys = keys.iter().map(|(key, value)| format!("{key}={value}"));
-    let overrides: Vec<String> = keys.chain(times.iter().cloned()).collect();
+    let overrides: Vec<String> =
+        keys.chain(times.iter().map(|key| key.replace("{rack}", &Nodes::rack_of(seat.id)))).collect();
     let sources = Sources {
         profile: Profile::Server,
         file: None,

@@ -71,6 +71,8 @@ const OPERATOR_AFTER: Duration = Duration::from_secs(20);
 struct ClusterRun {
     cluster: Cluster,
     failovers: bool,
+    /// Whether each broker has a rack of its own, and consumers read from followers.
+    has_racks: bool,
     /// The brokers that faults may hit. If the cluster has only one controller, that node is not among them.
     targets: Vec<BrokerId>,
     /// The voters, whose disks are not replaced: a voter with a new disk would have to be added to the quorum again.
@@ -100,6 +102,8 @@ pub async fn run(world: World, plan: ClusterPlan) -> ClusterSummary {
     let mut chance = SeededRng::new(plan.seed ^ 0x0057_0a51_b00c_0002);
     let controllers = if plan.brokers >= 3 && plan.seed.is_multiple_of(2) && !plan.failovers { 3 } else { 1 };
     let nodes = Nodes::new(controllers, plan.failovers, &mut SeededRng::new(plan.seed ^ 0x5eed_0004));
+    let has_racks = plan.seed.is_multiple_of(3) && !plan.failovers;
+    let nodes = if has_racks { nodes.with_racks() } else { nodes };
     let cluster = Cluster::start(&world, plan.brokers + usize::from(plan.failovers), nodes.clone());
     let watch = InvariantMonitor::new(&cluster.shared, nodes.clone());
     ConnectionPool::new(world.env(), cluster.shared.addresses.clone()).formed().await;
@@ -128,6 +132,7 @@ pub async fn run(world: World, plan: ClusterPlan) -> ClusterSummary {
     let mut storm = ClusterRun {
         cluster,
         failovers: plan.failovers,
+        has_racks,
         targets,
         voters,
         chance,
@@ -200,7 +205,8 @@ impl ClusterRun {
         let (env, leaders) = (world.host("consumer").env(), LeaderCache::new(shared.addresses.len()));
         for broker in (0..shared.addresses.len()).filter(|_| !self.failovers) {
             let (chance, leaders) = (self.chance.fork(), leaders.clone());
-            let consumer = Consumer { env: env.clone(), shared: shared.clone(), chance, leaders, broker };
+            let rack = self.has_racks.then(|| Nodes::rack_of(self.cluster.ids()[broker]));
+            let consumer = Consumer { env: env.clone(), shared: shared.clone(), chance, leaders, broker, rack };
             env.spawn.task("consumer", Box::pin(consumer.run()));
         }
         if let Some(transactions) = &mut self.transactions {
