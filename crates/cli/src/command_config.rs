@@ -26,32 +26,39 @@ const DEFAULTS: [(&str, &str); 4] = [
     ("ssl.truststore.type", "JKS"),
 ];
 
-/// Returns a copy of `env` whose connections use the TLS and SASL settings in `file`. Adds warnings about the file to
-/// `warnings`.
+/// Returns a copy of `env` whose connections use the TLS and SASL settings in `file`, and the file's `client.rack`. Adds
+/// warnings about the file to `warnings`.
 pub fn secured(
     env: &Env,
     file: &Path,
     variables: &[(String, String)],
     warnings: &mut Vec<String>,
-) -> Result<Env, Failure> {
+) -> Result<(Env, Option<String>), Failure> {
     let host = Host { disk: Some(&*env.disk), variables };
     let in_file = |what: String| format!("{}: {what}", file.display());
     let mut of_file = Vec::new();
     let bytes = host.read(file).map_err(|error| error.to_string());
     let login = bytes.and_then(|bytes| read(env, host, &bytes, &mut of_file));
     warnings.extend(of_file.into_iter().map(in_file));
-    Ok(login.map_err(|what| Failure::usage(in_file(what)))?.secure(env))
+    let (login, rack) = login.map_err(|what| Failure::usage(in_file(what)))?;
+    Ok((login.secure(env), rack))
 }
 
-fn read(env: &Env, host: Host<'_>, bytes: &[u8], warnings: &mut Vec<String>) -> Result<SecuritySettings, String> {
+fn read(
+    env: &Env,
+    host: Host<'_>,
+    bytes: &[u8],
+    warnings: &mut Vec<String>,
+) -> Result<(SecuritySettings, Option<String>), String> {
     let properties = ClientProperties::parse(bytes, host, warnings)?;
     let login = security_settings(env, host, &properties)?;
+    let rack = properties.given("client.rack").map(str::to_owned);
     let unread = properties.unread();
     if !unread.is_empty() {
         let why = "Ottla does not read them, or not with this security.protocol and these other keys";
         warnings.push(format!("these keys have no effect, because {why}: {}", unread.join(", ")));
     }
-    Ok(login)
+    Ok((login, rack))
 }
 
 fn security_settings(env: &Env, host: Host<'_>, properties: &ClientProperties) -> Result<SecuritySettings, String> {
@@ -198,6 +205,7 @@ mod tests {
     fn of(text: &str) -> Result<SecuritySettings, String> {
         let runtime = env::real::Runtime::new(1).unwrap();
         read(&runtime.env(), Host { disk: None, variables: &[] }, text.as_bytes(), &mut Vec::new())
+            .map(|(login, _)| login)
     }
 
     #[test]

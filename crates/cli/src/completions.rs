@@ -87,7 +87,7 @@ fn candidates(names: NameKind, start: &OsStr) -> Vec<CompletionCandidate> {
         match written(&["--command-config"], "KAFKA_COMMAND_CONFIG") {
             // Completion runs without TLS support, so it gets no names from a cluster that requires TLS.
             Some(file) => match secured(&env, Path::new(&file), &env::process::variables(), &mut Vec::new()) {
-                Ok(env) => live(env, &bootstrap, names).await,
+                Ok((env, _)) => live(env, &bootstrap, names).await,
                 Err(_) => Vec::new(),
             },
             None => live(env, &bootstrap, names).await,

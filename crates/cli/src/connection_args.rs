@@ -30,6 +30,11 @@ pub struct ConnectionArgs {
 
 impl ConnectionArgs {
     pub fn session(&self, env: &Env, console: &mut Console) -> Result<Session, Failure> {
+        Ok(self.session_and_rack(env, console)?.0)
+    }
+
+    /// Also returns the `client.rack` of the command config.
+    pub fn session_and_rack(&self, env: &Env, console: &mut Console) -> Result<(Session, Option<String>), Failure> {
         let variable = console.variables.iter().find(|(name, _)| name == "KAFKA_BOOTSTRAP_SERVERS");
         let (text, whence) = match (&self.bootstrap_server, variable) {
             (Some(text), _) => (text.as_str(), "--bootstrap-server"),
@@ -46,9 +51,11 @@ impl ConnectionArgs {
         let of_variable = || console.variables.iter().find(|(name, _)| name == "KAFKA_COMMAND_CONFIG");
         let file = self.command_config.clone().or_else(|| of_variable().map(|(_, file)| file.into()));
         let mut warnings = Vec::new();
-        let env = file.map_or_else(|| Ok(env.clone()), |file| secured(env, &file, &console.variables, &mut warnings));
+        let read =
+            file.map_or_else(|| Ok((env.clone(), None)), |file| secured(env, &file, &console.variables, &mut warnings));
         warnings.into_iter().for_each(|warning| console.warn_once(warning));
-        Ok(Session::new(env?, bootstrap, options))
+        let (env, rack) = read?;
+        Ok((Session::new(env, bootstrap, options), rack))
     }
 }
 

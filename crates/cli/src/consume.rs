@@ -45,6 +45,10 @@ pub struct Consume {
     #[arg(short, long, default_value = "%v\\n", value_parser = Format::parse)]
     format: Format,
 
+    /// Read from replicas in this rack, if the brokers have a replica.selector.class [default: client.rack of --command-config]
+    #[arg(long)]
+    rack: Option<String>,
+
     #[command(flatten)]
     connect: ConnectionArgs,
 }
@@ -53,13 +57,13 @@ pub struct Consume {
 const OUT_BYTES: usize = 64 * 1024;
 
 pub async fn run(consume: Consume, env: Env, console: &mut Console) -> Result<(), Failure> {
-    let session = consume.connect.session(&env, console)?;
+    let (session, rack) = consume.connect.session_and_rack(&env, console)?;
     let partitions = topics::select_partitions(&session, &consume.topics, &consume.partition).await?;
     let mut range = consume.offset.unwrap_or(OffsetRange { start: OffsetSpec::Start, end: None });
     range.end = range.end.or(consume.exit.then_some(OffsetSpec::End));
     let interrupted = console.interrupted();
     let printer = RecordPrinter { console, format: consume.format, left: consume.num, out: Vec::new() };
-    let consumer = Consumer::new(session, range, printer, interrupted);
+    let consumer = Consumer::new(session, range, printer, interrupted).in_rack(consume.rack.or(rack));
     Ok(match consume.group {
         Some(group) => consumer.consume_in_group(group, consume.topics).await,
         None => consumer.consume_partitions(partitions).await,

@@ -6,8 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use configs::properties;
 use providers::{Host, Providers};
 
-/// The prefixes of security properties. Other properties, such as `acks`, are for other programs that share the file.
-const PREFIXES: [&str; 6] = ["config.providers", "enable.ssl.", "https.", "sasl.", "security.", "ssl."];
+/// The prefixes of the properties that commands read. Others, such as `acks`, are for programs that share the file.
+const PREFIXES: [&str; 7] = ["client.rack", "config.providers", "enable.ssl.", "https.", "sasl.", "security.", "ssl."];
 
 pub struct ClientProperties {
     values: BTreeMap<String, String>,

@@ -1,5 +1,5 @@
-//! Fetches records from partition leaders, with one Fetch request in flight per leader, and tracks the position in each
-//! partition.
+//! Fetches records from partition leaders or the replicas that they prefer, with one Fetch request in flight per broker,
+//! and tracks the position in each partition.
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -20,10 +20,16 @@ const MAX_BYTES: i32 = 50 << 20;
 const PARTITION_MAX_BYTES: i32 = 4 << 20;
 /// The limit on the decompressed size of a record batch.
 const BATCH_BYTES_MAX: usize = 1 << 30;
+/// After this time the leader chooses the replica again, since Kafka's followers keep a consumer when they fall behind.
+const PREFERRED_REPLICA_LEASE: Duration = Duration::from_secs(60);
 
 pub struct Fetcher {
+    /// `client.rack`, or empty.
+    pub(super) rack: String,
+    /// The followers that leaders have named (KIP-392), each with the end of its lease.
+    preferred: BTreeMap<TopicPartition, (i32, Instant)>,
     positions: BTreeMap<TopicPartition, Position>,
-    /// The leaders to which a Fetch request is in flight.
+    /// The brokers to which a Fetch request is in flight.
     busy: BTreeSet<i32>,
     /// A counter that each new assignment increments. Fetch responses for an earlier assignment are ignored.
     generation: u64,
@@ -32,7 +38,7 @@ pub struct Fetcher {
     /// Whether the user has been warned of an unreachable leader. The warning is not repeated until a Fetch succeeds.
     has_warned: bool,
     decompressor: Decompressor,
-    finished: mpsc::UnboundedSender<CompletedFetch>, // The channel holds at most one completion per leader and assignment.
+    finished: mpsc::UnboundedSender<CompletedFetch>, // The channel holds at most one completion per broker and assignment.
     completions: mpsc::UnboundedReceiver<CompletedFetch>,
 }
 
@@ -52,7 +58,7 @@ impl Position {
 
 /// A Fetch request that has completed, with its response or error.
 pub struct CompletedFetch {
-    leader: i32,
+    broker: i32,
     generation: u64,
     /// The time between sending the request and receiving the response.
     pub took: Duration,
@@ -71,6 +77,8 @@ impl Fetcher {
     pub fn new(positions: BTreeMap<TopicPartition, Position>) -> Fetcher {
         let (finished, completions) = mpsc::unbounded_channel();
         Fetcher {
+            rack: String::new(),
+            preferred: BTreeMap::new(),
             positions,
             busy: BTreeSet::new(),
             generation: 0,
@@ -87,6 +95,7 @@ impl Fetcher {
         self.positions = positions;
         self.generation += 1;
         self.busy.clear();
+        self.preferred.clear();
     }
 
     pub fn positions(&self) -> &BTreeMap<TopicPartition, Position> {
@@ -98,14 +107,19 @@ impl Fetcher {
         !self.positions.values().any(Position::is_open)
     }
 
-    /// Sends a Fetch request to every leader that has none in flight. During a retry backoff, returns when it ends.
+    /// Sends a Fetch request to every broker that has none in flight. During a retry backoff, returns when it ends.
     pub fn dispatch(&mut self, session: &Session, now: Instant) -> Option<Instant> {
         if let Some(at) = self.retry_at.filter(|at| *at > now) {
             return Some(at);
         }
         self.retry_at = None;
         let open = self.positions.iter().filter(|(_, position)| position.is_open()).map(|(partition, _)| partition);
-        for (leader, partitions) in session.client.cluster().by_leader(open) {
+        let (on_followers, on_leaders): (Vec<_>, Vec<_>) = open.partition(|one| self.preferred.contains_key(one));
+        let mut by_broker = session.client.cluster().by_leader(on_leaders);
+        for one in on_followers {
+            by_broker.entry(self.preferred[one].0).or_default().push(one);
+        }
+        for (broker, partitions) in by_broker {
             let partition = |one: &TopicPartition| FetchPartition {
                 partition: one.partition,
                 fetch_offset: self.positions[one].next,
@@ -113,28 +127,34 @@ impl Fetcher {
                 ..Default::default()
             };
             let topic = |topic, partitions| FetchTopic { topic, partitions, ..Default::default() };
-            if self.busy.insert(leader) {
-                self.send(session, leader, by_topic(partitions, partition, topic));
+            if self.busy.insert(broker) {
+                self.send(session, broker, by_topic(partitions, partition, topic));
             }
         }
         None
     }
 
-    fn send(&self, session: &Session, leader: i32, topics: Vec<FetchTopic>) {
-        let request =
-            FetchRequest { max_wait_ms: MAX_WAIT_MS, min_bytes: 1, max_bytes: MAX_BYTES, topics, ..Default::default() };
+    fn send(&self, session: &Session, broker: i32, topics: Vec<FetchTopic>) {
+        let request = FetchRequest {
+            max_wait_ms: MAX_WAIT_MS,
+            min_bytes: 1,
+            max_bytes: MAX_BYTES,
+            topics,
+            rack_id: self.rack.clone(),
+            ..Default::default()
+        };
         let (client, timeout) = (session.client.clone(), session.timeout);
         let (finished, generation) = (self.finished.clone(), self.generation);
         let (clock, began) = (session.env.clock.clone(), session.env.clock.now());
         let task = async move {
             let work = async {
-                let connection = client.broker(leader, Purpose::Fetch).await?;
+                let connection = client.broker(broker, Purpose::Fetch).await?;
                 let version = connection.version_of(ApiKey::Fetch, FETCH_VERSIONS)?;
                 connection.send(&request, version, timeout).await?.response().await
             };
             let outcome = work.await;
             let took = clock.now().since(began);
-            let _ = finished.send(CompletedFetch { leader, generation, took, outcome }); // The consumer may have been dropped.
+            let _ = finished.send(CompletedFetch { broker, generation, took, outcome }); // The consumer may have been dropped.
         };
         session.env.spawn.task("fetch", Box::pin(task));
     }
@@ -154,11 +174,13 @@ impl Fetcher {
         if done.generation != self.generation {
             return Ok(Flow::Continue);
         }
-        self.busy.remove(&done.leader);
+        self.busy.remove(&done.broker);
+        let now = session.env.clock.now();
+        self.preferred.retain(|_, (broker, until)| *broker != done.broker || done.outcome.is_ok() && now < *until);
         let errors = match done.outcome {
             Ok(response) => {
                 self.has_warned = false;
-                match self.read(&response, sink)? {
+                match self.read(&response, now, sink)? {
                     ReadOutcome::Stopped => return Ok(Flow::Stop),
                     ReadOutcome::All(errors) => errors,
                 }
@@ -179,7 +201,12 @@ impl Fetcher {
         Ok(Flow::Continue)
     }
 
-    fn read(&mut self, response: &Response<FetchRequest>, sink: &mut impl RecordSink) -> Result<ReadOutcome, Error> {
+    fn read(
+        &mut self,
+        response: &Response<FetchRequest>,
+        now: Instant,
+        sink: &mut impl RecordSink,
+    ) -> Result<ReadOutcome, Error> {
         let view = response.view()?;
         Error::check("fetch", view.error_code, None)?;
         let mut errors = Vec::new();
@@ -190,9 +217,14 @@ impl Fetcher {
                 match ErrorCode::from_code(answer.error_code).unwrap_or(ErrorCode::UnknownServerError) {
                     ErrorCode::None => {}
                     code => {
+                        self.preferred.remove(&partition);
                         errors.push((partition, code));
                         continue;
                     }
+                }
+                if answer.preferred_read_replica >= 0 {
+                    self.preferred
+                        .insert(partition.clone(), (answer.preferred_read_replica, now + PREFERRED_REPLICA_LEASE));
                 }
                 let bytes = answer.records.unwrap_or_default();
                 if read_partition(&partition, position, bytes, &mut self.decompressor, sink)? == Flow::Stop {
@@ -213,11 +245,11 @@ impl Fetcher {
         match code {
             ErrorCode::OffsetOutOfRange => {
                 // Retention has deleted the next records, or the log was truncated. Reset the position to the log's
-                // start or end.
+                // start or end, unless it is only a follower that lacks the offset.
                 let only = [partition.clone()];
                 let bounds = offset_lookup::bounds(session, &only).await?[&partition];
                 let position = self.positions.get_mut(&partition).expect("only assigned partitions report errors");
-                position.next = if position.next > bounds.end { bounds.end } else { bounds.start };
+                position.next = position.next.max(bounds.start).min(bounds.end);
                 Ok(())
             }
             // A retry cannot fix a corrupt log, and the client does not know where the corruption ends.

@@ -54,6 +54,12 @@ impl<S: RecordSink> Consumer<S> {
         Consumer { session, range, sink, fetcher: Fetcher::new(BTreeMap::new()), interrupted }
     }
 
+    /// Lets leaders send the consumer to a follower in this rack.
+    pub fn in_rack(mut self, rack: Option<String>) -> Consumer<S> {
+        self.fetcher.rack = rack.unwrap_or_default();
+        self
+    }
+
     /// Consumes `topics` as a member of `group`, and leaves the group at the end.
     pub async fn consume_in_group(mut self, group: String, topics: Vec<String>) -> Result<(), Error> {
         let mut member = ClassicMember::new(group, topics);
