@@ -71,7 +71,7 @@ class Cache:
         """Our Java programs, compiled against kafka-clients."""
         jars = self.with_jars("clients")
         javac = runtime("javac", "openjdk-17-jdk-headless")
-        sources = sorted(path for folder in ("events", "flights", "java", "logins", "transactions") for path in (HERE / folder).glob("*.java"))
+        sources = sorted(path for folder in ("events", "flights", "java", "logins", "racks", "transactions") for path in (HERE / folder).glob("*.java"))
         classes = self.root / "java-classes"
 
         def make():

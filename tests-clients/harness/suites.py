@@ -13,6 +13,7 @@ from .engines import Connect, ConnectExactlyOnce, ConnectExactlyOnceOverCluster,
 from .handover import Handover, HandoverToKafka
 from .levels import NewLevels, NewLevelsOfFormatted
 from .operations import Guides, Operations, RawOperations, Upgrade
+from .racks import FollowerReads, FollowerReadsBesideKafka, FollowerReadsFromKafka, FollowerReadsKilled
 from .results import FAILED, NOT_APPLICABLE, Check
 from .suite import OurProgram, Suite
 
@@ -824,6 +825,7 @@ SUITES = [suite() for suite in (Kcat, JavaClient, ShareGroups, ShareGroupsOverCl
                                 WireShares, WireStreams,
                                 WireDirs, WireRestarts, WireGenerated, Churn, Hostile, Flights,
                                 FlightsOverCluster, FlightsSecured, FlightsBesideKafka, TransactionsOverCluster, Events, Growth,
+                                FollowerReads, FollowerReadsKilled, FollowerReadsBesideKafka, FollowerReadsFromKafka,
                                 NewLevels, NewLevelsOfFormatted, Handover, HandoverToKafka)]
 SUITES += [
     Operations("clocks", "retention, health and metrics while the clock of one node is ahead or behind"),

@@ -20,6 +20,7 @@ LONG = {
     # These are variants of suites that `ci` runs.
     "connect-exactly-once", "connect-exactly-once-cluster", "karapace", "monitors", "platformatic", "rolling-restart",
     "schema-registry", "share-groups-cluster", "streams-cluster", "tokens-beside-kafka", "transactions-cluster",
+    "follower-reads-beside-kafka", "follower-reads-from-kafka", "follower-reads-killed",
     # The step `unit` runs the same tests against a broker in their own process.
     "ottla-commands",
     # These are upgrades and migrations.
