@@ -50,7 +50,8 @@ class FollowerReads(OurProgram):
         commands = {
             "java": [*java, "-cp", run.cache.with_java_programs(), "RackConsumer"],
             "librdkafka": [python, str(HERE / "racks" / "rack_consumer.py")],
-            "franz-go": [go, "franz-go"],
+            # By default franz-go waits half an hour for a dead follower, which cannot send it back.
+            "franz-go": ["env", f"RECHECK_INTERVAL={'10s' if self.kills else ''}", go, "franz-go"],
             "sarama": [go, "sarama"],
         }
         given = {"commands": commands, "http": [one.http for one in run.broker.brokers], "relays": self.relays,

@@ -7,6 +7,7 @@ import (
 	"io"
 	"os"
 	"strings"
+	"time"
 
 	"github.com/IBM/sarama"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -28,9 +29,13 @@ func withFranz(topic, rack, level string) error {
 		isolation = kgo.ReadCommitted()
 	}
 	start := kgo.NewOffset().At(0)
-	client, err := kgo.NewClient(kgo.SeedBrokers(seeds...), kgo.Rack(rack), kgo.FetchIsolationLevel(isolation),
+	options := []kgo.Opt{kgo.SeedBrokers(seeds...), kgo.Rack(rack), kgo.FetchIsolationLevel(isolation),
 		kgo.ConsumeResetOffset(kgo.NoResetOffset()),
-		kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{topic: {0: start, 1: start}}))
+		kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{topic: {0: start, 1: start}})}
+	if interval, err := time.ParseDuration(os.Getenv("RECHECK_INTERVAL")); err == nil {
+		options = append(options, kgo.RecheckPreferredReplicaInterval(interval))
+	}
+	client, err := kgo.NewClient(options...)
 	for err == nil {
 		fetches := client.PollFetches(context.Background())
 		fetches.EachRecord(func(record *kgo.Record) { fmt.Println(level, record.Partition, string(record.Value)) })
