@@ -131,6 +131,7 @@ const LONG: &[Step] = &[
         FindBug("clusters --count 200 --failovers --bug KeepLeadershipOverRestart"),
         FindBug("clusters --count 200 --failovers --bug KeepPendingIsr"),
         FindBug("clusters --count 200 --failovers --bug OmitLastFetchedEpoch"),
+        FindBug("clusters --count 200 --bug ServeFollowerLogEnd"),
         FindBug("clusters --count 200 --failovers --bug SkipDivergenceCheck"),
         FindBug("clusters --count 200 --failovers --bug TruncateToHighWatermark"),
     ]),

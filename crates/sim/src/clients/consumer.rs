@@ -161,6 +161,10 @@ impl Consumer {
                 let next = self.take((topic, partition), asked, fetched, generation);
                 offsets.insert((topic, partition), next);
             }
+            // A follower refuses at once for as long as it is out of the ISR.
+            if self.rack.is_some() && fetched.values().any(|fetched| fetched.error != ErrorCode::None) {
+                self.env.clock.sleep_until(self.env.clock.now() + Duration::from_millis(20)).await;
+            }
         }
         Ok(())
     }
