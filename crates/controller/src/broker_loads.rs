@@ -145,3 +145,75 @@ impl BrokerLoad {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use metadata::Delta;
+    use metadata::load_report::LoadReceipt::{Accepted, SendAll};
+    use metadata::load_report::Rates;
+    use protocol::register_broker_record::RegisterBrokerRecord;
+    use record::TopicId;
+
+    use super::*;
+
+    const TOPIC: TopicId = TopicId([7; 16]);
+    const ONE: BrokerId = BrokerId(1);
+    const TWO: BrokerId = BrokerId(2);
+
+    /// These brokers, all in broker epoch 5.
+    fn image(brokers: &[BrokerId]) -> Image {
+        let mut image = Image::default();
+        for broker in brokers {
+            let record = RegisterBrokerRecord { broker_id: broker.0, broker_epoch: 5, ..Default::default() };
+            image.apply(record.into(), &mut Delta::default()).unwrap();
+        }
+        image
+    }
+
+    /// A report with the size of each of these partitions, or 0 for a removed one.
+    fn report(sequence: u64, is_first: bool, is_complete: bool, sizes: &[(i32, u64)]) -> LoadReport {
+        let load = |size_bytes| (size_bytes > 0).then_some(ReplicaLoad { size_bytes, rates: None });
+        let replicas = sizes.iter().map(|(index, size_bytes)| ((TOPIC, *index), load(*size_bytes))).collect();
+        LoadReport { sequence, is_first, is_complete, replicas, ..Default::default() }
+    }
+
+    #[test]
+    fn a_load_is_complete_only_while_its_series_has_no_gap() {
+        let (loads, image) = (BrokerLoads::default(), image(&[ONE]));
+        for (case, epoch, report, expected) in [
+            ("a new controller", 5, report(7, false, true, &[(0, 1)]), (SendAll, false, 0)),
+            ("it still lacks the beginning", 5, report(8, false, true, &[(0, 1)]), (SendAll, false, 0)),
+            ("the first part", 5, report(9, true, false, &[(0, 1), (1, 20)]), (Accepted, false, 21)),
+            ("the last part", 5, report(10, false, true, &[(2, 300)]), (Accepted, true, 321)),
+            ("changes", 5, report(11, false, true, &[(0, 2), (1, 0)]), (Accepted, true, 302)),
+            ("a late report", 5, report(9, true, true, &[]), (SendAll, true, 302)),
+            ("an earlier process", 4, report(12, true, true, &[]), (SendAll, true, 302)),
+            ("a gap", 5, report(13, false, true, &[]), (SendAll, false, 302)),
+            ("old sizes stay meanwhile", 5, report(14, true, false, &[(0, 3)]), (Accepted, false, 303)),
+            ("and go at the end", 5, report(15, false, true, &[(3, 40)]), (Accepted, true, 43)),
+        ] {
+            let receipt = loads.on_heartbeat(ONE, epoch, report, &image, Instant(0));
+            let load = loads.snapshot().of(ONE).cloned().unwrap();
+            assert_eq!((receipt, load.is_complete, load.replica_bytes), expected, "{case}");
+        }
+    }
+
+    #[test]
+    fn a_new_leader_has_the_rates_of_the_last_and_an_unregistered_broker_is_forgotten() {
+        let (loads, both, rates) = (BrokerLoads::default(), image(&[ONE, TWO]), Some(Rates { write: 3, read: 4 }));
+        let mut leading = LoadReport { fenced_fetchers: vec![TWO, BrokerId(9)], ..report(1, true, true, &[]) };
+        leading.replicas.push(((TOPIC, 0), Some(ReplicaLoad { size_bytes: 10, rates })));
+        loads.on_heartbeat(ONE, 5, leading, &both, Instant(6));
+        loads.on_heartbeat(ONE, 5, report(2, false, true, &[(0, 12)]), &both, Instant(7));
+        loads.on_heartbeat(TWO, 5, report(1, true, true, &[(0, 11)]), &both, Instant(7));
+        let cluster = loads.snapshot();
+        for (leader, size_bytes) in [(Some(TWO), 11), (None, 12)] {
+            let partition = Partition { replicas: [ONE, TWO].into_iter().collect(), leader, ..Default::default() };
+            assert_eq!(cluster.partition((TOPIC, 0), &partition), Some(ReplicaLoad { size_bytes, rates }));
+        }
+        assert_eq!([TWO, BrokerId(9)].map(|id| cluster.last_fetch_of(id)), [Some(Instant(6)), None]);
+
+        loads.on_heartbeat(ONE, 5, report(3, false, true, &[]), &image(&[ONE]), Instant(8));
+        assert!(loads.snapshot().of(TWO).is_none() && loads.snapshot().last_fetch_of(TWO).is_none());
+    }
+}

@@ -338,7 +338,7 @@ const ENGINE: &[Family] = &[
     own(Gauge, "ottla_log_set_aside_directories", &["directory"],
         "Directories in set-aside with records that may have been acknowledged, until the operator removes them"),
     own(Gauge, "ottla_log_strays", &["directory"],
-        "Logs of partitions that are not in the metadata: kept, but not served"),
+        "Logs that the metadata does not assign to this broker: kept, but not served"),
     own(Gauge, "ottla_log_directory_full", &["directory"], "1 while the file system has no space for Produce requests"),
     own(Gauge, "ottla_disk_failing", &["directory", "problem"], "1 while the disk is slow, stuck, full or offline"),
     own(Gauge, "ottla_disk_demoted", &["directory"],

@@ -1,7 +1,7 @@
 //! Tests that a corrupt replica is deleted and recreated only if the other replicas are in sync.
 use std::sync::Arc;
 
-use env::sim::{Settings, simulate};
+use env::sim::{Settings, World, simulate};
 use metadata::configs::BrokerConfigs;
 use metadata::{Delta, Image, MetadataVersion, Partition as Assignment, Update, directory_id};
 use protocol::Uuid;
@@ -30,20 +30,26 @@ fn apply(replicas: &Replicas, image: &mut Image, directory: Uuid, isr: &[BrokerI
     replicas.apply(&Update { image: Arc::new(image.clone()), delta });
 }
 
+/// A broker whose log is damaged, the metadata of its topic, and the id of its directory.
+fn with_damaged_log(world: &World) -> (Replicas, Image, Uuid) {
+    let env = world.host("broker").env();
+    let identity = Identity { cluster_id: None, node_id: NODE.0 };
+    let directory = LogDir::open(&env, "/data".as_ref(), &identity, storage::Settings::default()).expect("empty");
+    let here = Uuid(directory.id().0);
+    let name = TopicPartition::new("letters", 0);
+    directory.create_lost_log(name, TOPIC, LogConfig::default(), None).expect("the first");
+    let directories = LogDirs::new(vec![ConfiguredDir::new("/data".into(), Some(directory))]);
+    let replicas = Replicas::new(env, NODE, ReplicationSettings::default(), directories, BrokerConfigs::default());
+    let (mut image, mut delta) = (Image::default(), Delta::default());
+    let topic = TopicRecord { name: "letters".into(), topic_id: Uuid(TOPIC.0), ..Default::default() };
+    image.apply(topic.into(), &mut delta).expect("it fits");
+    (replicas, image, here)
+}
+
 #[test]
 fn a_damaged_replica_is_recreated_if_the_others_are_in_sync() {
     simulate(Settings::seed(1), |world| async move {
-        let env = world.host("broker").env();
-        let identity = Identity { cluster_id: None, node_id: NODE.0 };
-        let directory = LogDir::open(&env, "/data".as_ref(), &identity, storage::Settings::default()).expect("empty");
-        let here = Uuid(directory.id().0);
-        let name = TopicPartition::new("letters", 0);
-        directory.create_lost_log(name, TOPIC, LogConfig::default(), None).expect("the first");
-        let directories = LogDirs::new(vec![ConfiguredDir::new("/data".into(), Some(directory))]);
-        let replicas = Replicas::new(env, NODE, ReplicationSettings::default(), directories, BrokerConfigs::default());
-        let (mut image, mut delta) = (Image::default(), Delta::default());
-        let topic = TopicRecord { name: "letters".into(), topic_id: Uuid(TOPIC.0), ..Default::default() };
-        image.apply(topic.into(), &mut delta).expect("it fits");
+        let (replicas, mut image, here) = with_damaged_log(&world);
         let assignments = replicas.placement().assignments().clone();
         let faulty = || replicas.partition("letters", 0).expect("it is here").log().faulty_ranges().len();
 
@@ -60,5 +66,27 @@ fn a_damaged_replica_is_recreated_if_the_others_are_in_sync() {
         let ends = replicas.partition("letters", 0).expect("it is here").log().ends();
         assert_eq!((ends.log_start, ends.log_end), (Offset(0), Offset(0)), "to be filled by the other");
         assert_eq!(assignments.next(10).await, [((TOPIC, 0), here)]);
+    });
+}
+
+#[test]
+fn a_damaged_leader_does_not_wait_for_a_move_that_it_blocks() {
+    simulate(Settings::seed(1), |world| async move {
+        let (replicas, mut image, here) = with_damaged_log(&world);
+        let (dead, new) = (BrokerId(3), BrokerId(4));
+        let partition = Assignment {
+            replicas: [NODE, OTHER, new, dead].into_iter().collect(),
+            directories: [here, ELSEWHERE, ELSEWHERE, ELSEWHERE].into_iter().collect(),
+            isr: [NODE, OTHER].into_iter().collect(),
+            adding: [new].into_iter().collect(),
+            removing: [dead].into_iter().collect(),
+            leader: Some(NODE),
+            ..Assignment::default()
+        };
+        let mut delta = Delta::default();
+        image.apply(partition.to_record(TOPIC, 0, MetadataVersion::NEWEST).into(), &mut delta).expect("it fits");
+        replicas.apply(&Update { image: Arc::new(image), delta });
+        replicas.give_up_damaged();
+        assert_eq!(replicas.placement().assignments().next(10).await, [((TOPIC, 0), directory_id::LOST)]);
     });
 }

@@ -6,6 +6,7 @@ mod controllers;
 mod directory_moves;
 mod follower_reads;
 mod maintenance;
+mod load_reports;
 mod replication;
 mod request_recorder;
 

@@ -1,6 +1,7 @@
 //! Tests of when a removed replica's log is deleted, and when it is kept as a stray log.
-use env::sim::{Settings, World, simulate};
+use env::sim::{Host, Settings, World, simulate};
 use metadata::{Delta, MetadataVersion, Partition as Assignment};
+use protocol::register_broker_record::RegisterBrokerRecord;
 use protocol::remove_topic_record::RemoveTopicRecord;
 use protocol::topic_record::TopicRecord;
 use record::{BatchBuilder, LeaderEpoch, Offset, Timestamp, TopicId};
@@ -8,8 +9,12 @@ use storage::{ConfiguredDir, Identity};
 
 use super::*;
 
+mod load_reports;
+mod reassigned_logs;
+
 const NODE: BrokerId = BrokerId(1);
 const OTHER: BrokerId = BrokerId(2);
+const THIRD: BrokerId = BrokerId(3);
 const TOPIC: TopicId = TopicId([7; 16]);
 
 struct Broker {
@@ -18,9 +23,17 @@ struct Broker {
     directories: [LogDir; 2],
 }
 
+fn with_broker(test: impl FnOnce(Broker) + Send + 'static) {
+    simulate(Settings::seed(1), |world| async move { test(Broker::new(&world)) });
+}
+
 impl Broker {
     fn new(world: &World) -> Self {
-        let env = world.host("broker").env();
+        Self::on(&world.host("broker"))
+    }
+
+    fn on(host: &Host) -> Self {
+        let env = host.env();
         let identity = Identity { cluster_id: None, node_id: NODE.0 };
         let open = |path: &str| LogDir::open(&env, path.as_ref(), &identity, storage::Settings::default()).unwrap();
         let directories = ["/a", "/b"].map(open);
@@ -61,6 +74,10 @@ impl Broker {
         let mut delta = Delta::default();
         self.image.apply(record.into(), &mut delta).unwrap();
         self.replicas.apply(&Update { image: Arc::new(self.image.clone()), delta });
+    }
+
+    fn register(&mut self, id: BrokerId, fenced: bool) {
+        self.apply(RegisterBrokerRecord { broker_id: id.0, fenced, ..Default::default() });
     }
 
     fn assign(&mut self, assignment: &Assignment) {

@@ -1,6 +1,11 @@
 //! Metrics of the records that brokers fetch from each other.
+use protocol::alter_partition_reassignments_request::{
+    AlterPartitionReassignmentsRequest, ReassignablePartition, ReassignableTopic,
+};
+
 use super::MonitoredBroker;
-use crate::broker::{Broker, TestDir, address_after, client, free_port, member, produce, run, server};
+use crate::broker::{Broker, Signal, TestDir, address_after, client, free_port, member, produce, run, server, until};
+use crate::raw_client::RawClient;
 
 /// A metric that only a follower has.
 pub const FETCHER_LAG: &str = "kafka_server_fetcherlagmetrics_consumerlag";
@@ -37,4 +42,36 @@ fn what_followers_fetch_is_told_from_what_consumers_fetch() {
     let followed =
         |scraped: &&super::Scraped| scraped.value(FETCHER_LAG, &[("topic", "letters"), ("partition", "0")]).is_some();
     assert_eq!(scraped.iter().filter(followed).count(), 1);
+}
+
+#[test]
+fn a_reassignment_is_counted_and_is_no_under_replication() {
+    let home = TestDir::new("reassigning");
+    let (first, second) = (free_port(), free_port());
+    let leader = start(&home, 1, first, first);
+    let bootstrap = leader.broker.address;
+    run(client(&home, bootstrap, &["topic", "create", "letters", "--replicas", "1"])).with_code(0);
+    produce(&home, bootstrap, "dear sister\n");
+    start(&home, 2, second, first).broker.stop(Signal::TERM);
+
+    let partitions = vec![ReassignablePartition { replicas: Some(vec![1, 2]), ..Default::default() }];
+    let topics = vec![ReassignableTopic { name: "letters".to_owned(), partitions, ..Default::default() }];
+    RawClient::connect(bootstrap).ask(&AlterPartitionReassignmentsRequest { topics, ..Default::default() }, 0).unwrap();
+    let value = |node: &MonitoredBroker, name: &str| node.scrape("/metrics").value(name, &[]).expect(name);
+    let reassigning = || value(&leader, "kafka_server_replicamanager_reassigningpartitions");
+    until("the move is counted", || reassigning() == 1.0);
+    assert_eq!(value(&leader, "kafka_server_replicamanager_underreplicatedpartitions"), 0.0);
+
+    let requested = |name: &str| leader.scrape("/metrics").value(name, &[("reason", "requested")]);
+    until("the controller counts the move", || requested("ottla_moves_remaining") == Some(1.0));
+
+    let follower = start(&home, 2, second, first);
+    until("the move has ended", || reassigning() == 0.0);
+    until("the controller counts its end", || {
+        (requested("ottla_moves_remaining"), requested("ottla_moves_finished_total")) == (Some(0.0), Some(1.0))
+    });
+    let bytes = |node, name: &str| value(node, &format!("kafka_server_brokertopicmetrics_{name}_total"));
+    let written = bytes(&leader, "bytesin");
+    assert!(written > 0.0);
+    assert_eq!([bytes(&leader, "reassignmentbytesout"), bytes(&follower, "reassignmentbytesin")], [written; 2]);
 }
