@@ -35,7 +35,7 @@ impl Cluster {
         }
     }
 
-    async fn move_to(&self, replicas: &[i32]) {
+    async fn reassign_to(&self, replicas: &[i32]) {
         let partitions = vec![ReassignablePartition { replicas: Some(replicas.to_vec()), ..Default::default() }];
         let topics = vec![ReassignableTopic { name: TOPIC.to_owned(), partitions, ..Default::default() }];
         let request = AlterPartitionReassignmentsRequest { topics, ..Default::default() };
@@ -54,7 +54,7 @@ fn the_controller_knows_sizes_and_client_rates_and_a_new_one_learns_them_again()
     with_nodes(3, &[], |mut cluster| async move {
         cluster.create(&[1, 2]).await;
         cluster.write_for(20).await;
-        cluster.move_to(&[1, 3]).await;
+        cluster.reassign_to(&[1, 3]).await;
         let is_known = |cluster: &Cluster| {
             let loads = [1, 2, 3].map(|id| cluster.load_of(id));
             loads.iter().all(|load| load.is_complete && load.directories.len() == 1)
@@ -90,7 +90,7 @@ fn a_broker_that_returns_keeps_its_old_log_until_the_isr_is_full() {
         cluster.create(&[1, 2]).await;
         cluster.write_for(2).await;
         cluster.kill(2).await;
-        cluster.move_to(&[1, 3]).await;
+        cluster.reassign_to(&[1, 3]).await;
         cluster.stop(3).await;
         cluster.start([2]).await.expect("it starts");
         cluster.world.sleep(seconds(30.0)).await;

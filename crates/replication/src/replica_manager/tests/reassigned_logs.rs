@@ -23,7 +23,7 @@ impl Broker {
     /// Starts on the logs that are there. Whether a log is a stray is in memory only, so this forgets it.
     fn start_with(&mut self, assignment: &Assignment, has_replaced_metadata: bool) {
         for directory in &self.directories {
-            directory.strays().iter().for_each(|log| drop(directory.restore_stray(log)));
+            directory.strays().iter().for_each(|log| _ = directory.restore_stray(log));
         }
         let (env, all) = (self.replicas.env.clone(), self.replicas.directories().clone());
         self.replicas = Replicas::new(env, NODE, ReplicationSettings::default(), all, BrokerConfigs::default());
