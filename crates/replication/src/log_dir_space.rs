@@ -43,15 +43,19 @@ impl Placement {
     pub(crate) fn with_most_free_bytes(&self, incoming: &[Arc<Partition>]) -> Option<LogDir> {
         let needs = |partition: &Arc<Partition>| Some((partition.directory().space()?, bytes_to_copy(partition)));
         let needs: Vec<(Space, Option<u64>)> = incoming.iter().filter_map(needs).collect();
-        let free_later = |space: Space| {
+        let free_later = |space: Space, assumes_sizes: bool| {
             let here = needs.iter().filter(|(of, _)| of.file_system_id == space.file_system_id);
             here.fold(free_bytes(space), |free, (_, bytes)| {
-                free.saturating_sub(bytes.unwrap_or(free / UNKNOWN_SIZE_DIVISOR))
+                free.saturating_sub(bytes.unwrap_or(if assumes_sizes { free / UNKNOWN_SIZE_DIVISOR } else { 0 }))
             })
         };
         let usable = self.directories().online().filter(|directory| self.takes_replicas(directory));
         let usable: Vec<(&LogDir, Space)> = usable.filter_map(|it| Some((it, it.space()?))).collect();
-        let (_, best) = usable.iter().max_by_key(|(_, space)| free_later(*space))?;
+        let (_, emptiest) = usable.iter().max_by_key(|(_, space)| free_later(*space, false))?;
+        // The planner has checked the room only there, so a guess may choose another only if that is at most half full.
+        let has_room = |space: &Space| space == emptiest || space.used_bytes <= free_later(*space, false);
+        let best =
+            usable.iter().map(|(_, space)| *space).filter(has_room).max_by_key(|space| free_later(*space, true))?;
         let sharing = usable.iter().filter(|(_, space)| space.file_system_id == best.file_system_id);
         sharing.map(|(directory, _)| *directory).min_by_key(|directory| directory.logs_count()).cloned()
     }

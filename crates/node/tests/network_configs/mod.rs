@@ -5,8 +5,8 @@ mod cluster;
 mod controllers;
 mod directory_moves;
 mod follower_reads;
-mod maintenance;
 mod load_reports;
+mod maintenance;
 mod replication;
 mod request_recorder;
 

@@ -123,13 +123,14 @@ fn incoming_replicas_go_where_most_is_free_and_new_partitions_where_the_fewest_a
     for (b_free_gib, is_a_cordoned, is_incoming, expected) in [
         (20, false, true, "/a/a/a/a"),
         (95, false, true, "/a/b/a/b"),
+        (89, false, true, "/a/a/a/a"),
         (20, true, true, "/b/b/b/b"),
         (20, false, false, "/a/b/a/b"),
     ] {
         simulate(Settings::seed(1), move |world| async move {
             let host = world.host("broker");
             host.disk().mount("/a", 100 * GIB, 0);
-            host.disk().mount("/b", 200 * GIB, (200 - b_free_gib) * GIB);
+            host.disk().mount("/b", 180 * GIB, (180 - b_free_gib) * GIB);
             let mut broker = Broker::on(&host);
             broker.replicas.placement().cordon(is_a_cordoned.then(|| "/a".into()).into_iter().collect());
             world.sleep(Duration::from_secs(1)).await;
@@ -137,7 +138,7 @@ fn incoming_replicas_go_where_most_is_free_and_new_partitions_where_the_fewest_a
             assert_eq!((0..4).map(|index| broker.directory_of(index)).collect::<String>(), expected);
             let [a, b] = broker.report().directories[..] else { panic!("there are two directories") };
             assert_eq!((a.takes_replicas, a.file_system, b.file_system), (!is_a_cordoned, 0, 1));
-            assert_eq!((b.used_bytes / GIB, b.used_bytes + b.free_bytes), (200 - b_free_gib, 200 * GIB));
+            assert_eq!((b.used_bytes / GIB, b.used_bytes + b.free_bytes), (180 - b_free_gib, 180 * GIB));
         });
     }
 }
