@@ -9,6 +9,9 @@ use super::obstacles::Obstacle;
 use super::placement::Racks;
 use crate::plan::Reason;
 
+/// Relief that cannot bring a directory below the limit is worthwhile only if it frees this much of it.
+const WORTHWHILE_PERCENT: u64 = 5;
+
 pub fn relieve(draft: &mut Draft) {
     let mut full: BTreeMap<(usize, usize), Vec<usize>> = BTreeMap::new();
     for (broker, state) in draft.brokers.iter().enumerate().filter(|(_, broker)| broker.is_up && !broker.is_draining) {
@@ -45,6 +48,15 @@ fn is_too_full(draft: &Draft, broker: usize, directory: usize) -> bool {
 fn relieve_directory(draft: &mut Draft, broker: usize, directory: usize, mut partitions: Vec<usize>) {
     let size = |draft: &Draft, index: usize| draft.partitions[index].model.size_bytes;
     partitions.sort_by_key(|&index| Reverse(size(draft, index)));
+    let space = draft.brokers[broker].space.directories[directory];
+    let replica_bytes = partitions.iter().fold(0u64, |sum, &index| sum.saturating_add(size(draft, index)));
+    // If other files fill the disk, emptying the broker would be in vain.
+    let (limit, aim) = (draft.goals.disk_percent_max, draft.percent_max(Reason::RelieveDisk));
+    let aim = if replica_bytes < space.bytes_above(aim) { limit } else { aim };
+    if replica_bytes < space.bytes_above(limit).min(space.capacity() / 100 * WORTHWHILE_PERCENT) {
+        partitions.clear();
+    }
+
     let mut obstacles: BTreeMap<Obstacle, u64> = BTreeMap::new();
     let mut must_wait = false;
     let mut try_move = |draft: &mut Draft, index: usize| {
@@ -64,7 +76,7 @@ fn relieve_directory(draft: &mut Draft, broker: usize, directory: usize, mut par
     let mut too_large = Vec::new();
     for index in partitions {
         let space = &draft.brokers[broker].space.directories[directory];
-        if size(draft, index) <= space.bytes_above(draft.percent_max(Reason::RelieveDisk)) {
+        if size(draft, index) <= space.bytes_above(aim) {
             try_move(draft, index);
         } else {
             too_large.push(index);

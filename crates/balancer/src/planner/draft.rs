@@ -69,7 +69,10 @@ pub struct PartitionState<'a> {
     /// The most urgent reason for which this plan moves the partition.
     pub reason: Option<Reason>,
     pub is_reassigning: bool,
-    pub has_new_replica: bool,
+    /// How many times this plan has replaced one of its replicas.
+    pub replacements: u16,
+    /// The replicas after the next round, if `replicas` also has changes that must wait for a later one.
+    next_round: Option<Box<[Slot]>>,
     /// Whether it has a leader, and all replicas are in sync or about to be.
     pub is_healthy: bool,
 }
@@ -193,12 +196,20 @@ impl<'a> Draft<'a> {
     /// Whether the partition can get a new replica only after an earlier move has ended.
     pub fn is_busy(&self, partition: usize) -> bool {
         let partition = &self.partitions[partition];
-        self.horizon == Horizon::NextRound && (partition.is_reassigning || partition.has_new_replica)
+        self.horizon == Horizon::NextRound && (partition.is_reassigning || partition.replacements > 0)
     }
 
     /// Puts a replica on `to` in place of the one at `position`.
+    ///
+    /// If the partition is busy, the move counts for the loads but is left out of the plan. So balancing can wait for
+    /// the right partition, and does not move a worse one that it would have to move back.
     pub fn replace(&mut self, index: usize, position: usize, to: usize, reason: Reason) {
-        self.note_move(index, reason);
+        if self.is_busy(index) {
+            let partition = &mut self.partitions[index];
+            partition.next_round.get_or_insert_with(|| partition.replicas.as_slice().into());
+        } else {
+            self.note_move(index, reason);
+        }
         let old = self.partitions[index].replicas[position];
         let from = old.broker();
         for broker in [from, to] {
@@ -214,7 +225,7 @@ impl<'a> Draft<'a> {
         }
         let directory = directory.map(|index| index as u16);
         partition.replicas[position] = Slot { broker: to as u32, directory, is_lost: false, is_planned: true };
-        partition.has_new_replica = true;
+        partition.replacements = partition.replacements.saturating_add(1);
 
         for (load, amount) in self.replica_loads.iter_mut().zip(partition.replica_amounts()) {
             load.transfer(from, to, amount);
@@ -259,7 +270,8 @@ impl<'a> Draft<'a> {
         let planned = self.moved.iter().filter_map(|&index| {
             let partition = &self.partitions[index];
             let old_replicas: Vec<i32> = staying(partition.model).map(|replica| replica.broker).collect();
-            let new_replicas: Vec<i32> = partition.replicas.iter().map(|slot| self.brokers[slot.broker()].id).collect();
+            let slots = partition.next_round.as_deref().unwrap_or(&partition.replicas);
+            let new_replicas: Vec<i32> = slots.iter().map(|slot| self.brokers[slot.broker()].id).collect();
             let added = new_replicas.iter().filter(|id| !old_replicas.contains(id)).count() as u64;
             (old_replicas != new_replicas).then_some(Move {
                 topic: self.model.topics[partition.model.topic].name.clone(),
@@ -319,7 +331,8 @@ fn partition_states<'a>(model: &'a ClusterModel, brokers: &mut Vec<BrokerState>)
             replicas: SmallVec::new(),
             reason: None,
             is_reassigning: false,
-            has_new_replica: false,
+            replacements: 0,
+            next_round: None,
             is_healthy: model.leader.is_some(),
         };
         for replica in &model.replicas {

@@ -1,26 +1,42 @@
 //! Evens out the preferred leaders and their traffic. Only the order of replicas changes, so nothing is copied.
 
 use super::draft::{Draft, Horizon};
+use super::load::Load;
 use super::placement::scattered;
 use crate::plan::Reason;
 use crate::planted_bugs::{Mutant, has};
 
+/// A plan passes over the partitions at most so many times for each kind of donor.
+const PASSES_MAX: usize = 4;
+
+/// Brokers with the most to spare give first, since an old broker gets back only what a new one has too much.
+#[derive(Clone, Copy)]
+enum Donor {
+    StaysAtMean,
+    AboveMean,
+    Any,
+}
+
 pub fn balance(draft: &mut Draft) {
     // A change of a partition that moves anyway disturbs no further clients.
     for turn in 0..draft.moved.len() {
-        improve(draft, draft.moved[turn]);
+        improve(draft, draft.moved[turn], Donor::StaysAtMean);
     }
-    while !draft.must_stop() && is_uneven(draft) {
-        let mut has_changed = false;
-        for index in scattered(draft.partitions.len(), 0) {
-            if draft.must_stop() {
+    for donor in [Donor::StaysAtMean, Donor::AboveMean, Donor::Any] {
+        for _ in 0..PASSES_MAX {
+            if !is_uneven(draft) {
                 return;
             }
-            draft.spend_step();
-            has_changed |= improve(draft, index);
-        }
-        if !has_changed {
-            return;
+            let mut has_changed = false;
+            for index in scattered(draft.partitions.len(), 0) {
+                if draft.is_full() {
+                    return;
+                }
+                has_changed |= improve(draft, index, donor);
+            }
+            if !has_changed {
+                break;
+            }
         }
     }
 }
@@ -30,7 +46,7 @@ fn is_uneven(draft: &Draft) -> bool {
 }
 
 /// Gives the partition a better preferred leader, if it has one.
-fn improve(draft: &mut Draft, index: usize) -> bool {
+fn improve(draft: &mut Draft, index: usize, donor: Donor) -> bool {
     let partition = &draft.partitions[index];
     let Some(first) = partition.replicas.first() else { return false };
     let from = first.broker();
@@ -40,14 +56,23 @@ fn improve(draft: &mut Draft, index: usize) -> bool {
     {
         return false;
     }
-    // A replica that this plan has added need not keep the leadership that it has inherited.
-    let may_lead = |to: usize| draft.is_receiver(to) || first.is_planned && draft.brokers[to].is_target;
+    // Leaderships come with moved replicas, so a broker may have inherited too many, and may then pass some on.
+    let has_surplus = |load: &Load| load.scale.is_above(load.level(from));
+    let passes_on = first.is_planned || draft.brokers[from].is_new && draft.leader_loads.iter().any(has_surplus);
+    let may_lead = |to: usize| draft.is_receiver(to) || passes_on && draft.brokers[to].is_target;
     let is_called_for = |to: usize| {
-        draft.leader_loads.iter().zip(partition.leader_amounts()).any(|(load, amount)| load.calls_for(from, to, amount))
+        draft.leader_loads.iter().zip(partition.leader_amounts()).any(|(load, amount)| {
+            let may_give = match donor {
+                Donor::StaysAtMean => load.can_spare(from, amount) && !load.can_spare(to, 0),
+                Donor::AboveMean => load.is_above_mean(from),
+                Donor::Any => true,
+            };
+            may_give && load.calls_for(from, to, amount)
+        })
     };
     let candidates = (partition.replicas.iter().map(|slot| slot.broker()).enumerate().skip(1))
         .filter(|&(_, to)| may_lead(to) && is_called_for(to))
-        .filter(|&(_, to)| first.is_planned || !draft.is_cooling_down(index, from, to))
+        .filter(|&(_, to)| passes_on || !draft.is_cooling_down(index, from, to))
         .map(|(position, to)| (draft.leader_gain(index, from, to), position));
     match candidates.max() {
         Some((gain, position))

@@ -65,12 +65,12 @@ impl Scale {
             || has(Mutant::NoHysteresis) && from > to
     }
 
-    /// Whether moving `amount` narrows a gap without reversing it. So gaps below one partition are left alone, and a
-    /// huge partition does not move for a small gain.
+    /// Whether moving `amount` narrows a gap, and reverses at most a third of it. So gaps below one partition are left
+    /// alone, and a huge partition does not move for a small gain.
     pub fn calls_for(&self, from: Holding, to: Holding, amount: u64) -> bool {
-        amount > 0
-            && self.is_gap(self.level(from), self.level(to))
-            && (self.level(from.minus(amount)) >= self.level(to.plus(amount)) || has(Mutant::NoHysteresis))
+        let (high, low) = (self.level(from), self.level(to));
+        let reversed = || self.level(to.plus(amount)).saturating_sub(self.level(from.minus(amount)));
+        amount > 0 && self.is_gap(high, low) && (reversed() <= (high - low) / 3 || has(Mutant::NoHysteresis))
     }
 
     /// By how much the score falls if `amount` moves.
@@ -125,6 +125,15 @@ impl Load {
     /// Whether `amount` more would put the broker too far above the mean.
     pub fn would_overload(&self, broker: usize, amount: u64) -> bool {
         amount > 0 && self.scale.is_above(self.scale.level(self.holdings[broker].plus(amount)))
+    }
+
+    /// Whether the broker has at least the mean even without `amount`.
+    pub fn can_spare(&self, broker: usize, amount: u64) -> bool {
+        self.scale.level(self.holdings[broker].minus(amount)) >= self.scale.mean_level
+    }
+
+    pub fn is_above_mean(&self, broker: usize) -> bool {
+        self.level(broker) > self.scale.mean_level + 1 // Both are rounded.
     }
 
     pub fn transfer(&mut self, from: usize, to: usize, amount: u64) {

@@ -106,8 +106,8 @@ fn explain(draft: &Draft, reason: Reason, broker: usize, obstacle: Obstacle) -> 
         ),
         Obstacle::Cancelled => (
             Cause::Cancelled,
-            "a partition is left alone for an hour after its move was cancelled. Wait, or move it with `ottla \
-             partition move`."
+            "a partition is left alone for an hour after its move was cancelled. Wait, run the command again, or \
+             use `ottla broker remove` for a dead broker."
                 .into(),
         ),
         Obstacle::Pinned => (

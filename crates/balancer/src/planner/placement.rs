@@ -52,21 +52,25 @@ impl Draft<'_> {
         if partition.position(to).is_some() {
             return Some(Obstacle::TooFewBrokers);
         }
+        if !self.fits_racks(index, position, to, racks) {
+            return Some(Obstacle::TooFewRacks);
+        }
+        partition.model.excluded_targets.contains(&self.brokers[to].id).then_some(Obstacle::FailedTargets)
+    }
+
+    pub fn fits_racks(&self, index: usize, position: usize, to: usize, racks: Racks) -> bool {
+        let partition = &self.partitions[index];
         let adds_rack = |broker: usize| {
             let rack = self.rack(broker);
             let mut others = partition.replicas.iter().enumerate().filter(|&(other, _)| other != position);
             rack.is_some() && others.all(|(_, slot)| self.rack(slot.broker()) != rack)
         };
         let from = partition.replicas[position].broker();
-        let fits = match racks {
+        match racks {
             Racks::Any => true,
             Racks::Keep => adds_rack(to) || !adds_rack(from),
             Racks::Add => adds_rack(to) && !adds_rack(from),
-        };
-        if !fits {
-            return Some(Obstacle::TooFewRacks);
         }
-        partition.model.excluded_targets.contains(&self.brokers[to].id).then_some(Obstacle::FailedTargets)
     }
 
     pub fn lack_of_space(&self, partition: usize, to: usize, reason: Reason) -> Option<Obstacle> {

@@ -1,0 +1,112 @@
+//! Space at the targets, and relief of full directories.
+
+use balancer::cluster_model::{Mobility, Reassignment};
+use balancer::plan::{Cause, Plan, Reason};
+
+use crate::cluster::{Cluster, GIB, MIB, bytes_of, directory};
+
+/// Broker 1 is drained, and broker 2 has directories of 100 GiB with so many GiB used.
+fn draining_into(used: &[u64]) -> Cluster {
+    let mut cluster = Cluster::of(2);
+    cluster.broker(2).directories = used.iter().map(|&used| directory(used * GIB, 100 * GIB)).collect();
+    cluster.drain(1);
+    cluster
+}
+
+fn outcome(plan: Plan) -> (usize, Vec<Cause>) {
+    (plan.moves.len(), plan.blocked.iter().map(|blocked| blocked.cause).collect())
+}
+
+#[test]
+fn a_drain_fills_a_directory_to_80_percent_and_healing_to_90() {
+    let mut cluster = Cluster::of(3);
+    cluster.broker(2).directories = vec![directory(70 * GIB, 100 * GIB)];
+    (0..5).for_each(|_| _ = cluster.add_partition("orders", &[1, 3], 5 * GIB));
+    cluster.drain(1);
+    assert_eq!(outcome(cluster.plan()), (2, vec![Cause::NoSpace]));
+    cluster.lose(1);
+    cluster.goals.relieve_disks = false;
+    assert_eq!(outcome(cluster.plan()), (4, vec![Cause::NoSpace]));
+}
+
+#[test]
+fn a_replica_needs_its_space_in_one_directory() {
+    let mut cluster = draining_into(&[60, 60]);
+    cluster.add_partition("orders", &[1], 30 * GIB);
+    assert_eq!(outcome(cluster.plan()), (0, vec![Cause::NoSpace]));
+}
+
+#[test]
+fn replicas_that_need_two_directories_move_in_two_rounds() {
+    let mut cluster = draining_into(&[40, 41]);
+    cluster.add_topic("orders", 2, 1, &[1], 30 * GIB);
+    assert_eq!(outcome(cluster.plan()), (1, vec![]));
+    assert_eq!(outcome(cluster.preview()), (2, vec![]));
+    assert_eq!(cluster.settle().len(), 2);
+}
+
+#[test]
+fn what_is_written_during_the_copy_needs_space_too() {
+    let mut cluster = draining_into(&[60]);
+    cluster.add_partition("orders", &[1], 16 * GIB);
+    assert_eq!(outcome(cluster.plan()), (1, vec![]));
+    cluster.model.partitions[0].write_rate = 8 * MIB;
+    assert_eq!(outcome(cluster.plan()), (0, vec![Cause::NoSpace]));
+}
+
+#[test]
+fn a_move_under_way_reserves_what_it_has_not_yet_copied() {
+    let mut cluster = draining_into(&[50]);
+    cluster.add_topic("orders", 2, 1, &[1], 20 * GIB);
+    let partition = cluster.begin(&cluster.plan().moves[0]);
+    assert_eq!(outcome(cluster.plan()), (0, vec![Cause::NoSpace]));
+    let copied = Reassignment::Adding { copied_bytes: 15 * GIB };
+    cluster.model.partitions[partition].replicas[0].reassignment = Some(copied);
+    assert_eq!(outcome(cluster.plan()), (1, vec![]));
+}
+
+/// Broker 1 has 88 of 100 GiB in replicas of 2 GiB.
+fn with_full_disk() -> Cluster {
+    let mut cluster = Cluster::of(3);
+    cluster.broker(1).directories = vec![directory(0, 100 * GIB)];
+    cluster.add_topic("orders", 44, 1, &[1], 2 * GIB);
+    cluster
+}
+
+#[test]
+fn a_directory_above_85_percent_is_relieved_to_80() {
+    let mut cluster = with_full_disk();
+    let plan = cluster.plan();
+    assert!(plan.moves.iter().all(|planned| planned.reason == Reason::RelieveDisk));
+    assert_eq!(bytes_of(&plan.moves), 8 * GIB);
+    plan.moves.iter().for_each(|planned| _ = cluster.begin(planned));
+    assert_eq!(cluster.plan(), Plan::default());
+}
+
+#[test]
+fn relief_can_be_switched_off_and_respects_pins() {
+    let mut cluster = with_full_disk();
+    cluster.model.partitions.iter_mut().for_each(|partition| partition.mobility = Mobility::Pinned);
+    assert_eq!(outcome(cluster.plan()), (0, vec![Cause::Pinned]));
+    cluster.goals.relieve_disks = false;
+    assert_eq!(cluster.plan(), Plan::default());
+}
+
+#[test]
+fn a_broker_is_not_emptied_because_other_files_fill_its_disk() {
+    let mut cluster = Cluster::of(2);
+    cluster.broker(1).directories = vec![directory(900 * GIB, 1000 * GIB)];
+    cluster.add_topic("orders", 10, 1, &[1], GIB);
+    let plan = cluster.plan();
+    assert!(plan.blocked[0].message.contains("other files"), "{plan:?}");
+    assert!(plan.moves.is_empty());
+}
+
+#[test]
+fn nothing_moves_between_brokers_on_one_full_file_system() {
+    let mut cluster = with_full_disk();
+    cluster.model.brokers.iter_mut().for_each(|broker| broker.directories = vec![directory(88 * GIB, 100 * GIB)]);
+    assert_eq!(outcome(cluster.plan()), (0, vec![Cause::NoSpace; 3]));
+    cluster.goals.disk_percent_max = 100;
+    assert_eq!(cluster.plan(), Plan::default());
+}
