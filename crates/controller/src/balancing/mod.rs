@@ -16,6 +16,8 @@ mod scheduler;
 mod settings;
 mod status;
 mod stored_state;
+#[cfg(test)]
+mod tests;
 mod throttles;
 
 use balancer::cluster_model::ClusterModel;

@@ -1,0 +1,7 @@
+//! Tests of the rules of healing, draining and balancing, on a test controller whose brokers are played by the test.
+
+mod balance;
+mod drain;
+mod healing;
+mod supervision;
+mod test_cluster;
