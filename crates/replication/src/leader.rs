@@ -27,8 +27,9 @@ pub struct Leader {
     epoch_start: Offset,
     /// `min.insync.replicas`
     in_sync_min: usize,
-    /// All assigned replicas. Their number caps `min.insync.replicas` (Kafka's `effectiveMinIsr`).
     replicas: Replicas,
+    /// The number of replicas that caps `min.insync.replicas` (Kafka's `effectiveMinIsr`).
+    replication_factor: usize,
     /// The ISR according to the metadata. It always includes this node.
     isr: Replicas,
     partition_epoch: i32,
@@ -153,6 +154,7 @@ impl Leader {
             epoch_start,
             in_sync_min: 1,
             replicas: Replicas::new(),
+            replication_factor: 0,
             isr: Replicas::new(),
             partition_epoch: i32::MIN,
             pending: None,
@@ -185,6 +187,7 @@ impl Leader {
         let before = std::mem::replace(&mut self.isr, assignment.isr.clone());
         self.back_off(|id| before.contains(&id) && !assignment.isr.contains(&id));
         self.replicas = assignment.replicas.clone();
+        self.replication_factor = replication_factor(assignment);
         let node = self.node;
         self.followers.retain(|follower| assignment.replicas.contains(&follower.id));
         for &id in assignment.replicas.iter().filter(|id| **id != node) {
@@ -359,7 +362,7 @@ impl Leader {
     }
 
     pub fn in_sync_min(&self) -> usize {
-        self.in_sync_min.min(self.replicas.len())
+        self.in_sync_min.min(self.replication_factor)
     }
 
     /// Checks the request's current leader epoch, if it has one (`Partition.checkCurrentLeaderEpoch`).
@@ -423,6 +426,15 @@ impl Leader {
             least
         })
     }
+}
+
+/// Counts the replicas, without the one that replaces another and is still copying. Kafka counts that one too, so the
+/// move of a partition with fewer replicas than `min.insync.replicas` stops its writes. The controller's ELR stays
+/// right: the lower cap needs all old replicas in the ISR, and the new one outside the ELR, so the ELR is empty.
+fn replication_factor(assignment: &metadata::Partition) -> usize {
+    let is_copying = |new: &BrokerId| !assignment.isr.contains(new) && !assignment.elr.contains(new);
+    let is_replacing = matches!((&assignment.adding[..], &assignment.removing[..]), ([new], [_]) if is_copying(new));
+    assignment.replicas.len().saturating_sub(usize::from(is_replacing))
 }
 
 #[cfg(test)]

@@ -104,6 +104,19 @@ fn high_watermark_stops_below_min_isr_and_advances_when_a_follower_is_back() {
 }
 
 #[test]
+fn a_move_does_not_stop_the_writes_of_a_partition_with_fewer_replicas_than_min_isr() {
+    let one = |broker| Replicas::from_slice(&[broker]);
+    let replicas = Replicas::from_slice(&[FIRST, LEADER]);
+    let moving = Partition { replicas, adding: one(FIRST), removing: one(LEADER), ..assignment(&[LEADER], 1) };
+    let mut leader = leader(&[LEADER]);
+    leader.assign(&moving);
+    assert_eq!(leader.local_advanced(Offset(20)), Some(Offset(20)));
+    // A replica in the ELR must have every acknowledged record.
+    leader.assign(&Partition { elr: one(FIRST), partition_epoch: 2, ..moving });
+    assert_eq!(leader.local_advanced(Offset(30)), None);
+}
+
+#[test]
 fn a_newcomer_counts_from_the_moment_in_which_it_is_proposed_and_a_leaver_until_it_has_left() {
     let mut leader = leader(&[LEADER, FIRST]);
     leader.local_advanced(Offset(20));
