@@ -24,6 +24,8 @@ pub struct Agenda {
     pub queue: Vec<Move>,
     /// Whether the queue lacks moves that must wait for newer reports.
     pub is_partial: bool,
+    /// Whether a move has left the queue because the job has too few bytes left.
+    pub is_over_budget: bool,
     /// All that is left to start, including the second and third moves of a partition.
     pub remaining: RemainingMoves,
     pub blocked: Vec<Blocked>,
@@ -60,7 +62,15 @@ impl Agenda {
             remaining.add(planned.reason, owned_move(planned).adding().len().max(1) as u64, planned.bytes);
         }
         let is_partial = queue.len() < planned_count;
-        Self { intent, queue, is_partial, remaining, blocked: whole.blocked, warnings: whole.warnings }
+        Self {
+            intent,
+            queue,
+            is_partial,
+            is_over_budget: false,
+            remaining,
+            blocked: whole.blocked,
+            warnings: whole.warnings,
+        }
     }
 }
 

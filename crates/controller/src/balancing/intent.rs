@@ -95,14 +95,15 @@ impl<'a> Assessor<'a> {
             let drain = self.state.image.operations.drain_of(location.broker);
             let hold = match drain {
                 Some(Drain::Remove) if self.command_hold(&[]).is_none() => None,
-                // The drain moves these replicas, and says why if it cannot.
-                Some(_) => continue,
-                None => self.healing_hold(*location),
+                _ => self.healing_hold(*location),
             };
             let Some(hold) = hold else {
                 self.intent.lost.insert(*location, HealScope::All);
                 continue;
             };
+            if drain.is_some() {
+                continue; // The drain moves these replicas, and says why if it cannot.
+            }
             if hold.0 == Cause::LargeOutage {
                 self.intent.lost.insert(*location, HealScope::BelowMinIsr);
             }
@@ -302,7 +303,7 @@ impl<'a> Assessor<'a> {
         if brokers.len() < 2 {
             return;
         }
-        let limit = self.settings.disk_percent_max;
+        let (limit, mut hold) = (self.settings.disk_percent_max, None);
         for broker in brokers.unfenced() {
             let Some(percent) = disk_percent(self.loads, broker.id).filter(|percent| *percent > limit) else {
                 continue;
@@ -311,7 +312,8 @@ impl<'a> Assessor<'a> {
                 let why = "Moving replicas away has freed no space on it. Look for other files on its file system.";
                 self.state.balancing.history.is_relief_futile(broker.id).then(|| (Cause::NoSpace, why.to_owned()))
             };
-            match self.automatic_hold().filter(|_| !self.intent.runs_job).or_else(futile) {
+            let hold = hold.get_or_insert_with(|| self.automatic_hold().filter(|_| !self.intent.runs_job));
+            match hold.clone().or_else(futile) {
                 None => self.intent.relieves_disks = true,
                 Some(hold) => {
                     let what =

@@ -83,7 +83,8 @@ impl Round<'_> {
         if !is_done || balancing.counts.has_lagging && awaits_isr() {
             return;
         }
-        let end = if self.events.is_over_budget { BalanceEnd::BytesExhausted } else { BalanceEnd::Balanced };
+        let is_over_budget = self.events.is_over_budget || balancing.agenda.is_over_budget;
+        let end = if is_over_budget { BalanceEnd::BytesExhausted } else { BalanceEnd::Balanced };
         if intent.runs_job {
             BalanceJob::end(&mut self.draft, end);
         }

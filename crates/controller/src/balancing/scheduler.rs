@@ -207,6 +207,7 @@ pub fn conclude_round(state: &mut ControllerState, events: Option<RoundEvents>) 
 
 fn note_events(state: &mut ControllerState, events: RoundEvents) {
     let (now, balancing) = (state.now, &mut state.balancing);
+    balancing.agenda.is_over_budget |= events.is_over_budget;
     let mut places = 0..;
     balancing
         .agenda

@@ -3,9 +3,12 @@
 use balancer::admin_messages::{BalanceEnd, Operation};
 use balancer::plan::{Cause, Reason};
 use metadata::{Drain, MaintenanceLease, OperationState, Resource};
+use protocol::ErrorCode;
+use protocol::alter_configs_request::{AlterConfigsRequest, AlterConfigsResource, AlterableConfig};
 use record::BrokerId;
 
 use super::test_cluster::{GIB, TestCluster, drain, on_three_brokers};
+use crate::configs::{RequestOrigin, alter_legacy};
 
 const BALANCE: Operation = Operation::Balance { bytes_max: None };
 
@@ -151,4 +154,19 @@ fn the_job_pauses_during_maintenance() {
     cluster.write(MaintenanceLease::record(None));
     cluster.pass(60);
     assert_eq!(cluster.replica_counts(), [9; 4]);
+}
+
+#[test]
+fn the_configs_cannot_be_set_for_one_broker() {
+    let configs =
+        vec![AlterableConfig { name: "ottla.heal.after.ms".into(), value: Some("1".into()), ..Default::default() }];
+    let resource = AlterConfigsResource {
+        resource_type: Resource::BROKER_TYPE,
+        resource_name: "1".into(),
+        configs,
+        ..Default::default()
+    };
+    let request = AlterConfigsRequest { resources: vec![resource], ..Default::default() };
+    let response = alter_legacy(&uneven().world.state, &request, RequestOrigin::Broker).response;
+    assert_eq!(response.responses[0].error_code, ErrorCode::InvalidConfig.code());
 }

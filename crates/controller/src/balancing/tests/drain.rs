@@ -109,3 +109,14 @@ fn a_draining_broker_does_not_get_its_leaderships_back() {
     cluster.world.execute(partitions::elect_preferred(&cluster.world.state));
     assert_eq!((cluster.leader(0), cluster.partition(0).isr.len()), (2, 3));
 }
+
+#[test]
+fn a_broker_that_dies_during_a_blocked_drain_is_healed() {
+    let mut cluster = TestCluster::in_racks(&["a", "b", "c", "c"].map(Some), &[&[1, 2, 3]]);
+    cluster.run(&Operation::Drain { brokers: vec![1], remove: false, force: true });
+    cluster.kill(1);
+    cluster.pass(890);
+    assert_eq!(cluster.started, 0, "a drain gives up no rack");
+    cluster.pass(30);
+    assert_eq!(cluster.replicas(0), [4, 2, 3]);
+}
