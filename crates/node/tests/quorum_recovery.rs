@@ -43,6 +43,8 @@ async fn is_recovered(home: &BrokerHost) -> bool {
     ];
     let ahead = numbers.map(|number| number >= 1_000_000);
     assert!(ahead == [ahead[0]; 5], "{numbers:?}");
+    let heal_after = image.configs.value(&metadata::Resource::BrokerDefault, "ottla.heal.after.ms");
+    assert_eq!(heal_after, ahead[0].then_some("-1"));
     let records = home.connect().await.fetch(TOPIC, 0, 0).await.expect("the partition has a leader");
     assert_eq!(records, [(0, "hello".to_owned())]);
     node.stop().await;

@@ -85,7 +85,9 @@ const NEXT_STEPS: &str = "\
 2. Start this node and all others. Controllers with empty disks become voters again if controller.quorum.voters
    lists them or they have controller.quorum.auto.join.enable=true; otherwise use `ottla cluster voter add`.
 3. A partition gets the replica with the best log as its leader once all of its replicas run, also with empty disks.
-   If a broker stays away, `ottla partition elect --all --unclean` elects the best log among those that run.";
+   If a broker stays away, `ottla partition elect --all --unclean` elects the best log among those that run.
+4. Drains and balancing have ended, and healing is off. Once all brokers are back, delete or set ottla.heal.after.ms and
+   ottla.balance.after.ms, which are now -1 in the default configuration of all brokers.";
 
 fn describe(found: &Recovery, now_ms: i64) -> String {
     let Recovery { cluster_id, last, topics, partitions, .. } = found;

@@ -79,6 +79,11 @@ impl Cluster {
         self.running.remove(&id);
     }
 
+    /// Lets other files take this share of a node's disk.
+    pub fn fill_disk(&self, id: i32, percent: u64) {
+        self.machines[&id].disk().mount("/", 100 << 30, percent << 30);
+    }
+
     /// Drops all packets between two nodes.
     pub fn disconnect(&self, one: i32, other: i32) {
         self.world.partition(&self.machines[&one], &self.machines[&other]);

@@ -1,5 +1,6 @@
 //! Tests the effect of each config of connections, quotas, replication and controllers, on simulated nodes. Each test
 //! observes the value that it has configured, which is far enough from the default to tell the two apart.
+mod balancing;
 mod clients;
 mod cluster;
 mod controllers;
