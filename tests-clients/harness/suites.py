@@ -846,6 +846,7 @@ SUITES += [
     Operations("keys_without_effect", "replication throttles and other keys without effect are validated, described and warned about"),
     Operations("peers", "wrong ports, certificates, passwords and ACLs between nodes; slow DNS, dropped connections, older versions"),
     Guides("guides", "docs/cluster.md and docs/security.md word for word, on hosts in namespaces of their own"),
+    Operations("scaling", "three brokers become five, one dies, and three remain; a rolling restart by three scripts at once"),
     Operations("set_aside", "records that a replica must keep when its leader lacks them; topics deleted while a broker is away"),
     Upgrade("upgrade", "a cluster of an earlier release is upgraded node by node, and all at once, under producers, a group and transactions"),
 ]

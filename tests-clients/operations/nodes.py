@@ -279,7 +279,8 @@ class Cluster:
         """
         def is_healthy():
             health = self.health()
-            return health.get("healthy") or [key for key, value in health.items() if value] == ["brokers_with_records_set_aside"]
+            problems = [key for key, value in health.items() if value and key != "moves"]
+            return health.get("healthy") or problems == ["brokers_with_records_set_aside"]
 
         for node in self.running():
             node.wait_until_ready(seconds=seconds)

@@ -7,7 +7,7 @@ import os
 import signal
 import sys
 
-from nodes import expect, expect_equal, run
+from nodes import expect, expect_equal, run, wait_until
 from workload import KEYS, PARTITIONS, TOPICS, Clients
 
 OLD = os.environ.get("OTTLA_OLD") or sys.exit("set OTTLA_OLD to the path of the earlier release's binary")
@@ -99,10 +99,44 @@ def all_nodes_are_killed_and_then_upgraded(cluster):
     upgrade_all_at_once(cluster, lambda: cluster.kill(1, 2, 3))
 
 
+def nothing_moves_until_the_upgrade_is_complete_and_it_can_be_rolled_back_afterwards(cluster):
+    def blocked():
+        return {it["cause"] for it in (cluster.health().get("moves") or {}).get("blocked", [])}
+
+    def has_replicas(broker):
+        return any(broker in isr for topic in (*TOPICS, "__consumer_offsets") for _, isr in cluster.partitions(topic))
+
+    clients = start_old_cluster(cluster)
+    cluster.keys |= {"ottla.heal.after.ms": 5000, "ottla.balance.disk.percent.max": 100}
+    cluster.start(4)
+    for node in (cluster[1], cluster[2]):
+        restart(cluster, clients, node, cluster.binary)
+    make_active(cluster, clients, cluster.binary)
+    expect(cluster.ottla("cluster", "balance", "--yes").returncode != 0, "a mixed cluster is balanced")
+    cluster.kill(2)
+    wait_until(lambda: "mixed-cluster" in blocked(), "healing holds because of the older node")
+    cluster.start(2)
+    cluster.wait_until_healthy()
+    restart(cluster, clients, cluster[3], cluster.binary)
+
+    cluster.start(5)
+    wait_until(lambda: "disabled" in blocked(), "the new broker is not balanced in a cluster of an earlier release")
+    expect(not has_replicas(4) and not has_replicas(5), "replicas have moved by themselves")
+    cluster.ottla("config", "set", "broker", "default", "ottla.balance.after.ms=0")
+    wait_until(lambda: has_replicas(5), "the new broker has replicas")
+    expect_equal(cluster.ottla("cluster", "balance", "--yes", seconds=60).returncode, 0, "the exit code of `cluster balance`")
+    cluster.ottla("config", "set", "broker", "default", "ottla.heal.after.ms=-1")
+
+    for node in cluster.running():
+        restart(cluster, clients, node, OLD)
+    clients.finish_and_check()
+
+
 if __name__ == "__main__":
     run(node_by_node_under_an_old_controller,
         node_by_node_under_a_new_controller,
         all_nodes_are_stopped_and_then_upgraded,
         all_nodes_are_stopped_in_turn_and_then_upgraded,
         all_nodes_are_killed_and_then_upgraded,
+        nothing_moves_until_the_upgrade_is_complete_and_it_can_be_rolled_back_afterwards,
         side_by_side=2)

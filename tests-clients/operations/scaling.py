@@ -1,0 +1,123 @@
+"""A cluster grows, heals, shrinks, restarts and is restored by docs/operations.md, under producers, a group and transactions."""
+
+import json
+import threading
+from collections import Counter
+from concurrent.futures import ThreadPoolExecutor
+
+from confluent_kafka.admin import NewTopic
+from nodes import TIMEOUT_SECONDS, expect, expect_equal, run, wait_until
+from workload import KEYS, PARTITIONS, TOPICS, Clients
+
+# The disk of this machine may be fuller than the default limit allows.
+QUICK = {"ottla.heal.after.ms": 4000, "ottla.balance.after.ms": 1000, "ottla.balance.disk.percent.max": 100,
+         "broker.session.timeout.ms": 4000, "broker.heartbeat.interval.ms": 500}
+
+
+def start_with_clients(cluster, keys):
+    cluster.start_all(KEYS | keys)
+    admin = cluster.admin()
+    for created in admin.create_topics([NewTopic(topic, len(PARTITIONS), 3) for topic in TOPICS]).values():
+        created.result(TIMEOUT_SECONDS)
+    clients = Clients(cluster)
+    clients.wait_for_progress()
+    return clients
+
+
+def command(cluster, *words, via=None):
+    done = cluster.ottla(*words, via=via, seconds=30)
+    expect(done.returncode == 0, f"`ottla {' '.join(map(str, words))}` exited with {done.returncode}: {done.stderr}")
+    return done.stdout
+
+
+def wait_for_even_shares(cluster, brokers):
+    """Waits until these brokers have all replicas and leaderships in about equal shares, and all ISRs are full."""
+    def is_even():
+        admin = cluster.admin(brokers)
+        partitions = [it for topic in admin.list_topics(timeout=30).topics.values() for it in topic.partitions.values()]
+        replicas = Counter(broker for it in partitions for broker in it.replicas)
+        return (all(len(it.replicas) == len(it.isrs) == 3 for it in partitions) and sorted(replicas) == brokers
+                and min(replicas.values()) >= 0.7 * replicas.total() / len(brokers)
+                and sorted({it.leader for it in partitions}) == brokers)
+
+    wait_until(is_even, f"brokers {brokers} share all replicas")
+
+
+def three_become_five_one_dies_and_three_remain(cluster):
+    clients = start_with_clients(cluster, QUICK)
+    cluster[4].start({"process.roles": "broker,controller", "controller.quorum.voters": None,
+                      "controller.quorum.bootstrap.servers": ",".join(cluster[i].controller_address for i in (1, 2, 3)),
+                      "listeners": f"PLAINTEXT://{cluster[4].address},CONTROLLER://{cluster[4].controller_address}"})
+    cluster.start(5)
+    wait_for_even_shares(cluster, [1, 2, 3, 4, 5])
+    clients.wait_for_progress()
+
+    cluster.kill(3)
+    wait_for_even_shares(cluster, [1, 2, 4, 5])
+    clients.wait_for_progress()
+    command(cluster, "cluster", "voter", "add", 4, cluster[4].controller_address)
+    command(cluster, "broker", "remove", 3, "--yes")
+
+    with ThreadPoolExecutor(1) as pool:
+        removal = pool.submit(command, cluster, "broker", "remove", 5, "--yes")
+        wait_for_even_shares(cluster, [1, 2, 4])
+        expect_equal(cluster[5].stop(), 0, "the exit code of the drained broker")
+        removal.result()
+    brokers = json.loads(command(cluster, "broker", "list", "-o", "json"))
+    expect_equal([(it["id"], it["voter"]) for it in brokers], [(1, True), (2, True), (4, True)], "the brokers and voters")
+    expect_equal(list(cluster[5].data.glob("events-*")), [], "the logs that the drained broker has kept")
+    cluster.wait_until_healthy()
+    # The checks stop each broker for a while, and nothing is to move then.
+    command(cluster, "config", "set", "broker", "default", "ottla.heal.after.ms=-1")
+    clients.finish_and_check()
+
+
+def three_restart_scripts_at_once_never_stop_two_brokers(cluster):
+    clients = start_with_clients(cluster, {"broker.heartbeat.interval.ms": 500})
+    wait_until(lambda: all(node.get("/health/restartable")[0] == 200 for node in cluster.running()), "each node is restartable")
+    one_is_down, everybody = threading.Lock(), cluster.voters
+
+    def restart(node):
+        command(cluster, "broker", "maintenance", node.id, "--wait", "--yes", via=everybody)
+        expect(one_is_down.acquire(blocking=False), f"broker {node.id} may stop while another is down")
+        for topic in TOPICS:
+            wait_until(lambda topic=topic: node.id not in dict(cluster.partitions(topic)), f"broker {node.id} leads nothing of {topic}")
+        node.stop()
+        for other in cluster.running():
+            expect_equal(other.get("/health/restartable")[0], 503, f"/health/restartable of {other.id} while {node.id} is down")
+        clients.wait_for_progress()
+        one_is_down.release()
+        node.start()
+
+    with ThreadPoolExecutor(3) as pool:
+        list(pool.map(restart, cluster.running()))
+    wait_for_even_shares(cluster, everybody)
+    cluster.wait_until_healthy()
+    clients.finish_and_check()
+
+
+def a_whole_cluster_is_restored_from_copies_of_its_stopped_nodes(cluster):
+    cluster.start_all()
+    cluster.create_topic("letters", [[1, 2, 3]])
+    backed_up = cluster.produce("letters", 100)
+    cluster.stop(1, 2, 3)
+    copies = {node: node.copy_data() for node in cluster.nodes.values()}
+    for copy in copies.values():
+        expect_equal(cluster.run_ottla("log", "verify", copy).returncode, 0, "the exit code of `log verify`")
+    cluster.start_all()
+    cluster.produce("letters", 100)
+    command(cluster, "topic", "delete", "letters", "--yes")
+    cluster.kill(1, 2, 3)
+
+    for node, copy in copies.items():
+        node.restore_data(copy)
+    cluster.start_all()
+    later = cluster.produce("letters", 10)
+    expect_equal(cluster.consume("letters"), backed_up + later, "the records")
+
+
+if __name__ == "__main__":
+    run(three_become_five_one_dies_and_three_remain,
+        three_restart_scripts_at_once_never_stop_two_brokers,
+        a_whole_cluster_is_restored_from_copies_of_its_stopped_nodes,
+        side_by_side=2)
