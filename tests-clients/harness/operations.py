@@ -45,12 +45,22 @@ class RawOperations(Operations):
         cache.with_jars("clients")
 
 
-class Guides(Operations):
-    """Needs namespaces, and Kafka's tools for the commands that the guides name."""
+class ToolOperations(Operations):
+    """Also runs Kafka's tools, from the jars in the folder that the variable KAFKA_TOOLS names."""
 
     def prepare(self, cache):
         super().prepare(cache)
         cache.with_jars("tools")
+
+    def command(self, run):
+        return ["env", f"KAFKA_TOOLS={run.cache.jars('tools')}", *super().command(run)]
+
+
+class Guides(ToolOperations):
+    """Needs namespaces, and Kafka's tools for the commands that the guides name."""
+
+    def prepare(self, cache):
+        super().prepare(cache)
         runtime("hostname", "hostname")
         runtime("ip", "iproute2")
         runtime("nsenter", "util-linux")
@@ -58,9 +68,6 @@ class Guides(Operations):
         probe = [runtime("unshare", "util-linux"), *as_root, "--net", "--uts", "--mount", "true"]
         if subprocess.run(probe, capture_output=True, check=False).returncode != 0:
             raise NotHere("this user may not create namespaces: allow user namespaces, or run the tests as root")
-
-    def command(self, run):
-        return ["env", f"KAFKA_TOOLS={run.cache.jars('tools')}", *super().command(run)]
 
 
 class Upgrade(Operations):

@@ -12,7 +12,7 @@ from .canaries import KEY_PASSWORD, NODE_PASSWORD, PASSWORD, TOKEN_KEY
 from .engines import Connect, ConnectExactlyOnce, ConnectExactlyOnceOverCluster, Flink, Spark, Streams, StreamsOverCluster
 from .handover import Handover, HandoverToKafka
 from .levels import NewLevels, NewLevelsOfFormatted
-from .operations import Guides, Operations, RawOperations, Upgrade
+from .operations import Guides, Operations, RawOperations, ToolOperations, Upgrade
 from .racks import FollowerReads, FollowerReadsBesideKafka, FollowerReadsFromKafka, FollowerReadsKilled
 from .results import FAILED, NOT_APPLICABLE, Check
 from .suite import OurProgram, Suite
@@ -843,7 +843,8 @@ SUITES += [
     Operations("tls", "the keys `ssl.*`, keystores and truststores that are replaced at runtime, certificates that expire"),
     Operations("disks", "a stuck, full or slow disk and a frozen follower, on one of three nodes"),
     Operations("health", "readiness, `cluster health`, stops and starts while nodes or the majority of controllers are missing"),
-    Operations("keys_without_effect", "replication throttles and other keys without effect are validated, described and warned about"),
+    Operations("keys_without_effect", "keys without effect are warned about; the rates of throttles are validated and described"),
+    ToolOperations("throttles", "kafka-reassign-partitions throttles a move, raises the throttle and removes it"),
     Operations("peers", "wrong ports, certificates, passwords and ACLs between nodes; slow DNS, dropped connections, older versions"),
     Guides("guides", "docs/cluster.md and docs/security.md word for word, on hosts in namespaces of their own"),
     Operations("scaling", "three brokers become five, one dies, and three remain; a rolling restart by three scripts at once"),

@@ -1,11 +1,11 @@
-"""Keys that are accepted without effect, such as replication throttles: they are validated, described and warned about."""
+"""Keys that are accepted without effect are warned about. The rates of throttles, which have none in a file, are validated."""
 
 from confluent_kafka.admin import ConfigResource, ResourceType
 from nodes import TIMEOUT_SECONDS, expect, expect_equal, run, wait_until
 
 RATES = ["leader.replication.throttled.rate", "follower.replication.throttled.rate", "replica.alter.log.dirs.io.max.bytes.per.second"]
-TOPIC_KEYS = {"leader.replication.throttled.replicas": "*", "follower.replication.throttled.replicas": "0:1", "file.delete.delay.ms": "5"}
-BROKER_KEYS = {"num.io.threads": "9", "listener.name.plaintext.connections.max.idle.ms": "5000"} | dict.fromkeys(RATES, "100000")
+TOPIC_KEYS = {"file.delete.delay.ms": "5"}
+BROKER_KEYS = {"num.io.threads": "9", "listener.name.plaintext.connections.max.idle.ms": "5000"}
 
 
 def start_alone(cluster, keys=None):
@@ -48,7 +48,7 @@ def each_key_without_effect_is_warned_about_once_for_each_start(cluster):
     node = start_alone(cluster)
     cluster.create_topic("created", [[1]], TOPIC_KEYS | {"retention.ms": "100000"})
     cluster.create_topic("altered", [[1]])
-    changes = [("topic", "altered", TOPIC_KEYS), ("broker", "default", {RATES[0]: 5}), ("broker", "1", BROKER_KEYS | {"message.max.bytes": 5000})]
+    changes = [("topic", "altered", TOPIC_KEYS), ("broker", "default", {RATES[0]: 5, "num.io.threads": 10}), ("broker", "1", BROKER_KEYS | {"message.max.bytes": 5000})]
     for kind, name, keys in changes:
         expect_equal(alter(cluster, kind, name, keys).returncode, 0, f"the exit code for {kind} {name}")
     expected = sorted(TOPIC_KEYS | BROKER_KEYS)

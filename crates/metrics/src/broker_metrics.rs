@@ -13,7 +13,7 @@ use crate::counter_sliding_window::RecentReadings;
 use crate::metric_sources::{MetricsSource, Reading};
 use crate::sample_writer::MetricsWriter;
 use crate::scrape_filter::Selection;
-use crate::{certificates, cluster, partitions, requests, share_groups, storage_metrics, transactions};
+use crate::{catch_up, certificates, cluster, partitions, requests, share_groups, storage_metrics, transactions};
 
 pub struct BrokerMetrics {
     source: MetricsSource,
@@ -70,6 +70,7 @@ impl BrokerMetrics {
         partitions::write_traffic(&mut report, broker).await?;
         let rows = partitions::rows(broker).await;
         partitions::write_sums(&mut report, &rows, broker.replicas.isr_changes()).await?;
+        catch_up::write(&mut report, &broker.replicas).await?;
         partitions::write(&mut report, &rows, &broker.cluster_id).await?;
         let hidden_partitions = if report.selection.shows_partitions(rows.len()) { 0 } else { rows.len() };
         drop(rows);

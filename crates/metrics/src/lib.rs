@@ -1,6 +1,7 @@
 //! The Prometheus metrics of a node (`/metrics`), under the names that existing Kafka dashboards use. Values are read
 //! during each scrape. Only quantiles and rates also need readings from a few minutes earlier.
 mod broker_metrics;
+mod catch_up;
 mod certificates;
 mod cluster;
 mod consumer_groups;

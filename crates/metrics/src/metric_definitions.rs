@@ -99,6 +99,18 @@ const REPLICAS: &[Family] = &[
         "The greatest lag of this broker's followers, in records behind the leader's high watermark"),
     strimzi(Gauge, "kafka_server_fetcherlagmetrics_consumerlag", &["topic", "partition"],
         "Records by which a follower on this broker lags behind its leader's high watermark"),
+    strimzi(Gauge, "kafka_server_leaderreplication_byte_rate", &[],
+        "Bytes per second sent for the replicas in leader.replication.throttled.replicas"),
+    strimzi(Gauge, "kafka_server_followerreplication_byte_rate", &[],
+        "Bytes per second fetched for the replicas in follower.replication.throttled.replicas"),
+    own(Gauge, "ottla_catch_up_replicas", &[], "Replicas on this broker that are far behind or throttled"),
+    own(Counter, "ottla_catch_up_bytes_total", &["role"],
+        "Bytes for replicas that are behind, sent as a leader or fetched as a follower").in_unit("bytes"),
+    own(Gauge, "ottla_catch_up_state", &["state"],
+        "1 for the state of catch-up: idle, measuring, steering, floor or unlimited"),
+    own(Gauge, "ottla_catch_up_limit_bytes_per_second", &[], "The steered rate of catch-up; 0 if there is no limit"),
+    own(Gauge, "ottla_catch_up_producer_delay_seconds", &["when"],
+        "The 90th percentile of the producers' wait that steers catch-up: now, and at the baseline").in_unit("seconds"),
 ];
 
 #[rustfmt::skip]

@@ -12,6 +12,7 @@ use smallvec::SmallVec;
 
 use self::stall_detection::Stall;
 pub use self::stall_detection::{STALL_CHECKS, StallCheck};
+use crate::catch_up::CopyProgress;
 use crate::live_brokers::LiveBrokers;
 use crate::planted_bugs::{Mutant, has};
 
@@ -69,6 +70,16 @@ struct Follower {
     stall: Stall,
     /// The high watermark in the last Fetch response. It is kept only for a follower that may serve consumers.
     high_watermark_sent: Option<Offset>,
+    /// This is kept only while the follower is outside the ISR.
+    copy_progress: Option<Box<CopyProgress>>,
+}
+
+/// The facts that decide whether a follower outside the ISR may be held back.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct FollowerStanding {
+    /// The high watermark waits for the follower, or may do so at any moment.
+    pub is_awaited: bool,
+    pub is_below_min_isr: bool,
 }
 
 /// The contents of a follower's Fetch that has passed the leader epoch and divergence checks.
@@ -204,11 +215,13 @@ impl Leader {
                     directory: Uuid::ZERO,
                     stall: Stall::default(),
                     high_watermark_sent: None,
+                    copy_progress: None,
                 });
             }
         }
         for follower in &mut self.followers {
             follower.directory = assignment.directory_of(follower.id).unwrap_or(Uuid::ZERO);
+            follower.copy_progress.take_if(|_| self.isr.contains(&follower.id));
         }
     }
 
@@ -247,6 +260,19 @@ impl Leader {
         followers.map(|follower| follower.id).chain([self.node]).collect()
     }
 
+    /// Returns `None` if the broker is in the ISR, or is no follower.
+    pub(crate) fn standing_outside_isr(&self, id: BrokerId) -> Option<FollowerStanding> {
+        let follower = self.followers.iter().find(|follower| follower.id == id && !self.isr.contains(&id))?;
+        // A follower that has just restarted counts as soon as it is unfenced, if it was caught up recently.
+        let is_awaited = self.counts(follower) || self.is_caught_up(follower);
+        Some(FollowerStanding { is_awaited, is_below_min_isr: !self.is_enough_in_sync() })
+    }
+
+    pub(crate) fn copy_progress(&mut self, id: BrokerId) -> Option<&mut CopyProgress> {
+        let follower = self.followers.iter_mut().find(|follower| follower.id == id)?;
+        Some(follower.copy_progress.get_or_insert_default())
+    }
+
     pub fn has_replica(&self, broker: BrokerId) -> bool {
         self.replicas.contains(&broker)
     }
@@ -278,6 +304,11 @@ impl Leader {
             return None;
         }
         let follower = self.followers.iter_mut().find(|follower| follower.id == fetch.follower)?;
+        // A Fetch is noted after its read. If that was slow, the follower may have given up on it and gone further, also
+        // with its other fetcher.
+        if fetch.at < follower.fetched_at && Some(fetch.from) < follower.safe_end {
+            return None;
+        }
         follower.end_stall(fetch, self.lag_max.stall);
         follower.broker_epoch = fetch.broker_epoch;
         if fetch.from >= fetch.log_end {
@@ -431,7 +462,7 @@ impl Leader {
 /// Counts the replicas, without the one that replaces another and is still copying. Kafka counts that one too, so the
 /// move of a partition with fewer replicas than `min.insync.replicas` stops its writes. The controller's ELR stays
 /// right: the lower cap needs all old replicas in the ISR, and the new one outside the ELR, so the ELR is empty.
-fn replication_factor(assignment: &metadata::Partition) -> usize {
+pub(crate) fn replication_factor(assignment: &metadata::Partition) -> usize {
     let is_copying = |new: &BrokerId| !assignment.isr.contains(new) && !assignment.elr.contains(new);
     let is_replacing = matches!((&assignment.adding[..], &assignment.removing[..]), ([new], [_]) if is_copying(new));
     assignment.replicas.len().saturating_sub(usize::from(is_replacing))

@@ -2,6 +2,7 @@
 //! cluster metadata, and contains no request handlers.
 pub mod alter_partition;
 mod batch_validation;
+pub mod catch_up;
 mod client_rates;
 mod damaged_replicas;
 pub mod delayed_produce;

@@ -44,6 +44,10 @@ pub struct Partition {
     is_paused: AtomicBool,
     /// Whether this replica has been in the ISR of a partition with a leader since the broker started.
     was_in_isr: AtomicBool,
+    /// Whether this replica leads, or led last, with followers outside the ISR. Only those can be held back.
+    has_followers_outside_isr: AtomicBool,
+    /// Whether `leader.replication.throttled.replicas` names this replica.
+    is_leader_throttled: AtomicBool,
     watch: Arc<Purgatory>,
     rules: ArcSwap<Rules>,
     permits: Arc<DecompressionPermits>,
@@ -113,6 +117,8 @@ impl Partition {
             future: Mutex::default(),
             is_paused: AtomicBool::new(false),
             was_in_isr: AtomicBool::new(false),
+            has_followers_outside_isr: AtomicBool::new(false),
+            is_leader_throttled: AtomicBool::new(false),
             watch: Arc::default(),
             rules: ArcSwap::from_pointee(rules),
             permits,
@@ -209,6 +215,7 @@ impl Partition {
     pub(crate) fn lead(&self, leadership: &Leadership) {
         let Leadership { node, assignment, in_sync_min, lag_max, brokers, now } = leadership;
         let mut role = self.role.lock();
+        self.has_followers_outside_isr.store(assignment.isr.len() < assignment.replicas.len(), Ordering::Relaxed);
         let advanced = match &mut *role {
             Role::Leader(leader) if leader.epoch() == assignment.leader_epoch => {
                 leader.configure(*in_sync_min, *lag_max);

@@ -2,6 +2,8 @@
 //! feature `mutants` contain them.
 
 planted_bugs::declare! {
+    /// Catch-up goes on at full speed while the delay of producers without it is measured.
+    BaselineDuringCatchUp,
     /// What a new replica copies counts as client traffic of the partition in load reports.
     CountCatchUpAsLoad,
     /// The leader counts the fetch offset of a follower whose log diverges from its own.
@@ -30,12 +32,16 @@ planted_bugs::declare! {
     KeepHighestFetchOffset,
     /// The leader never clears its pending ISR change.
     KeepPendingIsr,
+    /// The rate of catch-up may fall below the write rate of the partitions that catch up.
+    NoCatchUpFloor,
     /// A follower sends no last fetched epoch, so the leader cannot detect divergence.
     OmitLastFetchedEpoch,
     /// A follower serves consumers up to its log end offset instead of its high watermark.
     ServeFollowerLogEnd,
     /// The leader does not compare a follower's last fetched epoch with its own log.
     SkipDivergenceCheck,
+    /// A follower is throttled until it is in the ISR, although the high watermark waits for it earlier.
+    ThrottleCountingFollower,
     /// A diverging follower truncates to its high watermark (KIP-101).
     TruncateToHighWatermark,
     /// A diverging follower truncates to the leader's end offset of the epoch, and ignores its own (KIP-279).

@@ -18,9 +18,10 @@ use storage::{CreateError, Log, LogConfig, LogDir, LogDirs};
 
 use crate::alter_partition::{self, Controller, IsrChanges, PartitionQueue};
 use crate::batch_validation::DecompressionPermits;
+use crate::catch_up::{self, ReplicationLimits, Side};
 use crate::damaged_replicas;
 use crate::directory_moves::Moves;
-use crate::fetcher::{ClusterView, FetchSettings, Fetchers};
+use crate::fetcher::{ClusterView, FetchSettings, Fetchers, Standing};
 use crate::future_replica::MoveError;
 use crate::leader::{FollowerFetch, LagMax};
 use crate::live_brokers::LiveBrokers;
@@ -30,6 +31,7 @@ use crate::partition::{FetchEffects, Leadership, Location, Partition};
 use crate::reassigned_logs::{LEADER_MAY_LACK_RECORDS, ReassignedLog, ReassignedLogs, has_witnessed_removal};
 use crate::stalled_followers;
 use crate::stray_logs;
+use crate::throttle::QuotaWindows;
 use crate::topic_config;
 use crate::topic_metrics::{TrafficByTopic, TrafficSums};
 
@@ -39,6 +41,7 @@ pub struct Replicas {
     settings: ReplicationSettings,
     placement: Placement,
     fetchers: Fetchers,
+    limits: Arc<ReplicationLimits>,
     /// The newest metadata image that was applied.
     image: ArcSwap<Image>,
     brokers: ArcSwap<LiveBrokers>,
@@ -74,12 +77,14 @@ pub struct ReplicationSettings {
     pub inter_broker_listener: String,
     pub lag_max: LagMax,
     pub fetch: FetchSettings,
+    /// `replication.quota.window.num` and `replication.quota.window.size.seconds`
+    pub quota_windows: QuotaWindows,
 }
 
 impl Default for ReplicationSettings {
     fn default() -> Self {
         let (inter_broker_listener, lag_max) = ("PLAINTEXT".to_owned(), LagMax::default());
-        Self { inter_broker_listener, lag_max, fetch: FetchSettings::default() }
+        Self { inter_broker_listener, lag_max, fetch: FetchSettings::default(), quota_windows: QuotaWindows::default() }
     }
 }
 
@@ -95,8 +100,10 @@ impl Replicas {
         directories: LogDirs,
         broker_configs: BrokerConfigs,
     ) -> Self {
+        let limits = Arc::new(ReplicationLimits::new(env.clock.clone(), settings.quota_windows));
         Self {
-            fetchers: Fetchers::new(env.clone(), node_id, settings.fetch.clone()),
+            fetchers: Fetchers::new(env.clone(), node_id, &settings, limits.clone()),
+            limits,
             env,
             node_id,
             settings,
@@ -218,6 +225,16 @@ impl Replicas {
         LoadReport { directories, ..self.load_reporter.next_report(self.env.clock.now()) }
     }
 
+    /// The replication throttles and the pace of catch-up.
+    pub fn limits(&self) -> &ReplicationLimits {
+        &self.limits
+    }
+
+    /// Counts the replicas on this broker that a catch-up fetcher has.
+    pub fn catching_up_count(&self) -> usize {
+        self.fetchers.catching_up_count()
+    }
+
     /// Counts the ISR shrinks and expansions since the broker started.
     pub fn isr_changes(&self) -> &IsrChanges {
         &self.isr_changes
@@ -325,6 +342,9 @@ impl Replicas {
         let before = self.image.swap(update.image.clone());
         if !update.delta.brokers.is_empty() || update.delta.features {
             self.brokers_changed(&update.image);
+        }
+        if !update.delta.configs.is_empty() {
+            self.limits.configure(&update.image, self.node_id);
         }
         for topic in &update.delta.topics_deleted {
             self.delete_topic(topic, !update.delta.topics_missing.contains(&topic.id));
@@ -443,6 +463,7 @@ impl Replicas {
             Some(leader) if leader == self.node_id => {
                 self.fetchers.forget(&partition);
                 partition.note_match(wanted.leader_epoch);
+                partition.set_leader_throttled(catch_up::is_listed(image, Side::Leader, &topic.name, index, leader));
                 partition.lead(&Leadership {
                     node: self.node_id,
                     assignment: wanted.clone(),
@@ -456,7 +477,11 @@ impl Replicas {
                 partition.follow(leader, wanted.leader_epoch);
                 partition.set_follower_in_isr(wanted.isr.contains(&self.node_id));
                 match leader {
-                    Some(leader) => self.fetchers.follow(&partition, leader, wanted.leader_epoch),
+                    Some(leader) => {
+                        let standing =
+                            Standing::of(image, topic, index, wanted, self.node_id, config.min_insync_replicas);
+                        self.fetchers.follow(&partition, leader, wanted.leader_epoch, standing);
+                    }
                     None => self.fetchers.forget(&partition),
                 }
             }

@@ -366,6 +366,18 @@ impl LogDir {
         self.read_checked(log, move |log| log.read_blocking(from, bytes_max, up_to, minimum_one), FileSlice::checked)
     }
 
+    /// Drops up to `size_bytes` before the batch at `end` from the page cache, as far as they are in that batch's segment.
+    /// This is a hint: it happens later on the disk reader thread, and errors are ignored.
+    pub fn evict_cached(&self, log: &Arc<Log>, end: Offset, size_bytes: u64) {
+        let log = log.clone();
+        drop(self.inner.shared.read_later(move || {
+            let slices = log.read_blocking(end, 1, Offset(i64::MAX), true).map(|read| read.slices).unwrap_or_default();
+            if let Some(Slice::File(slice)) = slices.first() {
+                drop(slice.file.evict_cached(slice.position.saturating_sub(size_bytes)..slice.position));
+            }
+        }));
+    }
+
     fn read_checked(
         &self,
         log: &Arc<Log>,

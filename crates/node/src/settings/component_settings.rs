@@ -20,6 +20,7 @@ use network::audit_events::Audit;
 use node_config::{AuthorizerConfig, Config, SHARE_GROUP_BOUNDS, Source};
 use record::BrokerId;
 use replication::leader::LagMax;
+use replication::throttle::QuotaWindows;
 use replication::{FetchSettings, ReplicationSettings};
 
 use crate::settings::memory_budget::MemoryBudget;
@@ -230,6 +231,10 @@ pub(crate) fn replication(config: &Config, links: client::Links) -> ReplicationS
             wait_max: set.fetch_wait_max,
             request_timeout: set.request_timeout,
             links,
+        },
+        quota_windows: QuotaWindows {
+            count: config.settings.number("replication.quota.window.num") as u32,
+            length: Duration::from_secs(config.settings.number("replication.quota.window.size.seconds") as u64),
         },
     }
 }

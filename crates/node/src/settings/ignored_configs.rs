@@ -1,4 +1,4 @@
-//! Warns about dynamic configs that have no effect in Ottla, such as replication throttles. They are accepted because
+//! Warns about dynamic configs that have no effect in Ottla, such as numbers of threads. They are accepted because
 //! Kafka's tools set them. `node-config` warns about such keys in the static configuration.
 use std::collections::BTreeSet;
 

@@ -1,6 +1,7 @@
 //! Tests the effect of each config of connections, quotas, replication and controllers, on simulated nodes. Each test
 //! observes the value that it has configured, which is far enough from the default to tell the two apart.
 mod balancing;
+mod catch_up;
 mod clients;
 mod cluster;
 mod controllers;
@@ -10,6 +11,7 @@ mod load_reports;
 mod maintenance;
 mod replication;
 mod request_recorder;
+mod throttles;
 
 use std::ops::Range;
 use std::time::Duration;

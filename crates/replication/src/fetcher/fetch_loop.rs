@@ -1,35 +1,57 @@
 //! The replica fetcher's loop: fetch, append, wait until the records are durable, and fetch again. The leader treats
-//! all records below the fetch offset as durable on this follower.
+//! all records below the fetch offset as durable on this follower. Both fetchers of a leader run this loop.
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use client::{Address, Attempt, Connection, ConnectionOptions};
 use env::Instant;
 use protocol::fetch_request::{FetchRequest, ReplicaState};
 use record::{BrokerId, Offset};
 
+use super::catch_up_queue::CatchUpQueue;
+use super::lanes::{FollowedPartition, LanePartitions};
 use super::session::FetchSessionHandler;
-use super::{FetchSettings, Fetcher, PartitionKey};
+use super::{FetchSettings, Fetcher, Lane, PartitionKey};
 use crate::Partition;
+use crate::catch_up::CLIENT_ID_SUFFIX;
+use crate::catch_up::tuning::{HANDOVER_WAIT_MAX, READ_BYTES_MAX};
 use crate::partition::FetchPosition;
+use crate::planted_bugs::{Mutant, has};
 use crate::purgatory::{DelayedRequest, Registration, WaitCondition};
 
 const PURPOSE: &str = "replica-fetcher";
 
-pub(super) async fn run(fetcher: Arc<Fetcher>) {
+/// How often an adding replica of a topic with `durability=relaxed` looks whether its log is synced.
+const SYNC_POLL: Duration = Duration::from_millis(2);
+
+pub(super) async fn run(fetcher: Fetcher) {
+    let clock = &fetcher.common.env.clock;
     let mut session = FetchSessionHandler::default();
     let mut connection: Option<(Address, Connection)> = None;
+    let mut queue = CatchUpQueue::default();
     loop {
-        let FetchPlan { positions: wanted, unsafe_ends, next_due } = fetcher.wanted();
-        if !unsafe_ends.is_empty() {
-            until_safe(&unsafe_ends).await;
+        let is_any_catching_up = fetcher.lanes.pass_on(fetcher.lane);
+        let plan = match fetcher.lane {
+            Lane::InSync => fetcher.plan_all(is_any_catching_up),
+            Lane::CatchUp => queue.plan(&fetcher),
+        };
+        if !plan.unsafe_ends.is_empty() {
+            let began = clock.now();
+            until_safe(&plan.unsafe_ends).await;
+            if plan.delays_producers {
+                fetcher.common.limits.producer_waited(began);
+            }
             continue;
         }
-        if wanted.is_empty() {
-            let clock = &fetcher.common.env.clock;
+        if plan.lacks_sync {
+            clock.sleep_until(clock.now() + SYNC_POLL).await;
+            continue;
+        }
+        if plan.positions.is_empty() {
             tokio::select! { biased;
-                () = fetcher.changed.notified() => {}
-                () = clock.sleep_until(next_due) => {}
+                () = fetcher.changed().notified() => {}
+                () = clock.sleep_until(plan.next_due) => {}
             }
             continue;
         }
@@ -50,7 +72,7 @@ pub(super) async fn run(fetcher: Arc<Fetcher>) {
             },
         };
         let attempt = fetcher.attempt(&address);
-        match fetcher.fetch(&open, &attempt, &mut session, &wanted).await {
+        match fetcher.fetch(&open, &attempt, &mut session, &plan).await {
             Ok(()) => connection = Some((address, open)),
             Err(error) => {
                 attempt.failed(&error);
@@ -61,17 +83,64 @@ pub(super) async fn run(fetcher: Arc<Fetcher>) {
     }
 }
 
-/// The partitions and offsets of the next Fetch request.
-struct FetchPlan {
-    positions: BTreeMap<PartitionKey, FetchPosition>,
+/// The partitions, offsets and limits of the next Fetch request.
+pub(super) struct FetchPlan {
+    lane: Lane,
+    pub positions: BTreeMap<PartitionKey, FetchPosition>,
+    pub bytes_max: i32,
+    pub wait_max: Duration,
+    /// The earliest time at which a partition's backoff or limit ends.
+    pub next_due: Instant,
     /// Logs whose last records are not durable yet, with their end offsets. The next Fetch waits for them.
     unsafe_ends: Vec<(Arc<Partition>, Offset)>,
-    /// The earliest time at which a partition's backoff ends.
-    next_due: Instant,
+    /// One of those logs is in the ISR, so producers wait for it too.
+    delays_producers: bool,
+    /// An adding replica has records that are written but not synced.
+    lacks_sync: bool,
+}
+
+impl FetchPlan {
+    pub fn empty(fetcher: &Fetcher) -> Self {
+        let settings = &fetcher.common.settings;
+        Self {
+            lane: fetcher.lane,
+            positions: BTreeMap::new(),
+            bytes_max: settings.response_bytes_max,
+            wait_max: settings.wait_max,
+            next_due: Instant::NEVER,
+            unsafe_ends: Vec::new(),
+            delays_producers: false,
+            lacks_sync: false,
+        }
+    }
+
+    /// Adds a partition to the request if it can be fetched now, and returns whether it can.
+    pub fn add(&mut self, key: PartitionKey, followed: &FollowedPartition, now: Instant) -> bool {
+        let FollowedPartition { partition, standing, .. } = followed;
+        if followed.due > now {
+            self.next_due = self.next_due.min(followed.due);
+            return false;
+        }
+        let Some(position) = partition.position(followed.epoch) else { return false };
+        self.positions.insert(key, position);
+        // An offset below the leader's high watermark can neither advance it nor bring a replica into the ISR. So a
+        // replica that is far behind fetches its next records while its disk takes the previous ones.
+        if self.lane == Lane::CatchUp && Some(position.from) < followed.lag.high_watermark {
+            return true;
+        }
+        if !partition.is_safe_up_to(position.from) {
+            self.unsafe_ends.push((partition.clone(), position.from));
+            self.delays_producers |= standing.is_in_isr;
+        } else if standing.is_adding && !standing.is_in_isr {
+            // Once this replica is in the ISR another is deleted, so it is synced first even with `durability=relaxed`.
+            self.lacks_sync |= partition.log().ends().durable_end < position.from && !has(Mutant::FetchBeforeSync);
+        }
+        true
+    }
 }
 
 /// Waits until the logs are durable up to these offsets, or never will be because a log is offline or was truncated.
-async fn until_safe(appended: &[(Arc<Partition>, Offset)]) {
+pub(super) async fn until_safe(appended: &[(Arc<Partition>, Offset)]) {
     let waiting = DelayedRequest::new(appended.len());
     let register = |(partition, end): &(Arc<Partition>, Offset)| {
         let registration = partition.register(WaitCondition::Durable(*end), &waiting);
@@ -88,20 +157,16 @@ async fn until_safe(appended: &[(Arc<Partition>, Offset)]) {
 }
 
 impl Fetcher {
-    fn wanted(&self) -> FetchPlan {
-        let now = self.common.env.clock.now();
-        let mut wanted = FetchPlan { positions: BTreeMap::new(), unsafe_ends: Vec::new(), next_due: Instant::NEVER };
-        for (key, followed) in self.followed.lock().iter() {
-            if followed.due > now {
-                wanted.next_due = wanted.next_due.min(followed.due);
-            } else if let Some(position) = followed.partition.position(followed.epoch) {
-                if !followed.partition.is_safe_up_to(position.from) {
-                    wanted.unsafe_ends.push((followed.partition.clone(), position.from));
-                }
-                wanted.positions.insert(*key, position);
-            }
+    /// Plans a request for all partitions of the lane.
+    fn plan_all(&self, is_any_catching_up: bool) -> FetchPlan {
+        let (now, mut plan) = (self.common.env.clock.now(), FetchPlan::empty(self));
+        for (key, followed) in &self.partitions().followed {
+            plan.add(*key, followed, now);
         }
-        wanted
+        if is_any_catching_up {
+            plan.wait_max = plan.wait_max.min(HANDOVER_WAIT_MAX);
+        }
+        plan
     }
 
     fn address(&self) -> Option<Address> {
@@ -121,8 +186,9 @@ impl Fetcher {
             }
             return None;
         };
+        let suffix = if self.lane == Lane::CatchUp { CLIENT_ID_SUFFIX } else { "-fetcher-0" };
         let options = ConnectionOptions {
-            client_id: format!("broker-{}-fetcher-0", common.node),
+            client_id: format!("broker-{}{suffix}", common.node),
             request_timeout: common.settings.request_timeout,
             ..ConnectionOptions::default()
         };
@@ -134,10 +200,11 @@ impl Fetcher {
         Some((address, connection))
     }
 
-    /// Returns when the leader has moved to another address, or no longer leads any partition that this node follows.
+    /// Returns when the leader has moved to another address, or the lane is empty, or a partition is to leave it.
     async fn until_not_needed(&self, address: &Address) {
-        while self.address().as_ref() == Some(address) && !self.followed.lock().is_empty() {
-            self.changed.notified().await;
+        let is_needed = |lane: &LanePartitions| !lane.followed.is_empty() && lane.leaving.is_empty();
+        while self.address().as_ref() == Some(address) && is_needed(&self.partitions()) {
+            self.changed().notified().await;
         }
     }
 
@@ -147,27 +214,31 @@ impl Fetcher {
         connection: &Connection,
         attempt: &Attempt,
         session: &mut FetchSessionHandler,
-        wanted: &BTreeMap<PartitionKey, FetchPosition>,
+        plan: &FetchPlan,
     ) -> Result<(), client::CallError> {
         let (common, settings) = (&self.common, &self.common.settings);
         let cluster = common.cluster.load_full();
         let version = cluster.metadata_version.fetch_version();
         let mut request = empty_request(settings, common.node, cluster.brokers.epoch_of(common.node), version);
-        session.build_request(wanted, settings.partition_bytes_max, &mut request);
+        (request.max_bytes, request.max_wait_ms) = (plan.bytes_max, plan.wait_max.as_millis() as i32);
+        let partition_bytes_max = match self.lane {
+            Lane::InSync => settings.partition_bytes_max,
+            // The size of the response is the only limit, since a session would keep a partition's own.
+            Lane::CatchUp => {
+                request.min_bytes = 1;
+                READ_BYTES_MAX as i32
+            }
+        };
+        session.build_request(&plan.positions, partition_bytes_max, &mut request);
         let version = connection.version_of(protocol::ApiKey::Fetch, version..=version)?;
         let response = connection.send(&request, version, settings.request_timeout).await?.response().await?;
-        self.handle_response(connection, attempt, session, wanted, &response).await
+        self.handle_response(connection, attempt, session, plan, &response).await
     }
 }
 
 /// Builds a follower's Fetch request without any partitions.
 fn empty_request(settings: &FetchSettings, node: BrokerId, broker_epoch: i64, version: i16) -> FetchRequest {
-    let mut request = FetchRequest {
-        max_wait_ms: settings.wait_max.as_millis() as i32,
-        min_bytes: settings.bytes_min,
-        max_bytes: settings.response_bytes_max,
-        ..Default::default()
-    };
+    let mut request = FetchRequest { min_bytes: settings.bytes_min, ..Default::default() };
     match version {
         15.. => {
             request.replica_state =

@@ -1,6 +1,11 @@
-//! Replica fetchers: one task for each leader broker, which fetches all partitions followed from that broker in one
-//! request.
+//! Replica fetchers. Each leader broker has two, with a task, a connection and a fetch session each. The in-sync fetcher
+//! requests all partitions that are in the ISR or close to it at once. The catch-up fetcher has those that are far
+//! behind or throttled, so that their reads from disk and their limits delay no acknowledgement.
+mod catch_up_queue;
+mod catch_up_writes;
 mod fetch_loop;
+mod lag;
+mod lanes;
 mod response;
 mod session;
 
@@ -12,12 +17,16 @@ use arc_swap::ArcSwap;
 use client::Links;
 use env::{Env, Instant};
 use metadata::MetadataVersion;
-use parking_lot::Mutex;
+use parking_lot::{MappedMutexGuard, Mutex};
 use record::{BrokerId, LeaderEpoch, TopicId};
 use tokio::sync::Notify;
 
-use crate::Partition;
+use self::catch_up_writes::CatchUpWrites;
+pub(crate) use self::lanes::Standing;
+use self::lanes::{Lane, LanePartitions, Lanes};
+use crate::catch_up::ReplicationLimits;
 use crate::live_brokers::LiveBrokers;
+use crate::{Partition, ReplicationSettings};
 
 /// How followers fetch: Kafka's `replica.fetch.*` and `replica.socket.timeout.ms`.
 #[derive(Clone, Debug)]
@@ -54,7 +63,7 @@ impl Default for FetchSettings {
 
 pub(crate) struct Fetchers {
     common: Arc<FetcherContext>,
-    by_leader: Mutex<BTreeMap<BrokerId, Arc<Fetcher>>>,
+    by_leader: Mutex<BTreeMap<BrokerId, Arc<Lanes>>>,
 }
 
 /// The state that all replica fetchers of a node share.
@@ -62,7 +71,11 @@ struct FetcherContext {
     env: Env,
     node: BrokerId,
     settings: FetchSettings,
+    /// `replica.lag.time.max.ms`
+    lag_max: Duration,
     cluster: ArcSwap<ClusterView>,
+    limits: Arc<ReplicationLimits>,
+    catch_up_writes: CatchUpWrites,
 }
 
 /// The part of the cluster metadata that replica fetchers need.
@@ -74,67 +87,61 @@ pub(crate) struct ClusterView {
 
 type PartitionKey = (TopicId, i32);
 
-/// Fetches the partitions that one leader leads.
+/// Fetches one lane of the partitions that one leader leads.
 struct Fetcher {
     common: Arc<FetcherContext>,
     leader: BrokerId,
-    followed: Mutex<BTreeMap<PartitionKey, FollowedPartition>>,
-    /// Notified when `followed` or the cluster has changed.
-    changed: Notify,
-    /// When the last Fetch response without a top-level error arrived.
-    responded_at: Mutex<Instant>,
-}
-
-/// A partition that this node follows, in one leader epoch.
-#[derive(Clone)]
-struct FollowedPartition {
-    partition: Arc<Partition>,
-    epoch: LeaderEpoch,
-    /// The partition is not fetched before this time. An error sets it.
-    due: Instant,
-    /// The backoff to apply after the next error.
-    backoff: Duration,
+    lane: Lane,
+    lanes: Arc<Lanes>,
 }
 
 /// The initial backoff after a fetch error. Each further error doubles it.
 const BACKOFF_MIN: Duration = Duration::from_millis(10);
 
 impl Fetchers {
-    pub fn new(env: Env, node: BrokerId, settings: FetchSettings) -> Self {
+    pub fn new(env: Env, node: BrokerId, settings: &ReplicationSettings, limits: Arc<ReplicationLimits>) -> Self {
         let cluster = ClusterView { brokers: Arc::default(), metadata_version: MetadataVersion::OLDEST };
-        let common = FetcherContext { env, node, settings, cluster: ArcSwap::from_pointee(cluster) };
+        let common = FetcherContext {
+            env,
+            node,
+            settings: settings.fetch.clone(),
+            lag_max: settings.lag_max.time,
+            cluster: ArcSwap::from_pointee(cluster),
+            limits,
+            catch_up_writes: CatchUpWrites::default(),
+        };
         Self { common: Arc::new(common), by_leader: Mutex::default() }
     }
 
     /// Updates the fetchers after brokers have registered, left or changed their addresses.
     pub fn cluster_changed(&self, cluster: ClusterView) {
         self.common.cluster.store(Arc::new(cluster));
-        self.by_leader.lock().values().for_each(|fetcher| fetcher.changed.notify_one());
+        for lanes in self.by_leader.lock().values() {
+            Lane::BOTH.into_iter().for_each(|lane| lanes.changed(lane).notify_one());
+        }
     }
 
     /// Starts fetching the partition from this leader in this epoch, and stops fetching it from any other broker.
-    pub fn follow(&self, partition: &Arc<Partition>, leader: BrokerId, epoch: LeaderEpoch) {
+    pub fn follow(&self, partition: &Arc<Partition>, leader: BrokerId, epoch: LeaderEpoch, standing: Standing) {
         self.forget_but(partition, Some(leader));
         let mut by_leader = self.by_leader.lock();
-        let fetcher = by_leader.entry(leader).or_insert_with(|| {
-            let fetcher = Arc::new(Fetcher {
-                common: self.common.clone(),
-                leader,
-                followed: Mutex::default(),
-                changed: Notify::new(),
-                responded_at: Mutex::new(Instant(0)),
-            });
-            self.common.env.spawn.task("fetcher", Box::pin(fetch_loop::run(fetcher.clone())));
-            fetcher
+        let lanes = by_leader.entry(leader).or_insert_with(|| {
+            let lanes = Arc::<Lanes>::default();
+            for lane in Lane::BOTH {
+                let fetcher = Fetcher { common: self.common.clone(), leader, lane, lanes: lanes.clone() };
+                self.common.env.spawn.task("fetcher", Box::pin(fetch_loop::run(fetcher)));
+            }
+            lanes
         });
-        fetcher.follow(partition, epoch);
+        lanes.follow(&self.common, partition, epoch, standing);
     }
 
     /// When the leader last responded, or `None` if the partition has been backing off after an error since then.
     pub fn responded_at(&self, partition: &Partition, leader: BrokerId) -> Option<Instant> {
-        let fetcher = self.by_leader.lock().get(&leader)?.clone();
-        let due = fetcher.followed.lock().get(&key_of(partition))?.due;
-        Some(*fetcher.responded_at.lock()).filter(|at| due <= *at)
+        let lanes = self.by_leader.lock().get(&leader)?.clone();
+        let in_sync = lanes.lock(Lane::InSync);
+        let due = in_sync.followed.get(&key_of(partition))?.due;
+        Some(in_sync.responded_at).filter(|at| due <= *at)
     }
 
     /// Stops fetching the partition.
@@ -143,32 +150,29 @@ impl Fetchers {
     }
 
     fn forget_but(&self, partition: &Partition, leader: Option<BrokerId>) {
-        let key = key_of(partition);
-        for (of, fetcher) in self.by_leader.lock().iter() {
-            if Some(*of) != leader && fetcher.followed.lock().remove(&key).is_some() {
-                fetcher.changed.notify_one();
-            }
+        for (_, lanes) in self.by_leader.lock().iter().filter(|(of, _)| Some(**of) != leader) {
+            lanes.forget(key_of(partition));
         }
+    }
+
+    pub fn catching_up_count(&self) -> usize {
+        self.by_leader.lock().values().map(|lanes| lanes.lock(Lane::CatchUp).followed.len()).sum()
     }
 }
 
 impl Fetcher {
-    fn follow(&self, partition: &Arc<Partition>, epoch: LeaderEpoch) {
-        let mut followed = self.followed.lock();
-        let known = followed.get(&key_of(partition));
-        if known.is_some_and(|known| known.epoch == epoch && Arc::ptr_eq(&known.partition, partition)) {
-            return;
-        }
-        let new = FollowedPartition { partition: partition.clone(), epoch, due: Instant(0), backoff: BACKOFF_MIN };
-        followed.insert(key_of(partition), new);
-        drop(followed);
-        self.changed.notify_one();
+    fn partitions(&self) -> MappedMutexGuard<'_, LanePartitions> {
+        self.lanes.lock(self.lane)
+    }
+
+    fn changed(&self) -> &Notify {
+        self.lanes.changed(self.lane)
     }
 
     /// Backs off from the partition after an error, and doubles its backoff.
     fn delay(&self, key: PartitionKey, epoch: LeaderEpoch) {
         let now = self.common.env.clock.now();
-        if let Some(followed) = self.followed.lock().get_mut(&key).filter(|followed| followed.epoch == epoch) {
+        if let Some(followed) = self.partitions().in_epoch(key, epoch) {
             followed.due = now + followed.backoff;
             followed.backoff = (followed.backoff * 2).min(self.common.settings.backoff_max).max(BACKOFF_MIN);
         }
@@ -176,19 +180,13 @@ impl Fetcher {
 
     fn delay_all(&self) {
         let all: Vec<(PartitionKey, LeaderEpoch)> =
-            self.followed.lock().iter().map(|(key, one)| (*key, one.epoch)).collect();
+            self.partitions().followed.iter().map(|(key, one)| (*key, one.epoch)).collect();
         all.into_iter().for_each(|(key, epoch)| self.delay(key, epoch));
-    }
-
-    fn reset_backoff(&self, key: PartitionKey) {
-        if let Some(followed) = self.followed.lock().get_mut(&key) {
-            followed.backoff = BACKOFF_MIN;
-        }
     }
 
     /// Stops fetching a partition whose leader epoch is fenced, until the metadata brings a new epoch.
     fn give_up(&self, key: PartitionKey, epoch: LeaderEpoch) {
-        if let Some(followed) = self.followed.lock().get_mut(&key).filter(|followed| followed.epoch == epoch) {
+        if let Some(followed) = self.partitions().in_epoch(key, epoch) {
             followed.due = Instant::NEVER;
         }
     }

@@ -1,6 +1,5 @@
 //! Handles a Fetch response on a follower: appends records, truncates diverging logs, and backs off after errors. This
 //! corresponds to Kafka's `AbstractFetcherThread.processFetchRequest`.
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use client::{Attempt, CallError, Connection, Response};
@@ -10,9 +9,12 @@ use protocol::fetch_response::PartitionDataView;
 use protocol::list_offsets_request::{ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic};
 use record::{BrokerId, LeaderEpoch, Offset, Timestamp, TopicId};
 
+use super::fetch_loop::FetchPlan;
+use super::lag::Progress;
 use super::session::FetchSessionHandler;
-use super::{Fetcher, PartitionKey};
+use super::{BACKOFF_MIN, Fetcher, Lane, PartitionKey};
 use crate::Partition;
+use crate::catch_up::{Side, tagged_field};
 use crate::partition::{FetchPosition, FollowerError};
 
 /// The special timestamps of ListOffsets. For a follower they return the leader's log end offset and log start offset.
@@ -25,7 +27,7 @@ impl Fetcher {
         connection: &Connection,
         attempt: &Attempt,
         session: &mut FetchSessionHandler,
-        wanted: &BTreeMap<PartitionKey, FetchPosition>,
+        plan: &FetchPlan,
         response: &Response<FetchRequest>,
     ) -> Result<(), CallError> {
         let answer = response.view()?;
@@ -42,21 +44,21 @@ impl Fetcher {
                 return Ok(());
             }
         }
-        *self.responded_at.lock() = self.common.env.clock.now();
+        self.partitions().responded_at = self.common.env.clock.now();
         let (mut diverging, mut out_of_range) = (Vec::new(), Vec::new());
         let (mut refusal, mut is_served) = (None, false);
         for topic in answer.responses {
             for data in topic.partitions {
                 let key = (TopicId(topic.topic_id.0), data.partition_index);
-                let Some(asked) = wanted.get(&key) else { continue };
+                let Some(asked) = plan.positions.get(&key) else { continue };
                 let Some(partition) = self.followed_in(key, asked.leader_epoch) else { continue };
                 match ErrorCode::from_code(data.error_code) {
                     Some(ErrorCode::None) if data.diverging_epoch.epoch >= 0 => {
                         let end = (LeaderEpoch(data.diverging_epoch.epoch), Offset(data.diverging_epoch.end_offset));
                         diverging.push((key, partition, *asked, end));
                     }
-                    Some(ErrorCode::None) => match self.append(&partition, asked, &data, response).await {
-                        Ok(()) => self.reset_backoff(key),
+                    Some(ErrorCode::None) => match self.append(&partition, asked, &data, response, plan).await {
+                        Ok(end) => self.note_progress(key, asked, end, &data),
                         Err(error) => self.failed(key, &partition, asked, &error),
                     },
                     Some(ErrorCode::OffsetOutOfRange) => out_of_range.push((key, partition, *asked)),
@@ -89,25 +91,62 @@ impl Fetcher {
     }
 
     fn followed_in(&self, key: PartitionKey, epoch: LeaderEpoch) -> Option<Arc<Partition>> {
-        let followed = self.followed.lock();
-        followed.get(&key).filter(|followed| followed.epoch == epoch).map(|followed| followed.partition.clone())
+        self.partitions().in_epoch(key, epoch).map(|followed| followed.partition.clone())
     }
 
+    /// Appends the partition's records, if it has any, and returns the log end offset.
     async fn append(
         &self,
-        partition: &Partition,
+        partition: &Arc<Partition>,
         asked: &FetchPosition,
         data: &PartitionDataView<'_>,
         response: &Response<FetchRequest>,
-    ) -> Result<(), FollowerError> {
+        plan: &FetchPlan,
+    ) -> Result<Offset, FollowerError> {
+        let (clock, mut end) = (&*self.common.env.clock, asked.from);
         if let Some(records) = data.records.filter(|records| !records.is_empty()) {
+            let writes = (self.lane == Lane::CatchUp).then_some(&self.common.catch_up_writes);
+            if let Some(writes) = writes {
+                writes.until_admitted(partition, records.len(), plan.bytes_max as usize, clock).await;
+            }
             partition.wait_for_space(records.len()).await.map_err(FollowerError::of_no_space)?;
-            let now = Timestamp(self.common.env.clock.wall_ms());
             let records = response.body().slice_ref(records);
-            partition.append_fetched(asked, &records, now).await?;
+            end = partition.append_fetched(asked, &records, Timestamp(clock.wall_ms())).await?;
+            if let Some(writes) = writes {
+                writes.appended(partition, end, records.len());
+            }
         }
         partition.learn_from_leader(asked, Offset(data.high_watermark), Offset(data.log_start_offset));
-        Ok(())
+        Ok(end)
+    }
+
+    /// Ends the partition's backoff, charges its records to the limits, and decides which fetcher is to have it next.
+    fn note_progress(&self, key: PartitionKey, asked: &FetchPosition, end: Offset, data: &PartitionDataView<'_>) {
+        let (common, mut partitions) = (&self.common, self.partitions());
+        let Some(followed) = partitions.in_epoch(key, asked.leader_epoch) else { return };
+        followed.backoff = BACKOFF_MIN;
+        let standing = followed.standing;
+        if standing.is_in_isr && !standing.is_listed {
+            return;
+        }
+        let (limits, at) = (standing.limits(self.lane), common.env.clock.now());
+        let (bytes, high_watermark) = (data.records.map_or(0, <[u8]>::len) as u64, Offset(data.high_watermark));
+        common.limits.copied(Side::Follower, limits, bytes, at);
+        if standing.is_in_isr {
+            return;
+        }
+        if limits.is_behind && bytes > 0 {
+            followed.cold.copied(&followed.partition, asked.from, bytes);
+            if let Some(before) = followed.lag.served {
+                let written = (high_watermark - before.high_watermark) as f64 * before.bytes_per_offset;
+                common.limits.written(Side::Follower, limits, written as u64, before.at, at);
+            }
+        }
+        let progress =
+            Progress { from: asked.from, end, bytes, high_watermark, is_awaited: tagged_field::read(data), at };
+        if followed.lag.update(&progress, self.lane, standing.is_throttled(common), common.lag_max) != self.lane {
+            partitions.leaving.insert(key);
+        }
     }
 
     fn failed(&self, key: PartitionKey, partition: &Partition, asked: &FetchPosition, error: &FollowerError) {

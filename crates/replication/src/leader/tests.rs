@@ -303,3 +303,26 @@ fn a_silent_follower_outside_the_isr_stops_holding_back_the_high_watermark() {
     assert_eq!(stalled(&mut leader, false, 102), [SECOND]);
     assert_eq!(leader.refresh(brokers(&[]), at(102)), Some(Offset(20)));
 }
+
+#[test]
+fn a_fetch_that_is_noted_after_a_later_one_does_not_take_the_follower_back() {
+    let mut leader = leader(&[LEADER, FIRST]);
+    fetch(&mut leader, SECOND, 10, 10, 102);
+    fetch(&mut leader, SECOND, 3, 10, 101);
+    assert_eq!(leader.followers().last(), Some((SECOND, Some(Offset(10)))));
+}
+
+#[test]
+fn a_follower_outside_the_isr_is_awaited_once_it_has_reached_the_end_of_its_previous_fetch() {
+    let mut leader = leader(&[LEADER, FIRST]);
+    leader.local_advanced(Offset(30));
+    let mut is_awaited = |from, log_end, seconds| {
+        fetch(&mut leader, SECOND, from, log_end, seconds);
+        leader.standing_outside_isr(SECOND).map(|standing| standing.is_awaited)
+    };
+    assert_eq!(
+        [is_awaited(0, 10, 101), is_awaited(9, 20, 102), is_awaited(20, 30, 103)],
+        [false, false, true].map(Some)
+    );
+    assert!(leader.standing_outside_isr(FIRST).is_none());
+}

@@ -1,11 +1,13 @@
 //! The leader's side of a partition: tracks follower fetches and proposes ISR changes.
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use env::Instant;
-use record::Offset;
+use record::{BrokerId, Offset};
 
 use super::{Partition, Role};
-use crate::leader::{FollowerFetch, IsrChange, IsrOutcome, Leader};
+use crate::catch_up::CopyProgress;
+use crate::leader::{FollowerFetch, FollowerStanding, IsrChange, IsrOutcome, Leader};
 use crate::live_brokers::LiveBrokers;
 
 /// The checks that a follower's Fetch makes necessary.
@@ -70,11 +72,39 @@ impl Partition {
 
     /// The replicas that the high watermark waits for, which the simulation checks. Empty on a follower.
     #[cfg(feature = "mutants")]
-    pub fn awaited_replicas(&self) -> Vec<record::BrokerId> {
+    pub fn awaited_replicas(&self) -> Vec<BrokerId> {
         match &*self.role.lock() {
             Role::Leader(leader) => leader.awaited_replicas(),
             Role::Follower(_) => Vec::new(),
         }
+    }
+
+    /// Returns `None` for a follower in the ISR. If all are, that needs no lock.
+    #[inline]
+    pub(crate) fn standing_outside_isr(&self, follower: BrokerId) -> Option<FollowerStanding> {
+        if !self.has_followers_outside_isr.load(Ordering::Relaxed) {
+            return None;
+        }
+        let Role::Leader(leader) = &*self.role.lock() else { return None };
+        leader.standing_outside_isr(follower)
+    }
+
+    pub(crate) fn with_copy_progress<T>(
+        &self,
+        follower: BrokerId,
+        change: impl FnOnce(&mut CopyProgress) -> T,
+    ) -> Option<T> {
+        let Role::Leader(leader) = &mut *self.role.lock() else { return None };
+        leader.copy_progress(follower).map(change)
+    }
+
+    #[inline]
+    pub(crate) fn is_leader_throttled(&self) -> bool {
+        self.is_leader_throttled.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn set_leader_throttled(&self, is_listed: bool) {
+        self.is_leader_throttled.store(is_listed, Ordering::Relaxed);
     }
 
     pub(crate) fn has_followers(&self) -> bool {
@@ -82,7 +112,7 @@ impl Partition {
     }
 
     /// Returns each follower with its last fetch offset in this leader epoch.
-    pub fn followers(&self) -> Vec<(record::BrokerId, Option<Offset>)> {
+    pub fn followers(&self) -> Vec<(BrokerId, Option<Offset>)> {
         match &*self.role.lock() {
             Role::Leader(leader) => leader.followers().collect(),
             Role::Follower(_) => Vec::new(),

@@ -1,5 +1,6 @@
 //! Handles Fetch for consumers and followers: reads the partitions up to the byte limits, and waits for `min_bytes`.
 //! The rules are those of Kafka's `ReplicaManager.fetchMessages` and `DelayedFetch`.
+mod follower_limits;
 mod partition;
 mod reader;
 mod replica_selection;
@@ -144,9 +145,11 @@ async fn read_enough(call: &Call, reader: &Reader, targets: &mut [PartitionFetch
         let Some(_high_watermarks) = watch_high_watermarks(reader, targets, &waiting) else {
             return read_all(call, reader, targets).await;
         };
+        let wake_at = targets.iter().filter_map(|target| target.held_until).fold(deadline, Instant::min);
         // Every partition was read without an error, or `is_enough` would have returned true.
         let seen: Vec<(&Arc<Partition>, ReadRole, Offset)> = targets
             .iter_mut()
+            .filter(|target| target.held_until.is_none())
             .filter_map(|target| {
                 let fetched = target.read.as_mut().ok()?;
                 fetched.slices.clear(); // A waiting Fetch must not pin the memory of the logs.
@@ -161,7 +164,7 @@ async fn read_enough(call: &Call, reader: &Reader, targets: &mut [PartitionFetch
         let stands = |(partition, role, seen): &(&Arc<Partition>, ReadRole, Offset)| {
             partition.ends_as(*role, None).is_ok_and(|ends| reader.end_of(&ends) == *seen)
         };
-        if seen.iter().all(stands) && !waiting.until(clock, deadline).await {
+        if seen.iter().all(stands) && !waiting.until(clock, wake_at).await && wake_at == deadline {
             return read_all(call, reader, targets).await;
         }
     }
@@ -199,25 +202,35 @@ fn note_follower(call: &Call, follower: Follower, targets: &mut [PartitionFetch]
             continue;
         }
         if fetched.diverging.is_none() {
-            let Follower { id: follower, broker_epoch, .. } = follower;
+            let Follower { id, broker_epoch, .. } = follower;
             let (from, log_start, log_end) = (target.from(), target.log_start(), fetched.log_end);
-            let fetch = FollowerFetch { follower, broker_epoch, from, log_start, log_end, at };
+            let fetch = FollowerFetch { follower: id, broker_epoch, from, log_start, log_end, at };
             replicas.follower_fetched(partition, &fetch);
+            target.limit_again(call, follower, at);
         }
     }
 }
 
 async fn read_all(call: &Call, reader: &Reader, targets: &mut [PartitionFetch]) {
     let is_late = read_timeout(call, targets);
-    let mut bytes_left = reader.bytes_max;
+    let (mut bytes_left, mut limited_bytes) = (reader.bytes_max, 0);
     // The first batch is returned even if it exceeds the limits, so that a consumer cannot get stuck (KIP-74).
     let mut minimum_one = true;
     for target in targets {
         if !minimum_one && is_late() {
             bytes_left = 0;
         }
-        target.read = target.fetch(call, reader, bytes_left, minimum_one).await;
+        if let Some(follower) = reader.follower {
+            target.limit(call, follower);
+        }
+        let allowed = target.bytes_allowed(call, limited_bytes);
+        let bytes_max = allowed.map_or(bytes_left, |allowed| allowed.min(bytes_left));
+        target.read = target.fetch(call, reader, bytes_max, minimum_one && allowed != Some(0)).await;
+        if let Some(follower) = reader.follower {
+            target.note_cold_read(follower);
+        }
         if let Ok(fetched) = &target.read {
+            limited_bytes += allowed.map_or(0, |_| fetched.size_bytes);
             bytes_left = bytes_left.saturating_sub(fetched.size_bytes);
             minimum_one &= fetched.size_bytes == 0;
         }
@@ -263,6 +276,8 @@ fn is_enough(reader: &Reader, targets: &[PartitionFetch]) -> bool {
     for target in targets {
         match &target.read {
             Ok(fetched) if fetched.diverging.is_some() || target.preferred.is_some() => return true,
+            // A limit may allow fewer bytes than `min_bytes`.
+            Ok(fetched) if fetched.size_bytes > 0 && target.follower_read.limits.may_wait() => return true,
             Ok(fetched) => bytes += fetched.size_bytes,
             Err(_) => return true,
         }
@@ -295,6 +310,9 @@ fn answer(
     for target in &targets {
         target.count(reader.follower.map(|follower| follower.id));
         target.note_high_watermark_sent(reader);
+        if let Some(follower) = reader.follower {
+            target.charge(&call, follower);
+        }
         if target.in_response {
             let data = target.data(&call, reader, &mut response.node_endpoints);
             add(&mut response.responses, &target.key.topic, data);

@@ -268,7 +268,9 @@ fn silent(call: &Call, response: &ProduceResponse) -> RequestResult {
 async fn acknowledge(call: &Call, produced: &mut Produced) {
     let clock = &*call.broker.env.clock;
     let acks = produced.acks.expect("nothing is appended with invalid acks");
-    acknowledged(&mut produced.waits, acks, clock, clock.now() + produced.timeout).await;
+    let began = clock.now();
+    acknowledged(&mut produced.waits, acks, clock, began + produced.timeout).await;
+    call.broker.replicas.limits().producer_waited(began);
     for (&(topic, partition), appended) in produced.places.iter().zip(&produced.waits) {
         let response = &mut produced.response.responses[topic].partition_responses[partition];
         match &appended.outcome {

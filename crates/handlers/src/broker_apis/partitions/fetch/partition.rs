@@ -6,12 +6,14 @@ use broker::fetch_session::{
 };
 use broker::required_acl_permissions::On;
 use broker::{NodeAddress, error_codes};
+use env::Instant;
 use metadata::Topics;
 use network::response_memory::Reservation;
 use network::response_sender::{Chunk, Chunks};
 use protocol::fetch_response::{AbortedTransaction, EpochEndOffset, LeaderIdAndEpoch, NodeEndpoint, PartitionData};
 use protocol::{ErrorCode, Records};
 use record::{BrokerId, LeaderEpoch, Offset, TopicId};
+use replication::catch_up::{FollowerRead, tagged_field};
 use replication::partition::{Fetch, Fetched, Partition, ReadError, ReadRole};
 use storage::{FileSlice, Slice};
 
@@ -42,6 +44,9 @@ pub struct PartitionFetch {
     /// The fetched records, in the form in which they are written to the socket.
     pub chunks: Chunks,
     pub in_response: bool,
+    pub follower_read: FollowerRead,
+    /// A follower gets no records of this partition before this time.
+    pub held_until: Option<Instant>,
 }
 
 impl PartitionFetch {
@@ -79,6 +84,8 @@ impl PartitionFetch {
             is_high_watermark_new: false,
             chunks: Chunks::new(),
             in_response: false,
+            follower_read: FollowerRead::default(),
+            held_until: None,
         }
     }
 
@@ -178,13 +185,13 @@ impl PartitionFetch {
 
     pub fn data(&self, call: &Call, reader: &Reader, endpoints: &mut Vec<NodeEndpoint>) -> PartitionData {
         match &self.read {
-            Ok(fetched) => self.of_fetched(fetched),
+            Ok(fetched) => self.of_fetched(fetched, call.version),
             Err(error) if reader.selection.is_some() => self.of_error_with_way_back(call, *error, endpoints),
             Err(error) => self.of_error(call, *error, endpoints),
         }
     }
 
-    fn of_fetched(&self, fetched: &Fetched) -> PartitionData {
+    fn of_fetched(&self, fetched: &Fetched, version: i16) -> PartitionData {
         let records = match self.size_bytes() {
             0 => Records::default(),
             size_bytes => Records::External(size_bytes as usize),
@@ -203,6 +210,7 @@ impl PartitionFetch {
             aborted_transactions: fetched.aborted.as_ref().map(|all| all.iter().map(aborted).collect()),
             preferred_read_replica: self.preferred.map_or(-1, |replica| replica.0),
             records: Some(records),
+            unknown_tagged_fields: tagged_field::write(self.follower_read.is_awaited, version),
             ..Default::default()
         }
     }

@@ -1,0 +1,54 @@
+//! The constants of catch-up. `bench/moves.py` measures their effect.
+use std::time::Duration;
+
+const MIB: u64 = 1 << 20;
+
+// Which replicas catch up.
+
+/// A replica outside the ISR that lacks more than this is far behind. After a short restart most lack less.
+pub const FAR_BYTES: u64 = 8 * MIB;
+/// A replica that lacks at most this, or at most one more read, is handed to the in-sync fetcher.
+pub const NEAR_BYTES: u64 = MIB;
+/// While a replica may be handed over, the in-sync fetcher's requests wait at most this long for records.
+pub const HANDOVER_WAIT_MAX: Duration = Duration::from_millis(100);
+
+// The size of reads, which is also the most that catch-up adds to one group commit.
+
+/// One read has the bytes of this time at the current rate.
+pub const READ_TIME: Duration = Duration::from_millis(10);
+/// A smaller read would often be written to the journal first, and so twice.
+pub const READ_BYTES_MIN: u64 = MIB / 2;
+pub const READ_BYTES_MAX: u64 = 8 * MIB;
+/// Unused rate is saved up for this long.
+pub const BURST: Duration = Duration::from_millis(10);
+
+// The signal: the delay that producers see.
+
+pub const QUANTILE: f64 = 0.9;
+pub const TICK: Duration = Duration::from_millis(250);
+/// The delay is judged once there are this many samples, or once they have been gathered for `SAMPLING_MAX`.
+pub const SAMPLES_MIN: u64 = 50;
+pub const SAMPLING_MAX: Duration = Duration::from_secs(1);
+/// After this long without a sample, the broker has no producers, and there is no limit.
+pub const PRODUCERS_GONE_AFTER: Duration = Duration::from_secs(2);
+/// The baseline is measured anew during the first `PAUSE` of each `PAUSE_PERIOD` of the cluster's time. All brokers
+/// pause at once, since they may share a disk or a link.
+pub const PAUSE: Duration = Duration::from_secs(1);
+pub const PAUSE_PERIOD: Duration = Duration::from_secs(20);
+/// The rate and the baseline are forgotten after this long without catch-up.
+pub const IDLE_AFTER: Duration = Duration::from_secs(5);
+
+// The rate, in bytes per second.
+
+/// The rate grows while the delay is at most this factor of the baseline, plus this time.
+pub const GROW_BELOW: (f64, Duration) = (1.25, Duration::from_millis(1));
+/// The rate shrinks while the delay is above this factor of the baseline, plus this time.
+pub const SHRINK_ABOVE: (f64, Duration) = (1.5, Duration::from_millis(2));
+pub const START_RATE: f64 = (8 * MIB) as f64;
+/// The rate doubles until the delay first rises, and grows by this factor from then on.
+pub const GROWTH: f64 = 1.05;
+pub const SHRINKAGE: f64 = 0.5;
+/// The rate is never below this factor of the write rate of the partitions that catch up, plus this rate.
+pub const FLOOR: (f64, f64) = (1.25, MIB as f64);
+/// The write rate is a mean over about this time.
+pub const WRITE_RATE_TIME: Duration = Duration::from_secs(5);
