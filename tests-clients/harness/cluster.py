@@ -48,8 +48,8 @@ class Further:
 
 
 class Cluster:
-    def __init__(self, make, home: Path, properties):
-        """`make(home, properties, port)` gives one broker."""
+    def __init__(self, make, home: Path, properties, brokers_only=0):
+        """`make(home, properties, port)` gives one broker. `brokers_only` further ones are no controllers."""
         ports = [free_port() for _ in range(BROKERS)]
         controllers = [free_port() for _ in range(BROKERS)]
         voters = ",".join(f"{node}@127.0.0.1:{port}" for node, port in enumerate(controllers))
@@ -60,6 +60,9 @@ class Cluster:
             listeners = f"PLAINTEXT://127.0.0.1:{port},CONTROLLER://127.0.0.1:{controller}"
             own = {"node.id": str(node)} | self.further.with_own(listeners)
             self.brokers.append(make(home / f"broker-{node}", shared | own, port))
+        for node in range(BROKERS, BROKERS + brokers_only):
+            own = {"node.id": str(node), "process.roles": "broker"} | self.further.with_own("PLAINTEXT://{bootstrap}")
+            self.brokers.append(make(home / f"broker-{node}", shared | own, free_port()))
         self.victims = self.brokers
         self.prepare(home)
 
