@@ -352,7 +352,8 @@ class OttlaCommands(Suite):
 
     def checks(self, run):
         # This is the build of `cargo xtask test`. With another profile or fewer packages, everything would be built once more.
-        text, code = run.output(["cargo", "test", "-q", "--profile", "ci", "--workspace", "--test", "commands", "--", "--format", "pretty"],
+        text, code = run.output(["cargo", "test", "-q", "--profile", "ci", "--workspace", "--test", "commands", "--", "--format", "pretty",
+                                 "--skip", "simulated::"],
                                 seconds_max=self.seconds_max, cwd=HERE.parent, OTTLA_TEST_BOOTSTRAP=run.broker.bootstrap)
         checks = results.of_cargo_test("commands", text)
         if not checks or (code != 0 and all(check.outcome != FAILED for check in checks)):

@@ -115,6 +115,8 @@ pub struct Status {
     pub is_balancing: bool,
     /// How the last such job has ended, if none runs.
     pub last_balance: Option<BalanceEnd>,
+    /// Whether operations are refused because a node runs Kafka or an older release.
+    pub is_mixed_cluster: bool,
     /// Why something does not move.
     pub blocked: Vec<Blocked>,
 }

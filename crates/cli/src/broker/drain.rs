@@ -40,21 +40,21 @@ impl Drain {
         self.ids.dedup();
         let session = self.plan.connect.session(&env, console)?;
         let status = balancing::status(&session).await?;
-        balancing::check_brokers_exist(&status, &self.ids)?;
+        operation_progress::check_drainable(&session, &status, &self.ids).await?;
         let brokers: Vec<&BrokerStatus> = status.brokers.iter().filter(|it| self.ids.contains(&it.id)).collect();
         let (verb, noun) = if remove { ("remove", "removal") } else { ("drain", "drain") };
         let (names, what) = (self.names(), format!("the {noun} of {}", self.names()));
         if self.cancel {
             let operation = Operation::CancelDrain { brokers: self.ids.clone() };
             if self.plan.run_at_once(&operation, format!("cancel {what}"), &session, &env, console).await? {
-                console.say(&format!("{names} may get replicas again; `ottla cluster balance` moves some back"));
+                console.say(&format!("{names} may get replicas; `ottla cluster balance` evens the brokers out"));
             }
             return Ok(());
         }
 
-        let is_under_way = brokers.iter().all(|broker| broker.is_removing || broker.is_draining && !remove);
-        // A drain that is under way was accepted once, and may be waited for even if it is blocked now.
-        let operation = Operation::Drain { brokers: self.ids.clone(), remove, force: self.force || is_under_way };
+        let is_under_way = brokers.len() == self.ids.len()
+            && brokers.iter().all(|broker| broker.is_removing || broker.is_draining && !remove);
+        let operation = Operation::Drain { brokers: self.ids.clone(), remove, force: self.force };
         let verdict = operation::settled(&env, async || balancing::preview(&session, &operation).await).await?;
         let mut plan = Plan::new(format!("{verb} {names}"), verdict);
         if remove {
@@ -64,10 +64,11 @@ impl Drain {
         if !self.plan.approve(&plan, question.as_deref(), &env, console).await? {
             return Ok(());
         }
-        match is_under_way {
-            true => console.say(&format!("{what} has been started before")),
-            false => operation::start(&session, &operation, &env).await?,
+        if is_under_way {
+            console.say(&format!("{what} has been started before"));
         }
+        // Repeating the operation also resumes the partitions whose moves somebody has cancelled.
+        operation::start(&session, &operation, &env).await?;
 
         let advice = Waiter::resume_or_cancel(&what, &format!("ottla broker {verb} {}", listed(&self.ids)));
         if self.no_wait {

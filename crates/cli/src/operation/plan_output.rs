@@ -53,10 +53,10 @@ impl Plan {
     /// Builds a plan whose moves are those that stop.
     pub fn of_cancellation(action: String, verdict: Verdict) -> Plan {
         let mut plan = Plan::new(action, verdict);
-        if plan.preview.move_count > 0 {
-            plan.summary =
-                format!("{} to stop; each partition keeps its old replicas", counted(plan.preview.move_count, "move"));
-        }
+        plan.summary = match plan.preview.move_count {
+            0 => "no move starts or stops".to_owned(),
+            count => format!("{} to stop; each partition keeps its old replicas", counted(count, "move")),
+        };
         plan
     }
 

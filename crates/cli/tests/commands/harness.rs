@@ -11,7 +11,10 @@ use env::real::Runtime;
 use serde_json::Value;
 use tokio::sync::oneshot;
 
-const RESOURCES: node::Resources = node::Resources { memory_bytes: 1 << 30, open_files_max: 1 << 12 };
+/// The keys of the JSON object that the commands print as their plan.
+pub const PLAN_KEYS: &str = "action blocked brokers bytes move_count moves refusals steps warnings";
+
+pub const RESOURCES: node::Resources = node::Resources { memory_bytes: 1 << 30, open_files_max: 1 << 12 };
 
 #[derive(Parser)]
 pub struct Arguments {
@@ -57,6 +60,26 @@ pub struct CommandOutput {
     pub code: u8,
     pub out: String,
     pub err: String,
+}
+
+impl CommandOutput {
+    /// Asserts the exit code, and that stdout or stderr has `text`.
+    #[track_caller]
+    pub fn expect(self, code: u8, text: &str) -> CommandOutput {
+        let said = format!("{}{}", self.out, self.err);
+        assert!(self.code == code && said.contains(text), "expected {code} and `{text}`, got {}:\n{said}", self.code);
+        self
+    }
+
+    pub fn json(&self) -> Value {
+        serde_json::from_str(&self.out).unwrap_or_else(|error| panic!("{error}: {}", self.out))
+    }
+}
+
+/// Returns the keys of a JSON object, sorted and separated by spaces.
+pub fn keys(object: &Value) -> String {
+    let object = object.as_object().unwrap_or_else(|| panic!("{object} is no object"));
+    object.keys().map(String::as_str).collect::<Vec<_>>().join(" ")
 }
 
 /// A buffer that captures a command's stdout or stderr.

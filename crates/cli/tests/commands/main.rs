@@ -1,9 +1,11 @@
 //! Runs the commands end to end against a broker: an Ottla broker in this process, or the one that OTTLA_TEST_BOOTSTRAP
-//! names. Apache Kafka passes all tests with `group.initial.rebalance.delay.ms=0`, its StandardAuthorizer and
+//! names. Apache Kafka passes all its tests with `group.initial.rebalance.delay.ms=0`, its StandardAuthorizer and
 //! `allow.everyone.if.no.acl.found=true`.
 mod acls;
 mod administration;
 mod harness;
+mod partitions;
+mod simulated;
 mod transactional_producer;
 mod transactions;
 

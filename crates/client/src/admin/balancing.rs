@@ -42,12 +42,6 @@ pub async fn run(session: &Session, operation: &Operation) -> Result<Verdict, Er
     verdict(session, &Request::Run(operation.clone())).await?.ok_or_else(unsupported)
 }
 
-/// Fails unless all `ids` are registered brokers.
-pub fn check_brokers_exist(status: &Status, ids: &[i32]) -> Result<(), Error> {
-    let unknown = ids.iter().find(|id| status.brokers.iter().all(|broker| broker.id != **id));
-    unknown.map_or(Ok(()), |id| Err(no_such_broker(*id)))
-}
-
 pub(super) fn no_such_broker(id: i32) -> Error {
     Error::not_found(format!("there is no broker {id}")).hint(Hint::ListBrokers)
 }

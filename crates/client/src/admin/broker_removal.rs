@@ -1,6 +1,7 @@
 //! The steps of a broker's removal that follow its drain: a combined node leaves the metadata quorum, the operator stops
 //! the process, and the controller unregisters the broker. Each step finds its state in the cluster, so it can be resumed.
-use balancer::admin_messages::Status;
+use balancer::admin_messages::{BrokerStatus, Status};
+use balancer::plan::Reason;
 
 use super::balancing::{self, Refusal};
 use super::operation_progress::{Progress, observer};
@@ -9,6 +10,8 @@ use crate::{Error, ErrorKind, Session};
 
 /// A quorum with fewer voters does not survive the failure of one.
 const VOTERS_FOR_ONE_FAILURE: usize = 3;
+/// If a broker is still registered this long after it was fenced, the operator is told why.
+const UNREGISTRATION_EXPECTED_MS: u64 = 3_000;
 
 /// What the removal of some brokers means for the metadata quorum.
 #[derive(Debug, Default, Eq, PartialEq)]
@@ -100,10 +103,15 @@ pub async fn unregistration(session: &Session, ids: &[i32]) -> Result<Progress, 
     if registered().next().is_none() {
         return Ok(Progress::Done);
     }
-    let running = registered().filter(|broker| broker.fenced_for_ms.is_none());
-    let advice =
-        |id| format!("Stop the process of broker {id} now. It is empty, and is unregistered once it has stopped.");
-    Ok(Progress::waiting(running.map(|broker| advice(broker.id)).collect()))
+    let obstacle = |broker: &BrokerStatus| match broker.fenced_for_ms {
+        None => Some(format!("Stop the process of broker {} now; it is unregistered once it has stopped.", broker.id)),
+        Some(ms) if ms < UNREGISTRATION_EXPECTED_MS => None,
+        Some(_) => {
+            let mut blocked = status.blocked.iter().filter(|it| it.reason == Reason::Drain);
+            blocked.find(|it| it.broker == Some(broker.id)).map(|it| it.message.clone())
+        }
+    };
+    Ok(Progress::waiting(registered().filter_map(obstacle).collect()))
 }
 
 fn cancellation(status: &Status, ids: &[i32]) -> Option<Progress> {

@@ -85,7 +85,8 @@ fn listing(broker: &BrokerStatus, address: Option<String>) -> BrokerListing {
         operations: operations(broker),
         replicas: broker.replicas,
         leaders: broker.leaders,
-        replica_bytes: broker.replica_bytes,
+        // The last report of a broker that was just drained still counts the replicas that have left.
+        replica_bytes: if broker.replicas == 0 { Some(0) } else { broker.replica_bytes },
         disk_percent: broker.disk_percent,
         free_bytes: broker.free_bytes,
     }

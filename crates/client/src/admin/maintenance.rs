@@ -8,9 +8,10 @@ use crate::{Error, Session, Topics};
 
 /// Fails unless the node is a registered broker or a member of the metadata quorum.
 pub async fn check_node_exists(session: &Session, id: i32) -> Result<(), Error> {
-    let Err(error) = balancing::check_brokers_exist(&balancing::status(session).await?, &[id]) else { return Ok(()) };
-    let quorum = quorum::describe(session).await?;
-    if quorum.is_some_and(|it| it.voters.contains(&id) || it.observers.contains(&id)) { Ok(()) } else { Err(error) }
+    let is_member = |quorum: quorum::Quorum| quorum.voters.contains(&id) || quorum.observers.contains(&id);
+    let exists = balancing::status(session).await?.brokers.iter().any(|broker| broker.id == id)
+        || quorum::describe(session).await?.is_some_and(is_member);
+    if exists { Ok(()) } else { Err(balancing::no_such_broker(id)) }
 }
 
 /// Returns whether the lease would be granted now.

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use balancer::admin_messages::{Assignment, BrokerStatus, Operation, Status};
+use balancer::admin_messages::{Assignment, BalanceEnd, BrokerStatus, Status};
 use balancer::plan::{Blocked, Cause, Reason};
 
 use super::partition_moves::{by_id, id_of};
@@ -45,18 +45,42 @@ pub(super) async fn observer(session: &Session) -> Result<Session, Error> {
     Ok(session.with_timeout_max(OBSERVATION_TIMEOUT))
 }
 
+/// Fails unless each of the brokers is registered, or was unregistered too early and still has replicas.
+pub async fn check_drainable(session: &Session, status: &Status, ids: &[i32]) -> Result<(), Error> {
+    let unknown = replicas_of_unregistered(session, status, ids).await?.into_iter().find(|(_, count)| *count == 0);
+    unknown.map_or(Ok(()), |(id, _)| Err(balancing::no_such_broker(id)))
+}
+
+/// Counts the replicas of those `ids` that the status lacks.
+async fn replicas_of_unregistered(
+    session: &Session,
+    status: &Status,
+    ids: &[i32],
+) -> Result<BTreeMap<i32, u64>, Error> {
+    let unregistered = ids.iter().filter(|id| status.brokers.iter().all(|broker| broker.id != **id));
+    let mut counts: BTreeMap<i32, u64> = unregistered.map(|id| (*id, 0)).collect();
+    if !counts.is_empty() {
+        let cluster = session.client.metadata(Topics::All).await?;
+        for id in cluster.partitions().flat_map(|(_, partition)| &partition.replicas) {
+            counts.entry(*id).and_modify(|count| *count += 1);
+        }
+    }
+    Ok(counts)
+}
+
 pub async fn of_drain(session: &Session, ids: &[i32]) -> Result<Progress, Error> {
     let status = balancing::status(&observer(session).await?).await?;
     let brokers: Vec<&BrokerStatus> = status.brokers.iter().filter(|broker| ids.contains(&broker.id)).collect();
     if let Some(broker) = brokers.iter().find(|broker| !broker.is_draining && !broker.is_removing) {
         return Ok(Progress::Unfinished(format!("somebody has cancelled the drain of broker {}", broker.id)));
     }
-    let left = brokers.iter().map(|broker| broker.replicas).sum();
+    let unregistered = replicas_of_unregistered(session, &status, ids).await?;
+    let left = brokers.iter().map(|broker| broker.replicas).chain(unregistered.values().copied()).sum();
     if left == 0 {
         return Ok(Progress::Done);
     }
     // The replicas of a fenced broker leave it by healing.
-    let is_fenced = brokers.iter().any(|broker| broker.fenced_for_ms.is_some());
+    let is_fenced = !unregistered.is_empty() || brokers.iter().any(|broker| broker.fenced_for_ms.is_some());
     let reasons: &[Reason] = if is_fenced { &[Reason::Drain, Reason::Heal] } else { &[Reason::Drain] };
     let is_of_others = |id: i32| !ids.contains(&id) && status.brokers.iter().any(|it| it.id == id && it.is_draining);
     let obstacles = obstacles(&status, |it| reasons.contains(&it.reason) && !it.broker.is_some_and(is_of_others));
@@ -71,10 +95,13 @@ pub async fn of_balance(session: &Session) -> Result<Progress, Error> {
         let obstacles = obstacles(&status, |it| BALANCE_REASONS.contains(&it.reason));
         return Ok(Progress::Running { left, bytes_left, obstacles });
     }
-    Ok(match balancing::preview(&session, &Operation::Balance { bytes_max: None }).await? {
-        Ok(plan) if plan.move_count == 0 => Progress::Done,
-        Ok(_) => Progress::Unfinished("the job has ended before the cluster was balanced".to_owned()),
-        Err(refusal) => Progress::waiting(refusal.reasons),
+    let unfinished = |why: &str| Progress::Unfinished(why.to_owned());
+    Ok(match status.last_balance {
+        Some(BalanceEnd::Balanced) => Progress::Done,
+        Some(BalanceEnd::BytesExhausted) => {
+            unfinished("the job has copied the approved bytes, and has ended short of balance")
+        }
+        Some(BalanceEnd::Cancelled) | None => unfinished("somebody has cancelled the balancing job"),
     })
 }
 
@@ -91,10 +118,14 @@ pub async fn of_moves(session: &Session, assignments: &[Assignment]) -> Result<P
     let status = balancing::status_if_supported(&session).await?;
     let moving = partitions::progress_of(&session, &ours, status.as_ref()).await;
     let bytes_left = moving.iter().map(|it| it.planned.bytes.saturating_sub(it.copied_bytes)).sum();
-    let mut obstacles = status.map_or_else(Vec::new, |status| obstacles(&status, |it| it.reason == Reason::Requested));
-    let (running, targets) = (session.client.cluster(), ours.values().flat_map(|it| &it.adding));
-    let away: BTreeSet<_> = targets.filter(|id| !running.brokers.contains_key(id)).collect();
-    obstacles.extend(away.iter().map(|id| format!("Broker {id} is fenced. The moves to it go on when it is back.")));
+    let obstacles = match status {
+        Some(status) => obstacles(&status, |it| it.reason == Reason::Requested),
+        None => {
+            let (running, targets) = (session.client.cluster(), ours.values().flat_map(|it| &it.adding));
+            let away: BTreeSet<_> = targets.filter(|id| !running.brokers.contains_key(id)).collect();
+            away.iter().map(|id| format!("Broker {id} is fenced. The moves to it go on when it is back.")).collect()
+        }
+    };
     Ok(Progress::Running { left: moving.len() as u64, bytes_left, obstacles })
 }
 
@@ -132,9 +163,14 @@ pub fn remaining(status: &Status, reasons: &[Reason]) -> (u64, u64) {
 }
 
 fn obstacles(status: &Status, concerns: impl Fn(&Blocked) -> bool) -> Vec<String> {
-    // Waiting times and switches govern only what moves by itself, not what a command has started.
-    let holds = status.blocked.iter().filter(|it| !matches!(it.cause, Cause::Waiting | Cause::Disabled));
-    holds.filter(|it| concerns(it)).map(|it| it.message.clone()).collect()
+    let holds_back_commands = |it: &&Blocked| match (it.cause, it.reason) {
+        // The switches and the waiting time of healing govern only what moves by itself.
+        (Cause::Disabled, _) | (Cause::Waiting, Reason::Heal) => false,
+        // This is about the steps of a removal that follow the drain.
+        (Cause::Waiting, Reason::Drain) => it.partitions > 0,
+        _ => true,
+    };
+    status.blocked.iter().filter(holds_back_commands).filter(|it| concerns(it)).map(|it| it.message.clone()).collect()
 }
 
 fn have_same_brokers(left: &[i32], right: &[i32]) -> bool {

@@ -59,7 +59,7 @@ pub async fn preview(session: &Session, assignments: &[Assignment], force: bool)
     let brokers = cluster::brokers(session).await?;
     check_assignments(&cluster, &brokers, assignments)?;
     let operation = Operation::Move { assignments: assignments.to_vec(), force };
-    match balancing::verdict(session, &Request::Preview(operation)).await? {
+    match verdict_if_supported(session, &Request::Preview(operation)).await? {
         Some(verdict) => Ok(verdict),
         None => preview_by_kafka_apis(session, &cluster, &brokers, assignments, force).await,
     }
@@ -73,7 +73,7 @@ pub async fn start(
     plan: &Preview,
 ) -> Result<Verdict, Error> {
     let operation = Operation::Move { assignments: assignments.to_vec(), force };
-    if let Some(verdict) = balancing::verdict(session, &Request::Run(operation)).await? {
+    if let Some(verdict) = verdict_if_supported(session, &Request::Run(operation)).await? {
         return Ok(verdict);
     }
     let ongoing = partitions::ongoing(session).await?;
@@ -89,6 +89,14 @@ pub async fn start(
     let not_cancelled = cancel(session, &started).await?;
     let reasons = rejected.into_values().chain(not_cancelled).map(|error| error.message).collect();
     Ok(Err(Refusal { reasons, is_retriable: false }))
+}
+
+/// Returns `None` if the moves need Kafka's APIs, because the controller or another node runs Kafka or an older release.
+async fn verdict_if_supported(session: &Session, request: &Request) -> Result<Option<Verdict>, Error> {
+    Ok(match balancing::verdict(session, request).await? {
+        Some(Err(_)) if balancing::status(session).await?.is_mixed_cluster => None,
+        verdict => verdict,
+    })
 }
 
 /// Returns the reassignments that are under way among `wanted`, or all of them.

@@ -19,6 +19,7 @@ use super::stored_state::{BalanceJob, OwnedMove, new_brokers, without};
 use super::throttles::Throttle;
 use crate::broker_loads::ClusterLoad;
 use crate::controller_state::ControllerState;
+use crate::release_gate;
 
 pub fn status(state: &ControllerState) -> Status {
     let (loads, counts) = (state.sessions.loads.snapshot(), ReplicaCounts::of(&state.image));
@@ -90,6 +91,7 @@ pub fn moves_status(
         remaining: remaining.into_list(),
         is_balancing: BalanceJob::of(image).is_some(),
         last_balance: BalanceJob::last_end(image).filter(|_| BalanceJob::of(image).is_none()),
+        is_mixed_cluster: release_gate::check(state, &[]).is_err(),
         blocked,
     }
 }

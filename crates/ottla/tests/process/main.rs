@@ -4,6 +4,7 @@ mod api_docs_page;
 mod broker;
 mod cluster_expansion;
 mod command_signals;
+mod commands_page;
 mod compaction;
 mod completions;
 mod dev_cluster;

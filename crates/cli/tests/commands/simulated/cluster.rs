@@ -1,0 +1,201 @@
+//! A simulated cluster of four brokers, of which 1 to 3 are voters, for the commands that need several brokers, slow
+//! moves or restarts. Its time is simulated, so a wait of minutes costs little.
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::future::poll_fn;
+use std::io;
+use std::pin::Pin;
+use std::time::Duration;
+
+use clap::Parser;
+use cli::Console;
+use env::Env;
+use env::sim::{Host, Settings, World};
+use node::Node;
+use node_config::{Config, Profile, Sources};
+use serde_json::Value;
+use tokio::sync::oneshot;
+
+use crate::harness::{Arguments, CapturedOutput, CommandOutput, RESOURCES, row};
+
+/// A test fails if a command or a wait takes this long in simulated time.
+const TIME_MAX: Duration = Duration::from_secs(900);
+
+thread_local! {
+    /// The running test. A command's future is not `Send`, as a task must be, but a simulation never leaves its thread.
+    static TEST: Cell<Option<Pin<Box<dyn Future<Output = ()>>>>> = const { Cell::new(None) };
+}
+
+pub struct Cluster {
+    pub world: World,
+    pub hosts: BTreeMap<i32, Host>,
+    /// The environment of the commands.
+    pub env: Env,
+    /// The one broker that the commands are given.
+    pub bootstrap: Cell<i32>,
+    racks: &'static [&'static str],
+    nodes: RefCell<BTreeMap<i32, Node>>,
+}
+
+/// What the user of a command does and sees while it runs.
+#[derive(Default)]
+pub struct User {
+    pub has_terminal: bool,
+    pub err: CapturedOutput,
+    pub interrupt: Cell<Option<oneshot::Sender<()>>>,
+}
+
+impl User {
+    pub fn press_ctrl_c(&self) {
+        self.interrupt.take().expect("a command runs").send(()).expect("the command has not ended");
+    }
+}
+
+/// Starts the brokers up to `count`, in the given racks if there are any, and runs the test.
+pub fn with_brokers(count: i32, racks: &'static [&'static str], test: impl AsyncFnOnce(Cluster) + Send + 'static) {
+    env::sim::simulate(Settings::seed(1), move |world| {
+        TEST.set(Some(Box::pin(async move {
+            let hosts = (1..=4).map(|id| (id, world.host(&format!("node-{id}")))).collect();
+            let (env, bootstrap) = (world.env(), Cell::new(1));
+            let cluster = Cluster { world, hosts, env, bootstrap, racks, nodes: RefCell::default() };
+            cluster.start(1..=count).await;
+            test(cluster).await;
+        })));
+        poll_fn(|context| {
+            let mut test = TEST.take().expect("a test runs");
+            let polled = test.as_mut().poll(context);
+            TEST.set(polled.is_pending().then_some(test));
+            polled
+        })
+    });
+}
+
+impl Cluster {
+    /// Starts these nodes concurrently, and waits until they serve.
+    pub async fn start(&self, ids: impl IntoIterator<Item = i32>) {
+        let mut starting = Vec::new();
+        for id in ids {
+            let host = &self.hosts[&id];
+            let env = if host.is_up() { host.env() } else { host.boot() };
+            let (config, (started, node), spawn) = (self.config(id), oneshot::channel(), env.spawn.clone());
+            spawn.task("node", Box::pin(async move { drop(started.send(Node::start(env, &config, RESOURCES).await)) }));
+            starting.push((id, node));
+        }
+        for (id, node) in starting {
+            let node = node.await.expect("its host is up").unwrap_or_else(|error| panic!("{error}"));
+            self.nodes.borrow_mut().insert(id, node);
+        }
+        // The controller accepts no operation before each broker has reported its load.
+        self.sleep(3).await;
+    }
+
+    pub async fn kill(&self, id: i32) {
+        self.hosts[&id].kill();
+        self.hosts[&id].down().await;
+        self.nodes.borrow_mut().remove(&id);
+    }
+
+    pub async fn sleep(&self, seconds: u64) {
+        self.world.sleep(Duration::from_secs(seconds)).await;
+    }
+
+    pub async fn until(&self, what: &str, holds: impl AsyncFn() -> bool) {
+        let began = self.world.now();
+        while !holds().await {
+            assert!(self.world.now().since(began) < TIME_MAX, "{what}");
+            self.sleep(1).await;
+        }
+    }
+
+    pub async fn until_said(&self, user: &User, text: &str) {
+        self.until(text, async || user.err.text().contains(text)).await;
+    }
+
+    pub async fn run_as(&self, user: &User, line: &str) -> CommandOutput {
+        let line = format!("ottla {line} -b {}:9092", self.hosts[&self.bootstrap.get()].ip());
+        let command = Arguments::try_parse_from(line.split(' ')).unwrap_or_else(|error| panic!("{error}")).command;
+        let (out, (interrupt, interrupted)) = (CapturedOutput::default(), oneshot::channel());
+        user.interrupt.set(Some(interrupt));
+        let interrupted = Box::pin(async { interrupted.await.expect("the user stays") });
+        let mut console =
+            Console::new(Box::new(io::empty()), Box::new(out.clone()), Box::new(user.err.clone()), interrupted);
+        (console.errors_are_terminal, console.input_is_terminal) = (user.has_terminal, user.has_terminal);
+        let code = tokio::select! { biased;
+            code = Box::pin(cli::run(command, self.env.clone(), console)) => code,
+            () = self.world.sleep(TIME_MAX) => panic!("{line} does not end: {}{}", out.text(), user.err.text()),
+        };
+        CommandOutput { code, out: out.text(), err: user.err.text() }
+    }
+
+    pub async fn run(&self, line: &str) -> CommandOutput {
+        self.run_as(&User::default(), line).await
+    }
+
+    /// Runs a command that must end with this exit code, and must say `text` on stdout or stderr.
+    pub async fn expect(&self, line: &str, code: u8, text: &str) -> CommandOutput {
+        self.run(line).await.expect(code, text)
+    }
+
+    pub async fn json(&self, line: &str) -> Value {
+        self.expect(&format!("{line} -o json"), 0, "").await.json()
+    }
+
+    /// Returns the broker's entry in `broker list`.
+    pub async fn broker(&self, id: i32) -> Value {
+        row(&self.json("broker list").await, "id", id)
+    }
+
+    /// Returns the replicas of each partition of a topic.
+    pub async fn replicas(&self, topic: &str) -> Value {
+        let partitions = self.json(&format!("partition list {topic}")).await;
+        partitions.as_array().unwrap().iter().map(|partition| partition["replicas"].clone()).collect()
+    }
+
+    pub async fn active_controller(&self) -> i32 {
+        self.json("cluster info").await["controllers"]["leader"].as_i64().unwrap() as i32
+    }
+
+    /// Creates a topic, writes about this many KiB to it, and waits until the controller knows its size.
+    pub async fn fill(&self, topic: &str, options: &str, kib: u32) {
+        self.expect(&format!("topic create {topic} {options}"), 0, "").await;
+        self.expect(&format!("bench produce {topic} -n {} -s 16384 --batch-bytes 16384", kib / 16), 0, "").await;
+        self.sleep(15).await;
+    }
+
+    /// Lets each broker copy 20 kB a second for the replicas of this topic that are not in sync.
+    pub async fn throttle(&self, topic: &str) {
+        self.expect(&format!("config set topic {topic} follower.replication.throttled.replicas=*"), 0, "").await;
+        let ids: Vec<i32> = self.nodes.borrow().keys().copied().collect();
+        for id in ids {
+            self.expect(&format!("config set broker {id} follower.replication.throttled.rate=20000"), 0, "").await;
+        }
+    }
+
+    fn config(&self, id: i32) -> Config {
+        let voters: Vec<String> = (1..=3).map(|id| format!("{id}@{}:9093", self.hosts[&id].ip())).collect();
+        let ip = self.hosts[&id].ip();
+        let (roles, listener) =
+            if id <= 3 { ("broker,controller", format!(",CONTROLLER://{ip}:9093")) } else { ("broker", String::new()) };
+        let mut overrides = vec![
+            format!("node.id={id}"),
+            format!("process.roles={roles}"),
+            format!("listeners=PLAINTEXT://{ip}:9092{listener}"),
+            format!("controller.quorum.voters={}", voters.join(",")),
+            "controller.listener.names=CONTROLLER".to_owned(),
+            "log.dirs=/data".to_owned(),
+            "ottla.http.listener=".to_owned(),
+            "ottla.balance.after.ms=-1".to_owned(),
+            "replica.fetch.max.bytes=32768".to_owned(),
+        ];
+        overrides.extend(self.racks.get(id as usize - 1).map(|rack| format!("broker.rack={rack}")));
+        let sources = Sources {
+            profile: Profile::Server,
+            file: None,
+            variables: &[],
+            overrides: &overrides,
+            strict: true,
+            ephemeral: false,
+        };
+        Config::load(&sources).unwrap_or_else(|errors| panic!("{errors}"))
+    }
+}

@@ -1,0 +1,5 @@
+//! Runs the commands that need several brokers against a simulated cluster. OTTLA_TEST_BOOTSTRAP has no effect here.
+mod brokers;
+mod cluster;
+mod partitions;
+mod unknown_tag_net;
