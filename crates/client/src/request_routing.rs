@@ -51,7 +51,10 @@ impl Session {
 
     /// Repeats `attempt`, which must be idempotent, while brokers or the controller are unreachable and the timeout is
     /// not over. The metadata is refreshed in between, so that the next attempt goes to a running broker.
-    pub(crate) async fn across_restarts<T>(&self, attempt: impl AsyncFn() -> Result<T, Error>) -> Result<T, Error> {
+    pub(crate) async fn across_restarts<T, F: Future<Output = Result<T, Error>>>(
+        &self,
+        attempt: impl Fn() -> F,
+    ) -> Result<T, Error> {
         let deadline = self.deadline();
         loop {
             let result = attempt().await;

@@ -55,7 +55,7 @@ impl Drain {
         let is_under_way = brokers.len() == self.ids.len()
             && brokers.iter().all(|broker| broker.is_removing || broker.is_draining && !remove);
         let operation = Operation::Drain { brokers: self.ids.clone(), remove, force: self.force };
-        let verdict = operation::settled(&env, async || balancing::preview(&session, &operation).await).await?;
+        let verdict = operation::settled(&env, || balancing::preview(&session, &operation)).await?;
         let mut plan = Plan::new(format!("{verb} {names}"), verdict);
         if remove {
             self.plan_removal(&session, &brokers, is_under_way, &mut plan).await?;
@@ -76,18 +76,14 @@ impl Drain {
         }
         let mut waiter = Waiter::new(advice, &session, &env, console);
         let bar = ProgressBar::new("replica", brokers.iter().map(|broker| broker.replicas).sum(), plan.preview.bytes);
-        waiter.until_done(Some(bar), console, async || operation_progress::of_drain(&session, &self.ids).await).await?;
+        waiter.until_done(Some(bar), console, || operation_progress::of_drain(&session, &self.ids)).await?;
         console.say(&format!("drained {names}"));
         if remove {
             if brokers.iter().any(|broker| broker.is_voter) {
-                waiter
-                    .until_done(None, console, async || broker_removal::leave_quorum(&session, &self.ids).await)
-                    .await?;
+                waiter.until_done(None, console, || broker_removal::leave_quorum(&session, &self.ids)).await?;
                 console.say(&format!("took {names} out of the metadata quorum"));
             }
-            waiter
-                .until_done(None, console, async || broker_removal::unregistration(&session, &self.ids).await)
-                .await?;
+            waiter.until_done(None, console, || broker_removal::unregistration(&session, &self.ids)).await?;
             console.say(&format!("removed {names}"));
         }
         Ok(())

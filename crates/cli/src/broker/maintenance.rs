@@ -1,6 +1,7 @@
 //! `ottla broker maintenance` takes the cluster's one lease to stop a broker, and waits until the broker's leaderships
 //! have moved. Scripts rely on its exit code: 0 means that the broker may be stopped.
-use std::cell::{Cell, RefCell};
+use std::sync::OnceLock;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use balancer::admin_messages::Operation;
 use clap::Args;
@@ -55,16 +56,21 @@ impl Maintenance {
             "do not stop broker {broker}; the same command goes on, and `ottla broker maintenance {broker} --end` gives \
              the lease back if it was granted"
         );
-        let (verdict, mut waiter) = (RefCell::new(balancing::preview(&session, &operation).await?), None);
-        if self.wait && matches!(*verdict.borrow(), Err(Refusal { is_retriable: true, .. })) {
+        let (first_verdict, final_verdict, mut waiter) =
+            (balancing::preview(&session, &operation).await?, OnceLock::new(), None);
+        if self.wait && matches!(first_verdict, Err(Refusal { is_retriable: true, .. })) {
             // Nobody watches the terminal for the end of a long wait, so the question comes before it.
             let question = format!("wait until it is safe, and then {question}");
             console.confirm(&env, self.plan.yes, &question, "nothing was changed").await?;
-            let observe = async || {
-                let latest = maintenance::preview(&session, broker, force).await?;
-                *verdict.borrow_mut() = latest.clone();
-                // A refusal that will not pass ends the wait too, and is printed in place of the plan.
-                Ok(maintenance::progress(latest).unwrap_or(Progress::Done))
+            let observe = || async {
+                match maintenance::preview(&session, broker, force).await? {
+                    Err(Refusal { reasons, is_retriable: true }) => Ok(Progress::waiting(reasons)),
+                    // A refusal that will not pass ends the wait too, and is printed in place of the plan.
+                    verdict => {
+                        final_verdict.get_or_init(|| verdict);
+                        Ok(Progress::Done)
+                    }
+                }
             };
             waiter
                 .insert(Waiter::new(advice.clone(), &session, &env, console))
@@ -73,7 +79,8 @@ impl Maintenance {
         }
         let status = balancing::status(&session).await?;
         let leaders = status.brokers.iter().find(|it| it.id == broker).map_or(0, |it| it.leaders);
-        let mut plan = Plan::new(format!("maintenance of broker {broker}"), verdict.into_inner());
+        let mut plan =
+            Plan::new(format!("maintenance of broker {broker}"), final_verdict.into_inner().unwrap_or(first_verdict));
         plan.summary = format!("{} to hand over, nothing to copy", counted(leaders, "leadership"));
         if !self.plan.approve(&plan, waiter.is_none().then_some(&question), &env, console).await? {
             return Ok(());
@@ -82,18 +89,16 @@ impl Maintenance {
         let mut waiter = waiter.unwrap_or_else(|| Waiter::new(advice, &session, &env, console));
         // The controller hands the leaderships over when it grants the lease. If that takes longer, another broker may
         // fail meanwhile, so the controller judges again.
-        let needs_verdict = Cell::new(true);
-        while needs_verdict.replace(false) {
+        let needs_verdict = AtomicBool::new(true);
+        while needs_verdict.swap(false, Ordering::Relaxed) {
             if self.wait {
-                waiter
-                    .until_done(None, console, async || maintenance::take_lease(&session, broker, force).await)
-                    .await?;
+                waiter.until_done(None, console, || maintenance::take_lease(&session, broker, force)).await?;
             } else {
                 balancing::run(&session, &operation).await??;
             }
-            let observe = async || {
+            let observe = || async {
                 let progress = maintenance::handover(&session, broker, force).await;
-                needs_verdict.set(needs_verdict.get() || progress != Ok(Progress::Done));
+                needs_verdict.fetch_or(progress != Ok(Progress::Done), Ordering::Relaxed);
                 progress
             };
             waiter.until_done(Some(ProgressBar::new("leadership", leaders, 0)), console, observe).await?;

@@ -40,7 +40,7 @@ impl Balance {
 
         let status = balancing::status(&session).await?;
         let is_under_way = status.is_balancing;
-        let preview = async || balancing::preview(&session, &Operation::Balance { bytes_max: None }).await;
+        let preview = || balancing::preview(&session, &Operation::Balance { bytes_max: None });
         let verdict = if is_under_way { Ok(rest_of_job(status)) } else { operation::settled(&env, preview).await? };
         let mut plan = Plan::new("balance the cluster".to_owned(), verdict);
         let Preview { move_count, bytes, .. } = plan.preview;
@@ -73,8 +73,7 @@ impl Balance {
         }
         let (mut waiter, bar) =
             (Waiter::new(advice, &session, &env, console), ProgressBar::new("move", move_count, bytes));
-        let ended =
-            waiter.until_done(Some(bar), console, async || operation_progress::of_balance(&session).await).await;
+        let ended = waiter.until_done(Some(bar), console, || operation_progress::of_balance(&session)).await;
         ended.map_err(|failure| match failure.exit {
             Exit::Unfinished => failure.remedy("`ottla cluster balance` shows what is left, and starts another job"),
             _ => failure,

@@ -71,7 +71,7 @@ impl PlanArgs {
         console: &mut Console,
     ) -> Result<bool, Failure> {
         let question = format!("{action}?");
-        let verdict = settled(env, async || balancing::preview(session, operation).await).await?;
+        let verdict = settled(env, || balancing::preview(session, operation)).await?;
         let is_approved = self.approve(&Plan::of_cancellation(action, verdict), Some(&question), env, console).await?;
         if is_approved {
             start(session, operation, env).await?;
@@ -82,12 +82,15 @@ impl PlanArgs {
 
 /// Starts an operation, and fails if the controller refuses it.
 pub async fn start(session: &Session, operation: &Operation, env: &Env) -> Result<(), Failure> {
-    settled(env, async || balancing::run(session, operation).await).await??;
+    settled(env, || balancing::run(session, operation)).await??;
     Ok(())
 }
 
 /// Repeats a request for some seconds while it is refused for a reason that may pass by itself.
-pub async fn settled(env: &Env, request: impl AsyncFn() -> Result<Verdict, Error>) -> Result<Verdict, Error> {
+pub async fn settled<F: Future<Output = Result<Verdict, Error>>>(
+    env: &Env,
+    request: impl Fn() -> F,
+) -> Result<Verdict, Error> {
     let deadline = env.clock.now() + REFUSAL_RETRY_MAX;
     loop {
         match Box::pin(request()).await? {

@@ -42,11 +42,11 @@ impl Waiter {
     }
 
     /// Repeats `observe` until the operation has ended.
-    pub async fn until_done(
+    pub async fn until_done<F: Future<Output = Result<Progress, Error>>>(
         &mut self,
         mut bar: Option<ProgressBar>,
         console: &mut Console,
-        observe: impl AsyncFn() -> Result<Progress, Error>,
+        observe: impl Fn() -> F,
     ) -> Result<(), Failure> {
         let clock = self.env.clock.clone();
         let (mut interval, mut responded_at, mut next_at) = (INTERVAL_MIN, clock.now(), clock.now());

@@ -80,10 +80,7 @@ impl Move {
         let (assignments, warning) = self.assignments(&session, &env, console).await?;
         let verdict = match assignments.is_empty() {
             true => Ok(Preview::default()),
-            false => {
-                operation::settled(&env, async || partition_moves::preview(&session, &assignments, self.force).await)
-                    .await?
-            }
+            false => operation::settled(&env, || partition_moves::preview(&session, &assignments, self.force)).await?,
         };
         let partitions = counted(assignments.len() as u64, "partition");
         let mut plan = Plan::new(format!("move {partitions}"), verdict);
@@ -92,7 +89,7 @@ impl Move {
         if !self.plan.approve(&plan, question.as_deref(), &env, console).await? || assignments.is_empty() {
             return Ok(());
         }
-        let start = async || partition_moves::start(&session, &assignments, self.force, &plan.preview).await;
+        let start = || partition_moves::start(&session, &assignments, self.force, &plan.preview);
         operation::settled(&env, start).await??;
 
         let advice = Waiter::resume_or_cancel("the reassignment", &self.selection());
@@ -101,7 +98,7 @@ impl Move {
             return Ok(());
         }
         let bar = ProgressBar::new("move", plan.preview.move_count, plan.preview.bytes);
-        let observe = async || operation_progress::of_moves(&session, &assignments).await;
+        let observe = || operation_progress::of_moves(&session, &assignments);
         Waiter::new(advice, &session, &env, console).until_done(Some(bar), console, observe).await?;
         console.say(&match plan.preview.move_count {
             0 => "all partitions have these replicas".to_owned(),

@@ -62,7 +62,7 @@ pub(super) async fn verdict(session: &Session, request: &Request) -> Result<Opti
 }
 
 async fn send(session: &Session, request: &Request) -> Result<Option<Response>, Error> {
-    let fields = session.across_restarts(async || send_once(session, request).await).await?;
+    let fields = session.across_restarts(|| send_once(session, request)).await?;
     let response = fields.iter().find(|field| field.tag == TAG).map(|field| Response::from_json(&field.value));
     response.transpose().map_err(|error| {
         Error::new(format!("the controller's response cannot be read: {error}"))

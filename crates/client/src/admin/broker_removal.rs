@@ -23,7 +23,7 @@ pub struct QuorumChange {
 }
 
 pub async fn plan_quorum_change(session: &Session, ids: &[i32]) -> Result<Result<QuorumChange, Refusal>, Error> {
-    let quorum = session.across_restarts(async || quorum::describe(session).await).await?;
+    let quorum = session.across_restarts(|| quorum::describe(session)).await?;
     Ok(quorum.map_or(Ok(QuorumChange::default()), |quorum| QuorumChange::of(&quorum.voter_states, ids)))
 }
 

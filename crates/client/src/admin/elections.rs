@@ -67,7 +67,7 @@ pub async fn execute(session: &Session, plan: &[Election], unclean: bool) -> Res
                 timeout_ms: session.timeout_ms(),
                 ..Default::default()
             };
-            let send = async || {
+            let send = || async {
                 let response = session.client.controller().await?.call_within(&request, 1..=2, session.timeout).await?;
                 check_controller_response(response.error_code, None).map(|()| response)
             };

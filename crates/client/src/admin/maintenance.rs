@@ -43,8 +43,7 @@ pub async fn handover(session: &Session, broker: i32, force: bool) -> Result<Pro
     Ok(if left == 0 { Progress::Done } else { Progress::Running { left, bytes_left: 0, obstacles: Vec::new() } })
 }
 
-/// Converts a verdict for a caller that waits until the lease is granted.
-pub fn progress(verdict: Verdict) -> Result<Progress, Error> {
+fn progress(verdict: Verdict) -> Result<Progress, Error> {
     match verdict {
         Ok(_) => Ok(Progress::Done),
         Err(Refusal { reasons, is_retriable: true }) => Ok(Progress::waiting(reasons)),

@@ -33,7 +33,7 @@ pub enum Progress {
 
 impl Progress {
     /// Nothing is copied, and the operation waits for these reasons.
-    pub(super) fn waiting(obstacles: Vec<String>) -> Progress {
+    pub fn waiting(obstacles: Vec<String>) -> Progress {
         Progress::Running { left: 0, bytes_left: 0, obstacles }
     }
 }

@@ -102,7 +102,7 @@ pub(super) fn requested_move(id: &TopicPartition, old: &[i32], new: &[i32], size
 /// Fetches the reassignments with ListPartitionReassignments. A broker before Kafka 2.4 has none to list.
 pub(super) async fn ongoing(session: &Session) -> Result<BTreeMap<TopicPartition, Ongoing>, Error> {
     let request = ListPartitionReassignmentsRequest { timeout_ms: session.timeout_ms(), ..Default::default() };
-    let list = async || {
+    let list = || async {
         let connection = session.client.controller().await?;
         if connection.version_of(ApiKey::ListPartitionReassignments, 0..=0).is_err() {
             return Ok(Vec::new());

@@ -81,7 +81,7 @@ pub(super) async fn alter(
     let (topics, timeout_ms) = (by_topic(replicas.keys().copied(), partition, topic), session.timeout_ms());
     let request =
         AlterPartitionReassignmentsRequest { topics, timeout_ms, unknown_tagged_fields, ..Default::default() };
-    let send = async || {
+    let send = || async {
         let response = session.client.controller().await?.call_within(&request, 0..=1, session.timeout).await?;
         check_controller_response(response.error_code, response.error_message.as_deref())?;
         Ok(response.responses)

@@ -9,6 +9,8 @@ fn a_drain_shows_its_plan_and_is_interrupted_attached_to_and_cancelled() {
     with_brokers(4, &[], async |cluster| {
         cluster.fill("orders", "-p 4 -r 2", 4096).await;
         cluster.throttle("orders").await;
+        // The average write rate falls below the throttle, so that the moves count as healthy.
+        cluster.sleep(90).await;
         let before = cluster.broker(4).await;
         let listed = "address disk_percent fenced_for_ms free_bytes id leaders operations rack replica_bytes replicas state voter";
         assert_eq!(keys(&before), listed);
@@ -142,8 +144,8 @@ fn a_dead_voter_is_removed_but_not_a_voter_that_the_majority_needs() {
         cluster.expect("broker drain 2", 0, "drained broker 2").await;
         cluster.expect("broker remove 2 --no-wait", 0, "Stop the process of broker 2 now").await;
         cluster.kill(2).await;
-        cluster.until("broker 2 is unregistered", async || cluster.run("cluster health").await.code == 0).await;
-        cluster.expect("cluster health", 0, "healthy: 2 brokers, 1 controllers").await;
+        let is_gone = async || cluster.run("cluster health").await.out.starts_with("healthy: 2 brokers, 1 controllers");
+        cluster.until("broker 2 is unregistered", is_gone).await;
     });
 }
 

@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use clap::Parser;
 use cli::Console;
-use env::Env;
 use env::sim::{Host, Settings, World};
+use env::{BoxFuture, Env};
 use node::Node;
 use node_config::{Config, Profile, Sources};
 use serde_json::Value;
@@ -22,7 +22,7 @@ use crate::harness::{Arguments, CapturedOutput, CommandOutput, RESOURCES, row};
 const TIME_MAX: Duration = Duration::from_secs(900);
 
 thread_local! {
-    /// The running test. A command's future is not `Send`, as a task must be, but a simulation never leaves its thread.
+    /// The running test. Its future is not `Send`, as a task must be, but a simulation never leaves its thread.
     static TEST: Cell<Option<Pin<Box<dyn Future<Output = ()>>>>> = const { Cell::new(None) };
 }
 
@@ -120,8 +120,9 @@ impl Cluster {
         let mut console =
             Console::new(Box::new(io::empty()), Box::new(out.clone()), Box::new(user.err.clone()), interrupted);
         (console.errors_are_terminal, console.input_is_terminal) = (user.has_terminal, user.has_terminal);
+        let running: BoxFuture<u8> = Box::pin(cli::run(command, self.env.clone(), console));
         let code = tokio::select! { biased;
-            code = Box::pin(cli::run(command, self.env.clone(), console)) => code,
+            code = running => code,
             () = self.world.sleep(TIME_MAX) => panic!("{line} does not end: {}{}", out.text(), user.err.text()),
         };
         CommandOutput { code, out: out.text(), err: user.err.text() }
