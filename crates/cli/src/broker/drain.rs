@@ -55,7 +55,12 @@ impl Drain {
         let is_under_way = brokers.len() == self.ids.len()
             && brokers.iter().all(|broker| broker.is_removing || broker.is_draining && !remove);
         let operation = Operation::Drain { brokers: self.ids.clone(), remove, force: self.force };
-        let verdict = operation::settled(&env, || balancing::preview(&session, &operation)).await?;
+        let mut verdict = operation::settled(&env, || balancing::preview(&session, &operation)).await?;
+        if let Ok(preview) = &mut verdict {
+            balancing::add_moves_under_way(preview, &status, |it| {
+                self.ids.iter().any(|id| it.old_replicas.contains(id) && !it.new_replicas.contains(id))
+            });
+        }
         let mut plan = Plan::new(format!("{verb} {names}"), verdict);
         if remove {
             self.plan_removal(&session, &brokers, is_under_way, &mut plan).await?;

@@ -40,8 +40,7 @@ impl Replicate {
         if !plan.is_empty() && !self.dry_run {
             failures.extend(reassignments::start(&session, &plan).await?);
             if failures.is_empty() {
-                console
-                    .say("the reassignment has started; `ottla cluster health` shows when all replicas are in the ISR");
+                console.say("the reassignment has started; `ottla partition list --moving` shows its progress");
             }
         }
         console.end(failures)

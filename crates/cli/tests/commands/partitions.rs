@@ -1,16 +1,17 @@
 //! `ottla partition` and `ottla broker list`, as far as one broker can show them.
 use serde_json::json;
 
-use crate::harness::{fed, keys, ok, parsed, ran, topic};
+use crate::harness::{fed, keys, ok, parsed, ran, row, topic};
 
 #[test]
 fn one_broker_lists_its_partitions_and_checks_reassignment_files() {
-    let topic = topic("placed", "-p 2");
-    assert_eq!(fed(&format!("produce {topic} -p 1"), "record\n").code, 0);
-    let (listed, broker) = (parsed(&format!("partition list {topic} -o json")), &parsed("broker list -o json")[0]);
-    assert_eq!(keys(&listed[1]), "bytes isr leader moving_to partition replicas topic");
-    assert!(listed[1]["bytes"].as_u64() > Some(0) && listed[1]["leader"] == broker["id"], "{listed}");
-    assert!(broker["replicas"].as_u64() >= Some(2), "{broker}");
+    let topic = topic("placed", "-p 1");
+    assert_eq!(fed(&format!("produce {topic} -p 0"), "record\n").code, 0);
+    let listed = &parsed(&format!("partition list {topic} -o json"))[0];
+    let broker = row(&parsed("broker list -o json"), "id", listed["leader"].clone());
+    assert_eq!(keys(listed), "bytes isr leader moving_to partition replicas topic");
+    assert!(listed["bytes"].as_u64() > Some(0), "{listed}");
+    assert!(broker["replicas"].as_u64() >= Some(1), "{broker}");
     assert!(ok(&format!("partition list {topic} --moving")).starts_with("TOPIC  PARTITION  OLD  NEW  COPIED"));
     ran(&format!("partition list {topic}-missing")).expect(3, "ottla topic list");
 

@@ -1,6 +1,9 @@
 //! Sends the private requests of [`balancer::admin_messages`] to the active controller, through any broker. They are
 //! retried while brokers or the controller restart, since repeating them does no harm.
-use balancer::admin_messages::{Operation, Preview, Request, Response, Status, TAG};
+use std::collections::BTreeSet;
+
+use balancer::admin_messages::{LISTED_MAX, Operation, Preview, Request, Response, Status, TAG};
+use balancer::plan::Move;
 use protocol::alter_partition_reassignments_request::AlterPartitionReassignmentsRequest;
 use protocol::list_partition_reassignments_request::ListPartitionReassignmentsRequest;
 use protocol::{ApiKey, ErrorCode, TaggedField};
@@ -40,6 +43,18 @@ pub async fn preview(session: &Session, operation: &Operation) -> Result<Verdict
 /// Starts the operation. The controller carries it out, whether or not this client stays connected.
 pub async fn run(session: &Session, operation: &Operation) -> Result<Verdict, Error> {
     verdict(session, &Request::Run(operation.clone())).await?.ok_or_else(unsupported)
+}
+
+/// Adds the moves under way that `concerns` selects to a preview, which lists only those that would start.
+pub fn add_moves_under_way(preview: &mut Preview, status: &Status, concerns: impl Fn(&Move) -> bool) {
+    let listed: BTreeSet<(&str, i32)> = preview.moves.iter().map(|it| (it.topic.as_str(), it.partition)).collect();
+    let under_way = status.moving.iter().map(|it| &it.planned).filter(|it| concerns(it));
+    let added: Vec<Move> =
+        under_way.filter(|it| !listed.contains(&(it.topic.as_str(), it.partition))).cloned().collect();
+    preview.move_count += added.len() as u64;
+    preview.bytes = added.iter().fold(preview.bytes, |sum, it| sum.saturating_add(it.bytes));
+    preview.moves.splice(..0, added);
+    preview.moves.truncate(LISTED_MAX);
 }
 
 pub(super) fn no_such_broker(id: i32) -> Error {

@@ -60,7 +60,15 @@ pub async fn preview(session: &Session, assignments: &[Assignment], force: bool)
     check_assignments(&cluster, &brokers, assignments)?;
     let operation = Operation::Move { assignments: assignments.to_vec(), force };
     match verdict_if_supported(session, &Request::Preview(operation)).await? {
-        Some(verdict) => Ok(verdict),
+        Some(Ok(mut plan)) => {
+            let status = balancing::status(session).await?;
+            let wanted: BTreeSet<_> = assignments.iter().map(|it| (&it.topic, it.partition, &it.replicas)).collect();
+            balancing::add_moves_under_way(&mut plan, &status, |it| {
+                wanted.contains(&(&it.topic, it.partition, &it.new_replicas))
+            });
+            Ok(Ok(plan))
+        }
+        Some(refused) => Ok(refused),
         None => preview_by_kafka_apis(session, &cluster, &brokers, assignments, force).await,
     }
 }

@@ -75,7 +75,7 @@ async fn move_watch_and_cancel(cluster: &Cluster) {
         cluster.kill(controller).await;
         cluster.start([controller]).await;
     });
-    attached.expect(12, "cancelled or replaced the move of orders-1");
+    attached.expect(12, "cancelled or replaced the move of orders-1").expect(12, "move 2 partitions: 2 moves");
     assert_eq!(cluster.replicas("orders").await, json!([[1, 4], [1, 2]]));
 }
 
