@@ -33,6 +33,8 @@ pub struct Directory {
     /// The used bytes of the file system, including what incoming replicas have copied so far.
     pub used_bytes: u64,
     pub free_bytes: u64,
+    /// The part of `used_bytes` that is only expected, for replicas that still grow. The broker may count it as free.
+    pub expected_bytes: u64,
     /// Whether it takes new replicas. A broker puts an incoming replica into the one of these with the most free bytes.
     pub is_target: bool,
 }

@@ -94,13 +94,25 @@ impl BrokerSpace {
             let sum = |of: &dyn Fn(&DirectorySpace) -> u64| self.directories.iter().map(of).sum::<u64>();
             return sum(&DirectorySpace::peak_bytes) + bytes <= sum(&|directory| directory.bytes_at(percent));
         }
-        self.next_directory().is_some_and(|index| self.directories[index].has_room(bytes, percent))
+        let Some(index) = self.next_directory() else { return false };
+        let next = &self.directories[index];
+        // The broker may or may not count what is still to be written. So any directory that is the emptiest in one of
+        // these views may get this replica, and those that are planned with it.
+        let targets = || self.directories.iter().enumerate().filter(|(_, directory)| directory.reported.is_target);
+        let free_bytes_min = targets().map(|(_, it)| it.reported.free_bytes.saturating_sub(it.incoming_bytes)).max();
+        let may_be_chosen = |it: &DirectorySpace| {
+            !self.is_sequential
+                && Some(it.reported.free_bytes.saturating_add(it.reported.expected_bytes)) > free_bytes_min
+        };
+        let mut others = targets().filter(|(other, directory)| *other != index && may_be_chosen(directory));
+        next.has_room(bytes, percent)
+            && others.all(|(_, other)| other.has_room(bytes.saturating_add(next.incoming_bytes), percent))
     }
 
-    /// Whether another directory may take the replica once the moves into the emptiest one have ended.
+    /// Whether another directory may take the replica once the moves that are under way have ended.
     pub fn has_room_later(&self, bytes: u64, percent: u8) -> bool {
         !self.is_sequential
-            && self.next_directory().is_some_and(|index| self.directories[index].incoming_bytes > 0)
+            && self.directories.iter().any(|it| it.incoming_bytes > 0 || it.reported.expected_bytes > 0)
             && self.directories.iter().any(|directory| directory.has_room(bytes, percent))
     }
 

@@ -194,7 +194,7 @@ impl Cluster {
 }
 
 pub fn directory(used_bytes: u64, capacity: u64) -> Directory {
-    Directory { used_bytes, free_bytes: capacity - used_bytes, is_target: true }
+    Directory { used_bytes, free_bytes: capacity - used_bytes, expected_bytes: 0, is_target: true }
 }
 
 pub fn bytes_of(moves: &[Move]) -> u64 {

@@ -76,6 +76,7 @@ fn reserve(broker: &mut model::Broker, directory: Option<u16>, bytes: u64) {
         let bytes = bytes.min(directory.free_bytes);
         directory.used_bytes = directory.used_bytes.saturating_add(bytes);
         directory.free_bytes -= bytes;
+        directory.expected_bytes += bytes;
     }
 }
 
@@ -99,7 +100,7 @@ impl ModelBuilder<'_> {
             let index = file_systems.iter().position(|known| *known == reported.file_system).unwrap_or_else(|| {
                 let (used_bytes, free_bytes) = (reported.used_bytes, reported.free_bytes);
                 file_systems.push(reported.file_system);
-                directories.push(model::Directory { used_bytes, free_bytes, is_target: false });
+                directories.push(model::Directory { used_bytes, free_bytes, expected_bytes: 0, is_target: false });
                 directories.len() - 1
             });
             directories[index].is_target |= takes_replicas(self.state, broker, reported);
