@@ -12,6 +12,8 @@ use metadata::{Broker, Image};
 use protocol::Uuid;
 use record::BrokerId;
 
+use crate::planted_bugs::{Mutant, has};
+
 /// A disk failure counts only when two heartbeats this far apart report it. After a stall of all disks, the delayed
 /// heartbeats arrive in any order, and the first must not be compared with stale reports of the others.
 const CONFIRMED_AFTER: Duration = Duration::from_millis(200);
@@ -75,7 +77,11 @@ impl DiskHealth {
             let mut history = known.map(|known| known.history).unwrap_or_default();
             let was_demoted = history.is_demoted;
             let has_failed = report.may_demote && state.is_failing() && state != DiskState::Offline;
-            history.advance(has_failed, || peers().any(BrokerDisks::has_good_disk), now);
+            history.advance(
+                has_failed,
+                || has(Mutant::ResignWithoutEvidence) || peers().any(BrokerDisks::has_good_disk),
+                now,
+            );
             match (was_demoted, history.is_demoted) {
                 (false, true) => tracing::warn!(
                     %broker, directory = report.path,
@@ -119,7 +125,8 @@ impl DiskHealth {
     /// Whether the broker's replica in `directory` is known to be on a healthy disk.
     pub fn is_good(&self, broker: BrokerId, directory: Uuid) -> bool {
         let is_bad = |disk: &Disk| disk.state != DiskState::Good && may_hold(disk.report.directory, directory);
-        self.brokers().get(&broker).is_some_and(|known| !known.disks.iter().any(is_bad))
+        has(Mutant::ResignWithoutEvidence)
+            || self.brokers().get(&broker).is_some_and(|known| !known.disks.iter().any(is_bad))
     }
 
     pub fn is_demoted(&self, broker: BrokerId, directory: Uuid) -> bool {

@@ -16,10 +16,14 @@ planted_bugs::declare! {
     HealInSplit,
     /// The entry that makes a move the controller's own is written a round after the reassignment.
     OwnershipInLaterBatch,
+    /// A planned move is started although its partition has no leader. The planner has the other half of this bug.
+    ReassignWithoutLeader,
     /// A move drops the old replica when it starts, and not once the new one is in sync.
     RemoveBeforeAdd,
     /// A restarted broker stays leader and ISR member, in the same leader epochs.
     KeepLeadershipOverRestart,
+    /// Replicas on a stuck disk resign although no other disk is known to be good.
+    ResignWithoutEvidence,
     /// The controller does not notice that a broker has come back with an older copy of its disk.
     TrustRestoredDisk,
 }

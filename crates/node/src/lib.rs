@@ -10,6 +10,7 @@ mod health;
 mod listeners;
 mod metadata_publisher;
 mod node;
+mod planted_bugs;
 pub mod quorum_recovery;
 mod service_lifecycle;
 mod settings;
@@ -20,3 +21,6 @@ pub use broker_builder::Tuning;
 pub use controller_only_node::ControllerOnlyNode;
 pub use node::{Node, Resources};
 pub use start_error::StartError;
+
+#[cfg(feature = "mutants")]
+pub use crate::planted_bugs::{Mutant, plant};

@@ -13,6 +13,7 @@ use storage::LogDirs;
 use crate::broker_builder::{Tuning, build_broker};
 use crate::cluster::broker_lifecycle::{BrokerLifecycle, LifecycleTimeouts};
 use crate::cluster::cluster_metadata::log_ended;
+use crate::cluster::metadata_subscribers::Subscribers;
 use crate::cluster::registration;
 use crate::cluster::replica_log_reports::LogReports;
 use crate::cluster_time::clock::ClusterClock;
@@ -38,6 +39,7 @@ pub struct Node {
     services: Arc<Services>,
     broker: Arc<Broker>,
     socket_server: Arc<SocketServer>,
+    subscribers: Arc<Subscribers>,
     addresses: Vec<(String, SocketAddr)>,
     http: Option<SocketAddr>,
     /// Whether `controlled.shutdown.enable` is set and the controlled shutdown has not been attempted yet.
@@ -136,6 +138,7 @@ impl Node {
             services,
             broker,
             socket_server: shared.socket_server.clone(),
+            subscribers: shared.metadata.subscribers.clone(),
             addresses,
             http: shared.http_endpoints.address(),
             controlled_shutdown: AtomicBool::new(config.cluster.controlled_shutdown),
@@ -153,6 +156,11 @@ impl Node {
 
     pub fn broker(&self) -> &Arc<Broker> {
         &self.broker
+    }
+
+    /// Calls `observer` with the present metadata, and with each later update once this node has applied it.
+    pub fn observe_metadata(&self, observer: impl FnMut(&metadata::Update) + Send + 'static) {
+        self.subscribers.subscribe(Box::new(observer));
     }
 
     pub fn directories(&self) -> &LogDirs {

@@ -16,6 +16,7 @@ use storage::{Identity, LockedLogDir};
 use crate::blocking_disk_tasks::on_worker;
 use crate::cluster::deleted_topics::DeletedTopicsFile;
 use crate::disks::log_dirs::MetadataDir;
+use crate::planted_bugs::{Mutant, has};
 use crate::start_error::StartError;
 
 /// The directory name of the recovered log while it is being written.
@@ -238,11 +239,23 @@ fn reset_leadership(image: &mut Image) -> Result<(), ReplayError> {
                 partition_epoch: old.partition_epoch.saturating_add(PARTITION_EPOCH_GAP),
                 ..Partition::default()
             };
-            apply(partition.to_record(topic.id, index, version).into())?;
+            apply(with_planted_bugs(partition, old).to_record(topic.id, index, version).into())?;
         }
     }
-    image.next_producer_id = ProducerId(before.next_producer_id.0.saturating_add(PRODUCER_ID_GAP));
+    if !has(Mutant::RecoveryWithoutGaps) {
+        image.next_producer_id = ProducerId(before.next_producer_id.0.saturating_add(PRODUCER_ID_GAP));
+    }
     Ok(())
+}
+
+fn with_planted_bugs(mut reset: Partition, old: &Partition) -> Partition {
+    if has(Mutant::RecoveryTrustsOldIsr) {
+        (reset.leader, reset.isr, reset.elr) = (old.leader, old.isr.clone(), old.elr.clone());
+    }
+    if has(Mutant::RecoveryWithoutGaps) {
+        (reset.leader_epoch, reset.partition_epoch) = (old.leader_epoch, old.partition_epoch);
+    }
+    reset
 }
 
 fn exists(disk: &dyn Disk, directory: &Path) -> io::Result<bool> {

@@ -5,11 +5,15 @@
 //! 1. No acknowledged record is lost if a replica that has it returns before the controller stops waiting for it.
 //! 2. Once a majority of the controllers and one replica run, the partition has a leader, or `ottla cluster health`
 //!    names the command that elects one.
+//!
+//! The scenarios of [`balancing`] use the same hosts, clients and checks.
+pub mod balancing;
 mod cli_commands;
 mod client;
 mod event_log;
 mod hosts;
 mod incident_fault_selection;
+mod move_monitor;
 mod service_manager;
 mod workload;
 mod write_history;
@@ -45,10 +49,11 @@ macro_rules! within {
             if result.is_ok() || $operator.world.now() >= deadline {
                 break result;
             }
-            $operator.world.sleep(POLL_INTERVAL).await;
+            $operator.world.sleep($crate::cluster_maintenance::POLL_INTERVAL).await;
         }
     }};
 }
+use within;
 
 struct Operator {
     world: World,
@@ -59,28 +64,43 @@ struct Operator {
     event_log: EventLog,
 }
 
-/// Runs one seed, and writes what happens into `event_log`.
-pub async fn run(world: World, seed: u64, event_log: EventLog) -> Result<(), Failure> {
+/// Runs one seed, and writes what happens into `event_log`. `with_moves` adds a fourth broker, and lets replicas move
+/// during each incident.
+pub async fn run(world: World, seed: u64, with_moves: bool, event_log: EventLog) -> Result<(), Failure> {
     let mut chance = SeededRng::new(seed ^ 0x5eed_0005);
     let layout = *chance.pick(&[Layout::Combined, Layout::Combined, Layout::Grown, Layout::Separate]);
-    event_log.note(&world, format!("layout: {layout:?}"), "");
-    let hosts = Hosts::new(&world, layout, &event_log, &mut chance);
-    let client = Client::new(&world, &hosts, chance.fork());
-    let mut operator = Operator { world, chance, hosts, client, history: WriteHistory::default(), event_log };
-    let result = operator.run().await;
+    let mut operator = Operator::new(world, layout, chance, event_log);
+    let monitor = operator.hosts.monitor.clone();
+    let result = match with_moves {
+        true => monitor.guard(Box::pin(operator.run_with_moves())).await,
+        false => monitor.guard(Box::pin(operator.run())).await,
+    };
     // Nodes with different cluster ids would explain any other failure, so that check is reported first.
     operator.hosts.check_cluster_ids().and(result)
 }
 
 impl Operator {
-    async fn run(&mut self) -> Result<(), Failure> {
-        self.hosts.all().into_iter().for_each(|node| self.hosts.start(node));
+    fn new(world: World, layout: Layout, mut chance: SeededRng, event_log: EventLog) -> Self {
+        event_log.note(&world, format!("layout: {layout:?}"), "");
+        let hosts = Hosts::new(&world, layout, &event_log, &mut chance);
+        let client = Client::new(&world, &hosts, chance.fork());
+        Self { world, chance, hosts, client, history: WriteHistory::default(), event_log }
+    }
+
+    async fn start_workload(&mut self) -> Result<(), Failure> {
         within!(self, HEALTHY_MAX, self.client.create_topics().await).map_err(|why| self.failure("no start", &why))?;
         self.until_healthy().await?;
         workload::start(&self.world, &self.hosts, &self.history, &mut self.chance);
+        Ok(())
+    }
+
+    async fn run(&mut self) -> Result<(), Failure> {
+        self.hosts.all().into_iter().for_each(|node| self.hosts.start(node));
+        self.start_workload().await?;
         for _ in 0..INCIDENTS {
             self.pause(500..3_000).await;
             let incident = Incident::random(&self.hosts, &mut self.chance);
+            self.take_backups(&incident).await?;
             self.run_incident(&incident).await?;
             self.until_healthy().await?;
             self.check_data().await?;
@@ -88,10 +108,14 @@ impl Operator {
         Ok(())
     }
 
-    async fn run_incident(&mut self, incident: &Incident) -> Result<(), Failure> {
+    async fn take_backups(&mut self, incident: &Incident) -> Result<(), Failure> {
         for absence in incident.outage.iter().flat_map(|outage| &outage.absences) {
             self.back_up(absence).await?;
         }
+        Ok(())
+    }
+
+    async fn run_incident(&mut self, incident: &Incident) -> Result<(), Failure> {
         // Write one last record to the otherwise idle partition. The disk backups lack it, and no later write advances
         // the partition's high watermark.
         if self.chance.happens(0.6) {
@@ -187,7 +211,8 @@ impl Operator {
         let is_majority_lost = voters.iter().filter(is_voter_still).count() < 2;
         if is_majority_lost {
             let survivor = *voters.iter().find(is_voter_still).expect("one controller keeps its disk");
-            self.recover_quorum(survivor, outage).await?;
+            let stopped: Vec<i32> = outage.absences.iter().map(|absence| absence.node).collect();
+            self.recover_quorum(survivor, &stopped, &|node| outage.disk_of(node) == ReturnDisk::Empty).await?;
         }
         // The controller starts waiting for absent replicas only once a quorum and one replica are running.
         let has_majority = is_majority_lost || voters.iter().filter(is_voter_still).filter(|v| !is_late(v)).count() > 1;
@@ -196,11 +221,17 @@ impl Operator {
             brokers.retain(|node| !is_late(node));
             voters.retain(|node| !is_late(node));
         }
-        // With two of the three brokers and two of the three voters on their original disks, nothing may be lost: any
-        // two brokers include a member of the ISR or ELR, and any two voters have all committed metadata.
-        let is_intact = [&brokers, &voters].iter().all(|nodes| nodes.iter().filter(has_own_disk).count() > 1);
+        // With all brokers but one and two of the three voters on their original disks, nothing may be lost: any two
+        // replicas include a member of the ISR or ELR, and any two voters have all committed metadata.
+        let keeps_metadata = voters.iter().filter(has_own_disk).count() > 1;
+        let is_intact = keeps_metadata && brokers.iter().filter(has_own_disk).count() + 1 >= self.hosts.brokers().len();
         let disks: Vec<(i32, Disk)> = self.hosts.brokers().into_iter().map(|id| (id, self.hosts.disk(id))).collect();
-        self.history.note_holders(&disks, &brokers, is_intact);
+        // Metadata that goes back may give a replica to the broker that it had before a move.
+        let is_replica = |broker, place| self.hosts.monitor.is_replica(broker, place, !keeps_metadata);
+        self.history.note_holders(&disks, &is_replica, &brokers, is_intact);
+        if !keeps_metadata {
+            self.hosts.monitor.expect_rollback();
+        }
 
         self.start_nodes(&prompt).await;
         if wait_runs_out {
@@ -233,9 +264,14 @@ impl Operator {
 
     /// Follows the documented recovery from a lost controller quorum. Some brokers are skipped on purpose, and must
     /// then log the command that the administrator has to run on them.
-    async fn recover_quorum(&mut self, survivor: i32, outage: &Outage) -> Result<(), Failure> {
+    async fn recover_quorum(
+        &mut self,
+        survivor: i32,
+        stopped: &[i32],
+        is_empty: &(dyn Fn(i32) -> bool + Sync),
+    ) -> Result<(), Failure> {
         let mut running = self.hosts.all();
-        running.retain(|node| outage.absences.iter().all(|absence| absence.node != *node));
+        running.retain(|node| !stopped.contains(node));
         running.iter().for_each(|node| self.hosts.stop(*node, StopMethod::Sigterm));
         for node in &running {
             self.hosts.until_stopped(*node).await;
@@ -243,7 +279,7 @@ impl Operator {
         self.note("command: quorum recover", format!("node {survivor}"));
         self.hosts.launch(survivor).recover().await.map_err(|error| self.failure("a command fails", &error.0))?;
         for node in self.hosts.brokers() {
-            if node != survivor && outage.disk_of(node) != ReturnDisk::Empty && self.chance.happens(0.8) {
+            if node != survivor && !is_empty(node) && self.chance.happens(0.8) {
                 self.note("command: quorum rejoin", format!("node {node}"));
                 self.hosts.launch(node).rejoin().await.map_err(|error| self.failure("a command fails", &error.0))?;
             }
@@ -289,7 +325,9 @@ impl Operator {
         }
         let command = cli_commands::advised_election(&self.world, &self.hosts).await;
         let command = command.map_err(|health| self.failure("health names no command", &health))?;
-        let output = cli_commands::run(&self.world, &self.hosts, &format!("{command} --yes")).await;
+        let output = cli_commands::run(&self.world, &self.hosts, &format!("{command} --yes"))
+            .await
+            .unwrap_or_else(|output| output);
         self.note("command: partition elect --unclean, as health has advised", format!("{command}\n{output}"));
         within!(self, EFFECT_MAX, self.client.check_leaders().await)
             .map_err(|leaderless| self.failure("no leader after the command", &names(&leaderless)))
@@ -310,8 +348,8 @@ impl Operator {
         let verdict = within!(
             self,
             EFFECT_MAX,
-            match self.client.read_all(&expected.groups()).await {
-                Ok(found) => self.history.verify(&expected, &found, &|node| self.hosts.disk(node)),
+            match self.client.read_all(&expected).await {
+                Ok(found) => self.history.verify(&expected, &found, &|node| self.hosts.disk(node), &self.hosts.image()),
                 Err(why) => Err(self.failure("unreadable", &why)),
             }
         )?;

@@ -4,12 +4,14 @@ mod seed_runner;
 
 use std::path::PathBuf;
 
-use clap::{Parser, Subcommand};
+use clap::{Parser, Subcommand, ValueEnum};
 use coordinator::Mutant;
+use sim::cluster_maintenance::balancing::Scenario;
 use sim::planted_bugs::{self, Bug, ClusterBug};
 use sim::single_broker::Plan;
 
-use self::seed_runner::{cluster_seeds, maintenance_seeds};
+use self::seed_runner::cluster_seeds;
+use self::seed_runner::maintenance_seeds::{self, Mode};
 
 /// Simulations allocate heavily, and this allocator is faster than the system's.
 #[global_allocator]
@@ -80,10 +82,42 @@ enum Command {
         from: u64,
         #[arg(long, value_parser = parse_cluster_bug)]
         bug: Option<ClusterBug>,
+        /// Adds a fourth broker, and lets replicas move and heal during the faults.
+        #[arg(long)]
+        moves: bool,
     },
     /// Runs one seed of a cluster with a simulated administrator, and prints what the administrator did.
     Operator {
         seed: u64,
+        /// Prints every event.
+        #[arg(long)]
+        trace: bool,
+        /// Prints what the nodes log.
+        #[arg(long)]
+        log: bool,
+        #[arg(long, value_parser = parse_cluster_bug)]
+        bug: Option<ClusterBug>,
+        /// Adds a fourth broker, and lets replicas move and heal during the faults.
+        #[arg(long)]
+        moves: bool,
+    },
+    /// Runs many seeds of each scenario in which a cluster grows, shrinks or heals itself.
+    Balancing {
+        #[arg(long, default_value_t = 4)]
+        count: u64,
+        #[arg(long, default_value_t = 1)]
+        from: u64,
+        /// Runs only these scenarios, which are separated by commas.
+        #[arg(long, value_delimiter = ',')]
+        scenario: Vec<Scenario>,
+        #[arg(long, value_parser = parse_cluster_bug)]
+        bug: Option<ClusterBug>,
+    },
+    /// Runs one seed of such a scenario, and prints its faults, commands and moves.
+    BalancingSeed {
+        seed: u64,
+        #[arg(long)]
+        scenario: Scenario,
         /// Prints every event.
         #[arg(long)]
         trace: bool,
@@ -129,8 +163,21 @@ fn main() {
         }
         Command::Clusters { count, from, options } => cluster_seeds::many(from..from + count, &options),
         Command::Cluster { seed, trace, log, options } => cluster_seeds::one(seed, &options, trace, log),
-        Command::Operators { count, from, bug } => maintenance_seeds::many(from..from + count, bug),
-        Command::Operator { seed, trace, log, bug } => maintenance_seeds::one(seed, bug, trace, log),
+        Command::Operators { count, from, bug, moves } => {
+            maintenance_seeds::many(from..from + count, &[Mode::Incidents { with_moves: moves }], bug)
+        }
+        Command::Operator { seed, trace, log, bug, moves } => {
+            let mode = Mode::Incidents { with_moves: moves };
+            maintenance_seeds::one(maintenance_seeds::Plan { mode, seed, bug }, trace, log)
+        }
+        Command::Balancing { count, from, scenario, bug } => {
+            let scenarios = if scenario.is_empty() { Scenario::value_variants() } else { &scenario };
+            let modes: Vec<Mode> = scenarios.iter().copied().map(Mode::Balancing).collect();
+            maintenance_seeds::many(from..from + count, &modes, bug)
+        }
+        Command::BalancingSeed { seed, scenario, trace, log, bug } => {
+            maintenance_seeds::one(maintenance_seeds::Plan { mode: Mode::Balancing(scenario), seed, bug }, trace, log)
+        }
         Command::Bugs { count, from } => seed_runner::bugs(from..from + count, acknowledged),
     };
     env::process::exit(u8::from(!passed));

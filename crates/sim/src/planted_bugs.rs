@@ -1,4 +1,6 @@
 //! Bugs planted in the broker on purpose. Some seeds must find each of them, or the simulation has a blind spot.
+use std::fmt::Debug;
+
 use storage::Mutant;
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -75,26 +77,42 @@ impl Bug {
 /// A bug that only a cluster can reveal.
 #[derive(Clone, Copy, Debug)]
 pub enum ClusterBug {
+    Balancer(balancer::Mutant),
     Controller(controller::Mutant),
+    Node(node::Mutant),
     Replication(replication::Mutant),
 }
 
 impl ClusterBug {
     pub fn all() -> impl Iterator<Item = Self> {
         let of_controller = controller::Mutant::ALL.iter().copied().map(Self::Controller);
-        of_controller.chain(replication::Mutant::ALL.iter().copied().map(Self::Replication))
+        let of_node = node::Mutant::ALL.iter().copied().map(Self::Node);
+        let of_balancer = balancer::Mutant::ALL.iter().copied().map(Self::Balancer);
+        of_balancer
+            .chain(of_controller)
+            .chain(of_node)
+            .chain(replication::Mutant::ALL.iter().copied().map(Self::Replication))
     }
 
     pub fn name(self) -> String {
         match self {
+            Self::Balancer(mutant) => format!("{mutant:?}"),
             Self::Controller(mutant) => format!("{mutant:?}"),
+            Self::Node(mutant) => format!("{mutant:?}"),
             Self::Replication(mutant) => format!("{mutant:?}"),
         }
     }
 
-    /// Plants the bug in all simulated nodes of this thread, in place of any earlier one.
+    /// Plants the bug in all simulated nodes of this thread, in place of any earlier one. A bug that two crates guard
+    /// against has the same name in both.
     pub fn plant(bug: Option<Self>) {
-        controller::plant(if let Some(Self::Controller(mutant)) = bug { Some(mutant) } else { None });
-        replication::plant(if let Some(Self::Replication(mutant)) = bug { Some(mutant) } else { None });
+        fn among<M: Copy + Debug>(mutants: &[M], bug: Option<ClusterBug>) -> Option<M> {
+            let name = bug?.name();
+            mutants.iter().copied().find(|mutant| format!("{mutant:?}") == name)
+        }
+        balancer::plant(among(balancer::Mutant::ALL, bug));
+        controller::plant(among(controller::Mutant::ALL, bug));
+        node::plant(among(node::Mutant::ALL, bug));
+        replication::plant(among(replication::Mutant::ALL, bug));
     }
 }

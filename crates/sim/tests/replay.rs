@@ -32,3 +32,8 @@ fn a_seed_of_a_cluster_gives_the_same_trace() {
 fn a_seed_with_an_operator_gives_the_same_trace() {
     assert_repeats("operator", &[]);
 }
+
+#[test]
+fn a_seed_with_moves_gives_the_same_trace() {
+    assert_repeats("balancing-seed", &["--scenario", "pinned-partitions"]);
+}

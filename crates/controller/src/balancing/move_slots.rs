@@ -125,7 +125,8 @@ impl Round<'_> {
             && !OwnedMove::has_entry(&self.state.image, id)
             && !is_cancelled(image, id);
         // Removing a replica also removes it from the ELR, so a partition without a leader is never reassigned.
-        let leader = partition.leader.filter(|_| is_untouched)?;
+        let planted = || partition.preferred_leader().filter(|_| has(Mutant::ReassignWithoutLeader));
+        let leader = partition.leader.or_else(planted).filter(|_| is_untouched)?;
         (self.has_fit_targets(owned) && self.is_still_needed(id, partition, owned)).then_some((id, leader))
     }
 

@@ -19,6 +19,7 @@ use storage::LogDir;
 
 use crate::cluster::broker_lifecycle::BrokerLifecycle;
 use crate::disks::disk_stall_detector::{CommitWindows, Commits, StallGauge};
+use crate::planted_bugs::{Mutant, has};
 
 /// How long a disk must hang to be reported as stuck, if `ottla.replica.stall.timeout.ms` is disabled.
 const TIMEOUT_FOR_HEALTH: Duration = Duration::from_secs(2);
@@ -115,6 +116,9 @@ impl DiskMonitor {
         let mut interval = Duration::ZERO;
         let mut reported = Vec::new();
         loop {
+            while has(Mutant::MonitorWaitsForDisk) && self.disks.iter().any(Disk::has_work) {
+                self.env.clock.sleep_until(self.env.clock.now() + timeout / READINGS).await;
+            }
             let reports = self.read(interval, timeout);
             let failing = self.broker.as_ref().map(|broker| broker.lifecycle.failing_disks()).unwrap_or_default();
             let statuses = self.statuses(&reports, &failing);
@@ -180,6 +184,10 @@ impl Disk {
     fn new(path: &Path, directory: Option<&LogDir>) -> Self {
         let (path, data) = (path.to_owned(), directory.map(Journal::new));
         Self { path, data, metadata: None, windows: CommitWindows::default(), logged: None }
+    }
+
+    fn has_work(&self) -> bool {
+        self.data.iter().chain(&self.metadata).any(|log| log.directory.activity().has_work)
     }
 
     fn read(&mut self, interval: Duration, timeout: Duration, may_demote: bool) -> DiskReport {

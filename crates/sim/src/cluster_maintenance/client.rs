@@ -1,11 +1,13 @@
 //! A client that always knows the running brokers' addresses and sends each request once. The simulated administrator
 //! also uses it to check the cluster. The internal topics have one partition, whose leader is the coordinator.
 use std::collections::BTreeMap;
+use std::sync::{Mutex, PoisonError};
 
 use env::Env;
 use env::sim::{SeededRng, World};
 use protocol::create_topics_request::{CreatableTopic, CreatableTopicConfig, CreateTopicsRequest};
 use protocol::describe_quorum_request::{self, DescribeQuorumRequest};
+use protocol::describe_quorum_response;
 use protocol::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
 use protocol::fetch_response::PartitionData;
 use protocol::find_coordinator_request::FindCoordinatorRequest;
@@ -18,11 +20,13 @@ use record::control_records::{ControlKind, EndTxnMarker};
 use record::{Batches, Decompressor};
 
 use super::hosts::Hosts;
-use super::write_history::{COMPACTED, OFFSETS, PARTITIONS, PartitionName, ReadBack, TransactionOutcome, WriteId};
+use super::write_history::{
+    COMPACTED, ExpectedData, OFFSETS, PARTITIONS, PartitionName, ReadBack, TransactionOutcome, WriteId, known_topic,
+};
 use crate::clients::connection::BrokerConnection;
 use crate::clients::leader_cache::METADATA_VERSION;
 
-const CREATE_TOPICS_VERSION: i16 = 7;
+pub const CREATE_TOPICS_VERSION: i16 = 7;
 const DESCRIBE_QUORUM_VERSION: i16 = 2;
 const FETCH_VERSION: i16 = 12;
 const FIND_COORDINATOR_VERSION: i16 = 6;
@@ -35,21 +39,26 @@ pub struct Client {
     env: Env,
     hosts: Hosts,
     chance: SeededRng,
-    wires: BTreeMap<i32, BrokerConnection>,
+    /// The mutex only makes the client `Sync`, so that its owner can be borrowed across an `await`.
+    wires: Mutex<BTreeMap<i32, BrokerConnection>>,
     leaders: BTreeMap<PartitionName, i32>,
 }
 
 impl Client {
     pub fn new(world: &World, hosts: &Hosts, chance: SeededRng) -> Self {
-        Self { env: world.env(), hosts: hosts.clone(), chance, wires: BTreeMap::new(), leaders: BTreeMap::new() }
+        Self { env: world.env(), hosts: hosts.clone(), chance, wires: Mutex::default(), leaders: BTreeMap::new() }
     }
 
     pub fn wall_ms(&self) -> i64 {
         self.env.clock.wall_ms()
     }
 
-    async fn call<R: Request>(&mut self, broker: i32, request: &R, version: i16) -> Result<R::Response, ErrorCode> {
-        let wire = self.wires.remove(&broker);
+    fn wires(&mut self) -> &mut BTreeMap<i32, BrokerConnection> {
+        self.wires.get_mut().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub async fn call<R: Request>(&mut self, broker: i32, request: &R, version: i16) -> Result<R::Response, ErrorCode> {
+        let wire = self.wires().remove(&broker);
         if !self.hosts.serving().contains(&broker) {
             return Err(ErrorCode::NetworkException);
         }
@@ -60,12 +69,12 @@ impl Client {
                 .or(Err(ErrorCode::NetworkException))?,
         };
         let response = wire.call(request, version).await.or(Err(ErrorCode::NetworkException))?;
-        self.wires.insert(broker, wire);
+        self.wires().insert(broker, wire);
         Ok(response)
     }
 
-    fn any_broker(&mut self) -> i32 {
-        let serving = self.hosts.serving();
+    pub fn any_broker(&mut self) -> i32 {
+        let serving = self.hosts.bootstrap_servers();
         if serving.is_empty() { -1 } else { *self.chance.pick(&serving) }
     }
 
@@ -75,11 +84,12 @@ impl Client {
     ) -> Result<BTreeMap<PartitionName, MetadataResponsePartition>, ErrorCode> {
         let response =
             self.call(broker, &MetadataRequest { topics: None, ..Default::default() }, METADATA_VERSION).await?;
-        let find = |place: PartitionName| {
-            let topic = response.topics.iter().find(|topic| topic.name.as_deref() == Some(place.0))?;
-            Some((place, topic.partitions.iter().find(|partition| partition.partition_index == place.1)?.clone()))
-        };
-        Ok(PARTITIONS.into_iter().filter_map(find).collect())
+        let mut found = BTreeMap::new();
+        for topic in response.topics {
+            let Some(name) = topic.name.as_deref().and_then(known_topic) else { continue };
+            found.extend(topic.partitions.into_iter().map(|state| (PartitionName(name, state.partition_index), state)));
+        }
+        Ok(found)
     }
 
     /// Sends a request to the partition's leader. After an error the leader is looked up again.
@@ -138,12 +148,22 @@ impl Client {
         }
     }
 
+    /// The partitions of the usual topics, and those of all others that a broker knows.
+    async fn all_partitions(
+        &mut self,
+        broker: i32,
+    ) -> (Vec<PartitionName>, BTreeMap<PartitionName, MetadataResponsePartition>) {
+        let partitions = self.partitions(broker).await.unwrap_or_default();
+        let others = partitions.keys().copied().filter(|place| !PARTITIONS.contains(place));
+        (PARTITIONS.into_iter().chain(others).collect(), partitions)
+    }
+
     /// Checks that every partition has a working leader. The error lists those without one.
     pub async fn check_leaders(&mut self) -> Result<(), Vec<PartitionName>> {
         let broker = self.any_broker();
-        let partitions = self.partitions(broker).await.unwrap_or_default();
+        let (places, partitions) = self.all_partitions(broker).await;
         let mut leaderless = Vec::new();
-        for place in PARTITIONS {
+        for place in places {
             let leader = partitions.get(&place).map_or(-1, |partition| partition.leader_id);
             let response = self.call(leader, &fetch_request(place, 0, 1), FETCH_VERSION).await;
             let error = response.and_then(|response| success(response.responses[0].partitions[0].error_code));
@@ -160,17 +180,14 @@ impl Client {
         }
         for broker in self.hosts.brokers() {
             let partitions = self.partitions(broker).await.map_err(|error| format!("broker {broker}: {error}"))?;
-            let is_in_sync =
-                |place: &&PartitionName| partitions.get(place).is_some_and(|state| state.isr_nodes.len() == 3);
-            if let Some(place) = PARTITIONS.iter().find(|place| !is_in_sync(place)) {
+            let is_in_sync = |place: &&PartitionName| {
+                partitions.get(place).is_some_and(|state| state.isr_nodes.len() == state.replica_nodes.len())
+            };
+            if let Some(place) = PARTITIONS.iter().chain(partitions.keys()).find(|place| !is_in_sync(place)) {
                 return Err(format!("broker {broker} knows of no full ISR of {place}"));
             }
         }
-        let (topic_name, partitions) = ("__cluster_metadata".to_owned(), vec![Default::default()]);
-        let topics = vec![describe_quorum_request::TopicData { topic_name, partitions, ..Default::default() }];
-        let (broker, request) = (self.any_broker(), DescribeQuorumRequest { topics, ..Default::default() });
-        let response = self.call(broker, &request, DESCRIBE_QUORUM_VERSION).await.map_err(|error| error.to_string())?;
-        let quorum = response.topics.first().and_then(|topic| topic.partitions.first()).ok_or("no quorum")?;
+        let quorum = self.describe_quorum().await?;
         for node in self.hosts.voters() {
             let properties = self.hosts.metadata_identity(node);
             let votes = quorum.current_voters.iter().any(|voter| {
@@ -184,15 +201,24 @@ impl Client {
         Ok(())
     }
 
-    /// Reads all records, and the committed offsets of these groups.
-    pub async fn read_all(&mut self, groups: &[WriteId]) -> Result<ReadBack, String> {
+    pub async fn describe_quorum(&mut self) -> Result<describe_quorum_response::PartitionData, String> {
+        let (topic_name, partitions) = ("__cluster_metadata".to_owned(), vec![Default::default()]);
+        let topics = vec![describe_quorum_request::TopicData { topic_name, partitions, ..Default::default() }];
+        let (broker, request) = (self.any_broker(), DescribeQuorumRequest { topics, ..Default::default() });
+        let response = self.call(broker, &request, DESCRIBE_QUORUM_VERSION).await.map_err(|error| error.to_string())?;
+        Ok(response.topics.first().and_then(|topic| topic.partitions.first()).ok_or("no quorum")?.clone())
+    }
+
+    /// Reads all records of the partitions that were written to, and the committed offsets.
+    pub async fn read_all(&mut self, expected: &ExpectedData) -> Result<ReadBack, String> {
         let mut found = ReadBack::default();
-        for place in PARTITIONS.into_iter().filter(|place| !metadata::is_internal(place.0)) {
+        for place in expected.partitions().into_iter().filter(|place| !metadata::is_internal(place.0)) {
             self.read(place, &mut found).await.map_err(|error| format!("{place}: {error}"))?;
         }
         let group =
             |mark: &WriteId| OffsetFetchRequestGroup { group_id: mark.to_string(), topics: None, ..Default::default() };
-        let request = OffsetFetchRequest { groups: groups.iter().map(group).collect(), ..Default::default() };
+        let request =
+            OffsetFetchRequest { groups: expected.groups().iter().map(group).collect(), ..Default::default() };
         let sent = self.call_leader(OFFSETS, &request, OFFSET_FETCH_VERSION, |response| {
             response.groups.iter().map(|group| group.error_code).max().unwrap_or(0)
         });

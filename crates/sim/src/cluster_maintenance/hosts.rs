@@ -1,15 +1,21 @@
 //! The hosts of a simulated cluster with their configuration files, and what an administrator can do to them.
+mod node_configuration;
+
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use controller::ControllerHandle;
 use env::sim::{Disk, Host, SeededRng, World};
-use node_config::{Config, Profile, Sources};
+use metadata::Image;
+use node_config::Config;
 use storage::CompactionSettings;
 
+pub use self::node_configuration::{Hardware, Volume};
 use super::incident_fault_selection::{DiskFault, ReturnDisk, StopMethod};
+use super::move_monitor::{MoveMonitor, describe_partition};
 use super::service_manager::{LaunchConfig, Service};
 use super::write_history::MARK_PREFIX;
 use super::{EventLog, Failure};
@@ -34,6 +40,7 @@ pub struct Hosts {
     event_log: EventLog,
     layout: Layout,
     storage: storage::Settings,
+    pub monitor: MoveMonitor,
     state: Arc<Mutex<HostsState>>,
 }
 
@@ -42,11 +49,16 @@ struct HostsState {
     /// Whether the configuration files list all controllers.
     lists_all: bool,
     snapshot_after_bytes: u64,
+    /// The lines that all configuration files have beyond the usual ones.
+    keys: Vec<String>,
+    /// A broker with outdated metadata, at which clients do not bootstrap.
+    shunned: Option<i32>,
     chance: SeededRng,
 }
 
 struct NodeHost {
     machine: Host,
+    hardware: Hardware,
     service: Service,
     /// The parsed configuration file, cached because parsing takes longer than many simulated startups.
     config: Option<Arc<Config>>,
@@ -56,43 +68,27 @@ struct NodeHost {
 
 const BROKERS: [i32; 3] = [1, 2, 3];
 const SEPARATE_CONTROLLERS: [i32; 3] = [101, 102, 103];
-const CONTROLLER_PORT: u16 = 9093;
 const FREE_BYTES: u64 = 1 << 40;
 const SLOW_SYNC: Duration = Duration::from_millis(700);
 
-/// The configuration of all nodes. No seed lasts a day, so only a wrong clock can make anything expire.
-const KEYS: [&str; 17] = [
-    "controller.listener.names=CONTROLLER",
-    "default.replication.factor=3",
-    "listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT",
-    "log.cleaner.delete.retention.ms=86400000",
-    "log.retention.hours=24",
-    "min.insync.replicas=2",
-    "offsets.retention.check.interval.ms=2000",
-    "offsets.retention.minutes=1440",
-    "offsets.topic.num.partitions=1",
-    "offsets.topic.replication.factor=3",
-    "ottla.http.listener=",
-    "transaction.abort.timed.out.transaction.cleanup.interval.ms=2000",
-    "transaction.remove.expired.transaction.cleanup.interval.ms=2000",
-    "transaction.state.log.min.isr=2",
-    "transaction.state.log.num.partitions=1",
-    "transaction.state.log.replication.factor=3",
-    "transactional.id.expiration.ms=86400000",
-];
+impl NodeHost {
+    fn new(world: &World, node: i32) -> Self {
+        let machine = world.host(&format!("node-{node}"));
+        machine.disk().watch_marks(MARK_PREFIX);
+        let (hardware, service) = Default::default();
+        Self { machine, hardware, service, config: None, backup: None, clock_error_ms: 0 }
+    }
+}
 
 impl Hosts {
     pub fn new(world: &World, layout: Layout, event_log: &EventLog, chance: &mut SeededRng) -> Self {
         let controllers = SEPARATE_CONTROLLERS.into_iter().filter(|_| layout == Layout::Separate);
-        let host = |node: i32| {
-            let machine = world.host(&format!("node-{node}"));
-            machine.disk().watch_marks(MARK_PREFIX);
-            (node, NodeHost { machine, service: Service::default(), config: None, backup: None, clock_error_ms: 0 })
-        };
         let state = HostsState {
-            hosts: BROKERS.into_iter().chain(controllers).map(host).collect(),
+            hosts: BROKERS.into_iter().chain(controllers).map(|node| (node, NodeHost::new(world, node))).collect(),
             lists_all: layout != Layout::Grown,
             snapshot_after_bytes: *chance.pick(&[4 << 10, 20 << 20]),
+            keys: Vec::new(),
+            shunned: None,
             chance: chance.fork(),
         };
         let storage = storage::Settings {
@@ -102,6 +98,7 @@ impl Hosts {
             commit_bytes_max: 64 << 10,
             memory_bytes_max: 8 << 20,
             syncers: 0,
+            free_bytes_min: 1 << 20,
             retention_check: Duration::from_secs(2),
             compaction: CompactionSettings {
                 backoff: Duration::from_secs(3),
@@ -110,7 +107,23 @@ impl Hosts {
             },
             ..storage::Settings::default()
         };
-        Self { world: world.clone(), event_log: event_log.clone(), layout, storage, state: Arc::new(Mutex::new(state)) }
+        let (monitor, state) = (MoveMonitor::new(world, event_log), Arc::new(Mutex::new(state)));
+        Self { world: world.clone(), event_log: event_log.clone(), layout, storage, monitor, state }
+    }
+
+    /// Adds a line to all configuration files, which takes effect at each node's next start.
+    pub fn configure(&self, key: &str, value: impl std::fmt::Display) {
+        let mut state = self.state();
+        state.keys.push(format!("{key}={value}"));
+        state.hosts.values_mut().for_each(|host| host.config = None);
+    }
+
+    /// Gives a broker this hardware. A broker that does not exist yet gets a host, and is not started.
+    pub fn install(&self, broker: i32, hardware: Hardware) {
+        let mut state = self.state();
+        let host = state.hosts.entry(broker).or_insert_with(|| NodeHost::new(&self.world, broker));
+        hardware.install(&host.machine);
+        (host.hardware, host.config) = (hardware, None);
     }
 
     fn state(&self) -> MutexGuard<'_, HostsState> {
@@ -121,7 +134,7 @@ impl Hosts {
         act(self.state().hosts.get_mut(&node).expect("a node of this cluster"))
     }
 
-    fn machine(&self, node: i32) -> Host {
+    pub fn machine(&self, node: i32) -> Host {
         self.with(node, |host| host.machine.clone())
     }
 
@@ -134,7 +147,7 @@ impl Hosts {
     }
 
     pub fn brokers(&self) -> Vec<i32> {
-        BROKERS.to_vec()
+        self.all().into_iter().filter(|node| !SEPARATE_CONTROLLERS.contains(node)).collect()
     }
 
     pub fn voters(&self) -> Vec<i32> {
@@ -147,7 +160,33 @@ impl Hosts {
 
     /// The brokers whose processes have started.
     pub fn serving(&self) -> Vec<i32> {
-        BROKERS.into_iter().filter(|node| self.has_started(*node)).collect()
+        self.brokers().into_iter().filter(|node| self.has_started(*node)).collect()
+    }
+
+    /// The brokers that clients ask for metadata.
+    pub fn bootstrap_servers(&self) -> Vec<i32> {
+        let shunned = self.state().shunned;
+        self.serving().into_iter().filter(|broker| Some(*broker) != shunned).collect()
+    }
+
+    pub fn shun(&self, broker: Option<i32>) {
+        self.state().shunned = broker;
+    }
+
+    /// Whether the node runs or is starting.
+    pub fn is_active(&self, node: i32) -> bool {
+        self.service(node).state().is_active
+    }
+
+    /// The controller and the metadata of a running broker.
+    pub fn controller(&self, broker: i32) -> Option<ControllerHandle> {
+        self.service(broker).state().metadata.clone()
+    }
+
+    /// The newest metadata that a running broker has. It is empty if none runs.
+    pub fn image(&self) -> Arc<Image> {
+        let image_of = |node| Some(self.controller(node)?.image());
+        self.all().into_iter().filter_map(image_of).max_by_key(|image| image.position.offset).unwrap_or_default()
     }
 
     pub fn address(&self, broker: i32) -> SocketAddr {
@@ -159,6 +198,7 @@ impl Hosts {
     }
 
     pub fn start(&self, node: i32) {
+        self.with(node, |host| host.hardware.install(&host.machine));
         self.service(node).start(&self.world, &self.event_log, self.launch(node));
     }
 
@@ -167,51 +207,14 @@ impl Hosts {
     }
 
     pub async fn until_stopped(&self, node: i32) {
-        while self.service(node).state().is_active {
+        while self.is_active(node) {
             self.world.sleep(Duration::from_millis(100)).await;
         }
     }
 
     pub fn launch(&self, node: i32) -> LaunchConfig {
-        LaunchConfig { machine: self.machine(node), config: self.config(node), storage: self.storage.clone() }
-    }
-
-    fn config(&self, node: i32) -> Arc<Config> {
-        if let Some(config) = self.with(node, |host| host.config.clone()) {
-            return config;
-        }
-        let at = |node: i32, port: u16| SocketAddr::new(self.machine(node).ip(), port);
-        let broker = BROKERS.contains(&node).then(|| ("broker", format!("PLAINTEXT://{}", at(node, PORT))));
-        let is_voter = self.voters().contains(&node);
-        let controller = is_voter.then(|| ("controller", format!("CONTROLLER://{}", at(node, CONTROLLER_PORT))));
-        let (roles, listeners): (Vec<&str>, Vec<String>) = broker.into_iter().chain(controller).unzip();
-        let mut keys: Vec<String> = KEYS.map(str::to_owned).into();
-        keys.extend([
-            format!("node.id={node}"),
-            format!("process.roles={}", roles.join(",")),
-            format!("listeners={}", listeners.join(",")),
-            format!("log.dirs={DATA}"),
-            format!("metadata.log.max.record.bytes.between.snapshots={}", self.state().snapshot_after_bytes),
-        ]);
-        let listed = if self.state().lists_all { self.voters() } else { vec![1] };
-        let list = |entry: &dyn Fn(i32) -> String| listed.iter().map(|id| entry(*id)).collect::<Vec<_>>().join(",");
-        if self.layout == Layout::Grown {
-            let servers = list(&|id| at(id, CONTROLLER_PORT).to_string());
-            keys.push(format!("controller.quorum.bootstrap.servers={servers}"));
-            keys.push("controller.quorum.auto.join.enable=true".to_owned());
-        } else {
-            keys.push(format!("controller.quorum.voters={}", list(&|id| format!("{id}@{}", at(id, CONTROLLER_PORT)))));
-        }
-        let sources = Sources {
-            profile: Profile::Server,
-            file: None,
-            variables: &[],
-            overrides: &keys,
-            strict: false,
-            ephemeral: false,
-        };
-        let config = Arc::new(Config::load(&sources).unwrap_or_else(|errors| panic!("{errors}")));
-        self.with(node, |host| host.config.insert(config).clone())
+        let (storage, monitor) = (self.storage.clone(), self.monitor.clone());
+        LaunchConfig { machine: self.machine(node), config: self.config(node), storage, monitor }
     }
 
     /// Writes the controllers' current addresses into all configuration files, which take effect at each node's next
@@ -319,7 +322,7 @@ impl Hosts {
 
     /// Describes each node's status, and each partition according to the newest metadata, for a failure message.
     pub fn describe(&self) -> String {
-        let (mut text, mut images) = (String::new(), Vec::new());
+        let mut text = String::new();
         for node in self.all() {
             let service = self.service(node);
             let state = service.state();
@@ -329,17 +332,15 @@ impl Hosts {
                 (true, true) => "runs",
             };
             let _ = writeln!(text, "  node {node} {status}  {}", state.last_error.as_deref().unwrap_or_default());
-            images.extend(state.metadata.as_ref().map(|metadata| metadata.image()));
         }
-        let newest = images.iter().max_by_key(|image| image.position.offset);
-        for topic in newest.iter().flat_map(|image| image.topics.iter()) {
+        let image = self.image();
+        for topic in image.topics.iter() {
             for (index, partition) in topic.partitions.iter() {
-                let ids = |brokers: &[record::BrokerId]| brokers.iter().map(|id| id.0).collect::<Vec<_>>();
-                let (isr, elr, last) = (ids(&partition.isr), ids(&partition.elr), ids(&partition.last_known_elr));
-                let (name, leader) = (&topic.name, partition.leader.map_or(-1, |leader| leader.0));
-                let _ =
-                    writeln!(text, "  {name}-{index}: leader {leader}, ISR {isr:?}, ELR {elr:?}, last ELR {last:?}");
+                let _ = writeln!(text, "  {}-{index}: {}", topic.name, describe_partition(partition));
             }
+        }
+        for (key, value) in image.operations.with_prefix("") {
+            let _ = writeln!(text, "  state {key}={value}");
         }
         text
     }

@@ -12,6 +12,7 @@ use tokio::sync::{Notify, oneshot};
 
 use super::EventLog;
 use super::incident_fault_selection::StopMethod;
+use super::move_monitor::MoveMonitor;
 use crate::single_broker::broker::RESOURCES;
 
 const RESTART_BACKOFF: Duration = Duration::from_secs(3);
@@ -47,6 +48,7 @@ pub struct LaunchConfig {
     pub machine: Host,
     pub config: Arc<Config>,
     pub storage: storage::Settings,
+    pub monitor: MoveMonitor,
 }
 
 impl LaunchConfig {
@@ -138,7 +140,7 @@ impl Service {
     }
 
     async fn serve(self, env: Env, launch: LaunchConfig, sigterm: Arc<Notify>) -> Result<(), String> {
-        let LaunchConfig { config, storage, .. } = launch;
+        let LaunchConfig { machine, config, storage, monitor } = launch;
         if !config.cluster.is_broker {
             let node = ControllerOnlyNode::start(env.clone(), &config, RESOURCES).await.map_err(|error| error.0)?;
             self.has_started(node.cluster_id(), None);
@@ -150,6 +152,7 @@ impl Service {
         }
         let tuning = Tuning { storage: Some(storage), ..Tuning::default() };
         let node = Node::start_tuned(env.clone(), &config, RESOURCES, tuning).await.map_err(|error| error.0)?;
+        monitor.watch(&node, machine);
         self.has_started(&node.broker().cluster_id, Some(node.broker().controller.clone()));
         tokio::select! { biased;
             () = sigterm.notified() => {}

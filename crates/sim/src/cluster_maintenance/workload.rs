@@ -18,6 +18,7 @@ use super::write_history::{
     WriteId,
 };
 
+const VALUE: &[u8] = b"value";
 const PRODUCE_VERSION: i16 = 12;
 const OFFSET_COMMIT_VERSION: i16 = 8;
 const INIT_PRODUCER_ID_VERSION: i16 = 4;
@@ -45,7 +46,11 @@ pub fn start(world: &World, hosts: &Hosts, history: &WriteHistory, chance: &mut 
 
 /// Sends one record once. Returns whether it was acknowledged.
 pub async fn write(client: &mut Client, history: &WriteHistory, place: PartitionName) -> bool {
-    produce(client, history, place, history.next_mark(place), None).await
+    write_value(client, history, place, VALUE).await
+}
+
+pub async fn write_value(client: &mut Client, history: &WriteHistory, place: PartitionName, value: &[u8]) -> bool {
+    produce(client, history, place, (history.next_mark(place), value), None).await
 }
 
 /// Produces one record. `transaction` has the producer id and epoch if the record is transactional.
@@ -53,7 +58,7 @@ async fn produce(
     client: &mut Client,
     history: &WriteHistory,
     place: PartitionName,
-    mark: WriteId,
+    (mark, value): (WriteId, &[u8]),
     transaction: Option<(i64, i16)>,
 ) -> bool {
     let mut batch = BatchBuilder::new(Compression::None);
@@ -61,7 +66,7 @@ async fn produce(
         batch = batch.with_producer(ProducerId(id), ProducerEpoch(epoch), Sequence(0), true);
     }
     let is_tombstone = place == COMPACTED && mark.0.is_multiple_of(5);
-    let (key, value, text) = (mark.key().to_string(), (!is_tombstone).then_some(&b"value"[..]), mark.to_string());
+    let (key, value, text) = (mark.key().to_string(), (!is_tombstone).then_some(value), mark.to_string());
     batch.append_with_headers(Timestamp(client.wall_ms()), Some(key.as_bytes()), value, &[(text.as_bytes(), None)]);
     let records = Some(Records::InMemory(batch.build().into()));
     let partition_data = vec![PartitionProduceData { index: place.1, records, ..Default::default() }];
@@ -139,7 +144,9 @@ impl Writer {
             .call_leader(TRANSACTION_STATE, &request, INIT_PRODUCER_ID_VERSION, |response| response.error_code);
         let Ok(producer) = sent.await else { return };
         let (producer_id, producer_epoch) = (producer.producer_id, producer.producer_epoch);
-        if !produce(&mut self.client, &self.history, TRANSACTIONAL, mark, Some((producer_id, producer_epoch))).await {
+        if !produce(&mut self.client, &self.history, TRANSACTIONAL, (mark, VALUE), Some((producer_id, producer_epoch)))
+            .await
+        {
             return;
         }
         self.history.transaction_began(mark);

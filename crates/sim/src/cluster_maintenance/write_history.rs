@@ -5,7 +5,9 @@ use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use env::sim::Disk;
+use metadata::Image;
 use protocol::ErrorCode;
+use record::BrokerId;
 
 use super::{EventLog, Failure};
 
@@ -22,6 +24,16 @@ pub const OFFSETS: PartitionName = PartitionName("__consumer_offsets", 0);
 pub const TRANSACTION_STATE: PartitionName = PartitionName("__transaction_state", 0);
 pub const PARTITIONS: [PartitionName; 7] =
     [BUSY[0], BUSY[1], COMPACTED, IDLE, TRANSACTIONAL, OFFSETS, TRANSACTION_STATE];
+
+/// The topics that only simulations with moves have: one with much data, one that is created for a single scenario, and
+/// one whose partitions have only one replica.
+pub const ARCHIVE: &str = "archive";
+pub const SPECIAL: &str = "special";
+pub const UNREPLICATED: &str = "unreplicated";
+
+pub fn known_topic(name: &str) -> Option<&'static str> {
+    PARTITIONS.iter().map(|place| place.0).chain([ARCHIVE, SPECIAL, UNREPLICATED]).find(|known| *known == name)
+}
 
 /// The unique id of one produced record or one offset commit. No write is retried with the same id.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
@@ -113,14 +125,27 @@ impl WriteHistory {
         self.state().transactions.entry(mark).and_modify(|before| *before = ending);
     }
 
+    /// Forgets the records of a topic that is being deleted.
+    pub fn forget_topic(&self, topic: &str) {
+        self.state().acknowledged.retain(|_, write| write.place.0 != topic);
+    }
+
     /// Records which disks hold each acknowledged write, after all node stops and disk changes. `in_time` lists the
-    /// brokers that are running or will return before the controller stops waiting for absent replicas.
-    pub fn note_holders(&self, disks: &[(i32, Disk)], in_time: &[i32], is_intact: bool) {
+    /// brokers that are running or will return before the controller stops waiting for absent replicas. A disk
+    /// counts only if `is_replica` holds, since the journal keeps the records of a replica that has moved away.
+    pub fn note_holders(
+        &self,
+        disks: &[(i32, Disk)],
+        is_replica: &dyn Fn(i32, PartitionName) -> bool,
+        in_time: &[i32],
+        is_intact: bool,
+    ) {
         let mut state = self.state();
         state.excuses_transactions = !is_intact;
         for (mark, write) in &mut state.acknowledged {
             let holders = disks.iter().filter(|(_, disk)| disk.is_mark_durable(mark.on_disk()));
-            write.holders = holders.map(|(broker, _)| *broker).collect();
+            write.holders =
+                holders.map(|(broker, _)| *broker).filter(|broker| is_replica(*broker, write.place)).collect();
             // If two brokers have kept their disks (`is_intact`), one of them must have synced the write, so it must
             // not be lost.
             write.excuse = match write.holders.iter().any(|holder| in_time.contains(holder)) || is_intact {
@@ -141,6 +166,7 @@ impl WriteHistory {
         expected: &ExpectedData,
         found: &ReadBack,
         disk_of: &dyn Fn(i32) -> Disk,
+        image: &Image,
     ) -> Result<Verdict, Failure> {
         let state = self.state();
         let replaces = |later: &WriteId, mark: &WriteId| {
@@ -170,7 +196,8 @@ impl WriteHistory {
         let mut set_aside = BTreeMap::new();
         for (mark, write) in excused.iter().map(|mark| (mark, &expected.writes[mark])) {
             for holder in &write.holders {
-                let kept = set_aside.entry(*holder).or_insert_with(|| marks_set_aside(&disk_of(*holder)));
+                let kept =
+                    set_aside.entry(*holder).or_insert_with(|| marks_set_aside(&disk_of(*holder), *holder, image));
                 match kept.range(mark..).any(|later| later == mark || replaces(later, mark)) {
                     true => count("writes found in set-aside"),
                     false => lost.push(format!("{mark} at {} of {} on broker {holder}", write.offset, write.place)),
@@ -212,13 +239,34 @@ fn fail_if_any(kind: &'static str, cases: &[String]) -> Result<(), Failure> {
     }
 }
 
-fn marks_set_aside(disk: &Disk) -> BTreeSet<WriteId> {
-    let paths = disk.files().into_iter().map(|(path, _)| path).filter(|path| path.contains("/set-aside/"));
+/// The writes that a broker keeps apart from its replicas: truncated ones, and those of replicas that were rebuilt
+/// elsewhere.
+fn marks_set_aside(disk: &Disk, broker: i32, image: &Image) -> BTreeSet<WriteId> {
+    let is_aside = |path: &String| path.contains("/set-aside/") || is_stray(path, broker, image);
+    let paths = disk.files().into_iter().map(|(path, _)| path).filter(is_aside);
     let files = paths.filter_map(|path| disk.visible(path));
     files.flat_map(|bytes| bytes.windows(MARK_BYTES).filter_map(WriteId::parse).collect::<Vec<_>>()).collect()
 }
 
+/// Whether a file belongs to the log of a partition that has no replica on this broker.
+pub fn is_stray(path: &str, broker: i32, image: &Image) -> bool {
+    // The path of such a file is `/<log directory>/<topic>-<partition>.<log id>/<file>`.
+    let name = path.split('/').nth(2).and_then(|directory| directory.rsplit_once('.')?.0.rsplit_once('-'));
+    name.is_some_and(|(topic, index)| {
+        let partition = image.topics.by_name(topic).and_then(|topic| topic.partitions.find(index.parse().ok()?));
+        known_topic(topic).is_some()
+            && partition.is_none_or(|partition| !partition.replicas.contains(&BrokerId(broker)))
+    })
+}
+
 impl ExpectedData {
+    /// The partitions of the usual topics, and all others that have acknowledged records.
+    pub fn partitions(&self) -> Vec<PartitionName> {
+        let written = self.writes.values().map(|write| write.place);
+        let others: BTreeSet<PartitionName> = written.filter(|place| !PARTITIONS.contains(place)).collect();
+        PARTITIONS.into_iter().chain(others).collect()
+    }
+
     /// The consumer groups with acknowledged offset commits. Each commit uses its own group, named after its `WriteId`.
     pub fn groups(&self) -> Vec<WriteId> {
         self.writes.iter().filter(|(_, write)| write.place == OFFSETS).map(|(mark, _)| *mark).collect()
@@ -284,8 +332,14 @@ mod tests {
         let history = WriteHistory::default();
         let mark = history.next_mark(IDLE);
         history.acknowledged(mark, 0);
-        history.note_holders(&[(1, disk_with("log", &[mark])), (2, disk_with("log", &[]))], in_time, false);
-        let verdict = history.verify(&history.expected(), &ReadBack::default(), &|_| disk_with(directory, &[mark]));
+        history.note_holders(
+            &[(1, disk_with("log", &[mark])), (2, disk_with("log", &[]))],
+            &|_, _| true,
+            in_time,
+            false,
+        );
+        let disk_of = |_| disk_with(directory, &[mark]);
+        let verdict = history.verify(&history.expected(), &ReadBack::default(), &disk_of, &Image::default());
         verdict.map(drop).map_err(|failure| failure.kind)
     }
 

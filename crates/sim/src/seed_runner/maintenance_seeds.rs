@@ -3,8 +3,10 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
+use env::BoxFuture;
 use env::sim::{Report, Settings, simulate};
 use sim::cluster::scenario::world_settings;
+use sim::cluster_maintenance::balancing::{self, Scenario};
 use sim::cluster_maintenance::{self, EventLog, Failure};
 use sim::planted_bugs::ClusterBug;
 use tracing_subscriber::filter::LevelFilter;
@@ -14,46 +16,92 @@ use crate::seed_runner::{capture_panic_messages, caught, log_layer, on_all_cores
 
 const FAILURES_SHOWN_MAX: usize = 10;
 
-fn outcome(settings: Settings, bug: Option<ClusterBug>, log: bool) -> (EventLog, Result<Report, Failure>) {
+/// One seed of one of the simulations with an operator.
+#[derive(Clone, Copy)]
+pub struct Plan {
+    pub mode: Mode,
+    pub seed: u64,
+    pub bug: Option<ClusterBug>,
+}
+
+#[derive(Clone, Copy)]
+pub enum Mode {
+    Incidents { with_moves: bool },
+    Balancing(Scenario),
+}
+
+impl Plan {
+    fn world_settings(self) -> Settings {
+        match self.mode {
+            Mode::Incidents { .. } => world_settings(self.seed),
+            Mode::Balancing(scenario) => scenario.world_settings(self.seed),
+        }
+    }
+
+    fn name(self) -> String {
+        match self.mode {
+            Mode::Incidents { .. } => self.seed.to_string(),
+            Mode::Balancing(scenario) => format!("{} of {scenario}", self.seed),
+        }
+    }
+
+    fn command(self) -> String {
+        let Plan { mode, seed, bug } = self;
+        let arguments = match mode {
+            Mode::Incidents { with_moves } => format!("operator {seed}{}", if with_moves { " --moves" } else { "" }),
+            Mode::Balancing(scenario) => format!("balancing-seed {seed} --scenario {scenario}"),
+        };
+        let option = bug.map(|bug| format!(" --bug {}", bug.name())).unwrap_or_default();
+        format!("cargo run --profile sim -p sim -- {arguments}{option}")
+    }
+}
+
+fn outcome(Plan { mode, seed, bug }: Plan, settings: Settings, log: bool) -> (EventLog, Result<Report, Failure>) {
     ClusterBug::plant(bug);
-    let (event_log, seed) = (EventLog::default(), settings.seed);
+    let event_log = EventLog::default();
     let errors = event_log.clone().with_filter(LevelFilter::ERROR);
     let _log = tracing_subscriber::registry().with(log.then(log_layer)).with(errors).set_default();
-    let result = match caught(|| simulate(settings, |world| cluster_maintenance::run(world, seed, event_log.clone()))) {
+    let run = |world| match mode {
+        Mode::Incidents { with_moves } => {
+            Box::pin(cluster_maintenance::run(world, seed, with_moves, event_log.clone()))
+        }
+        Mode::Balancing(scenario) => balancing::run(world, scenario, seed, event_log.clone()),
+    };
+    let result = match caught(|| simulate(settings, |world| -> BoxFuture<_> { run(world) })) {
         Ok((result, report)) => result.map(|()| report),
         Err(message) => Err(Failure::new("panic", message)),
     };
     (event_log, result)
 }
 
-pub fn one(seed: u64, bug: Option<ClusterBug>, trace: bool, log: bool) -> bool {
-    let mut settings = world_settings(seed);
+pub fn one(plan: Plan, trace: bool, log: bool) -> bool {
+    let mut settings = plan.world_settings();
     show(&mut settings, trace, log);
     capture_panic_messages();
-    let (event_log, result) = outcome(settings, bug, log);
+    let (event_log, result) = outcome(plan, settings, log);
     event_log.lines().iter().for_each(|line| println!("{line}"));
     match &result {
-        Ok(report) => println!("seed {seed} passed: {report:?}"),
-        Err(Failure { kind, details }) => println!("seed {seed} failed: {kind}: {details}"),
+        Ok(report) => println!("seed {} passed: {report:?}", plan.name()),
+        Err(Failure { kind, details }) => println!("seed {} failed: {kind}: {details}", plan.name()),
     }
     result.is_ok()
 }
 
-pub fn many(seeds: Range<u64>, bug: Option<ClusterBug>) -> bool {
+/// Runs each seed in each of the modes. The search for a planted bug ends with the first run that finds it.
+pub fn many(seeds: Range<u64>, modes: &[Mode], bug: Option<ClusterBug>) -> bool {
     let env = env::real::Runtime::new(1).expect("threads").env();
     let began = env.clock.now();
     let outcomes = on_all_cores(
-        seeds.map(|seed| (seed, bug)).collect(),
-        |(seed, bug)| outcome(world_settings(*seed), *bug, false),
-        |(_, bug), (_, result)| bug.is_some() && result.is_err(),
+        seeds.flat_map(|seed| modes.iter().map(move |&mode| Plan { mode, seed, bug })).collect(),
+        |plan| outcome(*plan, plan.world_settings(), false),
+        |plan, (_, result)| plan.bug.is_some() && result.is_err(),
     );
-    let option = bug.map(|bug| format!(" --bug {}", bug.name())).unwrap_or_default();
     let took = env.clock.now() - began;
     // For each kind of event: how often it occurred, and in how many seeds.
     let mut counts: BTreeMap<String, (u64, u64)> = BTreeMap::new();
-    let mut failed: BTreeMap<&str, Vec<u64>> = BTreeMap::new();
+    let mut failed: BTreeMap<&str, Vec<String>> = BTreeMap::new();
     let (mut failures, mut events) = (0, 0);
-    for ((seed, _), (event_log, result)) in &outcomes {
+    for (plan, (event_log, result)) in &outcomes {
         for (what, times) in event_log.counts() {
             let count = counts.entry(what).or_default();
             *count = (count.0 + times, count.1 + 1);
@@ -61,18 +109,18 @@ pub fn many(seeds: Range<u64>, bug: Option<ClusterBug>) -> bool {
         match result {
             Ok(report) => events += report.events,
             Err(Failure { kind, details }) => {
-                failed.entry(kind).or_default().push(*seed);
+                failed.entry(kind).or_default().push(plan.name());
                 failures += 1;
                 if failures <= FAILURES_SHOWN_MAX {
-                    println!("seed {seed} failed: {kind}: {}", details.trim_end());
-                    println!("  again: cargo run --profile sim -p sim -- operator {seed}{option}");
+                    println!("seed {} failed: {kind}: {}", plan.name(), details.trim_end());
+                    println!("  again: {}", plan.command());
                 }
             }
         }
     }
     println!("{:>8} {:>6}", "times", "seeds");
     counts.iter().for_each(|(what, (times, seeds))| println!("{times:>8} {seeds:>6}  {what}"));
-    failed.iter().for_each(|(kind, seeds)| println!("failed: {seeds:?} ({kind})"));
+    failed.iter().for_each(|(kind, seeds)| println!("failed: [{}] ({kind})", seeds.join(", ")));
     let (all, seconds) = (outcomes.len(), took.as_secs_f64());
     println!("{} of {all} operator seeds passed in {seconds:.1} s, with {events} events", all - failures);
     failed.is_empty()
