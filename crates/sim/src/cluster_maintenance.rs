@@ -349,7 +349,10 @@ impl Operator {
             self,
             EFFECT_MAX,
             match self.client.read_all(&expected).await {
-                Ok(found) => self.history.verify(&expected, &found, &|node| self.hosts.disk(node), &self.hosts.image()),
+                Ok(found) => self.history.verify(&expected, &found, &|node| self.hosts.disk(node), &|node, path| self
+                    .hosts
+                    .monitor
+                    .is_stray(node, path)),
                 Err(why) => Err(self.failure("unreadable", &why)),
             }
         )?;

@@ -102,6 +102,18 @@ impl MoveMonitor {
         self.state().requires_min_isr = true;
     }
 
+    /// Whether a file belongs to a log that is no replica's. Its partition may be back on the broker, with a new log.
+    pub fn is_stray(&self, broker: i32, path: &str) -> bool {
+        // The path of a log's file ends with `/<topic>-<partition>.<log id>/<file>`.
+        let name = path.rsplit('/').nth(1).and_then(|directory| directory.rsplit_once('.')?.0.rsplit_once('-'));
+        let place = name.and_then(|(topic, index)| Some(PartitionName(known_topic(topic)?, index.parse().ok()?)));
+        let (state, broker) = (self.state(), BrokerId(broker));
+        place.is_some_and(|place| {
+            partition_in(&state.newest, place).is_none_or(|partition| !partition.replicas.contains(&broker))
+                || state.log(broker, place).is_some_and(|log| !Path::new(path).starts_with(log.directory()))
+        })
+    }
+
     pub fn allow_strays(&self) {
         self.state().allows_strays = true;
     }

@@ -5,9 +5,7 @@ use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use env::sim::Disk;
-use metadata::Image;
 use protocol::ErrorCode;
-use record::BrokerId;
 
 use super::{EventLog, Failure};
 
@@ -166,7 +164,7 @@ impl WriteHistory {
         expected: &ExpectedData,
         found: &ReadBack,
         disk_of: &dyn Fn(i32) -> Disk,
-        image: &Image,
+        is_stray: &dyn Fn(i32, &str) -> bool,
     ) -> Result<Verdict, Failure> {
         let state = self.state();
         let replaces = |later: &WriteId, mark: &WriteId| {
@@ -196,8 +194,9 @@ impl WriteHistory {
         let mut set_aside = BTreeMap::new();
         for (mark, write) in excused.iter().map(|mark| (mark, &expected.writes[mark])) {
             for holder in &write.holders {
-                let kept =
-                    set_aside.entry(*holder).or_insert_with(|| marks_set_aside(&disk_of(*holder), *holder, image));
+                let kept = set_aside
+                    .entry(*holder)
+                    .or_insert_with(|| marks_set_aside(&disk_of(*holder), &|path| is_stray(*holder, path)));
                 match kept.range(mark..).any(|later| later == mark || replaces(later, mark)) {
                     true => count("writes found in set-aside"),
                     false => lost.push(format!("{mark} at {} of {} on broker {holder}", write.offset, write.place)),
@@ -241,22 +240,11 @@ fn fail_if_any(kind: &'static str, cases: &[String]) -> Result<(), Failure> {
 
 /// The writes that a broker keeps apart from its replicas: truncated ones, and those of replicas that were rebuilt
 /// elsewhere.
-fn marks_set_aside(disk: &Disk, broker: i32, image: &Image) -> BTreeSet<WriteId> {
-    let is_aside = |path: &String| path.contains("/set-aside/") || is_stray(path, broker, image);
+fn marks_set_aside(disk: &Disk, is_stray: &dyn Fn(&str) -> bool) -> BTreeSet<WriteId> {
+    let is_aside = |path: &String| path.contains("/set-aside/") || is_stray(path);
     let paths = disk.files().into_iter().map(|(path, _)| path).filter(is_aside);
     let files = paths.filter_map(|path| disk.visible(path));
     files.flat_map(|bytes| bytes.windows(MARK_BYTES).filter_map(WriteId::parse).collect::<Vec<_>>()).collect()
-}
-
-/// Whether a file belongs to the log of a partition that has no replica on this broker.
-pub fn is_stray(path: &str, broker: i32, image: &Image) -> bool {
-    // The path of such a file is `/<log directory>/<topic>-<partition>.<log id>/<file>`.
-    let name = path.split('/').nth(2).and_then(|directory| directory.rsplit_once('.')?.0.rsplit_once('-'));
-    name.is_some_and(|(topic, index)| {
-        let partition = image.topics.by_name(topic).and_then(|topic| topic.partitions.find(index.parse().ok()?));
-        known_topic(topic).is_some()
-            && partition.is_none_or(|partition| !partition.replicas.contains(&BrokerId(broker)))
-    })
 }
 
 impl ExpectedData {
@@ -339,7 +327,7 @@ mod tests {
             false,
         );
         let disk_of = |_| disk_with(directory, &[mark]);
-        let verdict = history.verify(&history.expected(), &ReadBack::default(), &disk_of, &Image::default());
+        let verdict = history.verify(&history.expected(), &ReadBack::default(), &disk_of, &|_, _| false);
         verdict.map(drop).map_err(|failure| failure.kind)
     }
 

@@ -8,7 +8,7 @@ use record::BrokerId;
 
 use super::cluster_setup::{BALANCE_AFTER, HEAL_AFTER};
 use crate::cluster_maintenance::move_monitor::{describe_partition, partitions};
-use crate::cluster_maintenance::write_history::{PartitionName, is_stray};
+use crate::cluster_maintenance::write_history::PartitionName;
 use crate::cluster_maintenance::{EFFECT_MAX, Failure, Operator, within};
 
 /// All moves must be over within this time after the last fault. It includes the wait of healing, the controller's hold
@@ -72,9 +72,9 @@ impl Operator {
         }
         for broker in self.hosts.serving() {
             let mut paths = self.hosts.disk(broker).files().into_iter().map(|(path, _)| path);
-            if let Some(path) =
-                paths.find(|path| is_stray(path, broker, &image) && !self.hosts.monitor.may_keep_stray(broker, path))
-            {
+            if let Some(path) = paths.find(|path| {
+                self.hosts.monitor.is_stray(broker, path) && !self.hosts.monitor.may_keep_stray(broker, path)
+            }) {
                 return Err(format!("broker {broker} keeps {path}"));
             }
         }
