@@ -59,6 +59,8 @@ fn a_source_with_producers_paces_a_target_that_has_none() {
         assert_seconds(took, 1.0..5.0);
         assert!(cluster.catch_up_bytes(2) > 13_000_000);
         assert_eq!(cluster.running[&2].broker().replicas.catching_up_count(), 0);
+        cluster.world.sleep(seconds(1.0)).await;
+        assert_eq!(cluster.running[&1].broker().fetch_sessions.len(), 1, "only the in-sync fetcher has a session");
     });
 }
 

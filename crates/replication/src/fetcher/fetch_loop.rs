@@ -12,7 +12,7 @@ use record::{BrokerId, Offset};
 use super::catch_up_queue::CatchUpQueue;
 use super::lanes::{FollowedPartition, LanePartitions};
 use super::session::FetchSessionHandler;
-use super::{FetchSettings, Fetcher, Lane, PartitionKey};
+use super::{BACKOFF_MIN, FetchSettings, Fetcher, Lane, PartitionKey};
 use crate::Partition;
 use crate::catch_up::CLIENT_ID_SUFFIX;
 use crate::catch_up::tuning::{HANDOVER_WAIT_MAX, READ_BYTES_MAX};
@@ -23,7 +23,9 @@ use crate::purgatory::{DelayedRequest, Registration, WaitCondition};
 const PURPOSE: &str = "replica-fetcher";
 
 /// How often an adding replica of a topic with `durability=relaxed` looks whether its log is synced.
-const SYNC_POLL: Duration = Duration::from_millis(2);
+const SYNC_POLL: Duration = Duration::from_millis(5);
+/// The session epoch of a Fetch that wants no fetch session.
+const SESSIONLESS: i32 = -1;
 
 pub(super) async fn run(fetcher: Fetcher) {
     let clock = &fetcher.common.env.clock;
@@ -42,10 +44,6 @@ pub(super) async fn run(fetcher: Fetcher) {
             if plan.delays_producers {
                 fetcher.common.limits.producer_waited(began);
             }
-            continue;
-        }
-        if plan.lacks_sync {
-            clock.sleep_until(clock.now() + SYNC_POLL).await;
             continue;
         }
         if plan.positions.is_empty() {
@@ -95,8 +93,6 @@ pub(super) struct FetchPlan {
     unsafe_ends: Vec<(Arc<Partition>, Offset)>,
     /// One of those logs is in the ISR, so producers wait for it too.
     delays_producers: bool,
-    /// An adding replica has records that are written but not synced.
-    lacks_sync: bool,
 }
 
 impl FetchPlan {
@@ -110,7 +106,6 @@ impl FetchPlan {
             next_due: Instant::NEVER,
             unsafe_ends: Vec::new(),
             delays_producers: false,
-            lacks_sync: false,
         }
     }
 
@@ -121,20 +116,28 @@ impl FetchPlan {
             self.next_due = self.next_due.min(followed.due);
             return false;
         }
-        let Some(position) = partition.position(followed.epoch) else { return false };
-        self.positions.insert(key, position);
+        let Some(position) = partition.position(followed.epoch) else {
+            // The fetcher of an earlier leader epoch may still be truncating the log, and wakes no other when it is done.
+            if !partition.is_offline() {
+                self.next_due = self.next_due.min(now + BACKOFF_MIN);
+            }
+            return false;
+        };
         // An offset below the leader's high watermark can neither advance it nor bring a replica into the ISR. So a
         // replica that is far behind fetches its next records while its disk takes the previous ones.
-        if self.lane == Lane::CatchUp && Some(position.from) < followed.lag.high_watermark {
-            return true;
-        }
-        if !partition.is_safe_up_to(position.from) {
+        let may_count = self.lane == Lane::InSync || Some(position.from) >= followed.lag.high_watermark;
+        let is_new = standing.is_adding && !standing.is_in_isr && !has(Mutant::FetchBeforeSync);
+        if may_count && !partition.is_safe_up_to(position.from) {
             self.unsafe_ends.push((partition.clone(), position.from));
             self.delays_producers |= standing.is_in_isr;
-        } else if standing.is_adding && !standing.is_in_isr {
+        } else if may_count && is_new && partition.log().ends().durable_end < position.from {
             // Once this replica is in the ISR another is deleted, so it is synced first even with `durability=relaxed`.
-            self.lacks_sync |= partition.log().ends().durable_end < position.from && !has(Mutant::FetchBeforeSync);
+            // The other partitions are fetched meanwhile.
+            self.next_due = self.next_due.min(now + SYNC_POLL);
+            self.wait_max = self.wait_max.min(SYNC_POLL);
+            return false;
         }
+        self.positions.insert(key, position);
         true
     }
 }
@@ -221,15 +224,13 @@ impl Fetcher {
         let version = cluster.metadata_version.fetch_version();
         let mut request = empty_request(settings, common.node, cluster.brokers.epoch_of(common.node), version);
         (request.max_bytes, request.max_wait_ms) = (plan.bytes_max, plan.wait_max.as_millis() as i32);
-        let partition_bytes_max = match self.lane {
-            Lane::InSync => settings.partition_bytes_max,
-            // The size of the response is the only limit, since a session would keep a partition's own.
-            Lane::CatchUp => {
-                request.min_bytes = 1;
-                READ_BYTES_MAX as i32
-            }
-        };
+        let is_catch_up = self.lane == Lane::CatchUp;
+        let partition_bytes_max = if is_catch_up { READ_BYTES_MAX as i32 } else { settings.partition_bytes_max };
         session.build_request(&plan.positions, partition_bytes_max, &mut request);
+        if is_catch_up {
+            // A session would omit a partition without news, whose response decides whether it is handed over.
+            (request.session_epoch, request.min_bytes) = (SESSIONLESS, 1);
+        }
         let version = connection.version_of(protocol::ApiKey::Fetch, version..=version)?;
         let response = connection.send(&request, version, settings.request_timeout).await?.response().await?;
         self.handle_response(connection, attempt, session, plan, &response).await
@@ -250,32 +251,4 @@ fn empty_request(settings: &FetchSettings, node: BrokerId, broker_epoch: i64, ve
 }
 
 #[cfg(test)]
-mod tests {
-    use metadata::MetadataVersion;
-    use protocol::Message;
-    use record::{LeaderEpoch, TopicId};
-
-    use super::super::response::offset_request;
-    use super::*;
-
-    /// The versions of Fetch and ListOffsets are chosen by `metadata.version`, not by what the leader supports.
-    #[test]
-    fn the_requests_of_a_follower_can_be_encoded_at_every_metadata_version() {
-        let (leader_epoch, last_epoch) = (LeaderEpoch(3), Some(LeaderEpoch(2)));
-        let position = FetchPosition { leader_epoch, from: Offset(9), last_epoch, log_start: Offset(4) };
-        for level in MetadataVersion::OLDEST.level()..=MetadataVersion::NEWEST.level() {
-            let metadata_version = MetadataVersion::of_level(level).unwrap();
-            let (mut session, version) = (FetchSessionHandler::default(), metadata_version.fetch_version());
-            // The second request of the session forgets the partition of the first.
-            for partition in [0, 1] {
-                let mut request = empty_request(&FetchSettings::default(), BrokerId(1), 7, version);
-                session.build_request(&BTreeMap::from([((TopicId([1; 16]), partition), position)]), 100, &mut request);
-                session.answered(5);
-                assert_eq!(request.encode(version, &mut Vec::new()), Ok(()), "Fetch at level {level}");
-            }
-            let request = offset_request(BrokerId(1), "letters", 0, leader_epoch, -2);
-            let encoded = request.encode(metadata_version.list_offsets_version(), &mut Vec::new());
-            assert_eq!(encoded, Ok(()), "ListOffsets at level {level}");
-        }
-    }
-}
+mod tests;

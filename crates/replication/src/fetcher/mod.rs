@@ -1,5 +1,5 @@
-//! Replica fetchers. Each leader broker has two, with a task, a connection and a fetch session each. The in-sync fetcher
-//! requests all partitions that are in the ISR or close to it at once. The catch-up fetcher has those that are far
+//! Replica fetchers. Each leader broker has two, with a task and a connection each. The in-sync fetcher requests all
+//! partitions that are in the ISR or close to it at once, in a fetch session. The catch-up fetcher has those that are far
 //! behind or throttled, so that their reads from disk and their limits delay no acknowledgement.
 mod catch_up_queue;
 mod catch_up_writes;
