@@ -1,5 +1,6 @@
 //! Tests reading from followers (KIP-392). Node 1 is the controller, node 2 leads, node 3 follows, and each has a rack of
 //! its own.
+use balancer::admin_messages::{Operation, Request, Response};
 use protocol::alter_partition_reassignments_request::{
     AlterPartitionReassignmentsRequest, ReassignablePartition, ReassignableTopic,
 };
@@ -11,7 +12,7 @@ use protocol::{ApiKey, ErrorCode};
 use record::BrokerId;
 
 use super::cluster::{BROKER_PORT, Cluster, TOPIC, with_nodes};
-use super::{assert_seconds, seconds};
+use super::{assert_seconds, maintenance, seconds};
 use crate::test_client::records::{batch_of, code, fetched, produce_request};
 
 const LEADER: i32 = 2;
@@ -59,6 +60,12 @@ impl Cluster {
     async fn send_fetch(&self, to: i32, request: &FetchRequest) -> PartitionData {
         let mut response = self.connect(to).await.ask(request, 12).await.expect("a response");
         response.responses.remove(0).partitions.remove(0)
+    }
+
+    async fn operate(&self, operation: Operation) {
+        let response = maintenance::alter(&mut self.connect(1).await, Request::Run(operation).to_json()).await;
+        assert!(matches!(response, (0, Response::Accepted(_))), "{response:?}");
+        self.world.sleep(seconds(1.0)).await;
     }
 
     /// Fetches as a consumer in the follower's rack.
@@ -231,6 +238,30 @@ fn a_follower_that_is_reassigned_away_sends_its_consumers_back() {
         assert_seconds(cluster.world.now().since(began), 0.0..2.0);
         assert!(fetched(&parked).is_err());
         assert_eq!(direction(&cluster.read_on(FOLLOWER, 0).await), SENT_BACK);
+        assert_eq!(offsets(&cluster.read_on(LEADER, 0).await), [0, 1]);
+    });
+}
+
+#[test]
+fn no_consumer_reads_from_a_follower_that_is_draining_in_maintenance_or_shutting_down() {
+    with_records(&[SELECTOR], |mut cluster| async move {
+        cluster.world.sleep(seconds(5.0)).await;
+        // The drain has no broker to move to, so the follower stays in the ISR.
+        let drain = Operation::Drain { brokers: vec![FOLLOWER], remove: false, force: true };
+        let maintain = Operation::BeginMaintenance { broker: FOLLOWER, force: false };
+        for (begin, end) in [
+            (drain, Operation::CancelDrain { brokers: vec![FOLLOWER] }),
+            (maintain, Operation::EndMaintenance { broker: FOLLOWER }),
+        ] {
+            cluster.operate(begin).await;
+            assert_eq!(cluster.partition().isr.len(), 3);
+            assert_eq!(offsets(&cluster.read_on(LEADER, 0).await), [0, 1]);
+            assert_eq!(direction(&cluster.read_on(FOLLOWER, 0).await), SENT_BACK);
+            cluster.operate(end).await;
+            assert_eq!(cluster.read_on(LEADER, 0).await.preferred_read_replica, FOLLOWER);
+            assert_eq!(offsets(&cluster.read_on(FOLLOWER, 0).await), [0, 1]);
+        }
+        cluster.stop(FOLLOWER).await;
         assert_eq!(offsets(&cluster.read_on(LEADER, 0).await), [0, 1]);
     });
 }

@@ -30,7 +30,7 @@ fn decoded(fields: &[TaggedField]) -> Response {
 }
 
 /// Sends JSON in AlterPartitionReassignments, and returns the top-level error code with the response.
-async fn alter(wire: &mut TestConnection, json: Vec<u8>) -> (i16, Response) {
+pub async fn alter(wire: &mut TestConnection, json: Vec<u8>) -> (i16, Response) {
     let request = AlterPartitionReassignmentsRequest { unknown_tagged_fields: field(json), ..Default::default() };
     let response = wire.ask(&request, 0).await.expect("a response");
     (response.error_code, decoded(&response.unknown_tagged_fields))
