@@ -235,7 +235,7 @@ impl Status for BrokerStatus {
             monitors.disks.notice().into_iter().chain(faulty).chain(strays).chain(lost).collect();
         notices.extend(self.lifecycle.contact_problem());
         notices.extend(monitors.listeners.problems());
-        notices.extend(source.broker.replicas.limits().notices());
+        notices.extend(source.broker.replicas.throttle_notices());
         notices.extend(directories.online().filter_map(storage::set_aside_backups::notice));
         notices.extend(match source.broker.replicas.leaderless_count() {
             0 => None,

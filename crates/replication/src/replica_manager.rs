@@ -230,6 +230,11 @@ impl Replicas {
         &self.limits
     }
 
+    /// Says which throttles, between brokers or between log directories, are too low for a move ever to end.
+    pub fn throttle_notices(&self) -> impl Iterator<Item = String> + use<'_> {
+        self.limits.notices().chain(self.moves.notice())
+    }
+
     /// Counts the replicas on this broker that a catch-up fetcher has.
     pub fn catching_up_count(&self) -> usize {
         self.fetchers.catching_up_count()

@@ -84,3 +84,24 @@ fn a_throttled_move_holds_up_no_producer_and_ends_when_the_throttle_is_raised() 
         assert_seconds(cluster.until_in("/b").await, 0.0..3.0);
     });
 }
+
+#[test]
+fn a_throttle_below_the_write_rate_is_a_notice_until_it_is_changed_or_the_move_is_cancelled() {
+    with_partition(|cluster| async move {
+        cluster.throttle_moves("1", 1_000).await;
+        cluster.move_to("/b").await;
+        for (rate, is_too_low) in [(1_000, true), (11_000, false), (2_000, true)] {
+            cluster.throttle_moves("1", rate).await;
+            assert_eq!(cluster.notices(), [""; 0]);
+            for _ in 0..13 {
+                cluster.fill(0, 2, 10_000).await;
+                cluster.world.sleep(seconds(5.0)).await;
+            }
+            let notices = cluster.notices();
+            let says_so = |notice: &String| notice.contains("letters-0") && notice.contains(&format!("is {rate};"));
+            assert!(notices.len() == usize::from(is_too_low) && notices.iter().all(says_so), "{rate}: {notices:?}");
+        }
+        cluster.move_to("/a").await;
+        assert_seconds(cluster.until(|cluster| cluster.notices().is_empty()).await, 0.0..1.0);
+    });
+}

@@ -81,8 +81,8 @@ impl Cluster {
         self.connect(1).await.ask(&IncrementalAlterConfigsRequest { resources, ..Default::default() }, 1).await;
     }
 
-    fn notices(&self) -> Vec<String> {
-        self.running.values().flat_map(|node| node.broker().replicas.limits().notices()).collect()
+    pub fn notices(&self) -> Vec<String> {
+        self.running.values().flat_map(|node| node.broker().replicas.throttle_notices()).collect()
     }
 }
 

@@ -132,7 +132,7 @@ impl ReplicationLimits {
     }
 
     /// Says which throttles are below the write rate of their partitions.
-    pub fn notices(&self) -> impl Iterator<Item = String> + use<'_> {
+    pub(crate) fn notices(&self) -> impl Iterator<Item = String> + use<'_> {
         self.quotas.iter().filter_map(|quota| quota.notice(self.clock.now()))
     }
 

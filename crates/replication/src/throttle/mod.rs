@@ -4,12 +4,10 @@
 mod byte_rate;
 mod rate_limiter;
 
-use std::pin::pin;
 use std::time::Duration;
 
-use env::{Clock, Instant};
+use env::Instant;
 use parking_lot::Mutex;
-use tokio::sync::Notify;
 
 pub(crate) use self::byte_rate::ByteRate;
 pub use self::rate_limiter::RateLimiter;
@@ -17,7 +15,6 @@ pub use self::rate_limiter::RateLimiter;
 pub struct Throttle {
     windows: QuotaWindows,
     state: Mutex<(RateLimiter, ByteRate)>,
-    changed: Notify,
 }
 
 /// The samples over which a quota is measured: `*.quota.window.num` and `*.quota.window.size.seconds`.
@@ -34,7 +31,7 @@ impl Throttle {
     /// Creates a throttle without a limit. It saves up the unused quota of half a window.
     pub fn new(windows: QuotaWindows) -> Self {
         let state = Mutex::new((RateLimiter::new(windows.length / 2), ByteRate::new(windows)));
-        Self { windows, state, changed: Notify::new() }
+        Self { windows, state }
     }
 
     /// The limit in bytes per second.
@@ -42,36 +39,14 @@ impl Throttle {
         self.state.lock().0.rate()
     }
 
-    /// Sets or removes the limit, and wakes those that wait if it has changed.
+    /// Sets or removes the limit.
     pub fn set_rate(&self, bytes_per_second: Option<u64>, now: Instant) {
-        let limiter = &mut self.state.lock().0;
-        let before = limiter.rate();
-        limiter.set_rate(bytes_per_second, now);
-        if limiter.rate() != before {
-            self.changed.notify_waiters();
-        }
+        self.state.lock().0.set_rate(bytes_per_second, now);
     }
 
     /// The time from which more may be copied. It is `now` unless the quota is exceeded.
     pub fn ready_at(&self, now: Instant) -> Instant {
         self.state.lock().0.ready_at(now)
-    }
-
-    /// Returns when the quota is not exceeded.
-    pub async fn until_ready(&self, clock: &dyn Clock) {
-        loop {
-            let mut changed = pin!(self.changed.notified());
-            changed.as_mut().enable();
-            let now = clock.now();
-            let ready_at = self.ready_at(now);
-            if ready_at <= now {
-                return;
-            }
-            tokio::select! { biased;
-                () = changed => {}
-                () = clock.sleep_until(ready_at) => {}
-            }
-        }
     }
 
     /// How many bytes one read should ask for at most, so that the rate is even.
