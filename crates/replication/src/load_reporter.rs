@@ -188,6 +188,10 @@ impl ReportState {
         }
         let entry = |id: PartitionId| {
             let Some(replica) = self.replicas.get_mut(&id) else { return Some((id, None)) };
+            // The controller does not heal a replica that is reported, since it may be on a disk that was replaced.
+            if replica.partition.directory().is_offline() {
+                return replica.reported.take().map(|_| (id, None));
+            }
             let load = replica.sample(now);
             (is_listing || replica.reported.is_none_or(|reported| has_changed(reported, load))).then(|| {
                 replica.reported = Some(load);

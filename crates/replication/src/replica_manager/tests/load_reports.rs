@@ -1,6 +1,7 @@
 //! Tests of the load reports, and of the directory that an incoming replica gets.
 use std::time::Duration;
 
+use env::sim::disk::{Call, Fault};
 use metadata::load_report::{LoadReceipt, REPLICAS_MAX, Rates};
 
 use super::*;
@@ -81,6 +82,21 @@ fn everything_is_reported_again_to_a_controller_that_may_lack_something_and_noth
         let ignored = broker.report();
         assert!(ignored.replicas.is_empty() && !ignored.is_complete);
         assert!(is_whole(broker.report()), "the controller has answered again");
+    });
+}
+
+#[test]
+fn the_replicas_of_a_failed_directory_are_reported_as_gone() {
+    simulate(Settings::seed(1), |world| async move {
+        let host = world.host("broker");
+        let mut broker = Broker::on(&host);
+        broker.add_partition(0, false);
+        world.sleep(Duration::from_secs(1)).await;
+        assert!(broker.report().replicas[0].1.is_some());
+        host.disk().inject(Fault::input_output(Call::SyncData));
+        broker.grow(0);
+        world.sleep(Duration::from_secs(1)).await;
+        assert!(broker.report().replicas[0].1.is_none() && broker.report().replicas.is_empty());
     });
 }
 
