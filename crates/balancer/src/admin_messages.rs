@@ -128,6 +128,8 @@ pub enum BalanceEnd {
     Balanced,
     /// The next move would exceed the job's `bytes_max`.
     BytesExhausted,
+    /// Further moves might help, but their partitions are under-replicated, or the planner has reached its limit.
+    Incomplete,
     Cancelled,
 }
 

@@ -31,6 +31,8 @@ pub struct Plan {
     pub blocked: Vec<Blocked>,
     /// What the moves give up, in sentences.
     pub warnings: Vec<String>,
+    /// Whether the search has ended at its limit of steps, so that further moves might help.
+    pub is_cut_short: bool,
 }
 
 /// A new assignment for one partition.
@@ -87,7 +89,7 @@ pub enum Cause {
     Cancelled,
     /// The partition has a reassignment that somebody else has started.
     OtherReassignment,
-    /// The waiting time of healing or balancing is not over.
+    /// The waiting time of healing or balancing is not over, or a replica is not back in the ISR yet.
     Waiting,
     /// A config switches healing or balancing off.
     Disabled,
@@ -95,7 +97,7 @@ pub enum Cause {
     MixedCluster,
     /// The controller is newly elected, or lacks the reports of some brokers.
     NoReports,
-    /// The fenced broker still fetches or accepts connections.
+    /// The fenced broker still fetches or sends heartbeats.
     NetworkSplit,
     /// A whole rack, or over a quarter of the brokers, is away.
     LargeOutage,

@@ -2,7 +2,6 @@
 
 use balancer::cluster_model::Mobility;
 use balancer::plan::{Balance, Cause, Plan, Reason};
-use balancer::planner::{needs_balancing, new_brokers_with_share};
 
 use crate::cluster::{Cluster, GIB, MIB, bytes_of, directory};
 
@@ -88,15 +87,13 @@ fn topics_of_one_partition_are_shared_too() {
 }
 
 #[test]
-fn a_new_broker_has_its_share_once_its_moves_have_ended() {
+fn under_replicated_partitions_keep_a_new_broker_empty_and_the_plan_says_so() {
     let mut cluster = three_brokers_and(1);
     cluster.add_topic("orders", 12, 3, &[1, 2, 3], GIB);
-    assert!(new_brokers_with_share(&cluster.model, &cluster.goals).is_empty());
-    let begun: Vec<usize> = cluster.plan().moves.iter().map(|planned| cluster.begin(planned)).collect();
-    assert!(cluster.plan().moves.is_empty());
-    assert!(new_brokers_with_share(&cluster.model, &cluster.goals).is_empty());
-    begun.into_iter().for_each(|partition| cluster.finish(partition));
-    assert_eq!(new_brokers_with_share(&cluster.model, &cluster.goals), [4]);
+    cluster.model.partitions.iter_mut().for_each(|partition| partition.replicas[2].is_in_sync = false);
+    let plan = cluster.plan();
+    assert!(plan.moves.is_empty());
+    assert!(plan.blocked.iter().any(|entry| (entry.broker, entry.cause) == (Some(4), Cause::Waiting)), "{plan:?}");
 }
 
 #[test]
@@ -194,17 +191,14 @@ fn the_rack_spread_is_repaired_only_on_request() {
 }
 
 #[test]
-fn balancing_begins_at_20_percent_from_the_mean_and_stops_at_10() {
+fn balancing_stops_at_10_percent_from_the_mean() {
     let with_counts = |first: usize| {
         let mut cluster = balanced(Cluster::of(2));
         (0..200).for_each(|partition| _ = cluster.add_partition("orders", &[1 + i32::from(partition >= first)], MIB));
         cluster
     };
-    let begins = |cluster: &Cluster| needs_balancing(&cluster.model, &cluster.goals);
     assert_eq!(with_counts(109).plan(), Plan::default());
-    assert!(!begins(&with_counts(119)));
     let mut cluster = with_counts(121);
-    assert!(begins(&cluster));
     cluster.settle();
     assert!((109..=110).contains(&cluster.replica_counts()[0]), "{:?}", cluster.replica_counts());
 }

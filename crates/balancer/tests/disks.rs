@@ -46,6 +46,19 @@ fn replicas_that_need_two_directories_move_in_two_rounds() {
 }
 
 #[test]
+fn replicas_arrive_together_only_if_they_fit_into_each_directory_that_the_broker_may_choose() {
+    // The second directory is too full to be chosen, half empty, and the emptiest after the first move.
+    for (used, capacity, together) in [(99, 100, 2), (0, 100, 1), (4000, 4950, 1)] {
+        let mut cluster = Cluster::of(2);
+        cluster.broker(2).directories.push(directory(used * GIB, capacity * GIB));
+        cluster.add_topic("orders", 2, 1, &[1], 100 * GIB);
+        cluster.drain(1);
+        cluster.goals.relieve_disks = false;
+        assert_eq!(outcome(cluster.plan()), (together, vec![]), "{used} of {capacity}");
+    }
+}
+
+#[test]
 fn what_is_written_during_the_copy_needs_space_too() {
     let mut cluster = draining_into(&[60]);
     cluster.add_partition("orders", &[1], 16 * GIB);

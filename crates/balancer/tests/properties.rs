@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use balancer::cluster_model::{Mobility, Reassignment};
 use balancer::plan::{Balance, Move, Reason};
 
-use crate::cluster::{Cluster, Random, bytes_of, grown_cluster, lower_bound};
+use crate::cluster::{Cluster, MIB, Random, bytes_of, grown_cluster, lower_bound};
 use crate::random_clusters::{random_cluster, shuffle};
 
 const SEEDS: u64 = 200;
@@ -72,6 +72,25 @@ fn shuffled_input_gives_the_same_plan() {
 }
 
 #[test]
+fn a_round_makes_no_move_that_the_rest_of_its_plan_would_undo() {
+    for seed in 0..50 {
+        let (mut cluster, random) = (Cluster::of(5), &mut Random(seed));
+        cluster.goals.balance = Balance::All;
+        for (topic, size_bytes) in [("full", MIB); 4].into_iter().chain([("empty", 0); 3]) {
+            let mut ids = [1, 2, 3];
+            shuffle(&mut ids, random);
+            cluster.add_partition(topic, &ids, size_bytes);
+        }
+        let preview = cluster.preview().moves;
+        for step in cluster.plan().moves {
+            let whole = preview.iter().find(|whole| cluster.find(whole) == cluster.find(&step)).unwrap();
+            let is_changed = |by: &Move, id| by.old_replicas.contains(&id) != by.new_replicas.contains(&id);
+            assert!((1..=5).all(|id| !is_changed(&step, id) || is_changed(whole, id)), "{step:?} and {whole:?}");
+        }
+    }
+}
+
+#[test]
 fn at_most_one_and_a_half_times_the_least_possible_bytes_move() {
     for seed in 0..24 {
         let brokers = [6, 9, 12][seed as usize / 4 % 3];
@@ -87,7 +106,6 @@ fn at_most_one_and_a_half_times_the_least_possible_bytes_move() {
         }
         let is_balanced = cluster.goals.balance != Balance::Off;
         let (bound, previewed) = (lower_bound::bytes_min(&cluster, is_balanced), bytes_of(&cluster.preview().moves));
-        let bound = if seed % 4 == 0 { bound.max(lower_bound::spread_bytes_min(&cluster)) } else { bound };
         let moved = bytes_of(&cluster.settle());
 
         assert!(moved <= bound * 3 / 2, "seed {seed}: {moved} bytes moved, and {bound} must");

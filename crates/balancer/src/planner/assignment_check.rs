@@ -22,7 +22,7 @@ pub struct CheckedAssignments {
 pub fn check_assignments(model: &ClusterModel, assignments: &[Assignment], disk_percent_max: u8) -> CheckedAssignments {
     let goals = Goals { relieve_disks: false, balance: Balance::Off, disk_percent_max, moves_max: 0 };
     // The moves all begin at once, as those of one round do.
-    let draft = Draft::new(model, &goals, Horizon::NextRound, 0);
+    let draft = Draft::new(model, &goals, Horizon::NextRound);
     let registered = &draft.brokers[..model.brokers.len()];
     let number = |id: i32| registered.binary_search_by_key(&id, |broker| broker.id).ok();
     let mut checked = CheckedAssignments::default();

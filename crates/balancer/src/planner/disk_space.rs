@@ -63,15 +63,17 @@ impl DirectorySpace {
 #[derive(Default)]
 pub struct BrokerSpace {
     pub directories: Vec<DirectorySpace>,
-    /// Whether replicas arrive one after the other. Those that arrive together all see the same directory as the
-    /// emptiest one.
+    /// Whether replicas arrive one after the other. Those that arrive together are all counted in the directory that
+    /// is the emptiest now.
     is_sequential: bool,
+    /// What all incoming replicas need, if there is any.
+    incoming_bytes: Option<u64>,
 }
 
 impl BrokerSpace {
     pub fn new(broker: &Broker, is_sequential: bool) -> Self {
         let space = |&reported| DirectorySpace { reported, incoming_bytes: 0, outgoing_bytes: 0 };
-        Self { directories: broker.directories.iter().map(space).collect(), is_sequential }
+        Self { directories: broker.directories.iter().map(space).collect(), is_sequential, incoming_bytes: None }
     }
 
     pub fn capacity(&self) -> u64 {
@@ -94,26 +96,38 @@ impl BrokerSpace {
             let sum = |of: &dyn Fn(&DirectorySpace) -> u64| self.directories.iter().map(of).sum::<u64>();
             return sum(&DirectorySpace::peak_bytes) + bytes <= sum(&|directory| directory.bytes_at(percent));
         }
-        let Some(index) = self.next_directory() else { return false };
-        let next = &self.directories[index];
-        // The broker may or may not count what is still to be written. So any directory that is the emptiest in one of
-        // these views may get this replica, and those that are planned with it.
-        let targets = || self.directories.iter().enumerate().filter(|(_, directory)| directory.reported.is_target);
-        let free_bytes_min = targets().map(|(_, it)| it.reported.free_bytes.saturating_sub(it.incoming_bytes)).max();
-        let may_be_chosen = |it: &DirectorySpace| {
-            !self.is_sequential
-                && Some(it.reported.free_bytes.saturating_add(it.reported.expected_bytes)) > free_bytes_min
-        };
-        let mut others = targets().filter(|(other, directory)| *other != index && may_be_chosen(directory));
-        next.has_room(bytes, percent)
-            && others.all(|(_, other)| other.has_room(bytes.saturating_add(next.incoming_bytes), percent))
+        self.next_directory().is_some_and(|index| self.directories[index].has_room(bytes, percent))
     }
 
-    /// Whether another directory may take the replica once the moves that are under way have ended.
-    pub fn has_room_later(&self, bytes: u64, percent: u8) -> bool {
+    /// Whether the replica may arrive while others are still written. The broker may or may not count what those lack,
+    /// and spreads incoming ones over directories that are at most half full. So all must fit wherever it may choose.
+    pub fn has_room_if_spread(&self, bytes: u64, percent: u8) -> bool {
+        if !self.is_busy() {
+            return true;
+        }
+        let all = self.incoming_bytes.unwrap_or(0).saturating_add(bytes);
+        let targets = || self.directories.iter().filter(|directory| directory.reported.is_target);
+        let free_max = targets().map(|directory| directory.reported.free_bytes).max().unwrap_or(0);
+        targets().all(|directory| {
+            let Directory { used_bytes, free_bytes, expected_bytes, .. } = directory.reported;
+            let free_now = free_bytes.saturating_add(expected_bytes);
+            let may_be_chosen = match self.incoming_bytes {
+                Some(_) => free_now.saturating_add(all) > free_max || free_now >= directory.capacity() / 2,
+                None => free_now > free_max,
+            };
+            !may_be_chosen || used_bytes.saturating_add(all) <= directory.bytes_at(percent)
+        })
+    }
+
+    /// Whether the next replica would arrive while others are still being copied.
+    fn is_busy(&self) -> bool {
         !self.is_sequential
-            && self.directories.iter().any(|it| it.incoming_bytes > 0 || it.reported.expected_bytes > 0)
-            && self.directories.iter().any(|directory| directory.has_room(bytes, percent))
+            && (self.incoming_bytes.is_some() || self.directories.iter().any(|it| it.reported.expected_bytes > 0))
+    }
+
+    /// Whether some directory may take the replica once the moves that are under way have ended.
+    pub fn has_room_later(&self, bytes: u64, percent: u8) -> bool {
+        self.is_busy() && self.directories.iter().any(|directory| directory.has_room(bytes, percent))
     }
 
     /// The index of a replica's directory, if the model names it or the broker has no other.
@@ -126,6 +140,7 @@ impl BrokerSpace {
         if let Some(index) = directory.filter(|_| !has(Mutant::IgnoreIncomingBytes)) {
             let incoming = &mut self.directories[index].incoming_bytes;
             *incoming = incoming.saturating_add(bytes);
+            self.incoming_bytes = Some(self.incoming_bytes.unwrap_or(0).saturating_add(bytes));
         }
     }
 

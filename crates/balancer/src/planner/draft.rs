@@ -11,8 +11,8 @@ use smallvec::SmallVec;
 use super::disk_space::{BrokerSpace, bytes_needed};
 use super::load::{Holding, Load, ONE, Scale};
 use super::obstacles::Obstacles;
-use crate::cluster_model::{ClusterModel, Partition, Reassignment, Replica};
-use crate::plan::{Balance, Goals, Move, Plan, Reason};
+use crate::cluster_model::{ClusterModel, Partition, Reassignment};
+use crate::plan::{Balance, Goals, Reason};
 
 /// With a tolerance of a tenth, these make gaps below 1 GiB and 1 MiB/s negligible.
 const MEAN_BYTES_MIN: u64 = 10 << 30;
@@ -72,7 +72,7 @@ pub struct PartitionState<'a> {
     /// How many times this plan has replaced one of its replicas.
     pub replacements: u16,
     /// The replicas after the next round, if `replicas` also has changes that must wait for a later one.
-    next_round: Option<Box<[Slot]>>,
+    pub next_round: Option<Box<[Slot]>>,
     /// Whether it has a leader, and all replicas are in sync or about to be.
     pub is_healthy: bool,
 }
@@ -114,10 +114,10 @@ impl PartitionState<'_> {
 }
 
 impl<'a> Draft<'a> {
-    pub fn new(model: &'a ClusterModel, goals: &Goals, horizon: Horizon, tolerance_percent: u64) -> Self {
+    pub fn new(model: &'a ClusterModel, goals: &Goals, horizon: Horizon) -> Self {
         let mut brokers = broker_states(model, horizon);
         let mut partitions = partition_states(model, &mut brokers);
-        let (replica_loads, leader_loads) = loads(&brokers, &partitions, tolerance_percent);
+        let (replica_loads, leader_loads) = loads(&brokers, &partitions);
         let target_count = brokers.iter().filter(|broker| broker.is_target).count();
         let mut topics: Vec<TopicState> = Vec::new();
         for topic in partitions.chunk_by_mut(|a, b| a.model.topic == b.model.topic) {
@@ -127,7 +127,7 @@ impl<'a> Draft<'a> {
             let start = topics.last().map_or(0, |last| last.partitions.end);
             topics.push(TopicState {
                 partitions: start..start + topic.len(),
-                scale: Scale::new(total, target_count, 1, tolerance_percent),
+                scale: Scale::new(total, target_count, 1),
                 counts: OnceCell::new(),
             });
         }
@@ -190,7 +190,11 @@ impl<'a> Draft<'a> {
     }
 
     pub fn must_stop(&self) -> bool {
-        self.is_full() || self.steps_left.get() == 0
+        self.is_full() || self.is_out_of_steps()
+    }
+
+    pub fn is_out_of_steps(&self) -> bool {
+        self.steps_left.get() == 0
     }
 
     /// Whether the partition can get a new replica only after an earlier move has ended.
@@ -265,32 +269,6 @@ impl<'a> Draft<'a> {
             self.moved.push(index);
         }
     }
-
-    pub fn into_plan(self) -> Plan {
-        let planned = self.moved.iter().filter_map(|&index| {
-            let partition = &self.partitions[index];
-            let old_replicas: Vec<i32> = staying(partition.model).map(|replica| replica.broker).collect();
-            let slots = partition.next_round.as_deref().unwrap_or(&partition.replicas);
-            let new_replicas: Vec<i32> = slots.iter().map(|slot| self.brokers[slot.broker()].id).collect();
-            let added = new_replicas.iter().filter(|id| !old_replicas.contains(id)).count() as u64;
-            (old_replicas != new_replicas).then_some(Move {
-                topic: self.model.topics[partition.model.topic].name.clone(),
-                partition: partition.model.index,
-                old_replicas,
-                new_replicas,
-                bytes: partition.model.size_bytes.saturating_mul(added),
-                reason: partition.reason?,
-            })
-        });
-        let mut moves: Vec<Move> = planned.collect();
-        moves.sort_by_key(|planned| planned.reason);
-        Plan { moves, blocked: self.obstacles.blocked(&self), warnings: self.obstacles.warnings(&self) }
-    }
-}
-
-/// The replicas that a partition has once its reassignment has ended.
-fn staying(partition: &Partition) -> impl Iterator<Item = &Replica> {
-    partition.replicas.iter().filter(|replica| replica.reassignment != Some(Reassignment::Removing))
 }
 
 fn broker_states(model: &ClusterModel, horizon: Horizon) -> Vec<BrokerState<'_>> {
@@ -367,7 +345,7 @@ fn partition_states<'a>(model: &'a ClusterModel, brokers: &mut Vec<BrokerState>)
 ///
 /// Bytes are those of the replicas and not the used bytes of the disks, which other programs and other brokers on the
 /// same file system have a part in.
-fn loads(brokers: &[BrokerState], partitions: &[PartitionState], tolerance_percent: u64) -> ([Load; 3], [Load; 2]) {
+fn loads(brokers: &[BrokerState], partitions: &[PartitionState]) -> ([Load; 3], [Load; 2]) {
     let mut amounts = vec![[0u64; 5]; brokers.len()];
     let add = |sums: &mut [u64], amounts: &[u64]| {
         sums.iter_mut().zip(amounts).for_each(|(sum, &amount)| *sum = sum.saturating_add(amount));
@@ -399,7 +377,7 @@ fn loads(brokers: &[BrokerState], partitions: &[PartitionState], tolerance_perce
         _ => ONE,
     };
     let load = |index: usize, mean_min: u64, inverse_share: &dyn Fn(&BrokerState) -> u64| Load {
-        scale: Scale::new(totals[index], targets, mean_min, tolerance_percent),
+        scale: Scale::new(totals[index], targets, mean_min),
         holdings: (brokers.iter().zip(&amounts))
             .map(|(broker, amounts)| Holding { amount: amounts[index], inverse_share: inverse_share(broker) })
             .collect(),

@@ -12,13 +12,15 @@ pub const ONE: u64 = 1 << 20;
 /// Levels are capped at this, so that a sum of a few of their squares fits into an `i64`.
 const LEVEL_MAX: u64 = ONE << 9;
 
+/// A broker that is this close to the mean counts as balanced.
+const TOLERANCE: u64 = ONE / 10;
+
 /// Converts amounts of one resource into levels, on which brokers of different size can be compared.
 #[derive(Clone, Copy)]
 pub struct Scale {
     /// The amount that is the level `ONE` on an average broker, as its reciprocal with 64 fractional bits.
     reciprocal: u128,
     mean_level: u64,
-    tolerance: u64,
 }
 
 /// A broker's amount of a resource, and the reciprocal of its share.
@@ -30,13 +32,12 @@ pub struct Holding {
 
 impl Scale {
     /// A mean below `mean_min` counts as `mean_min`, which makes differences between small amounts negligible.
-    pub fn new(total: u64, brokers: usize, mean_min: u64, tolerance_percent: u64) -> Self {
+    pub fn new(total: u64, brokers: usize, mean_min: u64) -> Self {
         let brokers = brokers.max(1) as u128;
         let scaled_total = u128::from(total).max(u128::from(mean_min.max(1)) * brokers);
         Self {
             reciprocal: (brokers << 64).div_ceil(scaled_total),
             mean_level: (u128::from(total) * u128::from(ONE) / scaled_total) as u64,
-            tolerance: ONE * tolerance_percent / 100,
         }
     }
 
@@ -46,7 +47,7 @@ impl Scale {
 
     /// By how much the level is further from the mean than is tolerated.
     pub fn excess(&self, level: u64) -> u64 {
-        let tolerance = if has(Mutant::NoHysteresis) { 0 } else { self.tolerance };
+        let tolerance = if has(Mutant::NoHysteresis) { 0 } else { TOLERANCE };
         level.abs_diff(self.mean_level).saturating_sub(tolerance)
     }
 
@@ -61,8 +62,7 @@ impl Scale {
     /// Whether one of two levels is too far from the mean, and they are too far from each other. The second condition
     /// is the hysteresis of brokers that cannot reach the mean, such as those of a larger rack.
     pub fn is_gap(&self, from: u64, to: u64) -> bool {
-        (self.is_above(from) || self.is_below(to)) && from > to + self.tolerance
-            || has(Mutant::NoHysteresis) && from > to
+        (self.is_above(from) || self.is_below(to)) && from > to + TOLERANCE || has(Mutant::NoHysteresis) && from > to
     }
 
     /// Whether moving `amount` narrows a gap, and reverses at most a third of it. So gaps below one partition are left

@@ -11,6 +11,8 @@ pub enum Obstacle {
     NoLeader,
     Cancelled,
     Pinned,
+    /// Balancing leaves a partition alone until all its replicas are in sync.
+    UnderReplicated,
     /// A directory is too full, and holds no replica that could leave.
     OtherFiles,
     TooFewBrokers,
@@ -69,7 +71,9 @@ impl Obstacles {
                 wanted_rack(draft, broker),
             )
         };
-        self.racks_given_up.iter().map(warning).collect()
+        let cut_short = "The search for moves has reached its limit, so the cluster may stay uneven. Run `ottla \
+                         cluster balance` again once these moves have ended.";
+        self.racks_given_up.iter().map(warning).chain(draft.is_out_of_steps().then(|| cut_short.into())).collect()
     }
 }
 
@@ -114,6 +118,12 @@ fn explain(draft: &Draft, reason: Reason, broker: usize, obstacle: Obstacle) -> 
             Cause::Pinned,
             "replicas that were assigned explicitly move only to heal or to drain. Move or unpin them with `ottla \
              partition move`."
+                .into(),
+        ),
+        Obstacle::UnderReplicated => (
+            Cause::Waiting,
+            "an under-replicated partition moves only once it has a full ISR again. `ottla cluster health` names the \
+             replicas that are missing."
                 .into(),
         ),
         Obstacle::OtherFiles => {

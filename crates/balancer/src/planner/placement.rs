@@ -76,7 +76,7 @@ impl Draft<'_> {
     pub fn lack_of_space(&self, partition: usize, to: usize, reason: Reason) -> Option<Obstacle> {
         let (bytes, percent) = (bytes_needed(self.partitions[partition].model, 0), self.percent_max(reason));
         let space = &self.brokers[to].space;
-        if space.has_room(bytes, percent) {
+        if space.has_room(bytes, percent) && space.has_room_if_spread(bytes, percent) {
             return None;
         }
         Some(if space.has_room_later(bytes, percent) { Obstacle::DirectoryBusy } else { Obstacle::NoSpace })

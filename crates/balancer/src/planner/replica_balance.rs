@@ -247,8 +247,7 @@ impl<'d, 'a> ReplicaBalancer<'d, 'a> {
         let partition = &draft.partitions[index];
         let position = partition.position(from)?;
         // Moving a partition more often than it has replicas is a detour, so that also bounds the moves of a plan.
-        if !partition.is_healthy
-            || usize::from(partition.replacements) >= partition.replicas.len()
+        if usize::from(partition.replacements) >= partition.replicas.len()
             || draft.misfit(index, position, to, Racks::Keep).is_some()
             || draft.is_cooling_down(index, from, to)
             || self.exceeds_share(index, to)
@@ -262,6 +261,9 @@ impl<'d, 'a> ReplicaBalancer<'d, 'a> {
         let obstacle = draft.immobility(index, Reason::Balance);
         if let Some(obstacle) = obstacle.or_else(|| draft.lack_of_space(index, to, Reason::Balance)) {
             return Some(Err(obstacle));
+        }
+        if !partition.is_healthy {
+            return Some(Err(Obstacle::UnderReplicated));
         }
         // A leadership goes with its replica, which is welcome only if the broker can spare it.
         let [_, leaders] = &draft.leader_loads;

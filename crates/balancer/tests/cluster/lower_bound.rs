@@ -1,7 +1,5 @@
 //! The least bytes that any plan must copy, computed without the planner.
 
-use balancer::cluster_model::Partition;
-
 use super::Cluster;
 
 /// The bound for rebuilding and draining what must leave, and, with `is_balanced`, for bringing the bytes of each
@@ -21,20 +19,4 @@ pub fn bytes_min(cluster: &Cluster, is_balanced: bool) -> u64 {
     let surplus: u64 = of(true).map(|bytes| bytes.saturating_sub(mean + mean / 10)).sum();
     let deficit: u64 = of(true).map(|bytes| (mean - mean / 10).saturating_sub(bytes)).sum();
     deficit.max(leaving + surplus)
-}
-
-/// The bound for bringing each topic's replicas on each broker down to a tenth above the mean, rounded up, by moving
-/// the smallest ones.
-pub fn spread_bytes_min(cluster: &Cluster) -> u64 {
-    let brokers = cluster.model.brokers.len();
-    let of_topic = |partitions: &[Partition]| {
-        let mut sizes = vec![Vec::new(); brokers];
-        for partition in partitions {
-            partition.replicas.iter().for_each(|replica| sizes[replica.broker as usize - 1].push(partition.size_bytes));
-        }
-        let count_max = (sizes.iter().map(Vec::len).sum::<usize>() * 11).div_ceil(brokers * 10);
-        sizes.iter_mut().for_each(|sizes| sizes.sort_unstable());
-        sizes.iter().flat_map(|sizes| sizes.iter().rev().skip(count_max)).sum::<u64>()
-    };
-    cluster.model.partitions.chunk_by(|a, b| a.topic == b.topic).map(of_topic).sum()
 }

@@ -101,6 +101,9 @@ pub async fn of_balance(session: &Session) -> Result<Progress, Error> {
         Some(BalanceEnd::BytesExhausted) => {
             unfinished("the job has copied the approved bytes, and has ended short of balance")
         }
+        Some(BalanceEnd::Incomplete) => unfinished(
+            "the job has ended short of balance: partitions are under-replicated, or the search has reached its limit",
+        ),
         Some(BalanceEnd::Cancelled) | None => unfinished("somebody has cancelled the balancing job"),
     })
 }
