@@ -26,6 +26,8 @@ pub struct Agenda {
     pub is_partial: bool,
     /// Whether a move has left the queue because the job has too few bytes left.
     pub is_over_budget: bool,
+    /// Whether the planner has stopped at its limit of steps.
+    pub is_cut_short: bool,
     /// All that is left to start, including the second and third moves of a partition.
     pub remaining: RemainingMoves,
     pub blocked: Vec<Blocked>,
@@ -44,6 +46,7 @@ impl Agenda {
         let (model, goals) = (model_builder::build(state, loads, &intent), goals(state, &intent));
         let mut next = planner::plan(&model, &Goals { moves_max: QUEUE_MAX, ..goals });
         let mut queue = std::mem::take(&mut next.moves);
+        let is_cut_short = next.is_cut_short;
         let is_at_rest = queue.is_empty() && state.image.topics.reassigning().next().is_none();
         let whole = if is_at_rest { next } else { planner::preview(&model, &goals) };
 
@@ -67,6 +70,7 @@ impl Agenda {
             queue,
             is_partial,
             is_over_budget: false,
+            is_cut_short,
             remaining,
             blocked: whole.blocked,
             warnings: whole.warnings,

@@ -5,11 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use balancer::plan::{Blocked, Cause, Reason};
-use metadata::{Broker, Drain, Image, Partition};
+use metadata::{Broker, Drain, Image, Partition, PartitionId, directory_id};
 use record::BrokerId;
 
 use super::absences::Location;
-use super::model_builder::{disk_percent, is_target};
+use super::model_builder::{disk_percent, is_target, replica_bytes};
 use super::replica_counts::ReplicaCounts;
 use super::settings::{BALANCE_AFTER, HEAL_AFTER, MINUTE, Settings};
 use super::stored_state::{BalanceJob, new_brokers};
@@ -118,6 +118,12 @@ impl<'a> Assessor<'a> {
             None => format!(" If the broker is gone for good, run `ottla broker remove {id}`."),
             Some(_) => String::new(),
         };
+        if self.is_being_refilled(location) {
+            return Some((
+                Cause::Waiting,
+                "The broker copies them again itself, since its disk was replaced.".to_owned(),
+            ));
+        }
         let Some(wait) = self.settings.heal_after else {
             return Some((Cause::Disabled, format!("Healing is off, because {HEAL_AFTER} is -1.{remedy}")));
         };
@@ -141,6 +147,14 @@ impl<'a> Assessor<'a> {
         }
         let (cause, why) = self.split_hold(id).or_else(|| self.outage_hold(id))?;
         Some((cause, why + &remedy))
+    }
+
+    /// Whether the broker has new logs for the replicas of a directory that is gone. The metadata names the old
+    /// directory until each has caught up, which may take much longer than healing waits.
+    fn is_being_refilled(&self, location: Location) -> bool {
+        let has_log = |id: &PartitionId| replica_bytes(self.loads, location.broker, *id).is_some();
+        location.directory.is_some_and(|directory| directory != directory_id::LOST)
+            && self.counts.examples.get(&location).is_some_and(has_log)
     }
 
     fn unchanged_for(&self, location: Location) -> Duration {

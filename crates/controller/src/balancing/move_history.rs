@@ -17,8 +17,6 @@ use crate::move_metrics::MoveMetrics;
 
 /// How long a partition is left alone after an operator has cancelled its move.
 const CANCELLED_FOR: Duration = Duration::from_secs(3600);
-/// How long a broker gets no replica of a partition whose move to it has failed.
-const EXCLUDED_FOR: Duration = Duration::from_secs(600);
 /// How long a broker's disk is not relieved after that has freed no space.
 const FUTILE_FOR: Duration = Duration::from_secs(3600);
 /// By this time after the end of a move, the reports of its brokers show the space that it has taken and freed.
@@ -31,7 +29,8 @@ pub struct MoveHistory {
     /// When each broker last copied something for any move.
     copied_at: BTreeMap<BrokerId, Instant>,
     cancelled_at: BTreeMap<PartitionId, Instant>,
-    failed_at: BTreeMap<(PartitionId, BrokerId), Instant>,
+    /// Until when a broker gets no replica of a partition whose move to it has failed.
+    excluded_until: BTreeMap<(PartitionId, BrokerId), Instant>,
     /// The moves that have just ended, with the brokers that they have left.
     ended: BTreeMap<PartitionId, (Instant, Replicas)>,
     reliefs: BTreeMap<BrokerId, Relief>,
@@ -81,7 +80,7 @@ impl MoveHistory {
         for id in cancelled_partitions(image) {
             self.cancelled_at.entry(id).or_insert(now);
         }
-        self.failed_at.retain(|_, at| now - *at < EXCLUDED_FOR);
+        self.excluded_until.retain(|_, until| now < *until);
         self.ended.retain(|_, (at, _)| now - *at < REPORTED_WITHIN);
         self.copied_at.retain(|broker, _| image.brokers.find(*broker).is_some());
         self.judge_reliefs(loads, now);
@@ -151,12 +150,12 @@ impl MoveHistory {
         }
     }
 
-    pub fn note_failed_target(&mut self, id: PartitionId, broker: BrokerId, now: Instant) {
-        self.failed_at.insert((id, broker), now);
+    pub fn note_failed_target(&mut self, id: PartitionId, broker: BrokerId, until: Instant) {
+        self.excluded_until.insert((id, broker), until);
     }
 
     pub fn failed_targets(&self, id: PartitionId) -> impl Iterator<Item = BrokerId> {
-        self.failed_at.range((id, BrokerId(i32::MIN))..=(id, BrokerId(i32::MAX))).map(|((_, broker), _)| *broker)
+        self.excluded_until.range((id, BrokerId(i32::MIN))..=(id, BrokerId(i32::MAX))).map(|((_, broker), _)| *broker)
     }
 
     /// The partitions that have been left alone for long enough.
@@ -185,10 +184,6 @@ impl MoveHistory {
     /// leader. This ends a job even if the load changes all the time.
     pub fn has_moved_enough(&self, id: PartitionId, partition: &Partition) -> bool {
         self.balancing_moves.get(&id).is_some_and(|moves| *moves > partition.replicas.len())
-    }
-
-    pub fn moves_under_way(&self) -> usize {
-        self.under_way.len()
     }
 }
 

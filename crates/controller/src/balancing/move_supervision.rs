@@ -127,12 +127,11 @@ impl Round<'_> {
         }
     }
 
-    /// Whether a replica is offline and will be given up, by healing or by a drain.
+    /// Whether healing has given a replica up. A draining broker that is down does not count before that: it may only
+    /// be restarting, and may have one of the last copies of acknowledged records.
     pub fn is_lost(&self, id: PartitionId, partition: &Partition, broker: BrokerId) -> bool {
-        let (image, intent) = (&self.state.image, &self.state.balancing.intent);
-        let min_isr = || self.state.topic_rules(id.0).map_or(1, |rules| rules.min_isr);
-        image.is_offline(partition, broker)
-            && (intent.draining.contains(&broker) || intent.heals(image, partition, broker, min_isr()).is_some())
+        let min_isr = self.state.topic_rules(id.0).map_or(1, |rules| rules.min_isr);
+        self.state.balancing.intent.heals(&self.state.image, partition, broker, min_isr).is_some()
     }
 
     fn cancel_reason(&self, id: PartitionId, partition: &Partition, owned: &OwnedMove) -> Option<CancelReason> {

@@ -2,7 +2,7 @@
 //! every decision it changes nothing itself, since it is repeated or dropped if its records cannot be proposed.
 
 use balancer::admin_messages::BalanceEnd;
-use balancer::plan::Reason;
+use balancer::plan::{Cause, Reason};
 use metadata::{Drain, MaintenanceLease, PartitionId};
 use record::BrokerId;
 
@@ -83,13 +83,24 @@ impl Round<'_> {
         if !is_done || balancing.counts.has_lagging && awaits_isr() {
             return;
         }
-        let is_over_budget = self.events.is_over_budget || balancing.agenda.is_over_budget;
-        let end = if is_over_budget { BalanceEnd::BytesExhausted } else { BalanceEnd::Balanced };
+        let agenda = &balancing.agenda;
+        let awaits_replicas =
+            agenda.blocked.iter().any(|it| it.reason == Reason::Balance && it.cause == Cause::Waiting);
+        let end = if self.events.is_over_budget || agenda.is_over_budget {
+            BalanceEnd::BytesExhausted
+        } else if awaits_replicas || agenda.is_cut_short {
+            BalanceEnd::Incomplete
+        } else {
+            BalanceEnd::Balanced
+        };
+        // New brokers wait for under-replicated partitions. The job does not, since it stands in the way of drains.
         if intent.runs_job {
             BalanceJob::end(&mut self.draft, end);
         }
-        intent.new_brokers.iter().for_each(|broker| self.draft.push(new_broker_record(*broker, false)));
-        self.events.balancing_end = Some(end);
+        if !awaits_replicas {
+            intent.new_brokers.iter().for_each(|broker| self.draft.push(new_broker_record(*broker, false)));
+        }
+        self.events.balancing_end = (intent.runs_job || !awaits_replicas).then_some(end);
     }
 
     fn delete_stale_entries(&mut self) {

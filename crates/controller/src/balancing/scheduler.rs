@@ -18,6 +18,7 @@ use super::move_history::MoveHistory;
 use super::move_supervision::CancelReason;
 use super::replica_counts::ReplicaCounts;
 use super::round::RoundEvents;
+use super::settings::Settings;
 use super::status::moves_status;
 use super::stored_state::{BalanceJob, OwnedMove, is_balancing, new_brokers, reason_name};
 use crate::broker_loads::ClusterLoad;
@@ -26,9 +27,10 @@ use crate::planted_bugs::{Mutant, has};
 
 /// The interval of rounds while the metadata does not change. Timers and load reports are noticed within it.
 const IDLE_INTERVAL: Duration = Duration::from_secs(1);
-/// The least time between two rounds, and what each reassignment under way adds to it.
+/// The least time between two rounds, and what each reassignment under way and each queued move adds to it.
 const ROUND_INTERVAL_MIN: Duration = Duration::from_millis(50);
 const ROUND_INTERVAL_PER_MOVE: Duration = Duration::from_micros(100);
+const ROUND_INTERVAL_PER_QUEUED_MOVE: Duration = Duration::from_micros(10);
 /// What each partition adds to the least time between two counts, and between two plans.
 const COUNT_INTERVAL_PER_PARTITION: Duration = Duration::from_micros(10);
 const PLAN_INTERVAL_PER_PARTITION: Duration = Duration::from_micros(200);
@@ -51,7 +53,7 @@ pub struct Balancing {
     planned: Freshness,
     /// Whether a broker or a directory has come or gone since the replicas were counted.
     must_count: bool,
-    last_round_at: Instant,
+    earliest_round_at: Instant,
     next_round_at: Instant,
     /// The obstacles that have been logged and still exist.
     logged: BTreeSet<(Reason, Option<i32>, Cause)>,
@@ -95,11 +97,7 @@ impl Balancing {
         }
         self.must_count |= records.iter().any(loses_directory);
         (self.counted.is_outdated, self.planned.is_outdated) = (true, true);
-        self.next_round_at = self.next_round_at.min(self.earliest_round().max(now));
-    }
-
-    fn earliest_round(&self) -> Instant {
-        self.last_round_at + ROUND_INTERVAL_MIN + times(ROUND_INTERVAL_PER_MOVE, self.history.moves_under_way())
+        self.next_round_at = self.next_round_at.min(self.earliest_round_at.max(now));
     }
 
     /// Whether the agenda has all that the planner finds to do in the newest state.
@@ -197,15 +195,19 @@ pub fn conclude_round(state: &mut ControllerState, events: Option<RoundEvents>) 
         !is_counted || !balancing.intent.is_empty() || !status.blocked.is_empty() || !status.moving.is_empty();
     // The round's own records have asked for another round, if there were any.
     let has_written = balancing.next_round_at < Instant::NEVER;
-    balancing.last_round_at = state.now;
+    balancing.earliest_round_at = state.now
+        + ROUND_INTERVAL_MIN
+        + times(ROUND_INTERVAL_PER_MOVE, state.image.topics.reassigning().count())
+        + times(ROUND_INTERVAL_PER_QUEUED_MOVE, balancing.agenda.queue.len());
     balancing.next_round_at = match has_work || state.image.brokers.len() > 1 {
-        _ if has_written => balancing.earliest_round(),
-        true => balancing.earliest_round().max(state.now + IDLE_INTERVAL),
+        _ if has_written => balancing.earliest_round_at,
+        true => balancing.earliest_round_at.max(state.now + IDLE_INTERVAL),
         false => Instant::NEVER,
     };
 }
 
 fn note_events(state: &mut ControllerState, events: RoundEvents) {
+    let retry_at = state.now + Settings::of(state).stall_timeout();
     let (now, balancing) = (state.now, &mut state.balancing);
     balancing.agenda.is_over_budget |= events.is_over_budget;
     let mut places = 0..;
@@ -229,8 +231,13 @@ fn note_events(state: &mut ControllerState, events: RoundEvents) {
             state.sessions.moves.count_finished(owned.reason);
         }
     }
-    for (id, owned, _) in events.cancelled.iter().filter(|(.., reason)| *reason == CancelReason::Stalled) {
-        owned.adding().into_iter().for_each(|target| balancing.history.note_failed_target(*id, target, now));
+    if events.balancing_end.is_some() {
+        balancing.history.forget_balancing_moves();
+    }
+    // Deleting the cancelled copy frees the space again, so a full target would otherwise get the same move at once.
+    let would_recur = |reason| matches!(reason, CancelReason::Stalled | CancelReason::TargetFull);
+    for (id, owned, _) in events.cancelled.iter().filter(|(.., reason)| would_recur(*reason)) {
+        owned.adding().into_iter().for_each(|target| balancing.history.note_failed_target(*id, target, retry_at));
     }
     events.changed_leader.iter().for_each(|id| balancing.history.note_changed_leader(*id, now));
     if has(Mutant::OwnershipInLaterBatch) {
@@ -266,6 +273,9 @@ fn log_events(image: &Image, events: &RoundEvents) {
     match events.balancing_end {
         Some(BalanceEnd::BytesExhausted) => {
             tracing::warn!("the balance job has copied as much as was approved, and ends")
+        }
+        Some(BalanceEnd::Incomplete) => {
+            tracing::warn!("balancing has ended short of balance; `ottla cluster balance --dry-run` says why")
         }
         Some(_) => tracing::info!("balancing has ended"),
         None => {}

@@ -57,13 +57,13 @@ impl Settings {
     }
 
     /// After this time without progress, a move gets another leader or another target. It stays well above the interval
-    /// of the reports that show progress.
+    /// of the reports that show progress. A target that has failed is passed over for as long.
     pub fn stall_timeout(&self) -> Duration {
         self.at_most_heal_wait(10 * MINUTE).max(MINUTE)
     }
 
-    /// A move is cancelled once its target's directory is fuller than this.
+    /// A move is cancelled once its target's directory is fuller than this. A limit of 100 switches that off.
     pub fn cancel_percent(&self) -> u8 {
-        (self.disk_percent_max + 10).clamp(95, 100)
+        (self.disk_percent_max + 10).clamp(95, 99).max(self.disk_percent_max)
     }
 }

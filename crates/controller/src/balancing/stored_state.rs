@@ -28,9 +28,10 @@ const REASONS: [(Reason, &str); 7] = [
     (Reason::Balance, "balance"),
     (Reason::Requested, "requested"),
 ];
-const JOB_ENDS: [(BalanceEnd, &str); 3] = [
+const JOB_ENDS: [(BalanceEnd, &str); 4] = [
     (BalanceEnd::Balanced, "balanced"),
     (BalanceEnd::BytesExhausted, "bytes-exhausted"),
+    (BalanceEnd::Incomplete, "incomplete"),
     (BalanceEnd::Cancelled, "cancelled"),
 ];
 

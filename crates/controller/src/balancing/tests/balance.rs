@@ -8,6 +8,7 @@ use protocol::alter_configs_request::{AlterConfigsRequest, AlterConfigsResource,
 use record::BrokerId;
 
 use super::test_cluster::{GIB, TestCluster, drain, on_three_brokers};
+use crate::balancing::{decide_round, prepare_round};
 use crate::configs::{RequestOrigin, alter_legacy};
 
 const BALANCE: Operation = Operation::Balance { bytes_max: None };
@@ -31,6 +32,33 @@ fn brokers_that_are_added_together_get_their_share_after_the_wait_and_then_nothi
     let offset = cluster.world.state.next_offset;
     cluster.pass(400);
     assert_eq!(cluster.world.state.next_offset, offset);
+}
+
+#[test]
+fn a_new_broker_waits_for_under_replicated_partitions_and_the_job_does_not_call_them_balanced() {
+    let mut cluster = TestCluster::new(3, &on_three_brokers(12));
+    cluster.start(4);
+    cluster.kill(3);
+    cluster.pass(400);
+    cluster.run(&BALANCE);
+    cluster.pass(30);
+    assert_eq!((cluster.started, cluster.status().last_balance), (0, Some(BalanceEnd::Incomplete)));
+    assert!(cluster.blocked().contains(&(Reason::Balance, Cause::Waiting)));
+    cluster.start(3);
+    cluster.pass(100);
+    assert_eq!((cluster.replica_counts(), cluster.entries("new.")), (vec![9; 4], vec![]));
+}
+
+#[test]
+fn a_plan_that_was_cut_short_does_not_end_the_job_as_balanced() {
+    let mut cluster = TestCluster::new(3, &on_three_brokers(3));
+    cluster.run(&BALANCE);
+    cluster.world.pass(std::time::Duration::from_secs(1));
+    let state = &mut cluster.world.state;
+    prepare_round(state);
+    assert_eq!(decide_round(state).response.balancing_end, Some(BalanceEnd::Balanced));
+    state.balancing.agenda.is_cut_short = true;
+    assert_eq!(decide_round(state).response.balancing_end, Some(BalanceEnd::Incomplete));
 }
 
 #[test]

@@ -81,6 +81,17 @@ fn the_replicas_of_an_offline_directory_and_of_an_unregistered_broker_are_rebuil
 }
 
 #[test]
+fn a_broker_keeps_the_replicas_that_it_copies_to_a_replaced_disk_however_long_that_takes() {
+    let mut cluster = TestCluster::new(4, &[&[1, 2, 3]]);
+    let offline_log_dirs = directories(BrokerId(3))[..1].to_vec();
+    let request = BrokerHeartbeatRequest { offline_log_dirs, ..heartbeat(&cluster.world, BrokerId(3)) };
+    cluster.world.execute(brokers::heartbeat(&cluster.world.state, &request));
+    cluster.has_replaced_disks = true;
+    cluster.pass(WAIT + 60);
+    assert_held(&cluster, Cause::Waiting);
+}
+
+#[test]
 fn healing_holds_while_the_fenced_broker_still_fetches() {
     let mut cluster = with_dead_broker();
     cluster.fetchers = vec![BrokerId(3)];

@@ -69,6 +69,16 @@ fn a_move_keeps_its_old_replica_until_min_isr_remains_without_it() {
 }
 
 #[test]
+fn a_restart_of_the_draining_broker_does_not_drop_one_of_the_last_two_copies() {
+    let (mut cluster, target) = during_a_move(&[1, 2, 3]);
+    cluster.set_isr(0, &[1, target]);
+    cluster.kill(1);
+    cluster.pass(60);
+    assert_eq!((cluster.replicas(0), cluster.leader(0)), (vec![target, 2, 3, 1], target));
+    assert_eq!(cluster.partition(0).elr[..], [BrokerId(1)]);
+}
+
+#[test]
 fn a_move_that_waits_for_a_lost_replica_replaces_that_one_instead() {
     let (mut cluster, target) = during_a_move(&[1, 2]);
     cluster.kill(2);
@@ -147,6 +157,18 @@ fn a_move_gets_another_target_when_a_disk_passes_95_percent() {
     cluster.other_bytes.insert(target, 951 * GIB);
     cluster.pass(15);
     assert_eq!(target_of(&cluster), 9 - target);
+}
+
+#[test]
+fn a_target_that_a_move_has_filled_does_not_get_it_again_at_once() {
+    for limit in ["85", "90"] {
+        let mut cluster = TestCluster::new(4, &[&[1, 2, 3]]);
+        cluster.set(&Resource::BrokerDefault, "ottla.balance.disk.percent.max", limit);
+        (cluster.copies, cluster.copied_bytes) = (false, 995 * GIB);
+        cluster.run(&drain(&[1]));
+        cluster.pass(60);
+        assert_eq!((cluster.started, cluster.replicas(0)), (1, vec![1, 2, 3]), "{limit}");
+    }
 }
 
 #[test]

@@ -41,6 +41,8 @@ pub struct TestCluster {
     pub copies: bool,
     pub copied_bytes: u64,
     pub write_rate: u64,
+    /// Whether brokers have new logs for the replicas of their directories that are gone.
+    pub has_replaced_disks: bool,
     /// The fenced brokers that the running ones report as fetching.
     pub fetchers: Vec<BrokerId>,
     /// The number of reassignments that the controller has started.
@@ -64,6 +66,7 @@ impl TestCluster {
             copies: true,
             copied_bytes: 0,
             write_rate: 0,
+            has_replaced_disks: false,
             fetchers: Vec::new(),
             started: 0,
             sequence: 0,
@@ -139,7 +142,9 @@ impl TestCluster {
     }
 
     fn report(&self, id: BrokerId) -> LoadReport {
-        let held = self.partitions().into_iter().filter(|(_, partition)| partition.replicas.contains(&id));
+        let broker = self.world.state.image.brokers.find(id).unwrap();
+        let is_online = |directory| broker.has_online_directory(directory) || self.has_replaced_disks;
+        let held = self.partitions().into_iter().filter(|(_, it)| it.directory_of(id).is_some_and(is_online));
         let load = |partition: &Partition| ReplicaLoad {
             size_bytes: if partition.adding.contains(&id) { self.copied_bytes } else { self.partition_bytes },
             rates: Some(Rates { write: self.write_rate, read: 0 }),
@@ -154,7 +159,7 @@ impl TestCluster {
             sequence: self.sequence,
             is_first: true,
             is_complete: true,
-            directories: self.world.state.image.brokers.find(id).unwrap().directories.iter().map(directory).collect(),
+            directories: broker.directories.iter().map(directory).collect(),
             fenced_fetchers: self.fetchers.clone(),
             replicas,
         }
