@@ -59,6 +59,9 @@ struct Follower {
     /// The follower's last fetch offset, below which its log is durable. `None` before its first Fetch in this epoch.
     safe_end: Option<Offset>,
     fetched_at: Instant,
+    /// Only a later Fetch brings the follower back into the ISR. It may have been removed because its log directory has
+    /// failed, and on an idle partition its last Fetch would make it look caught up for ever.
+    left_isr_at: Option<Instant>,
     /// The follower's log start offset.
     log_start: Offset,
     /// The leader's log end offset at the follower's last Fetch.
@@ -208,6 +211,7 @@ impl Leader {
                     broker_epoch: -1,
                     safe_end: None,
                     fetched_at: Instant(0),
+                    left_isr_at: None,
                     log_start: Offset::ZERO,
                     log_end_then: Offset::NONE,
                     // An ISR member has `replica.lag.time.max.ms` from now to send its first Fetch.
@@ -222,6 +226,9 @@ impl Leader {
         for follower in &mut self.followers {
             follower.directory = assignment.directory_of(follower.id).unwrap_or(Uuid::ZERO);
             follower.copy_progress.take_if(|_| self.isr.contains(&follower.id));
+            if before.contains(&follower.id) && !self.isr.contains(&follower.id) {
+                follower.left_isr_at = Some(self.now);
+            }
         }
     }
 
@@ -333,6 +340,7 @@ impl Leader {
         let joins = |follower: &&Follower| {
             let has_reached = |offset| follower.safe_end.is_some_and(|end| end >= offset);
             !self.isr.contains(&follower.id)
+                && Some(follower.fetched_at) > follower.left_isr_at
                 && has_reached(self.high_watermark)
                 && (has_reached(self.epoch_start) || has(Mutant::JoinBeforeEpochStart))
                 && self.is_caught_up(follower)

@@ -149,6 +149,18 @@ fn a_follower_joins_only_with_all_that_was_there_when_the_epoch_began() {
 }
 
 #[test]
+fn a_follower_that_the_controller_has_removed_rejoins_only_by_a_later_fetch() {
+    let mut leader = leader(&[LEADER, FIRST, SECOND]);
+    fetch(&mut leader, FIRST, 10, 10, 101);
+    fetch(&mut leader, SECOND, 10, 10, 101);
+    leader.assign(&assignment(&[LEADER, FIRST], 1));
+    leader.refresh(brokers(&[]), at(1000));
+    assert_eq!(leader.next_isr_change(), None);
+    fetch(&mut leader, SECOND, 10, 10, 1000);
+    assert_eq!(members(&leader.next_isr_change().expect("it rejoins")), [LEADER, FIRST, SECOND]);
+}
+
+#[test]
 fn a_fetch_of_an_earlier_process_of_the_follower_says_nothing() {
     let mut leader = leader(&[LEADER, FIRST]);
     leader.local_advanced(Offset(20));
