@@ -16,6 +16,7 @@ use protocol::Uuid;
 use record::BrokerId;
 
 pub use self::restart_safety::has_contact;
+use self::restart_safety::{broker_in_use, is_voter_ready};
 use crate::admin_requests::refused;
 use crate::controller_result::{Decision, ImageDraft};
 use crate::controller_state::ControllerState;
@@ -28,19 +29,29 @@ pub const SUPERVISE_INTERVAL: Duration = Duration::from_secs(1);
 const RETURNED_LEADERS_MAX: usize = 100;
 const LEASE_DURATION: Duration = Duration::from_secs(3600);
 
-/// The monotonic times of the present lease. A new controller begins them again, which only makes the lease longer.
+/// What the controller has observed of the present lease. A new controller begins its times again, which only makes the
+/// lease longer.
 #[derive(Clone, Copy, Debug)]
 pub struct LeaseTimer {
     /// Identifies the grant or renewal that the times belong to.
     granted_at_offset: i64,
     expires_at: Instant,
     warn_at: Instant,
+    /// When this controller first saw a later process of the holder. Only what it hears after that is of that process.
+    restarted_at: Option<Instant>,
+    /// Whether the holder was a voter when it stopped. With a new disk it leaves the quorum, and then joins it again.
+    was_voter: bool,
 }
 
 /// Decides whether a node may be stopped now. Other nodes count only if they were heard from at `alive_since` or later.
 pub fn judge(state: &ControllerState, node: BrokerId, force: bool, alive_since: Option<Instant>) -> Response {
-    if let Err(reason) = check_exists(state, node).and_then(|()| release_gate::check(state, &[])) {
+    if let Err(reason) = check_exists(state, node) {
         return refused(reason);
+    }
+    if let Err(reason) = release_gate::check(state, &[]) {
+        return refused(format!(
+            "{reason} Until then, restart one node at a time, and wait for its /health/ready?in-sync before the next."
+        ));
     }
     let later = |reason: String| Response::Refused { reasons: vec![reason], is_retriable: true };
     let lease = state.image.operations.maintenance();
@@ -98,11 +109,11 @@ pub fn needs_supervision(image: &Image) -> bool {
 pub fn supervise(state: &ControllerState) -> Decision<TaskOutcome> {
     let mut draft = ImageDraft::of(&state.image);
     if let Some(lease @ MaintenanceLease { broker: node, .. }) = state.image.operations.maintenance() {
-        let is_back = || has_restarted(&state.image, lease) && has_caught_up(state, node);
-        if check_exists(state, node).is_err() || is_back() {
+        let timer = advance_timer(state, lease);
+        if check_exists(state, node).is_err() || has_caught_up(state, node, timer) {
             tracing::info!(%node, "the maintenance of the node has ended");
             release(&mut draft, node);
-        } else if has_expired(state, lease) {
+        } else if state.now >= timer.expires_at {
             tracing::warn!(%node, "the maintenance lease has expired: the node has not caught up within an hour");
             release(&mut draft, node);
         } else {
@@ -112,7 +123,7 @@ pub fn supervise(state: &ControllerState) -> Decision<TaskOutcome> {
     let mut elections_left = RETURNED_LEADERS_MAX;
     for broker in draft.image().operations.returning().collect::<Vec<_>>() {
         elections_left -= partitions::return_leaders(state, &mut draft, broker, elections_left);
-        if state.image.brokers.find(broker).is_none() || elections_left > 0 && is_in_all_isrs(&state.image, broker) {
+        if broker_in_use(&state.image, broker).is_none() || elections_left > 0 && is_in_all_isrs(&state.image, broker) {
             draft.push(OperationState::returning_record(broker, false));
         }
     }
@@ -137,22 +148,25 @@ fn check_exists(state: &ControllerState, node: BrokerId) -> Result<(), String> {
     }
 }
 
-/// Identifies the node's present process: by its broker epoch, or else by its controller's incarnation id.
+/// Identifies the node's present process by its broker epoch and its controller's incarnation id.
 fn process_of(image: &Image, node: BrokerId) -> (i64, Uuid) {
-    match image.brokers.find(node) {
-        Some(broker) => (broker.epoch, Uuid::ZERO),
-        None => (-1, image.controllers.find(node).map_or(Uuid::ZERO, |controller| controller.incarnation_id)),
-    }
+    (
+        image.brokers.find(node).map_or(-1, |broker| broker.epoch),
+        image.controllers.find(node).map_or(Uuid::ZERO, |controller| controller.incarnation_id),
+    )
 }
 
+/// The controller of a combined node registers before its broker, whose old registration may still be in all ISRs then.
 fn has_restarted(image: &Image, lease: MaintenanceLease) -> bool {
-    process_of(image, lease.broker) != (lease.broker_epoch, lease.controller_incarnation)
+    let (broker_epoch, controller_incarnation) = process_of(image, lease.broker);
+    broker_epoch > lease.broker_epoch
+        || controller_incarnation != lease.controller_incarnation && broker_in_use(image, lease.broker).is_none()
 }
 
-fn has_caught_up(state: &ControllerState, node: BrokerId) -> bool {
-    let is_broker = state.image.brokers.find(node).is_some();
-    (!state.quorum.voters.contains(&node) || restart_safety::is_voter_ready(state, node, None))
-        && (!is_broker || is_in_all_isrs(&state.image, node))
+fn has_caught_up(state: &ControllerState, node: BrokerId, timer: LeaseTimer) -> bool {
+    let Some(restarted_at) = timer.restarted_at else { return false };
+    (!timer.was_voter || state.quorum.voters.contains(&node) && is_voter_ready(state, node, Some(restarted_at)))
+        && (broker_in_use(&state.image, node).is_none() || is_in_all_isrs(&state.image, node))
 }
 
 /// Whether the broker is active and in sync wherever it can be. It cannot catch up with a partition without a leader.
@@ -168,15 +182,26 @@ fn is_in_all_isrs(image: &Image, broker: BrokerId) -> bool {
 }
 
 /// Advances the lease's timer, which runs only once the process that got the lease has stopped.
-fn has_expired(state: &ControllerState, lease: MaintenanceLease) -> bool {
+fn advance_timer(state: &ControllerState, lease: MaintenanceLease) -> LeaseTimer {
     let (node, granted_at_offset, in_an_hour) = (lease.broker, lease.granted_at_offset, state.now + LEASE_DURATION);
     let known = state.lease_timer.get().filter(|timer| timer.granted_at_offset == granted_at_offset);
-    let mut timer = known.unwrap_or(LeaseTimer { granted_at_offset, expires_at: in_an_hour, warn_at: in_an_hour });
-    let is_up = match state.image.brokers.find(node) {
+    let mut timer = known.unwrap_or(LeaseTimer {
+        granted_at_offset,
+        expires_at: in_an_hour,
+        warn_at: in_an_hour,
+        restarted_at: None,
+        was_voter: false,
+    });
+    if has_restarted(&state.image, lease) {
+        timer.restarted_at.get_or_insert(state.now);
+    }
+    let is_up = match broker_in_use(&state.image, node) {
         Some(broker) => !broker.fenced,
-        None => restart_safety::is_voter_ready(state, node, None),
+        None => is_voter_ready(state, node, None),
     };
-    if is_up && !has_restarted(&state.image, lease) {
+    let has_not_stopped = is_up && timer.restarted_at.is_none();
+    timer.was_voter = state.quorum.voters.contains(&node) || timer.was_voter && !has_not_stopped;
+    if has_not_stopped {
         timer.expires_at = in_an_hour;
         if state.now >= timer.warn_at {
             timer.warn_at = in_an_hour;
@@ -188,7 +213,7 @@ fn has_expired(state: &ControllerState, lease: MaintenanceLease) -> bool {
         }
     }
     state.lease_timer.set(Some(timer));
-    state.now >= timer.expires_at
+    timer
 }
 
 #[cfg(test)]

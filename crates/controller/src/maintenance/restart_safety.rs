@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use balancer::admin_messages::{Preview, Response};
 use env::Instant;
-use metadata::{Partition, Replicas};
+use metadata::{Broker, Image, Partition, Replicas};
 use record::BrokerId;
 
 use crate::admin_requests::PartitionList;
@@ -88,7 +88,15 @@ pub fn is_voter_ready(state: &ControllerState, voter: BrokerId, since: Option<In
     let caught_up_at = state.quorum.caught_up_at.iter().find(|(id, _)| *id == voter).map(|(_, at)| *at);
     let is_recent = |at: Instant| since.map_or(state.now < at + state.sessions.max, |since| at >= since);
     (voter == state.options.node_id || caught_up_at.is_some_and(is_recent))
-        && state.image.brokers.find(voter).is_none_or(|broker| broker.is_active())
+        && broker_in_use(&state.image, voter).is_none_or(|broker| broker.is_active())
+}
+
+/// The node's broker, unless that is fenced and has no replicas. Such a registration stays behind when a combined node
+/// becomes only a controller.
+pub fn broker_in_use(image: &Image, node: BrokerId) -> Option<&Broker> {
+    let mut partitions = image.topics.iter().flat_map(|topic| topic.partitions.iter());
+    let broker: &Broker = image.brokers.find(node)?;
+    (!broker.fenced || partitions.any(|(_, partition)| partition.replicas.contains(&node))).then_some(broker)
 }
 
 fn is_broker_alive(state: &ControllerState, broker: BrokerId, since: Option<Instant>) -> bool {

@@ -182,6 +182,38 @@ fn a_caught_up_majority_of_the_voters_remains() {
 }
 
 #[test]
+fn a_voter_with_a_new_disk_keeps_the_lease_until_it_is_a_voter_again() {
+    let mut world = cluster();
+    [2, 14].into_iter().for_each(|voter| world.start_voter(voter, 2));
+    accepted(world.operate(begin(14)));
+    supervise_after(&mut world, SUPERVISE_INTERVAL);
+    world.kill_broker(14);
+    world.start_broker(14);
+    supervise_after(&mut world, SUPERVISE_INTERVAL);
+    assert_eq!(holder(&world), Some(14), "only its old process has caught up");
+    world.state.quorum.voters.retain(|voter| voter.value() != 14);
+    supervise_after(&mut world, SUPERVISE_INTERVAL);
+    assert_eq!(holder(&world), Some(14), "its old voter is removed, and the new one is not added yet");
+    world.start_voter(14, 2);
+    supervise_after(&mut world, SUPERVISE_INTERVAL);
+    assert_eq!(holder(&world), None);
+}
+
+#[test]
+fn a_combined_node_becomes_only_a_controller() {
+    let mut world = cluster();
+    [2, 14].into_iter().for_each(|voter| world.start_voter(voter, 2));
+    accepted(world.operate(begin(14)));
+    world.kill_broker(14);
+    supervise_after(&mut world, SUPERVISE_INTERVAL);
+    assert_eq!(holder(&world), Some(14));
+    world.start_voter(14, 2);
+    supervise_after(&mut world, Duration::ZERO);
+    assert!(!needs_supervision(&world.state.image));
+    accepted(world.operate(begin(2)));
+}
+
+#[test]
 fn no_lease_is_granted_beside_older_nodes() {
     let mut world = cluster();
     world.create_topic(CreatableTopic {
