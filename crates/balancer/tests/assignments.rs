@@ -57,6 +57,8 @@ fn the_space_of_all_assignments_adds_up() {
     cluster.broker(4).directories = vec![directory(82 * GIB, 100 * GIB)];
     assert_says(&check(&cluster, &[(0, &[1, 2, 4])]).warnings, "over 80 % full");
     assert_says(&check(&cluster, &[(0, &[1, 2, 4]), (1, &[1, 2, 4])]).refusals, "no space for 20480 MiB");
+    cluster.broker(4).directories[0].is_target = false;
+    assert_says(&check(&cluster, &[(0, &[1, 2, 4])]).refusals, "is full, failing or cordoned");
 }
 
 #[test]

@@ -77,7 +77,7 @@ fn reassign(state: &ControllerState, moves: &[Move]) -> Result<ImageDraft, Vec<S
         ..Default::default()
     });
     let request = AlterPartitionReassignmentsRequest { topics: topics.collect(), ..Default::default() };
-    let Decision { mut draft, response, .. } = partitions::reassign(state, &request);
+    let Decision { mut draft, response, .. } = partitions::reassign_for_command(state, &request);
     let mut refusals = Vec::new();
     for (planned, outcome) in moves.iter().zip(response.responses.iter().flat_map(|topic| &topic.partitions)) {
         if outcome.error_code != 0 {

@@ -120,8 +120,13 @@ fn check_target(draft: &Draft, broker: usize, bytes: u64, checked: &mut CheckedA
         checked.warnings.push(format!("Broker {id} is down, and moves to it do not end until it is back."));
     } else if broker.space.directories.is_empty() {
         checked.warnings.push(format!("Broker {id} has not reported its disks, and may lack the {mebibytes} MiB."));
+    } else if !has_directory {
+        checked.refusals.push(format!(
+            "Each log directory of broker {id} is full, failing or cordoned. Choose another broker, or see `ottla \
+             cluster health`."
+        ));
     } else if !broker.is_target {
-        checked.warnings.push(format!("Broker {id} is cordoned, demoted, in maintenance or shutting down."));
+        checked.warnings.push(format!("Broker {id} is in maintenance or shutting down."));
     } else if !broker.space.has_room(bytes, percent) {
         let warning =
             format!("With {mebibytes} MiB more, a log directory of broker {id} would be over {percent} % full.");

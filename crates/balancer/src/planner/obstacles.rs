@@ -132,9 +132,9 @@ fn explain(draft: &Draft, reason: Reason, broker: usize, obstacle: Obstacle) -> 
         Obstacle::TooFewBrokers => (
             Cause::NoTarget,
             format!(
-                "a further broker is needed than the {} that can get replicas. Add a broker, bring one back that is \
-                 down or cordoned, or lower the replication factor.",
-                draft.targets_by_load.len(),
+                "only {} can get replicas, which is too few. Add a broker, bring one back that is down or cordoned, \
+                 or lower the replication factor.",
+                counted(draft.targets_by_load.len() as u64, "broker"),
             ),
         ),
         Obstacle::TooFewRacks => (

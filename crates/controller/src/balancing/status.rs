@@ -61,8 +61,8 @@ pub fn moves_status(
             awaiting.filter_map(|it| Some((agenda.intent.reason_to_leave(image, partition, it)?, it)))
         {
             let message = format!(
-                "The replica of {}-{} on broker {broker} moves only after the reassignment that somebody else has started. \
-                 Wait for its end, or cancel it.",
+                "The replica of {0}-{1} on broker {broker} moves only after the reassignment that somebody else has started. \
+                 Wait for its end, or run `ottla partition move {0} -p {1} --cancel`.",
                 topic.name, id.1
             );
             let (broker, cause) = (Some(broker.value()), Cause::OtherReassignment);

@@ -24,7 +24,9 @@ pub use self::leader_and_isr_updates::{ShutdownKind, elect_leaderless, leave};
 pub use self::leader_election::{elect, elect_preferred, elect_refused, elect_uncleanly};
 pub use self::leaderless_log_reports::{LeaderlessPartitions, take_reports};
 pub use self::maintenance_leaders::{move_leaders_off, return_leaders};
-pub use self::reassignment::{list_reassignments, list_reassignments_refused, reassign, reassign_refused};
+pub use self::reassignment::{
+    list_reassignments, list_reassignments_refused, reassign, reassign_for_command, reassign_refused,
+};
 pub use self::replica_directories::{assign, assign_refused};
 pub use self::unhealthy_disk_failover::demote;
 use crate::balancing::OwnedMove;

@@ -45,13 +45,31 @@ pub fn reassign(
     state: &ControllerState,
     request: &AlterPartitionReassignmentsRequest,
 ) -> Decision<AlterPartitionReassignmentsResponse> {
-    let may_change_factor = request.allow_replication_factor_change;
     let is_planned = request.unknown_tagged_fields.iter().any(|field| field.tag == PLANNED_TAG);
+    decide(state, request, if is_planned { PinChange::Planned } else { PinChange::Assigned }, is_planned)
+}
+
+/// Starts the reassignments of `ottla partition move`.
+pub fn reassign_for_command(
+    state: &ControllerState,
+    request: &AlterPartitionReassignmentsRequest,
+) -> Decision<AlterPartitionReassignmentsResponse> {
+    decide(state, request, PinChange::Assigned, true)
+}
+
+fn decide(
+    state: &ControllerState,
+    request: &AlterPartitionReassignmentsRequest,
+    pin_change: PinChange,
+    is_of_command: bool,
+) -> Decision<AlterPartitionReassignmentsResponse> {
+    let may_change_factor = request.allow_replication_factor_change;
     let mut reassigning = Reassigner {
         updater: PartitionUpdater::new(state, None),
         draft: ImageDraft::of(&state.image),
         pins: PinChanges::default(),
-        pin_change: if is_planned { PinChange::Planned } else { PinChange::Assigned },
+        pin_change,
+        is_of_command,
     };
     let responses = request.topics.iter().map(|topic| ReassignableTopicResponse {
         name: topic.name.clone(),
@@ -89,6 +107,8 @@ struct Reassigner<'m> {
     pins: PinChanges,
     /// What a reassignment of this request means for the partition's pin.
     pin_change: PinChange,
+    /// Kafka refuses a cordoned broker even if it only keeps its replica. Ottla's own commands allow that.
+    is_of_command: bool,
 }
 
 impl Reassigner<'_> {
@@ -118,7 +138,8 @@ impl Reassigner<'_> {
         target: &[i32],
         may_change_factor: bool,
     ) -> Result<(), ApiError> {
-        check_assignment(self.updater.state, target, None)?;
+        let may_be_cordoned = if self.is_of_command { &partition.replicas[..] } else { &[] };
+        check_assignment(self.updater.state, target, None, may_be_cordoned)?;
         // During a reassignment, compare with the replication factor that it will result in.
         let present = partition.replicas.iter().filter(|broker| !partition.removing.contains(broker)).count();
         if !may_change_factor && target.len() != present {

@@ -4,7 +4,7 @@ use metadata::load_report::{DirectoryLoad, LoadReport, Rates, ReplicaLoad};
 use metadata::ottla_configs::config_record;
 
 use super::*;
-use crate::tests::operated_cluster::{accepted, assert_refused};
+use crate::tests::operated_cluster::{accepted, assert_refused, reassignment};
 use crate::tests::test_controller::{TestController, directories, heartbeat};
 
 const GIB: u64 = 1 << 30;
@@ -82,6 +82,20 @@ fn one_bad_assignment_refuses_all_even_with_force() {
     assert_refused(world.operate(moving(&[(1, &[11, 12, 14])], true)), false, "no leader");
     world.start_broker_of(15, 1);
     assert_refused(world.operate(moving(&[(0, &[12, 13, 14])], true)), false, "Node 15 runs Kafka");
+}
+
+#[test]
+fn a_cordoned_broker_keeps_its_replica_and_gets_no_new_one() {
+    let mut world = cluster();
+    for broker in [12, 15].map(BrokerId) {
+        let mut request = heartbeat(&world, broker);
+        request.cordoned_log_dirs = Some(directories(broker));
+        world.execute(crate::brokers::heartbeat(&world.state, &request));
+    }
+    let by_kafkas_tool = partitions::reassign(&world.state, &reassignment("t", 0, Some(&[14, 12, 13])));
+    assert_ne!(by_kafkas_tool.response.responses[0].partitions[0].error_code, 0);
+    accepted(world.operate(moving(&[(0, &[14, 12, 13])], false)));
+    assert_refused(world.operate(moving(&[(1, &[15, 12, 13])], true)), false, "broker 15 is full, failing or cordoned");
 }
 
 #[test]

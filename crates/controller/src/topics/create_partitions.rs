@@ -100,7 +100,7 @@ fn grow(state: &ControllerState, request: &CreatePartitionsTopic) -> Result<Vec<
             return Err(ApiError::new(ErrorCode::InvalidReplicaAssignment, text));
         }
         Some(assignments) => {
-            let check = |brokers: &Vec<i32>| check_assignment(state, brokers, Some(factor));
+            let check = |brokers: &Vec<i32>| check_assignment(state, brokers, Some(factor), &[]);
             assignments.iter().try_for_each(|assignment| check(&assignment.broker_ids))?;
             assignments.iter().map(|assignment| assigned(&assignment.broker_ids)).collect()
         }

@@ -175,7 +175,7 @@ fn manual(state: &ControllerState, topic: &CreatableTopic) -> Result<Vec<Replica
         if !seen.insert(index) {
             return refused(format!("Found multiple manual partition assignments for partition {index}"));
         }
-        check_assignment(state, &assignment.broker_ids, factor)?;
+        check_assignment(state, &assignment.broker_ids, factor, &[])?;
         factor = Some(assignment.broker_ids.len());
         if !assignment.broker_ids.iter().any(|id| state.image.brokers.is_active(BrokerId(*id))) {
             return Err(unavailable(topic, index as usize, assignment.broker_ids.len()));

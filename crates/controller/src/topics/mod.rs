@@ -36,6 +36,7 @@ pub fn check_assignment(
     state: &ControllerState,
     brokers: &[i32],
     replication_factor: Option<usize>,
+    may_be_cordoned: &[BrokerId],
 ) -> Result<(), ApiError> {
     let refused = |text: String| Err(ApiError::new(ErrorCode::InvalidReplicaAssignment, text));
     if brokers.is_empty() {
@@ -49,7 +50,7 @@ pub fn check_assignment(
                 "The manual partition assignment includes broker {id}, but no such broker is registered."
             ));
         };
-        if !broker.has_uncordoned_directory() {
+        if !broker.has_uncordoned_directory() && !may_be_cordoned.contains(&broker.id) {
             return refused(format!(
                 "The manual partition assignment includes broker {id}, but all its log directories are cordoned."
             ));
