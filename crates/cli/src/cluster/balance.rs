@@ -12,6 +12,8 @@ use crate::table_output::size;
 
 /// The job may copy this much more than the plan says, because partitions grow and the controller plans again.
 const ALLOWANCE_PERCENT: u64 = 20;
+const BALANCED: &str = "the cluster is balanced";
+const NOTHING_HELPS: &str = "no further move is possible now that improves the balance";
 
 #[derive(Args, Debug)]
 pub struct Balance {
@@ -44,7 +46,10 @@ impl Balance {
         let verdict = if is_under_way { Ok(rest_of_job(status)) } else { operation::settled(&env, preview).await? };
         let mut plan = Plan::new("balance the cluster".to_owned(), verdict);
         let Preview { move_count, bytes, .. } = plan.preview;
-        let bytes_max = bytes.saturating_add(bytes.div_ceil(100 / ALLOWANCE_PERCENT));
+        // With few partitions, the percentage may not cover a single further move.
+        let largest = plan.preview.moves.iter().map(|it| it.bytes).max().unwrap_or(0);
+        let bytes_max = bytes.saturating_add(bytes.div_ceil(100 / ALLOWANCE_PERCENT)).saturating_add(largest);
+        let is_blocked = !plan.preview.blocked.is_empty();
         let starts = !is_under_way && move_count > 0;
         if starts && bytes > 0 {
             plan.steps.push(format!("The job ends when the cluster is balanced, or has copied {}.", size(bytes_max)));
@@ -57,12 +62,8 @@ impl Balance {
         } else if is_under_way {
             console.say("a balancing job has been started before; no second one is started");
         } else {
-            let is_blocked = !plan.preview.blocked.is_empty();
-            console.say(if is_blocked {
-                "no move is possible that improves the balance"
-            } else {
-                "the cluster is balanced"
-            });
+            let is_held_back = is_blocked || !plan.preview.warnings.is_empty();
+            console.say(if is_held_back { NOTHING_HELPS } else { BALANCED });
             return Ok(());
         }
 
@@ -78,7 +79,7 @@ impl Balance {
             Exit::Unfinished => failure.remedy("`ottla cluster balance` shows what is left, and starts another job"),
             _ => failure,
         })?;
-        console.say("the cluster is balanced");
+        console.say(if is_blocked { NOTHING_HELPS } else { BALANCED });
         Ok(())
     }
 }

@@ -23,6 +23,8 @@ pub struct Plan {
     /// What happens besides the moves, in sentences.
     pub steps: Vec<String>,
     pub refusal: Option<Refusal>,
+    /// Whether the moves are those that stop, so that no broker gains or loses anything.
+    is_cancellation: bool,
 }
 
 /// What the listed moves mean for one broker. Leaders are preferred leaders.
@@ -47,12 +49,12 @@ impl Plan {
             0 => "nothing moves".to_owned(),
             count => format!("{}, {} to copy", counted(count, "move"), size(preview.bytes)),
         };
-        Plan { action, summary, preview, steps: Vec::new(), refusal }
+        Plan { action, summary, preview, steps: Vec::new(), refusal, is_cancellation: false }
     }
 
     /// Builds a plan whose moves are those that stop.
     pub fn of_cancellation(action: String, verdict: Verdict) -> Plan {
-        let mut plan = Plan::new(action, verdict);
+        let mut plan = Plan { is_cancellation: true, ..Plan::new(action, verdict) };
         plan.summary = match plan.preview.move_count {
             0 => "no move starts or stops".to_owned(),
             count => format!("{} to stop; each partition keeps its old replicas", counted(count, "move")),
@@ -87,7 +89,7 @@ impl Plan {
     fn print_tables(&self, console: &mut Console) -> Result<(), Failure> {
         let Preview { moves, move_count, blocked, warnings, .. } = &self.preview;
         console.print(&format!("{}: {}", self.action, self.summary))?;
-        if !moves.is_empty() {
+        if !moves.is_empty() && !self.is_cancellation {
             console.print("")?;
             let columns =
                 &["BROKER=id", "REPLICAS_IN", "REPLICAS_OUT", "BYTES_IN", "BYTES_OUT", "LEADERS_IN", "LEADERS_OUT"];
@@ -95,6 +97,8 @@ impl Plan {
             if (moves.len() as u64) < *move_count {
                 console.print(&format!("These are the sums of the first {} moves.", moves.len()))?;
             }
+        }
+        if !moves.is_empty() {
             console.print("")?;
             let columns = &["TOPIC", "PARTITION", "OLD=old_replicas", "NEW=new_replicas", "BYTES", "REASON"];
             Table::of(columns, moves.iter().take(SHOWN_MAX)).with_sizes().print(Output::Table, console)?;

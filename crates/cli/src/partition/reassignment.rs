@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use balancer::admin_messages::{Assignment, Operation, Preview};
 use clap::{ArgGroup, Args};
 use client::Session;
-use client::admin::{operation_progress, partition_moves, topics};
+use client::admin::{balancing, operation_progress, partition_moves, topics};
 use env::Env;
 use record::TopicPartition;
 
@@ -85,6 +85,10 @@ impl Move {
         let partitions = counted(assignments.len() as u64, "partition");
         let mut plan = Plan::new(format!("move {partitions}"), verdict);
         plan.preview.warnings.extend(warning);
+        if !assignments.is_empty() && balancing::status_if_supported(&session).await?.is_some() {
+            let step = "The partitions are pinned, and move only to heal or to drain until `--unpin`.";
+            plan.steps.push(step.to_owned());
+        }
         let question = (plan.preview.move_count > 0).then(|| format!("move {partitions}?"));
         if !self.plan.approve(&plan, question.as_deref(), &env, console).await? || assignments.is_empty() {
             return Ok(());

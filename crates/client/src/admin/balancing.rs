@@ -77,7 +77,13 @@ pub(super) async fn verdict(session: &Session, request: &Request) -> Result<Opti
 }
 
 async fn send(session: &Session, request: &Request) -> Result<Option<Response>, Error> {
-    let fields = session.across_restarts(|| send_once(session, request)).await?;
+    let fields = session.across_restarts(|| send_once(session, request)).await.map_err(|error| {
+        // A broker that has responded before waits for a controller to forward the request to.
+        match error.kind == ErrorKind::Unreachable && !session.client.cluster().brokers.is_empty() {
+            true => error.hint("this needs an active controller; `ottla cluster health` shows whether there is one"),
+            false => error,
+        }
+    })?;
     let response = fields.iter().find(|field| field.tag == TAG).map(|field| Response::from_json(&field.value));
     response.transpose().map_err(|error| {
         Error::new(format!("the controller's response cannot be read: {error}"))

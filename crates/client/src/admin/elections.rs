@@ -90,7 +90,9 @@ pub async fn execute(session: &Session, plan: &[Election], unclean: bool) -> Res
                             }
                         }
                         Some(ErrorCode::PreferredLeaderNotAvailable) => {
-                            errors.push(error.hint("its first replica must run and be in the ISR"));
+                            errors.push(
+                                error.hint("its first replica must run, be in the ISR, and not be in maintenance"),
+                            );
                         }
                         _ => errors.push(error),
                     }

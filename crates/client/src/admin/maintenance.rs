@@ -40,7 +40,9 @@ pub async fn handover(session: &Session, broker: i32, force: bool) -> Result<Pro
         let staying = cluster.partitions().filter(|(_, it)| it.leader == broker && it.isr.len() == 1);
         left = left.saturating_sub(staying.count() as u64);
     }
-    Ok(if left == 0 { Progress::Done } else { Progress::Running { left, bytes_left: 0, obstacles: Vec::new() } })
+    // The controller hands over all that it can when it grants the lease.
+    let obstacle = format!("Broker {broker} still leads partitions that no other in-sync replica can take over.");
+    Ok(if left == 0 { Progress::Done } else { Progress::Running { left, bytes_left: 0, obstacles: vec![obstacle] } })
 }
 
 fn progress(verdict: Verdict) -> Result<Progress, Error> {

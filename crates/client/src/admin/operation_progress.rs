@@ -169,6 +169,8 @@ fn obstacles(status: &Status, concerns: impl Fn(&Blocked) -> bool) -> Vec<String
     let holds_back_commands = |it: &&Blocked| match (it.cause, it.reason) {
         // The switches and the waiting time of healing govern only what moves by itself.
         (Cause::Disabled, _) | (Cause::Waiting, Reason::Heal) => false,
+        // The job does not wait for pinned partitions.
+        (Cause::Pinned, _) => false,
         // This is about the steps of a removal that follow the drain.
         (Cause::Waiting, Reason::Drain) => it.partitions > 0,
         _ => true,

@@ -69,7 +69,8 @@ async fn move_watch_and_cancel(cluster: &Cluster) {
     let user = User::default();
     let (attached, ()) = tokio::join!(biased; cluster.run_as(&user, "partition move --all --from 2 --to 4"), async {
         cluster.until_said(&user, "2 moves left").await;
-        cluster.expect("partition move orders -p 1 --cancel --dry-run", 0, "1 move to stop").await;
+        let plan = cluster.expect("partition move orders -p 1 --cancel --dry-run", 0, "1 move to stop").await;
+        assert!(!plan.out.contains("REPLICAS_IN"), "{}", plan.out);
         cluster.expect("partition move orders -p 1 --cancel", 0, "cancelled 1 move").await;
         let controller = cluster.active_controller().await;
         cluster.kill(controller).await;
@@ -104,8 +105,8 @@ fn moved_partitions_are_pinned_and_those_of_topic_replicate_are_not() {
             (0..8).map(|index| json!({"topic": "orders", "partition": index, "replicas": [1]})).collect();
         env::disk::replace_file(&**disk, path, json!({"version": 1, "partitions": entries}).to_string().as_bytes())
             .unwrap();
-        cluster.expect("partition move --file /plan.json", 0, "moved 6 partitions").await;
-        assert_eq!(cluster.json("cluster balance -d").await["move_count"], 0);
+        cluster.expect("partition move --file /plan.json", 0, "moved 6 partitions").await.expect(0, "are pinned");
+        cluster.expect("cluster balance", 0, "nothing moves").await.expect(0, "no further move is possible");
         cluster.expect("partition move orders --unpin", 0, "the balancer may move").await;
         cluster.expect("topic replicate orders -r 2", 0, "").await;
         cluster.sleep(15).await;
@@ -147,6 +148,6 @@ fn lists_and_health_work_without_an_active_controller() {
         cluster.expect("broker list", 0, "warning: the list lacks voters").await;
         assert_eq!(cluster.replicas("orders").await.as_array().unwrap().len(), 4);
         assert_eq!(cluster.expect("cluster health -o json", 10, "").await.json()["moves"], json!(null));
-        cluster.expect("broker drain 4", 5, "").await;
+        cluster.expect("broker drain 4", 5, "needs an active controller").await;
     });
 }
