@@ -110,7 +110,7 @@ const REPLICAS: &[Family] = &[
         "1 for the state of catch-up: idle, measuring, steering, floor or unlimited"),
     own(Gauge, "ottla_catch_up_limit_bytes_per_second", &[], "The steered rate of catch-up; 0 if there is no limit"),
     own(Gauge, "ottla_catch_up_producer_delay_seconds", &["when"],
-        "The 90th percentile of the producers' wait that steers catch-up: now, and at the baseline").in_unit("seconds"),
+        "The 95th percentile of the producers' wait that steers catch-up: now, and at the baseline").in_unit("seconds"),
 ];
 
 #[rustfmt::skip]

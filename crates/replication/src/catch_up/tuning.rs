@@ -15,16 +15,17 @@ pub const HANDOVER_WAIT_MAX: Duration = Duration::from_millis(100);
 // The size of reads, which is also the most that catch-up adds to one group commit.
 
 /// One read has the bytes of this time at the current rate.
-pub const READ_TIME: Duration = Duration::from_millis(10);
+pub const READ_TIME: Duration = Duration::from_millis(2);
 /// A smaller read would often be written to the journal first, and so twice.
-pub const READ_BYTES_MIN: u64 = MIB / 2;
+pub const READ_BYTES_MIN: u64 = 288 << 10;
 pub const READ_BYTES_MAX: u64 = 8 * MIB;
 /// Unused rate is saved up for this long.
 pub const BURST: Duration = Duration::from_millis(10);
 
 // The signal: the delay that producers see.
 
-pub const QUANTILE: f64 = 0.9;
+/// A higher quantile of one tick is mostly noise, and would drive the rate to the floor on a busy machine.
+pub const QUANTILE: f64 = 0.95;
 pub const TICK: Duration = Duration::from_millis(250);
 /// The delay is judged once there are this many samples, or once they have been gathered for `SAMPLING_MAX`.
 pub const SAMPLES_MIN: u64 = 50;
