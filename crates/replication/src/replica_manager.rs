@@ -1,5 +1,6 @@
-//! All replicas on this broker, like Kafka's `ReplicaManager`: creates, configures and deletes them, and makes them
-//! leaders or followers, according to the metadata updates that the caller passes in.
+//! All replicas on this broker, like Kafka's `ReplicaManager`. The caller passes the metadata updates in.
+mod metadata_updates;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -7,32 +8,30 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use env::Env;
-use metadata::configs::{BrokerConfigs, Durability, TopicConfig};
+use metadata::Image;
+use metadata::configs::BrokerConfigs;
 use metadata::load_report::LoadReport;
-use metadata::{Image, MissingReplica, Resource, Topic, Update};
 use parking_lot::{Mutex, RwLock};
-use protocol::Uuid;
-use record::{BrokerId, TopicPartition};
+use record::BrokerId;
 use rustc_hash::FxHashMap;
-use storage::{CreateError, Log, LogConfig, LogDir, LogDirs};
+use storage::{LogDir, LogDirs};
 
 use crate::alter_partition::{self, Controller, IsrChanges, PartitionQueue};
 use crate::batch_validation::DecompressionPermits;
-use crate::catch_up::{self, ReplicationLimits, Side};
+use crate::catch_up::ReplicationLimits;
 use crate::damaged_replicas;
 use crate::directory_moves::Moves;
-use crate::fetcher::{ClusterView, FetchSettings, Fetchers, Standing};
+use crate::fetcher::{FetchSettings, Fetchers};
 use crate::future_replica::MoveError;
 use crate::leader::{FollowerFetch, LagMax};
 use crate::live_brokers::LiveBrokers;
 use crate::load_reporter::LoadReporter;
-use crate::log_dir_placement::{MissingLog, Placement, Replica, ReplicaPlace};
-use crate::partition::{FetchEffects, Leadership, Location, Partition};
-use crate::reassigned_logs::{LEADER_MAY_LACK_RECORDS, ReassignedLog, ReassignedLogs, has_witnessed_removal};
+use crate::log_dir_placement::{Placement, Replica};
+use crate::partition::{FetchEffects, Location, Partition};
+use crate::reassigned_logs::ReassignedLogs;
 use crate::stalled_followers;
 use crate::stray_logs;
 use crate::throttle::QuotaWindows;
-use crate::topic_config;
 use crate::topic_metrics::{TrafficByTopic, TrafficSums};
 
 pub struct Replicas {
@@ -340,265 +339,6 @@ impl Replicas {
     /// full image is applied again, a replaced broker leads and follows nothing.
     pub fn set_replaced(&self, is_replaced: bool) -> bool {
         self.is_replaced.swap(is_replaced, Ordering::Relaxed) != is_replaced
-    }
-
-    /// Applies a metadata update to the local replicas, without blocking.
-    pub fn apply(&self, update: &Update) {
-        let before = self.image.swap(update.image.clone());
-        if !update.delta.brokers.is_empty() || update.delta.features {
-            self.brokers_changed(&update.image);
-        }
-        if !update.delta.configs.is_empty() {
-            self.limits.configure(&update.image, self.node_id);
-        }
-        for topic in &update.delta.topics_deleted {
-            self.delete_topic(topic, !update.delta.topics_missing.contains(&topic.id));
-        }
-        for &(topic_id, index) in &update.delta.partitions {
-            let topic = update.image.topics.by_id(topic_id).expect("a delta names partitions of topics that exist");
-            self.partition_changed(&before, &update.image, topic, index);
-        }
-        self.expects_logs.store(false, Ordering::Relaxed);
-        self.load_reporter.start();
-        if !update.delta.configs.is_empty() {
-            self.moves.configure(&update.image, self.node_id, self.env.clock.now());
-        }
-        self.resume_moves(&update.image);
-        for resource in &update.delta.configs {
-            match resource {
-                Resource::Topic(name) => self.configure_topic(&update.image, name),
-                Resource::Broker(_) | Resource::BrokerDefault => self.configure_all(&update.image),
-                Resource::ClientMetrics(_) | Resource::Group(_) => {}
-            }
-        }
-    }
-
-    fn brokers_changed(&self, image: &Image) {
-        let disks = self.placement.failing_disks().clone();
-        let brokers = Arc::new(LiveBrokers::of(image, &self.settings.inter_broker_listener).with_disks(disks));
-        self.brokers.store(brokers.clone());
-        self.load_reporter.set_fenced(image.brokers.iter().filter(|broker| broker.fenced).map(|broker| broker.id));
-        self.fetchers.cluster_changed(ClusterView { brokers, metadata_version: image.metadata_version() });
-        self.check_followers();
-    }
-
-    fn partition_changed(&self, before: &Image, image: &Image, topic: &Topic, index: i32) {
-        let (id, Some(wanted)) = ((topic.id, index), topic.partitions.find(index)) else { return };
-        self.reassigned.partition_changed(id, wanted, self.node_id);
-        if wanted.replicas.contains(&self.node_id) {
-            return self.apply_partition(image, topic, index);
-        }
-        let Some(partition) = self.take_replica(topic, index) else { return };
-        let has_witnessed = has_witnessed_removal(before, image, id, self.node_id);
-        if !self.reassigned.forget_restored(id) && has_witnessed && !partition.may_have_only_copy(wanted) {
-            return self.delete(&partition, None);
-        }
-        self.stop(&partition);
-        let location = Location { directory: partition.directory(), log: partition.log() };
-        self.reassigned.add(ReassignedLog { location, matched_epoch: partition.matched_epoch() }, wanted);
-    }
-
-    /// Removes a replica that was reassigned to other brokers or is corrupt from the served ones.
-    fn take_replica(&self, topic: &Topic, index: i32) -> Option<Arc<Partition>> {
-        self.not_found.lock().remove(&(topic.id, index));
-        let mut topics = self.topics.write();
-        let partitions = topics.get_mut(&topic.name)?;
-        let partition = partitions.get(&index).filter(|partition| partition.topic_id() == topic.id)?.clone();
-        partitions.remove(&index);
-        if partitions.is_empty() {
-            topics.remove(&topic.name);
-            self.traffic.forget(&topic.name);
-        }
-        Some(partition)
-    }
-
-    fn stop(&self, partition: &Arc<Partition>) {
-        self.fetchers.forget(partition);
-        self.load_reporter.forget(partition);
-        partition.follow(None, partition.leader_epoch());
-        partition.abandon_move();
-    }
-
-    /// Stops the replica and deletes its log. With a `reason_to_keep`, the log stays on disk as a stray log.
-    fn delete(&self, partition: &Arc<Partition>, reason_to_keep: Option<&str>) {
-        self.stop(partition);
-        match reason_to_keep {
-            Some(reason) => stray_logs::keep(&partition.directory(), &partition.log(), reason),
-            None => drop(partition.directory().delete_log(&partition.log())),
-        }
-    }
-
-    /// Removes a topic that is no longer in the metadata. Its logs are deleted only if the metadata proves that the
-    /// topic was deleted.
-    fn delete_topic(&self, topic: &Topic, is_proven: bool) {
-        for directory in self.directories().online().filter(|_| is_proven) {
-            let strays = directory.strays().into_iter().filter(|log| log.topic_id() == topic.id);
-            strays.for_each(|log| drop(directory.delete_log(&log)));
-        }
-        self.reassigned.forget_topic(topic.id);
-        self.not_found.lock().retain(|(topic_id, _)| *topic_id != topic.id);
-        let mut topics = self.topics.write();
-        // The topic may have been recreated under the same name.
-        let is_this = |partition: &Arc<Partition>| partition.topic_id() == topic.id;
-        let Some(partitions) = topics.get(&topic.name).filter(|partitions| partitions.values().all(is_this)) else {
-            return;
-        };
-        let partitions: Vec<Arc<Partition>> = partitions.values().cloned().collect();
-        topics.remove(&topic.name);
-        drop(topics);
-        self.traffic.forget(&topic.name);
-        let reason_to_keep = (!is_proven).then(|| MissingReplica::Topic.reason());
-        partitions.iter().for_each(|partition| self.delete(partition, reason_to_keep));
-    }
-
-    fn apply_partition(&self, image: &Image, topic: &Topic, index: i32) {
-        // Metadata recovered from an older copy may lack a local partition. The next startup keeps its log as a stray.
-        let Some(wanted) = topic.partitions.find(index) else { return };
-        let config = image.topic_config(&topic.name, self.node_id, &self.broker_configs);
-        let Some(partition) = self.replica(topic, index, wanted, &config) else { return };
-        // Being in the ISR of a leaderless partition proves nothing: without the ELR feature, the last ISR member stays
-        // in the ISR across restarts.
-        if wanted.isr.contains(&self.node_id) && wanted.leader.or(partition.leader(self.node_id).0).is_some() {
-            partition.note_in_isr();
-        }
-        self.has_had_relaxed_logs.fetch_or(config.durability == Durability::Relaxed, Ordering::Relaxed);
-        partition.note_elections(wanted);
-        self.load_reporter.track(&partition, wanted, self.node_id, self.env.clock.now());
-        match wanted.leader.filter(|_| !self.is_replaced.load(Ordering::Relaxed)) {
-            Some(leader) if leader == self.node_id => {
-                self.fetchers.forget(&partition);
-                partition.note_match(wanted.leader_epoch);
-                partition.set_leader_throttled(catch_up::is_listed(image, Side::Leader, &topic.name, index, leader));
-                partition.lead(&Leadership {
-                    node: self.node_id,
-                    assignment: wanted.clone(),
-                    in_sync_min: config.min_insync_replicas as usize,
-                    lag_max: self.settings.lag_max,
-                    brokers: self.brokers.load_full(),
-                    now: self.env.clock.now(),
-                });
-            }
-            leader => {
-                partition.follow(leader, wanted.leader_epoch);
-                partition.set_follower_in_isr(wanted.isr.contains(&self.node_id));
-                match leader {
-                    Some(leader) => {
-                        let standing =
-                            Standing::of(image, topic, index, wanted, self.node_id, config.min_insync_replicas);
-                        self.fetchers.follow(&partition, leader, wanted.leader_epoch, standing);
-                    }
-                    None => self.fetchers.forget(&partition),
-                }
-            }
-        }
-    }
-
-    /// Returns the local replica, after finding or creating its log if necessary.
-    fn replica(
-        &self,
-        topic: &Topic,
-        index: i32,
-        wanted: &metadata::Partition,
-        config: &TopicConfig,
-    ) -> Option<Arc<Partition>> {
-        if let Some(partition) = self.partition(&topic.name, index)
-            && partition.topic_id() == topic.id
-        {
-            if damaged_replicas::is_given_up(&partition, wanted, self.node_id) {
-                self.take_replica(topic, index);
-                self.delete(&partition, partition.may_have_only_copy(wanted).then_some(LEADER_MAY_LACK_RECORDS));
-                return self.replica(topic, index, wanted, config);
-            }
-            if let Some(assigned) = wanted.directory_of(self.node_id)
-                && partition.take_over(assigned)
-            {
-                partition.log().configure(topic_config::log_config_of(partition.name(), config));
-            }
-            return Some(partition);
-        }
-        let name = TopicPartition::new(topic.name.clone(), index);
-        let log_config = topic_config::log_config_of(&name, config);
-        let is_first = self.expects_logs.load(Ordering::Relaxed);
-        let was_there = is_first || self.not_found.lock().contains(&(topic.id, index));
-        let missing = match (wanted.leader, was_there) {
-            (None, _) => MissingLog::Skip,
-            (Some(_), true) => MissingLog::Expected,
-            (Some(_), false) => MissingLog::Create,
-        };
-        let assigned = wanted.directory_of(self.node_id)?;
-        let is_gone = self.placement.is_gone(assigned);
-        let is_incoming = wanted.adding.contains(&self.node_id);
-        let choose = || is_incoming.then(|| self.placement.for_incoming((topic.id, index), &self.load_reporter))?;
-        let (directory, log) = match self.placement.place(&name, topic.id, assigned, missing, choose) {
-            ReplicaPlace::Here(directory, log) => {
-                log.configure(log_config);
-                (directory, log)
-            }
-            ReplicaPlace::New(directory) => match Self::create_log(was_there, &directory, name, topic, log_config) {
-                Ok(log) => (directory, log),
-                Err(error) => {
-                    tracing::error!(topic = %topic.name, index, ?error, "a log could not be created");
-                    return None;
-                }
-            },
-            ReplicaPlace::Nowhere => {
-                if is_first {
-                    self.not_found.lock().insert((topic.id, index));
-                }
-                tracing::debug!(topic = %topic.name, index, "the replica is not served: its log directory is offline");
-                return None;
-            }
-        };
-        let partition = Partition::new(
-            directory,
-            log,
-            topic_config::validation_rules_of(config),
-            self.permits.clone(),
-            self.traffic.of(&topic.name),
-        );
-        if is_gone {
-            tracing::warn!(
-                partition = %partition.name(), directory = %partition.directory().path().display(),
-                "the log directory of this replica is gone; refetching it from the leader"
-            );
-            let (assignments, replica) = (self.placement.assignments().clone(), (topic.id, index));
-            let directory = Uuid(partition.directory().id().0);
-            partition.refill(Box::new(move || assignments.tell(replica, directory)));
-        }
-        #[cfg(feature = "mutants")]
-        partition.watermark_over_received.store(self.watermark_over_received, std::sync::atomic::Ordering::Relaxed);
-        self.not_found.lock().remove(&(topic.id, index));
-        let mut topics = self.topics.write();
-        topics.entry(topic.name.clone()).or_default().insert(index, partition.clone());
-        Some(partition)
-    }
-
-    fn create_log(
-        was_there: bool,
-        directory: &LogDir,
-        name: TopicPartition,
-        topic: &Topic,
-        config: LogConfig,
-    ) -> Result<Arc<Log>, CreateError> {
-        match was_there && directory.may_lack_logs() {
-            true => directory.create_lost_log(name, topic.id, config, None),
-            false => directory.create_log(name, topic.id, config, None),
-        }
-    }
-
-    fn configure_topic(&self, image: &Image, name: &str) {
-        let Some(topic) = image.topics.by_name(name) else { return };
-        let config = image.topic_config(name, self.node_id, &self.broker_configs);
-        for partition in self.partitions(name) {
-            partition.set_rules(topic_config::validation_rules_of(&config));
-            partition.log().configure(topic_config::log_config_of(partition.name(), &config));
-            self.apply_partition(image, topic, partition.name().partition);
-        }
-    }
-
-    fn configure_all(&self, image: &Image) {
-        let names: Vec<Arc<str>> = self.topics.read().keys().cloned().collect();
-        names.iter().for_each(|name| self.configure_topic(image, name));
     }
 }
 

@@ -1,11 +1,12 @@
 //! Tests of when a removed replica's log is deleted, and when it is kept as a stray log.
 use env::sim::{Host, Settings, World, simulate};
-use metadata::{Delta, MetadataVersion, Partition as Assignment};
+use metadata::{Delta, MetadataVersion, Partition as Assignment, Update};
+use protocol::Uuid;
 use protocol::register_broker_record::RegisterBrokerRecord;
 use protocol::remove_topic_record::RemoveTopicRecord;
 use protocol::topic_record::TopicRecord;
-use record::{BatchBuilder, LeaderEpoch, Offset, Timestamp, TopicId};
-use storage::{ConfiguredDir, Identity};
+use record::{BatchBuilder, LeaderEpoch, Offset, Timestamp, TopicId, TopicPartition};
+use storage::{ConfiguredDir, Identity, LogConfig};
 
 use super::*;
 
