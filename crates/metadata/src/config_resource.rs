@@ -113,6 +113,15 @@ impl Configs {
         self.value(&Resource::Broker(broker), name).or_else(|| self.value(&Resource::BrokerDefault, name))
     }
 
+    /// Whether a topic's list of throttled replicas, which the config `name` has, includes this replica.
+    pub fn lists_replica(&self, topic: &Resource, name: &str, partition: i32, broker: BrokerId) -> bool {
+        let names_replica = |entry: &str| match entry.split_once(':') {
+            Some((index, id)) => index.parse() == Ok(partition) && id.parse() == Ok(broker.0),
+            None => entry == "*",
+        };
+        self.value(topic, name).is_some_and(|list| list.split(',').map(str::trim).any(names_replica))
+    }
+
     pub fn iter(&self) -> impl Iterator<Item = (&Resource, &Overrides)> + use<'_> {
         self.0.iter().map(|(resource, overrides)| (resource, &**overrides))
     }

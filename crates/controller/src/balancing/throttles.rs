@@ -21,12 +21,12 @@ impl Throttle {
         leader: Option<BrokerId>,
         adding: &[BrokerId],
     ) -> Option<Self> {
-        let configs = &state.image.configs;
-        let of_topic = configs.of(&Resource::topic(topic))?;
+        let (configs, topic) = (&state.image.configs, Resource::topic(topic));
+        configs.of(&topic)?;
         let on = |side: &'static str, broker: BrokerId| {
-            let listed = of_topic.value(&format!("{side}.replication.throttled.replicas"))?;
-            let replica = format!("{index}:{broker}");
-            listed.split(',').map(str::trim).find(|entry| *entry == "*" || *entry == replica)?;
+            if !configs.lists_replica(&topic, &format!("{side}.replication.throttled.replicas"), index, broker) {
+                return None;
+            }
             let rate = configs.dynamic_broker_value(broker, &format!("{side}.replication.throttled.rate"))?;
             Some(Self { bytes_per_second: rate.trim().parse().ok()?, broker, side })
         };

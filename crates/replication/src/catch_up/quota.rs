@@ -109,10 +109,5 @@ pub(crate) fn is_listed(image: &Image, side: Side, topic: &std::sync::Arc<str>, 
         Side::Leader => "leader.replication.throttled.replicas",
         Side::Follower => "follower.replication.throttled.replicas",
     };
-    let names_replica = |entry: &str| match entry.split_once(':') {
-        Some((partition, id)) => partition.parse() == Ok(index) && id.parse() == Ok(broker.0),
-        None => entry == "*",
-    };
-    let list = image.configs.value(&Resource::Topic(topic.clone()), key);
-    list.is_some_and(|list| list.split(',').map(str::trim).any(names_replica))
+    image.configs.lists_replica(&Resource::Topic(topic.clone()), key, index, broker)
 }
