@@ -10,7 +10,7 @@ from nodes import TIMEOUT_SECONDS, expect, expect_equal, run, wait_until
 from workload import KEYS, PARTITIONS, TOPICS, Clients
 
 # The disk of this machine may be fuller than the default limit allows.
-QUICK = {"ottla.heal.after.ms": 4000, "ottla.balance.after.ms": 1000, "ottla.balance.disk.percent.max": 100,
+QUICK = {"ottla.balance.after.ms": 1000, "ottla.balance.disk.percent.max": 100,
          "broker.session.timeout.ms": 4000, "broker.heartbeat.interval.ms": 500}
 
 
@@ -28,6 +28,10 @@ def command(cluster, *words, via=None):
     done = cluster.ottla(*words, via=via, seconds=30)
     expect(done.returncode == 0, f"`ottla {' '.join(map(str, words))}` exited with {done.returncode}: {done.stderr}")
     return done.stdout
+
+
+def wait_for_metric(cluster, name, *labels):
+    wait_until(lambda: any(node.metric(name, *labels) for node in cluster.running()), f"a node reports {name} {labels}")
 
 
 def wait_for_even_shares(cluster, brokers):
@@ -52,14 +56,21 @@ def three_become_five_one_dies_and_three_remain(cluster):
     wait_for_even_shares(cluster, [1, 2, 3, 4, 5])
     clients.wait_for_progress()
 
+    command(cluster, "config", "set", "broker", "default", "ottla.heal.after.ms=-1")
     cluster.kill(3)
+    wait_for_metric(cluster, "ottla_moves_blocked_partitions", 'reason="heal"', 'cause="disabled"')
+    command(cluster, "config", "set", "broker", "default", "ottla.heal.after.ms=4000")
     wait_for_even_shares(cluster, [1, 2, 4, 5])
     clients.wait_for_progress()
     command(cluster, "cluster", "voter", "add", 4, cluster[4].controller_address)
     command(cluster, "broker", "remove", 3, "--yes")
 
+    plan = json.loads(command(cluster, "broker", "remove", 5, "--dry-run", "-o", "json"))
+    expect(plan["moves"] and all(5 in it["old_replicas"] and 5 not in it["new_replicas"] for it in plan["moves"]), f"the plan is {plan}")
+    expect(not any(node.metric("ottla_broker_draining", 'id="5"') for node in cluster.running()), "a dry run drains")
     with ThreadPoolExecutor(1) as pool:
         removal = pool.submit(command, cluster, "broker", "remove", 5, "--yes")
+        wait_for_metric(cluster, "ottla_broker_draining", 'id="5"')
         wait_for_even_shares(cluster, [1, 2, 4])
         expect_equal(cluster[5].stop(), 0, "the exit code of the drained broker")
         removal.result()
@@ -80,6 +91,7 @@ def three_restart_scripts_at_once_never_stop_two_brokers(cluster):
     def restart(node):
         command(cluster, "broker", "maintenance", node.id, "--wait", "--yes", via=everybody)
         expect(one_is_down.acquire(blocking=False), f"broker {node.id} may stop while another is down")
+        wait_for_metric(cluster, "ottla_broker_in_maintenance", f'id="{node.id}"')
         for topic in TOPICS:
             wait_until(lambda topic=topic: node.id not in dict(cluster.partitions(topic)), f"broker {node.id} leads nothing of {topic}")
         node.stop()
