@@ -14,9 +14,12 @@ use serde_json::Value;
 
 use super::hosts::Hosts;
 
+/// A command that ends with its exit code.
+type RunningCommand = Pin<Box<dyn Future<Output = u8>>>;
+
 thread_local! {
     /// The running commands. Their futures are not `Send`, as a task must be, but a simulation never leaves its thread.
-    static RUNNING: RefCell<BTreeMap<u64, Pin<Box<dyn Future<Output = u8>>>>> = const { RefCell::new(BTreeMap::new()) };
+    static RUNNING: RefCell<BTreeMap<u64, RunningCommand>> = const { RefCell::new(BTreeMap::new()) };
     static STARTED: Cell<u64> = const { Cell::new(0) };
 }
 
