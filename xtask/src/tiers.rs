@@ -101,6 +101,8 @@ const CI: &[Step] = &[
     Step("balancing", "clusters that grow, shrink and heal, and the quickest planted bugs of that", &[
         Simulate("balancing --count 1"),
         Simulate("operators --count 4 --moves"),
+        // In this seed, the quorum is recovered while replicas move.
+        Simulate("operators --from 217 --count 1 --moves"),
         FindBug("balancing --count 4 --scenario followers-die --bug CompleteBelowMinIsr"),
         FindBug("balancing --count 4 --scenario wrong-clock --bug HealByWallClock"),
         FindBug("balancing --count 4 --scenario one-way-split --bug HealInSplit"),

@@ -209,7 +209,8 @@ pub fn forget_broker(draft: &mut ImageDraft, broker: BrokerId) {
 }
 
 /// The records that `ottla quorum recover` applies. The recovered metadata may lack the last reassignments, and brokers
-/// return one by one, so all plans end, and nothing moves by itself until an operator changes the two configs.
+/// return one by one, so all plans end, and nothing moves by itself until an operator changes the two configs. Moves
+/// under way keep their entries, without which they would neither wait for min ISR nor be cancelled if they cannot end.
 pub fn records_after_recovery(image: &Image) -> Vec<ConfigRecord> {
     let off = |name| config_record(&Resource::BrokerDefault, None, name, Some("-1"));
     let mut records =
@@ -217,6 +218,5 @@ pub fn records_after_recovery(image: &Image) -> Vec<ConfigRecord> {
     records.push(OperationState::record(JOB_END, None));
     records.extend(image.operations.draining().map(|(broker, _)| Drain::record(broker, None)));
     records.extend(new_brokers(image).map(|broker| new_broker_record(broker, false)));
-    records.extend(OwnedMove::all(image).map(|(id, _)| OwnedMove::record(id, None)));
     records
 }

@@ -207,8 +207,10 @@ fn a_quorum_recovery_ends_all_plans_and_switches_healing_off() {
     cluster.run(&drain(&[2]));
     cluster.pass(5);
     records_after_recovery(&cluster.world.state.image).into_iter().for_each(|record| cluster.write(record));
-    assert_eq!(cluster.entries(""), ["created"]);
+    assert_eq!((cluster.entries("move.").len(), cluster.entries("").len()), (1, 2), "the move under way stays ours");
     (cluster.copies, cluster.started) = (true, 0);
+    cluster.pass(5);
+    assert_eq!(cluster.entries(""), ["created"]);
     cluster.kill(3);
     cluster.pass(WAIT + 10);
     assert_held(&cluster, Cause::Disabled);
