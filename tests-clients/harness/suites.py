@@ -12,7 +12,8 @@ from .canaries import KEY_PASSWORD, NODE_PASSWORD, PASSWORD, TOKEN_KEY
 from .engines import Connect, ConnectExactlyOnce, ConnectExactlyOnceOverCluster, Flink, Spark, Streams, StreamsOverCluster
 from .handover import Handover, HandoverToKafka
 from .levels import NewLevels, NewLevelsOfFormatted
-from .operations import Guides, Operations, RawOperations, Upgrade
+from .operations import Guides, Operations, RawOperations, ToolOperations, Upgrade
+from .racks import FollowerReads, FollowerReadsBesideKafka, FollowerReadsFromKafka, FollowerReadsKilled
 from .results import FAILED, NOT_APPLICABLE, Check
 from .suite import OurProgram, Suite
 
@@ -351,7 +352,8 @@ class OttlaCommands(Suite):
 
     def checks(self, run):
         # This is the build of `cargo xtask test`. With another profile or fewer packages, everything would be built once more.
-        text, code = run.output(["cargo", "test", "-q", "--profile", "ci", "--workspace", "--test", "commands", "--", "--format", "pretty"],
+        text, code = run.output(["cargo", "test", "-q", "--profile", "ci", "--workspace", "--test", "commands", "--", "--format", "pretty",
+                                 "--skip", "simulated::"],
                                 seconds_max=self.seconds_max, cwd=HERE.parent, OTTLA_TEST_BOOTSTRAP=run.broker.bootstrap)
         checks = results.of_cargo_test("commands", text)
         if not checks or (code != 0 and all(check.outcome != FAILED for check in checks)):
@@ -824,6 +826,7 @@ SUITES = [suite() for suite in (Kcat, JavaClient, ShareGroups, ShareGroupsOverCl
                                 WireShares, WireStreams,
                                 WireDirs, WireRestarts, WireGenerated, Churn, Hostile, Flights,
                                 FlightsOverCluster, FlightsSecured, FlightsBesideKafka, TransactionsOverCluster, Events, Growth,
+                                FollowerReads, FollowerReadsKilled, FollowerReadsBesideKafka, FollowerReadsFromKafka,
                                 NewLevels, NewLevelsOfFormatted, Handover, HandoverToKafka)]
 SUITES += [
     Operations("clocks", "retention, health and metrics while the clock of one node is ahead or behind"),
@@ -841,9 +844,11 @@ SUITES += [
     Operations("tls", "the keys `ssl.*`, keystores and truststores that are replaced at runtime, certificates that expire"),
     Operations("disks", "a stuck, full or slow disk and a frozen follower, on one of three nodes"),
     Operations("health", "readiness, `cluster health`, stops and starts while nodes or the majority of controllers are missing"),
-    Operations("keys_without_effect", "replication throttles and other keys without effect are validated, described and warned about"),
+    Operations("keys_without_effect", "keys without effect are warned about; the rates of throttles are validated and described"),
+    ToolOperations("throttles", "kafka-reassign-partitions throttles a move, raises the throttle and removes it"),
     Operations("peers", "wrong ports, certificates, passwords and ACLs between nodes; slow DNS, dropped connections, older versions"),
     Guides("guides", "docs/cluster.md and docs/security.md word for word, on hosts in namespaces of their own"),
+    Operations("scaling", "three brokers become five, one dies, and three remain; a rolling restart by three scripts at once"),
     Operations("set_aside", "records that a replica must keep when its leader lacks them; topics deleted while a broker is away"),
     Upgrade("upgrade", "a cluster of an earlier release is upgraded node by node, and all at once, under producers, a group and transactions"),
 ]

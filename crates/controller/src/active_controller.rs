@@ -11,17 +11,18 @@ use protocol::no_op_record::NoOpRecord;
 use protocol::{ErrorCode, MetadataRecord};
 use record::{LeaderEpoch, Offset};
 
+use crate::balancing::{self, Balancing};
 use crate::bootstrap::activation_records;
 use crate::broker_sessions::BrokerSessions;
 use crate::controller_handle::ControllerMetrics;
-use crate::controller_result::{Decision, ImageDraft, RECORDS_MAX, SoftStateUpdate};
+use crate::controller_result::{Decision, ImageDraft, SoftStateUpdate, batch_lengths};
 use crate::controller_state::{ControllerState, note_registration};
 use crate::metadata_loader::MetadataLoader;
 use crate::metadata_log_interface::{MetadataLog, ProposeError};
 use crate::pending_request::QueuedRequest;
 use crate::periodic_tasks::{PeriodicTask, PeriodicTasks, RETRY_BACKOFF, TaskOutcome};
 use crate::startup_config::ControllerOptions;
-use crate::{brokers, delegation_tokens, partitions};
+use crate::{brokers, delegation_tokens, maintenance, partitions};
 
 /// The maximum number of uncommitted proposals. At this limit, no new request is handled.
 const PROPOSALS_MAX: usize = 128;
@@ -72,8 +73,10 @@ impl ActiveController {
         let (image, has_open_transaction) = loader.stable();
         sessions.begin(&image, now);
         let state = ControllerState {
+            balancing: Balancing::new(loader.absences(), &image, now, env.clock.wall_ms()),
             image,
             registered_at: loader.registered_at(),
+            lease_timer: Default::default(),
             rng: env.rng.clone(),
             sessions,
             quorum: log.quorum(),
@@ -189,7 +192,8 @@ impl ActiveController {
         let mut written = 0;
         let mut refused = None;
         // Only fencing or removing a broker can exceed one batch. Each of those records is valid on its own.
-        for batch in values.chunks(RECORDS_MAX) {
+        for length in batch_lengths(&records) {
+            let batch = &values[written..written + length];
             refused = self.log.propose(self.epoch, self.state.next_offset, batch.to_vec()).err();
             if refused.is_some() {
                 break;
@@ -204,13 +208,15 @@ impl ActiveController {
             true => image,
             false => {
                 let mut beginning = ImageDraft::of(&self.state.image);
-                records.into_iter().take(written).for_each(|record| beginning.push(record));
+                records.iter().take(written).cloned().for_each(|record| beginning.push(record));
                 beginning.finish().expect("a prefix of valid records is valid").1
             }
         };
         if written > 0 {
             self.counts.records.add(written as u64);
+            self.state.balancing.note_records(&records[..written], &self.state.image, self.state.now);
             self.periodic.proposed(self.state.now);
+            self.periodic.schedule_maintenance(&self.state);
             let (end, proposed_at) = (self.state.next_offset, self.state.now);
             self.deferred.push_back(DeferredResponses { end, proposed_at, requests: Vec::new() });
         }
@@ -254,6 +260,8 @@ impl ActiveController {
         self.state.wall_ms = self.clock.wall_ms();
         self.periodic.compensate_stall(&self.state.sessions, now - due, now);
         let outcome = self.decide_internal(match task {
+            PeriodicTask::Balance => return self.run_balancing_round(),
+            PeriodicTask::SuperviseMaintenance => maintenance::supervise,
             PeriodicTask::ElectUncleanly => partitions::elect_uncleanly,
             PeriodicTask::FenceStaleBrokers => brokers::sweep,
             PeriodicTask::ExpireTokens => delegation_tokens::sweep,
@@ -261,6 +269,13 @@ impl ActiveController {
             PeriodicTask::NoOp => no_op,
         });
         self.periodic.done(task, outcome, &self.state);
+    }
+
+    fn run_balancing_round(&mut self) {
+        self.refresh_state();
+        balancing::prepare_round(&mut self.state);
+        let events = self.decide_internal(balancing::decide_round);
+        balancing::conclude_round(&mut self.state, events);
     }
 
     /// Deactivates the controller after it lost the leadership. The fate of uncommitted proposals is unknown, so

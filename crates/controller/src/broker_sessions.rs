@@ -9,7 +9,9 @@ use env::Instant;
 use metadata::Image;
 use record::BrokerId;
 
+use crate::broker_loads::BrokerLoads;
 use crate::disk_health::DiskHealth;
+use crate::move_metrics::MoveMetrics;
 
 #[derive(Debug)]
 pub struct BrokerSessions {
@@ -17,6 +19,8 @@ pub struct BrokerSessions {
     pub max: Duration,
     /// The health of the brokers' disks, as reported in heartbeats.
     pub disks: DiskHealth,
+    pub loads: BrokerLoads,
+    pub moves: MoveMetrics,
     /// The last heartbeat of each broker, or `None` while this node is not the active controller.
     contacts: Mutex<Option<BTreeMap<BrokerId, LastHeartbeat>>>,
 }
@@ -26,13 +30,14 @@ struct LastHeartbeat {
     /// The broker epoch in the heartbeat.
     epoch: i64,
     at: Instant,
-    /// Whether this controller has received a heartbeat, rather than assumed one on activation.
-    has_heartbeat: bool,
+    /// When this controller last received a heartbeat. Unlike `at`, this is neither assumed on activation nor extended.
+    received_at: Option<Instant>,
 }
 
 impl BrokerSessions {
     pub fn new(max: Duration) -> Self {
-        Self { max, disks: DiskHealth::default(), contacts: Mutex::default() }
+        let (loads, moves) = Default::default();
+        Self { max, disks: DiskHealth::default(), loads, moves, contacts: Mutex::default() }
     }
 
     fn contacts(&self) -> MutexGuard<'_, Option<BTreeMap<BrokerId, LastHeartbeat>>> {
@@ -44,10 +49,11 @@ impl BrokerSessions {
     /// broker gets a full session, after which a dead one is fenced (KAFKA-18138).
     pub fn begin(&self, image: &Image, now: Instant) {
         self.disks.forget_all();
+        self.loads.forget_all();
         let unfenced = image.brokers.unfenced();
         *self.contacts() = Some(
             unfenced
-                .map(|broker| (broker.id, LastHeartbeat { epoch: broker.epoch, at: now, has_heartbeat: false }))
+                .map(|broker| (broker.id, LastHeartbeat { epoch: broker.epoch, at: now, received_at: None }))
                 .collect(),
         );
     }
@@ -55,6 +61,8 @@ impl BrokerSessions {
     /// Stops tracking when this controller is no longer active.
     pub fn end(&self) {
         *self.contacts() = None;
+        self.loads.forget_all();
+        self.moves.publish(&Default::default());
     }
 
     /// Records a heartbeat, unless its broker epoch is stale. Returns whether this node is the active controller.
@@ -62,7 +70,7 @@ impl BrokerSessions {
         let mut contacts = self.contacts();
         let Some(contacts) = &mut *contacts else { return false };
         if image.brokers.find(broker).is_some_and(|known| known.epoch == epoch) {
-            contacts.insert(broker, LastHeartbeat { epoch, at: now, has_heartbeat: true });
+            contacts.insert(broker, LastHeartbeat { epoch, at: now, received_at: Some(now) });
         }
         true
     }
@@ -76,7 +84,11 @@ impl BrokerSessions {
 
     /// Whether this controller has received a heartbeat from the broker since it became active.
     pub fn has_heartbeat(&self, broker: BrokerId) -> bool {
-        self.contacts().as_ref().and_then(|contacts| contacts.get(&broker)).is_some_and(|contact| contact.has_heartbeat)
+        self.last_heartbeat_at(broker).is_some()
+    }
+
+    pub fn last_heartbeat_at(&self, broker: BrokerId) -> Option<Instant> {
+        self.contacts().as_ref()?.get(&broker)?.received_at
     }
 
     pub fn remove(&self, broker: BrokerId) {

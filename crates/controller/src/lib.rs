@@ -6,8 +6,11 @@
 
 mod acls;
 mod active_controller;
+mod admin_requests;
 mod api_error;
+mod balancing;
 mod bootstrap;
+pub mod broker_loads;
 mod broker_sessions;
 mod brokers;
 mod client_quotas;
@@ -20,15 +23,20 @@ mod delegation_tokens;
 mod disk_health;
 mod event_loop;
 mod features;
+mod maintenance;
 mod metadata_loader;
 pub mod metadata_log_interface;
+pub mod move_metrics;
 mod mutation_quota;
 mod partitions;
 mod pending_request;
 mod periodic_tasks;
+mod pinned_partitions;
 mod planted_bugs;
 mod producer_ids;
+mod release_gate;
 mod replica_placement;
+mod requested_moves;
 mod scram;
 mod scram_decoy_secret;
 mod startup_config;
@@ -36,6 +44,9 @@ mod startup_config;
 mod tests;
 mod topics;
 
+#[cfg(feature = "mutants")]
+pub use crate::planted_bugs::{Mutant, plant};
+pub use balancing::records_after_recovery;
 pub use brokers::OldProcess;
 pub use configs::RequestOrigin;
 pub use configs::broker_validation::BrokerValidator;
@@ -45,8 +56,6 @@ pub use event_loop::start;
 pub use metadata_loader::OnUpdate;
 pub use mutation_quota::MutationQuota;
 pub use partitions::{attempt, set_attempt};
-#[cfg(feature = "mutants")]
-pub use planted_bugs::{Mutant, plant};
 pub use startup_config::{
     CheckBroker, ControllerOptions, ControllerTimeouts, Placement, SnapshotPolicy, TopicDefaults,
 };

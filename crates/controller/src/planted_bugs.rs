@@ -1,38 +1,29 @@
 //! Bugs that can be planted in the controller on purpose, to show that the simulation finds them. Only builds with the
 //! feature `mutants` contain them.
-#[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum Mutant {
+
+planted_bugs::declare! {
     /// The controller accepts a delayed copy of an earlier AlterPartition request.
     AcceptLateAlterPartition,
+    /// The maintenance lease is kept in memory only, so a new controller knows nothing of it.
+    KeepLeaseInMemory,
+    /// A move of the controller completes although the ISR then falls below min ISR.
+    CompleteBelowMinIsr,
+    /// The wait before healing is measured by the wall clock.
+    HealByWallClock,
+    /// Healing goes on although a rack, or over a quarter of the brokers, is away.
+    HealInRackOutage,
+    /// Healing goes on although the fenced broker still fetches or sends heartbeats.
+    HealInSplit,
+    /// The entry that makes a move the controller's own is written a round after the reassignment.
+    OwnershipInLaterBatch,
+    /// A planned move is started although its partition has no leader. The planner has the other half of this bug.
+    ReassignWithoutLeader,
+    /// A move drops the old replica when it starts, and not once the new one is in sync.
+    RemoveBeforeAdd,
     /// A restarted broker stays leader and ISR member, in the same leader epochs.
     KeepLeadershipOverRestart,
+    /// Replicas on a stuck disk resign although no other disk is known to be good.
+    ResignWithoutEvidence,
     /// The controller does not notice that a broker has come back with an older copy of its disk.
     TrustRestoredDisk,
-}
-
-#[cfg(feature = "mutants")]
-impl Mutant {
-    pub const ALL: &[Mutant] =
-        &[Mutant::AcceptLateAlterPartition, Mutant::KeepLeadershipOverRestart, Mutant::TrustRestoredDisk];
-}
-
-#[cfg(feature = "mutants")]
-thread_local! {
-    static PLANTED: std::cell::Cell<Option<Mutant>> = const { std::cell::Cell::new(None) };
-}
-
-/// Plants a bug in all simulated nodes of this thread. `None` removes it.
-#[cfg(feature = "mutants")]
-pub fn plant(mutant: Option<Mutant>) {
-    PLANTED.set(mutant);
-}
-
-#[cfg(feature = "mutants")]
-pub(crate) fn has(mutant: Mutant) -> bool {
-    PLANTED.get() == Some(mutant)
-}
-
-#[cfg(not(feature = "mutants"))]
-pub(crate) const fn has(_mutant: Mutant) -> bool {
-    false
 }

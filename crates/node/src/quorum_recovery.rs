@@ -16,6 +16,7 @@ use storage::{Identity, LockedLogDir};
 use crate::blocking_disk_tasks::on_worker;
 use crate::cluster::deleted_topics::DeletedTopicsFile;
 use crate::disks::log_dirs::MetadataDir;
+use crate::planted_bugs::{Mutant, has};
 use crate::start_error::StartError;
 
 /// The directory name of the recovered log while it is being written.
@@ -23,7 +24,7 @@ const UNFINISHED: &str = "metadata.recovering";
 /// The directory name of the recovered log once it is complete. A startup that finds it renames it into place.
 const NEXT: &str = "metadata.next";
 /// The directory name of a replaced metadata log. A number is appended.
-const OLD: &str = "metadata.old";
+const OLD: &str = MetadataDir::OLD_LOG;
 /// The lost tail of the metadata log may have assigned offsets (which are broker epochs), producer ids, leader epochs
 /// and partition epochs. The recovered log skips this many of each, so that none is used twice.
 const OFFSET_GAP: i64 = 1 << 32;
@@ -219,9 +220,11 @@ fn replay(found: &InspectedLog) -> Result<(Image, Option<Timestamp>), metadata::
 }
 
 /// Fences all brokers, clears all leaders and ISRs, and skips the epochs and ids that the lost records may have used.
+/// It also ends all drains and balancing, and switches healing off.
 fn reset_leadership(image: &mut Image) -> Result<(), ReplayError> {
     let (before, version) = (image.clone(), image.metadata_version());
     let mut apply = |record: protocol::MetadataRecord| image.apply(record, &mut Delta::default());
+    controller::records_after_recovery(&before).into_iter().try_for_each(|record| apply(record.into()))?;
     for broker in before.brokers.unfenced() {
         apply(FenceBrokerRecord { id: broker.id.0, epoch: broker.epoch, ..Default::default() }.into())?;
     }
@@ -236,11 +239,23 @@ fn reset_leadership(image: &mut Image) -> Result<(), ReplayError> {
                 partition_epoch: old.partition_epoch.saturating_add(PARTITION_EPOCH_GAP),
                 ..Partition::default()
             };
-            apply(partition.to_record(topic.id, index, version).into())?;
+            apply(with_planted_bugs(partition, old).to_record(topic.id, index, version).into())?;
         }
     }
-    image.next_producer_id = ProducerId(before.next_producer_id.0.saturating_add(PRODUCER_ID_GAP));
+    if !has(Mutant::RecoveryWithoutGaps) {
+        image.next_producer_id = ProducerId(before.next_producer_id.0.saturating_add(PRODUCER_ID_GAP));
+    }
     Ok(())
+}
+
+fn with_planted_bugs(mut reset: Partition, old: &Partition) -> Partition {
+    if has(Mutant::RecoveryTrustsOldIsr) {
+        (reset.leader, reset.isr, reset.elr) = (old.leader, old.isr.clone(), old.elr.clone());
+    }
+    if has(Mutant::RecoveryWithoutGaps) {
+        (reset.leader_epoch, reset.partition_epoch) = (old.leader_epoch, old.partition_epoch);
+    }
+    reset
 }
 
 fn exists(disk: &dyn Disk, directory: &Path) -> io::Result<bool> {

@@ -12,9 +12,11 @@ use smallvec::SmallVec;
 
 use self::stall_detection::Stall;
 pub use self::stall_detection::{STALL_CHECKS, StallCheck};
+use crate::catch_up::CopyProgress;
 use crate::live_brokers::LiveBrokers;
 use crate::planted_bugs::{Mutant, has};
 
+mod read_replicas;
 mod stall_detection;
 
 /// The state that a partition's leader keeps during one leader epoch.
@@ -26,8 +28,9 @@ pub struct Leader {
     epoch_start: Offset,
     /// `min.insync.replicas`
     in_sync_min: usize,
-    /// All assigned replicas. Their number caps `min.insync.replicas` (Kafka's `effectiveMinIsr`).
     replicas: Replicas,
+    /// The number of replicas that caps `min.insync.replicas` (Kafka's `effectiveMinIsr`).
+    replication_factor: usize,
     /// The ISR according to the metadata. It always includes this node.
     isr: Replicas,
     partition_epoch: i32,
@@ -56,6 +59,9 @@ struct Follower {
     /// The follower's last fetch offset, below which its log is durable. `None` before its first Fetch in this epoch.
     safe_end: Option<Offset>,
     fetched_at: Instant,
+    /// Only a later Fetch brings the follower back into the ISR. It may have been removed because its log directory has
+    /// failed, and on an idle partition its last Fetch would make it look caught up for ever.
+    left_isr_at: Option<Instant>,
     /// The follower's log start offset.
     log_start: Offset,
     /// The leader's log end offset at the follower's last Fetch.
@@ -65,6 +71,18 @@ struct Follower {
     /// The log directory that the metadata names for this replica.
     directory: Uuid,
     stall: Stall,
+    /// The high watermark in the last Fetch response. It is kept only for a follower that may serve consumers.
+    high_watermark_sent: Option<Offset>,
+    /// This is kept only while the follower is outside the ISR.
+    copy_progress: Option<Box<CopyProgress>>,
+}
+
+/// The facts that decide whether a follower outside the ISR may be held back.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct FollowerStanding {
+    /// The high watermark waits for the follower, or may do so at any moment.
+    pub is_awaited: bool,
+    pub is_below_min_isr: bool,
 }
 
 /// The contents of a follower's Fetch that has passed the leader epoch and divergence checks.
@@ -150,6 +168,7 @@ impl Leader {
             epoch_start,
             in_sync_min: 1,
             replicas: Replicas::new(),
+            replication_factor: 0,
             isr: Replicas::new(),
             partition_epoch: i32::MIN,
             pending: None,
@@ -182,6 +201,7 @@ impl Leader {
         let before = std::mem::replace(&mut self.isr, assignment.isr.clone());
         self.back_off(|id| before.contains(&id) && !assignment.isr.contains(&id));
         self.replicas = assignment.replicas.clone();
+        self.replication_factor = replication_factor(assignment);
         let node = self.node;
         self.followers.retain(|follower| assignment.replicas.contains(&follower.id));
         for &id in assignment.replicas.iter().filter(|id| **id != node) {
@@ -191,17 +211,24 @@ impl Leader {
                     broker_epoch: -1,
                     safe_end: None,
                     fetched_at: Instant(0),
+                    left_isr_at: None,
                     log_start: Offset::ZERO,
                     log_end_then: Offset::NONE,
                     // An ISR member has `replica.lag.time.max.ms` from now to send its first Fetch.
                     caught_up_at: self.isr.contains(&id).then_some(self.now),
                     directory: Uuid::ZERO,
                     stall: Stall::default(),
+                    high_watermark_sent: None,
+                    copy_progress: None,
                 });
             }
         }
         for follower in &mut self.followers {
             follower.directory = assignment.directory_of(follower.id).unwrap_or(Uuid::ZERO);
+            follower.copy_progress.take_if(|_| self.isr.contains(&follower.id));
+            if before.contains(&follower.id) && !self.isr.contains(&follower.id) {
+                follower.left_isr_at = Some(self.now);
+            }
         }
     }
 
@@ -240,6 +267,19 @@ impl Leader {
         followers.map(|follower| follower.id).chain([self.node]).collect()
     }
 
+    /// Returns `None` if the broker is in the ISR, or is no follower.
+    pub(crate) fn standing_outside_isr(&self, id: BrokerId) -> Option<FollowerStanding> {
+        let follower = self.followers.iter().find(|follower| follower.id == id && !self.isr.contains(&id))?;
+        // A follower that has just restarted counts as soon as it is unfenced, if it was caught up recently.
+        let is_awaited = self.counts(follower) || self.is_caught_up(follower);
+        Some(FollowerStanding { is_awaited, is_below_min_isr: !self.is_enough_in_sync() })
+    }
+
+    pub(crate) fn copy_progress(&mut self, id: BrokerId) -> Option<&mut CopyProgress> {
+        let follower = self.followers.iter_mut().find(|follower| follower.id == id)?;
+        Some(follower.copy_progress.get_or_insert_default())
+    }
+
     pub fn has_replica(&self, broker: BrokerId) -> bool {
         self.replicas.contains(&broker)
     }
@@ -271,6 +311,11 @@ impl Leader {
             return None;
         }
         let follower = self.followers.iter_mut().find(|follower| follower.id == fetch.follower)?;
+        // A Fetch is noted after its read. If that was slow, the follower may have given up on it and gone further, also
+        // with its other fetcher.
+        if fetch.at < follower.fetched_at && Some(fetch.from) < follower.safe_end {
+            return None;
+        }
         follower.end_stall(fetch, self.lag_max.stall);
         follower.broker_epoch = fetch.broker_epoch;
         if fetch.from >= fetch.log_end {
@@ -295,6 +340,7 @@ impl Leader {
         let joins = |follower: &&Follower| {
             let has_reached = |offset| follower.safe_end.is_some_and(|end| end >= offset);
             !self.isr.contains(&follower.id)
+                && Some(follower.fetched_at) > follower.left_isr_at
                 && has_reached(self.high_watermark)
                 && (has_reached(self.epoch_start) || has(Mutant::JoinBeforeEpochStart))
                 && self.is_caught_up(follower)
@@ -355,7 +401,7 @@ impl Leader {
     }
 
     pub fn in_sync_min(&self) -> usize {
-        self.in_sync_min.min(self.replicas.len())
+        self.in_sync_min.min(self.replication_factor)
     }
 
     /// Checks the request's current leader epoch, if it has one (`Partition.checkCurrentLeaderEpoch`).
@@ -419,6 +465,15 @@ impl Leader {
             least
         })
     }
+}
+
+/// Counts the replicas, without the one that replaces another and is still copying. Kafka counts that one too, so the
+/// move of a partition with fewer replicas than `min.insync.replicas` stops its writes. The controller's ELR stays
+/// right: the lower cap needs all old replicas in the ISR, and the new one outside the ELR, so the ELR is empty.
+pub(crate) fn replication_factor(assignment: &metadata::Partition) -> usize {
+    let is_copying = |new: &BrokerId| !assignment.isr.contains(new) && !assignment.elr.contains(new);
+    let is_replacing = matches!((&assignment.adding[..], &assignment.removing[..]), ([new], [_]) if is_copying(new));
+    assignment.replicas.len().saturating_sub(usize::from(is_replacing))
 }
 
 #[cfg(test)]

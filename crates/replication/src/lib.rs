@@ -2,28 +2,35 @@
 //! cluster metadata, and contains no request handlers.
 pub mod alter_partition;
 mod batch_validation;
+pub mod catch_up;
+mod client_rates;
 mod damaged_replicas;
 pub mod delayed_produce;
+pub mod directory_moves;
 pub mod failing_disks;
 mod fetcher;
 pub mod future_replica;
 pub mod leader;
 mod leaderless_log_reports;
 mod live_brokers;
+pub mod load_reporter;
 pub mod log_dir_placement;
+mod log_dir_space;
 pub mod log_dirs_tagged_field;
 pub mod partition;
 mod planted_bugs;
 pub mod purgatory;
+mod reassigned_logs;
 pub mod replica_manager;
 mod stalled_followers;
 pub mod stray_logs;
+pub mod throttle;
 mod topic_config;
 pub mod topic_metrics;
 
+#[cfg(feature = "mutants")]
+pub use crate::planted_bugs::{Mutant, plant};
 pub use fetcher::FetchSettings;
 pub use log_dir_placement::Placement;
 pub use partition::Partition;
-#[cfg(feature = "mutants")]
-pub use planted_bugs::{Mutant, plant};
 pub use replica_manager::{Replicas, ReplicationSettings};

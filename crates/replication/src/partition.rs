@@ -20,8 +20,10 @@ use crate::topic_metrics::Traffic;
 
 mod append;
 mod delete_records;
+mod follower_reads;
 mod follower_role;
 mod leader_role;
+mod load;
 mod read;
 mod truncation_safety;
 
@@ -29,7 +31,7 @@ pub use append::{Acks, AppendError};
 pub use delete_records::DeleteRecordsError;
 pub(crate) use follower_role::{FetchPosition, FollowerError};
 pub use leader_role::FetchEffects;
-pub use read::{Fetch, Fetched, LeaderEnds, ReadError, Visibility};
+pub use read::{Fetch, Fetched, ReadError, ReadRole, ReplicaEnds, Visibility};
 pub(crate) use truncation_safety::last_record_epoch;
 
 pub struct Partition {
@@ -42,10 +44,15 @@ pub struct Partition {
     is_paused: AtomicBool,
     /// Whether this replica has been in the ISR of a partition with a leader since the broker started.
     was_in_isr: AtomicBool,
+    /// Whether this replica leads, or led last, with followers outside the ISR. Only those can be held back.
+    has_followers_outside_isr: AtomicBool,
+    /// Whether `leader.replication.throttled.replicas` names this replica.
+    is_leader_throttled: AtomicBool,
     watch: Arc<Purgatory>,
     rules: ArcSwap<Rules>,
     permits: Arc<DecompressionPermits>,
     traffic: Arc<Traffic>,
+    pub(crate) load: load::PartitionLoad,
     role: Mutex<Role>,
     elections: truncation_safety::Elections,
     /// A callback for when the replica rejoins the ISR. It is set while the replica is refetched onto a new disk.
@@ -75,8 +82,9 @@ enum Role {
 struct Follower {
     leader: Option<BrokerId>,
     epoch: LeaderEpoch,
-    /// The high watermark in the leader's last Fetch response.
-    leader_high_watermark: Offset,
+    /// The high watermark in the leader's last Fetch response, or `None` before the first in this leader epoch.
+    leader_high_watermark: Option<Offset>,
+    is_in_isr: bool,
     /// The log is being truncated, so the replica must not become leader at its current end offset.
     is_truncating: bool,
     /// A leadership that arrived during the truncation, and starts when that has finished.
@@ -109,10 +117,13 @@ impl Partition {
             future: Mutex::default(),
             is_paused: AtomicBool::new(false),
             was_in_isr: AtomicBool::new(false),
+            has_followers_outside_isr: AtomicBool::new(false),
+            is_leader_throttled: AtomicBool::new(false),
             watch: Arc::default(),
             rules: ArcSwap::from_pointee(rules),
             permits,
             traffic,
+            load: load::PartitionLoad::default(),
             role: Mutex::new(Role::Follower(Follower::of(None, LeaderEpoch::NONE))),
             elections: truncation_safety::Elections::default(),
             once_filled: Mutex::default(),
@@ -183,6 +194,9 @@ impl Partition {
                 location.log.assign_epoch(leader.epoch(), leader.epoch_start());
             }
             location.log.learn_high_watermark(leader.high_watermark());
+        } else {
+            // A fetch session repeats the high watermark only when it changes.
+            location.log.learn_high_watermark(self.log().high_watermark_learned());
         }
         location.log.set_listener(Arc::new(LogEvents(Arc::downgrade(self))));
         let before = self.location.swap(location);
@@ -201,6 +215,7 @@ impl Partition {
     pub(crate) fn lead(&self, leadership: &Leadership) {
         let Leadership { node, assignment, in_sync_min, lag_max, brokers, now } = leadership;
         let mut role = self.role.lock();
+        self.has_followers_outside_isr.store(assignment.isr.len() < assignment.replicas.len(), Ordering::Relaxed);
         let advanced = match &mut *role {
             Role::Leader(leader) if leader.epoch() == assignment.leader_epoch => {
                 leader.configure(*in_sync_min, *lag_max);
@@ -333,7 +348,7 @@ impl Partition {
 
 impl Follower {
     fn of(leader: Option<BrokerId>, epoch: LeaderEpoch) -> Self {
-        Self { leader, epoch, leader_high_watermark: Offset(0), is_truncating: false, leads_after: None }
+        Self { leader, epoch, leader_high_watermark: None, is_in_isr: false, is_truncating: false, leads_after: None }
     }
 }
 

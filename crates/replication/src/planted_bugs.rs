@@ -1,9 +1,15 @@
 //! Bugs that can be planted in replication on purpose, to show that the simulation finds them. Only builds with the
 //! feature `mutants` contain them.
-#[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum Mutant {
+
+planted_bugs::declare! {
+    /// Catch-up goes on at full speed while the delay of producers without it is measured.
+    BaselineDuringCatchUp,
+    /// What a new replica copies counts as client traffic of the partition in load reports.
+    CountCatchUpAsLoad,
     /// The leader counts the fetch offset of a follower whose log diverges from its own.
     CountDivergingFetch,
+    /// A broker that returns deletes the log of a partition that has moved away, whatever its ISR and leader epoch are.
+    DropStrayAtOnce,
     /// A follower fetches again before it has synced its records, so the leader takes them for durable.
     FetchBeforeSync,
     /// The high watermark does not wait for an ISR member that has not fetched in this leader epoch.
@@ -26,55 +32,18 @@ pub enum Mutant {
     KeepHighestFetchOffset,
     /// The leader never clears its pending ISR change.
     KeepPendingIsr,
+    /// The rate of catch-up may fall below the write rate of the partitions that catch up.
+    NoCatchUpFloor,
     /// A follower sends no last fetched epoch, so the leader cannot detect divergence.
     OmitLastFetchedEpoch,
+    /// A follower serves consumers up to its log end offset instead of its high watermark.
+    ServeFollowerLogEnd,
     /// The leader does not compare a follower's last fetched epoch with its own log.
     SkipDivergenceCheck,
+    /// A follower is throttled until it is in the ISR, although the high watermark waits for it earlier.
+    ThrottleCountingFollower,
     /// A diverging follower truncates to its high watermark (KIP-101).
     TruncateToHighWatermark,
     /// A diverging follower truncates to the leader's end offset of the epoch, and ignores its own (KIP-279).
     TruncateToLeaderEpochEnd,
-}
-
-#[cfg(feature = "mutants")]
-impl Mutant {
-    pub const ALL: &[Mutant] = &[
-        Mutant::CountDivergingFetch,
-        Mutant::FetchBeforeSync,
-        Mutant::IgnoreFollowerWithoutFetch,
-        Mutant::IgnoreJoiningFollower,
-        Mutant::IgnoreLeaderSync,
-        Mutant::IgnoreLeavingFollower,
-        Mutant::IgnoreMinIsr,
-        Mutant::JoinBeforeEpochStart,
-        Mutant::JoinWithStaleBrokerEpoch,
-        Mutant::KeepEmptyEpochs,
-        Mutant::KeepHighestFetchOffset,
-        Mutant::KeepPendingIsr,
-        Mutant::OmitLastFetchedEpoch,
-        Mutant::SkipDivergenceCheck,
-        Mutant::TruncateToHighWatermark,
-        Mutant::TruncateToLeaderEpochEnd,
-    ];
-}
-
-#[cfg(feature = "mutants")]
-thread_local! {
-    static PLANTED: std::cell::Cell<Option<Mutant>> = const { std::cell::Cell::new(None) };
-}
-
-/// Plants a bug in all simulated nodes of this thread. `None` removes it.
-#[cfg(feature = "mutants")]
-pub fn plant(mutant: Option<Mutant>) {
-    PLANTED.set(mutant);
-}
-
-#[cfg(feature = "mutants")]
-pub(crate) fn has(mutant: Mutant) -> bool {
-    PLANTED.get() == Some(mutant)
-}
-
-#[cfg(not(feature = "mutants"))]
-pub(crate) const fn has(_mutant: Mutant) -> bool {
-    false
 }

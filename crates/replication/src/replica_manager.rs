@@ -1,31 +1,37 @@
-//! All replicas on this broker, like Kafka's `ReplicaManager`: creates, configures and deletes them, and makes them
-//! leaders or followers, according to the metadata updates that the caller passes in.
+//! All replicas on this broker, like Kafka's `ReplicaManager`. The caller passes the metadata updates in.
+mod metadata_updates;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use env::Env;
-use metadata::configs::{BrokerConfigs, Durability, TopicConfig};
-use metadata::{Image, MissingReplica, Resource, Topic, Update};
+use metadata::Image;
+use metadata::configs::BrokerConfigs;
+use metadata::load_report::LoadReport;
 use parking_lot::{Mutex, RwLock};
-use protocol::Uuid;
-use record::{BrokerId, TopicPartition};
+use record::BrokerId;
 use rustc_hash::FxHashMap;
-use storage::{CreateError, Log, LogConfig, LogDir, LogDirs};
+use storage::{LogDir, LogDirs};
 
 use crate::alter_partition::{self, Controller, IsrChanges, PartitionQueue};
 use crate::batch_validation::DecompressionPermits;
+use crate::catch_up::ReplicationLimits;
 use crate::damaged_replicas;
-use crate::fetcher::{ClusterView, FetchSettings, Fetchers};
-use crate::future_replica::{MoveError, Moves};
+use crate::directory_moves::Moves;
+use crate::fetcher::{FetchSettings, Fetchers};
+use crate::future_replica::MoveError;
 use crate::leader::{FollowerFetch, LagMax};
 use crate::live_brokers::LiveBrokers;
-use crate::log_dir_placement::{MissingLog, Placement, Replica, ReplicaPlace};
-use crate::partition::{FetchEffects, Leadership, Location, Partition};
+use crate::load_reporter::LoadReporter;
+use crate::log_dir_placement::{Placement, Replica};
+use crate::partition::{FetchEffects, Location, Partition};
+use crate::reassigned_logs::ReassignedLogs;
 use crate::stalled_followers;
 use crate::stray_logs;
-use crate::topic_config;
+use crate::throttle::QuotaWindows;
 use crate::topic_metrics::{TrafficByTopic, TrafficSums};
 
 pub struct Replicas {
@@ -34,6 +40,7 @@ pub struct Replicas {
     settings: ReplicationSettings,
     placement: Placement,
     fetchers: Fetchers,
+    limits: Arc<ReplicationLimits>,
     /// The newest metadata image that was applied.
     image: ArcSwap<Image>,
     brokers: ArcSwap<LiveBrokers>,
@@ -45,6 +52,8 @@ pub struct Replicas {
     topics: RwLock<FxHashMap<Arc<str>, ByIndex>>,
     permits: Arc<DecompressionPermits>,
     traffic: TrafficByTopic,
+    load_reporter: LoadReporter,
+    reassigned: ReassignedLogs,
     moves: Moves,
     /// The future logs of directory moves that were in progress when the broker last stopped.
     interrupted_moves: Mutex<Vec<Location>>,
@@ -67,12 +76,14 @@ pub struct ReplicationSettings {
     pub inter_broker_listener: String,
     pub lag_max: LagMax,
     pub fetch: FetchSettings,
+    /// `replication.quota.window.num` and `replication.quota.window.size.seconds`
+    pub quota_windows: QuotaWindows,
 }
 
 impl Default for ReplicationSettings {
     fn default() -> Self {
         let (inter_broker_listener, lag_max) = ("PLAINTEXT".to_owned(), LagMax::default());
-        Self { inter_broker_listener, lag_max, fetch: FetchSettings::default() }
+        Self { inter_broker_listener, lag_max, fetch: FetchSettings::default(), quota_windows: QuotaWindows::default() }
     }
 }
 
@@ -88,8 +99,10 @@ impl Replicas {
         directories: LogDirs,
         broker_configs: BrokerConfigs,
     ) -> Self {
+        let limits = Arc::new(ReplicationLimits::new(env.clock.clone(), settings.quota_windows));
         Self {
-            fetchers: Fetchers::new(env.clone(), node_id, settings.fetch.clone()),
+            fetchers: Fetchers::new(env.clone(), node_id, &settings, limits.clone()),
+            limits,
             env,
             node_id,
             settings,
@@ -105,6 +118,8 @@ impl Replicas {
             traffic: TrafficByTopic::default(),
             is_replaced: AtomicBool::new(false),
             has_had_relaxed_logs: AtomicBool::new(false),
+            load_reporter: LoadReporter::default(),
+            reassigned: ReassignedLogs::default(),
             moves: Moves::default(),
             interrupted_moves: Mutex::default(),
             expects_logs: AtomicBool::new(true),
@@ -157,6 +172,17 @@ impl Replicas {
         }
     }
 
+    /// `replica.fetch.wait.max.ms`
+    pub fn fetch_wait_max(&self) -> Duration {
+        self.settings.fetch.wait_max
+    }
+
+    /// Whether the leader has responded within `silence_max` to a Fetch for this follower, and without an error.
+    pub fn has_heard_from_leader(&self, partition: &Partition, silence_max: Duration) -> bool {
+        let responded_at = partition.leader(self.node_id).0.and_then(|id| self.fetchers.responded_at(partition, id));
+        responded_at.is_some_and(|at| self.env.clock.now() <= at + silence_max)
+    }
+
     /// Schedules an ISR check of every led partition, since followers may have fallen behind.
     pub(crate) fn check_followers(&self) {
         let (brokers, now) = (self.brokers.load_full(), self.env.clock.now());
@@ -186,6 +212,31 @@ impl Replicas {
     /// Returns the traffic counters of each hosted topic, sorted by name, and the totals including deleted topics.
     pub fn traffic(&self) -> (Vec<(Arc<str>, TrafficSums)>, TrafficSums) {
         self.traffic.read()
+    }
+
+    pub fn load_reporter(&self) -> &LoadReporter {
+        &self.load_reporter
+    }
+
+    /// Returns the load report for the next heartbeat. The [`LoadReporter`] must be told what became of it.
+    pub fn load_report(&self) -> LoadReport {
+        let directories = self.placement.directory_loads();
+        LoadReport { directories, ..self.load_reporter.next_report(self.env.clock.now()) }
+    }
+
+    /// The replication throttles and the pace of catch-up.
+    pub fn limits(&self) -> &ReplicationLimits {
+        &self.limits
+    }
+
+    /// Says which throttles, between brokers or between log directories, are too low for a move ever to end.
+    pub fn throttle_notices(&self) -> impl Iterator<Item = String> + use<'_> {
+        self.limits.notices().chain(self.moves.notice())
+    }
+
+    /// Counts the replicas on this broker that a catch-up fetcher has.
+    pub fn catching_up_count(&self) -> usize {
+        self.fetchers.catching_up_count()
     }
 
     /// Counts the ISR shrinks and expansions since the broker started.
@@ -236,8 +287,10 @@ impl Replicas {
     }
 
     /// Uses the first metadata image after startup to keep or delete stray logs, which belong to no assigned replica.
-    pub fn settle_strays(&self, image: &Image) {
-        let interrupted_moves = stray_logs::settle(image, self.node_id, self.directories());
+    /// If `has_replaced_metadata`, the logs may stem from metadata that the cluster has lost, and none counts as moved.
+    pub fn settle_strays(&self, image: &Image, has_replaced_metadata: bool) {
+        let reassigned = (!has_replaced_metadata).then_some(&self.reassigned);
+        let interrupted_moves = stray_logs::settle(image, self.node_id, self.directories(), reassigned);
         self.interrupted_moves.lock().extend(interrupted_moves);
         let lost = self.lost_with_directories(image);
         if lost > 0 {
@@ -286,233 +339,6 @@ impl Replicas {
     /// full image is applied again, a replaced broker leads and follows nothing.
     pub fn set_replaced(&self, is_replaced: bool) -> bool {
         self.is_replaced.swap(is_replaced, Ordering::Relaxed) != is_replaced
-    }
-
-    /// Applies a metadata update to the local replicas, without blocking.
-    pub fn apply(&self, update: &Update) {
-        self.image.store(update.image.clone());
-        if !update.delta.brokers.is_empty() || update.delta.features {
-            self.brokers_changed(&update.image);
-        }
-        for topic in &update.delta.topics_deleted {
-            self.delete_topic(topic, !update.delta.topics_missing.contains(&topic.id));
-        }
-        for &(topic_id, index) in &update.delta.partitions {
-            let topic = update.image.topics.by_id(topic_id).expect("a delta names partitions of topics that exist");
-            self.apply_partition(&update.image, topic, index);
-        }
-        self.expects_logs.store(false, Ordering::Relaxed);
-        self.resume_moves(&update.image);
-        for resource in &update.delta.configs {
-            match resource {
-                Resource::Topic(name) => self.configure_topic(&update.image, name),
-                Resource::Broker(_) | Resource::BrokerDefault => self.configure_all(&update.image),
-                Resource::ClientMetrics(_) | Resource::Group(_) => {}
-            }
-        }
-    }
-
-    fn brokers_changed(&self, image: &Image) {
-        let disks = self.placement.failing_disks().clone();
-        let brokers = Arc::new(LiveBrokers::of(image, &self.settings.inter_broker_listener).with_disks(disks));
-        self.brokers.store(brokers.clone());
-        self.fetchers.cluster_changed(ClusterView { brokers, metadata_version: image.metadata_version() });
-        self.check_followers();
-    }
-
-    /// Removes a replica that was reassigned to other brokers or is corrupt.
-    fn remove_replica(&self, topic: &Topic, index: i32, wanted: &metadata::Partition) {
-        self.not_found.lock().remove(&(topic.id, index));
-        let mut topics = self.topics.write();
-        let Some(partitions) = topics.get_mut(&topic.name) else { return };
-        let Some(partition) = partitions.get(&index).filter(|partition| partition.topic_id() == topic.id) else {
-            return;
-        };
-        let partition = partition.clone();
-        partitions.remove(&index);
-        if partitions.is_empty() {
-            topics.remove(&topic.name);
-            self.traffic.forget(&topic.name);
-        }
-        drop(topics);
-        let reason = "it is no replica any more, but the partition's leader may lack acknowledged records that it has";
-        self.delete(&partition, partition.may_have_only_copy(wanted).then_some(reason));
-    }
-
-    /// Stops the replica and deletes its log. With a `reason_to_keep`, the log stays on disk as a stray log.
-    fn delete(&self, partition: &Arc<Partition>, reason_to_keep: Option<&str>) {
-        self.fetchers.forget(partition);
-        partition.follow(None, partition.leader_epoch());
-        partition.abandon_move();
-        match reason_to_keep {
-            Some(reason) => stray_logs::keep(&partition.directory(), &partition.log(), reason),
-            None => drop(partition.directory().delete_log(&partition.log())),
-        }
-    }
-
-    /// Removes a topic that is no longer in the metadata. Its logs are deleted only if the metadata proves that the
-    /// topic was deleted.
-    fn delete_topic(&self, topic: &Topic, is_proven: bool) {
-        for directory in self.directories().online().filter(|_| is_proven) {
-            let strays = directory.strays().into_iter().filter(|log| log.topic_id() == topic.id);
-            strays.for_each(|log| drop(directory.delete_log(&log)));
-        }
-        self.not_found.lock().retain(|(topic_id, _)| *topic_id != topic.id);
-        let mut topics = self.topics.write();
-        // The topic may have been recreated under the same name.
-        let is_this = |partition: &Arc<Partition>| partition.topic_id() == topic.id;
-        let Some(partitions) = topics.get(&topic.name).filter(|partitions| partitions.values().all(is_this)) else {
-            return;
-        };
-        let partitions: Vec<Arc<Partition>> = partitions.values().cloned().collect();
-        topics.remove(&topic.name);
-        drop(topics);
-        self.traffic.forget(&topic.name);
-        let reason_to_keep = (!is_proven).then(|| MissingReplica::Topic.reason());
-        partitions.iter().for_each(|partition| self.delete(partition, reason_to_keep));
-    }
-
-    fn apply_partition(&self, image: &Image, topic: &Topic, index: i32) {
-        // Metadata recovered from an older copy may lack a local partition. The next startup keeps its log as a stray.
-        let Some(wanted) = topic.partitions.find(index) else { return };
-        if !wanted.replicas.contains(&self.node_id) {
-            return self.remove_replica(topic, index, wanted);
-        }
-        let config = image.topic_config(&topic.name, self.node_id, &self.broker_configs);
-        let Some(partition) = self.replica(topic, index, wanted, &config) else { return };
-        // Being in the ISR of a leaderless partition proves nothing: without the ELR feature, the last ISR member stays
-        // in the ISR across restarts.
-        if wanted.isr.contains(&self.node_id) && wanted.leader.or(partition.leader(self.node_id).0).is_some() {
-            partition.note_in_isr();
-        }
-        self.has_had_relaxed_logs.fetch_or(config.durability == Durability::Relaxed, Ordering::Relaxed);
-        partition.note_elections(wanted);
-        match wanted.leader.filter(|_| !self.is_replaced.load(Ordering::Relaxed)) {
-            Some(leader) if leader == self.node_id => {
-                self.fetchers.forget(&partition);
-                partition.note_match(wanted.leader_epoch);
-                partition.lead(&Leadership {
-                    node: self.node_id,
-                    assignment: wanted.clone(),
-                    in_sync_min: config.min_insync_replicas as usize,
-                    lag_max: self.settings.lag_max,
-                    brokers: self.brokers.load_full(),
-                    now: self.env.clock.now(),
-                });
-            }
-            leader => {
-                partition.follow(leader, wanted.leader_epoch);
-                match leader {
-                    Some(leader) => self.fetchers.follow(&partition, leader, wanted.leader_epoch),
-                    None => self.fetchers.forget(&partition),
-                }
-            }
-        }
-    }
-
-    /// Returns the local replica, after finding or creating its log if necessary.
-    fn replica(
-        &self,
-        topic: &Topic,
-        index: i32,
-        wanted: &metadata::Partition,
-        config: &TopicConfig,
-    ) -> Option<Arc<Partition>> {
-        if let Some(partition) = self.partition(&topic.name, index)
-            && partition.topic_id() == topic.id
-        {
-            if damaged_replicas::is_given_up(&partition, wanted, self.node_id) {
-                self.remove_replica(topic, index, wanted);
-                return self.replica(topic, index, wanted, config);
-            }
-            if let Some(assigned) = wanted.directory_of(self.node_id)
-                && partition.take_over(assigned)
-            {
-                partition.log().configure(topic_config::log_config_of(partition.name(), config));
-            }
-            return Some(partition);
-        }
-        let name = TopicPartition::new(topic.name.clone(), index);
-        let log_config = topic_config::log_config_of(&name, config);
-        let is_first = self.expects_logs.load(Ordering::Relaxed);
-        let was_there = is_first || self.not_found.lock().contains(&(topic.id, index));
-        let missing = match (wanted.leader, was_there) {
-            (None, _) => MissingLog::Skip,
-            (Some(_), true) => MissingLog::Expected,
-            (Some(_), false) => MissingLog::Create,
-        };
-        let assigned = wanted.directory_of(self.node_id)?;
-        let is_gone = self.placement.is_gone(assigned);
-        let (directory, log) = match self.placement.place(&name, topic.id, assigned, missing) {
-            ReplicaPlace::Here(directory, log) => {
-                log.configure(log_config);
-                (directory, log)
-            }
-            ReplicaPlace::New(directory) => match Self::create_log(was_there, &directory, name, topic, log_config) {
-                Ok(log) => (directory, log),
-                Err(error) => {
-                    tracing::error!(topic = %topic.name, index, ?error, "a log could not be created");
-                    return None;
-                }
-            },
-            ReplicaPlace::Nowhere => {
-                if is_first {
-                    self.not_found.lock().insert((topic.id, index));
-                }
-                tracing::debug!(topic = %topic.name, index, "the replica is not served: its log directory is offline");
-                return None;
-            }
-        };
-        let partition = Partition::new(
-            directory,
-            log,
-            topic_config::validation_rules_of(config),
-            self.permits.clone(),
-            self.traffic.of(&topic.name),
-        );
-        if is_gone {
-            tracing::warn!(
-                partition = %partition.name(), directory = %partition.directory().path().display(),
-                "the log directory of this replica is gone; refetching it from the leader"
-            );
-            let (assignments, replica) = (self.placement.assignments().clone(), (topic.id, index));
-            let directory = Uuid(partition.directory().id().0);
-            partition.refill(Box::new(move || assignments.tell(replica, directory)));
-        }
-        #[cfg(feature = "mutants")]
-        partition.watermark_over_received.store(self.watermark_over_received, std::sync::atomic::Ordering::Relaxed);
-        self.not_found.lock().remove(&(topic.id, index));
-        let mut topics = self.topics.write();
-        topics.entry(topic.name.clone()).or_default().insert(index, partition.clone());
-        Some(partition)
-    }
-
-    fn create_log(
-        was_there: bool,
-        directory: &LogDir,
-        name: TopicPartition,
-        topic: &Topic,
-        config: LogConfig,
-    ) -> Result<Arc<Log>, CreateError> {
-        match was_there && directory.may_lack_logs() {
-            true => directory.create_lost_log(name, topic.id, config, None),
-            false => directory.create_log(name, topic.id, config, None),
-        }
-    }
-
-    fn configure_topic(&self, image: &Image, name: &str) {
-        let Some(topic) = image.topics.by_name(name) else { return };
-        let config = image.topic_config(name, self.node_id, &self.broker_configs);
-        for partition in self.partitions(name) {
-            partition.set_rules(topic_config::validation_rules_of(&config));
-            partition.log().configure(topic_config::log_config_of(partition.name(), &config));
-            self.apply_partition(image, topic, partition.name().partition);
-        }
-    }
-
-    fn configure_all(&self, image: &Image) {
-        let names: Vec<Arc<str>> = self.topics.read().keys().cloned().collect();
-        names.iter().for_each(|name| self.configure_topic(image, name));
     }
 }
 

@@ -278,6 +278,11 @@ impl LogDir {
         self.inner.registry.keep_stray(log);
     }
 
+    /// Undoes [`Self::keep_stray`], unless the partition has another log here. The caller configures the log again.
+    pub fn restore_stray(&self, log: &Log) -> bool {
+        self.inner.registry.restore_stray(log)
+    }
+
     /// The number of backups of truncated records in `set-aside/`. Removals by the operator show within a few seconds.
     pub fn set_aside_count(&self) -> usize {
         self.inner.shared.set_aside.get()
@@ -359,6 +364,18 @@ impl LogDir {
         minimum_one: bool,
     ) -> Ticket<Result<Read, ReadError>> {
         self.read_checked(log, move |log| log.read_blocking(from, bytes_max, up_to, minimum_one), FileSlice::checked)
+    }
+
+    /// Drops up to `size_bytes` before the batch at `end` from the page cache, as far as they are in that batch's segment.
+    /// This is a hint: it happens later on the disk reader thread, and errors are ignored.
+    pub fn evict_cached(&self, log: &Arc<Log>, end: Offset, size_bytes: u64) {
+        let log = log.clone();
+        drop(self.inner.shared.read_later(move || {
+            let slices = log.read_blocking(end, 1, Offset(i64::MAX), true).map(|read| read.slices).unwrap_or_default();
+            if let Some(Slice::File(slice)) = slices.first() {
+                drop(slice.file.evict_cached(slice.position.saturating_sub(size_bytes)..slice.position));
+            }
+        }));
     }
 
     fn read_checked(

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use metadata::replica_log_comparison;
+use metadata::ottla_version;
 use metadata::{Broker, Endpoint, LastRun, MetadataVersion, directory_id};
 use protocol::ErrorCode;
 use protocol::broker_registration_request::BrokerRegistrationRequest;
@@ -10,6 +10,7 @@ use protocol::broker_registration_response::BrokerRegistrationResponse;
 use record::BrokerId;
 
 use crate::api_error::ApiError;
+use crate::balancing;
 use crate::controller_result::{Decision, ImageDraft, SoftStateUpdate};
 use crate::controller_state::ControllerState;
 use crate::partitions::{ShutdownKind, leave};
@@ -46,7 +47,7 @@ pub fn register(
     let mut has_lost_records = same.is_some_and(|same| same.has_lost_records);
     if same.is_none() && !has(Mutant::KeepLeadershipOverRestart) {
         let shutdown = known.map_or(ShutdownKind::Unclean, |known| judge_last_run(known, &LastRun::of(request)));
-        let reports_logs = request.features.iter().any(|feature| feature.name == replica_log_comparison::FEATURE);
+        let reports_logs = request.features.iter().any(|feature| feature.name == ottla_version::FEATURE);
         has_lost_records = shutdown == ShutdownKind::Unclean && !state.is_elr_enabled() && reports_logs;
         leave(state, &mut draft, id, if state.is_elr_enabled() { shutdown } else { ShutdownKind::Clean }, |_| true);
     }
@@ -79,6 +80,9 @@ pub fn register(
         journal_positions: same.map(|same| same.journal_positions.clone()).unwrap_or_default(),
         has_lost_records,
     };
+    if known.is_none() {
+        balancing::note_first_registration(state, &mut draft, &broker);
+    }
     // Write the registration last: if only some batches of partition changes are written, the broker retries.
     draft.push(broker.to_record(state.image.metadata_version()));
     let response = BrokerRegistrationResponse { broker_epoch: broker.epoch, ..Default::default() };

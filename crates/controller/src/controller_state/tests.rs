@@ -44,12 +44,19 @@ pub fn state(image: Image) -> ControllerState {
     let sessions = Arc::new(BrokerSessions::new(SESSION));
     sessions.begin(&image, Instant(0));
     ControllerState {
+        balancing: Balancing::new(Default::default(), &image, Instant(0), 0),
         image,
         registered_at: Registrations::new(),
+        lease_timer: Cell::default(),
         options: Arc::new(options),
         rng: Arc::new(SeededRng(1.into())),
         sessions,
-        quorum: Quorum { cluster_id: CLUSTER.into(), voters: vec![BrokerId(1)], kraft_version: 1 },
+        quorum: Quorum {
+            cluster_id: CLUSTER.into(),
+            voters: vec![BrokerId(1)],
+            caught_up_at: Vec::new(),
+            kraft_version: 1,
+        },
         now: Instant(0),
         wall_ms: 0,
         expiry_ms: None,

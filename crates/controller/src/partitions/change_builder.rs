@@ -7,6 +7,7 @@ use protocol::partition_change_record::PartitionChangeRecord;
 use record::BrokerId;
 
 use super::log_based_election::{LogComparison, Unclean, Winner};
+use crate::planted_bugs::{Mutant, has};
 
 /// How to elect a leader when the current one cannot stay.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
@@ -33,6 +34,10 @@ pub struct ChangeRules<'a> {
     pub min_isr: usize,
     /// Whether a broker's replica could lead now: the broker is active, and the replica's log directory is online.
     pub can_lead: &'a dyn Fn(BrokerId) -> bool,
+    /// Whether a broker is about to be stopped, so that it is elected only if no other replica can be.
+    pub is_in_maintenance: &'a dyn Fn(BrokerId) -> bool,
+    /// Whether the partition's reassignment is one that the controller looks after.
+    pub is_own_move: &'a dyn Fn() -> bool,
     /// Returns the log directory for a new replica on a broker.
     pub default_directory: &'a dyn Fn(BrokerId) -> Uuid,
 }
@@ -79,7 +84,7 @@ impl<'a> ChangeBuilder<'a> {
         rules: &ChangeRules<'_>,
     ) -> Option<PartitionChangeRecord> {
         let before = self.before;
-        self.complete_reassignment();
+        self.complete_reassignment(rules);
         let mut elr = self.eligible(rules);
         // While the partition has a leader, a restarted broker is removed from its ISR. So the live ISR members have
         // not restarted, and their logs need not be compared.
@@ -142,7 +147,7 @@ impl<'a> ChangeBuilder<'a> {
     }
 
     /// Drops the removing replicas once all adding replicas are in the ISR (`maybeCompleteReassignment`).
-    fn complete_reassignment(&mut self) {
+    fn complete_reassignment(&mut self, rules: &ChangeRules<'_>) {
         if self.adding.is_empty() && self.removing.is_empty() {
             return;
         }
@@ -154,6 +159,14 @@ impl<'a> ChangeBuilder<'a> {
         let is_complete =
             are_in_sync(&self.adding) && (self.adding.len() >= self.removing.len() || are_in_sync(&replicas));
         if !is_complete || !self.removing.is_empty() && isr.is_empty() {
+            return;
+        }
+        // Kafka completes even if the ISR falls below its minimum. The controller's own moves wait, as long as the old
+        // replica has every acknowledged record.
+        let has_records =
+            |broker| [&self.isr, &self.before.isr, &self.before.elr].iter().any(|set| set.contains(broker));
+        let weakens = isr.len() < rules.min_isr.min(replicas.len()) && self.removing.iter().any(has_records);
+        if weakens && (rules.is_own_move)() && !has(Mutant::CompleteBelowMinIsr) {
             return;
         }
         (self.isr, self.replicas) = (isr, replicas);
@@ -211,7 +224,9 @@ impl<'a> ChangeBuilder<'a> {
         };
         let can_lead = |broker: &BrokerId| has_everything(broker) && (rules.can_lead)(*broker);
         let preferred = self.replicas.first().filter(|_| self.election == Election::Preferred);
-        let mut candidates = preferred.into_iter().chain(&self.before.leader).chain(&self.replicas);
+        let stays = |broker: &&BrokerId| !(rules.is_in_maintenance)(**broker);
+        let first = preferred.filter(stays).into_iter().chain(&self.before.leader);
+        let mut candidates = first.chain(self.replicas.iter().filter(stays)).chain(&self.replicas);
         if let Some(leader) = candidates.find(|broker| can_lead(broker)) {
             return (Some(*leader), true);
         }

@@ -2,11 +2,13 @@
 //! Kafka's `ReplicationControlManager`.
 
 mod alter_partition;
+pub mod automatic_moves;
 mod change_builder;
 mod leader_and_isr_updates;
 mod leader_election;
 mod leaderless_log_reports;
 mod log_based_election;
+mod maintenance_leaders;
 mod reassignment;
 mod replica_directories;
 mod unhealthy_disk_failover;
@@ -21,9 +23,13 @@ use self::change_builder::{ChangeBuilder, ChangeRules, Election};
 pub use self::leader_and_isr_updates::{ShutdownKind, elect_leaderless, leave};
 pub use self::leader_election::{elect, elect_preferred, elect_refused, elect_uncleanly};
 pub use self::leaderless_log_reports::{LeaderlessPartitions, take_reports};
-pub use self::reassignment::{list_reassignments, list_reassignments_refused, reassign, reassign_refused};
+pub use self::maintenance_leaders::{move_leaders_off, return_leaders};
+pub use self::reassignment::{
+    list_reassignments, list_reassignments_refused, reassign, reassign_for_command, reassign_refused,
+};
 pub use self::replica_directories::{assign, assign_refused};
 pub use self::unhealthy_disk_failover::demote;
+use crate::balancing::OwnedMove;
 use crate::controller_result::ImageDraft;
 use crate::controller_state::{ControllerState, TopicRules, TopicRulesCache};
 
@@ -62,6 +68,8 @@ impl<'m> PartitionUpdater<'m> {
             can_lead: &|broker| {
                 self.gone != Some(broker) && !self.passed_over.contains(&broker) && can_lead(image, &partition, broker)
             },
+            is_in_maintenance: &|broker| image.operations.maintenance().is_some_and(|lease| lease.broker == broker),
+            is_own_move: &|| OwnedMove::under_way(image, id).is_some(),
             default_directory: &|broker| default_directory(image, broker),
         };
         let mut change = ChangeBuilder::of(&partition);

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use balancer::admin_messages::PLANNED_TAG;
 use metadata::{Partition, PartitionId, Replicas, Topic};
 use protocol::ErrorCode;
 use protocol::alter_partition_reassignments_request::{AlterPartitionReassignmentsRequest, ReassignablePartition};
@@ -18,8 +19,10 @@ use record::BrokerId;
 
 use super::{PartitionUpdater, can_lead};
 use crate::api_error::ApiError;
+use crate::balancing::yield_to_operator;
 use crate::controller_result::{Decision, ImageDraft, too_many_records};
 use crate::controller_state::ControllerState;
+use crate::pinned_partitions::{PinChange, PinChanges};
 use crate::topics::check_assignment;
 
 pub fn reassign_refused(
@@ -42,9 +45,32 @@ pub fn reassign(
     state: &ControllerState,
     request: &AlterPartitionReassignmentsRequest,
 ) -> Decision<AlterPartitionReassignmentsResponse> {
+    let is_planned = request.unknown_tagged_fields.iter().any(|field| field.tag == PLANNED_TAG);
+    decide(state, request, if is_planned { PinChange::Planned } else { PinChange::Assigned }, is_planned)
+}
+
+/// Starts the reassignments of `ottla partition move`.
+pub fn reassign_for_command(
+    state: &ControllerState,
+    request: &AlterPartitionReassignmentsRequest,
+) -> Decision<AlterPartitionReassignmentsResponse> {
+    decide(state, request, PinChange::Assigned, true)
+}
+
+fn decide(
+    state: &ControllerState,
+    request: &AlterPartitionReassignmentsRequest,
+    pin_change: PinChange,
+    is_of_command: bool,
+) -> Decision<AlterPartitionReassignmentsResponse> {
     let may_change_factor = request.allow_replication_factor_change;
-    let mut reassigning =
-        Reassigner { updater: PartitionUpdater::new(state, None), draft: ImageDraft::of(&state.image) };
+    let mut reassigning = Reassigner {
+        updater: PartitionUpdater::new(state, None),
+        draft: ImageDraft::of(&state.image),
+        pins: PinChanges::default(),
+        pin_change,
+        is_of_command,
+    };
     let responses = request.topics.iter().map(|topic| ReassignableTopicResponse {
         name: topic.name.clone(),
         partitions: topic
@@ -61,6 +87,7 @@ pub fn reassign(
         responses: responses.collect(),
         ..Default::default()
     };
+    reassigning.pins.write(state, &mut reassigning.draft);
     Decision { draft: reassigning.draft, response, note: None }
 }
 
@@ -77,6 +104,11 @@ fn response(index: i32, outcome: Result<(), ApiError>) -> ReassignablePartitionR
 struct Reassigner<'m> {
     updater: PartitionUpdater<'m>,
     draft: ImageDraft,
+    pins: PinChanges,
+    /// What a reassignment of this request means for the partition's pin.
+    pin_change: PinChange,
+    /// Kafka refuses a cordoned broker even if it only keeps its replica. Ottla's own commands allow that.
+    is_of_command: bool,
 }
 
 impl Reassigner<'_> {
@@ -93,7 +125,10 @@ impl Reassigner<'_> {
         match &wanted.replicas {
             None => self.cancel(&topic, index, partition),
             Some(target) => self.begin((topic.id, index), partition, target, may_change_factor),
-        }
+        }?;
+        self.pins
+            .note((topic.id, index), if wanted.replicas.is_some() { self.pin_change } else { PinChange::Cancelled });
+        Ok(())
     }
 
     fn begin(
@@ -103,7 +138,8 @@ impl Reassigner<'_> {
         target: &[i32],
         may_change_factor: bool,
     ) -> Result<(), ApiError> {
-        check_assignment(self.updater.state, target, None)?;
+        let may_be_cordoned = if self.is_of_command { &partition.replicas[..] } else { &[] };
+        check_assignment(self.updater.state, target, None, may_be_cordoned)?;
         // During a reassignment, compare with the replication factor that it will result in.
         let present = partition.replicas.iter().filter(|broker| !partition.removing.contains(broker)).count();
         if !may_change_factor && target.len() != present {
@@ -122,6 +158,7 @@ impl Reassigner<'_> {
             // Keep the replicas that an earlier reassignment was adding, if they are in the new target.
             adding = partition.adding.iter().copied().filter(|broker| target.contains(broker)).collect();
         }
+        yield_to_operator(&mut self.draft, id, false);
         self.updater.change(&mut self.draft, id, |change, _| {
             change.replicas = target.iter().chain(&removing).copied().collect();
             (change.removing, change.adding) = (removing, adding);
@@ -151,6 +188,7 @@ impl Reassigner<'_> {
                 return Err(ApiError::new(ErrorCode::InvalidReplicaAssignment, text));
             }
         }
+        yield_to_operator(&mut self.draft, (topic.id, index), true);
         self.updater.change(&mut self.draft, (topic.id, index), |change, rules| {
             (change.replicas, change.isr) = (replicas, isr);
             change.adding.clear();

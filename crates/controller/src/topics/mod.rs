@@ -20,8 +20,9 @@ use crate::partitions::default_directory;
 fn new_partition(state: &ControllerState, topic: TopicId, index: usize, replicas: Replicas) -> Option<PartitionRecord> {
     let image = &state.image;
     let isr: Replicas = replicas.iter().copied().filter(|id| image.brokers.is_active(*id)).collect();
+    let in_maintenance = image.operations.maintenance().map(|lease| lease.broker);
     let partition = Partition {
-        leader: Some(*isr.first()?),
+        leader: Some(*isr.iter().find(|id| Some(**id) != in_maintenance).or(isr.first())?),
         isr,
         directories: replicas.iter().map(|id| default_directory(image, *id)).collect(),
         replicas,
@@ -35,6 +36,7 @@ pub fn check_assignment(
     state: &ControllerState,
     brokers: &[i32],
     replication_factor: Option<usize>,
+    may_be_cordoned: &[BrokerId],
 ) -> Result<(), ApiError> {
     let refused = |text: String| Err(ApiError::new(ErrorCode::InvalidReplicaAssignment, text));
     if brokers.is_empty() {
@@ -48,7 +50,7 @@ pub fn check_assignment(
                 "The manual partition assignment includes broker {id}, but no such broker is registered."
             ));
         };
-        if !broker.has_uncordoned_directory() {
+        if !broker.has_uncordoned_directory() && !may_be_cordoned.contains(&broker.id) {
             return refused(format!(
                 "The manual partition assignment includes broker {id}, but all its log directories are cordoned."
             ));

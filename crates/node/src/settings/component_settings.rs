@@ -20,6 +20,7 @@ use network::audit_events::Audit;
 use node_config::{AuthorizerConfig, Config, SHARE_GROUP_BOUNDS, Source};
 use record::BrokerId;
 use replication::leader::LagMax;
+use replication::throttle::QuotaWindows;
 use replication::{FetchSettings, ReplicationSettings};
 
 use crate::settings::memory_budget::MemoryBudget;
@@ -231,7 +232,18 @@ pub(crate) fn replication(config: &Config, links: client::Links) -> ReplicationS
             request_timeout: set.request_timeout,
             links,
         },
+        quota_windows: QuotaWindows {
+            count: config.settings.number("replication.quota.window.num") as u32,
+            length: Duration::from_secs(config.settings.number("replication.quota.window.size.seconds") as u64),
+        },
     }
+}
+
+pub(crate) fn replica_selector(config: &Config) -> Option<broker::ReplicaSelector> {
+    config.settings.some_text("replica.selector.class").map(|class| match class {
+        node_config::RACK_AWARE_SELECTOR => broker::ReplicaSelector::RackAware,
+        _ => broker::ReplicaSelector::Other,
+    })
 }
 
 fn placement(config: &Config) -> Placement {

@@ -104,6 +104,19 @@ fn high_watermark_stops_below_min_isr_and_advances_when_a_follower_is_back() {
 }
 
 #[test]
+fn a_move_does_not_stop_the_writes_of_a_partition_with_fewer_replicas_than_min_isr() {
+    let one = |broker| Replicas::from_slice(&[broker]);
+    let replicas = Replicas::from_slice(&[FIRST, LEADER]);
+    let moving = Partition { replicas, adding: one(FIRST), removing: one(LEADER), ..assignment(&[LEADER], 1) };
+    let mut leader = leader(&[LEADER]);
+    leader.assign(&moving);
+    assert_eq!(leader.local_advanced(Offset(20)), Some(Offset(20)));
+    // A replica in the ELR must have every acknowledged record.
+    leader.assign(&Partition { elr: one(FIRST), partition_epoch: 2, ..moving });
+    assert_eq!(leader.local_advanced(Offset(30)), None);
+}
+
+#[test]
 fn a_newcomer_counts_from_the_moment_in_which_it_is_proposed_and_a_leaver_until_it_has_left() {
     let mut leader = leader(&[LEADER, FIRST]);
     leader.local_advanced(Offset(20));
@@ -133,6 +146,18 @@ fn a_follower_joins_only_with_all_that_was_there_when_the_epoch_began() {
     assert_eq!(leader.next_isr_change(), None);
     fetch(&mut leader, SECOND, 12, 12, 102);
     assert!(leader.next_isr_change().is_some());
+}
+
+#[test]
+fn a_follower_that_the_controller_has_removed_rejoins_only_by_a_later_fetch() {
+    let mut leader = leader(&[LEADER, FIRST, SECOND]);
+    fetch(&mut leader, FIRST, 10, 10, 101);
+    fetch(&mut leader, SECOND, 10, 10, 101);
+    leader.assign(&assignment(&[LEADER, FIRST], 1));
+    leader.refresh(brokers(&[]), at(1000));
+    assert_eq!(leader.next_isr_change(), None);
+    fetch(&mut leader, SECOND, 10, 10, 1000);
+    assert_eq!(members(&leader.next_isr_change().expect("it rejoins")), [LEADER, FIRST, SECOND]);
 }
 
 #[test]
@@ -289,4 +314,27 @@ fn a_silent_follower_outside_the_isr_stops_holding_back_the_high_watermark() {
     assert_eq!(leader.high_watermark(), Offset(10), "SECOND had caught up");
     assert_eq!(stalled(&mut leader, false, 102), [SECOND]);
     assert_eq!(leader.refresh(brokers(&[]), at(102)), Some(Offset(20)));
+}
+
+#[test]
+fn a_fetch_that_is_noted_after_a_later_one_does_not_take_the_follower_back() {
+    let mut leader = leader(&[LEADER, FIRST]);
+    fetch(&mut leader, SECOND, 10, 10, 102);
+    fetch(&mut leader, SECOND, 3, 10, 101);
+    assert_eq!(leader.followers().last(), Some((SECOND, Some(Offset(10)))));
+}
+
+#[test]
+fn a_follower_outside_the_isr_is_awaited_once_it_has_reached_the_end_of_its_previous_fetch() {
+    let mut leader = leader(&[LEADER, FIRST]);
+    leader.local_advanced(Offset(30));
+    let mut is_awaited = |from, log_end, seconds| {
+        fetch(&mut leader, SECOND, from, log_end, seconds);
+        leader.standing_outside_isr(SECOND).map(|standing| standing.is_awaited)
+    };
+    assert_eq!(
+        [is_awaited(0, 10, 101), is_awaited(9, 20, 102), is_awaited(20, 30, 103)],
+        [false, false, true].map(Some)
+    );
+    assert!(leader.standing_outside_isr(FIRST).is_none());
 }

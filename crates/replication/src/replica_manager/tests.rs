@@ -1,15 +1,21 @@
 //! Tests of when a removed replica's log is deleted, and when it is kept as a stray log.
-use env::sim::{Settings, World, simulate};
-use metadata::{Delta, MetadataVersion, Partition as Assignment};
+use env::sim::{Host, Settings, World, simulate};
+use metadata::{Delta, MetadataVersion, Partition as Assignment, Update};
+use protocol::Uuid;
+use protocol::register_broker_record::RegisterBrokerRecord;
 use protocol::remove_topic_record::RemoveTopicRecord;
 use protocol::topic_record::TopicRecord;
-use record::{BatchBuilder, LeaderEpoch, Offset, Timestamp, TopicId};
-use storage::{ConfiguredDir, Identity};
+use record::{BatchBuilder, LeaderEpoch, Offset, Timestamp, TopicId, TopicPartition};
+use storage::{ConfiguredDir, Identity, LogConfig};
 
 use super::*;
 
+mod load_reports;
+mod reassigned_logs;
+
 const NODE: BrokerId = BrokerId(1);
 const OTHER: BrokerId = BrokerId(2);
+const THIRD: BrokerId = BrokerId(3);
 const TOPIC: TopicId = TopicId([7; 16]);
 
 struct Broker {
@@ -18,9 +24,17 @@ struct Broker {
     directories: [LogDir; 2],
 }
 
+fn with_broker(test: impl FnOnce(Broker) + Send + 'static) {
+    simulate(Settings::seed(1), |world| async move { test(Broker::new(&world)) });
+}
+
 impl Broker {
     fn new(world: &World) -> Self {
-        let env = world.host("broker").env();
+        Self::on(&world.host("broker"))
+    }
+
+    fn on(host: &Host) -> Self {
+        let env = host.env();
         let identity = Identity { cluster_id: None, node_id: NODE.0 };
         let open = |path: &str| LogDir::open(&env, path.as_ref(), &identity, storage::Settings::default()).unwrap();
         let directories = ["/a", "/b"].map(open);
@@ -61,6 +75,10 @@ impl Broker {
         let mut delta = Delta::default();
         self.image.apply(record.into(), &mut delta).unwrap();
         self.replicas.apply(&Update { image: Arc::new(self.image.clone()), delta });
+    }
+
+    fn register(&mut self, id: BrokerId, fenced: bool) {
+        self.apply(RegisterBrokerRecord { broker_id: id.0, fenced, ..Default::default() });
     }
 
     fn assign(&mut self, assignment: &Assignment) {
@@ -124,7 +142,7 @@ fn a_log_in_another_directory_is_deleted_only_if_the_replica_has_its_records() {
             broker.create_log(1, &[1, 1]);
             let record = broker.assignment(&[NODE, OTHER], 2, 2).to_record(TOPIC, 0, MetadataVersion::NEWEST);
             broker.image.apply(record.into(), &mut Delta::default()).unwrap();
-            broker.replicas.settle_strays(&broker.image);
+            broker.replicas.settle_strays(&broker.image, false);
             assert_eq!(broker.logs(), (1, strays));
         });
     }

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use metadata::replica_log_comparison::{self, FEATURE};
+use metadata::ottla_version::FEATURE;
+use metadata::replica_log_comparison;
 use metadata::{JournalPositions, LastRun};
 use protocol::broker_heartbeat_request::BrokerHeartbeatRequest;
 use protocol::broker_registration_request::Feature;
@@ -265,6 +266,15 @@ fn a_crash_costs_eligibility_only_in_relaxed_topics() {
         cluster.start(2, Disk::Crashed, up_to(200));
         assert_eq!(cluster.elr(), elr);
     }
+}
+
+#[test]
+fn after_all_replicas_of_a_relaxed_topic_have_crashed_the_last_leaders_log_beats_a_later_epoch_that_it_lacks() {
+    let mut cluster = Cluster::after_outage(&[("durability", "relaxed")]);
+    cluster.start(1, Disk::Crashed, log(&[(0, 0), (1, 100)], 105, 0));
+    cluster.start(2, Disk::Crashed, up_to(200));
+    cluster.start(3, Disk::Crashed, up_to(190));
+    assert_eq!(cluster.leader(), Some(2));
 }
 
 #[test]

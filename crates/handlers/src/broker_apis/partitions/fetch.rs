@@ -1,7 +1,9 @@
 //! Handles Fetch for consumers and followers: reads the partitions up to the byte limits, and waits for `min_bytes`.
 //! The rules are those of Kafka's `ReplicaManager.fetchMessages` and `DelayedFetch`.
+mod follower_limits;
 mod partition;
 mod reader;
+mod replica_selection;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,8 +22,8 @@ use protocol::fetch_response::{FetchResponse, FetchableTopicResponse, PartitionD
 use protocol::{ErrorCode, Uuid};
 use record::Offset;
 use replication::leader::FollowerFetch;
-use replication::partition::Partition;
-use replication::purgatory::{DelayedRequest, Registration};
+use replication::partition::{Partition, ReadRole};
+use replication::purgatory::{DelayedRequest, Registration, WaitCondition};
 
 use self::partition::PartitionFetch;
 use self::reader::{Follower, Reader};
@@ -43,6 +45,9 @@ pub fn handle(call: Call) -> impl Future<Output = RequestResult> {
         let partitions = std::mem::take(&mut context.partitions);
         // A follower is authorized once for the cluster, and a consumer once for each topic.
         let of_follower = reader.follower.map(|_| call.check(On::Cluster));
+        if let (Some(follower), Some(Ok(()))) = (reader.follower, of_follower) {
+            call.broker.replicas.load_reporter().note_fetch(follower.id);
+        }
         let find = |asked| PartitionFetch::find(&call, asked, of_follower);
         let mut targets: Vec<PartitionFetch> = partitions.into_iter().map(find).collect();
         read_enough(&call, &reader, &mut targets, deadline).await;
@@ -136,26 +141,55 @@ async fn read_enough(call: &Call, reader: &Reader, targets: &mut [PartitionFetch
         if targets.is_empty() || is_enough(reader, targets) || clock.now() >= deadline {
             return;
         }
+        let waiting = DelayedRequest::new(1);
+        let Some(_high_watermarks) = watch_high_watermarks(reader, targets, &waiting) else {
+            return read_all(call, reader, targets).await;
+        };
+        let wake_at = targets.iter().filter_map(|target| target.held_until).fold(deadline, Instant::min);
         // Every partition was read without an error, or `is_enough` would have returned true.
-        let seen: Vec<(&Arc<Partition>, Offset)> = targets
+        let seen: Vec<(&Arc<Partition>, ReadRole, Offset)> = targets
             .iter_mut()
+            .filter(|target| target.held_until.is_none())
             .filter_map(|target| {
                 let fetched = target.read.as_mut().ok()?;
                 fetched.slices.clear(); // A waiting Fetch must not pin the memory of the logs.
-                Some((target.partition.as_ref().ok()?, reader.seen(fetched)))
+                Some((target.partition.as_ref().ok()?, target.role, reader.seen(fetched)))
             })
             .collect();
-        let waiting = DelayedRequest::new(1);
-        let watch = |(partition, seen): &(&Arc<Partition>, Offset)| partition.register(reader.more(*seen), &waiting);
+        let watch = |(partition, _, seen): &(&Arc<Partition>, ReadRole, Offset)| {
+            partition.register(reader.more(*seen), &waiting)
+        };
         let _registrations: Vec<Registration> = seen.iter().map(watch).collect();
         // Check the offsets again, because records that arrived before the registration have triggered no wakeup.
-        let stands = |(partition, seen): &(&Arc<Partition>, Offset)| {
-            partition.ends(None).is_ok_and(|ends| reader.end_of(&ends) == *seen)
+        let stands = |(partition, role, seen): &(&Arc<Partition>, ReadRole, Offset)| {
+            partition.ends_as(*role, None).is_ok_and(|ends| reader.end_of(&ends) == *seen)
         };
-        if seen.iter().all(stands) && !waiting.until(clock, deadline).await {
+        if seen.iter().all(stands) && !waiting.until(clock, wake_at).await && wake_at == deadline {
             return read_all(call, reader, targets).await;
         }
     }
+}
+
+/// Lets a follower that serves consumers wait for the high watermarks that would make more of its records readable.
+/// Returns `None` if one of them has already advanced, or the follower has not been sent one in this leader epoch.
+fn watch_high_watermarks(
+    reader: &Reader,
+    targets: &[PartitionFetch],
+    waiting: &Arc<DelayedRequest>,
+) -> Option<Vec<Registration>> {
+    let mut registrations = Vec::new();
+    let Some(follower) = reader.follower.filter(|follower| follower.serves_consumers) else {
+        return Some(registrations);
+    };
+    for target in targets {
+        let Ok(partition) = &target.partition else { continue };
+        let sent = partition.high_watermark_sent(follower.id)?;
+        if sent < target.from() {
+            registrations.push(partition.register(WaitCondition::Committed(sent.next()), waiting));
+            partition.ends(None).ok().filter(|ends| ends.high_watermark <= sent)?;
+        }
+    }
+    Some(registrations)
 }
 
 /// Updates the leader's view of a follower from its fetch offsets, as of the request's arrival, unless it diverges.
@@ -168,25 +202,35 @@ fn note_follower(call: &Call, follower: Follower, targets: &mut [PartitionFetch]
             continue;
         }
         if fetched.diverging.is_none() {
-            let Follower { id: follower, broker_epoch } = follower;
+            let Follower { id, broker_epoch, .. } = follower;
             let (from, log_start, log_end) = (target.from(), target.log_start(), fetched.log_end);
-            let fetch = FollowerFetch { follower, broker_epoch, from, log_start, log_end, at };
+            let fetch = FollowerFetch { follower: id, broker_epoch, from, log_start, log_end, at };
             replicas.follower_fetched(partition, &fetch);
+            target.limit_again(call, follower, at);
         }
     }
 }
 
 async fn read_all(call: &Call, reader: &Reader, targets: &mut [PartitionFetch]) {
     let is_late = read_timeout(call, targets);
-    let mut bytes_left = reader.bytes_max;
+    let (mut bytes_left, mut limited_bytes) = (reader.bytes_max, 0);
     // The first batch is returned even if it exceeds the limits, so that a consumer cannot get stuck (KIP-74).
     let mut minimum_one = true;
     for target in targets {
         if !minimum_one && is_late() {
             bytes_left = 0;
         }
-        target.read = target.fetch(reader, bytes_left, minimum_one).await;
+        if let Some(follower) = reader.follower {
+            target.limit(call, follower);
+        }
+        let allowed = target.bytes_allowed(call, limited_bytes);
+        let bytes_max = allowed.map_or(bytes_left, |allowed| allowed.min(bytes_left));
+        target.read = target.fetch(call, reader, bytes_max, minimum_one && allowed != Some(0)).await;
+        if let Some(follower) = reader.follower {
+            target.note_cold_read(follower);
+        }
         if let Ok(fetched) = &target.read {
+            limited_bytes += allowed.map_or(0, |_| fetched.size_bytes);
             bytes_left = bytes_left.saturating_sub(fetched.size_bytes);
             minimum_one &= fetched.size_bytes == 0;
         }
@@ -231,7 +275,9 @@ fn is_enough(reader: &Reader, targets: &[PartitionFetch]) -> bool {
     let mut bytes = 0;
     for target in targets {
         match &target.read {
-            Ok(fetched) if fetched.diverging.is_some() => return true,
+            Ok(fetched) if fetched.diverging.is_some() || target.preferred.is_some() => return true,
+            // A limit may allow fewer bytes than `min_bytes`.
+            Ok(fetched) if fetched.size_bytes > 0 && target.follower_read.limits.may_wait() => return true,
             Ok(fetched) => bytes += fetched.size_bytes,
             Err(_) => return true,
         }
@@ -262,9 +308,13 @@ fn answer(
     let mut response =
         FetchResponse { error_code: session.error.code(), session_id: session.session_id, ..Default::default() };
     for target in &targets {
-        target.count(is_follower);
+        target.count(reader.follower.map(|follower| follower.id));
+        target.note_high_watermark_sent(reader);
+        if let Some(follower) = reader.follower {
+            target.charge(&call, follower);
+        }
         if target.in_response {
-            let data = target.data(&call, &mut response.node_endpoints);
+            let data = target.data(&call, reader, &mut response.node_endpoints);
             add(&mut response.responses, &target.key.topic, data);
         }
     }
