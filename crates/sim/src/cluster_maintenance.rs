@@ -284,6 +284,7 @@ impl Operator {
                 self.hosts.launch(node).rejoin().await.map_err(|error| self.failure("a command fails", &error.0))?;
             }
         }
+        self.hosts.correct_files();
         running.into_iter().for_each(|node| self.hosts.start(node));
         Ok(())
     }

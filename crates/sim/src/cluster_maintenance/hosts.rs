@@ -219,7 +219,7 @@ impl Hosts {
 
     /// Writes the controllers' current addresses into all configuration files, which take effect at each node's next
     /// start.
-    fn correct_files(&self) {
+    pub fn correct_files(&self) {
         let mut state = self.state();
         state.lists_all = true;
         state.hosts.values_mut().for_each(|host| host.config = None);
