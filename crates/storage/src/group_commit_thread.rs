@@ -287,6 +287,7 @@ impl Committer {
     /// Acknowledges the appends in a durable group commit, and applies its other operations, such as truncations.
     fn publish(&mut self, number: u64) {
         let mut ready = false;
+        let mut with_new_start: Vec<Arc<dyn LogListener>> = Vec::new();
         for captured in &mut self.captured {
             let mut state = captured.log.state();
             let before = state.acknowledged_end();
@@ -296,6 +297,9 @@ impl Committer {
             }
             state.commit_is_durable(number, captured.end);
             for operation in captured.operations.drain(..) {
+                if matches!(operation, LogOperation::LogStart { .. }) {
+                    with_new_start.extend(state.listener.clone());
+                }
                 apply(&captured.log, &mut state, operation);
             }
             queue_notification(&state, before, &mut self.notifications);
@@ -316,6 +320,7 @@ impl Committer {
             self.shared.wake_flusher();
         }
         self.notify_listeners();
+        with_new_start.iter().for_each(|listener| listener.log_start_advanced());
     }
 
     fn notify_listeners(&mut self) {

@@ -34,6 +34,8 @@ use crate::settings::{LogConfig, Mutant};
 pub trait LogListener: Send + Sync {
     fn acknowledged_end_advanced(&self, acknowledged_end: Offset);
     fn went_offline(&self);
+    /// DeleteRecords or retention has advanced the log start offset.
+    fn log_start_advanced(&self) {}
     /// Whether this replica is currently a follower.
     fn is_follower(&self) -> bool {
         false
