@@ -11,6 +11,7 @@ use storage::batch_validation::Rules;
 use storage::{Log, LogDir};
 
 use crate::batch_validation::DecompressionPermits;
+use crate::fetcher::FetcherLink;
 use crate::future_replica::FutureLog;
 use crate::leader::{LagMax, Leader};
 use crate::live_brokers::LiveBrokers;
@@ -54,6 +55,7 @@ pub struct Partition {
     traffic: Arc<Traffic>,
     pub(crate) load: load::PartitionLoad,
     role: Mutex<Role>,
+    pub(crate) fetcher: FetcherLink,
     elections: truncation_safety::Elections,
     /// A callback for when the replica rejoins the ISR. It is set while the replica is refetched onto a new disk.
     once_filled: Mutex<Option<Box<dyn FnOnce() + Send>>>,
@@ -125,6 +127,7 @@ impl Partition {
             traffic,
             load: load::PartitionLoad::default(),
             role: Mutex::new(Role::Follower(Follower::of(None, LeaderEpoch::NONE))),
+            fetcher: FetcherLink::default(),
             elections: truncation_safety::Elections::default(),
             once_filled: Mutex::default(),
             committed_listener: RwLock::default(),
@@ -365,6 +368,12 @@ impl storage::LogListener for LogEvents {
     fn went_offline(&self) {
         if let Some(partition) = self.0.upgrade() {
             partition.watch.abandon();
+        }
+    }
+
+    fn log_start_advanced(&self) {
+        if let Some(partition) = self.0.upgrade() {
+            partition.position_changed();
         }
     }
 

@@ -12,6 +12,8 @@ planted_bugs::declare! {
     DropStrayAtOnce,
     /// A follower fetches again before it has synced its records, so the leader takes them for durable.
     FetchBeforeSync,
+    /// A follower never looks at a partition again once it has backed off after an error.
+    ForgetPartitionInBackoff,
     /// The high watermark does not wait for an ISR member that has not fetched in this leader epoch.
     IgnoreFollowerWithoutFetch,
     /// The high watermark does not wait for a follower that a pending AlterPartition request adds to the ISR.

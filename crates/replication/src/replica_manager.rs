@@ -101,7 +101,7 @@ impl Replicas {
     ) -> Self {
         let limits = Arc::new(ReplicationLimits::new(env.clock.clone(), settings.quota_windows));
         Self {
-            fetchers: Fetchers::new(env.clone(), node_id, &settings, limits.clone()),
+            fetchers: Fetchers::new(env.clone(), node_id, &settings, directories.clone(), limits.clone()),
             limits,
             env,
             node_id,

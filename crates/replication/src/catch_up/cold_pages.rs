@@ -16,6 +16,8 @@ pub(crate) struct ColdPages {
 const STRIDE_BYTES: u64 = 16 << 20;
 
 impl ColdPages {
+    pub const NEW: Self = Self { previous: None, stride_bytes: 0 };
+
     /// Notes that `bytes` from the offset `from` were copied.
     pub fn copied(&mut self, partition: &Partition, from: Offset, bytes: u64) {
         if self.stride_bytes >= STRIDE_BYTES

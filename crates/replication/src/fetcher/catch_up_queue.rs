@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use env::Instant;
 
-use super::fetch_loop::FetchPlan;
-use super::lanes::{FollowedPartition, LanePartitions};
+use super::lane_partitions::{FollowedPartition, LanePartitions};
+use super::plan::FetchPlan;
 use super::{Fetcher, Lane, PartitionKey};
 use crate::catch_up::Side;
 
@@ -36,7 +36,7 @@ const SHARED_WAIT_MAX: Duration = Duration::from_millis(5);
 impl CatchUpQueue {
     pub fn plan(&mut self, fetcher: &Fetcher) -> FetchPlan {
         let now = fetcher.common.env.clock.now();
-        if std::mem::take(&mut fetcher.partitions().has_changed) || now >= self.sorted_at + SORT_EVERY {
+        if !fetcher.partitions().take_changed(now).is_empty() || now >= self.sorted_at + SORT_EVERY {
             self.sort(fetcher, now);
         }
         let (partitions, mut plan) = (fetcher.partitions(), FetchPlan::empty(fetcher));
@@ -59,7 +59,8 @@ impl CatchUpQueue {
 
     fn sort(&mut self, fetcher: &Fetcher, now: Instant) {
         let mut ranked: [Vec<_>; 3] = Default::default();
-        for (key, FollowedPartition { standing, lag, .. }) in &fetcher.partitions().followed {
+        for (key, followed) in &fetcher.partitions().followed {
+            let (standing, lag) = (followed.standing, followed.lag());
             let class = if standing.is_listed { 2 } else { usize::from(standing.is_leader_listed) };
             let size_bytes = lag.served.map(|_| lag.bytes);
             ranked[class].push((standing.spare_replicas, size_bytes, *key, lag.served.map(|served| served.at)));
@@ -81,14 +82,14 @@ impl Class {
         let held_until =
             |one: &FollowedPartition| limits.held_until(Side::Follower, one.standing.limits(Lane::CatchUp), now);
         let still_waits = |key: &PartitionKey| {
-            let was_served = |one: &FollowedPartition| one.lag.served.is_some_and(|served| served.at >= sorted_at);
+            let was_served = |one: &FollowedPartition| one.lag().served.is_some_and(|served| served.at >= sorted_at);
             lane.followed.get(key).is_some_and(|one| !was_served(one) && held_until(one).is_none())
         };
         let mut first: Option<&FollowedPartition> = None;
         for key in self.longest_waiting.filter(still_waits).iter().chain(&self.order) {
             let Some(one) = lane.followed.get(key) else { continue };
             let is_like = |first: &FollowedPartition| {
-                first.lag.served.or(one.lag.served).is_none()
+                first.lag().served.or(one.lag().served).is_none()
                     && first.standing.limits(Lane::CatchUp) == one.standing.limits(Lane::CatchUp)
             };
             if first.is_some_and(|first| !is_like(first)) || plan.positions.len() == UNKNOWN_MAX {
@@ -106,7 +107,7 @@ impl Class {
                 let bytes_max = limits.read_bytes_max(Side::Follower, one.standing.limits(Lane::CatchUp));
                 let bytes_max = bytes_max.min(one.partition.directory().memory_bytes_max() / BUFFER_SHARE);
                 plan.bytes_max = plan.bytes_max.min(bytes_max as i32);
-                if one.lag.high_watermark.is_none() {
+                if one.lag().high_watermark.is_none() {
                     plan.wait_max = Duration::ZERO; // The replica may lack nothing, and must then be handed over.
                 }
             }

@@ -1,29 +1,23 @@
 //! The replica fetcher's loop: fetch, append, wait until the records are durable, and fetch again. The leader treats
 //! all records below the fetch offset as durable on this follower. Both fetchers of a leader run this loop.
-use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
 
 use client::{Address, Attempt, Connection, ConnectionOptions};
-use env::Instant;
 use protocol::fetch_request::{FetchRequest, ReplicaState};
 use record::{BrokerId, Offset};
 
 use super::catch_up_queue::CatchUpQueue;
-use super::lanes::{FollowedPartition, LanePartitions};
-use super::session::FetchSessionHandler;
-use super::{BACKOFF_MIN, FetchSettings, Fetcher, Lane, PartitionKey};
+use super::lane_partitions::LanePartitions;
+use super::plan::FetchPlan;
+use super::session::{FetchSessionHandler, add_partitions};
+use super::{FetchSettings, Fetcher, Lane};
 use crate::Partition;
 use crate::catch_up::CLIENT_ID_SUFFIX;
-use crate::catch_up::tuning::{HANDOVER_WAIT_MAX, READ_BYTES_MAX};
-use crate::partition::FetchPosition;
-use crate::planted_bugs::{Mutant, has};
+use crate::catch_up::tuning::READ_BYTES_MAX;
 use crate::purgatory::{DelayedRequest, Registration, WaitCondition};
 
 const PURPOSE: &str = "replica-fetcher";
 
-/// How often an adding replica of a topic with `durability=relaxed` looks whether its log is synced.
-const SYNC_POLL: Duration = Duration::from_millis(5);
 /// The session epoch of a Fetch that wants no fetch session.
 const SESSIONLESS: i32 = -1;
 
@@ -32,10 +26,18 @@ pub(super) async fn run(fetcher: Fetcher) {
     let mut session = FetchSessionHandler::default();
     let mut connection: Option<(Address, Connection)> = None;
     let mut queue = CatchUpQueue::default();
+    let mut offline_count = 0;
     loop {
         let is_any_catching_up = fetcher.lanes.pass_on(fetcher.lane);
+        // The replicas in a failed log directory leave the session, or the leader would take them for alive. The logs'
+        // own notification may be late, since it comes from a thread that uses the disk.
+        if std::mem::replace(&mut offline_count, fetcher.common.directories.offline_count()) != offline_count {
+            fetcher.partitions().mark_all_changed();
+        }
+        let backoff_end = fetcher.partitions().backoff.until;
         let plan = match fetcher.lane {
-            Lane::InSync => fetcher.plan_all(is_any_catching_up),
+            _ if backoff_end > clock.now() => FetchPlan { next_due: backoff_end, ..FetchPlan::empty(&fetcher) },
+            Lane::InSync => fetcher.plan_in_sync(is_any_catching_up),
             Lane::CatchUp => queue.plan(&fetcher),
         };
         if !plan.unsafe_ends.is_empty() {
@@ -46,7 +48,8 @@ pub(super) async fn run(fetcher: Fetcher) {
             }
             continue;
         }
-        if plan.positions.is_empty() {
+        if !plan.has_partitions {
+            fetcher.forget_empty_session(&mut session);
             tokio::select! { biased;
                 () = fetcher.changed().notified() => {}
                 () = clock.sleep_until(plan.next_due) => {}
@@ -78,67 +81,9 @@ pub(super) async fn run(fetcher: Fetcher) {
                 fetcher.delay_all();
             }
         }
-    }
-}
-
-/// The partitions, offsets and limits of the next Fetch request.
-pub(super) struct FetchPlan {
-    lane: Lane,
-    pub positions: BTreeMap<PartitionKey, FetchPosition>,
-    pub bytes_max: i32,
-    pub wait_max: Duration,
-    /// The earliest time at which a partition's backoff or limit ends.
-    pub next_due: Instant,
-    /// Logs whose last records are not durable yet, with their end offsets. The next Fetch waits for them.
-    unsafe_ends: Vec<(Arc<Partition>, Offset)>,
-    /// One of those logs is in the ISR, so producers wait for it too.
-    delays_producers: bool,
-}
-
-impl FetchPlan {
-    pub fn empty(fetcher: &Fetcher) -> Self {
-        let settings = &fetcher.common.settings;
-        Self {
-            lane: fetcher.lane,
-            positions: BTreeMap::new(),
-            bytes_max: settings.response_bytes_max,
-            wait_max: settings.wait_max,
-            next_due: Instant::NEVER,
-            unsafe_ends: Vec::new(),
-            delays_producers: false,
+        if session.is_full() && fetcher.lane == Lane::InSync {
+            fetcher.partitions().mark_all_changed();
         }
-    }
-
-    /// Adds a partition to the request if it can be fetched now, and returns whether it can.
-    pub fn add(&mut self, key: PartitionKey, followed: &FollowedPartition, now: Instant) -> bool {
-        let FollowedPartition { partition, standing, .. } = followed;
-        if followed.due > now {
-            self.next_due = self.next_due.min(followed.due);
-            return false;
-        }
-        let Some(position) = partition.position(followed.epoch) else {
-            // The fetcher of an earlier leader epoch may still be truncating the log, and wakes no other when it is done.
-            if !partition.is_offline() {
-                self.next_due = self.next_due.min(now + BACKOFF_MIN);
-            }
-            return false;
-        };
-        // An offset below the leader's high watermark can neither advance it nor bring a replica into the ISR. So a
-        // replica that is far behind fetches its next records while its disk takes the previous ones.
-        let may_count = self.lane == Lane::InSync || Some(position.from) >= followed.lag.high_watermark;
-        let is_new = standing.is_adding && !standing.is_in_isr && !has(Mutant::FetchBeforeSync);
-        if may_count && !partition.is_safe_up_to(position.from) {
-            self.unsafe_ends.push((partition.clone(), position.from));
-            self.delays_producers |= standing.is_in_isr;
-        } else if may_count && is_new && partition.log().ends().durable_end < position.from {
-            // Once this replica is in the ISR another is deleted, so it is synced first even with `durability=relaxed`.
-            // The other partitions are fetched meanwhile.
-            self.next_due = self.next_due.min(now + SYNC_POLL);
-            self.wait_max = self.wait_max.min(SYNC_POLL);
-            return false;
-        }
-        self.positions.insert(key, position);
-        true
     }
 }
 
@@ -160,16 +105,13 @@ pub(super) async fn until_safe(appended: &[(Arc<Partition>, Offset)]) {
 }
 
 impl Fetcher {
-    /// Plans a request for all partitions of the lane.
-    fn plan_all(&self, is_any_catching_up: bool) -> FetchPlan {
-        let (now, mut plan) = (self.common.env.clock.now(), FetchPlan::empty(self));
-        for (key, followed) in &self.partitions().followed {
-            plan.add(*key, followed, now);
+    /// Frees the list of forgotten partitions once the leader leads none of this node's, since no request will carry it.
+    fn forget_empty_session(&self, session: &mut FetchSessionHandler) {
+        let mut partitions = self.partitions();
+        if partitions.followed.is_empty() {
+            partitions.take_unsent(true);
+            session.forget();
         }
-        if is_any_catching_up {
-            plan.wait_max = plan.wait_max.min(HANDOVER_WAIT_MAX);
-        }
-        plan
     }
 
     fn address(&self) -> Option<Address> {
@@ -219,21 +161,33 @@ impl Fetcher {
         session: &mut FetchSessionHandler,
         plan: &FetchPlan,
     ) -> Result<(), client::CallError> {
-        let (common, settings) = (&self.common, &self.common.settings);
-        let cluster = common.cluster.load_full();
-        let version = cluster.metadata_version.fetch_version();
-        let mut request = empty_request(settings, common.node, cluster.brokers.epoch_of(common.node), version);
-        (request.max_bytes, request.max_wait_ms) = (plan.bytes_max, plan.wait_max.as_millis() as i32);
-        let is_catch_up = self.lane == Lane::CatchUp;
-        let partition_bytes_max = if is_catch_up { READ_BYTES_MAX as i32 } else { settings.partition_bytes_max };
-        session.build_request(&plan.positions, partition_bytes_max, &mut request);
-        if is_catch_up {
-            // A session would omit a partition without news, whose response decides whether it is handed over.
-            (request.session_epoch, request.min_bytes) = (SESSIONLESS, 1);
-        }
+        let version = self.common.cluster.load().metadata_version.fetch_version();
+        let request = self.request(session, plan, version);
         let version = connection.version_of(protocol::ApiKey::Fetch, version..=version)?;
-        let response = connection.send(&request, version, settings.request_timeout).await?.response().await?;
-        self.handle_response(connection, attempt, session, plan, &response).await
+        let pending = connection.send(&request, version, self.common.settings.request_timeout).await?;
+        drop(request); // A full request is large, and the leader may hold it for long.
+        self.handle_response(connection, attempt, session, plan, &pending.response().await?).await
+    }
+
+    fn request(&self, session: &FetchSessionHandler, plan: &FetchPlan, version: i16) -> FetchRequest {
+        let (common, settings) = (&self.common, &self.common.settings);
+        let broker_epoch = common.cluster.load().brokers.epoch_of(common.node);
+        let mut request = empty_request(settings, common.node, broker_epoch, version);
+        (request.max_bytes, request.max_wait_ms) = (plan.bytes_max, plan.max_wait_ms(common.env.clock.now()));
+        match self.lane {
+            Lane::InSync => {
+                session.stamp(&mut request);
+                let unsent = self.partitions().take_unsent(session.is_full());
+                add_partitions(&mut request, unsent, settings.partition_bytes_max);
+            }
+            Lane::CatchUp => {
+                // A session would omit a partition without news, whose response decides whether it is handed over.
+                (request.session_epoch, request.min_bytes) = (SESSIONLESS, 1);
+                let positions = plan.positions.iter().map(|(key, position)| (*key, Some(*position)));
+                add_partitions(&mut request, positions, READ_BYTES_MAX as i32);
+            }
+        }
+        request
     }
 }
 

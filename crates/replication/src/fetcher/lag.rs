@@ -6,6 +6,7 @@ use env::Instant;
 use record::Offset;
 
 use super::Lane;
+use crate::catch_up::ColdPages;
 use crate::catch_up::tuning::{FAR_BYTES, NEAR_BYTES};
 use crate::planted_bugs::{Mutant, has};
 
@@ -19,6 +20,7 @@ pub(super) struct Lag {
     pub served: Option<Served>,
     /// The last time at which the replica may have been caught up, as far as it knows.
     pub caught_up_at: Instant,
+    pub cold: ColdPages,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -43,8 +45,8 @@ pub(super) struct Progress {
 
 impl Lag {
     /// A replica may have been caught up just before its broker restarted, and its leader still knows that.
-    pub fn new(now: Instant) -> Self {
-        Self { high_watermark: None, bytes: 0, served: None, caught_up_at: now }
+    pub const fn new(now: Instant) -> Self {
+        Self { high_watermark: None, bytes: 0, served: None, caught_up_at: now, cold: ColdPages::NEW }
     }
 
     /// Notes a response to the fetcher `lane`, and returns the fetcher that is to send the next request. `lag_max` is

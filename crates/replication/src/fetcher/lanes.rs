@@ -2,20 +2,17 @@
 //!
 //! A partition is in one lane at a time, and only the fetcher of that lane passes it on, between two of its requests. So
 //! two fetchers never append to one log, and the leader gets a partition's fetch offsets in their order.
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::Duration;
 
-use env::Instant;
 use metadata::{Image, Topic};
 use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
 use record::{BrokerId, LeaderEpoch};
 use tokio::sync::Notify;
 
-use super::lag::Lag;
-use super::{BACKOFF_MIN, FetcherContext, PartitionKey, key_of};
+use super::lane_partitions::{FollowedPartition, LanePartitions};
+use super::{FetcherContext, PartitionKey, key_of};
 use crate::Partition;
-use crate::catch_up::{Applicable, ColdPages, Side, is_listed};
+use crate::catch_up::{Applicable, Side, is_listed};
 use crate::leader::replication_factor;
 
 #[derive(Default)]
@@ -27,34 +24,10 @@ pub(super) struct Lanes {
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(super) enum Lane {
-    /// Replicas that are in the ISR or close to it. All are in each request, and none is ever held back.
+    /// Replicas that are in the ISR or close to it. All are in one fetch session, and none is ever held back.
     InSync,
     /// Replicas that are far behind or throttled.
     CatchUp,
-}
-
-#[derive(Default)]
-pub(super) struct LanePartitions {
-    pub followed: BTreeMap<PartitionKey, FollowedPartition>,
-    /// The partitions to pass to the other lane before the next request.
-    pub leaving: BTreeSet<PartitionKey>,
-    /// A partition has come, or its standing has changed.
-    pub has_changed: bool,
-    /// When the last Fetch response without a top-level error arrived.
-    pub responded_at: Instant,
-}
-
-/// A partition that this node follows, in one leader epoch.
-pub(super) struct FollowedPartition {
-    pub partition: Arc<Partition>,
-    pub epoch: LeaderEpoch,
-    pub standing: Standing,
-    /// The partition is not fetched before this time. An error sets it.
-    pub due: Instant,
-    /// The backoff to apply after the next error.
-    pub backoff: Duration,
-    pub lag: Lag,
-    pub cold: ColdPages,
 }
 
 /// What the metadata says about a follower replica.
@@ -117,8 +90,16 @@ impl Lanes {
         &self.changed[lane as usize]
     }
 
-    pub fn follow(&self, common: &FetcherContext, partition: &Arc<Partition>, epoch: LeaderEpoch, standing: Standing) {
+    /// Adds a partition, or applies a metadata change to it. That includes a new configuration or log directory.
+    pub fn follow(
+        self: &Arc<Self>,
+        common: &FetcherContext,
+        partition: &Arc<Partition>,
+        epoch: LeaderEpoch,
+        standing: Standing,
+    ) {
         let (key, now) = (key_of(partition), common.env.clock.now());
+        partition.relink(Arc::downgrade(self));
         let mut lanes = self.lanes.lock();
         for (lane, partitions) in Lane::BOTH.into_iter().zip(&mut *lanes) {
             let Some(known) = partitions.followed.get_mut(&key) else { continue };
@@ -127,29 +108,35 @@ impl Lanes {
                 partitions.remove(key);
                 continue;
             }
-            if known.standing.is_in_isr {
-                known.lag = Lag::new(now);
-            }
-            partitions.has_changed |= std::mem::replace(&mut known.standing, standing) != standing;
+            known.set_standing(standing, now);
+            partitions.mark_changed(key);
             match lane {
                 Lane::InSync if standing.is_in_isr => _ = partitions.leaving.remove(&key),
                 Lane::CatchUp if standing.is_in_isr => _ = partitions.leaving.insert(key),
                 _ => {}
             }
-            return self.changed(Lane::CatchUp).notify_one();
+            return self.changed(lane).notify_one();
         }
         // Any other replica begins in the in-sync lane, so that a short restart costs no extra round trip.
         let catches_up = !standing.is_in_isr && (standing.is_adding || standing.is_throttled(common));
         let lane = if catches_up { Lane::CatchUp } else { Lane::InSync };
-        let (partition, lag, cold) = (partition.clone(), Lag::new(now), ColdPages::default());
-        let new = FollowedPartition { partition, epoch, standing, due: Instant(0), backoff: BACKOFF_MIN, lag, cold };
-        lanes[lane as usize].insert(key, new);
+        lanes[lane as usize].insert(key, FollowedPartition::new(partition.clone(), epoch, standing, now));
+        // A new leadership may be the first sign that the broker is back.
+        lanes[lane as usize].backoff.restart(now);
         self.changed(lane).notify_one();
     }
 
     pub fn forget(&self, key: PartitionKey) {
         for (partitions, changed) in self.lanes.lock().iter_mut().zip(&self.changed) {
             if partitions.remove(key).is_some() {
+                changed.notify_one();
+            }
+        }
+    }
+
+    pub fn mark_changed(&self, key: PartitionKey) {
+        for (partitions, changed) in self.lanes.lock().iter_mut().zip(&self.changed) {
+            if partitions.mark_changed(key) {
                 changed.notify_one();
             }
         }
@@ -165,21 +152,5 @@ impl Lanes {
             self.changed(lane.other()).notify_one();
         }
         !lanes[Lane::CatchUp as usize].followed.is_empty()
-    }
-}
-
-impl LanePartitions {
-    fn insert(&mut self, key: PartitionKey, followed: FollowedPartition) {
-        self.followed.insert(key, followed);
-        self.has_changed = true;
-    }
-
-    fn remove(&mut self, key: PartitionKey) -> Option<FollowedPartition> {
-        self.leaving.remove(&key);
-        self.followed.remove(&key)
-    }
-
-    pub fn in_epoch(&mut self, key: PartitionKey, epoch: LeaderEpoch) -> Option<&mut FollowedPartition> {
-        self.followed.get_mut(&key).filter(|followed| followed.epoch == epoch)
     }
 }

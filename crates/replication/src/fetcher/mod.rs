@@ -5,12 +5,15 @@ mod catch_up_queue;
 mod catch_up_writes;
 mod fetch_loop;
 mod lag;
+mod lane_partitions;
 mod lanes;
+mod plan;
 mod response;
 mod session;
+mod truncation;
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
@@ -19,11 +22,13 @@ use env::{Env, Instant};
 use metadata::MetadataVersion;
 use parking_lot::{MappedMutexGuard, Mutex};
 use record::{BrokerId, LeaderEpoch, TopicId};
+use storage::LogDirs;
 use tokio::sync::Notify;
 
 use self::catch_up_writes::CatchUpWrites;
+use self::lane_partitions::LanePartitions;
 pub(crate) use self::lanes::Standing;
-use self::lanes::{Lane, LanePartitions, Lanes};
+use self::lanes::{Lane, Lanes};
 use crate::catch_up::ReplicationLimits;
 use crate::live_brokers::LiveBrokers;
 use crate::{Partition, ReplicationSettings};
@@ -74,6 +79,7 @@ struct FetcherContext {
     /// `replica.lag.time.max.ms`
     lag_max: Duration,
     cluster: ArcSwap<ClusterView>,
+    directories: LogDirs,
     limits: Arc<ReplicationLimits>,
     catch_up_writes: CatchUpWrites,
 }
@@ -84,6 +90,10 @@ pub(crate) struct ClusterView {
     pub brokers: Arc<LiveBrokers>,
     pub metadata_version: MetadataVersion,
 }
+
+/// Connects a partition to the fetchers that follow its leader, if any do.
+#[derive(Default)]
+pub(crate) struct FetcherLink(Mutex<Weak<Lanes>>);
 
 type PartitionKey = (TopicId, i32);
 
@@ -99,7 +109,13 @@ struct Fetcher {
 const BACKOFF_MIN: Duration = Duration::from_millis(10);
 
 impl Fetchers {
-    pub fn new(env: Env, node: BrokerId, settings: &ReplicationSettings, limits: Arc<ReplicationLimits>) -> Self {
+    pub fn new(
+        env: Env,
+        node: BrokerId,
+        settings: &ReplicationSettings,
+        directories: LogDirs,
+        limits: Arc<ReplicationLimits>,
+    ) -> Self {
         let cluster = ClusterView { brokers: Arc::default(), metadata_version: MetadataVersion::OLDEST };
         let common = FetcherContext {
             env,
@@ -107,6 +123,7 @@ impl Fetchers {
             settings: settings.fetch.clone(),
             lag_max: settings.lag_max.time,
             cluster: ArcSwap::from_pointee(cluster),
+            directories,
             limits,
             catch_up_writes: CatchUpWrites::default(),
         };
@@ -123,7 +140,6 @@ impl Fetchers {
 
     /// Starts fetching the partition from this leader in this epoch, and stops fetching it from any other broker.
     pub fn follow(&self, partition: &Arc<Partition>, leader: BrokerId, epoch: LeaderEpoch, standing: Standing) {
-        self.forget_but(partition, Some(leader));
         let mut by_leader = self.by_leader.lock();
         let lanes = by_leader.entry(leader).or_insert_with(|| {
             let lanes = Arc::<Lanes>::default();
@@ -140,23 +156,36 @@ impl Fetchers {
     pub fn responded_at(&self, partition: &Partition, leader: BrokerId) -> Option<Instant> {
         let lanes = self.by_leader.lock().get(&leader)?.clone();
         let in_sync = lanes.lock(Lane::InSync);
-        let due = in_sync.followed.get(&key_of(partition))?.due;
-        Some(in_sync.responded_at).filter(|at| due <= *at)
+        let backoff = in_sync.followed.get(&key_of(partition))?.backoff;
+        in_sync.responded_at.filter(|at| backoff.until <= *at)
     }
 
     /// Stops fetching the partition.
     pub fn forget(&self, partition: &Partition) {
-        self.forget_but(partition, None);
-    }
-
-    fn forget_but(&self, partition: &Partition, leader: Option<BrokerId>) {
-        for (_, lanes) in self.by_leader.lock().iter().filter(|(of, _)| Some(**of) != leader) {
-            lanes.forget(key_of(partition));
-        }
+        partition.relink(Weak::new());
     }
 
     pub fn catching_up_count(&self) -> usize {
         self.by_leader.lock().values().map(|lanes| lanes.lock(Lane::CatchUp).followed.len()).sum()
+    }
+}
+
+impl Partition {
+    /// Tells the partition's fetcher that the fetch position has changed for another reason than a response to it. The
+    /// caller must not hold the partition's lock.
+    pub(crate) fn position_changed(&self) {
+        let lanes = self.fetcher.0.lock().upgrade();
+        if let Some(lanes) = lanes {
+            lanes.mark_changed(key_of(self));
+        }
+    }
+
+    /// Links the partition to these lanes, and removes it from any others.
+    fn relink(&self, lanes: Weak<Lanes>) {
+        let before = std::mem::replace(&mut *self.fetcher.0.lock(), lanes.clone());
+        if let Some(before) = before.upgrade().filter(|_| !before.ptr_eq(&lanes)) {
+            before.forget(key_of(self));
+        }
     }
 }
 
@@ -173,21 +202,21 @@ impl Fetcher {
     fn delay(&self, key: PartitionKey, epoch: LeaderEpoch) {
         let now = self.common.env.clock.now();
         if let Some(followed) = self.partitions().in_epoch(key, epoch) {
-            followed.due = now + followed.backoff;
-            followed.backoff = (followed.backoff * 2).min(self.common.settings.backoff_max).max(BACKOFF_MIN);
+            followed.backoff.failed(now, self.common.settings.backoff_max);
         }
     }
 
+    /// Backs off from the leader after a connection or a whole request has failed.
     fn delay_all(&self) {
-        let all: Vec<(PartitionKey, LeaderEpoch)> =
-            self.partitions().followed.iter().map(|(key, one)| (*key, one.epoch)).collect();
-        all.into_iter().for_each(|(key, epoch)| self.delay(key, epoch));
+        let mut partitions = self.partitions();
+        partitions.backoff.failed(self.common.env.clock.now(), self.common.settings.backoff_max);
+        partitions.responded_at = None;
     }
 
     /// Stops fetching a partition whose leader epoch is fenced, until the metadata brings a new epoch.
     fn give_up(&self, key: PartitionKey, epoch: LeaderEpoch) {
         if let Some(followed) = self.partitions().in_epoch(key, epoch) {
-            followed.due = Instant::NEVER;
+            followed.backoff.until = Instant::NEVER;
         }
     }
 }

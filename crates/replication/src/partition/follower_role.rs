@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use record::{Batches, LeaderEpoch, Offset, Timestamp};
-use storage::{Log, TruncateError};
+use storage::{Log, Ticket, TruncateError};
 
 use super::{AppendError, Follower, Partition, Role};
 use crate::planted_bugs::{Mutant, has};
@@ -133,20 +133,41 @@ impl Partition {
             self.watch.committed_advanced(high_watermark);
         }
         if log_start > ends.log_start && log_start <= high_watermark {
-            // The change is not awaited: if it fails, the next Fetch response repeats the leader's log start offset.
+            // The change is not awaited: the log reports it, and the next Fetch tells the leader.
             drop(log.advance_log_start(log_start));
         }
     }
 
     /// Truncates this log after a diverging epoch response: in the leader's log, `epoch` ends at offset `end`. The next
-    /// Fetch reveals any remaining divergence.
-    pub(crate) async fn truncate_to_leader(
+    /// Fetch reveals any remaining divergence. The truncation begins with the call, and the future must be awaited.
+    pub(crate) fn truncate_to_leader(
         &self,
         asked: &FetchPosition,
         epoch: LeaderEpoch,
         end: Offset,
-    ) -> Result<(), FollowerError> {
-        let log = self.begin_truncation(asked)?;
+    ) -> impl Future<Output = Result<(), FollowerError>> + use<'_> {
+        let begun = self.begin_truncation(asked).map(|log| (self.request_truncation(&log, asked, epoch, end), log));
+        async move {
+            let ((to, truncation), log) = begun?;
+            let Some(truncation) = truncation else { return self.end_truncation(Ok(to)) };
+            let cut = match truncation.await {
+                // The log cannot be truncated at this offset, which never happens in an ordinary failover. It is emptied
+                // and refetched.
+                Ok(Err(TruncateError::ResetRequired)) => log.reset_and_set_aside(to.min(log.ends().log_start)).await,
+                cut => cut,
+            };
+            self.end_truncation(cut.unwrap_or(Err(TruncateError::Offline)))
+        }
+    }
+
+    /// Returns the offset from which this log diverges, and the result of truncating it there.
+    fn request_truncation(
+        &self,
+        log: &Log,
+        asked: &FetchPosition,
+        epoch: LeaderEpoch,
+        end: Offset,
+    ) -> (Offset, Option<Ticket<Result<Offset, TruncateError>>>) {
         let to = match log.end_offset_for_epoch(epoch) {
             _ if has(Mutant::TruncateToHighWatermark) => log.high_watermark_learned().min(end),
             _ if has(Mutant::TruncateToLeaderEpochEnd) => end,
@@ -157,34 +178,29 @@ impl Partition {
         };
         let ends = log.ends();
         if has(Mutant::KeepEmptyEpochs) && to >= ends.log_end {
-            return self.end_truncation(Ok(to));
+            return (to, None);
         }
         tracing::info!(
             partition = %self.name, leader_epoch = asked.leader_epoch.0, from = to.0, log_end = ends.log_end.0,
             "truncating records that the leader does not have"
         );
         // The leader's log prevails. Records that may have been acknowledged are first saved to a separate directory.
-        let truncation = match self.may_be_acknowledged(&log, to, asked.leader_epoch) {
+        let truncation = match self.may_be_acknowledged(log, to, asked.leader_epoch) {
             true => log.truncate_and_set_aside(to.min(ends.log_end)),
             false => log.truncate_committed_to(to.min(ends.log_end)),
         };
-        let cut = match truncation.await {
-            // The log cannot be truncated at this offset, which never happens in an ordinary failover. It is emptied
-            // and refetched.
-            Ok(Err(TruncateError::ResetRequired)) => log.reset_and_set_aside(to.min(ends.log_start)).await,
-            cut => cut,
-        };
-        self.end_truncation(cut.unwrap_or(Err(TruncateError::Offline)))
+        (to, Some(truncation))
     }
 
-    /// Empties the log and restarts it at the leader's log start offset, which is above all local records.
-    pub(crate) async fn begin_at_leader_start(
+    /// Empties the log and restarts it at the leader's log start offset, which is above all local records. The reset
+    /// begins with the call, and the future must be awaited.
+    pub(crate) fn begin_at_leader_start(
         &self,
         asked: &FetchPosition,
         start: Offset,
-    ) -> Result<(), FollowerError> {
-        let reset = self.begin_truncation(asked)?.reset_to(start).await;
-        self.end_truncation(reset.unwrap_or(Err(TruncateError::Offline)))
+    ) -> impl Future<Output = Result<(), FollowerError>> + use<'_> {
+        let begun = self.begin_truncation(asked).map(|log| log.reset_to(start));
+        async move { self.end_truncation(begun?.await.unwrap_or(Err(TruncateError::Offline))) }
     }
 
     /// Whether the log is durable below `end`, or never will be because it is offline or was truncated.
@@ -221,6 +237,8 @@ impl Partition {
         if let Some(leadership) = leads {
             self.lead(&leadership);
         }
+        // The fetcher of a later leader epoch may be waiting for this.
+        self.position_changed();
         cut.map(drop).map_err(FollowerError::Truncate)
     }
 }

@@ -1,0 +1,118 @@
+//! Truncates or resets the logs that a Fetch response shows not to fit their leader's. All logs of one response are
+//! changed together and share their syncs, since there may be thousands after a failover or a long outage.
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use client::{CallError, Connection};
+use protocol::list_offsets_request::{ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic};
+use record::{BrokerId, LeaderEpoch, Offset, TopicPartition};
+
+use super::{Fetcher, key_of};
+use crate::Partition;
+use crate::partition::{FetchPosition, FollowerError};
+
+/// The special timestamps of ListOffsets. For a follower they return the leader's log end offset and log start offset.
+const LATEST: i64 = -1;
+const EARLIEST: i64 = -2;
+
+/// A partition of a response, and the position that the request had for it.
+pub(super) struct Asked {
+    pub partition: Arc<Partition>,
+    pub position: FetchPosition,
+}
+
+/// A log that goes beyond the offset at which this epoch ends in the leader's log.
+pub(super) type Diverging = (Asked, LeaderEpoch, Offset);
+
+impl Fetcher {
+    pub(super) async fn truncate(&self, diverging: &[Diverging]) {
+        let begun: Vec<_> = diverging
+            .iter()
+            .map(|(asked, epoch, end)| (asked, asked.partition.truncate_to_leader(&asked.position, *epoch, *end)))
+            .collect();
+        self.finish(begun).await;
+    }
+
+    /// Handles OFFSET_OUT_OF_RANGE: truncates a log if it ends after the leader's, or resets it if it ends before the
+    /// leader's log start offset.
+    pub(super) async fn handle_out_of_range(&self, connection: &Connection, all: Vec<Asked>) -> Result<(), CallError> {
+        let (mut diverging, mut behind) = (Vec::new(), Vec::new());
+        for (asked, leader_end) in self.offsets_at(connection, all, LATEST).await? {
+            let FetchPosition { leader_epoch, from, last_epoch, .. } = asked.position;
+            // After a metadata rollback this log may have epochs that the leader has not reached. The leader rejects
+            // every fetch until the records of those epochs are truncated.
+            if leader_end < from || last_epoch > Some(leader_epoch) {
+                diverging.push((asked, last_epoch.unwrap_or(LeaderEpoch::NONE).min(leader_epoch), leader_end));
+            } else {
+                behind.push(asked);
+            }
+        }
+        self.truncate(&diverging).await;
+        let (starts, mut begun) = (self.offsets_at(connection, behind, EARLIEST).await?, Vec::new());
+        // The leader's log may have changed meanwhile, so that an offset is in range again.
+        for (asked, leader_start) in starts.iter().filter(|(asked, start)| *start > asked.position.from) {
+            tracing::info!(
+                partition = %asked.partition.name(), log_end = asked.position.from.0, log_start = leader_start.0,
+                "resetting the log to the leader's log start offset, since the leader has deleted the earlier records"
+            );
+            begun.push((asked, asked.partition.begin_at_leader_start(&asked.position, *leader_start)));
+        }
+        self.finish(begun).await;
+        Ok(())
+    }
+
+    async fn finish(&self, begun: Vec<(&Asked, impl Future<Output = Result<(), FollowerError>>)>) {
+        for (asked, truncation) in begun {
+            if let Err(error) = truncation.await {
+                self.failed(asked, &error);
+            }
+        }
+    }
+
+    /// Returns the partitions with the leader's offsets for this timestamp, and backs off from those that get none.
+    async fn offsets_at(
+        &self,
+        connection: &Connection,
+        wanted: Vec<Asked>,
+        timestamp: i64,
+    ) -> Result<Vec<(Asked, Offset)>, CallError> {
+        if wanted.is_empty() {
+            return Ok(Vec::new());
+        }
+        let partitions = wanted.iter().map(|asked| (asked.partition.name(), asked.position.leader_epoch));
+        let request = offsets_request(self.common.node, partitions, timestamp);
+        let version = self.common.cluster.load().metadata_version.list_offsets_version();
+        let timeout = self.common.settings.request_timeout;
+        let response = connection.call_within(&request, version..=version, timeout).await?;
+        let mut offsets = BTreeMap::new();
+        for topic in &response.topics {
+            let found = topic.partitions.iter().filter(|found| found.error_code == 0 && found.offset >= 0);
+            offsets.extend(found.map(|found| ((&*topic.name, found.partition_index), Offset(found.offset))));
+        }
+        let mut found = Vec::new();
+        for asked in wanted {
+            let name = asked.partition.name();
+            match offsets.get(&(&*name.topic, name.partition)).copied() {
+                Some(offset) => found.push((asked, offset)),
+                None => self.delay(key_of(&asked.partition), asked.position.leader_epoch),
+            }
+        }
+        Ok(found)
+    }
+}
+
+pub(super) fn offsets_request<'p>(
+    node: BrokerId,
+    partitions: impl Iterator<Item = (&'p TopicPartition, LeaderEpoch)>,
+    timestamp: i64,
+) -> ListOffsetsRequest {
+    let mut by_topic: BTreeMap<&str, Vec<ListOffsetsPartition>> = BTreeMap::new();
+    for (name, epoch) in partitions {
+        let (partition_index, current_leader_epoch) = (name.partition, epoch.0);
+        let wanted = ListOffsetsPartition { partition_index, current_leader_epoch, timestamp, ..Default::default() };
+        by_topic.entry(&name.topic).or_default().push(wanted);
+    }
+    let topic =
+        |(name, partitions): (&str, _)| ListOffsetsTopic { name: name.into(), partitions, ..Default::default() };
+    ListOffsetsRequest { replica_id: node.0, topics: by_topic.into_iter().map(topic).collect(), ..Default::default() }
+}
