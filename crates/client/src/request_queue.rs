@@ -4,15 +4,17 @@ use std::collections::VecDeque;
 use std::io;
 use std::sync::Arc;
 
-use bytes::Bytes;
+use bytes::{Buf, Bytes, BytesMut};
 use env::net::{Receive, Send};
 use parking_lot::Mutex;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 
-/// A frame's buffer grows in chunks of at least this size, so that a bogus length prefix cannot cause a huge
-/// allocation.
-const READ_BYTES: usize = 64 * 1024;
+/// The size of the first read of a response. A response that fits takes one system call.
+const FIRST_READ_BYTES: usize = 4 << 10;
+/// A larger frame's buffer grows as its bytes arrive, so that a bogus length prefix cannot cause a huge allocation. A
+/// follower's Fetch response fits by default, and so is never moved.
+const RESERVED_BYTES_MAX: usize = 16 << 20;
 
 /// The state that a socket shares with its reader task and its writer task.
 pub(crate) struct RequestQueue {
@@ -156,8 +158,9 @@ pub(crate) async fn write(
 
 pub(crate) async fn read(shared: Arc<RequestQueue>, mut receiver: Box<dyn Receive>, response_bytes_max: usize) {
     let work = async {
+        let mut buffer = BytesMut::new();
         loop {
-            let frame = match frame(&mut receiver, response_bytes_max).await {
+            let frame = match frame(&mut receiver, &mut buffer, response_bytes_max).await {
                 Ok(Some(frame)) => frame,
                 Ok(None) => return "closed by the broker".to_owned(),
                 Err(error) => return error.to_string(),
@@ -175,13 +178,20 @@ pub(crate) async fn read(shared: Arc<RequestQueue>, mut receiver: Box<dyn Receiv
 }
 
 /// Reads the next frame without its length prefix. Returns `None` if the broker closed the connection between frames.
-async fn frame(receiver: &mut Box<dyn Receive>, bytes_max: usize) -> io::Result<Option<Bytes>> {
+/// `buffer` keeps what was read beyond the frame.
+async fn frame(receiver: &mut Box<dyn Receive>, buffer: &mut BytesMut, bytes_max: usize) -> io::Result<Option<Bytes>> {
     let invalid = |text: String| io::Error::new(io::ErrorKind::InvalidData, text);
-    let mut length = [0; 4];
-    if receiver.read(&mut length[..1]).await? == 0 {
-        return Ok(None);
-    }
-    receiver.read_exact(&mut length[1..]).await?;
+    let truncated = || io::Error::new(io::ErrorKind::UnexpectedEof, "closed by the broker in the middle of a response");
+    let length = loop {
+        if let Some(length) = buffer.first_chunk::<4>() {
+            break *length;
+        }
+        // A new buffer is taken, since the rest of the old one would keep a large frame in memory.
+        *buffer = copy_with_room(buffer, FIRST_READ_BYTES);
+        if receiver.read_buf(buffer).await? == 0 {
+            return if buffer.is_empty() { Ok(None) } else { Err(truncated()) };
+        }
+    };
     if let Some(other) = other_protocol(length) {
         return Err(invalid(format!("the server speaks {other}, not Kafka's protocol")));
     }
@@ -190,14 +200,24 @@ async fn frame(receiver: &mut Box<dyn Receive>, bytes_max: usize) -> io::Result<
     if length > bytes_max {
         return Err(invalid(format!("a response of {length} bytes, above the limit of {bytes_max}")));
     }
-    let mut frame = Vec::new();
-    while frame.len() < length {
-        let more = (length - frame.len()).min(READ_BYTES.max(frame.len()));
-        let start = frame.len();
-        frame.resize(start + more, 0);
-        receiver.read_exact(&mut frame[start..]).await?;
+    buffer.advance(4);
+    while buffer.len() < length {
+        if buffer.len() == buffer.capacity() {
+            // A read that leaves room shows that the socket is empty, which saves the system call that would find out.
+            let missing = length - buffer.len() + 1;
+            *buffer = copy_with_room(buffer, missing.min(RESERVED_BYTES_MAX.max(buffer.len())));
+        }
+        if receiver.read_buf(buffer).await? == 0 {
+            return Err(truncated());
+        }
     }
-    Ok(Some(frame.into()))
+    Ok(Some(buffer.split_to(length).freeze()))
+}
+
+fn copy_with_room(bytes: &[u8], room_bytes: usize) -> BytesMut {
+    let mut copy = BytesMut::with_capacity(bytes.len() + room_bytes);
+    copy.extend_from_slice(bytes);
+    copy
 }
 
 /// Recognizes a wrong port by the first response bytes: an HTTP status line, or a TLS alert.
