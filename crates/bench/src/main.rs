@@ -13,6 +13,7 @@ mod disk_baseline;
 mod event_loop;
 mod fetch;
 mod idle_consumers;
+mod metadata_scale;
 mod offset_commits;
 mod produce;
 mod rebalances;
@@ -20,6 +21,10 @@ mod share_groups;
 mod socket_baseline;
 mod tailing_consumers;
 mod transactions;
+
+/// The broker's allocator, so that the memory of metadata is measured as a node would use it.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 #[derive(Parser)]
 #[command(name = "bench", about = "Raw load for any Kafka broker on this machine")]
@@ -51,6 +56,8 @@ enum Load {
     Shares(share_groups::Options),
     /// Create a topic, and measure the request and the time until every partition has a leader
     Create(create_topic::Options),
+    /// Measure the metadata of a very large cluster in a controller of this process, without a broker
+    Metadata(metadata_scale::Options),
     /// Write and sync a file of this machine, without a broker
     Disk(disk_baseline::Options),
     /// Send bytes to sockets of this machine, without a broker
@@ -111,6 +118,7 @@ fn main() -> ExitCode {
         Load::Rebalances(options) => rebalances::run(arguments.address, &options),
         Load::Shares(options) => share_groups::run(arguments.address, &options),
         Load::Create(options) => create_topic::run(arguments.address, &options),
+        Load::Metadata(options) => metadata_scale::run(&options),
         Load::Disk(options) => disk_baseline::run(&options),
         Load::Kernel(options) => socket_baseline::run(&options),
     };
