@@ -195,7 +195,7 @@ impl<K: Ord + Clone, V: Clone> Node<K, V> {
             Node::Leaf(entries) => match entries.binary_search_by(|(other, _)| other.cmp(&key)) {
                 Ok(at) => (Some(std::mem::replace(&mut entries[at].1, value)), None),
                 Err(at) => {
-                    entries.insert(at, (key, value));
+                    insert_entry(entries, at, (key, value));
                     let right = split(entries, at);
                     (None, right.map(|right| (right[0].0.clone(), Arc::new(Node::Leaf(right)))))
                 }
@@ -207,7 +207,7 @@ impl<K: Ord + Clone, V: Clone> Node<K, V> {
                 }
                 let (before, split_child) = Arc::make_mut(&mut children[at].1).insert(key, value);
                 let Some(new) = split_child else { return (before, None) };
-                children.insert(at + 1, new);
+                insert_entry(children, at + 1, new);
                 let right = split(children, at + 1);
                 (before, right.map(|right| (right[0].0.clone(), Arc::new(Node::Inner(right)))))
             }
@@ -237,13 +237,23 @@ impl<K: Ord + Clone, V: Clone> Node<K, V> {
     }
 }
 
+/// Makes room for a few entries at a time, since doubling the capacity would leave most nodes half empty.
+fn insert_entry<T>(entries: &mut Vec<T>, at: usize, entry: T) {
+    if entries.len() == entries.capacity() {
+        entries.reserve_exact((entries.len() / 2).clamp(1, ENTRIES_LOW));
+    }
+    entries.insert(at, entry);
+}
+
 /// Splits an overfull node after an insertion at index `at`. Ascending insertions leave the left node full.
 fn split<T>(entries: &mut Vec<T>, at: usize) -> Option<Vec<T>> {
     if entries.len() <= ENTRIES_MAX {
         return None;
     }
     let is_append = at + 1 == entries.len();
-    Some(entries.split_off(if is_append { entries.len() - 1 } else { entries.len() / 2 }))
+    let right = entries.split_off(if is_append { entries.len() - 1 } else { entries.len() / 2 });
+    entries.shrink_to_fit();
+    Some(right)
 }
 
 /// Merges the child at index `left` with its right sibling, if both fit into one node.
@@ -444,6 +454,8 @@ mod tests {
         tree.check();
         let Node::Inner(children) = &*tree.root else { panic!("10,000 entries need more than a leaf") };
         assert!(children.len() <= 10, "{} children", children.len());
+        let Node::Inner(first) = &*children[0].1 else { panic!("10,000 entries need three levels") };
+        assert_eq!(first.capacity(), ENTRIES_MAX, "a full node has no spare capacity");
         (0..10_000).for_each(|key| assert!(tree.remove(&key).is_some()));
         assert!(tree.is_empty() && tree.iter().next().is_none());
     }

@@ -38,7 +38,7 @@ impl Delta {
         let topics_deleted: Vec<Arc<Topic>> = gone.cloned().collect();
         let removed: BTreeSet<TopicId> = after.removed.iter().collect();
         let created = after.topics.iter().filter(|topic| before.topics.by_id(topic.id).is_none());
-        let partitions = after.topics.iter().flat_map(|topic| topic.partitions.iter().map(|(i, p)| ((topic.id, i), p)));
+        let partitions = after.topics.partitions();
         let configs = before.configs.iter().chain(after.configs.iter()).map(|(resource, _)| resource);
         let brokers = before.brokers.iter().chain(after.brokers.iter()).map(|broker| broker.id);
         Delta {
@@ -62,11 +62,7 @@ impl Delta {
             topics_created: topics.map(|topic| topic.id).collect(),
             topics_deleted: Vec::new(),
             topics_missing: BTreeSet::new(),
-            partitions: image
-                .topics
-                .iter()
-                .flat_map(|topic| topic.partitions.iter().map(|(index, _)| (topic.id, index)))
-                .collect(),
+            partitions: image.topics.partitions().map(|(id, _)| id).collect(),
             configs: image.configs.iter().map(|(resource, _)| resource.clone()).collect(),
             brokers: image.brokers.iter().map(|broker| broker.id).collect(),
             features: true,

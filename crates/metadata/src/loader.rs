@@ -16,6 +16,8 @@ pub struct Loader {
     before_transaction: Option<(Image, Delta)>,
     /// The image that [`Loader::take_update`] returned last.
     published: Image,
+    /// The records of a snapshot are not noted in the delta, since its end compares the images.
+    is_in_snapshot: bool,
 }
 
 /// Why a record of the log cannot be applied.
@@ -32,11 +34,13 @@ impl Loader {
     pub fn begin_snapshot(&mut self) {
         let Image { removed, .. } = std::mem::take(&mut self.image);
         let published = std::mem::take(&mut self.published);
-        *self = Self { image: Image { removed, ..Image::default() }, published, ..Self::default() };
+        *self =
+            Self { image: Image { removed, ..Image::default() }, published, is_in_snapshot: true, ..Self::default() };
     }
 
     /// Ends the snapshot. The delta is computed by comparing images, since a snapshot has no deletion records.
     pub fn end_snapshot(&mut self) {
+        self.is_in_snapshot = false;
         self.delta = Delta::between(&self.published, &self.image);
     }
 
@@ -64,7 +68,10 @@ impl Loader {
             }
             (record, open) => {
                 self.before_transaction = open;
-                self.image.apply(record, &mut self.delta)?;
+                match self.is_in_snapshot {
+                    true => self.image.apply(record, &mut Delta::default())?,
+                    false => self.image.apply(record, &mut self.delta)?,
+                }
             }
         }
         Ok(())

@@ -12,7 +12,7 @@ use crate::replay::ReplayError;
 
 pub type Replicas = SmallVec<[BrokerId; 4]>;
 /// The log directory of each replica, in the order of the replicas.
-pub type Directories = SmallVec<[Uuid; 1]>;
+pub type Directories = SmallVec<[Uuid; 3]>;
 
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct Partition {

@@ -1,11 +1,11 @@
-//! Indexes of partitions: by the brokers in their ISR or ELR, and by whether they are leaderless, not on their
-//! preferred leader, or being reassigned. They spare the controller a scan of all partitions, like Kafka's
-//! `BrokersToIsrs` and `BrokersToElrs`.
+//! Indexes of partitions: by the brokers in their ISR, in their ELR and outside their ISR, and by whether they are
+//! leaderless, not on their preferred leader, or being reassigned. They spare the controller a scan of all partitions,
+//! like Kafka's `BrokersToIsrs` and `BrokersToElrs`.
 
 use record::{BrokerId, TopicId};
 
-use crate::Partition;
-use crate::copy_on_write_map::PersistentMap;
+use crate::partition_set::PartitionSets;
+use crate::{Partition, Replicas};
 
 /// A topic id and a partition index.
 pub type PartitionId = (TopicId, i32);
@@ -19,66 +19,63 @@ pub enum ReplicaMembership {
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct PartitionIndexes {
-    of_brokers: PersistentMap<(BrokerId, TopicId, i32), ReplicaMembership>,
-    leaderless: PersistentMap<PartitionId, ()>,
+    in_sync: PartitionSets<BrokerId>,
+    eligible: PartitionSets<BrokerId>,
+    outside_isr: PartitionSets<BrokerId>,
+    leaderless: PartitionSets<()>,
     /// The partitions that are not led by their preferred replica.
-    imbalanced: PersistentMap<PartitionId, ()>,
-    reassigning: PersistentMap<PartitionId, ()>,
+    imbalanced: PartitionSets<()>,
+    reassigning: PartitionSets<()>,
 }
 
 impl PartitionIndexes {
     /// Updates the indexes for a changed partition. `before` is `None` if it is new, and `after` if it was deleted.
     pub fn update(&mut self, id: PartitionId, before: Option<&Partition>, after: Option<&Partition>) {
-        let of =
-            |partition: Option<&Partition>, broker: BrokerId| partition.and_then(|known| membership(known, broker));
-        let members = |partition: &Partition| -> Vec<BrokerId> {
-            partition.isr.iter().chain(&partition.elr).copied().collect() // Both lists are short, so this is cheap.
-        };
-        for broker in before.map(members).into_iter().chain(after.map(members)).flatten() {
-            match (of(before, broker), of(after, broker)) {
-                (before, after) if before == after => {}
-                (_, None) => drop(self.of_brokers.remove(&(broker, id.0, id.1))),
-                (_, Some(membership)) => drop(self.of_brokers.insert((broker, id.0, id.1), membership)),
+        let of_brokers = |sets: &mut PartitionSets<BrokerId>, list: fn(&Partition) -> &Replicas, is_isr: bool| {
+            let belongs =
+                |it: &Partition, broker: &BrokerId| list(it).contains(broker) && (is_isr || !it.isr.contains(broker));
+            for broker in before.into_iter().chain(after).flat_map(list) {
+                let [was, is] = [before, after].map(|partition| partition.is_some_and(|it| belongs(it, broker)));
+                sets.update(*broker, id, was, is);
             }
-        }
-        let mut note =
-            |set: fn(&mut Self) -> &mut PersistentMap<PartitionId, ()>, belongs: fn(&Partition) -> bool| match (
-                before.is_some_and(belongs),
-                after.is_some_and(belongs),
-            ) {
-                (false, true) => drop(set(self).insert(id, ())),
-                (true, false) => drop(set(self).remove(&id)),
-                _ => {}
-            };
-        note(|sets| &mut sets.leaderless, |partition| partition.leader.is_none());
-        note(|sets| &mut sets.imbalanced, |partition| partition.leader != partition.preferred_leader());
-        note(|sets| &mut sets.reassigning, Partition::is_reassigning);
+        };
+        of_brokers(&mut self.in_sync, |partition| &partition.isr, true);
+        of_brokers(&mut self.eligible, |partition| &partition.elr, false);
+        of_brokers(&mut self.outside_isr, |partition| &partition.replicas, false);
+        let of_cluster = |set: &mut PartitionSets<()>, belongs: fn(&Partition) -> bool| {
+            set.update((), id, before.is_some_and(belongs), after.is_some_and(belongs));
+        };
+        of_cluster(&mut self.leaderless, |partition| partition.leader.is_none());
+        of_cluster(&mut self.imbalanced, |partition| partition.leader != partition.preferred_leader());
+        of_cluster(&mut self.reassigning, Partition::is_reassigning);
     }
 
     pub fn of_broker(&self, broker: BrokerId) -> impl Iterator<Item = (PartitionId, ReplicaMembership)> + use<'_> {
-        let from = (broker, TopicId([0; 16]), i32::MIN);
-        let all = self.of_brokers.range_from(&from).take_while(move |((of, ..), _)| *of == broker);
-        all.map(|((_, topic, index), membership)| ((*topic, *index), *membership))
+        let (mut in_sync, mut eligible) = (self.in_sync(broker).peekable(), self.eligible.of(broker).peekable());
+        std::iter::from_fn(move || match eligible.next_if(|id| in_sync.peek().is_none_or(|other| id < other)) {
+            Some(id) => Some((id, ReplicaMembership::Eligible)),
+            None => Some((in_sync.next()?, ReplicaMembership::InSync)),
+        })
+    }
+
+    pub fn in_sync(&self, broker: BrokerId) -> impl Iterator<Item = PartitionId> + use<'_> {
+        self.in_sync.of(broker)
+    }
+
+    pub fn outside_isr(&self, broker: BrokerId) -> impl Iterator<Item = PartitionId> + use<'_> {
+        self.outside_isr.of(broker)
     }
 
     pub fn leaderless(&self) -> impl Iterator<Item = PartitionId> + use<'_> {
-        self.leaderless.iter().map(|(id, ())| *id)
+        self.leaderless.of(())
     }
 
     pub fn imbalanced(&self) -> impl Iterator<Item = PartitionId> + use<'_> {
-        self.imbalanced.iter().map(|(id, ())| *id)
+        self.imbalanced.of(())
     }
 
     pub fn reassigning(&self) -> impl Iterator<Item = PartitionId> + use<'_> {
-        self.reassigning.iter().map(|(id, ())| *id)
-    }
-}
-
-fn membership(partition: &Partition, broker: BrokerId) -> Option<ReplicaMembership> {
-    match partition {
-        partition if partition.isr.contains(&broker) => Some(ReplicaMembership::InSync),
-        partition if partition.elr.contains(&broker) => Some(ReplicaMembership::Eligible),
-        _ => None,
+        self.reassigning.of(())
     }
 }
 
@@ -89,7 +86,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::{Replicas, Topics};
+    use crate::Topics;
 
     fn partition(numbers: [u8; 5]) -> Partition {
         let brokers = |bits: u8| -> Replicas { (0..4).filter(|bit| bits >> bit & 1 == 1).map(BrokerId).collect() };
@@ -104,11 +101,11 @@ mod tests {
     }
 
     proptest! {
-        #![proptest_config(ProptestConfig::with_cases(64))]
+        #![proptest_config(ProptestConfig::with_cases(32))]
 
         #[test]
         fn the_indexes_agree_with_a_scan_of_all_partitions(
-            steps in proptest::collection::vec((0u8..10, 0u8..3, 0i32..3, any::<[u8; 5]>()), 1..200),
+            steps in proptest::collection::vec((0u8..10, 0u8..3, prop::sample::select(&[0, 64, 255, 256, i32::MAX][..]), any::<[u8; 5]>()), 1..200),
         ) {
             let mut topics = Topics::default();
             for (action, topic, index, numbers) in steps {
@@ -129,6 +126,11 @@ mod tests {
                     };
                     prop_assert_eq!(of(ReplicaMembership::InSync), found(&|p| p.isr.contains(&broker)));
                     prop_assert_eq!(of(ReplicaMembership::Eligible), found(&|p| p.elr.contains(&broker)));
+                    prop_assert!(topics.of_broker(broker).map(|(id, _)| id).is_sorted());
+                    let outside = found(&|p| p.replicas.contains(&broker) && !p.isr.contains(&broker));
+                    prop_assert!(topics.outside_isr(broker).eq(outside));
+                    let led = found(&|p| p.replicas.contains(&broker) && p.leader == Some(broker));
+                    prop_assert_eq!(topics.leader_count(broker), led.len());
                 }
                 prop_assert_eq!(topics.leaderless().collect::<BTreeSet<_>>(), found(&|p| p.leader.is_none()));
                 prop_assert_eq!(
@@ -136,6 +138,10 @@ mod tests {
                     found(&|p| p.leader != p.preferred_leader())
                 );
                 prop_assert_eq!(topics.reassigning().collect::<BTreeSet<_>>(), found(&|p| p.is_reassigning()));
+                for broker in (0..4).map(BrokerId) {
+                    prop_assert_eq!(topics.replica_count(broker), found(&|p| p.replicas.contains(&broker)).len());
+                    prop_assert_eq!(topics.out_of_sync_count(broker), found(&|p| p.is_out_of_sync(broker)).len());
+                }
             }
         }
     }

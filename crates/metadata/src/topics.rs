@@ -8,6 +8,7 @@ use record::{BrokerId, TopicId};
 use crate::Partition;
 use crate::copy_on_write_map::PersistentMap;
 use crate::partition_lookup_tables::{PartitionId, PartitionIndexes, ReplicaMembership};
+use crate::replica_counts::ReplicaCounts;
 
 pub const GROUP_METADATA_TOPIC: &str = "__consumer_offsets";
 pub const TRANSACTION_STATE_TOPIC: &str = "__transaction_state";
@@ -69,6 +70,7 @@ pub struct Topics {
     colliding: PersistentMap<Arc<str>, BTreeSet<Arc<str>>>,
     partitions: usize,
     sets: PartitionIndexes,
+    counts: ReplicaCounts,
 }
 
 impl Topics {
@@ -102,9 +104,43 @@ impl Topics {
         self.partitions
     }
 
+    /// How many replicas are assigned to this broker, including those that a reassignment adds or removes.
+    pub fn replica_count(&self, broker: BrokerId) -> usize {
+        self.counts.of(broker).replicas
+    }
+
+    /// For how many partitions [`Partition::is_out_of_sync`] holds.
+    pub fn out_of_sync_count(&self, broker: BrokerId) -> usize {
+        self.counts.of(broker).out_of_sync
+    }
+
     /// The partitions whose ISR or ELR contains this broker, ordered by topic id and partition index.
     pub fn of_broker(&self, broker: BrokerId) -> impl Iterator<Item = (PartitionId, ReplicaMembership)> + use<'_> {
         self.sets.of_broker(broker)
+    }
+
+    /// The partitions whose ISR lacks this broker's replica, including those that a reassignment is adding it to.
+    pub fn outside_isr(&self, broker: BrokerId) -> impl Iterator<Item = PartitionId> + use<'_> {
+        self.sets.outside_isr(broker)
+    }
+
+    /// The partitions that have a replica on this broker, in no particular order.
+    pub fn hosted_by(&self, broker: BrokerId) -> impl Iterator<Item = PartitionId> + use<'_> {
+        self.sets.in_sync(broker).chain(self.outside_isr(broker))
+    }
+
+    pub fn leader_count(&self, broker: BrokerId) -> usize {
+        self.counts.of(broker).leaders
+    }
+
+    /// The brokers that have any replica, ordered by id. They need not be registered.
+    pub fn hosting_brokers(&self) -> impl Iterator<Item = BrokerId> + use<'_> {
+        self.counts.brokers()
+    }
+
+    /// All partitions, ordered by topic id and partition index.
+    pub(crate) fn partitions(&self) -> impl Iterator<Item = (PartitionId, &Arc<Partition>)> {
+        self.by_id.values().flat_map(|topic| topic.partitions.iter().map(|(index, one)| ((topic.id, index), one)))
     }
 
     /// The partitions without a leader, ordered by topic id and partition index.
@@ -151,6 +187,7 @@ impl Topics {
         self.ids.remove(&*topic.name);
         self.partitions -= topic.partitions.len();
         topic.partitions.iter().for_each(|(index, partition)| self.sets.update((id, index), Some(partition), None));
+        topic.partitions.iter().for_each(|(_, partition)| self.counts.update(Some(partition), None));
         if let Some(unified) = unified(&topic.name)
             && let Some(names) = self.colliding.get_mut(&*unified)
         {
@@ -167,6 +204,7 @@ impl Topics {
         let Some(topic) = self.by_id.get_mut(&id) else { return false };
         let partition = Arc::new(partition);
         let before = Arc::make_mut(topic).partitions.0.insert(index, partition.clone());
+        self.counts.update(before.as_deref(), Some(&partition));
         self.partitions += usize::from(before.is_none());
         self.sets.update((id, index), before.as_deref(), Some(&partition));
         true
