@@ -3,15 +3,18 @@
 //! committed.
 
 use std::collections::VecDeque;
+use std::pin::Pin;
 use std::sync::Arc;
+use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
 use env::{Env, Instant};
 use protocol::no_op_record::NoOpRecord;
 use protocol::{ErrorCode, MetadataRecord};
 use record::{LeaderEpoch, Offset};
+use tokio::sync::oneshot;
 
-use crate::balancing::{self, Balancing};
+use crate::balancing::{self, Agenda, Balancing};
 use crate::bootstrap::activation_records;
 use crate::broker_sessions::BrokerSessions;
 use crate::controller_handle::ControllerMetrics;
@@ -22,7 +25,7 @@ use crate::metadata_log_interface::{MetadataLog, ProposeError};
 use crate::pending_request::QueuedRequest;
 use crate::periodic_tasks::{PeriodicTask, PeriodicTasks, RETRY_BACKOFF, TaskOutcome};
 use crate::startup_config::ControllerOptions;
-use crate::{brokers, delegation_tokens, maintenance, partitions};
+use crate::{brokers, delegation_tokens, maintenance, partitions, planner_thread};
 
 /// The maximum number of uncommitted proposals. At this limit, no new request is handled.
 const PROPOSALS_MAX: usize = 128;
@@ -32,6 +35,7 @@ const TRIES_MAX: usize = 8;
 pub struct ActiveController {
     epoch: LeaderEpoch,
     clock: Arc<dyn env::Clock>,
+    spawn: Arc<dyn env::Spawn>,
     log: Arc<dyn MetadataLog>,
     state: ControllerState,
     /// Whether the activation records have been proposed. No request is handled before that.
@@ -40,6 +44,8 @@ pub struct ActiveController {
     /// The proposals that are not committed yet, in the order of the log.
     deferred: VecDeque<DeferredResponses>,
     periodic: PeriodicTasks,
+    /// The result of the planner, while that runs.
+    agenda: Option<oneshot::Receiver<Agenda>>,
     counts: Arc<ControllerMetrics>,
 }
 
@@ -92,6 +98,8 @@ impl ActiveController {
         let mut active = Self {
             epoch,
             clock: env.clock.clone(),
+            spawn: env.spawn.clone(),
+            agenda: None,
             log,
             periodic: PeriodicTasks::new(&state),
             state,
@@ -231,11 +239,16 @@ impl ActiveController {
         }
     }
 
-    /// Sends the responses that depend on records below `end`, which are now committed and published.
-    pub fn published(&mut self, end: Offset) {
+    /// Sends the responses that depend only on records that are now committed and published.
+    pub fn published(&mut self, loader: &MetadataLoader) {
+        let (end, had_proposals) = (loader.published_to(), !self.is_idle());
         while let Some(deferred) = self.deferred.pop_front_if(|deferred| deferred.end <= end) {
             self.counts.commits.record(self.clock.now() - deferred.proposed_at);
             deferred.requests.into_iter().for_each(|request| request.respond(None));
+        }
+        if had_proposals && self.is_idle() {
+            // Both images have the same records now. Keeping only one halves the memory of the metadata.
+            self.state.image = loader.stable().0;
         }
     }
 
@@ -273,9 +286,21 @@ impl ActiveController {
 
     fn run_balancing_round(&mut self) {
         self.refresh_state();
-        balancing::prepare_round(&mut self.state);
+        if let Some(job) = balancing::prepare_round(&mut self.state) {
+            self.agenda = Some(planner_thread::start(&*self.spawn, move || job.run()));
+        }
         let events = self.decide_internal(balancing::decide_round);
         balancing::conclude_round(&mut self.state, events);
+    }
+
+    /// Takes the planner's result once it is there, which makes a round due.
+    pub fn poll_planner(&mut self, context: &mut Context<'_>) -> Poll<()> {
+        let Some(agenda) = &mut self.agenda else { return Poll::Pending };
+        // The planner's thread ends without a result only if the process does.
+        let agenda = ready!(Pin::new(agenda).poll(context)).unwrap_or_default();
+        self.agenda = None;
+        self.state.balancing.take_agenda(agenda, self.clock.now());
+        Poll::Ready(())
     }
 
     /// Deactivates the controller after it lost the leadership. The fate of uncommitted proposals is unknown, so

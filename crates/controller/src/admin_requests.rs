@@ -1,9 +1,11 @@
 //! Dispatches the private requests of the `ottla` commands (`balancer::admin_messages`). The caller has decoded and
 //! authorized them. A preview is decided like the operation itself, and its records are dropped.
 
+use std::sync::OnceLock;
 use std::time::Duration;
 
-use balancer::admin_messages::{Operation, Request, Response};
+use balancer::admin_messages::{Operation, Preview, Request, Response};
+use balancer::planner::CheckedAssignments;
 use env::Instant;
 use protocol::ErrorCode;
 use record::BrokerId;
@@ -11,12 +13,20 @@ use record::BrokerId;
 use crate::controller_handle::ControllerHandle;
 use crate::controller_result::Decision;
 use crate::controller_state::ControllerState;
-use crate::{balancing, maintenance, requested_moves};
+use crate::{balancing, maintenance, planner_thread, requested_moves};
 
 /// How often a request for the maintenance lease checks whether the other nodes have shown that they are alive.
 const CONTACT_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 /// The longest that it waits for that. Brokers send a heartbeat at least twice in a session.
 const CONTACT_WAIT_MAX: Duration = Duration::from_secs(10);
+
+/// What the planner has found for a request. It is filled when the request is first decided, on the planner's thread, so
+/// that the decision on the controller's task need not plan.
+#[derive(Default)]
+pub struct Planned {
+    pub preview: OnceLock<Preview>,
+    pub assignments: OnceLock<CheckedAssignments>,
+}
 
 impl ControllerHandle {
     /// Handles a request of an `ottla` command. The error is NOT_CONTROLLER, or another reason that it was not decided.
@@ -29,14 +39,47 @@ impl ControllerHandle {
             // The ISRs still list a node that has just died, so only nodes that are heard from after this moment count.
             // A refusal needs no such proof, and does not wait for it.
             let (arrived_at, preview) = (self.clock.now(), Request::Preview(operation.clone()));
-            let first = self.send(Instant::NEVER, move |state| decide(state, &preview, None)).await?;
+            let first =
+                self.send(Instant::NEVER, move |state| decide(state, &preview, None, &Planned::default())).await?;
             if matches!(first, Response::Refused { .. }) {
                 return Ok(first);
             }
             self.wait_for_contact(BrokerId(broker), arrived_at).await?;
             alive_since = Some(arrived_at);
         }
-        self.send(Instant::NEVER, move |state| decide(state, &request, alive_since)).await
+        let asked = request.clone();
+        let quickly = move |state: &ControllerState| match needs_planner(state, &asked) {
+            true => Decision::nothing(None),
+            false => decide(state, &asked, alive_since, &Planned::default()).map(Some),
+        };
+        match self.send(Instant::NEVER, quickly).await? {
+            Some(response) => Ok(response),
+            None => self.decide_with_planner(request).await,
+        }
+    }
+
+    /// Decides a request on a copy of the state. If it is to write records, the controller's task then decides it again,
+    /// with the plan and the newest state.
+    async fn decide_with_planner(&self, request: Request) -> Result<Response, ErrorCode> {
+        let permit = self.planner.clone().acquire_owned().await.map_err(|_| ErrorCode::NotController)?;
+        let copy = self.send(Instant::NEVER, |state| Decision::nothing(state.copy_for_planner())).await?;
+        // The thread has the permit, since it goes on even if the client disconnects.
+        let planning = planner_thread::start(&*self.spawn, move || {
+            let planned = Planned::default();
+            (decide(&copy, &request, None, &planned).response, request, copy, planned, permit)
+        });
+        let (response, request, copy, planned, _permit) = planning.await.map_err(|_| ErrorCode::NotController)?;
+        let (Request::Run(operation), Response::Accepted(_)) = (&request, &response) else { return Ok(response) };
+        let moved = if let Operation::Move { assignments, .. } = operation { assignments.clone() } else { Vec::new() };
+        let planned_on = copy.image.topics.clone();
+        let again = move |state: &ControllerState| {
+            // A move is stored with the replicas that it starts from, so these must not have changed.
+            match requested_moves::are_unchanged(&moved, &planned_on, &state.image.topics) {
+                true => decide(state, &request, None, &planned),
+                false => decide(state, &request, None, &Planned::default()),
+            }
+        };
+        self.send(Instant::NEVER, again).await
     }
 
     async fn wait_for_contact(&self, stopping: BrokerId, since: Instant) -> Result<(), ErrorCode> {
@@ -50,8 +93,22 @@ impl ControllerHandle {
     }
 }
 
+fn needs_planner(state: &ControllerState, request: &Request) -> bool {
+    match request {
+        Request::Status => balancing::needs_plan(state),
+        Request::Preview(operation) | Request::Run(operation) => {
+            matches!(operation, Operation::Balance { .. } | Operation::Drain { .. } | Operation::Move { .. })
+        }
+    }
+}
+
 /// Decides a request. For the maintenance lease, only nodes that were heard from at `alive_since` or later count.
-pub fn decide(state: &ControllerState, request: &Request, alive_since: Option<Instant>) -> Decision<Response> {
+pub fn decide(
+    state: &ControllerState,
+    request: &Request,
+    alive_since: Option<Instant>,
+    planned: &Planned,
+) -> Decision<Response> {
     let (operation, is_preview) = match request {
         Request::Status => return Decision::nothing(Response::Status(balancing::status(state))),
         Request::Preview(operation) => (operation, true),
@@ -61,8 +118,10 @@ pub fn decide(state: &ControllerState, request: &Request, alive_since: Option<In
         Operation::Balance { .. }
         | Operation::CancelBalance
         | Operation::Drain { .. }
-        | Operation::CancelDrain { .. } => balancing::run(state, operation),
-        Operation::Move { assignments, force } => requested_moves::start(state, assignments, *force),
+        | Operation::CancelDrain { .. } => balancing::run(state, operation, &planned.preview),
+        Operation::Move { assignments, force } => {
+            requested_moves::start(state, assignments, *force, &planned.assignments)
+        }
         Operation::Unpin { topic, partitions } => requested_moves::unpin(state, topic, partitions),
         Operation::BeginMaintenance { broker, force } => {
             match maintenance::judge(state, BrokerId(*broker), *force, alive_since) {

@@ -87,6 +87,9 @@ pub struct ControllerHandle {
     pub(crate) messages: mpsc::Sender<Message>,
     pub(crate) image: Arc<ArcSwap<Image>>,
     pub(crate) clock: Arc<dyn Clock>,
+    pub(crate) spawn: Arc<dyn env::Spawn>,
+    /// Its one permit lets a command run the planner, which takes a thread and much memory.
+    pub(crate) planner: Arc<Semaphore>,
     /// This semaphore is closed when the controller's task has ended.
     pub(crate) ended: Arc<Semaphore>,
     /// The client's quota for creating and deleting partitions.

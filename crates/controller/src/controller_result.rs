@@ -22,6 +22,10 @@ impl<A> Decision<A> {
     pub fn nothing(response: A) -> Self {
         Self { draft: ImageDraft::default(), response, note: None }
     }
+
+    pub fn map<B>(self, change: impl FnOnce(A) -> B) -> Decision<B> {
+        Decision { draft: self.draft, response: change(self.response), note: self.note }
+    }
 }
 
 /// The records of an operation in progress, with an image to which they are applied at once.

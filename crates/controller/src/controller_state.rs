@@ -79,6 +79,24 @@ pub fn note_registration(registered_at: &mut Registrations, record: &MetadataRec
 }
 
 impl ControllerState {
+    /// A copy for the planner's thread. It shares the image, and lacks the log reports, which only elections need.
+    pub fn copy_for_planner(&self) -> Box<Self> {
+        Box::new(Self {
+            image: self.image.clone(),
+            registered_at: self.registered_at.clone(),
+            lease_timer: self.lease_timer.clone(),
+            balancing: self.balancing.clone(),
+            options: self.options.clone(),
+            rng: self.rng.clone(),
+            sessions: self.sessions.clone(),
+            quorum: self.quorum.clone(),
+            heartbeats: self.heartbeats.clone(),
+            attempts: self.attempts.clone(),
+            leaderless: RefCell::default(),
+            ..*self
+        })
+    }
+
     /// Applies an operation's in-memory update after its proposal. `last` is the offset of the log's last record.
     pub fn note(&mut self, note: SoftStateUpdate, last: Offset) {
         match note {

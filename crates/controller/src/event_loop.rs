@@ -9,7 +9,6 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use env::{Env, Instant};
 use metadata::{Image, LoadError};
-use record::Offset;
 use tokio::sync::{Semaphore, mpsc};
 
 use crate::active_controller::ActiveController;
@@ -57,7 +56,8 @@ pub fn start(
     );
     let clock = env.clock.clone();
     let quota = MutationQuota::default();
-    ControllerHandle { messages, image, clock, ended, quota, refusal: None, counts, options, sessions }
+    let (spawn, planner) = (env.spawn.clone(), Arc::new(Semaphore::new(1)));
+    ControllerHandle { messages, image, clock, spawn, planner, ended, quota, refusal: None, counts, options, sessions }
 }
 
 /// How long a closing controller waits for its proposals to be committed.
@@ -108,6 +108,7 @@ impl Controller {
                 () = self.env.clock.sleep_until(next_tick), if next_tick < Instant::NEVER && !is_closing => {
                     self.active.iter_mut().for_each(ActiveController::tick);
                 }
+                () = poll_fn(|context| self.active.as_mut().map_or(Poll::Pending, |it| it.poll_planner(context))) => {}
                 message = self.inbox.recv(), if has_capacity && !is_closing => match (message, &mut self.active) {
                     (Some(Message::Request(request)), Some(active)) => active.decide(request),
                     // Dropping the request fails it with NOT_CONTROLLER.
@@ -136,8 +137,7 @@ impl Controller {
             .await;
         }
         self.loader.publish(&*self.log);
-        let published: Offset = self.loader.published_to();
-        self.active.iter_mut().for_each(|active| active.published(published));
+        self.active.iter_mut().for_each(|active| active.published(&self.loader));
         self.loader.take_snapshot_if_due(&*self.log, self.env.clock.now());
         Ok(())
     }

@@ -32,6 +32,7 @@ mod partitions;
 mod pending_request;
 mod periodic_tasks;
 mod pinned_partitions;
+mod planner_thread;
 mod planted_bugs;
 mod producer_ids;
 mod release_gate;

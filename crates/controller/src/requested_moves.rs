@@ -1,12 +1,12 @@
 //! Handles `ottla partition move`, which starts all of its reassignments or none, and takes pins away.
 
 use std::collections::BTreeMap;
+use std::sync::OnceLock;
 
 use balancer::admin_messages::{Assignment, LISTED_MAX, Preview, Response};
-use balancer::cluster_model::ClusterModel;
 use balancer::plan::Move;
 use balancer::planner::{CheckedAssignments, check_assignments};
-use metadata::{Image, Partition, PartitionId};
+use metadata::{Image, Partition, PartitionId, Topics};
 use protocol::alter_partition_reassignments_request::{
     AlterPartitionReassignmentsRequest, ReassignablePartition, ReassignableTopic,
 };
@@ -22,7 +22,13 @@ use crate::{partitions, pinned_partitions, release_gate};
 const SENTENCES_MAX: usize = 20;
 
 /// Starts the reassignments and pins their partitions. An assignment that a partition has, or is moving to, only pins it.
-pub fn start(state: &ControllerState, assignments: &[Assignment], force: bool) -> Decision<Response> {
+/// The planner checks the assignments only if `checked` is empty.
+pub fn start(
+    state: &ControllerState,
+    assignments: &[Assignment],
+    force: bool,
+    checked: &OnceLock<CheckedAssignments>,
+) -> Decision<Response> {
     let refuse = |reasons| Decision::nothing(Response::Refused { reasons, is_retriable: false });
     if let Err(reason) = release_gate::check(state, &[]) {
         return refuse(vec![reason]);
@@ -33,9 +39,8 @@ pub fn start(state: &ControllerState, assignments: &[Assignment], force: bool) -
             assignments.len()
         )]);
     }
-    let model = balancing::model(state);
-    let CheckedAssignments { moves, refusals, mut warnings } =
-        check_assignments(&model, assignments, Settings::of(state).disk_percent_max);
+    let check = || check_assignments(&balancing::model(state), assignments, Settings::of(state).disk_percent_max);
+    let CheckedAssignments { moves, refusals, mut warnings } = checked.get_or_init(check).clone();
     if !refusals.is_empty() {
         return refuse(shortened(refusals));
     }
@@ -44,7 +49,7 @@ pub fn start(state: &ControllerState, assignments: &[Assignment], force: bool) -
         Err(refusals) => return refuse(shortened(refusals)),
     };
     warnings.extend(replica_warnings(state, &moves));
-    warnings.extend(throttle_warnings(state, &model, &moves));
+    warnings.extend(throttle_warnings(state, &moves));
     let mut warnings = shortened(warnings);
     if !warnings.is_empty() && !force {
         warnings.push("Change the assignment, or accept these risks with --force.".to_owned());
@@ -63,6 +68,14 @@ pub fn start(state: &ControllerState, assignments: &[Assignment], force: bool) -
         ..Preview::default()
     };
     Decision { draft, response: Response::Accepted(preview), note: None }
+}
+
+/// Whether the partitions of these assignments are the same in both versions of the metadata.
+pub fn are_unchanged(assignments: &[Assignment], before: &Topics, after: &Topics) -> bool {
+    assignments.iter().all(|one| {
+        let [old, new] = [before, after].map(|topics| topics.by_name(&one.topic)?.partitions.find(one.partition));
+        old == new
+    })
 }
 
 /// Starts the moves as AlterPartitionReassignments does. The error names those that Kafka's rules refuse.
@@ -116,13 +129,13 @@ fn replica_warnings(state: &ControllerState, moves: &[Move]) -> impl Iterator<It
     growing.into_iter().chain(waiting)
 }
 
-fn throttle_warnings(state: &ControllerState, model: &ClusterModel, moves: &[Move]) -> Vec<String> {
+fn throttle_warnings(state: &ControllerState, moves: &[Move]) -> Vec<String> {
+    let loads = state.sessions.loads.snapshot();
     let warning = |planned: &Move| {
         let name = (planned.topic.as_str(), planned.partition);
-        let (_, partition) = find(&state.image, name.0, name.1)?;
+        let (id, partition) = find(&state.image, name.0, name.1)?;
         let throttle = Throttle::of(state, name, partition.leader, &owned_move(planned).adding())?;
-        let place = model.partitions.binary_search_by_key(&name, |one| (&*model.topics[one.topic].name, one.index));
-        let write_rate = model.partitions[place.ok()?].write_rate;
+        let write_rate = loads.partition(id, partition).and_then(|load| load.rates).map_or(0, |rates| rates.write);
         (throttle.bytes_per_second <= write_rate).then(|| throttle.explain(name, write_rate))
     };
     moves.iter().filter_map(warning).collect()

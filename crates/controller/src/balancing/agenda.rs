@@ -28,6 +28,8 @@ pub struct Agenda {
     pub is_over_budget: bool,
     /// Whether the planner has stopped at its limit of steps.
     pub is_cut_short: bool,
+    /// Whether nothing was moving when this was planned, and nothing had to.
+    pub is_at_rest: bool,
     /// All that is left to start, including the second and third moves of a partition.
     pub remaining: RemainingMoves,
     pub blocked: Vec<Blocked>,
@@ -71,6 +73,7 @@ impl Agenda {
             is_partial,
             is_over_budget: false,
             is_cut_short,
+            is_at_rest,
             remaining,
             blocked: whole.blocked,
             warnings: whole.warnings,

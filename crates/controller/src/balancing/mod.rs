@@ -1,6 +1,6 @@
 //! Heals, drains and balances the cluster. The metadata log has only the intent and the moves under way, so a new
-//! controller just plans again. Each round has three steps: [`prepare_round`] observes and plans, [`decide_round`]
-//! produces the records and may be repeated, and [`conclude_round`] takes note of what was proposed.
+//! controller just plans again. Each round has three steps: [`prepare_round`] observes and asks for a plan,
+//! [`decide_round`] produces the records and may be repeated, and [`conclude_round`] takes note of what was proposed.
 
 mod absences;
 mod agenda;
@@ -23,12 +23,13 @@ mod throttles;
 use balancer::cluster_model::ClusterModel;
 
 pub use self::absences::Absences;
+pub use self::agenda::Agenda;
 pub use self::move_slots::owned_move;
 pub use self::operations::run;
 pub use self::round::decide as decide_round;
 pub use self::scheduler::{Balancing, conclude_round, prepare_round};
 pub use self::settings::{CLUSTER_WIDE_KEYS, Settings};
-pub use self::status::status;
+pub use self::status::{needs_plan, status};
 pub use self::stored_state::{
     OwnedMove, forget_broker, note_first_registration, records_after_recovery, yield_to_operator,
 };

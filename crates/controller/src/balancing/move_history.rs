@@ -7,7 +7,7 @@ use std::time::Duration;
 use balancer::admin_messages::LISTED_MAX;
 use balancer::plan::Reason;
 use env::Instant;
-use metadata::{Image, Partition, PartitionId, Replicas};
+use metadata::{Image, Partition, PartitionId, PersistentMap, Replicas};
 use record::BrokerId;
 
 use super::model_builder::replica_bytes;
@@ -22,7 +22,7 @@ const FUTILE_FOR: Duration = Duration::from_secs(3600);
 /// By this time after the end of a move, the reports of its brokers show the space that it has taken and freed.
 const REPORTED_WITHIN: Duration = Duration::from_secs(10);
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct MoveHistory {
     /// The first [`LISTED_MAX`] reassignments that are under way, and all of the controller's own.
     under_way: BTreeMap<PartitionId, Progress>,
@@ -37,10 +37,10 @@ pub struct MoveHistory {
     /// When relieving a broker's disk was found to free no space.
     futile_at: BTreeMap<BrokerId, Instant>,
     /// How often the present job, or the balancing of the present new brokers, has moved each partition.
-    balancing_moves: BTreeMap<PartitionId, usize>,
+    balancing_moves: PersistentMap<PartitionId, usize>,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct Progress {
     reason: Reason,
     target: Replicas,
@@ -51,7 +51,7 @@ struct Progress {
 }
 
 /// The moves that relieve a broker's disk, until the reports show their effect.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct Relief {
     other_bytes_before: u64,
     moved_bytes: u64,
@@ -173,11 +173,11 @@ impl MoveHistory {
     }
 
     pub fn note_balancing_move(&mut self, id: PartitionId) {
-        *self.balancing_moves.entry(id).or_default() += 1;
+        self.balancing_moves.insert(id, self.balancing_moves.get(&id).map_or(1, |moves| moves + 1));
     }
 
     pub fn forget_balancing_moves(&mut self) {
-        self.balancing_moves.clear();
+        self.balancing_moves = PersistentMap::default();
     }
 
     /// Whether balancing has moved a partition as often as any goal can need: once for each replica, and once for its

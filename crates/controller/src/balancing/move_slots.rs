@@ -61,7 +61,7 @@ impl Slots {
 impl Round<'_> {
     pub fn start_moves(&mut self) {
         let (state, balancing) = (self.state, &self.state.balancing);
-        if balancing.agenda.intent != balancing.intent || balancing.agenda.queue.is_empty() {
+        if !balancing.has_usable_agenda() || balancing.agenda.queue.is_empty() {
             return;
         }
         let mut slots = Slots::in_use(self.draft.image());

@@ -2,6 +2,7 @@
 //! operator's intent; the rounds do the moving.
 
 use std::collections::BTreeSet;
+use std::sync::OnceLock;
 
 use balancer::admin_messages::{BalanceEnd, LISTED_MAX, Operation, Preview, Response};
 use balancer::cluster_model::Mobility;
@@ -25,10 +26,10 @@ use crate::broker_loads::ClusterLoad;
 use crate::controller_result::{Decision, ImageDraft};
 use crate::controller_state::ControllerState;
 
-/// Decides an operation. For a preview, the caller drops the records.
-pub fn run(state: &ControllerState, operation: &Operation) -> Decision<Response> {
+/// Decides an operation. For a preview, the caller drops the records. The planner runs only if `planned` is empty.
+pub fn run(state: &ControllerState, operation: &Operation, planned: &OnceLock<Preview>) -> Decision<Response> {
     let (loads, counts) = (state.sessions.loads.snapshot(), ReplicaCounts::of(&state.image));
-    let mut operator = Operator { state, loads, counts, draft: ImageDraft::of(&state.image) };
+    let mut operator = Operator { state, loads, counts, planned, draft: ImageDraft::of(&state.image) };
     let ids = |brokers: &[i32]| -> BTreeSet<BrokerId> { brokers.iter().copied().map(BrokerId).collect() };
     let outcome = match operation {
         Operation::Balance { bytes_max } => operator.balance(*bytes_max),
@@ -58,6 +59,7 @@ struct Operator<'a> {
     state: &'a ControllerState,
     loads: ClusterLoad,
     counts: ReplicaCounts,
+    planned: &'a OnceLock<Preview>,
     draft: ImageDraft,
 }
 
@@ -103,8 +105,8 @@ impl Operator<'_> {
         let (intent, _) = self.assessor().assess();
         let intent = Intent { runs_job: true, new_brokers: new_brokers(image).collect(), ..intent };
         let lifted = cancelled_partitions(image).filter(|id| running.is_none() && !self.has_offline_replica(*id));
-        let plan = self.plan(intent, &lifted.collect::<Vec<_>>());
-        let mut preview = self.preview_of(&plan, |it| is_balancing(it.reason), |it| is_balancing(it.reason));
+        let lifted: Vec<PartitionId> = lifted.collect();
+        let mut preview = self.preview(intent, &lifted, |it| is_balancing(it.reason), |it| is_balancing(it.reason));
         if let Some((_, why)) = self.assessor().balancing_hold() {
             preview.warnings.push(format!("Nothing moves for now, and the plan may change. {why}"));
         }
@@ -151,9 +153,9 @@ impl Operator<'_> {
         let is_affected = |id: &PartitionId| {
             image.topics.partition(*id).is_some_and(|it| it.replicas.iter().any(|broker| brokers.contains(broker)))
         };
-        let plan = self.plan(intent, &cancelled_partitions(image).filter(is_affected).collect::<Vec<_>>());
-        let mut preview = self.preview_of(
-            &plan,
+        let mut preview = self.preview(
+            intent,
+            &cancelled_partitions(image).filter(is_affected).collect::<Vec<_>>(),
             |planned| owned_move(planned).removing().iter().any(|broker| brokers.contains(broker)),
             |blocked| blocked.broker.is_none_or(|broker| brokers.contains(&BrokerId(broker))),
         );
@@ -241,10 +243,21 @@ impl Operator<'_> {
         preview
     }
 
-    /// Plans as the rounds will after the operation, which lets the `lifted` partitions move again.
-    fn plan(&mut self, intent: Intent, lifted: &[PartitionId]) -> Plan {
-        let image = &self.state.image;
+    /// Lets the `lifted` partitions move again, and describes the part of the plan that concerns the operation.
+    fn preview(
+        &mut self,
+        intent: Intent,
+        lifted: &[PartitionId],
+        has_move: impl Fn(&Move) -> bool,
+        has_blocked: impl Fn(&Blocked) -> bool,
+    ) -> Preview {
         lifted.iter().for_each(|id| self.draft.push(cancelled_record(*id, false)));
+        self.planned.get_or_init(|| self.preview_of(&self.plan(intent, lifted), has_move, has_blocked)).clone()
+    }
+
+    /// Plans as the rounds will after the operation.
+    fn plan(&self, intent: Intent, lifted: &[PartitionId]) -> Plan {
+        let image = &self.state.image;
         let mut model = model_builder::build(self.state, &self.loads, &intent);
         for broker in &mut model.brokers {
             broker.is_target &= !broker.is_draining;

@@ -9,7 +9,6 @@ use record::BrokerId;
 use super::absences::Location;
 use super::intent::Assessor;
 use super::move_supervision::CancelReason;
-use super::replica_counts::ReplicaCounts;
 use super::settings::{MINUTE, Settings};
 use super::stored_state::{BalanceJob, OwnedMove, cancelled_record, forget_broker, new_broker_record, new_brokers};
 use crate::broker_loads::ClusterLoad;
@@ -122,7 +121,7 @@ impl Round<'_> {
         let mut empty = removing.map(|(id, _)| id).filter(|id| counts.replicas(*id) == 0);
         let Some(id) = empty.find(|id| removal_obstacle(state, self.loads, *id).is_none()) else { return };
         // The counts may be older than a topic that has just been created.
-        if ReplicaCounts::of(self.draft.image()).replicas(id) > 0 || self.draft.image().brokers.find(id).is_none() {
+        if self.draft.image().topics.replica_count(id) > 0 || self.draft.image().brokers.find(id).is_none() {
             return;
         }
         if state.image.operations.maintenance().is_some_and(|lease| lease.broker == id) {

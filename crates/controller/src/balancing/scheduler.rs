@@ -1,5 +1,5 @@
 //! The in-memory state of healing and balancing, and the timing of its rounds. A round with nothing to do looks only at
-//! the brokers. Counting replicas and planning take a pass over all partitions, so they are limited by the cluster's size.
+//! the brokers. Planning takes a pass over all partitions, so it has its own thread and is rarer in a larger cluster.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -37,7 +37,7 @@ const PLAN_INTERVAL_PER_PARTITION: Duration = Duration::from_micros(200);
 /// A plan is renewed after this time, or after ten times the least interval, since the load changes.
 const PLAN_AGE_MAX: Duration = Duration::from_secs(5);
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct Balancing {
     pub(super) absences: Absences,
     pub(super) active_since: Instant,
@@ -49,6 +49,7 @@ pub struct Balancing {
     pub(super) intent: Intent,
     holds: Vec<Blocked>,
     pub(super) agenda: Agenda,
+    planning: Planning,
     counted: Freshness,
     planned: Freshness,
     /// Whether a broker or a directory has come or gone since the replicas were counted.
@@ -59,6 +60,24 @@ pub struct Balancing {
     logged: BTreeSet<(Reason, Option<i32>, Cause)>,
     /// The entries that the planted bug `OwnershipInLaterBatch` has left for the next round.
     pub(super) unwritten: Vec<(PartitionId, OwnedMove)>,
+}
+
+#[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
+enum Planning {
+    #[default]
+    Idle,
+    Running,
+    /// The agenda is new, and the next round uses it even if the metadata has changed since the planner began.
+    Done,
+}
+
+/// What the planner needs to make the next agenda.
+pub struct PlanningJob(Box<ControllerState>);
+
+impl PlanningJob {
+    pub fn run(self) -> Agenda {
+        Agenda::of(&self.0, &self.0.balancing.loads, self.0.balancing.intent.clone())
+    }
 }
 
 /// When something was computed from the metadata, and whether that has changed since.
@@ -102,7 +121,23 @@ impl Balancing {
 
     /// Whether the agenda has all that the planner finds to do in the newest state.
     pub(super) fn has_final_agenda(&self) -> bool {
-        self.agenda.intent == self.intent && !self.planned.is_outdated && !self.agenda.is_partial
+        // In a large and busy cluster some partition changes during every plan, and a job must end all the same.
+        let has_just_found_nothing = self.planning == Planning::Done && self.agenda.is_at_rest;
+        self.has_usable_agenda() && (!self.planned.is_outdated || has_just_found_nothing) && !self.agenda.is_partial
+    }
+
+    /// No move starts while the planner runs, since its plan would not account for that move.
+    pub(super) fn has_usable_agenda(&self) -> bool {
+        self.agenda.intent == self.intent && self.planning != Planning::Running
+    }
+
+    /// Takes the result of a [`PlanningJob`], and asks for a round at once.
+    pub fn take_agenda(&mut self, agenda: Agenda, now: Instant) {
+        if let Some(warning) = agenda.warnings.first().filter(|_| self.agenda.warnings.is_empty()) {
+            tracing::warn!("{warning}");
+        }
+        (self.agenda, self.planning) = (agenda, Planning::Done);
+        (self.planned.at, self.next_round_at) = (now, now);
     }
 
     /// How far the wall clock has run ahead of the monotonic one since the activation. Only a planted bug asks.
@@ -151,8 +186,9 @@ impl Balancing {
     }
 }
 
-/// Brings the counts, the intent and the agenda up to date. Calling it twice does no harm.
-pub fn prepare_round(state: &mut ControllerState) {
+/// Brings the counts and the intent up to date. If a new plan is due, the caller must run the returned job, and pass its
+/// result to [`Balancing::take_agenda`].
+pub fn prepare_round(state: &mut ControllerState) -> Option<PlanningJob> {
     let (now, balancing) = (state.now, &mut state.balancing);
     balancing.next_round_at = Instant::NEVER;
     balancing.loads = state.sessions.loads.snapshot();
@@ -168,15 +204,17 @@ pub fn prepare_round(state: &mut ControllerState) {
     let (intent, holds) = Assessor::new(state, &state.balancing.counts, &state.balancing.loads).assess();
     log_new_goals(&state.balancing.intent, &intent);
     (state.balancing.intent, state.balancing.holds) = (intent, holds);
-    if state.balancing.is_plan_due(&state.image, now) {
-        let agenda = Agenda::of(state, &state.balancing.loads, state.balancing.intent.clone());
-        let balancing = &mut state.balancing;
-        if let Some(warning) = agenda.warnings.first().filter(|_| balancing.agenda.warnings.is_empty()) {
-            tracing::warn!("{warning}");
-        }
-        balancing.agenda = agenda;
-        balancing.planned = Freshness { at: now, is_outdated: false };
+    let balancing = &mut state.balancing;
+    if balancing.planning != Planning::Idle || !balancing.is_plan_due(&state.image, now) {
+        return None;
     }
+    balancing.planned = Freshness { at: now, is_outdated: false };
+    if balancing.intent.is_empty() {
+        balancing.agenda = Agenda::default();
+        return None;
+    }
+    balancing.planning = Planning::Running;
+    Some(PlanningJob(state.copy_for_planner()))
 }
 
 /// Takes note of a round whose records were proposed, or of a failed one, and schedules the next.
@@ -189,6 +227,9 @@ pub fn conclude_round(state: &mut ControllerState, events: Option<RoundEvents>) 
     let status = moves_status(state, &balancing.loads, &balancing.counts, &balancing.agenda, balancing.holds.clone());
     state.sessions.moves.publish(&status);
     let balancing = &mut state.balancing;
+    if balancing.planning == Planning::Done {
+        balancing.planning = Planning::Idle;
+    }
     balancing.log_new_obstacles(&status.blocked);
     let is_counted = !balancing.counted.is_outdated || !balancing.needs_counts(&state.image);
     let has_work =

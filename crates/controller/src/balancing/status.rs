@@ -33,6 +33,13 @@ pub fn status(state: &ControllerState) -> Status {
     }
 }
 
+/// Whether [`status`] would run the planner.
+pub fn needs_plan(state: &ControllerState) -> bool {
+    let (loads, counts) = (state.sessions.loads.snapshot(), ReplicaCounts::of(&state.image));
+    let (intent, _) = Assessor::new(state, &counts, &loads).assess();
+    !intent.is_empty() && intent != state.balancing.agenda.intent
+}
+
 /// The status without its brokers.
 pub fn moves_status(
     state: &ControllerState,

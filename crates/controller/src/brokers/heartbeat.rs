@@ -121,10 +121,7 @@ fn next_state(
     request: &BrokerHeartbeatRequest,
     is_caught_up: bool,
 ) -> ControlState {
-    let leads = || {
-        let mut held = state.image.topics.of_broker(broker.id);
-        held.any(|(id, _)| state.image.topics.partition(id).is_some_and(|known| known.leader == Some(broker.id)))
-    };
+    let leads = || state.image.topics.leader_count(broker.id) > 0;
     match (broker.fenced, shutdown_offset(state, broker.id)) {
         (true, _) => match (request.want_shut_down, request.want_fence) {
             (true, _) => ControlState::ShutdownNow,

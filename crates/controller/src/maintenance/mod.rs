@@ -171,14 +171,8 @@ fn has_caught_up(state: &ControllerState, node: BrokerId, timer: LeaseTimer) -> 
 
 /// Whether the broker is active and in sync wherever it can be. It cannot catch up with a partition without a leader.
 fn is_in_all_isrs(image: &Image, broker: BrokerId) -> bool {
-    let mut partitions = image.topics.iter().flat_map(|topic| topic.partitions.iter());
-    image.brokers.is_active(broker)
-        && partitions.all(|(_, partition)| {
-            !partition.replicas.contains(&broker)
-                || partition.isr.contains(&broker)
-                || partition.adding.contains(&broker)
-                || partition.leader.is_none()
-        })
+    let mut lacking = image.topics.outside_isr(broker).filter_map(|id| image.topics.partition(id));
+    image.brokers.is_active(broker) && lacking.all(|it| it.adding.contains(&broker) || it.leader.is_none())
 }
 
 /// Advances the lease's timer, which runs only once the process that got the lease has stopped.

@@ -8,7 +8,7 @@ use metadata::{Broker, Image, Partition, Replicas};
 use record::BrokerId;
 
 use crate::admin_requests::PartitionList;
-use crate::controller_state::ControllerState;
+use crate::controller_state::{ControllerState, TopicRulesCache};
 use crate::partitions::can_lead;
 
 /// What stopping a node would do to one partition, or to the quorum.
@@ -94,9 +94,8 @@ pub fn is_voter_ready(state: &ControllerState, voter: BrokerId, since: Option<In
 /// The node's broker, unless that is fenced and has no replicas. Such a registration stays behind when a combined node
 /// becomes only a controller.
 pub fn broker_in_use(image: &Image, node: BrokerId) -> Option<&Broker> {
-    let mut partitions = image.topics.iter().flat_map(|topic| topic.partitions.iter());
     let broker: &Broker = image.brokers.find(node)?;
-    (!broker.fenced || partitions.any(|(_, partition)| partition.replicas.contains(&node))).then_some(broker)
+    (!broker.fenced || image.topics.replica_count(node) > 0).then_some(broker)
 }
 
 fn is_broker_alive(state: &ControllerState, broker: BrokerId, since: Option<Instant>) -> bool {
@@ -124,23 +123,25 @@ fn unsafe_partitions(
     let others = image.brokers.iter().map(|broker| broker.id).filter(|id| *id != node);
     let alive: BTreeSet<BrokerId> = others.filter(|id| is_broker_alive(state, *id, alive_since)).collect();
     let (mut not_yet, mut never) = (PartitionList::default(), PartitionList::default());
-    for topic in image.topics.iter() {
-        let mut min_isr = None;
-        for (index, partition) in topic.partitions.iter().filter(|(_, partition)| partition.replicas.contains(&node)) {
-            let min_isr = *min_isr.get_or_insert_with(|| state.topic_rules(topic.id).map_or(1, |rules| rules.min_isr));
-            // A replica on a failing disk is about to leave the ISR.
-            let stays_in_sync = |member: &BrokerId| {
-                let is_disk_good = |directory| state.sessions.disks.is_good(*member, directory);
-                alive.contains(member)
-                    && can_lead(image, partition, *member)
-                    && partition.directory_of(*member).is_none_or(is_disk_good)
-            };
-            let staying = partition.isr.iter().copied().filter(stays_in_sync).collect();
-            match partition_safety(partition, node, min_isr, &staying) {
-                Safety::Safe => {}
-                Safety::NotYet => not_yet.push(&topic.name, index),
-                Safety::Never => never.push(&topic.name, index),
-            }
+    let hosted = image.topics.hosted_by(node).filter_map(|(topic, index)| Some((image.topics.by_id(topic)?, index)));
+    let mut hosted: Vec<_> = hosted.collect();
+    hosted.sort_by_key(|&(topic, index)| (&topic.name, index));
+    let mut rules = TopicRulesCache::default();
+    for (topic, index) in hosted {
+        let Some(partition) = topic.partitions.find(index) else { continue };
+        let min_isr = rules.of(state, (topic.id, index)).map_or(1, |rules| rules.min_isr);
+        // A replica on a failing disk is about to leave the ISR.
+        let stays_in_sync = |member: &BrokerId| {
+            let is_disk_good = |directory| state.sessions.disks.is_good(*member, directory);
+            alive.contains(member)
+                && can_lead(image, partition, *member)
+                && partition.directory_of(*member).is_none_or(is_disk_good)
+        };
+        let staying = partition.isr.iter().copied().filter(stays_in_sync).collect();
+        match partition_safety(partition, node, min_isr, &staying) {
+            Safety::Safe => {}
+            Safety::NotYet => not_yet.push(&topic.name, index),
+            Safety::Never => never.push(&topic.name, index),
         }
     }
     (not_yet, never)

@@ -10,6 +10,9 @@ use crate::controller_state::ControllerState;
 
 /// Hands each partition that the broker leads to another in-sync replica, if one is on a healthy disk.
 pub fn move_leaders_off(state: &ControllerState, draft: &mut ImageDraft, broker: BrokerId) {
+    if draft.image().topics.leader_count(broker) == 0 {
+        return;
+    }
     let image = draft.image().clone();
     let mut updater = PartitionUpdater::new(state, None);
     for (id, _) in image.topics.of_broker(broker) {

@@ -120,3 +120,14 @@ fn a_risk_needs_force() {
     world.kill_broker(14);
     assert_warns(&mut world, &[11, 12, 14], "Broker 14 is down");
 }
+
+#[test]
+fn a_check_from_the_planners_thread_counts_only_while_its_partitions_are_unchanged() {
+    let mut world = cluster();
+    let Operation::Move { assignments, .. } = moving(&[(0, &[14, 12, 13])], false) else { unreachable!() };
+    let before = world.state.image.topics.clone();
+    world.reassign_one("t", 1, Some(&[11, 12, 14]));
+    assert!(are_unchanged(&assignments, &before, &world.state.image.topics));
+    world.reassign_one("t", 0, Some(&[11, 12, 14]));
+    assert!(!are_unchanged(&assignments, &before, &world.state.image.topics));
+}

@@ -135,12 +135,21 @@ impl TestController {
 
     /// Runs an operation, for which only the nodes count that were heard from just now.
     pub fn operate(&mut self, operation: Operation) -> Response {
-        self.execute(admin_requests::decide(&self.state, &Request::Run(operation), Some(self.state.now)))
+        self.execute(admin_requests::decide(
+            &self.state,
+            &Request::Run(operation),
+            Some(self.state.now),
+            &Default::default(),
+        ))
     }
 
     pub fn preview_of(&mut self, operation: Operation) -> Response {
-        let response =
-            self.execute(admin_requests::decide(&self.state, &Request::Preview(operation), Some(self.state.now)));
+        let response = self.execute(admin_requests::decide(
+            &self.state,
+            &Request::Preview(operation),
+            Some(self.state.now),
+            &Default::default(),
+        ));
         assert!(self.written.is_empty(), "a preview changes nothing");
         response
     }

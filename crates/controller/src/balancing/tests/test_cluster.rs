@@ -182,7 +182,10 @@ impl TestCluster {
     /// Runs a round. Its decision is made twice, as it is when the log has moved on before the proposal.
     fn round(&mut self) {
         let before = self.partitions();
-        balancing::prepare_round(&mut self.world.state);
+        if let Some(job) = balancing::prepare_round(&mut self.world.state) {
+            self.world.state.balancing.take_agenda(job.run(), self.world.state.now);
+            assert!(balancing::prepare_round(&mut self.world.state).is_none(), "a new agenda is used at once");
+        }
         let dropped = balancing::decide_round(&self.world.state);
         let decision = balancing::decide_round(&self.world.state);
         assert_eq!(dropped.draft.records(), decision.draft.records());
@@ -240,7 +243,7 @@ impl TestCluster {
     }
 
     pub fn run(&mut self, operation: &Operation) -> Preview {
-        match self.world.execute(balancing::run(&self.world.state, operation)) {
+        match self.world.execute(balancing::run(&self.world.state, operation, &Default::default())) {
             Response::Accepted(preview) => preview,
             other => panic!("{other:?}"),
         }
@@ -248,7 +251,7 @@ impl TestCluster {
 
     /// The reasons for which an operation is refused. It must write nothing.
     pub fn refusal(&self, operation: &Operation) -> String {
-        let decision = balancing::run(&self.world.state, operation);
+        let decision = balancing::run(&self.world.state, operation, &Default::default());
         let Response::Refused { reasons, .. } = decision.response else { panic!("{:?}", decision.response) };
         assert!(decision.draft.records().is_empty());
         reasons.join(" ")
