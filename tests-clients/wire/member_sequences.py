@@ -17,6 +17,8 @@ from share_scenes import LOADS
 TOPICS = ["mem-a", "mem-b"]
 PARTITIONS = {"mem-a": 4, "mem-b": 2}
 PATIENCE = 600_000
+# What Ottla tells a member that waits for partitions, where Kafka has the configured interval (docs/differences.md).
+WAITING_INTERVAL_MS = 100
 
 
 def subscription(topics, owned):
@@ -68,6 +70,8 @@ class Members(moving.Sequence):
                 if not LOADS & coverage.codes(answer):
                     break
                 time.sleep(0.01)
+        if answer.get("heartbeatIntervalMs") == WAITING_INTERVAL_MS:
+            answer["heartbeatIntervalMs"] = 5000
         self.note(f"{what} v{version}", self.named(answer))
         return answer
 

@@ -10,6 +10,7 @@ mod support;
 
 mod classic_group_simulation;
 mod consumer_group_simulation;
+mod consumer_heartbeat_intervals;
 mod consumer_records;
 mod error_responses;
 mod group_records;

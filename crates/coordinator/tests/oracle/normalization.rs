@@ -58,6 +58,8 @@ pub fn comparable(key: ApiKey, version: i16, ours: GroupResponse, theirs: &[u8])
         // The error messages of the two coordinators may differ.
         ApiKey::ConsumerGroupHeartbeat => texts(version, &ours.into_consumer_group_heartbeat(), theirs, |heartbeat| {
             heartbeat.error_message = None;
+            // Ottla tells a member that waits for partitions to come back sooner.
+            heartbeat.heartbeat_interval_ms = heartbeat.heartbeat_interval_ms.signum();
             for topics in heartbeat.assignment.iter_mut().map(|assignment| &mut assignment.topic_partitions) {
                 topics.sort_by_key(|topic| topic.topic_id);
                 topics.iter_mut().for_each(|topic| topic.partitions.sort());

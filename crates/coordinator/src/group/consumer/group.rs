@@ -6,6 +6,7 @@ use std::sync::Arc;
 use metadata::PersistentMap;
 
 use super::member::{CurrentAssignment, Member, Partition, Partitions};
+use super::member_counts::MemberCounts;
 use super::record::ConsumerChange;
 use crate::group::modern::{MemberState, Members};
 
@@ -17,6 +18,7 @@ pub(crate) struct ConsumerGroup {
     /// The metadata hash of the subscribed topics at `epoch`, or 0 if none of them exists.
     pub metadata_hash: u64,
     pub members: Members<Member>,
+    pub(super) counts: MemberCounts,
     /// The group epoch that the target assignment was computed for: `assignment_epoch <= epoch`.
     pub assignment_epoch: i32,
     /// When the target assignment was computed, or 0 if the next one need not wait for the assignment interval.
@@ -56,6 +58,7 @@ impl Default for ConsumerGroup {
             epoch: 1, // The first member therefore gets epoch 2 (KAFKA-20268).
             metadata_hash: 0,
             members: Members::default(),
+            counts: MemberCounts::default(),
             assignment_epoch: 0,
             assignment_ms: 0,
             targets: PersistentMap::default(),
@@ -84,7 +87,8 @@ impl ConsumerGroup {
 
     /// Whether a member other than `but_for` owns the partition or has not yet acknowledged its revocation.
     pub fn is_taken(&self, partition: &Partition, but_for: &str) -> bool {
-        self.members.iter().any(|(id, member)| **id != *but_for && member.current.holds(partition))
+        let holds_it = self.members.get(but_for).is_some_and(|member| member.current.holds(partition));
+        self.counts.holders.of(partition) > usize::from(holds_it)
     }
 
     /// The names of the topics that a member subscribes to, even if they do not exist.
@@ -95,11 +99,14 @@ impl ConsumerGroup {
     }
 
     pub fn subscribed_topics(&self) -> BTreeSet<&str> {
-        self.members.values().flat_map(|member| self.topics_of(member)).collect()
+        let resolved = self.counts.patterns.keys().filter_map(|pattern| self.patterns.get(&**pattern));
+        let matching = resolved.flat_map(|resolved| resolved.topics.iter().map(|name| &**name));
+        self.counts.topics.keys().map(|name| &**name).chain(matching).collect()
     }
 
     pub fn is_subscribed_to(&self, topic: &str) -> bool {
-        self.members.values().any(|member| self.topics_of(member).contains(topic))
+        let mut resolved = self.counts.patterns.keys().filter_map(|pattern| self.patterns.get(&**pattern));
+        self.counts.topics.of(topic) > 0 || resolved.any(|resolved| resolved.topics.contains(topic))
     }
 
     /// Applies a record. A compacted log may begin with any record, and may have tombstones for records that are gone.
@@ -110,9 +117,19 @@ impl ConsumerGroup {
             }
             ConsumerChange::Group(None) => *self = ConsumerGroup::default(),
             ConsumerChange::Member { member_id, value: Some(value) } => {
-                self.members.change(member_id, |member| member.metadata = value.clone());
+                self.members.change(member_id, |member| {
+                    self.counts.count_subscription(&member.metadata, -1);
+                    self.counts.count_subscription(value, 1);
+                    member.metadata = value.clone();
+                });
             }
-            ConsumerChange::Member { member_id, value: None } => self.members.remove(member_id),
+            ConsumerChange::Member { member_id, value: None } => {
+                if let Some(member) = self.members.get(member_id.as_str()) {
+                    self.counts.count_subscription(&member.metadata, -1);
+                    self.counts.count_assignment(&member.current, &CurrentAssignment::default());
+                }
+                self.members.remove(member_id);
+            }
             ConsumerChange::Pattern { pattern, value: Some(value) } => {
                 let topics = value.topics.iter().map(|topic| topic.as_str().into()).collect();
                 let resolved = ResolvedPattern { topics };
@@ -120,11 +137,11 @@ impl ConsumerGroup {
             }
             ConsumerChange::Pattern { pattern, value: None } => _ = self.patterns.remove(pattern.as_str()),
             ConsumerChange::Progress { member_id, value: Some(value) } => {
-                self.members.change(member_id, |member| member.current = CurrentAssignment::from_record(value));
+                self.set_current(member_id, CurrentAssignment::from_record(value));
             }
             ConsumerChange::Progress { member_id, value: None } => {
                 if self.members.contains_key(member_id.as_str()) {
-                    self.members.change(member_id, |member| member.current = CurrentAssignment::default());
+                    self.set_current(member_id, CurrentAssignment::default());
                 }
             }
             ConsumerChange::Target { member_id, value: Some(value) } => {
@@ -141,5 +158,12 @@ impl ConsumerGroup {
             }
             ConsumerChange::TargetEpoch(None) => (self.assignment_epoch, self.assignment_ms) = (0, 0),
         }
+    }
+
+    fn set_current(&mut self, member_id: &str, current: CurrentAssignment) {
+        self.members.change(member_id, |member| {
+            self.counts.count_assignment(&member.current, &current);
+            member.current = current;
+        });
     }
 }

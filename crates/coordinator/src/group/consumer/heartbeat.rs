@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
 use coordinator_runtime::{Now, Step};
 use protocol::Uuid;
@@ -11,6 +12,7 @@ use protocol::consumer_group_heartbeat_response::{Assignment, ConsumerGroupHeart
 use protocol::consumer_group_member_metadata_value::ConsumerGroupMemberMetadataValue;
 
 use super::ConsumerGroup;
+use super::config::ConsumerGroupConfig;
 use super::heartbeat_validation::{check, is_full, owned, random_member_id, refused};
 use super::member::{AssignedPartitions, CurrentAssignment, Partitions, by_topic, pattern_of};
 use super::member_removal::cancel_timers;
@@ -22,6 +24,11 @@ use crate::group::modern::{
 };
 use crate::group::{Caller, GroupRecord, GroupResponse, Groups, Timer};
 use crate::planted_bugs::{Mutant, has};
+
+/// The heartbeat interval of a member that waits for partitions. It grows with the group, so that a group in which all
+/// members wait sends at most 2,000 heartbeats a second more.
+const WAITING_INTERVAL_MIN: Duration = Duration::from_millis(100);
+const WAITING_INTERVAL_PER_MEMBER: Duration = Duration::from_micros(500);
 
 impl<T> Groups<T> {
     pub fn consumer_heartbeat(
@@ -73,11 +80,9 @@ impl<T> Groups<T> {
             draft.replace_static_member(old_id, member_id);
             cancel_timers(&mut self.timers, group_id, old_id);
         }
-        let is_news = draft.members.get(member_id).is_none_or(|member| member.metadata != metadata);
-        // Finding the preferred assignor scans all members, so do it only if this member has changed.
-        let assignor = is_news.then(|| draft.assignor(config.default_assignor()));
+        let assignor = draft.assignor(config.default_assignor());
         let changed = draft.write_member(member_id, metadata);
-        let assignor_changed = assignor.is_some_and(|before| draft.assignor(config.default_assignor()) != before);
+        let assignor_changed = draft.assignor(config.default_assignor()) != assignor;
         let epoch = draft.epoch;
         draft.renew_epoch(changed.group || assignor_changed, is_new || self.stale.contains(group_id), &self.image);
         if is_new && draft.epoch == epoch {
@@ -112,7 +117,7 @@ impl<T> Groups<T> {
         let answer = ConsumerGroupHeartbeatResponse {
             member_id: Some(member_id.to_string()),
             member_epoch: member.current.epoch,
-            heartbeat_interval_ms: config.heartbeat_interval.as_millis() as i32,
+            heartbeat_interval_ms: draft.heartbeat_interval(&member.current, &config).as_millis() as i32,
             assignment: (tells && !is_unsaid).then(|| assignment(&member.current.assigned)),
             ..Default::default()
         };
@@ -158,7 +163,7 @@ impl GroupDraft<'_> {
 
     /// Validates a subscription regex, unless another member uses it already.
     fn check_pattern(&self, metadata: &ConsumerGroupMemberMetadataValue) -> Result<(), HeartbeatError> {
-        let pattern = pattern_of(metadata).filter(|pattern| !self.knows_pattern(pattern));
+        let pattern = pattern_of(metadata).filter(|pattern| self.counts.patterns.of(*pattern) == 0);
         let invalid = pattern.filter(|pattern| !metadata::is_pattern(pattern));
         invalid.map_or(Ok(()), |pattern| Err(HeartbeatError::InvalidPattern(pattern.to_owned())))
     }
@@ -218,6 +223,17 @@ impl GroupDraft<'_> {
 }
 
 impl ConsumerGroup {
+    /// When a member is to send its next heartbeat. Nobody reads the partitions that a member waits for until it asks
+    /// again, so it asks sooner than Kafka would have it.
+    fn heartbeat_interval(&self, current: &CurrentAssignment, config: &ConsumerGroupConfig) -> Duration {
+        let awaits_target = self.assignment_epoch < self.epoch && current.assigned.is_empty();
+        if current.state != MemberState::Unreleased && !awaits_target {
+            return config.heartbeat_interval;
+        }
+        let members = u32::try_from(self.members.len()).unwrap_or(u32::MAX);
+        (WAITING_INTERVAL_PER_MEMBER * members).max(WAITING_INTERVAL_MIN).min(config.heartbeat_interval)
+    }
+
     fn sender(
         &self,
         request: &ConsumerGroupHeartbeatRequest,
@@ -237,10 +253,6 @@ impl ConsumerGroup {
             }
             _ => Ok(sender),
         }
-    }
-
-    fn knows_pattern(&self, pattern: &str) -> bool {
-        self.members.values().any(|member| member.pattern() == Some(pattern))
     }
 }
 

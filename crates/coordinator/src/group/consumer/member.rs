@@ -56,6 +56,11 @@ impl Member {
     pub fn pattern(&self) -> Option<&str> {
         pattern_of(&self.metadata)
     }
+
+    pub fn has_subscription_of(&self, other: &Member) -> bool {
+        self.metadata.subscribed_topic_names == other.metadata.subscribed_topic_names
+            && self.pattern() == other.pattern()
+    }
 }
 
 /// The member's subscription regex. An empty regex counts as none.
@@ -67,6 +72,11 @@ impl CurrentAssignment {
     /// Whether the partition is assigned to the member or pending revocation, so that no other member may get it.
     pub fn holds(&self, partition: &Partition) -> bool {
         self.assigned.contains_key(partition) || self.revoking.contains_key(partition)
+    }
+
+    /// Each partition that the member holds, once.
+    pub fn held(&self) -> impl Iterator<Item = &Partition> {
+        self.assigned.keys().chain(self.revoking.keys().filter(|partition| !self.assigned.contains_key(partition)))
     }
 
     pub fn from_record(value: &ConsumerGroupCurrentMemberAssignmentValue) -> CurrentAssignment {

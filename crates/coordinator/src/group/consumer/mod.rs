@@ -9,6 +9,7 @@ mod group;
 mod heartbeat;
 mod heartbeat_validation;
 mod member;
+mod member_counts;
 mod member_removal;
 mod migration;
 mod offset_validation;

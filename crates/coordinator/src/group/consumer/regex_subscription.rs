@@ -33,7 +33,7 @@ pub type PatternMatches = BTreeMap<String, BTreeSet<String>>;
 
 impl ConsumerGroup {
     pub(super) fn used_patterns(&self) -> BTreeSet<&str> {
-        self.members.values().filter_map(|member| member.pattern()).collect()
+        self.counts.patterns.keys().map(|pattern| &**pattern).collect()
     }
 }
 

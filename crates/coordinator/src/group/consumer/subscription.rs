@@ -1,5 +1,6 @@
 //! Resolves the subscriptions of a consumer group against the cluster's topics, as input for the assignor.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use metadata::{Image, Topic};
@@ -13,29 +14,37 @@ use crate::planted_bugs::{Mutant, has};
 impl ConsumerGroup {
     /// The assignor that most members prefer. A tie goes to the first in alphabetical order.
     pub fn assignor(&self, default: Assignor) -> Assignor {
-        let named = self.members.values().filter_map(|member| member.metadata.server_assignor.as_deref());
-        let named: Vec<Assignor> = named.filter_map(Assignor::by_name).collect();
-        let votes = |assignor: &Assignor| named.iter().filter(|vote| *vote == assignor).count();
-        let most = named.iter().copied().max_by_key(|assignor| (votes(assignor), std::cmp::Reverse(*assignor)));
+        let votes = &self.counts.assignors;
+        let most = votes.keys().copied().max_by_key(|assignor| (votes.of(assignor), std::cmp::Reverse(*assignor)));
         most.unwrap_or(default)
     }
 
     pub(super) fn subscriptions(&self, image: &Image) -> Subscriptions {
         let mut subscriptions = Subscriptions::default();
+        let mut previous: Option<(&Member, Arc<BTreeSet<Uuid>>)> = None;
+        let mut members = Vec::with_capacity(self.members.len());
         for (member_id, member) in self.members.iter() {
-            let topics = self.existing_topics_of(member, image);
+            // Most groups have one subscription, whose topics are then looked up only once.
+            let topics = match previous.take().filter(|(other, _)| other.has_subscription_of(member)) {
+                Some((_, topics)) => topics,
+                None => {
+                    let topics = self.existing_topics_of(member, image);
+                    subscriptions.topics.extend(topics.iter().map(|it| (Uuid(it.id.0), it.partitions.len() as i32)));
+                    Arc::new(topics.iter().map(|topic| Uuid(topic.id.0)).collect())
+                }
+            };
+            previous = Some((member, topics.clone()));
             let subscriber = Subscriber {
                 instance_id: member.metadata.instance_id.clone(),
-                topics: topics.iter().map(|topic| Uuid(topic.id.0)).collect(),
+                topics,
                 target: match has(Mutant::AssignorForgetsTarget) {
                     true => Arc::new(member.current.assigned.keys().copied().collect()),
                     false => self.target(member_id),
                 },
             };
-            subscriptions.members.insert(member_id.clone(), subscriber);
-            subscriptions.topics.extend(topics.iter().map(|topic| (Uuid(topic.id.0), topic.partitions.len() as i32)));
+            members.push((member_id.clone(), subscriber));
         }
-        subscriptions
+        Subscriptions { members: members.into_iter().collect(), ..subscriptions }
     }
 
     pub fn existing_topics_of(&self, member: &Member, image: &Image) -> Vec<Arc<Topic>> {

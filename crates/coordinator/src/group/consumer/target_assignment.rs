@@ -23,8 +23,9 @@ impl GroupDraft<'_> {
         let subscriptions = self.subscriptions(image);
         let targets = self.assignor(default).assign(&subscriptions);
         let mut is_same = true;
-        for (member_id, target) in targets {
-            if target != *subscriptions.members[&member_id].target {
+        // An assignor returns a target for each member, so both maps have the same order.
+        for ((member_id, target), member) in targets.into_iter().zip(subscriptions.members.values()) {
+            if target != *member.target {
                 is_same = false;
                 self.write_target(&member_id, &target);
             }

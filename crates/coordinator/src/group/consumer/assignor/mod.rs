@@ -54,7 +54,7 @@ pub(super) struct Subscriptions {
 pub(super) struct Subscriber {
     pub instance_id: Option<String>,
     /// The member's subscribed topics, a subset of [`Subscriptions::topics`].
-    pub topics: BTreeSet<Uuid>,
+    pub topics: Arc<BTreeSet<Uuid>>,
     pub target: Arc<Partitions>,
 }
 

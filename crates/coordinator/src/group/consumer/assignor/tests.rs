@@ -3,7 +3,7 @@ use super::*;
 /// Builds an assignor's input from members with their topics, and topics with their partition counts.
 fn group(members: &[(&str, &[u8])], topics: &[(u8, i32)]) -> Subscriptions {
     let members = members.iter().map(|(member_id, topics)| {
-        let topics = topics.iter().map(|topic| Uuid([*topic; 16])).collect();
+        let topics = Arc::new(topics.iter().map(|topic| Uuid([*topic; 16])).collect());
         (Arc::from(*member_id), Subscriber { topics, ..Subscriber::default() })
     });
     let topics = topics.iter().map(|(topic, count)| (Uuid([*topic; 16]), *count));

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use protocol::Uuid;
 
-use super::{Subscriptions, Targets};
+use super::{Subscriber, Subscriptions, Targets};
 use crate::group::consumer::member::{Partition, Partitions};
 
 /// The maximum number of balancing passes over all topics.
@@ -25,11 +25,11 @@ pub(super) fn assign(group: &Subscriptions) -> Targets {
 fn keep(group: &Subscriptions) -> (Targets, Partitions) {
     let partitions = group.topics.iter().flat_map(|(topic, count)| (0..*count).map(|index| (*topic, index)));
     let mut free: Partitions = partitions.collect();
-    let mut targets = group.nothing_assigned();
-    for (member_id, member) in &group.members {
+    let kept = |(member_id, member): (&Arc<str>, &Subscriber)| {
         let had = member.target.iter().filter(|(topic, _)| member.topics.contains(topic));
-        targets.insert(member_id.clone(), had.copied().filter(|partition| free.remove(partition)).collect());
-    }
+        (member_id.clone(), had.copied().filter(|partition| free.remove(partition)).collect())
+    };
+    let targets = group.members.iter().map(kept).collect();
     (targets, free)
 }
 
