@@ -187,7 +187,15 @@ impl ConnectionPool {
         let (pool, to) = (self.clone(), address.clone());
         let mut setup = Box::pin(async move {
             let options = ConnectionOptions { request_timeout: within, ..pool.options.clone() };
-            pool.links.attempt(&pool.env, None, &to, purpose).connect(&pool.env, &to, options).await
+            let attempt = pool.links.attempt(&pool.env, None, &to, purpose);
+            match attempt.connect(&pool.env, &to, options.clone()).await {
+                // A dying process accepts connections until its listener is closed. The next one is refused, which
+                // starts the election without a backoff.
+                Err(CallError::Closed { .. } | CallError::Connect { kind: ConnectFailure::Handshake, .. }) => {
+                    attempt.connect(&pool.env, &to, options).await
+                }
+                outcome => outcome,
+            }
         });
         tokio::select! { biased;
             outcome = &mut setup => return outcome.map_err(|error| failure_of(&error)),

@@ -21,6 +21,7 @@ mod snapshots;
 mod standalone_controller_startup;
 mod startup_log_check;
 mod stuck_disk;
+mod succession;
 #[cfg(test)]
 mod tests;
 mod transitions;
@@ -49,6 +50,7 @@ pub use self::responses::RequestFailure;
 pub use self::snapshots::SnapshotVoters;
 pub use self::standalone_controller_startup::Standalone;
 use self::startup_log_check::StartupLogCheck;
+use self::succession::Succession;
 use self::voter_probes::Probes;
 use super::log_offsets_and_epochs::LogView;
 use super::message::{Leader, QuorumResponse};
@@ -144,6 +146,7 @@ pub struct RaftStateMachine {
     probes: Option<Probes>,
     /// The comparison of voters' logs after a start. `None` once this replica has caught up or given up waiting.
     start_check: Option<StartupLogCheck>,
+    succession: Option<Succession>,
     epoch: LeaderEpoch,
     leader: Option<Leader>,
     voted: Option<ReplicaKey>,
@@ -233,6 +236,7 @@ impl RaftStateMachine {
             duplicate_check: DuplicateCheck::new(&config),
             probes: None,
             start_check: None,
+            succession: None,
             log: start.log,
             truncations: 0,
             voters,

@@ -136,7 +136,12 @@ impl RaftStateMachine {
         }
         let is_fresh = last >= self.log.last() || self.has(Bug::VoteForAnyLog);
         self.note_candidate(now);
-        let is_granted = self.grants(from, is_fresh, is_pre_vote) && !self.withholds_vote(last);
+        let is_granted = self.grants(from, is_fresh, is_pre_vote)
+            && !self.withholds_vote(last)
+            && !(is_pre_vote && self.precedes(from.id, last, now));
+        if is_granted && is_pre_vote {
+            self.postpone_turn(now);
+        }
         if is_granted && !is_pre_vote && self.voted.is_none() {
             self.voted = Some(from);
             // Granting a vote resets the election timeout, which gives the candidate time to win.

@@ -1,7 +1,5 @@
 //! Handles the responses to this replica's requests (`KafkaRaftClient.handle*Response`). The epoch and leader in a
 //! response are processed first, whatever the API.
-use std::time::Duration;
-
 use env::Instant;
 use protocol::ErrorCode;
 use record::{LeaderEpoch, Offset, OffsetAndEpoch};
@@ -21,9 +19,6 @@ pub enum RequestFailure {
     /// The peer supports no API version that can express this request.
     Unsupported,
 }
-
-/// The time that one voter needs to win an election on an idle disk, including two syncs of a vote.
-const SUCCESSION_DELAY: Duration = Duration::from_millis(80);
 
 /// When the next request may be sent to the peer that has just responded.
 pub(super) enum NextRequest {
@@ -55,7 +50,9 @@ impl RaftStateMachine {
             (Err(RequestFailure::ConnectionRefused), RequestKind::Fetch | RequestKind::FetchSnapshot)
                 if self.follows(peer) =>
             {
-                self.leader_is_gone(peer, now);
+                if let Peer::Replica(leader) = peer {
+                    self.leader_is_gone(leader, now);
+                }
                 NextRequest::AfterBackoff
             }
             (Err(_), RequestKind::ApiVersions) => self.handle_new_voter_versions(Err(()), now),
@@ -101,23 +98,6 @@ impl RaftStateMachine {
             NextRequest::AfterBackoff => self.peers.failed(peer, now),
         }
         self.poll(now);
-    }
-
-    /// Starts a failover without waiting for the fetch timeout, because the leader refuses connections. The voters
-    /// start their elections staggered by node id, to avoid split votes.
-    fn leader_is_gone(&mut self, peer: Peer, now: Instant) {
-        let Peer::Replica(leader) = peer else { return };
-        let own = self.config.own.key.id;
-        let before = self.voters.latest().iter().filter(|voter| voter.key.id != leader && voter.key.id < own).count();
-        let jitter = Duration::from_nanos(self.random_below(SUCCESSION_DELAY.as_nanos() as u64 / 4));
-        let at = now + SUCCESSION_DELAY / 4 + SUCCESSION_DELAY * before as u32 + jitter;
-        if let EpochState::Follower(follower) = &mut self.state {
-            // Only the first refused connection sets the deadline, since the retries are refused as well.
-            if follower.has_fetched {
-                follower.until = follower.until.min(at);
-            }
-            follower.has_fetched = false;
-        }
     }
 
     fn handle_error_response(&mut self, peer: Peer, kind: RequestKind, error: ErrorCode) -> NextRequest {
@@ -204,6 +184,9 @@ impl RaftStateMachine {
             _ if error != ErrorCode::None => NextRequest::AfterBackoff,
             (RequestKind::Vote, ResponseBody::Vote { is_granted }) => {
                 let Peer::Replica(id) = peer else { return NextRequest::AfterBackoff };
+                if !is_granted && self.repeats_pre_vote(id) {
+                    return NextRequest::AfterDelay;
+                }
                 if let EpochState::Prospective { tally, .. } | EpochState::Candidate { tally, .. } = &mut self.state {
                     tally.note(id, is_granted);
                 }
@@ -244,6 +227,7 @@ impl RaftStateMachine {
         if let EpochState::Follower(follower) = &mut self.state {
             follower.until = until;
             follower.has_fetched = true;
+            self.succession = None;
         }
     }
 

@@ -79,21 +79,36 @@ fn everything_at_once() {
     }
 }
 
-#[test]
-fn a_leader_whose_address_refuses_has_a_successor_at_once() {
-    let mut slowest = 0;
-    for seed in seeds(200) {
+/// The longest time from the leader's crash to a successor, if this share of the voters notices it up to 300 ms late.
+fn slowest_succession_ms(late: f64) -> i32 {
+    let took_ms = |seed| {
         let mut world = World::new(seed);
         (world.timing, world.refusals) = (Timing::default(), 1.0);
         world.start_cluster(3);
         world.run_ms(10_000);
-        world.crash(world.leader().expect("a leader is elected without faults"));
-        let took = (1..).find(|_| {
+        let leader = world.leader().expect("a leader is elected without faults");
+        // In some seeds the last record reaches only one of the followers.
+        world.propose(leader);
+        world.run_ms(seed % 8);
+        world.network_faults.late = late;
+        world.crash(leader);
+        world.network_faults.late = 0.0;
+        (1..).find(|_| {
             world.run_ms(1);
             world.leader().is_some()
-        });
-        slowest = slowest.max(took.unwrap_or(i32::MAX));
-    }
-    println!("{slowest} ms at most");
-    assert!(slowest < 300, "{slowest} ms: a voter has waited for the fetch timeout");
+        })
+    };
+    seeds(200).map(|seed| took_ms(seed).unwrap_or(i32::MAX)).max().unwrap_or(0)
+}
+
+#[test]
+fn a_leader_whose_address_refuses_has_a_successor_at_once() {
+    let slowest = slowest_succession_ms(0.0);
+    assert!(slowest < 200, "{slowest} ms: a voter has waited for a timeout");
+}
+
+#[test]
+fn voters_that_notice_a_crash_at_different_times_need_no_election_timeout() {
+    let slowest = slowest_succession_ms(0.7);
+    assert!(slowest < 500, "{slowest} ms: a voter has waited for a timeout");
 }
