@@ -1,43 +1,60 @@
 //! Brokers that seem to have died while the metadata still lists them as leaders. A client that loses its leader
 //! refreshes its metadata at once, and backs off (librdkafka for a second) if it gets the same leader. So Metadata and
-//! FindCoordinator responses wait a few milliseconds for the leader election instead.
+//! FindCoordinator responses wait for the leader election instead, and so does a Produce that reaches a follower.
 use std::collections::BTreeMap;
 use std::pin::pin;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use env::Clock;
+use env::{Clock, Instant};
 use metadata::Image;
 use parking_lot::Mutex;
 use record::BrokerId;
 use tokio::sync::Notify;
 
-/// The maximum delay of a response. It allows for a controller election first, in case the controller died too.
-const ELECTED_WITHIN: Duration = Duration::from_millis(300);
+/// For how long after the beginning of a suspicion responses are delayed. It allows for a controller election and for
+/// many partitions. If no leader is elected by then, the cluster probably has no controller, and waiting helps nobody.
+const ELECTED_WITHIN: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Default)]
 pub struct SuspectedBrokers {
-    /// The suspected brokers, each with the broker epoch under which it is suspected.
-    brokers: Mutex<BTreeMap<BrokerId, i64>>,
+    state: Mutex<State>,
     changed: Notify,
+}
+
+#[derive(Clone, Debug, Default)]
+struct State {
+    brokers: BTreeMap<BrokerId, Suspicion>,
+    /// The last image that has ended a suspicion. Requests see it in the broker only a moment later.
+    image: Weak<Image>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Suspicion {
+    broker_epoch: i64,
+    delays_until: Instant,
 }
 
 impl SuspectedBrokers {
     /// Marks a broker as suspected, because the liveness connection to it has closed.
-    pub fn begin(&self, broker: BrokerId, epoch: i64) {
-        self.brokers.lock().insert(broker, epoch);
+    pub fn begin(&self, broker: BrokerId, broker_epoch: i64, now: Instant) {
+        let brokers = &mut self.state.lock().brokers;
+        if brokers.get(&broker).is_none_or(|known| known.broker_epoch != broker_epoch) {
+            brokers.insert(broker, Suspicion { broker_epoch, delays_until: now + ELECTED_WITHIN });
+        }
     }
 
-    /// Clears the suspicion, because the broker has responded after all or has been fenced.
+    /// Clears the suspicion, because the broker is alive after all.
     pub fn end(&self, broker: BrokerId) {
-        if self.brokers.lock().remove(&broker).is_some() {
+        if self.state.lock().brokers.remove(&broker).is_some() {
             self.changed.notify_waiters();
         }
     }
 
-    fn is_suspected(&self, image: &Image, broker: BrokerId) -> bool {
-        let epoch = self.brokers.lock().get(&broker).copied();
-        epoch.is_some() && image.brokers.find(broker).is_some_and(|known| !known.fenced && Some(known.epoch) == epoch)
+    /// Clears the suspicion, because the broker is fenced in this image, which the replicas have applied.
+    pub fn end_with(&self, broker: BrokerId, image: &Arc<Image>) {
+        self.state.lock().image = Arc::downgrade(image);
+        self.end(broker);
     }
 
     /// Returns the latest image once no suspected broker leads the requested partitions, or after the maximum delay.
@@ -48,17 +65,17 @@ impl SuspectedBrokers {
         newest: impl Fn() -> Arc<Image>,
         concerns: impl Fn(&Image, &dyn Fn(BrokerId) -> bool) -> bool,
     ) -> Arc<Image> {
-        if self.brokers.lock().is_empty() {
-            return newest();
-        }
-        let late = clock.now() + ELECTED_WITHIN;
         loop {
-            let mut changed = pin!(self.changed.notified());
-            changed.as_mut().enable();
-            let image = newest();
-            if clock.now() >= late || !concerns(&image, &|leader| self.is_suspected(&image, leader)) {
-                return image;
-            }
+            let changed = pin!(self.changed.notified());
+            let State { mut brokers, image } = self.state.lock().clone();
+            let (applied, published) = (image.upgrade(), newest());
+            let image = applied.filter(|it| it.position.offset > published.position.offset).unwrap_or(published);
+            brokers.retain(|id, suspicion| {
+                let is_listed = |known: &Arc<metadata::Broker>| !known.fenced && known.epoch == suspicion.broker_epoch;
+                clock.now() < suspicion.delays_until && image.brokers.find(*id).is_some_and(is_listed)
+            });
+            let late = brokers.values().map(|suspicion| suspicion.delays_until).min();
+            let Some(late) = late.filter(|_| concerns(&image, &|id| brokers.contains_key(&id))) else { return image };
             tokio::select! { biased;
                 () = changed => {}
                 () = clock.sleep_until(late) => {}
@@ -69,8 +86,6 @@ impl SuspectedBrokers {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Mutex;
-
     use env::sim::{Settings, simulate};
     use metadata::{Delta, Image};
     use protocol::register_broker_record::RegisterBrokerRecord;
@@ -81,6 +96,7 @@ mod tests {
         let record = RegisterBrokerRecord { broker_id: broker.0, broker_epoch: 7, fenced, ..Default::default() };
         let mut image = Image::default();
         image.apply(record.into(), &mut Delta::default()).expect("it fits");
+        image.position.offset = record::Offset(fenced.into());
         Arc::new(image)
     }
 
@@ -89,31 +105,34 @@ mod tests {
         simulate(Settings::seed(1), |world| async move {
             let env = world.host("broker").env();
             let (dead, suspected_brokers) = (BrokerId(3), Arc::new(SuspectedBrokers::default()));
-            let newest = Arc::new(Mutex::new(image(dead, false)));
+            let published = image(dead, false);
             let waited = async |is_asked_for: bool| {
                 let began = env.clock.now();
-                let look = || newest.lock().unwrap().clone();
-                suspected_brokers
-                    .settled(&*env.clock, look, |_, is_suspected| is_asked_for && is_suspected(dead))
+                let image = suspected_brokers
+                    .settled(&*env.clock, || published.clone(), |_, is_suspected| is_asked_for && is_suspected(dead))
                     .await;
-                (env.clock.now() - began).as_millis() // The simulated clock advances slightly on every read.
+                // The simulated clock advances slightly on every read.
+                (((env.clock.now() - began).as_secs_f64() * 1000.0).round() as u128, image.brokers.unfenced().count())
             };
-            assert_eq!(waited(true).await, 0, "no broker is suspected");
-            suspected_brokers.begin(dead, 6);
-            assert_eq!(waited(true).await, 0, "an earlier broker epoch is suspected");
-            suspected_brokers.begin(dead, 7);
-            assert_eq!(waited(false).await, 0, "the request is for other topics");
-            assert_eq!(waited(true).await, ELECTED_WITHIN.as_millis());
+            assert_eq!(waited(true).await, (0, 1), "no broker is suspected");
+            suspected_brokers.begin(dead, 6, env.clock.now());
+            assert_eq!(waited(true).await, (0, 1), "an earlier broker epoch is suspected");
+            suspected_brokers.begin(dead, 7, env.clock.now());
+            assert_eq!(waited(false).await, (0, 1), "the request is for other topics");
+            assert_eq!(waited(true).await, (ELECTED_WITHIN.as_millis(), 1));
+            suspected_brokers.begin(dead, 7, env.clock.now());
+            assert_eq!(waited(true).await, (0, 1), "a suspicion that lasts delays nothing");
 
-            let soon = Duration::from_millis(20);
-            let (later, knows, news) = (env.clone(), suspected_brokers.clone(), newest.clone());
-            let fenced = async move {
+            suspected_brokers.end(dead);
+            suspected_brokers.begin(dead, 7, env.clock.now());
+            let (soon, fenced) = (Duration::from_millis(20), image(dead, true));
+            let (later, knows, applied) = (env.clone(), suspected_brokers.clone(), fenced.clone());
+            let election = async move {
                 later.clock.sleep_until(later.clock.now() + soon).await;
-                *news.lock().unwrap() = image(dead, true);
-                knows.end(dead);
+                knows.end_with(dead, &applied);
             };
-            env.spawn.task("election", Box::pin(fenced));
-            assert_eq!(waited(true).await, soon.as_millis());
+            env.spawn.task("election", Box::pin(election));
+            assert_eq!(waited(true).await, (soon.as_millis(), 0), "the image is applied, but not published yet");
         });
     }
 }

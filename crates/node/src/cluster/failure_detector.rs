@@ -36,8 +36,11 @@ struct LivenessConnection {
 
 /// A firewall may silently drop an idle connection, so each one is replaced after this time.
 const CONNECTION_AGE_MAX: Duration = Duration::from_secs(240);
-/// The initial backoff after a connection failed or closed quickly. A dying process may still accept a connection.
-const BACKOFF_MIN: Duration = Duration::from_millis(20);
+/// A dying process may still accept a connection, so one must last this long to show that the broker is alive.
+const ALIVE_AFTER: Duration = Duration::from_millis(100);
+/// The backoff is the time since the connection was lost divided by this, so it adds only that share to a failover.
+const BACKOFF_DIVISOR: u32 = 8;
+const BACKOFF_MIN: Duration = Duration::from_millis(2);
 const BACKOFF_MAX: Duration = Duration::from_secs(1);
 
 impl FailureDetector {
@@ -52,12 +55,12 @@ impl FailureDetector {
     }
 
     /// Keeps a connection to each broker that is unfenced in this metadata image, and closes all others.
-    pub fn follow(self: &Arc<Self>, image: &Image) {
+    pub fn follow(self: &Arc<Self>, image: &Arc<Image>) {
         let mut connections = self.connections.lock();
         connections.retain(|id, connections| {
             let serves = image.brokers.unfenced().any(|broker| (broker.id, broker.epoch) == (*id, connections.epoch));
             if !serves {
-                self.doubts.end(*id);
+                self.doubts.end_with(*id, image);
             }
             serves
         });
@@ -84,7 +87,7 @@ impl FailureDetector {
     async fn monitor(&self, broker: BrokerId, epoch: i64, address: &Address) {
         // If this node has never reached the address, a refused connection does not show that the broker has crashed.
         let mut was_reached = false;
-        let mut backoff = BACKOFF_MIN;
+        let mut lost_at = self.env.clock.now();
         loop {
             let began = self.env.clock.now();
             let attempt = self.links.attempt(&self.env, Some(broker.0), address, "liveness");
@@ -92,13 +95,21 @@ impl FailureDetector {
                 Ok(mut connection) => {
                     attempt.succeeded();
                     was_reached = true;
-                    self.doubts.end(broker);
                     let mut nothing = [0; 64];
                     let ended =
                         async { while connection.receiver.read(&mut nothing).await.is_ok_and(|bytes| bytes > 0) {} };
+                    let aged = async {
+                        self.env.clock.sleep_until(self.env.clock.now() + ALIVE_AFTER).await;
+                        self.doubts.end(broker);
+                        self.env.clock.sleep_until(began + CONNECTION_AGE_MAX).await;
+                    };
                     tokio::select! { biased;
-                        () = ended => self.doubts.begin(broker, epoch),
-                        () = self.env.clock.sleep_until(began + CONNECTION_AGE_MAX) => {}
+                        () = ended => self.doubts.begin(broker, epoch, self.env.clock.now()),
+                        () = aged => {}
+                    }
+                    if self.env.clock.now() - began >= BACKOFF_MAX {
+                        lost_at = self.env.clock.now();
+                        continue;
                     }
                 }
                 // The report is repeated at each attempt, until an active controller can act on it.
@@ -109,13 +120,8 @@ impl FailureDetector {
                 }
                 Err(_) => {}
             }
-            let now = self.env.clock.now();
-            if now - began >= BACKOFF_MAX {
-                backoff = BACKOFF_MIN;
-                continue;
-            }
-            self.env.clock.sleep_until(now + backoff).await;
-            backoff = (backoff * 2).min(BACKOFF_MAX);
+            let backoff = (self.env.clock.now().since(lost_at) / BACKOFF_DIVISOR).clamp(BACKOFF_MIN, BACKOFF_MAX);
+            self.env.clock.sleep_until(began + backoff).await;
         }
     }
 }

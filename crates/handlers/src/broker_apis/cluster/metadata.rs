@@ -264,7 +264,7 @@ impl TopicDescriber<'_> {
 
     fn partition_error(&self, leader: Option<BrokerId>) -> ErrorCode {
         let Some(leader) = leader else { return ErrorCode::LeaderNotAvailable };
-        match self.call.broker.endpoint_of(leader, &self.call.peer.listener) {
+        match self.image.brokers.find(leader).and_then(|broker| broker.endpoint(&self.call.peer.listener)) {
             Some(_) => ErrorCode::None,
             None if self.call.version >= 6 => ErrorCode::ListenerNotFound,
             None => ErrorCode::LeaderNotAvailable,

@@ -91,7 +91,12 @@ async fn append(call: &Call, request: &ProduceRequestView<'_>, produced: &mut Pr
         for (place, partition) in topic.partition_data.into_iter().enumerate() {
             let index = partition.index;
             let records = partition.records.map(|records| call.slice_of_frame(records)).unwrap_or_default();
-            let appended = appender.append(&known, index, &records).await;
+            let mut appended = appender.append(&known, index, &records).await;
+            if let Err(Refused::Append(replica, AppendError::NotLeader)) = &appended
+                && is_elected(call, replica).await
+            {
+                appended = appender.append(&known, index, &records).await;
+            }
             responses.push(PartitionProduceResponse { index, ..failed(ErrorCode::None) });
             let response = &mut responses[place];
             match appended {
@@ -113,6 +118,16 @@ async fn append(call: &Call, request: &ProduceRequestView<'_>, produced: &mut Pr
             ..Default::default()
         });
     }
+}
+
+/// Waits for the election if the partition's leader seems to have died, and returns whether this broker has won it. A
+/// client may learn of the new leader from another broker first, and would back off after NOT_LEADER_OR_FOLLOWER.
+async fn is_elected(call: &Call, partition: &Partition) -> bool {
+    let broker = &call.broker;
+    // This rare path is boxed to keep the future of a Produce small.
+    Box::pin(broker.settled_image(|_, is_suspected| partition.leader(broker.node_id).0.is_some_and(is_suspected)))
+        .await;
+    partition.is_leader()
 }
 
 /// The state that the appends of one Produce request share.
