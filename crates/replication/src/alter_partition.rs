@@ -43,8 +43,7 @@ pub(crate) struct PartitionQueue {
 
 impl PartitionQueue {
     pub fn push(&self, partition: &Arc<Partition>) {
-        let key = (partition.topic_id(), partition.name().partition);
-        self.partitions.lock().insert(key, Arc::downgrade(partition));
+        self.partitions.lock().insert(key_of(partition), Arc::downgrade(partition));
         self.wake.notify_one();
     }
 
@@ -62,6 +61,9 @@ impl PartitionQueue {
         let mut partitions = self.partitions.lock();
         let behind = partitions.keys().nth(PARTITIONS_MAX).copied();
         let rest = behind.map(|behind| partitions.split_off(&behind)).unwrap_or_default();
+        if !rest.is_empty() {
+            self.wake.notify_one();
+        }
         let taken = std::mem::replace(&mut *partitions, rest);
         taken.into_values().filter_map(|partition| partition.upgrade()).collect()
     }
@@ -112,7 +114,8 @@ pub(crate) async fn send_alter_partition(
             changes.clear();
             continue;
         };
-        changes.retain(|(partition, change)| match outcome(&answer, partition) {
+        let outcomes = outcomes(&answer);
+        changes.retain(|(partition, change)| match outcomes.get(&key_of(partition)).copied() {
             Some(outcome) => {
                 partition.isr_change_answered(change, outcome);
                 if outcome == IsrOutcome::Agreed {
@@ -149,11 +152,21 @@ fn request(node: BrokerId, broker_epoch: i64, changes: &[(Arc<Partition>, IsrCha
     request
 }
 
-/// Returns the result for one partition of an AlterPartition response, or `None` if the change must be retried.
-fn outcome(answer: &AlterPartitionResponse, partition: &Partition) -> Option<IsrOutcome> {
-    let topic = answer.topics.iter().find(|topic| topic.topic_id.0 == partition.topic_id().0)?;
-    let found = topic.partitions.iter().find(|found| found.partition_index == partition.name().partition)?;
-    match ErrorCode::from_code(found.error_code)? {
+fn key_of(partition: &Partition) -> (TopicId, i32) {
+    (partition.topic_id(), partition.name().partition)
+}
+
+/// The results in an AlterPartition response. The change of a partition that has none must be retried.
+fn outcomes(answer: &AlterPartitionResponse) -> BTreeMap<(TopicId, i32), IsrOutcome> {
+    let partitions = answer.topics.iter().flat_map(|topic| {
+        let topic_id = TopicId(topic.topic_id.0);
+        topic.partitions.iter().filter_map(move |one| Some(((topic_id, one.partition_index), outcome(one.error_code)?)))
+    });
+    partitions.collect()
+}
+
+fn outcome(error_code: i16) -> Option<IsrOutcome> {
+    match ErrorCode::from_code(error_code)? {
         ErrorCode::IneligibleReplica | ErrorCode::OperationNotAttempted => Some(IsrOutcome::Refused),
         ErrorCode::None => Some(IsrOutcome::Agreed),
         // The change may have taken effect, or the partition has changed. The next metadata update will show which.
@@ -164,5 +177,24 @@ fn outcome(answer: &AlterPartitionResponse, partition: &Partition) -> Option<Isr
         | ErrorCode::UnknownTopicId
         | ErrorCode::UnknownTopicOrPartition => Some(IsrOutcome::Awaited),
         _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::pin::pin;
+    use std::task::{Context, Waker};
+
+    use super::*;
+
+    #[test]
+    fn the_task_is_woken_for_partitions_that_did_not_fit_into_a_request() {
+        let queue = PartitionQueue::default();
+        let keys = (0..=PARTITIONS_MAX as i32).map(|index| (TopicId([1; 16]), index));
+        queue.partitions.lock().extend(keys.map(|key| (key, Weak::new())));
+        for is_any_left in [true, false] {
+            queue.take();
+            assert_eq!(pin!(queue.pushed()).poll(&mut Context::from_waker(Waker::noop())).is_ready(), is_any_left);
+        }
     }
 }

@@ -11,7 +11,7 @@ use crate::failing_disks::FailingDisks;
 #[derive(Clone, Debug, Default)]
 pub struct LiveBrokers(BTreeMap<BrokerId, LiveBroker>, Arc<FailingDisks>);
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq)]
 struct LiveBroker {
     epoch: i64,
     /// The broker is neither fenced nor in controlled shutdown.
@@ -32,6 +32,11 @@ impl LiveBrokers {
     /// Attaches the list of failing disks, which changes independently of the metadata.
     pub fn with_disks(self, disks: Arc<FailingDisks>) -> Self {
         Self(self.0, disks)
+    }
+
+    /// Whether both have the same brokers, with the same epochs, states and endpoints.
+    pub fn has_same_brokers(&self, other: &Self) -> bool {
+        self.0 == other.0
     }
 
     /// Whether the controller keeps the replica that `broker` has in `directory` out of the ISR because of its disk.

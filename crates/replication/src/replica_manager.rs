@@ -27,6 +27,7 @@ use crate::leader::{FollowerFetch, LagMax};
 use crate::live_brokers::LiveBrokers;
 use crate::load_reporter::LoadReporter;
 use crate::log_dir_placement::{Placement, Replica};
+use crate::new_leaderships::NewLeaderships;
 use crate::partition::{FetchEffects, Location, Partition};
 use crate::reassigned_logs::ReassignedLogs;
 use crate::stalled_followers;
@@ -48,6 +49,7 @@ pub struct Replicas {
     /// The partitions whose high watermark waits for a follower, and which are checked for stalled followers.
     waiting: Arc<PartitionQueue>,
     isr_changes: Arc<IsrChanges>,
+    new_leaderships: NewLeaderships,
     broker_configs: BrokerConfigs,
     topics: RwLock<FxHashMap<Arc<str>, ByIndex>>,
     permits: Arc<DecompressionPermits>,
@@ -111,6 +113,7 @@ impl Replicas {
             isr_checks: Arc::default(),
             waiting: Arc::default(),
             isr_changes: Arc::default(),
+            new_leaderships: NewLeaderships::default(),
             placement: Placement::new(directories),
             broker_configs,
             topics: RwLock::default(),
@@ -170,6 +173,11 @@ impl Replicas {
         if awaits_others {
             self.waiting.push(partition);
         }
+    }
+
+    /// Returns when a delayed Fetch of this follower must end, because a new leadership waits for its next Fetch.
+    pub async fn until_follower_is_missed(&self, follower: BrokerId) {
+        self.new_leaderships.until_missed(follower, &*self.env.clock).await;
     }
 
     /// `replica.fetch.wait.max.ms`

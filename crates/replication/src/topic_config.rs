@@ -1,10 +1,38 @@
 //! Converts a topic's configuration into the settings of its log and the rules for batch validation.
-use metadata::configs::{CompressionSetting, Durability, TopicConfig};
-use record::{Compression, TopicPartition};
+use std::sync::Arc;
+
+use metadata::configs::{BrokerConfigs, CompressionSetting, Durability, TopicConfig};
+use metadata::{Image, Resource};
+use record::{BrokerId, Compression, TopicPartition};
 use storage::LogConfig;
 use storage::batch_validation::{CompressionPolicy, Rules};
 
 const UNLIMITED: i64 = -1;
+
+/// Resolves the configs of topics in one image. That takes far longer than to apply a partition's change, so it is done
+/// once for all topics without overrides, and once for each run of partitions of another topic.
+pub(crate) struct TopicConfigs<'a> {
+    image: &'a Image,
+    node: BrokerId,
+    broker_configs: &'a BrokerConfigs,
+    without_overrides: Option<TopicConfig>,
+    last: Option<(Arc<str>, TopicConfig)>,
+}
+
+impl<'a> TopicConfigs<'a> {
+    pub fn new(image: &'a Image, node: BrokerId, broker_configs: &'a BrokerConfigs) -> Self {
+        Self { image, node, broker_configs, without_overrides: None, last: None }
+    }
+
+    pub fn of(&mut self, topic: &Arc<str>) -> &TopicConfig {
+        let resolve = || self.image.topic_config(topic, self.node, self.broker_configs);
+        if self.image.configs.of(&Resource::Topic(topic.clone())).is_none() {
+            return self.without_overrides.get_or_insert_with(resolve);
+        }
+        self.last.take_if(|(name, _)| name != topic);
+        &self.last.get_or_insert_with(|| (topic.clone(), resolve())).1
+    }
+}
 
 pub(crate) fn log_config_of(name: &TopicPartition, config: &TopicConfig) -> LogConfig {
     let limit = |limit: Option<i64>| limit.unwrap_or(UNLIMITED);

@@ -1,4 +1,5 @@
 //! Sends the AlterPartition and AssignReplicasToDirs requests of this broker's replicas to the controller.
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -8,6 +9,7 @@ use protocol::alter_partition_request::AlterPartitionRequest;
 use protocol::alter_partition_response::AlterPartitionResponse;
 use protocol::assign_replicas_to_dirs_request::{AssignReplicasToDirsRequest, DirectoryData, PartitionData, TopicData};
 use protocol::{ErrorCode, Uuid};
+use record::TopicId;
 use replication::alter_partition::Controller;
 use replication::log_dir_placement::Replica;
 
@@ -72,11 +74,12 @@ pub(crate) async fn assign(
         let done = [ErrorCode::None, ErrorCode::UnknownTopicId, ErrorCode::UnknownTopicOrPartition];
         done.iter().any(|error| error.code() == code)
     };
-    let was_taken = |&((topic, index), id): &(Replica, Uuid)| {
-        let directory = answer.directories.iter().filter(|directory| directory.id == id);
-        let topics = directory.flat_map(|directory| &directory.topics).filter(|known| known.topic_id.0 == topic.0);
-        let mut partitions = topics.flat_map(|topic| &topic.partitions);
-        partitions.any(|partition| partition.partition_index == index && is_done(partition.error_code))
-    };
-    assignments.into_iter().filter(|assignment| !was_taken(assignment)).collect()
+    let mut taken = BTreeSet::new();
+    for directory in &answer.directories {
+        for topic in &directory.topics {
+            let done = topic.partitions.iter().filter(|partition| is_done(partition.error_code));
+            taken.extend(done.map(|partition| ((TopicId(topic.topic_id.0), partition.partition_index), directory.id)));
+        }
+    }
+    assignments.into_iter().filter(|assignment| !taken.contains(assignment)).collect()
 }

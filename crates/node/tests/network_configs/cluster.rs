@@ -79,6 +79,12 @@ impl Cluster {
         self.running.remove(&id);
     }
 
+    /// Kills a node whose host stays up, and so refuses connections.
+    pub async fn kill_process(&mut self, id: i32) {
+        self.kill(id).await;
+        self.machines[&id].boot();
+    }
+
     /// Lets other files take this share of a node's disk.
     pub fn fill_disk(&self, id: i32, percent: u64) {
         self.machines[&id].disk().mount("/", 100 << 30, percent << 30);

@@ -6,6 +6,7 @@ mod clients;
 mod cluster;
 mod controllers;
 mod directory_moves;
+mod failover;
 mod follower_reads;
 mod load_reports;
 mod maintenance;

@@ -1,5 +1,6 @@
 //! Applies metadata updates to this broker's replicas: creates, configures and deletes them, and makes them leaders or
 //! followers.
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -16,54 +17,63 @@ use crate::live_brokers::LiveBrokers;
 use crate::log_dir_placement::{MissingLog, ReplicaPlace};
 use crate::partition::{Leadership, Location, Partition};
 use crate::reassigned_logs::{LEADER_MAY_LACK_RECORDS, ReassignedLog, has_witnessed_removal};
+use crate::topic_config::TopicConfigs;
 use crate::{damaged_replicas, stray_logs, topic_config};
 
 impl Replicas {
-    /// Applies a metadata update to the local replicas, without blocking.
+    /// Applies a metadata update to the local replicas, without blocking. Only a change of the brokers, or of the
+    /// defaults of topic configs, touches replicas that the delta does not name.
     pub fn apply(&self, update: &Update) {
-        let before = self.image.swap(update.image.clone());
-        if !update.delta.brokers.is_empty() || update.delta.features {
-            self.brokers_changed(&update.image);
+        let Update { image, delta } = update;
+        let before = self.image.swap(image.clone());
+        if !delta.brokers.is_empty() || delta.features {
+            self.brokers_changed(image, delta.features);
         }
-        if !update.delta.configs.is_empty() {
-            self.limits.configure(&update.image, self.node_id);
+        if !delta.configs.is_empty() {
+            self.limits.configure(image, self.node_id);
         }
-        for topic in &update.delta.topics_deleted {
-            self.delete_topic(topic, !update.delta.topics_missing.contains(&topic.id));
+        for topic in &delta.topics_deleted {
+            self.delete_topic(topic, !delta.topics_missing.contains(&topic.id));
         }
-        for &(topic_id, index) in &update.delta.partitions {
-            let topic = update.image.topics.by_id(topic_id).expect("a delta names partitions of topics that exist");
-            self.partition_changed(&before, &update.image, topic, index);
+        let mut configs = TopicConfigs::new(image, self.node_id, &self.broker_configs);
+        // Configs come first, so that a replica that this update creates is configured only once.
+        for name in self.reconfigured_topics(&before, update, &mut configs) {
+            self.configure_topic(update, &name, configs.of(&name));
         }
+        for &(topic_id, index) in &delta.partitions {
+            let topic = image.topics.by_id(topic_id).expect("a delta names partitions of topics that exist");
+            self.partition_changed(&before, image, topic, index, configs.of(&topic.name));
+        }
+        self.new_leaderships.announce();
         self.expects_logs.store(false, Ordering::Relaxed);
         self.load_reporter.start();
-        if !update.delta.configs.is_empty() {
-            self.moves.configure(&update.image, self.node_id, self.env.clock.now());
+        if !delta.configs.is_empty() {
+            self.moves.configure(image, self.node_id, self.env.clock.now());
         }
-        self.resume_moves(&update.image);
-        for resource in &update.delta.configs {
-            match resource {
-                Resource::Topic(name) => self.configure_topic(&update.image, name),
-                Resource::Broker(_) | Resource::BrokerDefault => self.configure_all(&update.image),
-                Resource::ClientMetrics(_) | Resource::Group(_) => {}
-            }
-        }
+        self.resume_moves(image);
     }
 
-    fn brokers_changed(&self, image: &Image) {
+    fn brokers_changed(&self, image: &Image, have_features_changed: bool) {
         let disks = self.placement.failing_disks().clone();
         let brokers = Arc::new(LiveBrokers::of(image, &self.settings.inter_broker_listener).with_disks(disks));
-        self.brokers.store(brokers.clone());
         self.load_reporter.set_fenced(image.brokers.iter().filter(|broker| broker.fenced).map(|broker| broker.id));
+        // Most changes of a registration, such as new journal positions, mean nothing to the replicas.
+        if !have_features_changed && brokers.has_same_brokers(&self.brokers.load()) {
+            return;
+        }
+        let before = self.brokers.swap(brokers.clone());
+        if image.brokers.iter().any(|broker| broker.is_active() && !before.is_active(broker.id)) {
+            self.new_leaderships.note_activation();
+        }
         self.fetchers.cluster_changed(ClusterView { brokers, metadata_version: image.metadata_version() });
         self.check_followers();
     }
 
-    fn partition_changed(&self, before: &Image, image: &Image, topic: &Topic, index: i32) {
+    fn partition_changed(&self, before: &Image, image: &Image, topic: &Topic, index: i32, config: &TopicConfig) {
         let (id, Some(wanted)) = ((topic.id, index), topic.partitions.find(index)) else { return };
         self.reassigned.partition_changed(id, wanted, self.node_id);
         if wanted.replicas.contains(&self.node_id) {
-            return self.apply_partition(image, topic, index);
+            return self.apply_partition(image, topic, index, config);
         }
         let Some(partition) = self.take_replica(topic, index) else { return };
         let has_witnessed = has_witnessed_removal(before, image, id, self.node_id);
@@ -128,11 +138,10 @@ impl Replicas {
         partitions.iter().for_each(|partition| self.delete(partition, reason_to_keep));
     }
 
-    fn apply_partition(&self, image: &Image, topic: &Topic, index: i32) {
+    fn apply_partition(&self, image: &Image, topic: &Topic, index: i32, config: &TopicConfig) {
         // Metadata recovered from an older copy may lack a local partition. The next startup keeps its log as a stray.
         let Some(wanted) = topic.partitions.find(index) else { return };
-        let config = image.topic_config(&topic.name, self.node_id, &self.broker_configs);
-        let Some(partition) = self.replica(topic, index, wanted, &config) else { return };
+        let Some(partition) = self.replica(topic, index, wanted, config) else { return };
         // Being in the ISR of a leaderless partition proves nothing: without the ELR feature, the last ISR member stays
         // in the ISR across restarts.
         if wanted.isr.contains(&self.node_id) && wanted.leader.or(partition.leader(self.node_id).0).is_some() {
@@ -140,20 +149,25 @@ impl Replicas {
         }
         self.has_had_relaxed_logs.fetch_or(config.durability == Durability::Relaxed, Ordering::Relaxed);
         partition.note_elections(wanted);
-        self.load_reporter.track(&partition, wanted, self.node_id, self.env.clock.now());
+        let now = self.env.clock.now();
+        self.load_reporter.track(&partition, wanted, self.node_id, now);
         match wanted.leader.filter(|_| !self.is_replaced.load(Ordering::Relaxed)) {
             Some(leader) if leader == self.node_id => {
                 self.fetchers.forget(&partition);
                 partition.note_match(wanted.leader_epoch);
                 partition.set_leader_throttled(catch_up::is_listed(image, Side::Leader, &topic.name, index, leader));
+                let is_new = partition.leader(leader) != (Some(leader), wanted.leader_epoch);
                 partition.lead(&Leadership {
                     node: self.node_id,
                     assignment: wanted.clone(),
                     in_sync_min: config.min_insync_replicas as usize,
                     lag_max: self.settings.lag_max,
                     brokers: self.brokers.load_full(),
-                    now: self.env.clock.now(),
+                    now,
                 });
+                if is_new {
+                    self.new_leaderships.add(&partition, wanted.isr.iter().copied().filter(|id| *id != leader), now);
+                }
             }
             leader => {
                 partition.follow(leader, wanted.leader_epoch);
@@ -263,18 +277,33 @@ impl Replicas {
         }
     }
 
-    fn configure_topic(&self, image: &Image, name: &str) {
-        let Some(topic) = image.topics.by_name(name) else { return };
-        let config = image.topic_config(name, self.node_id, &self.broker_configs);
-        for partition in self.partitions(name) {
-            partition.set_rules(topic_config::validation_rules_of(&config));
-            partition.log().configure(topic_config::log_config_of(partition.name(), &config));
-            self.apply_partition(image, topic, partition.name().partition);
+    /// The topics whose own configs have changed, and those here that inherit a changed config of this broker.
+    fn reconfigured_topics(&self, before: &Image, update: &Update, configs: &mut TopicConfigs) -> BTreeSet<Arc<str>> {
+        let (mut names, mut has_new_defaults) = (BTreeSet::new(), false);
+        for resource in &update.delta.configs {
+            match resource {
+                Resource::Topic(name) => _ = names.insert(name.clone()),
+                Resource::Broker(id) => has_new_defaults |= *id == self.node_id,
+                Resource::BrokerDefault => has_new_defaults = true,
+                Resource::ClientMetrics(_) | Resource::Group(_) => {}
+            }
         }
+        if has_new_defaults {
+            let mut earlier = TopicConfigs::new(before, self.node_id, &self.broker_configs);
+            names.extend(self.topics().into_iter().filter(|name| earlier.of(name) != configs.of(name)));
+        }
+        names
     }
 
-    fn configure_all(&self, image: &Image) {
-        let names: Vec<Arc<str>> = self.topics.read().keys().cloned().collect();
-        names.iter().for_each(|name| self.configure_topic(image, name));
+    fn configure_topic(&self, Update { image, delta }: &Update, name: &str, config: &TopicConfig) {
+        let Some(topic) = image.topics.by_name(name) else { return };
+        for partition in self.partitions(name) {
+            partition.set_rules(topic_config::validation_rules_of(config));
+            partition.log().configure(topic_config::log_config_of(partition.name(), config));
+            let index = partition.name().partition;
+            if !delta.partitions.contains(&(topic.id, index)) {
+                self.apply_partition(image, topic, index, config);
+            }
+        }
     }
 }

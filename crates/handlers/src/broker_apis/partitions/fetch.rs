@@ -164,9 +164,23 @@ async fn read_enough(call: &Call, reader: &Reader, targets: &mut [PartitionFetch
         let stands = |(partition, role, seen): &(&Arc<Partition>, ReadRole, Offset)| {
             partition.ends_as(*role, None).is_ok_and(|ends| reader.end_of(&ends) == *seen)
         };
-        if seen.iter().all(stands) && !waiting.until(clock, wake_at).await && wake_at == deadline {
+        let is_over = async {
+            tokio::select! { biased;
+                is_woken = waiting.until(clock, wake_at) => !is_woken && wake_at == deadline,
+                () = until_missed(call, reader) => true,
+            }
+        };
+        if seen.iter().all(stands) && is_over.await {
             return read_all(call, reader, targets).await;
         }
+    }
+}
+
+/// Returns when a new leadership of this broker waits for the follower's next Fetch. For a consumer it never returns.
+async fn until_missed(call: &Call, reader: &Reader) {
+    match reader.follower {
+        Some(follower) => Box::pin(call.broker.replicas.until_follower_is_missed(follower.id)).await,
+        None => std::future::pending().await,
     }
 }
 

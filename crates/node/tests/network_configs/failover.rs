@@ -1,0 +1,103 @@
+//! Tests how soon a partition accepts writes again after its leader's process was killed, in simulated time.
+use protocol::create_topics_request::{CreatableTopic, CreateTopicsRequest};
+
+use super::cluster::{Cluster, TOPIC, metadata, with_nodes};
+use super::{assert_seconds, seconds};
+use crate::test_client::records::{batch_of, produce_request};
+
+/// A delayed Fetch that is not ended early makes a test fail, whenever it began.
+const KEYS: [&str; 1] = ["replica.fetch.wait.max.ms=20000"];
+/// Every broker leads two of these, so each follower has a delayed Fetch at each other broker.
+const PARTITIONS: i32 = 6;
+
+impl Cluster {
+    /// Starts three combined nodes with an idle topic, and returns the active controller.
+    async fn start_with_idle_topic(&mut self) -> i32 {
+        self.voters = 3;
+        self.start(1..=3).await.unwrap();
+        self.create_replicated("idle", PARTITIONS).await;
+        self.world.sleep(seconds(3.0)).await;
+        self.active_controller().await
+    }
+
+    async fn create_replicated(&self, name: &str, num_partitions: i32) {
+        let topic =
+            CreatableTopic { name: name.to_owned(), num_partitions, replication_factor: 3, ..Default::default() };
+        let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: 10_000, ..Default::default() };
+        assert_eq!(self.connect(1).await.ask(&request, 7).await.unwrap().topics[0].error_code, 0);
+    }
+
+    /// A partition of the idle topic that this broker leads, and the replica that is elected next.
+    fn partition_led_by(&self, leader: i32) -> (i32, i32) {
+        let image = self.image();
+        let mut partitions = image.topics.by_name("idle").unwrap().partitions.iter();
+        let (index, partition) = partitions.find(|(_, partition)| partition.replicas[0].0 == leader).unwrap();
+        (index, partition.replicas[1].0)
+    }
+}
+
+#[test]
+fn the_first_metadata_response_after_a_kill_names_a_leader_that_accepts_writes_at_once() {
+    for places_after_controller in 0..3 {
+        with_nodes(0, &KEYS, move |mut cluster| async move {
+            let victim = (cluster.start_with_idle_topic().await - 1 + places_after_controller) % 3 + 1;
+            let (index, _) = cluster.partition_led_by(victim);
+            let mut survivor = cluster.connect(victim % 3 + 1).await;
+            let killed_at = cluster.world.now();
+            cluster.kill_process(victim).await;
+            cluster.world.sleep(seconds(0.002)).await;
+            let leader = metadata(&mut survivor).await.unwrap().topics[0].partitions[index as usize].leader_id;
+            assert_ne!(leader, victim);
+            cluster.connect(leader).await.produce(&produce_request("idle", index, batch_of("a"))).await.unwrap();
+            assert_seconds(cluster.world.now().since(killed_at), 0.0..0.1);
+        });
+    }
+}
+
+#[test]
+fn a_produce_that_reaches_the_next_leader_before_its_election_waits_for_it() {
+    with_nodes(0, &KEYS, |mut cluster| async move {
+        let victim = cluster.start_with_idle_topic().await;
+        let (index, successor) = cluster.partition_led_by(victim);
+        let mut wire = cluster.connect(successor).await;
+        cluster.kill_process(victim).await;
+        cluster.world.sleep(seconds(0.002)).await;
+        assert_eq!(wire.produce(&produce_request("idle", index, batch_of("a"))).await, Ok(0));
+    });
+}
+
+#[test]
+fn the_first_record_of_a_new_topic_does_not_wait_for_delayed_fetches() {
+    with_nodes(0, &KEYS, |mut cluster| async move {
+        cluster.start_with_idle_topic().await;
+        cluster.create_replicated(TOPIC, 1).await;
+        cluster.world.sleep(seconds(0.02)).await;
+        let began = cluster.world.now();
+        let mut wire = cluster.connect(cluster.partition().leader.unwrap().0).await;
+        wire.produce(&produce_request(TOPIC, 0, batch_of("a"))).await.unwrap();
+        assert_seconds(cluster.world.now().since(began), 0.0..0.05);
+    });
+}
+
+#[test]
+fn a_restarted_broker_is_soon_in_all_isrs_again() {
+    with_nodes(0, &KEYS, |mut cluster| async move {
+        cluster.start_with_idle_topic().await;
+        cluster.kill_process(3).await;
+        let have_isrs_of = |size: usize| {
+            move |cluster: &Cluster| {
+                let image = cluster.image();
+                image
+                    .topics
+                    .by_name("idle")
+                    .unwrap()
+                    .partitions
+                    .iter()
+                    .all(|(_, partition)| partition.isr.len() == size)
+            }
+        };
+        cluster.until(have_isrs_of(2)).await;
+        cluster.start([3]).await.unwrap();
+        assert_seconds(cluster.until(have_isrs_of(3)).await, 0.0..0.2);
+    });
+}
