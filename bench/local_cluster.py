@@ -1,0 +1,44 @@
+"""Makes three brokers of either product on this machine, and their topics."""
+
+import shutil
+import sys
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Any
+
+from programs import ROOT
+
+sys.path.insert(0, str(ROOT / "tests-clients"))
+
+from harness.broker import Broker, Kafka, Ottla, new_cluster_id
+from harness.cache import HERE, Cache
+from harness.cluster import BROKERS, Cluster
+
+
+def cluster_of(broker: str, binary: Path, cache: Cache, home: Path, jvm: Sequence[str] = Kafka.SMALL_JVM,
+               shared: dict[str, str] | None = None) -> Cluster:
+    shutil.rmtree(home, ignore_errors=True)
+    cluster_id = new_cluster_id()
+
+    def make(place: Path, properties: dict[str, str], port: int) -> Broker:
+        if broker == "kafka":
+            return Kafka(cache.with_jars("broker"), HERE / "java/log4j2.properties", place, properties, port, jvm,
+                         cluster_id=cluster_id)
+        return Ottla(binary, place, properties, port)
+    return Cluster(make, home, shared)
+
+
+def admin_library() -> Any:
+    """It is imported late, because a program first restarts itself in the Python that has it."""
+    from confluent_kafka import admin  # type: ignore[import-not-found, unused-ignore]
+    return admin
+
+
+def create_topic(cluster: Cluster, topic: str, partitions: int) -> None:
+    admin = admin_library().AdminClient({"bootstrap.servers": cluster.bootstrap, "log_level": 0})
+    admin.create_topics([admin_library().NewTopic(topic, partitions, BROKERS)])[topic].result(60)
+
+
+def delete_topic(cluster: Cluster, topic: str) -> None:
+    admin = admin_library().AdminClient({"bootstrap.servers": cluster.bootstrap, "log_level": 0})
+    admin.delete_topics([topic])[topic].result(60)
