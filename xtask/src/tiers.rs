@@ -87,12 +87,15 @@ const CI: &[Step] = &[
         FindBug("clusters --count 40 --failovers --bug IgnoreMinIsr"),
         FindBug("clusters --count 40 --failovers --bug SkipDivergenceCheck"),
         FindBug("clusters --count 40 --failovers --bug TruncateToHighWatermark"),
+        FindBug("clusters --count 4 --failovers --idle-partitions --strikes 0 --bug LoseIdleWakeup"),
+        FindBug("clusters --count 4 --failovers --idle-partitions --strikes 0 --bug TrustSilentSession"),
     ]),
     Step("simulation", "more brokers and clusters", &[
         Simulate("seeds --from 5 --count 6"),
         Simulate("clusters --from 3 --count 2 --share-groups --streams-groups"),
         Simulate("clusters --count 2 --transactions"),
         Simulate("clusters --count 2 --failovers"),
+        Simulate("clusters --from 3 --count 2 --failovers --idle-partitions --strikes 5"),
         Simulate("operators --from 100 --count 40"),
         // In these two seeds, the controllers come back with older metadata than the brokers have.
         Simulate("operators --from 431 --count 1"),
@@ -123,6 +126,7 @@ const LONG: &[Step] = &[
         Simulate("clusters --from {from} --count {clusters} --share-groups --streams-groups"),
         Simulate("clusters --from {from} --count {clusters} --transactions"),
         Simulate("clusters --from {from} --count {clusters} --failovers"),
+        Simulate("clusters --from {from} --count {clusters} --failovers --idle-partitions"),
     ]),
     Step("operators", "new seeds of clusters with an operator", &[
         Simulate("operators --from {from} --count {seeds}"),

@@ -6,6 +6,7 @@ use std::sync::{Arc, OnceLock};
 use security::Principal;
 
 use crate::client_telemetry::TelemetrySlot;
+use crate::fetch_session::SessionlessCache;
 
 /// The client at the other end of a connection, and the listener that it connected to.
 pub struct Peer {
@@ -19,12 +20,13 @@ pub struct Peer {
     pub telemetry_slot: TelemetrySlot,
     /// Whether this peer's last Fetch was a follower fetch.
     pub is_follower: AtomicBool,
+    pub(crate) fetch_cache: SessionlessCache,
 }
 
 impl Peer {
     pub fn new(principal: Arc<Principal>, address: SocketAddr, listener: Arc<str>) -> Self {
-        let (software, telemetry_slot, is_follower) = Default::default();
-        Self { principal, is_by_token: false, address, listener, software, telemetry_slot, is_follower }
+        let (software, telemetry_slot, is_follower, fetch_cache) = Default::default();
+        Self { principal, is_by_token: false, address, listener, software, telemetry_slot, is_follower, fetch_cache }
     }
 
     /// Returns this client's identity for a request that is forwarded to the controller.

@@ -41,6 +41,11 @@ impl Acls {
         self.by_id.is_empty()
     }
 
+    /// Whether one of the two is an unchanged clone of the other. This takes constant time.
+    pub fn is_clone_of(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.by_resource, &other.by_resource)
+    }
+
     pub fn has(&self, id: &Uuid) -> bool {
         self.by_id.get(id).is_some()
     }

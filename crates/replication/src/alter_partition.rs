@@ -69,12 +69,12 @@ impl PartitionQueue {
     }
 }
 
-/// Periodically checks the followers of all partitions led by this broker, so that lagging ones leave the ISR.
+/// Periodically checks the followers of the led partitions that are not idle, so that lagging ones leave the ISR.
 pub(crate) async fn watch_followers(env: Env, replicas: Weak<Replicas>, lag_max: Duration) {
     loop {
         env.clock.sleep_until(env.clock.now() + lag_max / 2).await;
         let Some(replicas) = replicas.upgrade() else { return };
-        replicas.check_followers();
+        replicas.check_lagging_followers();
     }
 }
 

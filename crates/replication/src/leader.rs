@@ -10,12 +10,14 @@ use protocol::Uuid;
 use record::{BrokerId, LeaderEpoch, Offset};
 use smallvec::SmallVec;
 
+pub use self::idle_followers::LastFetch;
 use self::stall_detection::Stall;
 pub use self::stall_detection::{STALL_CHECKS, StallCheck};
 use crate::catch_up::CopyProgress;
 use crate::live_brokers::LiveBrokers;
 use crate::planted_bugs::{Mutant, has};
 
+mod idle_followers;
 mod read_replicas;
 mod stall_detection;
 
@@ -59,6 +61,8 @@ struct Follower {
     /// The follower's last fetch offset, below which its log is durable. `None` before its first Fetch in this epoch.
     safe_end: Option<Offset>,
     fetched_at: Instant,
+    /// The fetch session in which this partition is idle. Its later Fetches add to `fetched_at` and `caught_up_at`.
+    session: Option<Arc<LastFetch>>,
     /// Only a later Fetch brings the follower back into the ISR. It may have been removed because its log directory has
     /// failed, and on an idle partition its last Fetch would make it look caught up for ever.
     left_isr_at: Option<Instant>,
@@ -211,6 +215,7 @@ impl Leader {
                     broker_epoch: -1,
                     safe_end: None,
                     fetched_at: Instant(0),
+                    session: None,
                     left_isr_at: None,
                     log_start: Offset::ZERO,
                     log_end_then: Offset::NONE,
@@ -227,6 +232,7 @@ impl Leader {
             follower.directory = assignment.directory_of(follower.id).unwrap_or(Uuid::ZERO);
             follower.copy_progress.take_if(|_| self.isr.contains(&follower.id));
             if before.contains(&follower.id) && !self.isr.contains(&follower.id) {
+                follower.leave_session();
                 follower.left_isr_at = Some(self.now);
             }
         }
@@ -311,6 +317,7 @@ impl Leader {
             return None;
         }
         let follower = self.followers.iter_mut().find(|follower| follower.id == fetch.follower)?;
+        follower.leave_session();
         // A Fetch is noted after its read. If that was slow, the follower may have given up on it and gone further, also
         // with its other fetcher.
         if fetch.at < follower.fetched_at && Some(fetch.from) < follower.safe_end {
@@ -415,12 +422,15 @@ impl Leader {
 
     /// Whether the follower is at the log end offset, or was caught up recently enough to satisfy the lag limits.
     fn is_caught_up(&self, follower: &Follower) -> bool {
-        let had_all = || follower.caught_up_at.is_some_and(|at| self.now.since(at) <= self.lag_max.time);
         let is_near = || {
             let missing = follower.safe_end.map_or(i64::MAX, |end| self.local_end - end);
             self.lag_max.messages.is_none_or(|most| missing <= most)
         };
-        self.has_all(follower) || had_all() && is_near()
+        self.has_all(follower) || self.was_caught_up_lately(follower) && is_near()
+    }
+
+    fn was_caught_up_lately(&self, follower: &Follower) -> bool {
+        follower.last_caught_up_at().is_some_and(|at| self.now.since(at) <= self.lag_max.time)
     }
 
     fn has_all(&self, follower: &Follower) -> bool {

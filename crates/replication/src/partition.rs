@@ -1,7 +1,7 @@
 //! One partition's replica on this broker, as leader or follower. The rules are those of `kafka.cluster.Partition`. The
 //! log is called directly, under a short lock.
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use arc_swap::ArcSwap;
 use env::Instant;
@@ -13,6 +13,7 @@ use storage::{Log, LogDir};
 use crate::batch_validation::DecompressionPermits;
 use crate::fetcher::FetcherLink;
 use crate::future_replica::FutureLog;
+use crate::lag_checks::LagCheck;
 use crate::leader::{LagMax, Leader};
 use crate::live_brokers::LiveBrokers;
 use crate::planted_bugs::{Mutant, has};
@@ -50,6 +51,7 @@ pub struct Partition {
     /// Whether `leader.replication.throttled.replicas` names this replica.
     is_leader_throttled: AtomicBool,
     watch: Arc<Purgatory>,
+    pub(crate) lag_check: OnceLock<LagCheck>,
     rules: ArcSwap<Rules>,
     permits: Arc<DecompressionPermits>,
     traffic: Arc<Traffic>,
@@ -122,6 +124,7 @@ impl Partition {
             has_followers_outside_isr: AtomicBool::new(false),
             is_leader_throttled: AtomicBool::new(false),
             watch: Arc::default(),
+            lag_check: OnceLock::new(),
             rules: ArcSwap::from_pointee(rules),
             permits,
             traffic,
@@ -206,6 +209,7 @@ impl Partition {
         self.is_paused.store(false, Ordering::Release);
         drop(role);
         self.safe_end_advanced();
+        self.watch.changed();
         before.directory.capacity_changed().notify_waiters();
         before
     }
@@ -222,8 +226,10 @@ impl Partition {
         let advanced = match &mut *role {
             Role::Leader(leader) if leader.epoch() == assignment.leader_epoch => {
                 leader.configure(*in_sync_min, *lag_max);
+                // An idle partition has not been told the time since its last news.
+                leader.update(brokers.clone(), *now);
                 leader.assign(assignment);
-                leader.refresh(brokers.clone(), *now)
+                leader.advance_high_watermark()
             }
             Role::Follower(follower) if follower.is_truncating => {
                 follower.leads_after = Some(Box::new(leadership.clone()));
@@ -253,6 +259,8 @@ impl Partition {
         if let Some(high_watermark) = advanced {
             self.committed(high_watermark);
         }
+        self.watch.changed();
+        self.queue_lag_check();
     }
 
     /// Becomes a follower of `leader`, or of nobody, in this epoch. All delayed requests are woken.
@@ -304,6 +312,10 @@ impl Partition {
         self.watch.register(until, waiting)
     }
 
+    pub(crate) fn purgatory(&self) -> &Purgatory {
+        &self.watch
+    }
+
     /// Sets the listener for high watermark advances. The listener must not block or call this partition.
     pub fn on_committed(&self, listener: Arc<CommittedListener>) {
         *self.committed_listener.write() = Some(listener);
@@ -325,8 +337,9 @@ impl Partition {
 
     fn committed(&self, high_watermark: Offset) {
         self.location.load().log.learn_high_watermark(high_watermark);
-        self.watch.durable_advanced(self.safe_end());
+        // Fetch sessions are told before a producer with acks=1 is, whose client may fetch its records at once.
         self.watch.committed_advanced(high_watermark);
+        self.watch.durable_advanced(self.safe_end());
         if let Some(listener) = &*self.committed_listener.read() {
             listener(high_watermark);
         }
@@ -342,6 +355,7 @@ impl Partition {
         };
         let advanced = leader.local_advanced(self.safe_end());
         drop(role);
+        self.queue_lag_check();
         match advanced {
             Some(high_watermark) => self.committed(high_watermark),
             None => self.watch.durable_advanced(self.safe_end()),
@@ -374,6 +388,7 @@ impl storage::LogListener for LogEvents {
     fn log_start_advanced(&self) {
         if let Some(partition) = self.0.upgrade() {
             partition.position_changed();
+            partition.watch.changed();
         }
     }
 

@@ -34,6 +34,8 @@ planted_bugs::declare! {
     KeepHighestFetchOffset,
     /// The leader never clears its pending ISR change.
     KeepPendingIsr,
+    /// A watch is not armed again after a new high watermark, so a follower misses the next append to an idle partition.
+    LoseIdleWakeup,
     /// The rate of catch-up may fall below the write rate of the partitions that catch up.
     NoCatchUpFloor,
     /// A follower sends no last fetched epoch, so the leader cannot detect divergence.
@@ -48,4 +50,6 @@ planted_bugs::declare! {
     TruncateToHighWatermark,
     /// A diverging follower truncates to the leader's end offset of the epoch, and ignores its own (KIP-279).
     TruncateToLeaderEpochEnd,
+    /// An idle follower counts as fetching for as long as it has a fetch session, so it stays in the ISR when it is gone.
+    TrustSilentSession,
 }

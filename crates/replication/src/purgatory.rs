@@ -1,5 +1,6 @@
 //! The purgatory of one partition: delayed requests wait here for an offset. An advance wakes exactly the waiters that
-//! it satisfies, and a waiter that times out is removed at once.
+//! it satisfies, and a waiter that times out is removed at once. Fetch requests wait through the lasting watches of
+//! [`crate::fetch_watch`] instead, which share the lock.
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -9,18 +10,18 @@ use parking_lot::Mutex;
 use record::Offset;
 use tokio::sync::Notify;
 
+use crate::fetch_watch::{News, Watchers};
+
 /// The waiters of one partition, ordered by the offset each waits for.
 #[derive(Default)]
 pub struct Purgatory {
     state: Mutex<WaitQueues>,
-    /// The number of waiters for an append. While it is zero, an append need not take the lock.
-    wait_for_append: AtomicUsize,
 }
 
 #[derive(Default)]
 struct WaitQueues {
     next_id: u64,
-    appended: Queue,
+    watchers: Watchers,
     durable: Queue,
     committed: Queue,
     deleted: Queue,
@@ -31,11 +32,9 @@ type Queue = BTreeMap<(Offset, u64), Arc<DelayedRequest>>;
 /// The condition that a delayed request waits for.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum WaitCondition {
-    /// The log end offset reaches this offset. A caught-up follower waits for this.
-    Appended(Offset),
     /// The local log is durable up to this offset. An acks=1 Produce waits for this.
     Durable(Offset),
-    /// The high watermark reaches this offset. An acks=all Produce or a consumer's Fetch waits for this.
+    /// The high watermark reaches this offset. An acks=all Produce or a ShareFetch waits for this.
     Committed(Offset),
     /// The low watermark reaches this offset. DeleteRecords waits for this.
     Deleted(Offset),
@@ -63,20 +62,20 @@ impl Purgatory {
         state.next_id += 1;
         let (queue, offset) = state.queue(until);
         queue.insert((offset, id), waiting.clone());
-        self.count(&state);
         Registration { watch: self.clone(), until, id }
     }
 
-    pub fn appended(&self, log_end: Offset) {
-        if self.wait_for_append.load(Ordering::SeqCst) > 0 {
-            let mut state = self.state.lock();
-            Self::fire(&mut state.appended, log_end);
-            self.count(&state);
-        }
+    pub(crate) fn with_watchers<T>(&self, change: impl FnOnce(&mut Watchers) -> T) -> T {
+        change(&mut self.state.lock().watchers)
     }
 
-    fn count(&self, state: &WaitQueues) {
-        self.wait_for_append.store(state.appended.len(), Ordering::SeqCst);
+    pub fn appended(&self) {
+        self.state.lock().watchers.notify(News::Appended);
+    }
+
+    /// Makes every fetch session read the partition again, after a change other than an append or a commit.
+    pub fn changed(&self) {
+        self.state.lock().watchers.notify(News::Changed);
     }
 
     pub fn durable_advanced(&self, to: Offset) {
@@ -84,7 +83,9 @@ impl Purgatory {
     }
 
     pub fn committed_advanced(&self, to: Offset) {
-        Self::fire(&mut self.state.lock().committed, to);
+        let mut state = self.state.lock();
+        Self::fire(&mut state.committed, to);
+        state.watchers.notify(News::Committed);
     }
 
     pub fn deleted_advanced(&self, to: Offset) {
@@ -94,15 +95,15 @@ impl Purgatory {
     /// Wakes all waiters, since their conditions may never be met.
     pub fn abandon(&self) {
         let mut state = self.state.lock();
-        let WaitQueues { appended, durable, committed, deleted, next_id: _ } = &mut *state;
-        [appended, durable, committed, deleted].into_iter().for_each(|queue| Self::fire(queue, Offset(i64::MAX)));
-        self.count(&state);
+        let WaitQueues { watchers, durable, committed, deleted, next_id: _ } = &mut *state;
+        [durable, committed, deleted].into_iter().for_each(|queue| Self::fire(queue, Offset(i64::MAX)));
+        watchers.notify(News::Changed);
     }
 
     pub fn is_empty(&self) -> bool {
         let state = self.state.lock();
-        let WaitQueues { appended, durable, committed, deleted, next_id: _ } = &*state;
-        [appended, durable, committed, deleted].into_iter().all(Queue::is_empty)
+        let WaitQueues { watchers, durable, committed, deleted, next_id: _ } = &*state;
+        watchers.is_empty() && [durable, committed, deleted].into_iter().all(Queue::is_empty)
     }
 
     fn fire(queue: &mut Queue, to: Offset) {
@@ -118,7 +119,6 @@ impl Purgatory {
 impl WaitQueues {
     fn queue(&mut self, until: WaitCondition) -> (&mut Queue, Offset) {
         match until {
-            WaitCondition::Appended(offset) => (&mut self.appended, offset),
             WaitCondition::Durable(offset) => (&mut self.durable, offset),
             WaitCondition::Committed(offset) => (&mut self.committed, offset),
             WaitCondition::Deleted(offset) => (&mut self.deleted, offset),
@@ -174,9 +174,7 @@ impl Registration {
     fn leave(&self) -> Option<Arc<DelayedRequest>> {
         let mut state = self.watch.state.lock();
         let (queue, offset) = state.queue(self.until);
-        let left = queue.remove(&(offset, self.id));
-        self.watch.count(&state);
-        left
+        queue.remove(&(offset, self.id))
     }
 }
 

@@ -23,6 +23,7 @@ use crate::damaged_replicas;
 use crate::directory_moves::Moves;
 use crate::fetcher::{FetchSettings, Fetchers};
 use crate::future_replica::MoveError;
+use crate::lag_checks::LagChecks;
 use crate::leader::{FollowerFetch, LagMax};
 use crate::live_brokers::LiveBrokers;
 use crate::load_reporter::LoadReporter;
@@ -46,6 +47,7 @@ pub struct Replicas {
     image: ArcSwap<Image>,
     brokers: ArcSwap<LiveBrokers>,
     isr_checks: Arc<PartitionQueue>,
+    lag_checks: Arc<LagChecks>,
     /// The partitions whose high watermark waits for a follower, and which are checked for stalled followers.
     waiting: Arc<PartitionQueue>,
     isr_changes: Arc<IsrChanges>,
@@ -111,6 +113,7 @@ impl Replicas {
             image: ArcSwap::default(),
             brokers: ArcSwap::default(),
             isr_checks: Arc::default(),
+            lag_checks: Arc::default(),
             waiting: Arc::default(),
             isr_changes: Arc::default(),
             new_leaderships: NewLeaderships::default(),
@@ -164,6 +167,11 @@ impl Replicas {
         broker_epoch == -1 || broker_epoch >= self.brokers.load().epoch_of(follower)
     }
 
+    /// The broker's epoch in the metadata that the replicas have applied, or -1.
+    pub fn broker_epoch(&self, broker: BrokerId) -> i64 {
+        self.brokers.load().epoch_of(broker)
+    }
+
     /// Records a follower's Fetch, and schedules any ISR or stall check that it makes necessary.
     pub fn follower_fetched(&self, partition: &Arc<Partition>, fetch: &FollowerFetch) {
         let FetchEffects { may_join, awaits_others } = partition.follower_fetched(fetch);
@@ -191,10 +199,19 @@ impl Replicas {
         responded_at.is_some_and(|at| self.env.clock.now() <= at + silence_max)
     }
 
-    /// Schedules an ISR check of every led partition, since followers may have fallen behind.
+    /// Schedules an ISR check of every led partition, since the live brokers have changed.
     pub(crate) fn check_followers(&self) {
+        self.check_followers_of(self.all());
+    }
+
+    /// Schedules an ISR check of the led partitions in which followers may have fallen behind.
+    pub(crate) fn check_lagging_followers(&self) {
+        self.check_followers_of(self.lag_checks.take());
+    }
+
+    fn check_followers_of(&self, partitions: Vec<Arc<Partition>>) {
         let (brokers, now) = (self.brokers.load_full(), self.env.clock.now());
-        for partition in self.all().into_iter().filter(|partition| partition.has_followers()) {
+        for partition in partitions.into_iter().filter(|partition| partition.has_followers()) {
             partition.refresh(&brokers, now);
             self.isr_checks.push(&partition);
         }

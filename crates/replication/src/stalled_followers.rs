@@ -52,12 +52,15 @@ pub(crate) async fn watch(env: Env, replicas: Weak<Replicas>, waiting: Arc<Parti
 /// would wait for the full stall timeout again in each of them.
 fn remove_everywhere(env: &Env, replicas: &Replicas, follower: BrokerId, timeout: Duration) {
     let (all, now, isr_checks) = (replicas.all(), env.clock.now(), replicas.isr_checks());
-    let fetched_at = all.iter().filter_map(|partition| partition.with_leader(|leader| leader.fetched_at(follower))?);
-    if fetched_at.max().is_none_or(|at| now.since(at) < timeout) {
+    let mut fetched_at =
+        all.iter().filter_map(|partition| partition.with_leader(|leader| leader.fetched_at(follower))?).peekable();
+    if fetched_at.peek().is_none() || fetched_at.any(|at| now.since(at) < timeout) {
         return;
     }
     for partition in all.iter().filter(|partition| !is_stalling_here(replicas, partition)) {
         if partition.with_leader(|leader| leader.mark_stalled(follower)) == Some(true) {
+            // Only a Fetch that the leader notes ends the stall, so the partition must not stay idle in its session.
+            partition.purgatory().changed();
             isr_checks.push(partition);
         }
     }

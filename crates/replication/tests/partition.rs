@@ -19,6 +19,7 @@ use record::{
     Timestamp, TopicId,
 };
 use replication::delayed_produce::{Outcome, PendingAppend, acknowledged};
+use replication::fetch_watch::{Interest, NewsList, Watch};
 use replication::partition::{Acks, AppendError, Fetch, Fetched, ReadError, Visibility};
 use replication::{Partition, Replicas, ReplicationSettings};
 use storage::batch_validation::Origin;
@@ -351,5 +352,49 @@ fn others_append_while_a_batch_that_inflates_is_checked_and_few_are_at_once() {
         assert_eq!(third_offset, Offset(2));
         assert_eq!(polls(&mut (second as Pin<&mut dyn Future<Output = _>>)).1, Offset(3));
         small(4);
+    });
+}
+
+/// Returns the listed slots, and whether a waiting Fetch would be woken.
+fn news(replica: &Replica, list: &NewsList) -> (Vec<u32>, bool) {
+    let clock = &*replica.env.clock;
+    let waiting = pin!(list.until_urgent(clock, clock.now() + Duration::from_secs(1)));
+    let is_urgent = waiting.poll(&mut Context::from_waker(Waker::noop())).is_ready();
+    let mut slots = Vec::new();
+    list.take(&mut slots);
+    (slots, is_urgent)
+}
+
+#[test]
+fn a_watch_lists_its_partition_once_and_wakes_only_for_what_it_waits_for() {
+    simulate(|world| async move {
+        let mut replica = Replica::start(&world, &[]);
+        let (partition, of_follower, of_consumer) = (replica.partition(), Arc::default(), Arc::default());
+        let follower = Watch::new(&partition, &of_follower, 1, Interest::Appends);
+        let consumer = Watch::new(&partition, &of_consumer, 2, Interest::Commits);
+        let arm = || [&follower, &consumer].map(|watch| watch.id().arm(&partition));
+        let both = |replica: &Replica| (news(replica, &of_follower), news(replica, &of_consumer));
+        arm();
+        append(&partition, &batch(0), Acks::All).expect("it leads");
+        append(&partition, &batch(1), Acks::All).expect("it leads");
+        assert_eq!(both(&replica), ((vec![1], true), (vec![], false)));
+
+        arm();
+        replica.acknowledged(&partition, Acks::All, Offset(2), Duration::from_secs(5)).await;
+        assert_eq!(both(&replica), ((vec![1], false), (vec![2], true)));
+        append(&partition, &batch(2), Acks::All).expect("it leads");
+        assert_eq!(news(&replica, &of_follower), (vec![], true), "an append wakes a follower whose slot is listed");
+
+        for (leader, epoch) in [(NODE, 1), (OTHER, 2)] {
+            arm();
+            replica.apply(vec![assigned(TOPIC, leader, epoch)]);
+            assert_eq!(both(&replica), ((vec![1], true), (vec![2], true)));
+        }
+
+        let dropped = follower.id();
+        drop(follower);
+        dropped.arm(&partition);
+        replica.apply(vec![assigned(TOPIC, NODE, 3)]);
+        assert_eq!(news(&replica, &of_follower), (vec![], false));
     });
 }

@@ -17,6 +17,8 @@ pub(crate) struct MemoryBudget {
     response_bytes_max: usize,
     /// The maximum size of the log cleaner's deduplication buffer.
     pub keys_bytes_max: usize,
+    /// The most partitions in all fetch sessions together.
+    pub session_partitions_max: usize,
     /// The size of each connection's socket buffers; `None` leaves it to the kernel.
     socket_bytes: Option<usize>,
 }
@@ -25,6 +27,8 @@ pub(crate) struct MemoryBudget {
 const BUDGET_BYTES_MAX: u64 = 1 << 30;
 const BUDGET_BYTES_MIN: u64 = 8 << 20;
 const COMMIT_BATCH_BYTES: usize = 4 << 20;
+/// A partition in a fetch session takes about 220 bytes, so all sessions take at most 3 % of the memory.
+const BYTES_PER_SESSION_PARTITION: u64 = 8 << 10;
 /// On hosts with less memory than this, socket buffers are limited: the kernel gives a connection up to 10 MiB.
 const SMALL_BYTES: u64 = 1 << 30;
 /// The size of the send and the receive buffer of a socket on a small host. Kafka's default is 100 KiB.
@@ -44,6 +48,7 @@ impl MemoryBudget {
             responses_bytes: (of_clients / 4) as usize,
             response_bytes_max: (of_clients / 16) as usize,
             keys_bytes_max: (of_clients / 2) as usize,
+            session_partitions_max: (machine_bytes / BYTES_PER_SESSION_PARTITION) as usize,
             socket_bytes: (machine_bytes < SMALL_BYTES).then_some(SOCKET_BYTES),
         }
     }

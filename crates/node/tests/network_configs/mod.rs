@@ -8,6 +8,7 @@ mod controllers;
 mod directory_moves;
 mod failover;
 mod follower_reads;
+mod idle_partitions;
 mod load_reports;
 mod maintenance;
 mod replication;

@@ -19,10 +19,10 @@ impl Leader {
                 && follower.safe_end.is_some_and(|end| (follower.log_start..=end).contains(&from))
                 // A follower serves consumers only after its first Fetch response in this leader epoch.
                 && follower.high_watermark_sent.is_some()
-                && fetched_since(follower.fetched_at)
+                && fetched_since(follower.last_fetched_at())
                 && eligible(follower.id)
         });
-        candidates.max_by_key(|follower| (follower.safe_end, follower.caught_up_at)).map(|follower| follower.id)
+        candidates.max_by_key(|follower| (follower.safe_end, follower.last_caught_up_at())).map(|follower| follower.id)
     }
 
     /// The high watermark in the last Fetch response to this follower, or `None` before the first in this leader epoch.

@@ -43,6 +43,10 @@ pub struct StallCheck {
 }
 
 impl Follower {
+    pub(super) fn is_stalled(&self) -> bool {
+        self.stall.is_stalled
+    }
+
     /// Ends the follower's stall because it has fetched. Must be called before its other fields are updated.
     pub(super) fn end_stall(&mut self, fetch: &FollowerFetch, timeout: Option<Duration>) {
         let stall = &mut self.stall;
@@ -91,7 +95,7 @@ impl Leader {
     pub fn mark_stalled(&mut self, id: BrokerId) -> bool {
         let Some(timeout) = self.lag_max.stall else { return false };
         let keeps_up = |other: &&Follower| {
-            let is_alive = self.has_all(other) || self.now.since(other.fetched_at) < timeout / 2;
+            let is_alive = self.has_all(other) || self.now.since(other.last_fetched_at()) < timeout / 2;
             other.id != id && self.isr.contains(&other.id) && !other.stall.is_stalled && is_alive
         };
         let remaining = 1 + self.followers.iter().filter(keeps_up).count();
@@ -103,7 +107,7 @@ impl Leader {
     /// The time of the follower's last Fetch in this leader epoch.
     pub fn fetched_at(&self, id: BrokerId) -> Option<Instant> {
         let follower = self.followers.iter().find(|follower| follower.id == id)?;
-        follower.safe_end.map(|_| follower.fetched_at)
+        follower.safe_end.map(|_| follower.last_fetched_at())
     }
 
     /// Removes stalled followers from `isr`, as long as enough replicas remain.

@@ -338,3 +338,56 @@ fn a_follower_outside_the_isr_is_awaited_once_it_has_reached_the_end_of_its_prev
     );
     assert!(leader.standing_outside_isr(FIRST).is_none());
 }
+
+/// Lets a follower fetch at offset 10 in a session, and returns the session if the partition may be idle in it.
+fn idle(leader: &mut Leader, follower: BrokerId, seconds: u64) -> Option<Arc<LastFetch>> {
+    let session = Arc::new(LastFetch::default());
+    session.advance(at(seconds));
+    fetch(leader, follower, 10, 10, seconds);
+    leader.join_session(follower, Offset(10), &session).then_some(session)
+}
+
+#[test]
+fn an_idle_follower_is_caught_up_as_of_its_sessions_last_fetch_before_the_news() {
+    let mut leader = leader(&[LEADER, FIRST]);
+    let session = idle(&mut leader, FIRST, 101).expect("it has all records");
+    assert!(!leader.needs_lag_checks());
+    session.advance(at(1000));
+    leader.local_advanced(Offset(11));
+    assert!(leader.needs_lag_checks());
+    leader.refresh(brokers(&[]), at(1029));
+    assert_eq!(leader.next_isr_change(), None);
+    leader.leave_session(&session);
+    session.advance(at(1029));
+    assert_eq!(leader.fetched_at(FIRST), Some(at(1000)));
+    leader.refresh(brokers(&[]), at(1031));
+    assert_eq!(leader.next_isr_change().as_ref().map(members), Some(vec![LEADER]));
+}
+
+#[test]
+fn lag_checks_go_on_until_a_follower_outside_the_isr_no_longer_counts() {
+    let mut leader = leader(&[LEADER, FIRST]);
+    assert!(leader.needs_lag_checks(), "an ISR member has not fetched in this epoch");
+    fetch(&mut leader, FIRST, 10, 10, 101);
+    fetch(&mut leader, SECOND, 10, 10, 101);
+    assert!(leader.needs_lag_checks());
+    leader.refresh(brokers(&[]), at(132));
+    assert!(!leader.needs_lag_checks());
+}
+
+#[test]
+fn a_follower_is_not_idle_while_noting_its_fetches_may_change_something() {
+    let mut outside = leader(&[LEADER, FIRST]);
+    assert!(idle(&mut outside, FIRST, 101).is_some());
+    assert!(idle(&mut outside, SECOND, 101).is_none(), "it is outside the ISR");
+
+    let mut leader = leader(&[LEADER, FIRST, SECOND]);
+    assert!(idle(&mut leader, FIRST, 101).is_none(), "the high watermark waits for the other follower");
+    let session = idle(&mut leader, SECOND, 101).expect("all is committed");
+    session.advance(at(102));
+    assert!(!leader.join_session(FIRST, Offset(10), &session), "the session's last Fetch was not noted");
+
+    fetch(&mut leader, SECOND, 8, 10, 103);
+    assert!(!leader.is_idle_in_session(SECOND), "a late Fetch of another connection has replaced the offset");
+    assert!(!leader.join_session(SECOND, Offset(10), &session));
+}

@@ -181,7 +181,7 @@ impl Partition {
         })?;
         let advanced = leader.local_advanced(self.safe_end_of(&location.log));
         drop(role);
-        self.watch.appended(appended.end);
+        self.watch.appended();
         self.traffic.messages_in.add((appended.last_offset.next().0 - appended.base_offset.0) as u64);
         self.count_produced(bytes.len() as u64);
         if let Some(high_watermark) = advanced {

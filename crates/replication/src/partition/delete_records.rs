@@ -46,6 +46,8 @@ impl Partition {
             }
             let location = self.location();
             let moved = location.log.advance_log_start(offset).await;
+            // The log tells its listener only later, and the client's next Fetch must already see the new offset.
+            self.watch.changed();
             let mut room = pin!(location.directory.capacity_changed().notified());
             room.as_mut().enable();
             if self.is_paused() && !location.directory.is_offline() {

@@ -40,7 +40,7 @@ impl Partition {
         let has_left = std::mem::replace(&mut follower.is_in_isr, is_in_isr) && !is_in_isr;
         drop(role);
         if has_left {
-            self.watch.committed_advanced(Offset(i64::MAX));
+            self.watch.changed();
         }
     }
 
@@ -55,6 +55,11 @@ impl Partition {
     ) -> Option<BrokerId> {
         let Role::Leader(leader) = &*self.role.lock() else { return None };
         leader.read_replica(from, |fetched_at| now.max(fetched_at).since(fetched_at) <= silence_max, eligible)
+    }
+
+    /// Whether this replica leads, and has an `eligible` member in its ISR.
+    pub fn has_in_sync(&self, eligible: impl Fn(BrokerId) -> bool) -> bool {
+        matches!(&*self.role.lock(), Role::Leader(leader) if leader.isr().iter().copied().any(eligible))
     }
 
     /// On the leader, returns the high watermark that this follower was last sent in this leader epoch.

@@ -221,6 +221,7 @@ impl Partition {
             return Err(FollowerError::StaleResponse);
         }
         follower.is_truncating = true;
+        self.watch.changed();
         Ok(log)
     }
 

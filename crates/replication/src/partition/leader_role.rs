@@ -7,7 +7,7 @@ use record::{BrokerId, Offset};
 
 use super::{Partition, Role};
 use crate::catch_up::CopyProgress;
-use crate::leader::{FollowerFetch, FollowerStanding, IsrChange, IsrOutcome, Leader};
+use crate::leader::{FollowerFetch, FollowerStanding, IsrChange, IsrOutcome, LastFetch, Leader};
 use crate::live_brokers::LiveBrokers;
 
 /// The checks that a follower's Fetch makes necessary.
@@ -24,16 +24,38 @@ impl Partition {
     pub fn follower_fetched(&self, fetch: &FollowerFetch) -> FetchEffects {
         let mut role = self.role.lock();
         let Role::Leader(leader) = &mut *role else { return FetchEffects::default() };
+        let was_idle = leader.is_idle_in_session(fetch.follower);
         let advanced = leader.follower_fetched(fetch);
         let may_join = !leader.isr().contains(&fetch.follower);
         let awaits_others = leader.begin_stall_checks(fetch);
         let low_watermark = leader.low_watermark(fetch.log_start);
         drop(role);
+        if was_idle {
+            // This Fetch is not of the session in which the follower was idle. It may be a late one from a closed
+            // connection, and then that session has to put the follower's offset right.
+            self.watch.changed();
+        }
+        if fetch.from < fetch.log_end {
+            self.queue_lag_check();
+        }
         self.watch.deleted_advanced(low_watermark);
         if let Some(high_watermark) = advanced {
             self.committed(high_watermark);
         }
         FetchEffects { may_join, awaits_others }
+    }
+
+    /// Lets each later Fetch of a session count as the follower's Fetch at the offset `from`, until
+    /// [`Self::leave_session`]. Returns false if the leader still has to see those Fetches one by one.
+    pub fn join_session(&self, follower: BrokerId, from: Offset, session: &Arc<LastFetch>) -> bool {
+        let Role::Leader(leader) = &mut *self.role.lock() else { return false };
+        leader.join_session(follower, from, session)
+    }
+
+    pub fn leave_session(&self, session: &Arc<LastFetch>) {
+        if let Role::Leader(leader) = &mut *self.role.lock() {
+            leader.leave_session(session);
+        }
     }
 
     /// Calls `change` if this replica is the leader, and then advances the high watermark if possible.
@@ -51,7 +73,15 @@ impl Partition {
 
     /// Updates the leader's current time and its view of the live brokers.
     pub(crate) fn refresh(&self, brokers: &Arc<LiveBrokers>, now: Instant) {
-        self.with_leader(|leader| leader.update(brokers.clone(), now));
+        let needs_lag_checks = self.with_leader(|leader| {
+            leader.update(brokers.clone(), now);
+            leader.needs_lag_checks()
+        });
+        if needs_lag_checks == Some(true) {
+            self.queue_lag_check();
+        }
+        // The low watermark no longer waits for a follower that was fenced. The waiters compute it again.
+        self.watch.deleted_advanced(Offset(i64::MAX));
     }
 
     /// Returns the next ISR change to propose to the controller.
@@ -68,6 +98,7 @@ impl Partition {
                 leader.isr_change_answered(change.partition_epoch, outcome);
             }
         });
+        self.queue_lag_check();
     }
 
     /// The replicas that the high watermark waits for, which the simulation checks. Empty on a follower.

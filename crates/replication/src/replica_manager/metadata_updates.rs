@@ -247,6 +247,7 @@ impl Replicas {
             self.permits.clone(),
             self.traffic.of(&topic.name),
         );
+        self.lag_checks.attach(&partition);
         if is_gone {
             tracing::warn!(
                 partition = %partition.name(), directory = %partition.directory().path().display(),

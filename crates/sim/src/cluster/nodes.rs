@@ -74,6 +74,12 @@ impl Nodes {
         self
     }
 
+    /// Leaves `replica.lag.time.max.ms` at its default, so that the stall timeout comes first.
+    pub fn with_default_lag_time(mut self) -> Self {
+        self.times = self.times.iter().filter(|key| !key.starts_with("replica.lag.time.max.ms=")).cloned().collect();
+        self
+    }
+
     pub fn rack_of(broker: BrokerId) -> String {
         format!("rack-{broker}")
     }

@@ -1,5 +1,6 @@
 //! One cluster simulation. First clients run while faults are injected, and every response is checked. Then all faults
 //! end, and the cluster must recover within a time limit.
+mod idle_partitions;
 mod random_faults;
 
 use std::collections::BTreeMap;
@@ -40,6 +41,7 @@ pub struct ClusterPlan {
 /// The workloads that run in addition to the plain producers and consumers.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct ExtraClients {
+    pub idle_partitions: bool,
     pub share_groups: bool,
     pub streams_groups: bool,
     pub transactions: bool,
@@ -52,6 +54,8 @@ pub struct ClusterSummary {
     pub streams_groups: streams_groups::StreamsGroupCounts,
     pub transactions: transactions::TransactionCounts,
     pub strikes: BTreeMap<ClusterFault, u64>,
+    /// How often a follower was cut off from its leader, and had to leave the ISR of an idle partition.
+    pub idle_removals: u64,
     /// The sum of the leader epochs of all partitions.
     pub elections: u64,
     /// The time from the end of all faults until all replicas were in the ISR.
@@ -104,6 +108,7 @@ pub async fn run(world: World, plan: ClusterPlan) -> ClusterSummary {
     let nodes = Nodes::new(controllers, plan.failovers, &mut SeededRng::new(plan.seed ^ 0x5eed_0004));
     let has_racks = plan.seed.is_multiple_of(3) && !plan.failovers;
     let nodes = if has_racks { nodes.with_racks() } else { nodes };
+    let nodes = if plan.extra_clients.idle_partitions { nodes.with_default_lag_time() } else { nodes };
     let cluster = Cluster::start(&world, plan.brokers + usize::from(plan.failovers), nodes.clone());
     let watch = InvariantMonitor::new(&cluster.shared, nodes.clone());
     ConnectionPool::new(world.env(), cluster.shared.addresses.clone()).formed().await;
@@ -113,6 +118,10 @@ pub async fn run(world: World, plan: ClusterPlan) -> ClusterSummary {
     }
     for topic in topics(plan.brokers) {
         admin.create(&topic).await;
+    }
+    let mut idle_topic = None;
+    if plan.extra_clients.idle_partitions {
+        idle_topic = Some(idle_partitions::create(&mut admin, plan.brokers).await);
     }
     let (env, shared, mut transactions) = (world.env(), cluster.shared.clone(), None);
     if plan.extra_clients.transactions {
@@ -151,6 +160,9 @@ pub async fn run(world: World, plan: ClusterPlan) -> ClusterSummary {
     }
     storm.advance_time(Duration::from_secs(1)).await;
     storm.heal().await;
+    if let Some(topic) = idle_topic {
+        storm.check_idle_partitions(topic).await;
+    }
     storm.verify().await;
     // All records must also survive a power loss of the whole cluster.
     let all = storm.cluster.ids();

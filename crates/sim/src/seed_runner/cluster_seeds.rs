@@ -26,6 +26,9 @@ pub struct Options {
     /// Concentrates on leader and ISR changes, with a light load, short timeouts and an extra broker as the controller.
     #[arg(long)]
     failovers: bool,
+    /// Adds partitions that get records only after the faults, and checks their replication and their ISR.
+    #[arg(long)]
+    idle_partitions: bool,
     /// Adds share group members to the clients.
     #[arg(long)]
     share_groups: bool,
@@ -48,10 +51,12 @@ type Outcome = Result<(ClusterSummary, Report), String>;
 
 impl Options {
     fn command(&self, seed: u64) -> String {
-        let Options { brokers, strikes, failovers, share_groups, streams_groups, transactions, group_bug, bug } = self;
+        let Options { brokers, strikes, failovers, share_groups, streams_groups, transactions, group_bug, bug, .. } =
+            self;
         let mut options = format!("--brokers {brokers} --strikes {strikes}");
         for (is_set, option) in [
             (*failovers, " --failovers"),
+            (self.idle_partitions, " --idle-partitions"),
             (*share_groups, " --share-groups"),
             (*streams_groups, " --streams-groups"),
             (*transactions, " --transactions"),
@@ -64,8 +69,8 @@ impl Options {
     }
 
     fn outcome(&self, settings: env::sim::Settings) -> Outcome {
-        let Options { share_groups, streams_groups, transactions, strikes, failovers, .. } = *self;
-        let extra_clients = ExtraClients { share_groups, streams_groups, transactions };
+        let Options { idle_partitions, share_groups, streams_groups, transactions, strikes, failovers, .. } = *self;
+        let extra_clients = ExtraClients { idle_partitions, share_groups, streams_groups, transactions };
         let plan =
             ClusterPlan { seed: settings.seed, brokers: self.brokers as usize, strikes, failovers, extra_clients };
         coordinator::plant(self.group_bug);
@@ -99,7 +104,7 @@ pub fn many(seeds: Range<u64>, options: &Options) -> bool {
     );
     let took = env.clock.now() - began;
     let (mut failed, mut strikes) = (Vec::new(), BTreeMap::new());
-    let (mut acknowledged, mut elections, mut events) = (0, 0, 0);
+    let (mut acknowledged, mut elections, mut events, mut idle_removals) = (0, 0, 0, 0);
     let mut share_groups = share_groups::ShareGroupCounts::default();
     let mut streams_groups = streams_groups::StreamsGroupCounts::default();
     let mut transactions = transactions::TransactionCounts::default();
@@ -110,6 +115,7 @@ pub fn many(seeds: Range<u64>, options: &Options) -> bool {
                 done.strikes.iter().for_each(|(strike, times)| *strikes.entry(*strike).or_insert(0) += times);
                 acknowledged += done.counts.acknowledged + done.counts.acknowledged_relaxed;
                 elections += done.elections;
+                idle_removals += done.idle_removals;
                 events += report.events;
                 share_groups += done.share_groups;
                 streams_groups += done.streams_groups;
@@ -127,6 +133,9 @@ pub fn many(seeds: Range<u64>, options: &Options) -> bool {
     }
     println!("strikes: {strikes:?}");
     println!("{acknowledged} batches acknowledged, {elections} elections, {events} events, {simulated:?} simulated");
+    if options.idle_partitions {
+        println!("{idle_removals} followers were cut off and left the ISR of an idle partition");
+    }
     if options.share_groups {
         println!("share groups: {share_groups:?}");
     }

@@ -1,18 +1,20 @@
 //! Handles Fetch for consumers and followers: reads the partitions up to the byte limits, and waits for `min_bytes`.
 //! The rules are those of Kafka's `ReplicaManager.fetchMessages` and `DelayedFetch`.
+//! Only the partitions that are not idle in the fetch session are read.
 mod follower_limits;
+mod lookup;
 mod partition;
 mod reader;
 mod replica_selection;
 
-use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::pin::pin;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use broker::fetch_session::{
     FetchContext, PartitionKey, PartitionRequest, RequestedPartition, SessionRequest, TopicKey,
 };
+use broker::future_combinators::yield_now;
 use broker::required_acl_permissions::On;
 use env::Instant;
 use network::connection::{Close, RequestResult};
@@ -20,12 +22,10 @@ use network::response_memory::Reservation;
 use protocol::fetch_request::FetchRequestView;
 use protocol::fetch_response::{FetchResponse, FetchableTopicResponse, PartitionData};
 use protocol::{ErrorCode, Uuid};
-use record::Offset;
 use replication::leader::FollowerFetch;
-use replication::partition::{Partition, ReadRole};
-use replication::purgatory::{DelayedRequest, Registration, WaitCondition};
 
-use self::partition::PartitionFetch;
+use self::lookup::PartitionLookup;
+use self::partition::{PartitionFetch, idle_data};
 use self::reader::{Follower, Reader};
 use crate::broker_apis::request_context::Call;
 
@@ -34,23 +34,23 @@ const COPIED_BYTES_MAX: usize = 4 << 20;
 /// After this time, a Fetch on a slow disk returns what it has read. Otherwise the client could reach its
 /// `request.timeout.ms` and repeat the same request.
 const READ_MAX: Duration = Duration::from_secs(5);
+/// A Fetch lets the other tasks of its thread run after reading this many partitions.
+const READS_PER_TURN: usize = 256;
 
 #[expect(clippy::manual_async_fn, reason = "as in Produce: an `async fn` would keep the call twice")]
 pub fn handle(call: Call) -> impl Future<Output = RequestResult> {
     async move {
-        let (reader, mut context, deadline) = match begin(&call)? {
+        let arrived = call.broker.env.clock.now();
+        let (reader, context, deadline) = match begin(&call, arrived)? {
             Ok(begun) => begun,
             Err(error) => return call.reply(&FetchResponse { error_code: error.code(), ..Default::default() }),
         };
-        let partitions = std::mem::take(&mut context.partitions);
-        // A follower is authorized once for the cluster, and a consumer once for each topic.
-        let of_follower = reader.follower.map(|_| call.check(On::Cluster));
-        if let (Some(follower), Some(Ok(()))) = (reader.follower, of_follower) {
-            call.broker.replicas.load_reporter().note_fetch(follower.id);
+        let mut targets = find_ready(&call, &reader, &context, arrived);
+        read_all(&call, &reader, &mut targets).await;
+        if let Some(follower) = reader.follower {
+            note_follower(&call, follower, &mut targets, arrived);
         }
-        let find = |asked| PartitionFetch::find(&call, asked, of_follower);
-        let mut targets: Vec<PartitionFetch> = partitions.into_iter().map(find).collect();
-        read_enough(&call, &reader, &mut targets, deadline).await;
+        wait_for_enough(&call, &reader, &context, &mut targets, deadline).await;
         let mut reservation = call.broker.response_memory.reserve();
         while !find_chunks(&call, &mut targets, &mut reservation).await {
             // This rare path is boxed to keep the future of a Fetch small.
@@ -61,11 +61,10 @@ pub fn handle(call: Call) -> impl Future<Output = RequestResult> {
 }
 
 /// Extracts all that is needed from the request, so that the decoded request is not kept while the Fetch waits.
-fn begin(call: &Call) -> Result<Result<(Reader, FetchContext, Instant), ErrorCode>, Close> {
+fn begin(call: &Call, now: Instant) -> Result<Result<(Reader, FetchContext, Instant), ErrorCode>, Close> {
     let request: FetchRequestView<'_> = call.request()?;
-    let now = call.broker.env.clock.now();
     let reader = Reader::of(call, &request);
-    let context = call.broker.fetch_sessions.begin(session_request(call, &request, &reader), now);
+    let context = call.broker.fetch_sessions.begin(session_request(call, &request, &reader), &call.peer, now);
     let deadline = now + Duration::from_millis(request.max_wait_ms.max(0) as u64);
     Ok(context.map(|context| (reader, context, deadline)))
 }
@@ -89,10 +88,9 @@ fn session_request(call: &Call, request: &FetchRequestView<'_>, reader: &Reader)
                 log_start_offset: partition.log_start_offset,
             };
             let key = PartitionKey { topic: topic_key.clone(), partition: partition.partition };
-            RequestedPartition { key, request, topic: None }
+            RequestedPartition { key, request }
         }));
     }
-    once_each(&mut partitions);
     let mut forgotten = Vec::new();
     for topic in request.forgotten_topics_data {
         let topic_key = key(topic.topic, topic.topic_id);
@@ -109,70 +107,44 @@ fn session_request(call: &Call, request: &FetchRequestView<'_>, reader: &Reader)
     }
 }
 
-/// Removes duplicate partitions. The last entry wins, at the position of the first, as in Kafka's `LinkedHashMap`.
-fn once_each(partitions: &mut Vec<RequestedPartition>) {
-    if partitions.len() < 2 {
-        return;
+/// Returns the partitions that are named or not idle, authorized and with their replicas.
+fn find_ready(call: &Call, reader: &Reader, context: &FetchContext, now: Instant) -> Vec<PartitionFetch> {
+    // The viewpoint is taken first, so that the partitions are authorized by ACLs that are at least as new as its own.
+    let image = call.broker.image();
+    let viewpoint = reader.viewpoint(call, &image);
+    let of_follower = reader.follower.map(|_| call.check(On::Cluster));
+    if let (Some(follower), Some(Ok(()))) = (reader.follower, of_follower) {
+        call.broker.replicas.load_reporter().note_fetch(follower.id);
     }
-    let mut places = BTreeMap::new();
-    let mut kept: Vec<RequestedPartition> = Vec::with_capacity(partitions.len());
-    for asked in partitions.drain(..) {
-        match places.get(&asked.key) {
-            Some(&place) => kept[place] = asked,
-            None => {
-                places.insert(asked.key.clone(), kept.len());
-                kept.push(asked);
-            }
-        }
-    }
-    *partitions = kept;
+    let mut lookup = PartitionLookup::new(call, &image, of_follower);
+    context.ready(viewpoint, now, |key, was_called| lookup.find(key, was_called))
 }
 
-/// Reads the partitions, and again whenever records arrive, until `min_bytes`, an error or the deadline is reached.
-async fn read_enough(call: &Call, reader: &Reader, targets: &mut [PartitionFetch], deadline: Instant) {
+/// Reads again whenever partitions have news, until `min_bytes`, an error or the deadline is reached.
+async fn wait_for_enough(
+    call: &Call,
+    reader: &Reader,
+    context: &FetchContext,
+    targets: &mut Vec<PartitionFetch>,
+    deadline: Instant,
+) {
     let clock = &*call.broker.env.clock;
-    let arrived = clock.now();
-    let mut is_first = true;
-    loop {
-        read_all(call, reader, targets).await;
-        if let (Some(follower), true) = (reader.follower, std::mem::take(&mut is_first)) {
-            note_follower(call, follower, targets, arrived);
+    if targets.is_empty() && context.partitions_count() == 0 {
+        return;
+    }
+    let (mut missed, mut is_missed) = (pin!(until_missed(call, reader)), false);
+    while !is_enough(reader, targets) && !is_missed && clock.now() < deadline {
+        // A waiting Fetch must not pin the memory of the logs.
+        targets.iter_mut().for_each(PartitionFetch::leave_for_later);
+        let wake_at = targets.iter().filter_map(|target| target.held_until).fold(deadline, Instant::min);
+        tokio::select! { biased;
+            () = context.until_news(clock, wake_at) => {}
+            () = &mut missed => is_missed = true,
         }
-        if targets.is_empty() || is_enough(reader, targets) || clock.now() >= deadline {
+        if !take_news(context, targets) {
             return;
         }
-        let waiting = DelayedRequest::new(1);
-        let Some(_high_watermarks) = watch_high_watermarks(reader, targets, &waiting) else {
-            return read_all(call, reader, targets).await;
-        };
-        let wake_at = targets.iter().filter_map(|target| target.held_until).fold(deadline, Instant::min);
-        // Every partition was read without an error, or `is_enough` would have returned true.
-        let seen: Vec<(&Arc<Partition>, ReadRole, Offset)> = targets
-            .iter_mut()
-            .filter(|target| target.held_until.is_none())
-            .filter_map(|target| {
-                let fetched = target.read.as_mut().ok()?;
-                fetched.slices.clear(); // A waiting Fetch must not pin the memory of the logs.
-                Some((target.partition.as_ref().ok()?, target.role, reader.seen(fetched)))
-            })
-            .collect();
-        let watch = |(partition, _, seen): &(&Arc<Partition>, ReadRole, Offset)| {
-            partition.register(reader.more(*seen), &waiting)
-        };
-        let _registrations: Vec<Registration> = seen.iter().map(watch).collect();
-        // Check the offsets again, because records that arrived before the registration have triggered no wakeup.
-        let stands = |(partition, role, seen): &(&Arc<Partition>, ReadRole, Offset)| {
-            partition.ends_as(*role, None).is_ok_and(|ends| reader.end_of(&ends) == *seen)
-        };
-        let is_over = async {
-            tokio::select! { biased;
-                is_woken = waiting.until(clock, wake_at) => !is_woken && wake_at == deadline,
-                () = until_missed(call, reader) => true,
-            }
-        };
-        if seen.iter().all(stands) && is_over.await {
-            return read_all(call, reader, targets).await;
-        }
+        read_all(call, reader, targets).await;
     }
 }
 
@@ -184,26 +156,21 @@ async fn until_missed(call: &Call, reader: &Reader) {
     }
 }
 
-/// Lets a follower that serves consumers wait for the high watermarks that would make more of its records readable.
-/// Returns `None` if one of them has already advanced, or the follower has not been sent one in this leader epoch.
-fn watch_high_watermarks(
-    reader: &Reader,
-    targets: &[PartitionFetch],
-    waiting: &Arc<DelayedRequest>,
-) -> Option<Vec<Registration>> {
-    let mut registrations = Vec::new();
-    let Some(follower) = reader.follower.filter(|follower| follower.serves_consumers) else {
-        return Some(registrations);
-    };
-    for target in targets {
-        let Ok(partition) = &target.partition else { continue };
-        let sent = partition.high_watermark_sent(follower.id)?;
-        if sent < target.from() {
-            registrations.push(partition.register(WaitCondition::Committed(sent.next()), waiting));
-            partition.ends(None).ok().filter(|ends| ends.high_watermark <= sent)?;
+/// Marks the partitions that have had news, and adds those that were idle. Returns false if the Fetch was superseded.
+fn take_news(context: &FetchContext, targets: &mut Vec<PartitionFetch>) -> bool {
+    let known = targets.len();
+    let is_current = context.take_news(|place, new| match new {
+        Some(new) => targets.push(new.into()),
+        None => {
+            if let Ok(index) = targets[..known].binary_search_by_key(&place, |target| target.place) {
+                targets[index].needs_read = true;
+            }
         }
+    });
+    if targets.len() > known {
+        targets.sort_unstable_by_key(|target| target.place);
     }
-    Some(registrations)
+    is_current
 }
 
 /// Updates the leader's view of a follower from its fetch offsets, as of the request's arrival, unless it diverges.
@@ -225,12 +192,16 @@ fn note_follower(call: &Call, follower: Follower, targets: &mut [PartitionFetch]
     }
 }
 
+/// Reads the partitions, except those that have had nothing to read and no news since.
 async fn read_all(call: &Call, reader: &Reader, targets: &mut [PartitionFetch]) {
     let is_late = read_timeout(call, targets);
     let (mut bytes_left, mut limited_bytes) = (reader.bytes_max, 0);
     // The first batch is returned even if it exceeds the limits, so that a consumer cannot get stuck (KIP-74).
     let mut minimum_one = true;
-    for target in targets {
+    for (index, target) in targets.iter_mut().filter(|target| target.needs_read).enumerate() {
+        if index % READS_PER_TURN == READS_PER_TURN - 1 {
+            yield_now().await;
+        }
         if !minimum_one && is_late() {
             bytes_left = 0;
         }
@@ -290,6 +261,7 @@ fn is_enough(reader: &Reader, targets: &[PartitionFetch]) -> bool {
     for target in targets {
         match &target.read {
             Ok(fetched) if fetched.diverging.is_some() || target.preferred.is_some() => return true,
+            Ok(_) if target.is_high_watermark_due => return true,
             // A limit may allow fewer bytes than `min_bytes`.
             Ok(fetched) if fetched.size_bytes > 0 && target.follower_read.limits.may_wait() => return true,
             Ok(fetched) => bytes += fetched.size_bytes,
@@ -310,15 +282,15 @@ fn answer(
     let is_follower = reader.follower.is_some();
     call.peer.is_follower.store(is_follower, Ordering::Relaxed);
     if !is_follower {
-        let throttle = call.fetch_throttle(|| response_bytes(&targets));
+        let throttle = call.fetch_throttle(|| response_bytes(context, &targets));
         if !throttle.is_zero() {
-            let session = broker.fetch_sessions.finish_throttled(context);
+            let session = broker.fetch_sessions.finish_throttled(context, &call.peer);
             let (error_code, session_id) = (session.error.code(), session.session_id);
             return call.reply_after(&FetchResponse { error_code, session_id, ..Default::default() }, throttle);
         }
     }
     let answers = targets.iter_mut().map(PartitionFetch::for_session);
-    let session = broker.fetch_sessions.finish(context, answers, broker.env.clock.now(), &*broker.env.rng);
+    let session = broker.fetch_sessions.finish(context, answers, &call.peer, broker.env.clock.now(), &*broker.env.rng);
     let mut response =
         FetchResponse { error_code: session.error.code(), session_id: session.session_id, ..Default::default() };
     for target in &targets {
@@ -327,21 +299,42 @@ fn answer(
         if let Some(follower) = reader.follower {
             target.charge(&call, follower);
         }
-        if target.in_response {
-            let data = target.data(&call, reader, &mut response.node_endpoints);
-            add(&mut response.responses, &target.key.topic, data);
-        }
     }
+    add_partitions(&call, reader, context, &targets, &mut response);
     let told = targets.into_iter().filter(|target| target.in_response && !target.chunks.is_empty());
     call.reply_with_records(&response, told.map(|target| target.chunks), reservation)
+}
+
+/// An incremental response has the partitions that have changed. Any other has all, and the session knows the offsets
+/// of those that were not read.
+fn add_partitions(
+    call: &Call,
+    reader: &Reader,
+    context: &FetchContext,
+    targets: &[PartitionFetch],
+    response: &mut FetchResponse,
+) {
+    let FetchResponse { responses, node_endpoints, .. } = response;
+    let mut targets = targets.iter().filter(|target| target.in_response).peekable();
+    if context.is_incremental() {
+        return targets.for_each(|target| add(responses, &target.key.topic, target.data(call, reader, node_endpoints)));
+    }
+    context.each_partition(|slot, key, offsets| {
+        let data = match targets.next_if(|target| target.slot == slot) {
+            Some(target) => target.data(call, reader, node_endpoints),
+            None => idle_data(key.partition, offsets, reader),
+        };
+        add(responses, &key.topic, data);
+    });
 }
 
 /// The approximate size of a partition's fields in the response, which count towards the quota too.
 const PARTITION_BYTES: u64 = 64;
 
 /// Returns the response size that is charged to the consumer's byte rate quota.
-fn response_bytes(targets: &[PartitionFetch]) -> u64 {
-    targets.iter().map(|target| PARTITION_BYTES + target.size_bytes()).sum()
+fn response_bytes(context: &FetchContext, targets: &[PartitionFetch]) -> u64 {
+    let partitions = if context.is_incremental() { targets.len() } else { context.partitions_count() };
+    partitions as u64 * PARTITION_BYTES + targets.iter().map(PartitionFetch::size_bytes).sum::<u64>()
 }
 
 /// Adds a partition to the response. Consecutive partitions of one topic share a topic entry, as in Kafka.

@@ -2,19 +2,19 @@
 use std::sync::Arc;
 
 use broker::fetch_session::{
-    FetchedPartition, PartitionKey, PartitionRequest, PartitionResult, RequestedPartition, TopicKey,
+    FetchedPartition, Idleness, PartitionKey, PartitionOffsets, PartitionRequest, PartitionResult, ReadyPartition,
+    TopicKey,
 };
-use broker::required_acl_permissions::On;
 use broker::{NodeAddress, error_codes};
 use env::Instant;
-use metadata::Topics;
 use network::response_memory::Reservation;
 use network::response_sender::{Chunk, Chunks};
 use protocol::fetch_response::{AbortedTransaction, EpochEndOffset, LeaderIdAndEpoch, NodeEndpoint, PartitionData};
 use protocol::{ErrorCode, Records};
 use record::{BrokerId, LeaderEpoch, Offset, TopicId};
 use replication::catch_up::{FollowerRead, tagged_field};
-use replication::partition::{Fetch, Fetched, Partition, ReadError, ReadRole};
+use replication::fetch_watch::WatchId;
+use replication::partition::{Fetch, Fetched, Partition, ReadError, ReadRole, Visibility};
 use storage::{FileSlice, Slice};
 
 use super::reader::Reader;
@@ -28,10 +28,14 @@ const UNKNOWN: i64 = -1;
 
 /// One requested partition and the result of fetching it.
 pub struct PartitionFetch {
+    /// The partition's slot in the fetch session.
+    pub slot: u32,
+    pub place: u64,
     pub key: PartitionKey,
     request: PartitionRequest,
-    /// The topic's name. A fetch session keeps the name that the topic id had when it was first requested.
-    topic: Option<Arc<str>>,
+    watch: Option<WatchId>,
+    /// It is false while the last read has found nothing, and the partition has had no news since.
+    pub needs_read: bool,
     /// The local replica, or the error that prevents reading it.
     pub partition: Result<Arc<Partition>, ErrorCode>,
     pub read: Result<Fetched, ErrorCode>,
@@ -41,6 +45,8 @@ pub struct PartitionFetch {
     pub preferred: Option<BrokerId>,
     /// Whether a follower that serves consumers has yet to be sent this high watermark in this leader epoch.
     is_high_watermark_new: bool,
+    /// Whether that ends the wait: it is the first one, or it makes more of the follower's records readable.
+    pub is_high_watermark_due: bool,
     /// The fetched records, in the form in which they are written to the socket.
     pub chunks: Chunks,
     pub in_response: bool,
@@ -49,46 +55,31 @@ pub struct PartitionFetch {
     pub held_until: Option<Instant>,
 }
 
-impl PartitionFetch {
-    /// Looks up and authorizes a requested partition. `of_follower` is a follower's cluster-wide authorization result.
-    pub fn find(call: &Call, asked: RequestedPartition, of_follower: Option<Result<(), ErrorCode>>) -> Self {
-        let RequestedPartition { key, request, topic: was_called } = asked;
-        let image = call.broker.image();
-        let found = match &key.topic {
-            TopicKey::Id(id) => {
-                let found = image.topics.by_id(TopicId(id.0));
-                found.ok_or_else(|| of_gone(&image.topics, was_called.as_deref(), key.partition))
-            }
-            TopicKey::Name(name) => image.topics.by_name(name).ok_or(ErrorCode::UnknownTopicOrPartition),
-        };
-        let topic = match (&key.topic, &found) {
-            (TopicKey::Id(_), Ok(topic)) => was_called.or_else(|| Some(topic.name.clone())),
-            _ => was_called,
-        };
-        let name = match &key.topic {
-            TopicKey::Id(_) => topic.as_deref(),
-            TopicKey::Name(name) => Some(&**name),
-        };
-        // Authorization comes first, so that errors do not reveal whether a topic exists. Topic ids are unguessable.
-        let allowed = of_follower.unwrap_or_else(|| name.map_or(Ok(()), |name| call.check(On::Topic(name))));
-        let partition = allowed.and(found).and_then(|topic| call.broker.partition_of(topic, key.partition));
+impl From<ReadyPartition> for PartitionFetch {
+    fn from(ReadyPartition { slot, place, key, request, partition, watch }: ReadyPartition) -> Self {
         let read = Err(partition.as_ref().err().copied().unwrap_or(ErrorCode::None));
         Self {
+            slot,
+            place,
             key,
             request,
-            topic,
+            watch,
+            needs_read: true,
             partition,
             read,
             role: ReadRole::Leader,
             preferred: None,
             is_high_watermark_new: false,
+            is_high_watermark_due: false,
             chunks: Chunks::new(),
             in_response: false,
             follower_read: FollowerRead::default(),
             held_until: None,
         }
     }
+}
 
+impl PartitionFetch {
     pub fn from(&self) -> Offset {
         Offset(self.request.fetch_offset)
     }
@@ -110,6 +101,10 @@ impl PartitionFetch {
         minimum_one: bool,
     ) -> Result<Fetched, ErrorCode> {
         let partition = self.partition.as_ref().map_err(|&error| error)?;
+        // A partition that is held back is read again when that ends, so its appends need not wake the Fetch.
+        if let (Some(watch), None) = (self.watch, self.held_until) {
+            watch.arm(partition);
+        }
         let known = |epoch: i32| (epoch >= 0).then_some(LeaderEpoch(epoch));
         let mut fetch = Fetch {
             from: Offset(self.request.fetch_offset),
@@ -134,15 +129,22 @@ impl PartitionFetch {
             error_codes::of_read(&error)
         })?;
         if let Some(follower) = reader.follower.filter(|follower| follower.serves_consumers) {
-            self.is_high_watermark_new = partition.high_watermark_sent(follower.id) != Some(fetched.high_watermark);
+            let sent = partition.high_watermark_sent(follower.id);
+            self.is_high_watermark_new = sent != Some(fetched.high_watermark);
+            self.is_high_watermark_due = sent.is_none_or(|sent| sent < fetch.from.min(fetched.high_watermark));
         }
+        let has_more = fetch.from < reader.visible_end(&fetched);
         if let (ReadRole::Follower, Some(selection)) = (self.role, &reader.selection) {
-            let end = if fetched.aborted.is_some() { fetched.last_stable_offset } else { fetched.high_watermark };
             // Only the leader can tell whether a consumer has diverged, since this log may merely be shorter.
-            if fetched.diverging.is_some() || selection.sends_back(&call.broker, partition, fetch.from < end) {
+            if fetched.diverging.is_some() || selection.sends_back(&call.broker, partition, has_more) {
                 return Err(ErrorCode::NotLeaderOrFollower);
             }
         }
+        self.needs_read = has_more
+            || fetched.diverging.is_some()
+            || self.held_until.is_some()
+            || self.preferred.is_some()
+            || reader.selection.as_ref().is_some_and(|selection| selection.may_prefer(partition));
         Ok(fetched)
     }
 
@@ -172,15 +174,22 @@ impl PartitionFetch {
         let fetched = self.read.as_ref().ok();
         let answer = PartitionResult {
             has_records,
-            high_watermark: fetched.map_or(UNKNOWN, |fetched| fetched.high_watermark.0),
-            log_start_offset: fetched.map_or(UNKNOWN, |fetched| fetched.log_start.0),
+            offsets: fetched.map_or(PartitionOffsets::UNKNOWN, |fetched| PartitionOffsets {
+                high_watermark: fetched.high_watermark.0,
+                last_stable_offset: fetched.last_stable_offset.0,
+                log_start_offset: fetched.log_start.0,
+            }),
+            idleness: match self.role {
+                _ if self.needs_read || fetched.is_none() => Idleness::NotIdle,
+                ReadRole::Follower => Idleness::UntilNewsOrRecheck,
+                ReadRole::Leader => Idleness::UntilNews,
+            },
             error: fetched.is_none(),
             must_respond: fetched.is_some_and(|fetched| fetched.diverging.is_some())
                 || self.preferred.is_some()
                 || self.is_high_watermark_new,
         };
-        let Self { key, request, topic, in_response, .. } = self;
-        FetchedPartition { key, request, topic: topic.as_ref(), answer, in_response }
+        FetchedPartition { slot: self.slot, answer, in_response: &mut self.in_response }
     }
 
     pub fn data(&self, call: &Call, reader: &Reader, endpoints: &mut Vec<NodeEndpoint>) -> PartitionData {
@@ -318,13 +327,19 @@ fn aborted(transaction: &storage::producer_state::AbortedTransaction) -> Aborted
     AbortedTransaction { producer_id, first_offset, ..Default::default() }
 }
 
-/// Returns the error for a topic id that no longer exists. As in Kafka, a session looks the topic up by its cached
-/// name, so a recreated topic yields INCONSISTENT_TOPIC_ID.
-fn of_gone(topics: &Topics, was_called: Option<&str>, partition: i32) -> ErrorCode {
-    let Some(name) = was_called else { return ErrorCode::UnknownTopicId };
-    match topics.by_name(name) {
-        Some(topic) if topic.partitions.find(partition).is_some() => ErrorCode::InconsistentTopicId,
-        _ => ErrorCode::UnknownTopicOrPartition,
+/// Builds the response of a partition that was not read, because it has had no news since it had these offsets.
+#[inline]
+pub fn idle_data(partition_index: i32, offsets: PartitionOffsets, reader: &Reader) -> PartitionData {
+    let PartitionOffsets { high_watermark, last_stable_offset, log_start_offset } = offsets;
+    PartitionData {
+        partition_index,
+        high_watermark,
+        last_stable_offset,
+        log_start_offset,
+        aborted_transactions: (reader.visibility == Visibility::Committed).then(Vec::new),
+        preferred_read_replica: -1,
+        records: Some(Records::default()),
+        ..Default::default()
     }
 }
 

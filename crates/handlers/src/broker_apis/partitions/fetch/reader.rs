@@ -1,8 +1,10 @@
 //! The sender of a Fetch, a consumer or a follower, and how far and how much it may read.
+use broker::fetch_session::{AclsVersion, Viewpoint};
+use metadata::Image;
 use protocol::fetch_request::FetchRequestView;
 use record::{BrokerId, Offset};
-use replication::partition::{Fetched, ReplicaEnds, Visibility};
-use replication::purgatory::WaitCondition;
+use replication::fetch_watch::Interest;
+use replication::partition::{Fetched, Visibility};
 
 use super::replica_selection::{self, ReplicaSelection};
 use crate::broker_apis::request_context::Call;
@@ -63,20 +65,30 @@ impl Reader {
         }
     }
 
-    /// Returns the end that this reader waits on: the log end offset for a follower, else the high watermark.
-    pub fn seen(&self, fetched: &Fetched) -> Offset {
-        if self.follower.is_some() { fetched.log_end } else { fetched.high_watermark }
+    /// Returns the offset up to which this reader may read.
+    pub fn visible_end(&self, fetched: &Fetched) -> Offset {
+        match self.visibility {
+            Visibility::Committed => fetched.last_stable_offset,
+            Visibility::Uncommitted => fetched.high_watermark,
+            Visibility::Debugging | Visibility::Replica(_) => fetched.log_end,
+        }
     }
 
-    pub fn end_of(&self, ends: &ReplicaEnds) -> Offset {
-        if self.follower.is_some() { ends.log_end } else { ends.high_watermark }
-    }
-
-    pub fn more(&self, seen: Offset) -> WaitCondition {
-        if self.follower.is_some() {
-            WaitCondition::Appended(seen.next())
-        } else {
-            WaitCondition::Committed(seen.next())
+    pub fn viewpoint(&self, call: &Call, image: &Image) -> Viewpoint {
+        let (peer, replicas) = (&call.peer, &call.broker.replicas);
+        let interest = match (self.visibility, self.follower) {
+            (Visibility::Committed | Visibility::Uncommitted, _) => Interest::Commits,
+            (_, Some(Follower { serves_consumers: false, .. })) => Interest::Appends,
+            _ => Interest::AppendsAndCommits,
+        };
+        let authorization = |_| (peer.principal.clone(), peer.address.ip(), AclsVersion(image.acls.clone()));
+        Viewpoint {
+            visibility: self.visibility,
+            interest,
+            broker_epochs: self.follower.map(|follower| (follower.broker_epoch, replicas.broker_epoch(follower.id))),
+            authorization: call.broker.authorizer.as_ref().map(authorization),
+            rack: self.selection.as_ref().map(|selection| (selection.followers_in_rack.clone(), selection.is_leaving)),
+            offline_directories: replicas.directories().offline_count(),
         }
     }
 }

@@ -21,9 +21,9 @@ const RESPONSE_OVERDUE_MAX: Duration = Duration::from_secs(3);
 /// How the Fetch of a consumer that may read from followers is served.
 pub struct ReplicaSelection {
     /// The followers in the consumer's rack that take consumers. It is empty if this broker chooses no follower.
-    followers_in_rack: Vec<BrokerId>,
+    pub followers_in_rack: Vec<BrokerId>,
     /// Whether this broker is shutting down, draining or in maintenance.
-    is_leaving: bool,
+    pub is_leaving: bool,
 }
 
 impl ReplicaSelection {
@@ -51,6 +51,11 @@ impl ReplicaSelection {
         }
         let silence_max = broker.replicas.fetch_wait_max() + FETCH_OVERDUE_MAX;
         partition.read_replica(from, broker.env.clock.now(), silence_max, |id| self.followers_in_rack.contains(&id))
+    }
+
+    /// Whether a follower may be chosen later without any news of the partition, because it has begun to fetch again.
+    pub fn may_prefer(&self, partition: &Partition) -> bool {
+        !self.followers_in_rack.is_empty() && partition.has_in_sync(|id| self.followers_in_rack.contains(&id))
     }
 
     /// Whether this follower sends the consumer back to the leader although it could be read. A follower that is cut off
