@@ -34,6 +34,12 @@ def admin_library() -> Any:
     return admin
 
 
+def single_record_producer(bootstrap: str) -> Any:
+    """An idempotent producer that sends each record at once."""
+    import confluent_kafka
+    return confluent_kafka.Producer({"bootstrap.servers": bootstrap, "enable.idempotence": True, "linger.ms": 0, "log_level": 0})
+
+
 def create_topic(cluster: Cluster, topic: str, partitions: int) -> None:
     admin = admin_library().AdminClient({"bootstrap.servers": cluster.bootstrap, "log_level": 0})
     admin.create_topics([admin_library().NewTopic(topic, partitions, BROKERS)])[topic].result(60)

@@ -154,6 +154,11 @@ impl Runner<'_> {
                 // Without valgrind the program fails, instead of passing without a measurement.
                 execute(command(self.root, "python3").arg("bench/instructions.py").env("OTTLA_TEST_COMPLETE", "1"))?;
             }
+            Action::IdleInstructions => {
+                let mut count = command(self.root, "python3");
+                count.args(["bench/idle_instructions.py", "--ottla-binary"]).arg(self.broker()?);
+                execute(count.env("OTTLA_TEST_COMPLETE", "1"))?;
+            }
         }
         Ok(Outcome::passed())
     }

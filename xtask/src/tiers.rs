@@ -49,10 +49,13 @@ pub enum Action {
     FindBug(&'static str),
     /// Arguments of `tests-clients/run.py`.
     Clients(&'static str),
+    /// Compares the instructions of the hot paths with the agreed figures.
     Instructions,
+    /// Compares the instructions of a replicated produce beside few and beside many idle partitions.
+    IdleInstructions,
 }
 
-use Action::{Build, Cargo, Check, Clients, FindBug, Instructions, LongerRustTests, RustTests, Simulate};
+use Action::{Build, Cargo, Check, Clients, FindBug, IdleInstructions, Instructions, LongerRustTests, RustTests, Simulate};
 
 #[rustfmt::skip]
 const TEST: &[Step] = &[
@@ -115,6 +118,7 @@ const CI: &[Step] = &[
         FindBug("balancing --count 4 --scenario late-return --bug ReassignWithoutLeader"),
         FindBug("balancing --count 4 --scenario cancelled-drain --bug RemoveBeforeAdd"),
     ]),
+    Step("idle-partitions", "a replicated produce takes no more instructions beside 10,000 idle partitions", &[IdleInstructions]),
     Step("clients", "each client family, Kafka's recorded responses, operations", &[Clients("--broker ottla --tier ci")]),
 ];
 
