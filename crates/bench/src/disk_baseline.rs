@@ -30,16 +30,17 @@ pub fn run(options: &Options) -> Result<serde_json::Value, Error> {
     let path = options.directory.join("disk-alone");
     let latencies = measure(options, &path);
     std::fs::remove_file(&path)?;
-    let latencies = latencies?;
+    let (latencies, elapsed) = latencies?;
     Ok(serde_json::json!({
         "writes": latencies.count(),
+        "writes_per_second": latencies.count() as f64 / elapsed.as_secs_f64(),
         "p50_ms": latencies.quantile_ms(0.5),
         "p99_ms": latencies.quantile_ms(0.99),
         "p999_ms": latencies.quantile_ms(0.999),
     }))
 }
 
-fn measure(options: &Options, path: &std::path::Path) -> Result<Latencies, Error> {
+fn measure(options: &Options, path: &std::path::Path) -> Result<(Latencies, Duration), Error> {
     let file = std::fs::File::create(path)?;
     file.write_all_at(&vec![0; FILE_BYTES], 0)?;
     file.sync_all()?;
@@ -59,5 +60,5 @@ fn measure(options: &Options, path: &std::path::Path) -> Result<Latencies, Error
         file.sync_data()?;
         latencies.add(began.elapsed());
     }
-    Ok(latencies)
+    Ok((latencies, begin.elapsed()))
 }

@@ -1,0 +1,189 @@
+#!/usr/bin/env python3
+"""Measures all targets of docs/performance.md, beside Apache Kafka up to 10,000 partitions, and writes them into that page.
+
+It takes about 40 minutes, and needs Java, Maven and a machine that does nothing else. Each part adds its figures to
+target/bench/scale.json once it has ended, so `--only` can repeat a part, and `--only page` writes the page alone.
+"""
+
+import argparse
+import json
+import shutil
+import signal
+import subprocess
+import sys
+import time
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, contextmanager
+from functools import partial
+
+import bars
+import idle_partitions
+import rounds
+import scale_page
+from cluster import GIB, PROPERTIES, Loads
+from generator import RECORD_BYTES, Generator
+from harness.broker import Kafka
+from harness.cache import Cache
+from harness.cluster import Cluster
+from local_cluster import admin_library, cluster_of, create_topic
+from observed import cpu_seconds
+from producer_pauses import producer_pauses
+from programs import RELEASE, ROOT, build
+from recovery_times import recovery_times
+from rounds import Figures, Rounds, Subject
+
+HOME = ROOT / "target/bench"
+FIGURES = HOME / "scale.json"
+WIDE = 10_000
+# Kafka needs half a minute for each kill.
+KILLS = {"kafka": 3, "ottla": 50}
+ONE_BROKER = (bars.START, f"{bars.PRODUCER}, 100 partitions", f"{bars.CONSUMER}, 100 partitions", bars.FETCH_SMALL,
+              bars.COMMITS[1], bars.CONSUMERS[1000])
+
+
+class Run:
+    """The parts of a run. Each returns the rounds of each product."""
+
+    def __init__(self, products: list[str], count: int, seconds: int, cache: Cache) -> None:
+        self.products, self.count, self.seconds, self.cache = products, count, seconds, cache
+
+    @contextmanager
+    def cluster(self, product: str, name: str = "scale") -> Iterator[Cluster]:
+        """Three new brokers. Their logs are kept if the part fails."""
+        home = HOME / f"{name}-{product}"
+        cluster = cluster_of(product, RELEASE / "ottla", self.cache, home, Kafka.DEFAULT_JVM, PROPERTIES)
+        try:
+            cluster.start()
+            yield cluster
+        finally:
+            cluster.kill()
+        shutil.rmtree(home)
+
+    def idle(self) -> Rounds:
+        found = rounds.empty(self.products, self.count)
+        for product, figures in found.items():
+            with ExitStack() as cleanup:
+                cluster = cleanup.enter_context(self.cluster(product))
+                # Three more JVMs would disturb Kafka, whose latency grows by far more than the disk's drifts.
+                empty = cleanup.enter_context(self.cluster(product, "empty")) if product == "ottla" else None
+                idle_partitions.measure(cluster, empty, figures, self.seconds / 3, self.cache.with_jars("tools"))
+        return found
+
+    def throughput(self) -> Rounds:
+        found, generator = rounds.empty(self.products, self.count), Generator(self.cache.with_jars("tools"))
+        with ExitStack() as cleanup:
+            loads = {product: Loads(cleanup.enter_context(self.cluster(product)), generator, self.seconds) for product in found}
+            for partitions in (1, 100):
+                subjects = {product: Subject(partial(of.throughput, partitions), of.pids) for product, of in loads.items()}
+                rounds.measure(f"{partitions} partitions", subjects, found)
+                for figures in found.get("ottla", []):
+                    figures |= disk()
+            # Kafka comes last, since with 10,000 partitions it keeps the machine busy without any load.
+            for product in sorted(found, reverse=True):
+                wide(loads[product], found[product])
+                for figures in found[product][:None if product == "ottla" else 1]:
+                    leaders, in_sync = recovery_times(loads[product].cluster)
+                    rounds.say(f"  {product}: all have a leader after {leaders:.2f} s, and full ISRs after {in_sync:.2f} s")
+                    figures |= {scale_page.LEADERS: leaders, scale_page.FULL_ISRS: in_sync}
+                loads[product].cluster.kill()
+        generator.process.kill()
+        return found
+
+    def failover(self) -> Rounds:
+        """Each kill is a round."""
+        found: Rounds = {}
+        for product in self.products:
+            with self.cluster(product) as cluster:
+                pauses = producer_pauses(cluster, self.cache, KILLS[product], say=rounds.say)
+            found[product] = [{scale_page.pause(client): of[kill] for client, of in pauses.items()} for kill in range(KILLS[product])]
+        return found
+
+    def one_broker(self) -> Rounds:
+        file = HOME / "one-broker.json"
+        chosen = [*(f"--only={row}" for row in ONE_BROKER), *(f"--product={product}" for product in self.products)]
+        subprocess.run([sys.executable, ROOT / "bench/compare.py", f"--rounds={self.count}", f"--seconds={self.seconds * 2 / 3}",
+                        f"--json={file}", *chosen], check=True)
+        found: Rounds = json.loads(file.read_text())["rounds"]
+        for figures in found.get("ottla", []):
+            figures |= {scale_page.SYNCS: tool("disk", f"--directory={HOME}", "--rate=1e9", "--requests=5000")["writes_per_second"]}
+        return found
+
+    def image(self) -> Rounds:
+        return {"ottla": [flat("image", tool("metadata")) for _ in range(self.count)]}
+
+
+def flat(name: str, report: object) -> Figures:
+    """The numbers in a report of nested objects, each named by its path."""
+    if isinstance(report, dict):
+        return {path: value for key, part in report.items() for path, value in flat(f"{name}.{key}", part).items()}
+    return {name: report} if isinstance(report, int | float) else {}
+
+
+def tool(*arguments: str) -> Figures:
+    report: Figures = json.loads(subprocess.run([RELEASE / "bench", *arguments], check=True, stdout=subprocess.PIPE).stdout)
+    return report
+
+
+def disk() -> Figures:
+    """What the disk allows, if it writes 4 MiB between two syncs."""
+    report = tool("disk", f"--directory={HOME}", "--rate=1e9", "--requests=64", f"--bytes={4 << 20}")
+    return {scale_page.DISK: report["writes_per_second"] * 4}
+
+
+def wide(loads: Loads, found: list[Figures]) -> None:
+    """Writes to 100 and to 10,000 partitions in turn. These topics stay, since Kafka takes minutes to make and delete them."""
+    cluster, library = loads.cluster, admin_library()
+    create_topic(cluster, "over-100", 100)
+    create_topic(cluster, f"over-{WIDE}", WIDE // 2)  # A request may make fewer than 10,000 partitions.
+    admin = library.AdminClient({"bootstrap.servers": cluster.bootstrap, "log_level": 0})
+    admin.create_partitions([library.NewPartitions(f"over-{WIDE}", WIDE)], request_timeout=600)[f"over-{WIDE}"].result()
+    cluster.wait_until_whole()
+    if cluster.name == "kafka":
+        loads.wait_for_directories(f"over-{WIDE}", WIDE * len(cluster.brokers))
+    rates = {100: 5_000.0, WIDE: 5_000.0}
+
+    def produce(partitions: int) -> Figures:
+        records, before = int(rates[partitions] * loads.seconds), sum(map(cpu_seconds, loads.pids()))
+        rates[partitions] = loads.generator.produce(["--bootstrap-server", cluster.bootstrap], f"over-{partitions}", records, -1).rate()
+        spent = (sum(map(cpu_seconds, loads.pids())) - before) / (records * RECORD_BYTES / GIB)
+        rounds.say(f"  {cluster.name}, {partitions:,} partitions: {rates[partitions]:,.0f} records/s, {spent:.1f} CPU-s per GiB")
+        return {scale_page.over(partitions, "records/s"): rates[partitions], scale_page.over(partitions, "CPU-s per GiB"): spent}
+
+    for partitions in (100, WIDE, WIDE):  # These passes size the next ones, and most partitions get their first record.
+        produce(partitions)
+    for figures in found:
+        figures |= produce(100) | produce(WIDE)
+
+
+PARTS: dict[str, Callable[[Run], Rounds]] = {
+    "idle": Run.idle, "throughput": Run.throughput, "failover": Run.failover, "one-broker": Run.one_broker, "image": Run.image}
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
+    parser.add_argument("--only", action="append", choices=[*PARTS, "page"], help="run only this part; may be repeated")
+    parser.add_argument("--product", action="append", choices=["kafka", "ottla"], help="measure only this product")
+    parser.add_argument("--rounds", type=int, default=rounds.ROUNDS_MIN)
+    parser.add_argument("--seconds", type=int, default=6, help="about how long each pass of a load takes")
+    given = parser.parse_args()
+    cache = Cache(ROOT / "target/cache")
+    cache.go_on_in_python()
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))  # No broker is left behind.
+    chosen = [part for part in PARTS if part in (given.only or PARTS)]
+    if chosen:
+        build("ottla", "bench")
+    HOME.mkdir(parents=True, exist_ok=True)
+    parts: dict[str, Rounds] = json.loads(FIGURES.read_text()) if given.only and FIGURES.exists() else {}
+    run = Run(given.product or ["kafka", "ottla"], given.rounds, given.seconds, cache)
+    for part in chosen:
+        began = time.monotonic()
+        parts[part] = parts.get(part, {}) | PARTS[part](run)
+        FIGURES.write_text(json.dumps(parts, indent=1))
+        rounds.say(f"The part {part} took {time.monotonic() - began:.0f} s.")
+    if missing := [part for part in PARTS if part not in parts]:
+        rounds.say(f"The page stays as it is, since these parts have no figures yet: {', '.join(missing)}.")
+    print(scale_page.write(parts) if not missing else scale_page.targets(scale_page.Results(parts)))
+
+
+if __name__ == "__main__":
+    main()
