@@ -1,19 +1,41 @@
-//! Sets mimalloc as the global allocator. Its options have no safe API, so this file allows unsafe code.
+//! Sets mimalloc as the global allocator, and decides when freed memory returns to the system. Its options have no safe
+//! API, so this file allows unsafe code.
 #![allow(unsafe_code)]
+use std::time::Duration;
+
+use env::Env;
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// `mi_option_purge_delay`, which the crate does not name.
 const PURGE_DELAY: i32 = 15;
-/// How long mimalloc keeps freed memory. Its default is a second, in which a busy broker frees about as much as it
-/// holds.
-const KEPT_MS: i64 = 10;
+const PURGE_DELAY_MS_MIN: u64 = 10;
+const PURGE_DELAY_MS_MAX: u64 = 10_000;
+const IDLE_CHECK_INTERVAL: Duration = Duration::from_secs(2);
+/// A node is idle if its tasks have run for less than this time between two checks.
+const IDLE_BUSY_MAX: Duration = Duration::from_millis(60);
 
-/// Makes mimalloc return freed memory to the system almost at once. That costs a little CPU, and is for small machines.
-pub fn release_memory_eagerly() {
+/// Lets mimalloc keep freed memory for a second for each GiB that the process may use. A busy broker needs that memory
+/// again at once, and would pay a page fault for each 4 KiB. A small machine pays that, and stays within its memory.
+pub fn set_purge_delay(memory_bytes: u64) {
+    let delay_ms = ((memory_bytes >> 30) * 1000).clamp(PURGE_DELAY_MS_MIN, PURGE_DELAY_MS_MAX);
     // SAFETY: The call sets a number that the allocator reads atomically.
-    unsafe { libmimalloc_sys::mi_option_set(PURGE_DELAY, KEPT_MS) }
+    unsafe { libmimalloc_sys::mi_option_set(PURGE_DELAY, delay_ms as _) }
+}
+
+/// Returns freed memory to the system whenever the node is idle. mimalloc itself purges only while it frees more, so it
+/// would keep the memory of the last burst for good.
+pub async fn purge_when_idle(env: Env) {
+    let mut busy_before = Duration::ZERO;
+    loop {
+        env.clock.sleep_until(env.clock.now() + IDLE_CHECK_INTERVAL).await;
+        let Some(busy) = env.spawn.busy() else { return };
+        if busy.time.saturating_sub(std::mem::replace(&mut busy_before, busy.time)) < IDLE_BUSY_MAX {
+            // SAFETY: The call takes no pointer, may run on any thread, and releases only memory that is free.
+            unsafe { libmimalloc_sys::mi_collect(true) }
+        }
+    }
 }
 
 #[cfg(test)]

@@ -75,6 +75,7 @@ struct SettingsArgs {
 }
 
 fn main() -> ExitCode {
+    env::process::disable_huge_pages();
     match cli::completions::print_candidates(Ottla::command, env::process::arguments()) {
         Ok(false) => {}
         Ok(true) => return ExitCode::SUCCESS,

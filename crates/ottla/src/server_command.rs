@@ -29,8 +29,6 @@ pub struct ServerOptions {
 
 /// The limit on open files that is assumed if the system does not report one.
 const OPEN_FILES_AT_LEAST: u64 = 1024;
-/// With less memory than this, huge pages would waste too much.
-const LITTLE_MEMORY_BYTES: u64 = 1 << 30;
 /// A larger configuration file is refused.
 const FILE_BYTES_MAX: u64 = 16 << 20;
 /// The process exits after this time even if its shutdown is unfinished. The next start then recovers the log.
@@ -85,6 +83,7 @@ fn run_in(start: ServerOptions, log: Log, ephemeral: Option<&Path>) -> Result<()
     let (env, limiter) = (with_tls(runtime.env()), log.limiter.clone());
     env.spawn
         .task("log limiter", Box::pin(logging_rate_limiter::report_every_minute(limiter.clone(), env.clock.clone())));
+    env.spawn.task("allocator purge", Box::pin(allocator::purge_when_idle(env.clone())));
     let ended = match config.cluster.is_broker {
         true => runtime.block_on(serve(env, &config, log)),
         false => runtime.block_on(serve_controller(env, &config, log)),
@@ -163,10 +162,7 @@ fn resources() -> Resources {
         Some(OPEN_FILES_AT_LEAST)
     });
     let memory_bytes = env::process::memory_bytes();
-    if memory_bytes < LITTLE_MEMORY_BYTES {
-        allocator::release_memory_eagerly();
-        env::process::disable_huge_pages();
-    }
+    allocator::set_purge_delay(memory_bytes);
     Resources { memory_bytes, open_files_max: open_files_max.unwrap_or(u64::MAX) }
 }
 
