@@ -7,6 +7,7 @@ use coordinator::group::{GroupState, GroupSummary};
 use http_server::prometheus_format::ScraperGone;
 
 use crate::consumer_time_lag::{LagTimes, PartitionOffset};
+use crate::partitions::ROWS_AT_ONCE;
 use crate::sample_writer::{MetricsWriter, Number, Samples};
 
 /// A snapshot, for one scrape, of the groups that this broker coordinates.
@@ -56,7 +57,7 @@ impl GroupMetrics {
         let mut groups = GroupMetrics { groups: vec![], topics: vec![], partitions: vec![], offsets: 0 };
         for shard in broker.groups.shards() {
             for summary in broker.groups.summaries(shard) {
-                groups.add(broker, report, summary);
+                groups.add(broker, report, summary).await;
             }
             yield_now().await;
         }
@@ -64,7 +65,7 @@ impl GroupMetrics {
         groups
     }
 
-    fn add(&mut self, broker: &Broker, report: &MetricsWriter, summary: GroupSummary) {
+    async fn add(&mut self, broker: &Broker, report: &MetricsWriter, summary: GroupSummary) {
         let index = self.groups.len();
         let mut group = GroupRow {
             id: summary.group_id.clone(),
@@ -84,7 +85,10 @@ impl GroupMetrics {
         if !shows_group {
             self.topics = vec![];
         }
-        for committed in summary.committed {
+        for (count, committed) in (self.offsets - summary.committed.len()..).zip(summary.committed) {
+            if count % ROWS_AT_ONCE == 0 {
+                yield_now().await;
+            }
             let ends = broker.replicas.partition(&committed.topic, committed.partition);
             let ends = ends.and_then(|partition| partition.ends(None).ok());
             // The lag is clamped to zero, because a committed offset may lie beyond the end of a truncated log.

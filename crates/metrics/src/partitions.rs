@@ -5,6 +5,7 @@ use std::time::Duration;
 use broker::Broker;
 use broker::future_combinators::yield_now;
 use http_server::prometheus_format::ScraperGone;
+use metadata::Image;
 use record::BrokerId;
 use replication::alter_partition::IsrChanges;
 use replication::topic_metrics::TrafficSums;
@@ -12,10 +13,10 @@ use replication::topic_metrics::TrafficSums;
 use crate::sample_writer::{Column, MetricsWriter, Samples};
 
 /// A snapshot of one partition, taken during a scrape.
-pub struct PartitionRow {
-    pub topic: Arc<str>,
-    /// The partition index as a string, for use as a label value.
-    pub partition: String,
+struct PartitionRow {
+    topic: Arc<str>,
+    /// The partition index as a string, for use as a label value. It is empty in a row that is only counted.
+    partition: String,
     leader: Option<BrokerId>,
     is_here: bool,
     is_offline: bool,
@@ -41,14 +42,40 @@ pub struct PartitionRow {
 
 /// A transaction is late once it is open for this much longer than the maximum timeout, as in Kafka's `ReplicaManager`.
 const LATE_AFTER: Duration = Duration::from_secs(300);
-/// How many partitions are read before the scrape yields to other tasks.
-const ROWS_AT_ONCE: usize = 256;
+/// How many partitions or topics are read before the scrape yields to other tasks. The runtime looks at the sockets
+/// only after some 60 such turns.
+pub const ROWS_AT_ONCE: usize = 32;
 
-/// Takes a snapshot of all partitions of the cluster, ordered by topic and index.
-pub async fn rows(broker: &Broker) -> Vec<PartitionRow> {
-    let image = broker.image();
+/// The broker-wide sums, each with what one partition adds to it.
+const SUMS: [Column<PartitionRow, usize>; 11] = [
+    ("kafka_server_replicamanager_leadercount", |row| row.is_led_here.into()),
+    ("kafka_server_replicamanager_partitioncount", |row| row.is_here.into()),
+    ("kafka_server_replicamanager_underreplicatedpartitions", |row| row.if_led(row.is_under_replicated())),
+    ("kafka_server_replicamanager_reassigningpartitions", |row| row.if_led(row.is_reassigning)),
+    ("kafka_server_replicamanager_underminisrpartitioncount", |row| row.if_led(row.in_sync < row.in_sync_min)),
+    ("kafka_server_replicamanager_atminisrpartitioncount", |row| row.if_led(row.in_sync == row.in_sync_min)),
+    ("kafka_server_replicamanager_offlinereplicacount", |row| row.is_offline.into()),
+    ("kafka_server_replicamanager_produceridcount", |row| row.producers),
+    ("kafka_server_replicamanager_partitionswithlatetransactionscount", |row| row.has_late_transaction.into()),
+    ("kafka_controller_kafkacontroller_offlinepartitionscount", |row| row.leader.is_none().into()),
+    ("kafka_controller_kafkacontroller_preferredreplicaimbalancecount", |row| {
+        (row.leader.is_some() && !row.is_preferred).into()
+    }),
+];
+
+/// What a scrape has read of the cluster's partitions.
+#[derive(Default)]
+pub struct PartitionSnapshot {
+    /// The values of [`SUMS`].
+    sums: [usize; SUMS.len()],
+    lag_max: Option<i64>,
+    /// Ordered by topic and index. There are none if the scrape shows no single partitions.
+    rows: Vec<PartitionRow>,
+}
+
+pub async fn read(broker: &Broker, image: &Image, shows_partitions: bool) -> PartitionSnapshot {
     let late_ms = broker.env.clock.wall_ms() - (broker.transactions.timeout_max() + LATE_AFTER).as_millis() as i64;
-    let mut rows = Vec::with_capacity(image.topics.partitions_count());
+    let (mut snapshot, mut count) = (PartitionSnapshot::default(), 0);
     for topic in image.topics.iter() {
         for (index, partition) in topic.partitions.iter() {
             let here = broker.replicas.partition(&topic.name, index);
@@ -57,7 +84,7 @@ pub async fn rows(broker: &Broker) -> Vec<PartitionRow> {
             let (producers, open_since) = log.as_ref().map(|log| log.producers_summary()).unwrap_or_default();
             let row = PartitionRow {
                 topic: topic.name.clone(),
-                partition: index.to_string(),
+                partition: if shows_partitions { index.to_string() } else { String::new() },
                 leader: partition.leader,
                 is_here: here.is_some(),
                 // A replica whose log directory could not be opened is not among the broker's partitions at all.
@@ -79,60 +106,48 @@ pub async fn rows(broker: &Broker) -> Vec<PartitionRow> {
                 producers,
                 has_late_transaction: open_since.is_some_and(|since| since.0 < late_ms),
             };
-            rows.push(row);
-            if rows.len() % ROWS_AT_ONCE == 0 {
+            snapshot.sums.iter_mut().zip(SUMS).for_each(|(sum, (_, value))| *sum += value(&row));
+            snapshot.lag_max = snapshot.lag_max.max(row.lag);
+            snapshot.rows.extend(shows_partitions.then_some(row));
+            count += 1;
+            if count % ROWS_AT_ONCE == 0 {
                 yield_now().await;
             }
         }
     }
-    rows
+    snapshot
 }
 
 impl PartitionRow {
     fn is_under_replicated(&self) -> bool {
         self.in_sync < self.replication_factor
     }
+
+    fn if_led(&self, holds: bool) -> usize {
+        (self.is_led_here && holds).into()
+    }
 }
 
 /// Writes the broker-wide partition counts: leaders, under-replicated, offline and so on.
 pub async fn write_sums(
     report: &mut MetricsWriter,
-    rows: &[PartitionRow],
+    snapshot: &PartitionSnapshot,
     isr_changes: &IsrChanges,
 ) -> Result<(), ScraperGone> {
-    let count = |is: &dyn Fn(&PartitionRow) -> bool| rows.iter().filter(|row| is(row)).count();
-    let led = |is: &dyn Fn(&PartitionRow) -> bool| count(&|row| row.is_led_here && is(row));
-    report.one("kafka_server_replicamanager_leadercount", count(&|row| row.is_led_here)).await?;
-    report.one("kafka_server_replicamanager_partitioncount", count(&|row| row.is_here)).await?;
-    let under_replicated = led(&|row| row.is_under_replicated());
-    report.one("kafka_server_replicamanager_underreplicatedpartitions", under_replicated).await?;
-    report.one("kafka_server_replicamanager_reassigningpartitions", led(&|row| row.is_reassigning)).await?;
-    let under_min = led(&|row| row.in_sync < row.in_sync_min);
-    report.one("kafka_server_replicamanager_underminisrpartitioncount", under_min).await?;
-    let at_min = led(&|row| row.in_sync == row.in_sync_min);
-    report.one("kafka_server_replicamanager_atminisrpartitioncount", at_min).await?;
-    report.one("kafka_server_replicamanager_offlinereplicacount", count(&|row| row.is_offline)).await?;
-    let lag_max = rows.iter().filter_map(|row| row.lag).max().unwrap_or(0);
+    for ((name, _), sum) in SUMS.into_iter().zip(snapshot.sums) {
+        report.one(name, sum).await?;
+    }
     report
         .family("kafka_server_replicafetchermanager_maxlag", |samples| {
-            samples.add(&[("clientId", "Replica")], lag_max);
+            samples.add(&[("clientId", "Replica")], snapshot.lag_max.unwrap_or(0));
         })
         .await?;
-    report
-        .one("kafka_server_replicamanager_produceridcount", rows.iter().map(|row| row.producers).sum::<usize>())
-        .await?;
-    let late = count(&|row| row.has_late_transaction);
-    report.one("kafka_server_replicamanager_partitionswithlatetransactionscount", late).await?;
-    let without_leader = count(&|row| row.leader.is_none());
-    report.one("kafka_controller_kafkacontroller_offlinepartitionscount", without_leader).await?;
-    let not_preferred = count(&|row| row.leader.is_some() && !row.is_preferred);
-    report.one("kafka_controller_kafkacontroller_preferredreplicaimbalancecount", not_preferred).await?;
     report.one("kafka_server_replicamanager_isrshrinks_total", isr_changes.shrinks.value()).await?;
     report.one("kafka_server_replicamanager_isrexpands_total", isr_changes.expansions.value()).await
 }
 
 pub async fn write_traffic(report: &mut MetricsWriter, broker: &Broker) -> Result<(), ScraperGone> {
-    const SUMS: &[Column<TrafficSums, u64>] = &[
+    const COLUMNS: &[Column<TrafficSums, u64>] = &[
         ("kafka_server_brokertopicmetrics_messagesin_total", |sums| sums.messages_in),
         ("kafka_server_brokertopicmetrics_bytesin_total", |sums| sums.bytes_in),
         ("kafka_server_brokertopicmetrics_bytesout_total", |sums| sums.bytes_out),
@@ -143,14 +158,19 @@ pub async fn write_traffic(report: &mut MetricsWriter, broker: &Broker) -> Resul
         ("kafka_server_brokertopicmetrics_failedproducerequests_total", |sums| sums.failed_produce_requests),
         ("kafka_server_brokertopicmetrics_failedfetchrequests_total", |sums| sums.failed_fetch_requests),
     ];
-    let (topics, all) = broker.replicas.traffic();
+    let (topics, all) = broker.replicas.traffic().totals();
     report.one("kafka_server_brokertopicmetrics_reassignmentbytesin_total", all.reassignment_bytes_in).await?;
     report.one("kafka_server_brokertopicmetrics_reassignmentbytesout_total", all.reassignment_bytes_out).await?;
     let mut rows: Vec<(Option<Arc<str>>, TrafficSums)> = vec![(None, all)];
-    if report.selection.shows_topics(topics.len()) {
-        rows.extend(topics.into_iter().map(|(topic, sums)| (Some(topic), sums)));
+    let mut has_more = report.selection.shows_topics(topics);
+    while has_more {
+        let after = rows.last().and_then(|(topic, _)| topic.as_deref()).unwrap_or("");
+        let page = broker.replicas.traffic().page(after, ROWS_AT_ONCE);
+        has_more = page.len() == ROWS_AT_ONCE;
+        rows.extend(page.into_iter().map(|(topic, sums)| (Some(topic), sums)));
+        yield_now().await;
     }
-    for (name, sum) in SUMS {
+    for (name, sum) in COLUMNS {
         report
             .rows(name, &rows, |samples, (topic, sums)| match topic {
                 Some(topic) => samples.add(&[("topic", topic)], sum(sums)),
@@ -161,19 +181,21 @@ pub async fn write_traffic(report: &mut MetricsWriter, broker: &Broker) -> Resul
     Ok(())
 }
 
-pub async fn write(report: &mut MetricsWriter, rows: &[PartitionRow], cluster_id: &str) -> Result<(), ScraperGone> {
-    let topics: Vec<&[PartitionRow]> = rows.chunk_by(|one, other| one.topic == other.topic).collect();
-    if report.selection.shows_topics(topics.len()) {
+pub async fn write(
+    report: &mut MetricsWriter,
+    image: &Image,
+    snapshot: &PartitionSnapshot,
+    cluster_id: &str,
+) -> Result<(), ScraperGone> {
+    if report.selection.shows_topics(image.topics.len()) {
+        let topics: Vec<_> = image.topics.iter().collect();
         report
-            .rows("kafka_topic_partitions", &topics, |samples, rows| {
-                samples.add(&[("topic", &rows[0].topic)], rows.len());
+            .rows("kafka_topic_partitions", &topics, |samples, topic| {
+                samples.add(&[("topic", &topic.name)], topic.partitions.len());
             })
             .await?;
     }
-    if report.selection.shows_partitions(rows.len()) {
-        write_partitions(report, rows, cluster_id).await?;
-    }
-    Ok(())
+    write_partitions(report, &snapshot.rows, cluster_id).await
 }
 
 async fn write_partitions(

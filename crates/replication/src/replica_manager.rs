@@ -34,7 +34,7 @@ use crate::reassigned_logs::ReassignedLogs;
 use crate::stalled_followers;
 use crate::stray_logs;
 use crate::throttle::QuotaWindows;
-use crate::topic_metrics::{TrafficByTopic, TrafficSums};
+use crate::topic_metrics::TrafficByTopic;
 
 pub struct Replicas {
     env: Env,
@@ -234,9 +234,8 @@ impl Replicas {
         self.topics.read().get(topic).map(|partitions| partitions.values().cloned().collect()).unwrap_or_default()
     }
 
-    /// Returns the traffic counters of each hosted topic, sorted by name, and the totals including deleted topics.
-    pub fn traffic(&self) -> (Vec<(Arc<str>, TrafficSums)>, TrafficSums) {
-        self.traffic.read()
+    pub fn traffic(&self) -> &TrafficByTopic {
+        &self.traffic
     }
 
     pub fn load_reporter(&self) -> &LoadReporter {
@@ -305,10 +304,9 @@ impl Replicas {
     pub fn lost_with_directories(&self, image: &Image) -> usize {
         let is_lost = |partition: &metadata::Partition| {
             let directory = partition.directory_of(self.node_id);
-            partition.leader.is_none() && directory.is_some_and(|directory| self.placement.is_gone(directory))
+            directory.is_some_and(|directory| self.placement.is_gone(directory))
         };
-        let partitions = image.topics.iter().flat_map(|topic| topic.partitions.iter());
-        partitions.filter(|(_, partition)| is_lost(partition)).count()
+        image.topics.leaderless().filter_map(|id| image.topics.partition(id)).filter(|it| is_lost(it)).count()
     }
 
     /// Uses the first metadata image after startup to keep or delete stray logs, which belong to no assigned replica.

@@ -1,10 +1,11 @@
 //! Per-topic byte, message and request counters, like Kafka's `BrokerTopicMetrics`. A topic's counters are removed with
 //! the topic, but the totals never decrease.
+use std::collections::BTreeMap;
+use std::ops::Bound::{Excluded, Unbounded};
 use std::sync::Arc;
 
 use counters::Counter;
 use parking_lot::Mutex;
-use rustc_hash::FxHashMap;
 
 /// The counters of one topic, shared by its partitions.
 #[derive(Debug, Default)]
@@ -80,37 +81,40 @@ impl TrafficSums {
 
 /// The traffic counters of all topics on this broker.
 #[derive(Debug, Default)]
-pub(crate) struct TrafficByTopic(Mutex<ByTopic>);
+pub struct TrafficByTopic(Mutex<ByTopic>);
 
 #[derive(Debug, Default)]
 struct ByTopic {
-    topics: FxHashMap<Arc<str>, Arc<Traffic>>,
+    topics: BTreeMap<Arc<str>, Arc<Traffic>>,
     /// The final counts of removed topics, which stay in the totals.
     gone: TrafficSums,
 }
 
 impl TrafficByTopic {
-    pub fn of(&self, topic: &Arc<str>) -> Arc<Traffic> {
+    pub(crate) fn of(&self, topic: &Arc<str>) -> Arc<Traffic> {
         self.0.lock().topics.entry(topic.clone()).or_default().clone()
     }
 
-    pub fn forget(&self, topic: &str) {
+    pub(crate) fn forget(&self, topic: &str) {
         let mut state = self.0.lock();
         if let Some(traffic) = state.topics.remove(topic) {
             state.gone.add(traffic.sums());
         }
     }
 
-    /// Returns the counters of each topic, sorted by name, and the totals.
-    pub fn read(&self) -> (Vec<(Arc<str>, TrafficSums)>, TrafficSums) {
+    /// Returns the number of topics, and the totals including removed topics.
+    pub fn totals(&self) -> (usize, TrafficSums) {
         let state = self.0.lock();
         let mut all = state.gone;
-        let mut topics: Vec<(Arc<str>, TrafficSums)> =
-            state.topics.iter().map(|(name, traffic)| (name.clone(), traffic.sums())).collect();
-        drop(state);
-        topics.iter().for_each(|(_, sums)| all.add(*sums));
-        topics.sort_by(|(one, _), (other, _)| one.cmp(other));
-        (topics, all)
+        state.topics.values().for_each(|traffic| all.add(traffic.sums()));
+        (state.topics.len(), all)
+    }
+
+    /// Returns the counters of up to `max` topics whose names follow `after`, sorted by name.
+    pub fn page(&self, after: &str, max: usize) -> Vec<(Arc<str>, TrafficSums)> {
+        let state = self.0.lock();
+        let topics = state.topics.range::<str, _>((Excluded(after), Unbounded));
+        topics.take(max).map(|(name, traffic)| (name.clone(), traffic.sums())).collect()
     }
 }
 
@@ -124,12 +128,13 @@ mod tests {
         let (one, two): (Arc<str>, Arc<str>) = ("one".into(), "two".into());
         traffic.of(&one).bytes_in.add(5);
         traffic.of(&two).bytes_in.add(7);
-        assert_eq!(traffic.read().1.bytes_in, 12);
+        assert_eq!(traffic.totals().1.bytes_in, 12);
+        assert_eq!((&*traffic.page("", 1)[0].0, &*traffic.page("one", 1)[0].0), ("one", "two"));
         traffic.forget("one");
-        let (topics, all) = traffic.read();
-        assert_eq!((topics.len(), all.bytes_in), (1, 12));
+        let (topics, all) = traffic.totals();
+        assert_eq!((topics, all.bytes_in), (1, 12));
         traffic.of(&one).bytes_in.add(1);
-        let (topics, all) = traffic.read();
+        let (topics, all) = (traffic.page("", 9), traffic.totals().1);
         assert_eq!(
             topics.iter().map(|(name, sums)| (&**name, sums.bytes_in)).collect::<Vec<_>>(),
             [("one", 1), ("two", 7)]
