@@ -24,6 +24,8 @@ pub struct Broker {
     pub is_draining: bool,
     /// Whether it was added to the cluster and has not yet got its share.
     pub is_new: bool,
+    /// How many more replicas it may get, if it has a limit.
+    pub replica_room: Option<usize>,
     /// The online log directories, if the broker has reported them.
     pub directories: Vec<Directory>,
 }

@@ -154,3 +154,17 @@ fn a_target_to_which_a_move_has_failed_is_avoided() {
     cluster.model.partitions[0].excluded_targets.push(3);
     assert_eq!(causes(&cluster.plan()), [(Reason::Drain, Cause::NoTarget, 1)]);
 }
+
+#[test]
+fn a_broker_gets_no_more_replicas_than_its_limit_allows() {
+    let mut cluster = Cluster::of(5);
+    cluster.add_topic("orders", 6, 3, &[1, 2, 3], GIB);
+    cluster.lose(3);
+    cluster.broker(4).replica_room = Some(1);
+    cluster.broker(5).replica_room = Some(3);
+    let plan = cluster.plan();
+    let gets = |broker| new_replicas(&plan).iter().filter(|replicas| replicas.contains(&broker)).count();
+    assert_eq!([gets(4), gets(5)], [1, 3]);
+    assert_eq!(causes(&plan), [(Reason::Heal, Cause::NoSpace, 2)]);
+    assert!(plan.blocked[0].message.contains("ottla.replicas.max"));
+}

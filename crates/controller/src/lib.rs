@@ -28,6 +28,7 @@ mod metadata_loader;
 pub mod metadata_log_interface;
 pub mod move_metrics;
 mod mutation_quota;
+mod partition_limits;
 mod partitions;
 mod pending_request;
 mod periodic_tasks;

@@ -2,11 +2,11 @@
 //! within a rack over its brokers. Each round starts one position later, so that a failed broker's partitions do not
 //! all move to the same broker. A partition's replicas span as many racks as possible.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use env::Rng;
-use metadata::{Broker, Replicas};
+use metadata::{Broker, Image, Replicas};
 use protocol::ErrorCode;
 use record::BrokerId;
 
@@ -14,9 +14,11 @@ use crate::api_error::ApiError;
 use crate::controller_state::ControllerState;
 use crate::startup_config::Placement;
 
-/// Returns the replica assignments for these partitions, each with the preferred leader first.
+/// Returns the replica assignments for these partitions, each with the preferred leader first. `image` includes
+/// what the same request has created so far. The caller must check the result against the brokers' limits.
 pub fn place(
     state: &ControllerState,
+    image: &Image,
     partitions: Range<usize>,
     replication_factor: i16,
 ) -> Result<Vec<Replicas>, ApiError> {
@@ -33,15 +35,55 @@ pub fn place(
     }
     let demoted = with_demoted_as_fenced(state, &usable);
     let usable = demoted.as_ref().map_or(usable, |brokers| brokers.iter().collect());
-    let mut assignments = match state.options.placement {
-        Placement::RackAware => place_in_racks(&usable, partitions.len(), replication_factor, &*state.rng),
-        Placement::RoundRobin => place_round_robin(&usable, partitions, replication_factor),
-    }?;
+    let mut assignments = place_around_full_brokers(state, image, usable, partitions, replication_factor)?;
     for replicas in assignments.iter_mut().filter(|replicas| is_draining(replicas[0])) {
         let leader = replicas.iter().position(|id| !is_draining(*id) && state.image.brokers.is_active(*id));
         replicas.swap(0, leader.unwrap_or(0));
     }
     Ok(assignments)
+}
+
+/// Leaves brokers out once they reach their limit on replicas, unless partitions would then lack a replica, a rack or
+/// an ISR member. In that case the assignments exceed a limit.
+fn place_around_full_brokers(
+    state: &ControllerState,
+    image: &Image,
+    mut brokers: Vec<&Broker>,
+    partitions: Range<usize>,
+    replication_factor: i16,
+) -> Result<Vec<Replicas>, ApiError> {
+    let spread = |brokers: &[&Broker]| {
+        let racks: BTreeSet<_> = brokers.iter().map(|broker| &broker.rack).collect();
+        let unfenced = brokers.iter().filter(|broker| !broker.fenced).count();
+        [brokers.len(), racks.len(), unfenced].map(|count| count.min(replication_factor as usize))
+    };
+    let mut room: BTreeMap<BrokerId, usize> =
+        brokers.iter().map(|broker| (broker.id, image.replica_room(broker.id).unwrap_or(usize::MAX))).collect();
+    let mut assignments = Vec::new();
+    loop {
+        let rest = partitions.start + assignments.len()..partitions.end;
+        let mut placed = match state.options.placement {
+            Placement::RackAware => place_in_racks(&brokers, rest.len(), replication_factor, &*state.rng),
+            Placement::RoundRobin => place_round_robin(&brokers, rest, replication_factor),
+        }?;
+        let fitting = placed.iter().take_while(|replicas| take_room(&mut room, replicas)).count();
+        let with_room: Vec<&Broker> = brokers.iter().copied().filter(|broker| room[&broker.id] > 0).collect();
+        if fitting == placed.len() || spread(&with_room) != spread(&brokers) {
+            assignments.append(&mut placed);
+            return Ok(assignments);
+        }
+        assignments.extend(placed.drain(..fitting));
+        brokers = with_room;
+    }
+}
+
+/// Counts one replica against the room of each of these brokers, if all of them have some.
+fn take_room(room: &mut BTreeMap<BrokerId, usize>, replicas: &Replicas) -> bool {
+    let fits = replicas.iter().all(|broker| room[broker] > 0);
+    for broker in replicas.iter().filter(|_| fits) {
+        room.entry(*broker).and_modify(|room| *room -= 1);
+    }
+    fits
 }
 
 /// Marks brokers whose disks are all unhealthy (demoted) as fenced, so that they are placed last and never as leaders.

@@ -25,6 +25,7 @@ pub mod operation_state;
 pub mod ottla_configs;
 pub mod ottla_version;
 mod partition;
+pub mod partition_limits;
 mod partition_lookup_tables;
 mod partition_set;
 mod pinned_partitions;

@@ -63,6 +63,10 @@ pub struct Config {
     pub describe_topic_partitions_max: usize,
     /// `ottla.memory.bytes`. With `None` a quarter of the host's memory is used.
     pub memory_bytes: Option<u64>,
+    /// `ottla.replicas.max`. With `None` it follows from the host's memory.
+    pub replicas_max: Option<u64>,
+    /// `ottla.cluster.partitions.max`. With `None` it follows from the host's memory.
+    pub cluster_partitions_max: Option<u64>,
     pub settings: Settings,
     /// Configured Java authentication classes, which Ottla cannot load. A new node refuses to start if there are any.
     pub unsupported_classes: Vec<Problem>,
@@ -264,6 +268,8 @@ pub(crate) fn config(sources: &Sources<'_>, settings: Settings) -> Result<Config
         },
         describe_topic_partitions_max: size("max.request.partition.size.limit"),
         memory_bytes: limited("ottla.memory.bytes"),
+        replicas_max: limited("ottla.replicas.max"),
+        cluster_partitions_max: limited("ottla.cluster.partitions.max"),
         settings,
         unsupported_classes: Vec::new(),
         notes,

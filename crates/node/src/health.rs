@@ -6,7 +6,7 @@ use client::Links;
 use env::tls::CertificateLifetime;
 use env::{Clock, Env, ListenOptions};
 use http_server::{AskRestartable, Health, Status, WriteMetrics};
-use metadata::Image;
+use metadata::{Image, PartitionId};
 use metrics::{BrokerMetrics, ControllerMetrics, DiskSample, NodeProbe};
 use network::connection_quotas::ListenerCounts;
 use node_config::Config;
@@ -21,6 +21,7 @@ use crate::cluster::restart_verdict::RestartVerdict;
 use crate::cluster_time::clock;
 use crate::disks::disk_monitor::{DiskHealth, DiskStatus};
 use crate::listeners::client_listeners::ListenerStatus;
+use crate::settings::partition_limits::LimitNotice;
 use crate::start_error::StartError;
 
 /// The HTTP endpoints, served from early in the startup to show that the process is alive and what it awaits.
@@ -38,6 +39,7 @@ struct StartingStatus {
     started: OnceLock<Arc<dyn Status>>,
     restart_verdict: OnceLock<RestartVerdict>,
     unsupported_classes: Option<String>,
+    limit_notice: Arc<LimitNotice>,
 }
 
 impl HttpEndpoints {
@@ -67,7 +69,7 @@ impl Status for StartingStatus {
         // A failing peer does not make this node unready: one node that is down must not take the others out of service.
         let of_links = self.links.problem(self.clock.now());
         if let Some(started) = self.started.get() {
-            let notices = [self.quorum.notice(), of_links, self.unsupported_classes.clone()];
+            let notices = [self.quorum.notice(), of_links, self.unsupported_classes.clone(), self.limit_notice.text()];
             return notices.into_iter().fold(started.health(), with_notice);
         }
         let waits = match self.quorum.cluster_id() {
@@ -99,7 +101,12 @@ fn with_notice(mut health: Health, notice: Option<String>) -> Health {
 }
 
 /// Binds the HTTP listener, if one is configured, and starts serving it.
-pub(crate) async fn begin(env: &Env, config: &Config, metadata: &ClusterMetadata) -> Result<HttpEndpoints, StartError> {
+pub(crate) async fn begin(
+    env: &Env,
+    config: &Config,
+    metadata: &ClusterMetadata,
+    limit_notice: Arc<LimitNotice>,
+) -> Result<HttpEndpoints, StartError> {
     let status = Arc::new(StartingStatus {
         clock: env.clock.clone(),
         quorum: metadata.quorum.clone(),
@@ -108,6 +115,7 @@ pub(crate) async fn begin(env: &Env, config: &Config, metadata: &ClusterMetadata
         started: OnceLock::new(),
         restart_verdict: OnceLock::new(),
         unsupported_classes: crate::settings::unsupported_classes::notice(config),
+        limit_notice,
     });
     let Some(wanted) = &config.http else { return Ok(HttpEndpoints { address: None, status }) };
     let failed = |error: std::io::Error| {
@@ -255,16 +263,11 @@ impl Status for BrokerStatus {
 
 /// Describes the broker's replicas that are not in their ISR, except those that a reassignment is adding.
 fn out_of_sync(image: &Image, broker: BrokerId) -> Option<String> {
-    let mut behind = image.topics.iter().flat_map(|topic| {
-        let partitions = topic.partitions.iter().filter(|(_, partition)| {
-            partition.replicas.contains(&broker)
-                && !partition.isr.contains(&broker)
-                && !partition.adding.contains(&broker)
-        });
-        partitions.map(|(index, _)| (&topic.name, index))
-    });
-    let (topic, index) = behind.next()?;
-    Some(match behind.count() {
+    let others = image.topics.out_of_sync_count(broker).checked_sub(1)?;
+    let is_behind = |id: &PartitionId| image.topics.partition(*id).is_some_and(|it| it.is_out_of_sync(broker));
+    let (topic, index) = image.topics.outside_isr(broker).find(is_behind)?;
+    let topic = &image.topics.by_id(topic)?.name;
+    Some(match others {
         0 => format!("its replica of {topic}-{index} is not in sync yet"),
         more => format!("its replicas of {topic}-{index} and {more} more partitions are not in sync yet"),
     })

@@ -115,7 +115,7 @@ impl Node {
         let (env, config, failure) = (&shared.env, shared.config(), FatalFailure::default());
         let broker = build_broker(&shared, cluster_id, &directories.logs, tuning);
         let mut advertised = sockets::bind(env, config, &ClientListeners::advertised(config)).await?;
-        let lifecycle = new_lifecycle(config, &broker, &advertised);
+        let lifecycle = new_lifecycle(&shared, &broker, &advertised);
         shared.http_endpoints.follow(lifecycle.clone());
         let services = Arc::new(Services::of_broker(&shared, &broker, &lifecycle, &failure));
         MetadataPublisher::subscribe(&shared.metadata, &broker, &lifecycle, &services);
@@ -209,10 +209,11 @@ impl Node {
 }
 
 /// Prepares the registration of a broker whose advertised listeners are bound.
-fn new_lifecycle(config: &Config, broker: &Broker, advertised: &Listeners) -> Arc<BrokerLifecycle> {
+fn new_lifecycle(shared: &SharedServer, broker: &Broker, advertised: &Listeners) -> Arc<BrokerLifecycle> {
     let (env, logs) = (&broker.env, broker.replicas.directories());
+    let (config, limits) = (shared.config(), shared.memory.partition_limits(shared.config()));
     let endpoints = sockets::advertised(&config.advertised, &config.listeners, advertised);
-    let mut registration = registration::broker_request(env, config, &broker.cluster_id, endpoints, logs);
+    let mut registration = registration::broker_request(env, config, limits, &broker.cluster_id, endpoints, logs);
     let log_reports = LogReports::new(env.clone(), broker.replicas.clone(), &mut registration);
     let times = LifecycleTimeouts {
         heartbeat_interval: config.cluster.heartbeat_interval,

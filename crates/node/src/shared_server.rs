@@ -75,14 +75,15 @@ impl SharedServer {
         let metadata = ClusterMetadata::open(env, &outbound, config, place, endpoints.clone(), options).await?;
         let renewing = configs.clone();
         metadata.subscribers.subscribe(Box::new(move |update: &Update| renewing.renew_certificates(update)));
-        let http_endpoints = match health::begin(env, config, &metadata).await {
+        let (node_id, limits) = (BrokerId(config.node_id), memory.partition_limits(config));
+        let limit_notice = limits.watch(node_id, &metadata.subscribers);
+        let http_endpoints = match health::begin(env, config, &metadata, limit_notice).await {
             Ok(http_endpoints) => http_endpoints,
             Err(error) => {
                 metadata.controller.close().await;
                 return Err(error);
             }
         };
-        let node_id = BrokerId(config.node_id);
         let here = socket_server.serve_controllers(node_id, &metadata, listeners);
         let here = config.cluster.is_controller.then_some(here);
         let to_controller = Arc::new(controller_channel(&outbound.to_controllers, config, &metadata, here));
@@ -93,7 +94,7 @@ impl SharedServer {
                 env.clone(),
                 metadata.controller.clone(),
                 to_controller.clone(),
-                registration::controller_request(env, config, endpoints),
+                registration::controller_request(env, config, limits, endpoints),
             );
             env.spawn.task("controller registration", Box::pin(registers));
         }

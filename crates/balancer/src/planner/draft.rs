@@ -58,6 +58,8 @@ pub struct BrokerState<'a> {
     pub is_target: bool,
     pub is_draining: bool,
     pub is_new: bool,
+    /// A replica that leaves makes no room yet, since it stays until its move has ended.
+    pub replica_room: Option<usize>,
     pub space: BrokerSpace,
 }
 
@@ -221,7 +223,8 @@ impl<'a> Draft<'a> {
         }
 
         let partition = &mut self.partitions[index];
-        let space = &mut self.brokers[to].space;
+        let BrokerState { replica_room, space, .. } = &mut self.brokers[to];
+        *replica_room = replica_room.map(|room| room.saturating_sub(1));
         let directory = space.next_directory();
         space.reserve(directory, bytes_needed(partition.model, 0));
         if !old.is_lost {
@@ -284,6 +287,7 @@ fn broker_states(model: &ClusterModel, horizon: Horizon) -> Vec<BrokerState<'_>>
             && broker.directories.iter().any(|directory| directory.is_target),
         is_draining: broker.is_draining,
         is_new: broker.is_new,
+        replica_room: broker.replica_room,
         space: BrokerSpace::new(broker, horizon == Horizon::AllRounds),
     });
     let mut states: Vec<BrokerState> = states.collect();

@@ -18,6 +18,7 @@ pub enum Obstacle {
     TooFewBrokers,
     TooFewRacks,
     FailedTargets,
+    ReplicaLimit,
     NoSpace,
     /// The replica fits in a later round, so this is not reported.
     DirectoryBusy,
@@ -149,6 +150,12 @@ fn explain(draft: &Draft, reason: Reason, broker: usize, obstacle: Obstacle) -> 
             Cause::NoTarget,
             "a move to each possible target has failed recently. Check the logs of those brokers; the move is tried \
              again later."
+                .into(),
+        ),
+        Obstacle::ReplicaLimit => (
+            Cause::NoSpace,
+            "each possible target has as many replicas as it can hold. Add a broker, delete topics, or restart a \
+             broker with more memory or a higher ottla.replicas.max."
                 .into(),
         ),
         Obstacle::NoSpace => (

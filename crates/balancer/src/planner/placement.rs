@@ -74,6 +74,9 @@ impl Draft<'_> {
     }
 
     pub fn lack_of_space(&self, partition: usize, to: usize, reason: Reason) -> Option<Obstacle> {
+        if self.brokers[to].replica_room == Some(0) {
+            return Some(Obstacle::ReplicaLimit);
+        }
         let (bytes, percent) = (bytes_needed(self.partitions[partition].model, 0), self.percent_max(reason));
         let space = &self.brokers[to].space;
         if space.has_room(bytes, percent) && space.has_room_if_spread(bytes, percent) {

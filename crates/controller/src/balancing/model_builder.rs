@@ -113,6 +113,7 @@ impl ModelBuilder<'_> {
             is_target: is_target(self.state, self.loads, broker),
             is_draining: self.intent.draining.contains(&broker.id),
             is_new: self.intent.new_brokers.contains(&broker.id),
+            replica_room: self.state.image.replica_room(broker.id),
             directories,
         };
         self.brokers.insert(broker.id, modelled);

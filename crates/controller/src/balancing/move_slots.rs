@@ -133,6 +133,9 @@ impl Round<'_> {
     fn has_fit_targets(&self, owned: &OwnedMove) -> bool {
         let (state, adding) = (self.state, owned.adding());
         let broker = |id: &BrokerId| state.image.brokers.find(*id);
+        if adding.iter().any(|id| self.draft.image().replica_room(*id) == Some(0)) {
+            return false;
+        }
         match adding.is_empty() {
             true => owned.new_replicas.first().and_then(broker).is_some_and(|leader| may_lead(state, leader)),
             false => adding.iter().all(|id| broker(id).is_some_and(|target| is_target(state, self.loads, target))),

@@ -22,6 +22,7 @@ use crate::api_error::ApiError;
 use crate::balancing::yield_to_operator;
 use crate::controller_result::{Decision, ImageDraft, too_many_records};
 use crate::controller_state::ControllerState;
+use crate::partition_limits::check_new_replicas;
 use crate::pinned_partitions::{PinChange, PinChanges};
 use crate::topics::check_assignment;
 
@@ -124,7 +125,7 @@ impl Reassigner<'_> {
         }
         match &wanted.replicas {
             None => self.cancel(&topic, index, partition),
-            Some(target) => self.begin((topic.id, index), partition, target, may_change_factor),
+            Some(target) => self.begin(&topic.name, (topic.id, index), partition, target, may_change_factor),
         }?;
         self.pins
             .note((topic.id, index), if wanted.replicas.is_some() { self.pin_change } else { PinChange::Cancelled });
@@ -133,6 +134,7 @@ impl Reassigner<'_> {
 
     fn begin(
         &mut self,
+        name: &str,
         id: PartitionId,
         partition: &Partition,
         target: &[i32],
@@ -154,6 +156,7 @@ impl Reassigner<'_> {
         };
         let removing = without(&partition.replicas, &target);
         let mut adding = without(&target, &partition.replicas);
+        check_new_replicas(self.draft.image(), name, adding.iter().copied())?;
         if adding.is_empty() {
             // Keep the replicas that an earlier reassignment was adding, if they are in the new target.
             adding = partition.adding.iter().copied().filter(|broker| target.contains(broker)).collect();

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use metadata::Image;
 use protocol::ErrorCode;
 use protocol::create_partitions_request::{CreatePartitionsRequest, CreatePartitionsTopic};
 use protocol::create_partitions_response::{CreatePartitionsResponse, CreatePartitionsTopicResult};
@@ -13,7 +14,7 @@ use crate::api_error::ApiError;
 use crate::controller_result::{Decision, ImageDraft, RECORDS_MAX};
 use crate::controller_state::ControllerState;
 use crate::mutation_quota::MutationQuota;
-use crate::{pinned_partitions, replica_placement};
+use crate::{partition_limits, pinned_partitions, replica_placement};
 
 pub fn create_partitions_refused(request: &CreatePartitionsRequest, code: ErrorCode) -> CreatePartitionsResponse {
     refused(request, &code.into())
@@ -55,7 +56,7 @@ pub fn create_partitions(
     }
     let mut draft = ImageDraft::of(&state.image);
     for topic in single() {
-        let outcome = grow(state, topic).and_then(|grown| {
+        let outcome = grow(state, draft.image(), topic).and_then(|grown| {
             quota.take(grown.len())?;
             let first = grown.first().map(|record| (TopicId(record.topic_id.0), record.partition_id));
             grown.into_iter().for_each(|record| draft.push(record));
@@ -76,7 +77,11 @@ fn added_partitions(state: &ControllerState, topic: &CreatePartitionsTopic) -> u
     usize::try_from(topic.count).unwrap_or(0).saturating_sub(present.partitions.len())
 }
 
-fn grow(state: &ControllerState, request: &CreatePartitionsTopic) -> Result<Vec<PartitionRecord>, ApiError> {
+fn grow(
+    state: &ControllerState,
+    image: &Image,
+    request: &CreatePartitionsTopic,
+) -> Result<Vec<PartitionRecord>, ApiError> {
     let topic = state.image.topics.by_name(&request.name).ok_or(ErrorCode::UnknownTopicOrPartition)?;
     let present = topic.partitions.len();
     let invalid = |text: String| Err(ApiError::new(ErrorCode::InvalidPartitions, text));
@@ -104,8 +109,9 @@ fn grow(state: &ControllerState, request: &CreatePartitionsTopic) -> Result<Vec<
             assignments.iter().try_for_each(|assignment| check(&assignment.broker_ids))?;
             assignments.iter().map(|assignment| assigned(&assignment.broker_ids)).collect()
         }
-        None => replica_placement::place(state, present..present + additional, factor as i16)?,
+        None => replica_placement::place(state, image, present..present + additional, factor as i16)?,
     };
+    partition_limits::check_new_partitions(state, image, &topic.name, &replicas)?;
     let is_manual = request.assignments.is_some();
     let record = |(index, replicas)| {
         new_partition(state, topic.id, index, replicas).ok_or_else(|| match is_manual {

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use metadata::configs::{Layers, check_topic, create_topic_configs};
 use metadata::ottla_configs::config_record;
-use metadata::{Overrides, Replicas, Resource};
+use metadata::{Image, Overrides, Replicas, Resource};
 use protocol::create_topics_request::{CreatableTopic, CreateTopicsRequest};
 use protocol::create_topics_response::{CreatableTopicResult, CreateTopicsResponse};
 use protocol::topic_record::TopicRecord;
@@ -16,7 +16,7 @@ use crate::api_error::ApiError;
 use crate::controller_result::{Decision, ImageDraft, RECORDS_MAX, too_many_records};
 use crate::controller_state::ControllerState;
 use crate::mutation_quota::MutationQuota;
-use crate::{pinned_partitions, replica_placement};
+use crate::{partition_limits, pinned_partitions, replica_placement};
 
 /// The name of KRaft's own log, which no topic may have.
 const CLUSTER_METADATA_TOPIC: &str = "__cluster_metadata";
@@ -59,7 +59,8 @@ pub fn create(
     let mut draft = ImageDraft::of(&state.image);
     let mut topics = Vec::new();
     for topic in allowed {
-        let created = checked_configs(state, topic).and_then(|configs| create_one(state, topic, &configs));
+        let created =
+            checked_configs(state, topic).and_then(|configs| create_one(state, draft.image(), topic, &configs));
         let created = created.and_then(|(new, result)| {
             quota.take(result.num_partitions as usize)?;
             Ok((new, result))
@@ -128,6 +129,7 @@ fn checked_configs(state: &ControllerState, topic: &CreatableTopic) -> Result<Ov
 
 fn create_one(
     state: &ControllerState,
+    image: &Image,
     topic: &CreatableTopic,
     configs: &Overrides,
 ) -> Result<(Vec<MetadataRecord>, CreatableTopicResult), ApiError> {
@@ -137,9 +139,10 @@ fn create_one(
     let resource = Resource::topic(&topic.name);
     records.extend(configs.iter().map(|(name, value)| config_record(&resource, Some(id), name, Some(value)).into()));
     let replicas = match topic.assignments.is_empty() {
-        true => placed(state, topic)?,
+        true => placed(state, image, topic)?,
         false => manual(state, topic)?,
     };
+    partition_limits::check_new_partitions(state, image, &topic.name, &replicas)?;
     let (partitions, factor) = (replicas.len(), replicas[0].len());
     for (index, replicas) in replicas.into_iter().enumerate() {
         let partition = new_partition(state, id, index, replicas);
@@ -190,7 +193,7 @@ fn manual(state: &ControllerState, topic: &CreatableTopic) -> Result<Vec<Replica
 }
 
 /// Computes the replica assignment for a topic without a manual one.
-fn placed(state: &ControllerState, topic: &CreatableTopic) -> Result<Vec<Replicas>, ApiError> {
+fn placed(state: &ControllerState, image: &Image, topic: &CreatableTopic) -> Result<Vec<Replicas>, ApiError> {
     if topic.replication_factor < -1 || topic.replication_factor == 0 {
         return Err(ApiError::new(
             ErrorCode::InvalidReplicationFactor,
@@ -207,7 +210,7 @@ fn placed(state: &ControllerState, topic: &CreatableTopic) -> Result<Vec<Replica
     let or_default = |value: i32, default: i32| if value == -1 { default } else { value };
     let partitions = or_default(topic.num_partitions, defaults.partitions);
     let factor = or_default(topic.replication_factor.into(), defaults.replication_factor.into()) as i16;
-    replica_placement::place(state, 0..partitions.max(1) as usize, factor).map_err(|error| {
+    replica_placement::place(state, image, 0..partitions.max(1) as usize, factor).map_err(|error| {
         let why = error.message.unwrap_or_default();
         ApiError::new(error.code, format!("Unable to replicate the partition {factor} time(s): {why}"))
     })

@@ -1,6 +1,7 @@
 //! Builds the registration requests of brokers and controllers, and keeps a controller registered (KIP-919, Kafka's
 //! `ControllerRegistrationManager`). Tools look up controllers' addresses there, and a feature level is only accepted
 //! if every registered controller supports it.
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,7 +10,7 @@ use broker::features::FEATURES;
 use broker::logging_rate_limit::LogLimit;
 use controller::ControllerHandle;
 use env::Env;
-use metadata::{MetadataVersion, ottla_version};
+use metadata::{MetadataVersion, ottla_version, partition_limits};
 use node_config::Config;
 use protocol::broker_registration_request::{self, BrokerRegistrationRequest};
 use protocol::controller_registration_request::{ControllerRegistrationRequest, Feature, Listener};
@@ -18,6 +19,7 @@ use record::BrokerId;
 use storage::LogDirs;
 
 use crate::disks::log_dirs;
+use crate::settings::partition_limits::PartitionLimits;
 
 /// The initial backoff between checks of whether this controller is registered. It doubles after each check.
 const BACKOFF_MIN: Duration = Duration::from_millis(20);
@@ -26,6 +28,7 @@ const BACKOFF_MAX: Duration = Duration::from_secs(2);
 pub(crate) fn controller_request(
     env: &Env,
     config: &Config,
+    limits: PartitionLimits,
     endpoints: Vec<metadata::Endpoint>,
 ) -> ControllerRegistrationRequest {
     let listener = |endpoint: metadata::Endpoint| Listener {
@@ -35,18 +38,18 @@ pub(crate) fn controller_request(
         security_protocol: endpoint.security_protocol,
         ..Default::default()
     };
-    let feature = |feature: &broker::features::Feature| Feature {
-        name: feature.name.to_owned(),
-        min_supported_version: *feature.versions.start(),
-        max_supported_version: *feature.versions.end(),
+    let feature = |(name, levels): (String, RangeInclusive<i16>)| Feature {
+        name,
+        min_supported_version: *levels.start(),
+        max_supported_version: *levels.end(),
         ..Default::default()
     };
-    let release = broker::features::Feature { name: ottla_version::FEATURE, versions: ottla_version::LEVELS };
+    let release = (ottla_version::FEATURE.to_owned(), ottla_version::LEVELS);
     ControllerRegistrationRequest {
         controller_id: config.node_id,
         incarnation_id: Uuid(random_id(env)),
         listeners: endpoints.into_iter().map(listener).collect(),
-        features: FEATURES.iter().chain([&release]).map(feature).collect(),
+        features: features([limits.of_controller()]).chain([release]).map(feature).collect(),
         ..Default::default()
     }
 }
@@ -88,6 +91,7 @@ pub(crate) async fn keep_controller_registered(
 pub(crate) fn broker_request(
     env: &Env,
     config: &Config,
+    limits: PartitionLimits,
     cluster_id: &str,
     endpoints: Vec<metadata::Endpoint>,
     directories: &LogDirs,
@@ -99,10 +103,10 @@ pub(crate) fn broker_request(
         security_protocol: endpoint.security_protocol,
         ..Default::default()
     };
-    let feature = |feature: &broker::features::Feature| broker_registration_request::Feature {
-        name: feature.name.to_owned(),
-        min_supported_version: *feature.versions.start(),
-        max_supported_version: *feature.versions.end(),
+    let feature = |(name, levels): (String, RangeInclusive<i16>)| broker_registration_request::Feature {
+        name,
+        min_supported_version: *levels.start(),
+        max_supported_version: *levels.end(),
         ..Default::default()
     };
     let mut log_dirs = log_dirs::online_ids(directories);
@@ -112,11 +116,17 @@ pub(crate) fn broker_request(
         cluster_id: cluster_id.to_owned(),
         incarnation_id: Uuid(random_id(env)),
         listeners: endpoints.into_iter().map(listener).collect(),
-        features: FEATURES.iter().map(feature).collect(),
+        features: features(limits.of_broker()).map(feature).collect(),
         rack: config.rack.clone(),
         log_dirs,
         ..Default::default()
     }
+}
+
+/// The features that this node supports, and those that state its limits.
+fn features(limits: impl IntoIterator<Item = String>) -> impl Iterator<Item = (String, RangeInclusive<i16>)> {
+    let supported = FEATURES.iter().map(|feature| (feature.name.to_owned(), feature.versions.clone()));
+    supported.chain(limits.into_iter().map(|name| (name, partition_limits::LEVELS)))
 }
 
 fn random_id(env: &Env) -> [u8; 16] {

@@ -1,6 +1,8 @@
 //! Divides the memory of this process (the host's, or its cgroup limit) among everything that buffers data for clients.
-//! All budgets together, plus the process itself and the allocator's overhead, stay an eighth below the limit.
+//! What is left is for partitions. All of it, with the process itself, stays an eighth below the limit.
 use node_config::Config;
+
+use super::partition_limits::PartitionLimits;
 
 /// The memory budgets. They also cap the size of one request or response, possibly below the configured limit.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -21,6 +23,7 @@ pub(crate) struct MemoryBudget {
     pub session_partitions_max: usize,
     /// The size of each connection's socket buffers; `None` leaves it to the kernel.
     socket_bytes: Option<usize>,
+    machine_bytes: u64,
 }
 
 /// The cap on the default budget for requests and unwritten batches. More data would only wait for the same disk.
@@ -33,6 +36,8 @@ const BYTES_PER_SESSION_PARTITION: u64 = 8 << 10;
 const SMALL_BYTES: u64 = 1 << 30;
 /// The size of the send and the receive buffer of a socket on a small host. Kafka's default is 100 KiB.
 const SOCKET_BYTES: usize = 128 << 10;
+/// What a node without partitions and clients needs.
+const PROCESS_BYTES: u64 = 16 << 20;
 
 impl MemoryBudget {
     /// Budgets `ottla.memory.bytes`, or by default a quarter of the host's memory, for client data: half of that for
@@ -50,7 +55,22 @@ impl MemoryBudget {
             keys_bytes_max: (of_clients / 2) as usize,
             session_partitions_max: (machine_bytes / BYTES_PER_SESSION_PARTITION) as usize,
             socket_bytes: (machine_bytes < SMALL_BYTES).then_some(SOCKET_BYTES),
+            machine_bytes,
         }
+    }
+
+    /// Gives partitions the memory that the budgets leave, and at least an eighth if those are configured too high.
+    pub fn partition_limits(&self, config: &Config) -> PartitionLimits {
+        let left = (self.machine_bytes / 8 * 7).saturating_sub(PROCESS_BYTES.saturating_add(self.held_bytes(config)));
+        PartitionLimits::of(config, left.max(self.machine_bytes / 8))
+    }
+
+    /// The most client data that may be held at once, including one maximum-size request beyond the request budget.
+    fn held_bytes(&self, config: &Config) -> u64 {
+        let shares = [self.tails_bytes, self.requests_bytes, self.responses_bytes, self.commit_batch_bytes];
+        let request_bytes = config.network.request_bytes_max.min(self.request_bytes_max);
+        let once = [request_bytes, config.log.cleaner.key_bytes_max.min(self.keys_bytes_max)];
+        shares.iter().chain(&once).fold(0, |sum, bytes| sum.saturating_add(*bytes as u64))
     }
 
     /// Returns the configuration with all size limits reduced to fit this host's memory.
@@ -89,20 +109,22 @@ mod tests {
         Config::load(&sources).unwrap_or_else(|errors| panic!("{errors}"))
     }
 
-    /// The most memory that may be in use at once, including one maximum-size request beyond the request budget.
-    fn held_bytes(config: &Config, machine_bytes: u64) -> u64 {
-        let memory = MemoryBudget::of(config, machine_bytes);
-        let fitting = memory.fit(config);
-        let shares = [memory.tails_bytes, memory.requests_bytes, memory.responses_bytes, memory.commit_batch_bytes];
-        let once = [fitting.network.request_bytes_max, fitting.log.cleaner.key_bytes_max];
-        shares.iter().chain(&once).sum::<usize>() as u64
-    }
-
     #[test]
     fn the_budgets_leave_memory_for_the_process_itself() {
         for machine_mib in [128, 192, 256, 512, 1024, 4096, 24_000] {
-            let held = held_bytes(&config(&[]), machine_mib * MIB);
+            let held = MemoryBudget::of(&config(&[]), machine_mib * MIB).held_bytes(&config(&[]));
             assert!(held <= machine_mib * MIB * 5 / 8, "{} of {machine_mib} MiB", held / MIB);
+        }
+    }
+
+    #[test]
+    fn the_limits_on_partitions_are_those_of_the_docs() {
+        let config = config(&[]);
+        for (machine_mib, replicas, partitions) in [(128, 1_920, 3_840), (1024, 25_088, 50_176)] {
+            let limits = MemoryBudget::of(&config, machine_mib * MIB).partition_limits(&config);
+            let expected =
+                [format!("ottla.replicas.max={replicas}"), format!("ottla.cluster.partitions.max={partitions}")];
+            assert_eq!(limits.of_broker(), expected);
         }
     }
 

@@ -5,4 +5,5 @@ pub(crate) mod dynamic_config_validation;
 pub(crate) mod ignored_configs;
 pub(crate) mod log_cleaner;
 pub(crate) mod memory_budget;
+pub(crate) mod partition_limits;
 pub(crate) mod unsupported_classes;

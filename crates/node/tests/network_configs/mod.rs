@@ -11,6 +11,7 @@ mod follower_reads;
 mod idle_partitions;
 mod load_reports;
 mod maintenance;
+mod partition_limits;
 mod replication;
 mod request_recorder;
 mod throttles;

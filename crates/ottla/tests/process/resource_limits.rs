@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, kill_process};
 
-use crate::broker::{Broker, Signal, TIMEOUT, TestDir, client, free_port, ottla, run, until};
+use crate::broker::{Broker, Signal, TIMEOUT, TestDir, address_after, client, free_port, http, ottla, run, until};
 
 const MIB: u64 = 1 << 20;
 
@@ -89,10 +89,8 @@ fn a_start_on_a_full_disk_serves_what_is_there_and_deletes_make_room() {
     broker.stop(Signal::TERM);
 }
 
-/// Loads a broker in a container with this memory limit, with six producers of 100 KB records and eight consumers. The
-/// process must stay an eighth below the limit, since the kernel's memory counts too.
-fn stays_within(limit_mib: u64) {
-    let home = TestDir::new("container");
+/// A command that runs a broker with this memory limit and one more setting.
+fn in_container(home: &TestDir, limit_mib: u64, setting: &str) -> Option<Command> {
     // Write the same limit for cgroup v1 and cgroup v2.
     let groups = home.join("groups");
     std::fs::create_dir_all(groups.join("memory")).unwrap();
@@ -100,8 +98,49 @@ fn stays_within(limit_mib: u64) {
     std::fs::write(groups.join("memory.max"), &limit).unwrap();
     std::fs::write(groups.join("memory/memory.limit_in_bytes"), &limit).unwrap();
     let script = r#"mount --bind groups /sys/fs/cgroup; exec "$0" "$@""#;
-    let settings = ["listeners=PLAINTEXT://127.0.0.1:0", "--override", "num.partitions=50"];
-    let Some(command) = among_mounts(&home, script, &[SERVER, &settings].concat()) else { return };
+    among_mounts(home, script, &[SERVER, &["listeners=PLAINTEXT://127.0.0.1:0", "--override", setting]].concat())
+}
+
+#[test]
+fn a_container_refuses_more_partitions_than_it_can_hold_and_starts_with_too_many() {
+    let home = TestDir::new("partition-limit");
+    let Some(command) = in_container(&home, 128, "num.partitions=900") else { return };
+    let broker = Broker::spawn(command);
+    let mut created = 0;
+    let refusal = loop {
+        let topic = format!("topic{created}");
+        let result = run(client(&home, broker.address, &["topic", "create", &topic]));
+        if !result.status.success() {
+            break result.err;
+        }
+        let fill = ["bench", "produce", &topic, "-n", "900", "-s", "100", "--batch-bytes", "200"];
+        run(client(&home, broker.address, &fill)).with_code(0);
+        let used = watch(broker.pid(), Duration::from_millis(20));
+        assert!(used <= 64 * MIB, "{} MiB leave too little for client data", used / MIB);
+        created += 1;
+    };
+    assert!(
+        created >= 2 && refusal.contains("can hold at most") && refusal.contains("ottla.replicas.max"),
+        "{refusal}"
+    );
+    broker.kill();
+
+    let broker = Broker::spawn(in_container(&home, 64, "ottla.http.listener=127.0.0.1:0").unwrap());
+    let address = address_after(&broker.err.wait_for("/health/ready"), "metrics on http://");
+    let (status, health) = http(address, "/health/ready");
+    assert!(
+        status == 200 && health.contains("above this node's limit") && health.contains("ottla.replicas.max"),
+        "{health}"
+    );
+    run(client(&home, broker.address, &["bench", "produce", "topic0", "-n", "1"])).with_code(0);
+    broker.kill();
+}
+
+/// Loads a broker in a container with this memory limit, with six producers of 100 KB records and eight consumers. The
+/// process must stay an eighth below the limit, since the kernel's memory counts too.
+fn stays_within(limit_mib: u64) {
+    let home = TestDir::new("container");
+    let Some(command) = in_container(&home, limit_mib, "num.partitions=50") else { return };
     let broker = Broker::spawn(command);
     let topics = ["load0", "load1", "load2", "load3"];
     for topic in topics {

@@ -95,7 +95,8 @@ fn a_broker_is_unregistered_once_it_is_empty_stopped_and_no_voter() {
 fn a_draining_broker_gets_new_partitions_only_if_it_is_needed_and_never_leads_them() {
     let mut cluster = TestCluster::in_racks(&["a", "b", "c", "c"].map(Some), &[]);
     cluster.run(&drain(&[1]));
-    let placed = |factor| replica_placement::place(&cluster.world.state, 0..12, factor).unwrap();
+    let placed =
+        |factor| replica_placement::place(&cluster.world.state, &cluster.world.state.image, 0..12, factor).unwrap();
     assert!(placed(3).iter().all(|replicas| !replicas.contains(&BrokerId(1))));
     assert!(placed(4).iter().all(|replicas| replicas[1..].contains(&BrokerId(1))));
 }
