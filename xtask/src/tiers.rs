@@ -99,6 +99,7 @@ const CI: &[Step] = &[
         Simulate("clusters --count 2 --transactions"),
         Simulate("clusters --count 2 --failovers"),
         Simulate("clusters --from 3 --count 2 --failovers --idle-partitions --strikes 5"),
+        Simulate("clusters --count 1 --brokers 20 --strikes 8"),
         Simulate("operators --from 100 --count 40"),
         // In these two seeds, the controllers come back with older metadata than the brokers have.
         Simulate("operators --from 431 --count 1"),
@@ -131,6 +132,7 @@ const LONG: &[Step] = &[
         Simulate("clusters --from {from} --count {clusters} --transactions"),
         Simulate("clusters --from {from} --count {clusters} --failovers"),
         Simulate("clusters --from {from} --count {clusters} --failovers --idle-partitions"),
+        Simulate("clusters --from {from} --count 6 --brokers 100 --strikes 16"),
     ]),
     Step("operators", "new seeds of clusters with an operator", &[
         Simulate("operators --from {from} --count {seeds}"),

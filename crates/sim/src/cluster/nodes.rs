@@ -80,6 +80,14 @@ impl Nodes {
         self
     }
 
+    /// Lets idle brokers rest for longer, since their timers would take most of the time of a large simulation.
+    pub fn with_rare_checks(mut self) -> Self {
+        let Settings { retention_check, producer_expiration_check, compaction, .. } = Settings::default();
+        self.settings = Settings { retention_check, producer_expiration_check, compaction, ..self.settings };
+        self.times = self.times.iter().filter(|key| !key.starts_with("replica.fetch.wait.max.ms=")).cloned().collect();
+        self
+    }
+
     pub fn rack_of(broker: BrokerId) -> String {
         format!("rack-{broker}")
     }
@@ -98,6 +106,16 @@ impl Nodes {
 
     pub fn voters(&self) -> Vec<BrokerId> {
         (0..self.controllers).map(id_of).collect()
+    }
+
+    /// The running voter that has load reports, which only the active controller keeps.
+    pub fn active_controller(&self) -> Option<BrokerId> {
+        let state = self.state();
+        let is_up = |voter: &BrokerId| state.replicas.get(voter).is_some_and(|(machine, _)| machine.is_up());
+        self.voters().into_iter().filter(is_up).find(|voter| {
+            let loads = state.followers[voter].loads();
+            state.followers.keys().any(|broker| loads.of(*broker).is_some())
+        })
     }
 
     fn config(&self, seat: &NodeIdentity) -> Arc<Config> {
@@ -230,8 +248,8 @@ impl Nodes {
         for (&broker, (_, replicas)) in replicas.iter().filter(|(_, (machine, _))| machine.is_up()) {
             let Some(replicas) = replicas.upgrade() else { continue };
             let partition = replicas.partition(&topic.name, place.1 as i32).filter(|partition| !partition.is_offline());
-            let epoch = followers[&broker].image().brokers.find(broker).map(|broker| broker.epoch);
-            let (Some(partition), Some(epoch)) = (partition, epoch) else { continue };
+            let Some(partition) = partition else { continue };
+            let Some(epoch) = followers[&broker].image().brokers.find(broker).map(|it| it.epoch) else { continue };
 
             update_summaries(logs.entry((broker, place)).or_default(), &partition.log());
             let awaited = partition.awaited_replicas();

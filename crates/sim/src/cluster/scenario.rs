@@ -1,6 +1,7 @@
 //! One cluster simulation. First clients run while faults are injected, and every response is checked. Then all faults
 //! end, and the cluster must recover within a time limit.
 mod idle_partitions;
+mod large_cluster;
 mod random_faults;
 
 use std::collections::BTreeMap;
@@ -11,6 +12,8 @@ use env::sim::{SeededRng, World};
 use env::{Env, Instant};
 use record::BrokerId;
 
+pub use self::large_cluster::AcceptedConnections;
+use self::large_cluster::{BROKERS_PER_CONSUMER, LEADERS_PER_BROKER, SMALL_BROKERS_MAX};
 use self::random_faults::{ClusterFault, FaultEnd};
 use crate::clients::admin::{Admin, TopicPlan};
 use crate::clients::connection_pool::ConnectionPool;
@@ -60,11 +63,13 @@ pub struct ClusterSummary {
     pub elections: u64,
     /// The time from the end of all faults until all replicas were in the ISR.
     pub healed_in: Duration,
+    pub connections: AcceptedConnections,
     pub simulated: Duration,
 }
 
 /// The interval between two checks of the cluster's invariants.
 const INSPECTION_INTERVAL: Duration = Duration::from_millis(5);
+const LARGE_INSPECTION_INTERVAL: Duration = Duration::from_millis(250);
 /// The range of the random interval between two faults.
 const FAULT_INTERVAL_MS: std::ops::Range<u64> = 20..1_500;
 /// Within this time after the last fault, all ISRs must be full, all partitions writable, and all requests answered.
@@ -104,11 +109,15 @@ pub fn world_settings(seed: u64) -> env::sim::Settings {
 
 pub async fn run(world: World, plan: ClusterPlan) -> ClusterSummary {
     let mut chance = SeededRng::new(plan.seed ^ 0x0057_0a51_b00c_0002);
-    let controllers = if plan.brokers >= 3 && plan.seed.is_multiple_of(2) && !plan.failovers { 3 } else { 1 };
+    let is_large = plan.brokers > SMALL_BROKERS_MAX;
+    assert!(!(is_large && plan.failovers), "--failovers takes at most {SMALL_BROKERS_MAX} brokers");
+    let has_quorum = is_large || plan.brokers >= 3 && plan.seed.is_multiple_of(2) && !plan.failovers;
+    let controllers = if has_quorum { 3 } else { 1 };
     let nodes = Nodes::new(controllers, plan.failovers, &mut SeededRng::new(plan.seed ^ 0x5eed_0004));
     let has_racks = plan.seed.is_multiple_of(3) && !plan.failovers;
     let nodes = if has_racks { nodes.with_racks() } else { nodes };
     let nodes = if plan.extra_clients.idle_partitions { nodes.with_default_lag_time() } else { nodes };
+    let nodes = if is_large { nodes.with_rare_checks() } else { nodes };
     let cluster = Cluster::start(&world, plan.brokers + usize::from(plan.failovers), nodes.clone());
     let watch = InvariantMonitor::new(&cluster.shared, nodes.clone());
     ConnectionPool::new(world.env(), cluster.shared.addresses.clone()).formed().await;
@@ -135,7 +144,8 @@ pub async fn run(world: World, plan: ClusterPlan) -> ClusterSummary {
     if plan.extra_clients.streams_groups {
         streams_groups = Some(StreamsGroups::prepare(&env, &shared, &mut admin, chance.fork()).await);
     }
-    world.env().spawn.task("watch", Box::pin(watch.clone().run(INSPECTION_INTERVAL)));
+    let interval = if is_large { LARGE_INSPECTION_INTERVAL } else { INSPECTION_INTERVAL };
+    world.env().spawn.task("watch", Box::pin(watch.clone().run(interval)));
     let targets = cluster.ids().into_iter().skip(usize::from(controllers == 1)).collect();
     let (voters, done, ends) = (nodes.voters(), ClusterSummary::default(), Vec::new());
     let mut storm = ClusterRun {
@@ -153,16 +163,17 @@ pub async fn run(world: World, plan: ClusterPlan) -> ClusterSummary {
         ends,
     };
     storm.load();
-    for _ in 0..plan.strikes {
+    for number in 0..plan.strikes {
         let pause = Duration::from_millis(storm.chance.in_range(FAULT_INTERVAL_MS));
         storm.advance_time(pause).await;
-        storm.strike().await;
+        storm.strike(number).await;
     }
     storm.advance_time(Duration::from_secs(1)).await;
     storm.heal().await;
     if let Some(topic) = idle_topic {
         storm.check_idle_partitions(topic).await;
     }
+    storm.done.connections = storm.accepted_connections();
     storm.verify().await;
     // All records must also survive a power loss of the whole cluster.
     let all = storm.cluster.ids();
@@ -182,8 +193,9 @@ fn topics(brokers: usize) -> Vec<TopicPlan> {
         delete_retention: None,
         configs,
     };
+    let orders = if brokers > SMALL_BROKERS_MAX { LEADERS_PER_BROKER * brokers } else { 3 };
     vec![
-        plan("orders", 3, Guarantee::Durable, vec![min_in_sync.clone()]),
+        plan("orders", orders, Guarantee::Durable, vec![min_in_sync.clone()]),
         plan("events", 2, Guarantee::Relaxed, vec![min_in_sync, ("durability", "relaxed".to_owned())]),
     ]
 }
@@ -208,14 +220,18 @@ fn producers(chance: &mut SeededRng, is_light: bool) -> Vec<ProducerPlan> {
 impl ClusterRun {
     fn load(&mut self) {
         let (world, shared) = (&self.cluster.world, &self.cluster.shared);
-        for plan in producers(&mut self.chance, self.failovers) {
+        let is_large = self.is_large();
+        for plan in producers(&mut self.chance, self.failovers || is_large) {
             let env = world.host("producer").env();
             for pipeline in producer::pipelines(&env, shared, self.chance.fork(), plan) {
                 env.spawn.task("producer", Box::pin(pipeline.run()));
             }
         }
         let (env, leaders) = (world.host("consumer").env(), LeaderCache::new(shared.addresses.len()));
-        for broker in (0..shared.addresses.len()).filter(|_| !self.failovers) {
+        for broker in (0..shared.addresses.len())
+            .step_by(if is_large { BROKERS_PER_CONSUMER } else { 1 })
+            .filter(|_| !self.failovers)
+        {
             let (chance, leaders) = (self.chance.fork(), leaders.clone());
             let rack = self.has_racks.then(|| Nodes::rack_of(self.cluster.ids()[broker]));
             let consumer = Consumer { env: env.clone(), shared: shared.clone(), chance, leaders, broker, rack };
@@ -290,7 +306,7 @@ impl ClusterRun {
     async fn wait(&self, since: Instant, for_what: &str) {
         let waited = self.now() - since;
         assert!(waited < HEALED_MAX, "{waited:?} after the last fault, {for_what}");
-        self.cluster.world.sleep(Duration::from_millis(5)).await;
+        self.cluster.world.sleep(Duration::from_millis(if self.is_large() { 100 } else { 5 })).await;
     }
 
     fn known_end(&self, (topic, partition): TopicIdPartition) -> i64 {
@@ -332,7 +348,7 @@ impl ClusterRun {
         if let Some(streams_groups) = &mut self.streams_groups {
             streams_groups.verify(&env).await;
         }
-        self.watch.inspect();
+        self.watch.inspect(usize::MAX);
     }
 
     fn env(&self) -> Env {

@@ -12,6 +12,9 @@ use crate::clients::shared_client_state::{ClientContext, Phase};
 use crate::cluster::nodes::Nodes;
 use crate::invariant_checks::{InvariantChecker, Observation};
 
+/// This covers all nodes of a small cluster. In a large one they take turns.
+const IMAGES_AT_ONCE_MAX: usize = 6;
+
 /// Hashes the records that a metadata snapshot of the image would contain.
 fn digest(image: &Image) -> u64 {
     let mut hasher = FxHasher::default();
@@ -34,8 +37,9 @@ impl InvariantMonitor {
         Self { shared: shared.clone(), nodes, invariants: Arc::default(), judged: Arc::default() }
     }
 
-    /// Checks the cluster's current state, and panics if an invariant is violated.
-    pub fn inspect(&self) {
+    /// Checks the cluster's current state, and panics if an invariant is violated. Of the metadata images that have
+    /// changed, it checks the `images_max` whose last check is the oldest.
+    pub fn inspect(&self, images_max: usize) {
         let mut invariants = self.invariants.lock().unwrap_or_else(PoisonError::into_inner);
         let places = self.shared.checker().places();
         for place in places {
@@ -47,18 +51,20 @@ impl InvariantMonitor {
             });
         }
         let mut judged = self.judged.lock().unwrap_or_else(PoisonError::into_inner);
-        for (broker, image) in self.nodes.images() {
-            if judged.insert(broker, image.position) != Some(image.position) {
-                let fact = Observation::Image { broker, position: image.position, digest: digest(&image) };
-                invariants.see(&fact).unwrap_or_else(|broken| panic!("{broken}"));
-            }
+        let mut images = self.nodes.images();
+        images.retain(|(broker, image)| judged.get(broker) != Some(&image.position));
+        images.sort_by_key(|(broker, _)| judged.get(broker).map(|position| position.offset));
+        for (broker, image) in images.into_iter().take(images_max) {
+            judged.insert(broker, image.position);
+            let fact = Observation::Image { broker, position: image.position, digest: digest(&image) };
+            invariants.see(&fact).unwrap_or_else(|broken| panic!("{broken}"));
         }
     }
 
     /// Checks the cluster's invariants at intervals of `pause` until the simulation is over.
     pub async fn run(self, pause: Duration) {
         while self.shared.phase() != Phase::Over {
-            self.inspect();
+            self.inspect(IMAGES_AT_ONCE_MAX);
             self.shared.env.clock.sleep_until(self.shared.now() + pause).await;
         }
     }

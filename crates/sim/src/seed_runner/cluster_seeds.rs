@@ -18,7 +18,8 @@ const STRIKES: usize = 20;
 
 #[derive(Args, Clone)]
 pub struct Options {
-    #[arg(long, default_value_t = BROKERS, value_parser = clap::value_parser!(u64).range(1..=5))]
+    /// With more than five brokers the topics grow too, and faults hit the active controller and many brokers at once.
+    #[arg(long, default_value_t = BROKERS, value_parser = clap::value_parser!(u64).range(1..=200))]
     brokers: u64,
     /// How many faults are injected.
     #[arg(long, default_value_t = STRIKES)]

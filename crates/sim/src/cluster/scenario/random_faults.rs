@@ -4,7 +4,7 @@ use std::time::Duration;
 use env::sim::Disk;
 use record::BrokerId;
 
-use super::ClusterRun;
+use super::{ClusterRun, large_cluster};
 
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub enum ClusterFault {
@@ -15,12 +15,13 @@ pub enum ClusterFault {
     Isolation,
     Kill,
     KillOfAll,
+    KillOfController,
     NetworkPartition,
     Pause,
     PowerLoss,
     PowerLossOfAll,
     PowerLossOfSome,
-
+    PowerLossOfTenth,
     Reset,
     SlowLink,
     Stop,
@@ -76,8 +77,12 @@ const FAILOVER_MS: std::ops::Range<u64> = 300..4_500;
 const CLOCK_JUMP_MAX_MS: i64 = 3_600_000;
 
 impl ClusterRun {
-    pub async fn strike(&mut self) {
-        let strike = *self.chance.pick(if self.failovers { &FAILOVER_FAULTS[..] } else { &FAULTS });
+    /// Injects the fault with this number, counted from 0.
+    pub async fn strike(&mut self, number: usize) {
+        let strike = match self.is_large() {
+            true => large_cluster::FAULTS[number % large_cluster::FAULTS.len()],
+            false => *self.chance.pick(if self.failovers { &FAILOVER_FAULTS[..] } else { &FAULTS }),
+        };
         let all = self.targets.clone();
         if all.is_empty() {
             return;
@@ -109,6 +114,16 @@ impl ClusterRun {
             ClusterFault::KillOfAll => {
                 self.cluster.kill(all.iter().copied());
                 self.boots_later(all);
+            }
+            ClusterFault::KillOfController if let Some(controller) = self.cluster.nodes.active_controller() => {
+                one = controller;
+                self.cluster.kill([one]);
+                self.boots_later([one]);
+            }
+            ClusterFault::PowerLossOfTenth => {
+                let tenth = self.tenth_of_brokers(one);
+                self.cluster.power_loss(tenth.iter().copied());
+                self.boots_later(tenth);
             }
             ClusterFault::PowerLoss => {
                 self.cluster.power_loss([one]);
