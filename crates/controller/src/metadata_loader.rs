@@ -32,8 +32,9 @@ pub struct MetadataLoader {
     on_update: OnUpdate,
     counts: Arc<ControllerMetrics>,
     has_published: bool,
-    /// Whether a replay error is fatal. A controller must not become active with an incomplete image.
-    stops_on_replay_error: bool,
+    /// Whether this node can become the active controller. If so, it tracks absences, and a replay error is fatal, since
+    /// it must not become active with an incomplete image.
+    is_controller: bool,
     snapshots: SnapshotPolicy,
     bytes_since_snapshot: u64,
     last_snapshot_at: Instant,
@@ -55,7 +56,7 @@ impl MetadataLoader {
             on_update,
             counts,
             has_published: false,
-            stops_on_replay_error: options.is_controller,
+            is_controller: options.is_controller,
             snapshots: options.snapshots,
             bytes_since_snapshot: 0,
             last_snapshot_at: now,
@@ -71,7 +72,7 @@ impl MetadataLoader {
     ) -> Result<(), LoadError> {
         for (place, value) in records.iter().enumerate() {
             let record = MetadataRecord::decode(value).map_err(LoadError::Unreadable)?;
-            let affects_absences = Absences::is_affected_by(&record);
+            let affects_absences = self.is_controller && Absences::is_affected_by(&record);
             self.load(record, base + place as i64)?;
             if affects_absences {
                 self.absences.observe(&self.loader.image().brokers, now);
@@ -106,7 +107,7 @@ impl MetadataLoader {
             self.counts.unclean_elections.add(1);
         }
         match self.loader.replay(record) {
-            Err(error) if self.stops_on_replay_error => Err(LoadError::Inconsistent(error)),
+            Err(error) if self.is_controller => Err(LoadError::Inconsistent(error)),
             Err(error) => {
                 tracing::error!(%error, offset = offset.value(), "a metadata record cannot be replayed; this broker skips it");
                 Ok(())

@@ -58,7 +58,8 @@ impl FailureDetector {
     pub fn follow(self: &Arc<Self>, image: &Arc<Image>) {
         let mut connections = self.connections.lock();
         connections.retain(|id, connections| {
-            let serves = image.brokers.unfenced().any(|broker| (broker.id, broker.epoch) == (*id, connections.epoch));
+            let serves =
+                image.brokers.find(*id).is_some_and(|broker| !broker.fenced && broker.epoch == connections.epoch);
             if !serves {
                 self.doubts.end_with(*id, image);
             }
