@@ -55,7 +55,9 @@ pub enum Action {
     IdleInstructions,
 }
 
-use Action::{Build, Cargo, Check, Clients, FindBug, IdleInstructions, Instructions, LongerRustTests, RustTests, Simulate};
+use Action::{
+    Build, Cargo, Check, Clients, FindBug, IdleInstructions, Instructions, LongerRustTests, RustTests, Simulate,
+};
 
 #[rustfmt::skip]
 const TEST: &[Step] = &[

@@ -36,10 +36,16 @@ const COPIED_BYTES_MAX: usize = 4 << 20;
 const READ_MAX: Duration = Duration::from_secs(5);
 /// A Fetch lets the other tasks of its thread run after reading this many partitions.
 const READS_PER_TURN: usize = 256;
+/// A request of this size names some 500 partitions. It lets the other tasks run before its decoding and its encoding.
+const LARGE_REQUEST_BYTES: usize = 16 << 10;
 
 #[expect(clippy::manual_async_fn, reason = "as in Produce: an `async fn` would keep the call twice")]
 pub fn handle(call: Call) -> impl Future<Output = RequestResult> {
     async move {
+        let is_large = call.frame().len() >= LARGE_REQUEST_BYTES;
+        if is_large {
+            yield_now().await;
+        }
         let arrived = call.broker.env.clock.now();
         let (reader, context, deadline) = match begin(&call, arrived)? {
             Ok(begun) => begun,
@@ -55,6 +61,10 @@ pub fn handle(call: Call) -> impl Future<Output = RequestResult> {
         while !find_chunks(&call, &mut targets, &mut reservation).await {
             // This rare path is boxed to keep the future of a Fetch small.
             Box::pin(read_later(&call, &reader, &mut targets)).await;
+        }
+        if is_large {
+            // The commit that has woken this Fetch has also woken a producer's response, which is far smaller.
+            yield_now().await;
         }
         answer(call, &reader, &context, targets, reservation)
     }
