@@ -24,6 +24,9 @@ pub trait Disk: Send + Sync {
     fn remove_dir(&self, path: &Path) -> io::Result<()>;
     /// Makes the entries of this directory durable (fsync).
     fn sync_dir(&self, path: &Path) -> io::Result<()>;
+    /// The file system of this directory. Returns `None` if a sync of all of it is not known to be as reliable as a
+    /// sync of each file.
+    fn file_system(&self, path: &Path) -> Option<Box<dyn FileSystem>>;
     fn space(&self, path: &Path) -> io::Result<Space>;
     /// How many bytes this thread has read from disk so far. Page cache hits do not count, nor do reads from file
     /// systems without I/O accounting, such as FUSE.
@@ -59,6 +62,15 @@ pub trait File: Send + Sync {
     fn is_empty(&self) -> io::Result<bool> {
         Ok(self.len()? == 0)
     }
+}
+
+/// A whole file system. One sync of it costs much less than a sync of each of thousands of files.
+pub trait FileSystem: Send + Sync {
+    /// Makes all files and directories durable (syncfs), also those of other programs. Fails if any of them could not
+    /// be written since this handle was made.
+    fn sync(&self) -> io::Result<()>;
+    /// Whether this path exists on this file system. A symbolic link or a mount point may lead to another one.
+    fn holds(&self, path: &Path) -> bool;
 }
 
 /// An exclusive lock on a directory, which is released when dropped.

@@ -88,6 +88,10 @@ impl crate::disk::Disk for Disk {
         dir.sync_all().map_err(explain_sync_error)
     }
 
+    fn file_system(&self, path: &Path) -> Option<Box<dyn crate::disk::FileSystem>> {
+        Some(Box::new(super::file_system::FileSystem::of(path)?))
+    }
+
     fn space(&self, path: &Path) -> io::Result<Space> {
         let found = rustix::fs::statvfs(path)?;
         let bytes = |blocks: u64| blocks.saturating_mul(found.f_frsize);

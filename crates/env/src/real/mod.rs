@@ -1,6 +1,7 @@
 //! The production implementation of `Env`: the kernel's clock, files and sockets, OS threads, and tokio.
 mod clock;
 mod disk;
+mod file_system;
 mod net;
 mod resolver;
 mod rng;

@@ -291,6 +291,30 @@ impl DiskState {
         })
     }
 
+    /// Syncs the files and directories of a volume one by one, so that the power may fail between any two.
+    pub fn sync_volume(&mut self, volume: VolumeId) -> io::Result<()> {
+        self.check_power()?;
+        let syncs = self.work.syncs;
+        let mut to_visit = vec![(String::new(), ROOT)];
+        while let Some((path, inode)) = to_visit.pop() {
+            let is_here = self.volumes.of(Path::new(&format!("{path}/"))) == volume;
+            match &*self.inodes[&inode] {
+                Inode::Dir(dir) => {
+                    to_visit.extend(dir.visible.iter().map(|(name, id)| (format!("{path}/{name}"), *id)));
+                    if is_here && !self.pending.names.is_empty() {
+                        self.sync_dir(Path::new(&format!("{path}/")))?;
+                    }
+                }
+                Inode::File(_) if is_here && self.pending.content.contains_key(&inode) => {
+                    self.sync_data(inode, &path)?
+                }
+                Inode::File(_) => {}
+            }
+        }
+        self.work.syncs = syncs + 1;
+        Ok(())
+    }
+
     fn set_names(&mut self, path: &str, names: Vec<(InodeId, String, Option<InodeId>)>) {
         for (dir, name, inode) in &names {
             let Inode::Dir(dir) = self.inode_mut(*dir) else { unreachable!("the parent of an entry is a directory") };

@@ -26,7 +26,7 @@ use self::file_system::{Crash, DiskState, Inode, InodeId, Power};
 use self::record_durability_tracker::Marks;
 use super::SeededRng;
 use crate::buffer::BLOCK;
-use crate::disk::{DirEntry, File, Lock, OpenOptions, Space};
+use crate::disk::{DirEntry, File, FileSystem, Lock, OpenOptions, Space};
 
 /// One process's view of a simulated disk. Clones share it; [`Disk::fork`] makes an independent copy.
 #[derive(Clone)]
@@ -344,6 +344,10 @@ impl crate::disk::Disk for Disk {
         self.state().sync_dir(path)
     }
 
+    fn file_system(&self, path: &Path) -> Option<Box<dyn FileSystem>> {
+        Some(Box::new(OpenVolume { disk: self.clone(), volume: self.state().volumes.of(path) }))
+    }
+
     fn space(&self, path: &Path) -> io::Result<Space> {
         let state = self.state();
         state.check_power()?;
@@ -450,6 +454,22 @@ impl File for OpenFile {
 
     fn raw_fd(&self) -> Option<RawFd> {
         None
+    }
+}
+
+struct OpenVolume {
+    disk: Disk,
+    volume: volumes::VolumeId,
+}
+
+impl FileSystem for OpenVolume {
+    fn sync(&self) -> io::Result<()> {
+        self.disk.state().sync_volume(self.volume)
+    }
+
+    fn holds(&self, path: &Path) -> bool {
+        let state = self.disk.state();
+        state.find(path).is_ok() && state.volumes.of(path) == self.volume
     }
 }
 
