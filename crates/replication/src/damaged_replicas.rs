@@ -28,6 +28,9 @@ pub(crate) async fn check_periodically(env: Env, replicas: Weak<Replicas>) {
 impl Replicas {
     /// Reports corrupt replicas to the controller by assigning them to the `LOST` directory.
     pub fn give_up_damaged(&self) {
+        if self.placement().directories().online().all(|directory| directory.faulty_ranges() == 0) {
+            return;
+        }
         let (image, (node, _)) = (self.image(), self.node_and_epoch());
         let is_damaged =
             |partition: &Arc<Partition>| !partition.is_offline() && !partition.log().faulty_ranges().is_empty();

@@ -2,6 +2,7 @@
 //! the flusher last found. The caller decides whether the disk has failed.
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use env::Instant;
 use env::disk::Space;
 use parking_lot::Mutex;
 
@@ -28,7 +29,8 @@ pub(crate) struct DiskObservations {
     pub is_committing: AtomicBool,
     /// The last reading of the free space, while the disk is nearly full.
     low_space: Mutex<Option<Space>>,
-    space: Mutex<Option<Space>>,
+    /// The last reading, and when the next one is due.
+    space: Mutex<Option<(Space, Instant)>>,
 }
 
 impl LogDir {
@@ -45,18 +47,22 @@ impl LogDir {
 
     /// The file system's space at the flusher's last reading. This never waits for the disk.
     pub fn space(&self) -> Option<Space> {
-        *self.shared().observed.space.lock()
+        self.shared().observed.space.lock().map(|(space, _)| space)
     }
 
-    /// Makes an idle flusher read the space again, since other programs may use the file system too.
+    /// Makes an idle flusher read the space again if that is due, since other programs may use the file system too.
     pub fn refresh_space(&self) {
-        self.shared().wake_flusher();
+        let shared = self.shared();
+        let due_at = shared.observed.space.lock().map(|(_, due_at)| due_at);
+        if due_at.is_none_or(|due_at| due_at <= shared.env.clock.now()) {
+            shared.wake_flusher();
+        }
     }
 }
 
 impl LogDirContext {
-    pub fn note_space(&self, space: Space) {
-        *self.observed.space.lock() = Some(space);
+    pub fn note_space(&self, space: Space, due_at: Instant) {
+        *self.observed.space.lock() = Some((space, due_at));
         let mut low_space = self.observed.low_space.lock();
         *low_space = is_low(space, low_space.is_some()).then_some(space);
     }

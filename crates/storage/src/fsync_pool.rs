@@ -1,5 +1,6 @@
 //! A pool of threads that fsync files in parallel, so that many syncs cost about one disk round trip. The committer and
 //! the flusher each submit one set of files at a time, and help to sync it while they wait.
+use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -19,6 +20,8 @@ pub(crate) enum SyncOwner {
 pub(crate) enum SyncTarget {
     Segment(Arc<Segment>),
     Directory(Arc<Path>),
+    /// So many segments and directories that their whole file system is synced.
+    FileSystem(Vec<Arc<Segment>>, Vec<Arc<Path>>),
 }
 
 #[derive(Default)]
@@ -98,6 +101,10 @@ impl LogDirContext {
                 let synced = self.env.disk.sync_dir(&path);
                 synced.err().map(|error| ("a sync of a directory failed", error.to_string()))
             }
+            SyncTarget::FileSystem(segments, directories) => {
+                let synced = self.sync_together(&segments, &directories);
+                synced.err().map(|error| ("a sync of the file system failed", error.to_string()))
+            }
         };
         let is_last = {
             let mut set = self.syncs.of(owner).lock();
@@ -119,6 +126,19 @@ impl LogDirContext {
         }
         SyncProgress::Synced
     }
+
+    /// Syncs segments and directories on this thread, with one sync of their file system if that is possible.
+    pub fn sync_together(&self, segments: &[Arc<Segment>], directories: &[Arc<Path>]) -> io::Result<()> {
+        let file_system = self.file_system.as_deref();
+        if let Some(file_system) = file_system {
+            self.counters.file_system_syncs.add(1);
+            Segment::sync_together(segments, file_system)?;
+        } else {
+            segments.iter().try_for_each(|it| it.sync()).map_err(|error| io::Error::other(error.to_string()))?;
+        }
+        let mut others = directories.iter().filter(|path| !file_system.is_some_and(|it| it.holds(path)));
+        others.try_for_each(|path| self.env.disk.sync_dir(path))
+    }
 }
 
 pub(crate) struct Syncer {
@@ -133,6 +153,9 @@ impl Worker for Syncer {
         {
             return Next::Again;
         }
-        if self.shared.has_stopped() { Next::Stop } else { Next::Idle }
+        if self.shared.has_stopped() {
+            return Next::Stop;
+        }
+        if self.shared.remove_next() { Next::Again } else { Next::Idle }
     }
 }

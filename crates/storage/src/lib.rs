@@ -49,6 +49,7 @@ mod log_dir_layout;
 mod log_dir_shared_state;
 mod log_dirs;
 mod log_registry;
+mod log_removal;
 mod memory_budget;
 mod meta_properties;
 pub mod offline_inspection;

@@ -152,7 +152,7 @@ impl LogDir {
 
     /// The total number of damaged offset ranges in all logs.
     pub fn faulty_ranges(&self) -> usize {
-        self.logs().iter().map(|log| log.faulty_ranges().len()).sum()
+        self.inner.registry.among(&self.inner.shared.damaged).iter().map(|log| log.faulty_ranges().len()).sum()
     }
 
     pub fn path(&self) -> &Path {

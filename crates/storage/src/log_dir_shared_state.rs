@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 
 use counters::{Counter, Distribution, Histogram};
+use env::disk::FileSystem;
 use env::{Env, WorkerHandle};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -16,6 +17,8 @@ use crate::flusher::FlusherWork;
 use crate::fsync_pool::Syncs;
 use crate::journal::JournalFiles;
 use crate::log::Log;
+use crate::log_registry::LogIds;
+use crate::log_removal::Removals;
 use crate::memory_budget::MemoryBudget;
 use crate::segment::OpenFiles;
 use crate::set_aside_backups;
@@ -25,6 +28,7 @@ pub(crate) struct LogDirContext {
     pub env: Env,
     pub path: Arc<Path>,
     pub files: Arc<OpenFiles>,
+    pub file_system: Option<Box<dyn FileSystem>>,
     pub settings: Settings,
     /// The current log cleaner settings. `settings` has the initial ones.
     pub compaction: Mutex<CompactionSettings>,
@@ -36,6 +40,11 @@ pub(crate) struct LogDirContext {
     pub journal: Mutex<JournalFiles>,
     pub readers: ReadJobs,
     pub syncs: Syncs,
+    pub removals: Removals,
+    /// The logs that the log cleaner has to look at.
+    pub cleanable: LogIds,
+    /// The logs that have or had faulty ranges.
+    pub damaged: LogIds,
     pub counters: LiveCounters,
     pub set_aside: set_aside_backups::SetAsideCount,
     pub observed: DiskObservations,
@@ -105,6 +114,7 @@ pub struct Counters {
     pub checkpoints: u64,
     pub recycled_files: u64,
     pub segment_syncs: u64,
+    pub file_system_syncs: u64,
     pub compactions: u64,
     /// The total size of the segments that compaction has replaced.
     pub compacted_bytes_before: u64,
@@ -125,6 +135,7 @@ pub(crate) struct LiveCounters {
     pub checkpoints: Counter,
     pub recycled_files: Counter,
     pub segment_syncs: Counter,
+    pub file_system_syncs: Counter,
     pub compactions: Counter,
     pub compacted_bytes_before: Counter,
     pub compacted_bytes_after: Counter,
@@ -153,8 +164,9 @@ impl LogDirContext {
     pub fn new(env: &Env, path: Arc<Path>, settings: Settings) -> Self {
         Self {
             env: env.clone(),
+            file_system: env.disk.file_system(&path),
             path,
-            files: OpenFiles::new(env.disk.clone(), settings.open_segments_max),
+            files: OpenFiles::new(env.disk.clone(), settings.segment_files_max),
             budget: MemoryBudget::new(settings.memory_bytes_max),
             compaction: Mutex::new(settings.compaction),
             settings,
@@ -163,6 +175,9 @@ impl LogDirContext {
             journal: Mutex::default(),
             readers: ReadJobs::default(),
             syncs: Syncs::default(),
+            removals: Removals::default(),
+            cleanable: LogIds::default(),
+            damaged: LogIds::default(),
             counters: LiveCounters::default(),
             set_aside: set_aside_backups::SetAsideCount::default(),
             observed: DiskObservations::default(),
@@ -323,7 +338,10 @@ impl LogDirContext {
 
     /// Whether the operator has created the marker file `name` in the log directory.
     pub fn has_marker_file(&self, name: &str) -> std::io::Result<bool> {
-        Ok(self.env.disk.read_dir(&self.path)?.iter().any(|entry| entry.name == name))
+        match self.env.disk.real_path(&self.path.join(name)) {
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(false),
+            found => found.map(|_| true),
+        }
     }
 
     /// Removes the operator's marker file `name`, once its request has been carried out.
@@ -352,6 +370,7 @@ impl LogDirContext {
             checkpoints: counts.checkpoints.value(),
             recycled_files: counts.recycled_files.value(),
             segment_syncs: counts.segment_syncs.value(),
+            file_system_syncs: counts.file_system_syncs.value(),
             compactions: counts.compactions.value(),
             compacted_bytes_before: counts.compacted_bytes_before.value(),
             compacted_bytes_after: counts.compacted_bytes_after.value(),

@@ -22,6 +22,21 @@ struct RegisteredLogs {
     next_log_id: u64,
 }
 
+/// The ids of those logs that some periodic work concerns, so that it need not visit all logs. Its lock may be taken
+/// under a log's lock and under the registry's.
+#[derive(Default)]
+pub(crate) struct LogIds(Mutex<BTreeSet<u64>>);
+
+impl LogIds {
+    pub fn insert(&self, log_id: u64) {
+        self.0.lock().insert(log_id);
+    }
+
+    pub fn remove(&self, log_id: u64) {
+        self.0.lock().remove(&log_id);
+    }
+}
+
 impl LogRegistry {
     pub fn new(next_log_id: u64) -> Self {
         let state = RegisteredLogs { next_log_id, ..RegisteredLogs::default() };
@@ -110,6 +125,25 @@ impl LogRegistry {
         ids.iter().filter_map(|id| state.by_id.get(id).cloned()).collect()
     }
 
+    /// Returns those of [`Self::logs`] that are in `ids`, and removes the ids of deleted logs from it.
+    pub fn among(&self, ids: &LogIds) -> Vec<Arc<Log>> {
+        let wanted = ids.0.lock().clone();
+        let mut logs = Vec::new();
+        for log_id in wanted {
+            let state = self.state.lock();
+            match state.by_id.get(&log_id) {
+                Some(log) if state.is_served(log) => logs.push(log.clone()),
+                Some(_) => {}
+                None => ids.remove(log_id),
+            }
+        }
+        logs
+    }
+
+    pub fn by_id(&self, log_id: u64) -> Option<Arc<Log>> {
+        self.state.lock().by_id.get(&log_id).cloned()
+    }
+
     pub fn len(&self) -> usize {
         self.state.lock().by_topic.len()
     }
@@ -127,11 +161,14 @@ impl LogRegistry {
 }
 
 impl RegisteredLogs {
+    fn is_served(&self, log: &Log) -> bool {
+        self.by_topic.get(&(log.topic_id(), log.name().partition)) == Some(&log.log_id())
+    }
+
     fn hide(&mut self, log: &Log) -> bool {
-        let key = (log.topic_id(), log.name().partition);
-        let is_found = self.by_topic.get(&key) == Some(&log.log_id());
+        let is_found = self.is_served(log);
         if is_found {
-            self.by_topic.remove(&key);
+            self.by_topic.remove(&(log.topic_id(), log.name().partition));
         }
         is_found | self.strays.remove(&log.log_id())
     }

@@ -33,9 +33,11 @@ pub struct Settings {
     /// The minimum average batch size for writing straight to a segment. Many small batches are faster through the
     /// journal, whose files do not grow.
     pub direct_batch_bytes: usize,
-    /// How many segments keep their files open, not counting those with unsynced writes or a reader.
-    pub open_segments_max: usize,
-    /// The number of threads that sync segment files in parallel.
+    /// How many file descriptors the segments and their indexes may hold, not counting those that a reader is using.
+    pub segment_files_max: usize,
+    /// If at least this many files and directories need a sync, their whole file system is synced instead.
+    pub file_system_sync_min: usize,
+    /// The number of threads that sync segment files in parallel, and remove the files of deleted logs.
     pub syncers: usize,
     /// `log.retention.check.interval.ms`
     pub retention_check: Duration,
@@ -67,7 +69,8 @@ impl Default for Settings {
             seal_after: Duration::from_millis(5),
             direct_bytes: 256 << 10,
             direct_batch_bytes: 8 << 10,
-            open_segments_max: 10_000,
+            segment_files_max: 10_000,
+            file_system_sync_min: 1024,
             syncers: 8,
             retention_check: Duration::from_secs(300),
             producer_expiration_check: Duration::from_secs(600),
@@ -271,7 +274,7 @@ impl Mutant {
 impl Settings {
     /// The most segments with unsynced writes, each of which keeps a file open. Any more are synced early.
     pub(crate) fn dirty_segments_max(&self) -> usize {
-        self.open_segments_max / 5 * 4
+        self.segment_files_max / 5 * 4
     }
 
     /// Whether this bug is planted. Always false in builds without the `mutants` feature.

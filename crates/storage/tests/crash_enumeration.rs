@@ -49,6 +49,14 @@ fn sampled_sequences_of_four_and_five_operations_survive() {
     print("four and five", &report);
 }
 
+#[test]
+fn sampled_sequences_survive_with_syncs_of_the_whole_file_system() {
+    crash_model::FILE_SYSTEM_SYNC_MIN.set(1);
+    let mut report = Report::default();
+    sample(OPS, 4, 60 * factor(), &Bounds { outcomes_max: 3, second_crashes: 0, seed: 4 }, &mut report);
+    print("the whole file system", &report);
+}
+
 /// Tests one sequence of operations with many more crashes than the others get. `OTTLA_SEQUENCE` selects another.
 #[test]
 fn one_sequence_survives_many_crashes() {

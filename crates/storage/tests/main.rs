@@ -21,6 +21,7 @@ mod follower;
 mod fuzz;
 mod kafka_append;
 mod kafka_cleaner;
+mod many_logs;
 mod mutation_testing;
 mod symlinks;
 mod transactions;

@@ -105,7 +105,7 @@ fn a_link_with_the_name_of_a_deleted_log_costs_nobody_a_file() {
     drop(directory);
     symlink(place.others(), &path).unwrap();
     let directory = place.open();
+    place.wait_for(|| fs::symlink_metadata(&path).err());
     place.assert_nothing_of_others_is_gone();
-    assert!(fs::symlink_metadata(&path).is_err(), "the link is gone");
     place.runtime.block_on(directory.close()).unwrap().unwrap();
 }

@@ -30,9 +30,9 @@ const CONTROLLER_REQUESTS_MAX: usize = 1024;
 
 /// The minimum `log.cleaner.backoff.ms`. Without a backoff the log cleaner would poll for work continuously.
 pub(crate) const CLEANER_BACKOFF_MIN: Duration = Duration::from_millis(100);
-const OPEN_SEGMENTS_MIN: u64 = 64;
+const SEGMENT_FILES_MIN: u64 = 64;
 /// The cap on open segment files: each costs the kernel a kilobyte, and a checkpoint that syncs many takes long.
-const OPEN_SEGMENTS_MAX: u64 = 20_000;
+const SEGMENT_FILES_MAX: u64 = 60_000;
 
 /// The storage settings. Three quarters of the file descriptors are for segments, and the rest for sockets.
 pub(crate) fn settings(config: &Config, memory: &MemoryBudget, open_files_max: u64) -> storage::Settings {
@@ -40,7 +40,7 @@ pub(crate) fn settings(config: &Config, memory: &MemoryBudget, open_files_max: u
     storage::Settings {
         memory_bytes_max: memory.tails_bytes,
         commit_bytes_max: memory.commit_batch_bytes,
-        open_segments_max: of_one_directory.clamp(OPEN_SEGMENTS_MIN, OPEN_SEGMENTS_MAX) as usize,
+        segment_files_max: of_one_directory.clamp(SEGMENT_FILES_MIN, SEGMENT_FILES_MAX) as usize,
         retention_check: config.log.retention_check_interval,
         producer_expiration_check: config.log.producer_expiration_check_interval,
         compaction: storage::CompactionSettings {

@@ -25,16 +25,21 @@ impl LogCleaner {
         if !settings.is_enabled {
             return Next::Idle;
         }
+        if let Some(log) = self.unswept.pop() {
+            return self.begin_sweep(&log);
+        }
         let is_wanted = self.shared.compaction_is_wanted.swap(false, Ordering::AcqRel);
         let check_at = self.backoff_since.map(|since| since + settings.backoff);
         if let Some(check_at) = check_at.filter(|at| self.now() < *at && !is_wanted) {
             return Next::At(check_at);
         }
-        let logs = self.registry.logs();
-        if let Some(log) = logs.iter().find(|log| self.wants_sweep(log)) {
+        let mut logs = self.registry.among(&self.shared.cleanable);
+        self.unswept = logs.iter().rev().filter(|log| self.wants_sweep(log)).cloned().collect();
+        if let Some(log) = self.unswept.pop() {
             self.backoff_since = None;
-            return self.begin_sweep(log);
+            return self.begin_sweep(&log);
         }
+        logs.retain(|log| !self.dismiss(log));
         self.backoff_since = Some(self.now());
         if self.shared.is_full() {
             return Next::Again;
@@ -64,6 +69,17 @@ impl LogCleaner {
         }
         self.blocked_checks = 0;
         Next::Again
+    }
+
+    /// Stops looking at a log that has nothing to compact, until it rolls or is configured. Returns true if it did.
+    fn dismiss(&self, log: &Log) -> bool {
+        // The log's lock is held, so that a roll cannot come between the check and the removal.
+        let state = log.state();
+        let is_dismissed = !state.config().compacts || state.files().segments.len() == 1;
+        if is_dismissed {
+            self.shared.cleanable.remove(log.log_id());
+        }
+        is_dismissed
     }
 
     fn begin(&mut self, log: &Arc<Log>, choice: &CleanableRange, now: Timestamp) -> CleanerRun {

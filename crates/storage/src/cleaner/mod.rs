@@ -30,6 +30,8 @@ pub(crate) struct LogCleaner {
     backoff_since: Option<Instant>,
     /// Ids of the logs whose directories were already searched for files left by a crash during compaction.
     swept: BTreeSet<u64>,
+    /// The logs whose directories are searched before the next compaction, last first.
+    unswept: Vec<Arc<Log>>,
     /// Ids of the logs whose compaction failed. As in Kafka, they are not retried until the next restart.
     uncleanable_logs: BTreeSet<u64>,
     /// By log id: the log end offset when the cleaner last removed an entry from the log's aborted transaction list, or
@@ -58,6 +60,7 @@ impl LogCleaner {
             stage: CleanerStage::Idle,
             backoff_since,
             swept: BTreeSet::new(),
+            unswept: Vec::new(),
             uncleanable_logs: BTreeSet::new(),
             forgotten_at: BTreeMap::new(),
             blocked_checks: 0,

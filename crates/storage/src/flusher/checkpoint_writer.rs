@@ -11,16 +11,16 @@ use std::time::Duration;
 use env::File;
 use record::Offset;
 
+use super::syncs::{DirtySegment, SYNCS_MAX};
 use super::{Flusher, StepResult, Work, fatal, io_error};
 use crate::checkpoint::{CheckpointBuilder, CheckpointEntryView, CheckpointHeader};
 use crate::coverage_counters::RareState;
-use crate::fsync_pool::{SyncOwner, SyncTarget};
 use crate::journal::JournalCursor;
 use crate::journal::writer::journal_file_path;
 use crate::log::Log;
-use crate::log::state::{AppendGate, LogPosition};
+use crate::log::state::AppendGate;
 use crate::log_dir_layout;
-use crate::segment::{Segment, SegmentSummary};
+use crate::segment::SegmentSummary;
 use crate::settings::Mutant;
 
 /// The two checkpoint files, which are written alternately, and where journal replay would begin for each.
@@ -46,6 +46,8 @@ struct CheckpointPlan {
     /// The newest durable journal commit.
     durable_commit: u64,
     is_clean: bool,
+    /// The logs that must be told when the checkpoint is durable. Idle logs are not among them.
+    advanced: Vec<Weak<Log>>,
 }
 
 enum CheckpointStage {
@@ -60,23 +62,14 @@ enum CheckpointStage {
     /// Waits until the log end offsets recorded in the checkpoint are durable in the journal.
     Wait { builder: CheckpointBuilder, waits: VecDeque<(Weak<Log>, Offset)> },
     /// Overwrites the older checkpoint file.
-    Write { bytes: Vec<u8> },
+    Write { bytes: Vec<u8>, at: usize },
     /// Syncs the checkpoint file.
     SyncFile,
 }
 
-/// A segment to be synced: its key (log id and base offset), its log, and the segment.
-type DirtySegment = ((u64, Offset), Weak<Log>, Arc<Segment>);
-
-/// A segment sync in progress, and the log position that it will make durable.
-pub(super) struct SegmentSync {
-    log: Arc<Log>,
-    segment: Offset,
-    written: LogPosition,
-}
-
-/// The most files handed to the sync threads at once, about two per thread. The flusher waits for all of them.
-const SYNCS_MAX: usize = 16;
+/// The most bytes of a checkpoint that one step writes. Their writeback starts at once, so that the sync of a large
+/// checkpoint does not hold up commits.
+const WRITE_BYTES_MAX: usize = 1 << 20;
 /// The most logs whose state is added to a checkpoint in one step.
 const CAPTURED_MAX: usize = 512;
 const WAIT: Duration = Duration::from_micros(500);
@@ -126,8 +119,10 @@ impl Flusher {
         }
         let stage = CheckpointStage::WriteOut { logs };
         let durable_commit = start.number.saturating_sub(1);
-        self.checkpointing =
-            Some(PendingCheckpoint { plan: CheckpointPlan { start, durable_commit, is_clean }, stage });
+        self.checkpointing = Some(PendingCheckpoint {
+            plan: CheckpointPlan { start, durable_commit, is_clean, advanced: Vec::new() },
+            stage,
+        });
     }
 
     /// Begins the final checkpoint of a clean shutdown. If unflushed data stays in the journal, the checkpoint keeps
@@ -138,7 +133,8 @@ impl Flusher {
             return;
         }
         let durable_commit = self.shared.journal.lock().published.number.saturating_sub(1);
-        let plan = CheckpointPlan { start: self.checkpoints.start, durable_commit, is_clean: true };
+        let plan =
+            CheckpointPlan { start: self.checkpoints.start, durable_commit, is_clean: true, advanced: Vec::new() };
         let stage = CheckpointStage::Capture { after: None, builder: CheckpointBuilder::new(), waits: VecDeque::new() };
         self.checkpointing = Some(PendingCheckpoint { plan, stage });
     }
@@ -164,7 +160,7 @@ impl Flusher {
 
     fn advance_checkpoint(&mut self, checkpointing: PendingCheckpoint) -> StepResult {
         let mut did = Work::Done;
-        let PendingCheckpoint { plan, stage } = checkpointing;
+        let PendingCheckpoint { mut plan, stage } = checkpointing;
         let stage = match stage {
             CheckpointStage::WriteOut { mut logs } => {
                 let written = match logs.front().map(Weak::upgrade) {
@@ -173,7 +169,10 @@ impl Flusher {
                     Some(Some(log)) => self.flush_tail(&log).map(Some),
                 };
                 match written {
-                    Ok(None) => CheckpointStage::Sync { segments: self.segments_to_sync(usize::MAX) },
+                    Ok(None) => {
+                        self.sync_file_system_if_many();
+                        CheckpointStage::Sync { segments: self.segments_to_sync(usize::MAX) }
+                    }
                     Ok(Some(Work::Idle)) => {
                         logs.pop_front();
                         CheckpointStage::WriteOut { logs }
@@ -197,12 +196,7 @@ impl Flusher {
             CheckpointStage::SyncNames { mut directories } => match directories.is_empty() {
                 false => {
                     let some = directories.split_off(directories.len().saturating_sub(SYNCS_MAX));
-                    let is_kept_from_it = self.shared.settings.has(Mutant::CheckpointBeforeDirectorySync);
-                    for directory in some {
-                        if self.dirty_directories.remove(&directory) && !is_kept_from_it {
-                            self.shared.sync_soon(SyncOwner::Flusher, SyncTarget::Directory(directory));
-                        }
-                    }
+                    some.into_iter().for_each(|directory| self.sync_directory(directory));
                     CheckpointStage::SyncNames { directories }
                 }
                 true => {
@@ -210,7 +204,7 @@ impl Flusher {
                 }
             },
             CheckpointStage::Capture { after, mut builder, mut waits } => {
-                match self.capture(after, &mut builder, &mut waits) {
+                match self.capture(after, &mut builder, &mut waits, &mut plan.advanced) {
                     CaptureProgress::All => CheckpointStage::Wait { builder, waits },
                     CaptureProgress::UpTo(after) => CheckpointStage::Capture { after: Some(after), builder, waits },
                     CaptureProgress::Not { after } => {
@@ -224,19 +218,21 @@ impl Flusher {
                     waits.pop_front();
                 }
                 if waits.is_empty() {
-                    CheckpointStage::Write { bytes: self.finish(builder, &plan) }
+                    CheckpointStage::Write { bytes: self.finish(builder, &plan), at: 0 }
                 } else {
                     did = Work::Later(self.now() + WAIT);
                     CheckpointStage::Wait { builder, waits }
                 }
             }
-            CheckpointStage::Write { bytes } => {
+            CheckpointStage::Write { bytes, at } => {
                 let file = &self.checkpoints.files[self.checkpoints.older];
-                if let Err(error) = file.write_all_at(&[IoSlice::new(&bytes)], 0) {
-                    self.checkpointing = Some(PendingCheckpoint { plan, stage: CheckpointStage::Write { bytes } });
+                let end = bytes.len().min(at + WRITE_BYTES_MAX);
+                let written = file.write_all_at(&[IoSlice::new(&bytes[at..end])], at as u64);
+                if let Err(error) = written.and_then(|()| file.start_writeback(at as u64..end as u64)) {
+                    self.checkpointing = Some(PendingCheckpoint { plan, stage: CheckpointStage::Write { bytes, at } });
                     return Err(io_error("a checkpoint cannot be written", &error));
                 }
-                CheckpointStage::SyncFile
+                if end < bytes.len() { CheckpointStage::Write { bytes, at: end } } else { CheckpointStage::SyncFile }
             }
             CheckpointStage::SyncFile => {
                 let file = &self.checkpoints.files[self.checkpoints.older];
@@ -249,41 +245,12 @@ impl Flusher {
         Ok(did)
     }
 
-    fn segments_to_sync(&self, max: usize) -> VecDeque<DirtySegment> {
-        let log = |log_id: u64| self.registry.after(log_id.checked_sub(1), 1).first().map(Arc::downgrade);
-        let entry =
-            |(key, segment): (&(u64, Offset), &Arc<Segment>)| (*key, log(key.0).unwrap_or_default(), segment.clone());
-        self.dirty.iter().take(max).map(entry).collect()
-    }
-
-    /// Syncs some segments ahead of the next checkpoint, since each unsynced segment keeps a file open.
-    pub(super) fn sync_some_segments(&mut self) {
-        let mut segments = self.segments_to_sync(SYNCS_MAX);
-        self.sync_segments(&mut segments);
-    }
-
-    /// Starts syncing the next segments. A sync covers only what was written before it began.
-    fn sync_segments(&mut self, segments: &mut VecDeque<DirtySegment>) {
-        while self.covered.len() < SYNCS_MAX
-            && let Some((key, log, segment)) = segments.pop_front()
-        {
-            if self.dirty.remove(&key).is_none() {
-                continue; // The segment was truncated, dropped or deleted meanwhile.
-            }
-            let Some(log) = log.upgrade().filter(|log| log.log_id() == key.0) else { continue };
-            let written = log.state().ends().written;
-            self.covered.push(SegmentSync { log, segment: key.1, written });
-            if !self.shared.settings.has(Mutant::CheckpointBeforeSegmentSync) {
-                self.shared.sync_soon(SyncOwner::Flusher, SyncTarget::Segment(segment));
-            }
-        }
-    }
-
     fn capture(
         &mut self,
         after: Option<u64>,
         builder: &mut CheckpointBuilder,
         waits: &mut VecDeque<(Weak<Log>, Offset)>,
+        advanced: &mut Vec<Weak<Log>>,
     ) -> CaptureProgress {
         let logs = self.registry.after(after, CAPTURED_MAX);
         let Some(last) = logs.last().map(|log| log.log_id()) else { return CaptureProgress::All };
@@ -300,7 +267,9 @@ impl Flusher {
                 continue;
             }
             let synced = state.ends().synced;
-            state.compaction.checkpointed.capture(&synced);
+            if state.compaction.checkpointed.capture(&synced) {
+                advanced.push(Arc::downgrade(&log));
+            }
             let summaries: Vec<SegmentSummary> =
                 state.files().dropped.iter().chain(&state.files().segments).map(|segment| segment.summary()).collect();
             builder.push(&CheckpointEntryView {
@@ -346,7 +315,7 @@ impl Flusher {
         checkpoints.start = plan.start;
         checkpoints.older = 1 - checkpoints.older;
         let mut is_another_wanted = false;
-        for log in self.registry.after(None, usize::MAX) {
+        for log in plan.advanced.iter().filter_map(Weak::upgrade) {
             let mut state = log.state();
             state.compaction.checkpointed.complete();
             is_another_wanted |= state.compaction.checkpointed.lacks_producers() && !state.is_gone();
@@ -382,13 +351,6 @@ impl Flusher {
     /// Whether the checkpoint is waiting for journal commits. The journal may then have to exceed its size limit.
     pub(super) fn checkpoint_waits_for_commits(&self) -> bool {
         matches!(&self.checkpointing, Some(PendingCheckpoint { stage: CheckpointStage::Wait { .. }, .. }))
-    }
-}
-
-impl SegmentSync {
-    /// Advances the log's recovery point after the sync has returned.
-    pub(super) fn note(&self) {
-        self.log.state().segment_is_synced(self.segment, self.written);
     }
 }
 

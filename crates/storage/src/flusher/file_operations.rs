@@ -1,18 +1,18 @@
-//! The flusher thread's file operations: it removes deleted and replaced segments and deleted logs, and creates segment
-//! files for appends that bypass the journal. Nothing is removed before the journal record of its removal is durable.
-//! Each disk call is one step.
+//! The flusher thread's file operations: it removes deleted and replaced segments, gives up deleted logs, and creates
+//! segment files for appends that bypass the journal. Nothing is removed before the journal record of its removal is
+//! durable. Each disk call is one step.
 use std::collections::VecDeque;
-use std::io::ErrorKind;
 use std::sync::Arc;
 use std::time::Duration;
 
 use record::Offset;
 
 use super::truncation::Truncation;
-use super::{FlushError, Flusher, FlusherJob, StepResult, Work, fatal, io_error, is_in_use};
+use super::{FlushError, Flusher, FlusherJob, StepResult, Work, fatal};
 use crate::coverage_counters::RareState;
 use crate::log::Log;
 use crate::log::state::AppendGate;
+use crate::log_removal::{RemovalStage, is_in_use};
 use crate::segment::Segment;
 use crate::settings::Mutant;
 
@@ -21,7 +21,6 @@ pub(super) enum FileOperation {
     Truncation(Truncation),
     CreateFile { log: Arc<Log>, stage: CreateFileStage },
     Unlink { log: Arc<Log>, removed: VecDeque<Arc<Segment>> },
-    Remove { log: Arc<Log>, stage: RemoveStage },
 }
 
 /// Segments dropped below the log start offset, and the checkpoint after which their files may be deleted.
@@ -46,15 +45,11 @@ pub(super) enum CreateFileStage {
     SyncRoot { durable_segment: Offset },
 }
 
-pub(super) enum RemoveStage {
-    /// The files still to be removed, or `None` before the directory has been listed.
-    Files(Option<VecDeque<String>>),
-    Directory,
-}
-
 const REPLACE_WAIT: Duration = Duration::from_micros(500);
 /// How long the deletion of segment files waits for a checkpoint before the flusher starts one for that purpose.
 const UNLINK_WAIT: Duration = Duration::from_millis(500);
+/// A checkpoint visits all logs, so the wait is one `UNLINK_WAIT` longer for each multiple of this many.
+const UNLINK_WAIT_LOGS: usize = 2_000;
 
 impl Flusher {
     pub(super) fn step_changes(&mut self) -> StepResult {
@@ -109,7 +104,12 @@ impl Flusher {
         // A checkpoint in progress may still list the dropped segments, so it does not count.
         let under_way = u64::from(self.checkpointing.is_some());
         self.unlinks.push_back(Unlink::new(log, self.checkpoints.sequence + under_way + 2));
-        self.unlink_checkpoint_at.get_or_insert(self.shared.env.clock.now() + UNLINK_WAIT);
+        let at = self.now() + self.unlink_wait();
+        self.unlink_checkpoint_at.get_or_insert(at);
+    }
+
+    fn unlink_wait(&self) -> Duration {
+        UNLINK_WAIT * (1 + self.registry.len() / UNLINK_WAIT_LOGS) as u32
     }
 
     /// Starts deleting segment files below the log start offset, once both checkpoint files have their producer state.
@@ -127,7 +127,7 @@ impl Flusher {
         match self.unlink_checkpoint_at {
             _ if self.closing.is_some() => Ok(Work::Idle),
             Some(at) if self.now() >= at && self.checkpointing.is_none() => {
-                self.unlink_checkpoint_at = Some(self.now() + UNLINK_WAIT);
+                self.unlink_checkpoint_at = Some(self.now() + self.unlink_wait());
                 self.begin_checkpoint(false);
                 Ok(Work::Done)
             }
@@ -138,11 +138,17 @@ impl Flusher {
 
     fn begin_remove(&mut self, log: Arc<Log>) {
         self.registry.remove(log.log_id());
-        self.dirty.retain(|(log_id, _), _| *log_id != log.log_id());
+        let of_log = (log.log_id(), Offset(i64::MIN))..=(log.log_id(), Offset(i64::MAX));
+        self.dirty.extract_if(of_log, |_, _| true).for_each(drop);
         self.dirty_directories.remove(&log.directory());
         log.state().forget_tail(&self.shared.budget);
         log.state().files().segments.iter().for_each(|segment| segment.close_for_good());
-        self.change = Some(FileOperation::Remove { log, stage: RemoveStage::Files(None) });
+        self.shared.remove_later(log.directory(), RemovalStage::List);
+    }
+
+    /// Removes the files of deleted logs if there are no sync threads to do that.
+    pub(super) fn step_removals(&mut self) -> StepResult {
+        Ok(if self.shared.settings.syncers == 0 && self.shared.remove_next() { Work::Done } else { Work::Idle })
     }
 
     fn advance_change(&mut self) -> StepResult {
@@ -155,30 +161,11 @@ impl Flusher {
                 let Some(segment) = removed.pop_front().filter(|_| is_there) else { return Ok(Work::Done) };
                 assert!(!log.state().files().holds(&segment), "a removed segment is no longer in the log");
                 match segment.remove_files() {
-                    Err(error) if error.io().is_some_and(is_in_use) => self.leave_behind(&error),
+                    Err(error) if error.io().is_some_and(is_in_use) => self.shared.leave_behind(&error),
                     removed => removed.map_err(|error| fatal("a segment cannot be removed", &error))?,
                 }
                 self.dirty_directories.insert(log.directory());
                 Some(FileOperation::Unlink { log, removed })
-            }
-            FileOperation::Remove { log, stage: RemoveStage::Files(names) } => {
-                let stage = match self.remove_one_file(&log, names)? {
-                    Some(names) => RemoveStage::Files(Some(names)),
-                    None => RemoveStage::Directory,
-                };
-                Some(FileOperation::Remove { log, stage })
-            }
-            FileOperation::Remove { log, stage: RemoveStage::Directory } => {
-                // Foreign files in the log's directory are removed too, as in Kafka.
-                match env::disk::remove_dir_all(&*self.shared.env.disk, &log.directory()) {
-                    Err(error) if is_in_use(&error) => self.leave_behind(&error),
-                    Err(error) if error.kind() != ErrorKind::NotFound => {
-                        return Err(fatal("a deleted log's directory cannot be removed", &error));
-                    }
-                    _ => {}
-                }
-                self.dirty_directories.insert(self.shared.path.clone());
-                None
             }
         };
         Ok(Work::Done)
@@ -233,39 +220,5 @@ impl Flusher {
             }
         };
         Ok(Some(FileOperation::CreateFile { log, stage }))
-    }
-
-    /// Removes one file. Returns the remaining file names, or `None` when there are no more.
-    fn remove_one_file(
-        &mut self,
-        log: &Log,
-        names: Option<VecDeque<String>>,
-    ) -> Result<Option<VecDeque<String>>, FlushError> {
-        let disk = &self.shared.env.disk;
-        let directory = log.directory();
-        let Some(mut names) = names else {
-            let entries = match disk.read_dir(&directory) {
-                Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
-                other => other.map_err(|error| io_error("a deleted log's directory cannot be read", &error))?,
-            };
-            return Ok(Some(entries.into_iter().filter(|entry| !entry.is_dir).map(|entry| entry.name).collect()));
-        };
-        let Some(name) = names.pop_front() else { return Ok(None) };
-        match disk.remove_file(&directory.join(&name)) {
-            Err(error) if is_in_use(&error) => self.leave_behind(&error),
-            Err(error) if error.kind() != ErrorKind::NotFound => {
-                return Err(fatal("a deleted log's file cannot be removed", &error));
-            }
-            _ => {}
-        }
-        Ok(Some(names))
-    }
-
-    /// Warns once that a file could not be removed. The file only wastes space.
-    fn leave_behind(&mut self, error: &dyn std::fmt::Display) {
-        if !std::mem::replace(&mut self.has_left_behind, true) {
-            let directory = self.shared.path.display();
-            tracing::warn!(%directory, %error, "deleted files are still in use; a later restart removes them");
-        }
     }
 }

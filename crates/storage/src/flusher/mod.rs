@@ -8,6 +8,7 @@ mod producer_snapshots;
 mod retention;
 mod segment_writes;
 mod shutdown;
+mod syncs;
 mod truncation;
 mod truncation_backup;
 
@@ -20,16 +21,18 @@ use env::{Instant, Next, Worker};
 use record::Offset;
 
 use crate::coverage_counters::RareState;
-use crate::fsync_pool::{SyncOwner, SyncProgress};
+use crate::fsync_pool::SyncProgress;
 use crate::log::Log;
 use crate::log_dir_shared_state::{LogDirContext, Offline, TicketSender};
 use crate::log_registry::LogRegistry;
 use crate::segment::{Segment, SegmentError};
 pub(crate) use checkpoint_writer::Checkpoints;
-use checkpoint_writer::{PendingCheckpoint, SegmentSync};
+use checkpoint_writer::PendingCheckpoint;
 use file_operations::FileOperation;
 use journal_files::NewJournalFile;
+use retention::PeriodicPass;
 use shutdown::Shutdown;
+use syncs::SegmentSync;
 pub(crate) use truncation::{TruncationSender, TruncationTarget};
 
 /// The flusher's work queues.
@@ -102,6 +105,10 @@ pub(crate) struct Flusher {
     checkpointing: Option<PendingCheckpoint>,
     /// The segment syncs in progress.
     covered: Vec<SegmentSync>,
+    /// Set while the whole file system is synced: from this time on, that sync counts as slow.
+    file_system_sync_slow_at: Option<Instant>,
+    /// Until this time files are synced one by one, however many they are.
+    file_system_backoff_until: Instant,
     /// Segments with unsynced data, by log id and base offset.
     dirty: BTreeMap<(u64, Offset), Arc<Segment>>,
     /// Directories in which files were created or removed since their last sync.
@@ -110,15 +117,13 @@ pub(crate) struct Flusher {
     full_until: Option<Instant>,
     /// When the free disk space is next checked.
     space_at: Instant,
-    retention_at: Instant,
-    producer_expiration_at: Instant,
+    retention: PeriodicPass,
+    producer_expiration: PeriodicPass,
     /// When the backups of truncated records in `set-aside/` are next counted.
     set_aside_at: Instant,
     /// Flips with each step, so that checkpoints and segment writes get priority alternately.
     turn: bool,
     closing: Option<Shutdown>,
-    /// Whether the warning about files that could not be removed has been logged.
-    has_left_behind: bool,
 }
 
 /// Whether one of the flusher's tasks did any work when it was polled.
@@ -147,8 +152,8 @@ const SPACE_CHECK: Duration = Duration::from_secs(1);
 impl Flusher {
     pub fn new(shared: Arc<LogDirContext>, registry: Arc<LogRegistry>, checkpoints: Checkpoints) -> Self {
         let now = shared.env.clock.now();
-        let retention_at = now + shared.settings.retention_check;
-        let producer_expiration_at = now + shared.settings.producer_expiration_check;
+        let retention = PeriodicPass::new(now, shared.settings.retention_check);
+        let producer_expiration = PeriodicPass::new(now, shared.settings.producer_expiration_check);
         let has_dropped = |log: &Arc<Log>| !log.state().files().dropped.is_empty();
         let unlinks: VecDeque<file_operations::Unlink> = registry
             .after(None, usize::MAX)
@@ -198,16 +203,17 @@ impl Flusher {
             checkpoints,
             checkpointing: None,
             covered: Vec::new(),
+            file_system_sync_slow_at: None,
+            file_system_backoff_until: now,
             dirty,
             dirty_directories,
             full_until: None,
             space_at: now,
-            retention_at,
-            producer_expiration_at,
+            retention,
+            producer_expiration,
             set_aside_at: now,
             turn: false,
             closing: None,
-            has_left_behind: false,
         }
     }
 
@@ -218,13 +224,17 @@ impl Flusher {
     /// Polls the flusher's tasks in priority order, until one of them does some work.
     fn advance(&mut self) -> StepResult {
         // Nothing is truncated, dropped or moved until the running syncs have finished and been recorded.
-        match self.shared.sync_next(SyncOwner::Flusher) {
-            SyncProgress::Nothing => self.covered.drain(..).for_each(|covered| covered.note()),
+        match self.advance_syncs() {
+            SyncProgress::Nothing => {}
             SyncProgress::Synced => return Ok(Work::Done),
+            // Commits must not wait for a journal file during a long sync.
+            SyncProgress::Running if self.file_system_sync_slow_at.is_some() => {
+                return self.poll(&[Self::step_journal_file]);
+            }
             SyncProgress::Running | SyncProgress::Failed => return Ok(Work::Idle),
         }
         self.turn = !self.turn;
-        let parts: [fn(&mut Self) -> StepResult; 9] = if self.turn {
+        let parts: [fn(&mut Self) -> StepResult; 10] = if self.turn {
             [
                 Self::step_changes,
                 Self::step_plans,
@@ -235,6 +245,7 @@ impl Flusher {
                 Self::step_retention,
                 Self::step_set_aside,
                 Self::step_closing,
+                Self::step_removals,
             ]
         } else {
             [
@@ -247,8 +258,13 @@ impl Flusher {
                 Self::step_set_aside,
                 Self::step_closing,
                 Self::step_plans,
+                Self::step_removals,
             ]
         };
+        self.poll(&parts)
+    }
+
+    fn poll(&mut self, parts: &[fn(&mut Self) -> StepResult]) -> StepResult {
         self.check_space();
         let mut soonest = self.shared.is_full().then_some(self.space_at);
         for part in parts {
@@ -279,7 +295,7 @@ impl Flusher {
         self.space_at = now + SPACE_CHECK;
         match self.shared.env.disk.space(&self.shared.path) {
             Ok(space) => {
-                self.shared.note_space(space);
+                self.shared.note_space(space, self.space_at);
                 let needed = self.shared.settings.free_bytes_min + self.shared.budget.used() as u64;
                 // A tmpfs without a size limit reports 0 of 0 bytes free.
                 let lacks = space.free_bytes < needed && space.total_bytes > 0;
@@ -324,13 +340,6 @@ impl Worker for Flusher {
             Err(FlushError::Full) => unreachable!("handled where it came up"),
         }
     }
-}
-
-/// Whether a removal failed because the file is still open. NFS and FUSE keep a removed file under a hidden name until
-/// it is closed, and refuse to remove that name.
-fn is_in_use(error: &std::io::Error) -> bool {
-    use std::io::ErrorKind::{DirectoryNotEmpty, PermissionDenied, ResourceBusy};
-    matches!(error.kind(), DirectoryNotEmpty | PermissionDenied | ResourceBusy)
 }
 
 /// Classifies a write error. A full disk means waiting. Any other error takes the log directory offline, since

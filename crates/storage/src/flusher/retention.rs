@@ -10,7 +10,38 @@ use super::{Flusher, FlusherJob, StepResult, Work};
 use crate::coverage_counters::RareState;
 use crate::log::Log;
 use crate::log::state::AppendGate;
+use crate::log_registry::LogRegistry;
 use crate::retention::{self, RetainedSegment, RetentionRules};
+
+/// A pass over all logs that is repeated at an interval, and takes as many steps as it needs.
+pub(super) struct PeriodicPass {
+    interval: Duration,
+    due_at: Instant,
+    /// The id of the last log that the pass in progress has visited.
+    after: Option<u64>,
+}
+
+/// The most logs that one step visits.
+const VISITED_MAX: usize = 512;
+
+impl PeriodicPass {
+    pub fn new(now: Instant, interval: Duration) -> Self {
+        Self { interval, due_at: now + interval, after: None }
+    }
+
+    /// Returns the logs to visit in this step, which are none if the pass is not due.
+    fn next_logs(&mut self, registry: &LogRegistry, now: Instant) -> Vec<Arc<Log>> {
+        if now < self.due_at {
+            return Vec::new();
+        }
+        let logs = registry.after(self.after, VISITED_MAX);
+        self.after = logs.get(VISITED_MAX - 1).map(|last| last.log_id());
+        if self.after.is_none() {
+            self.due_at = now + self.interval;
+        }
+        logs
+    }
+}
 
 impl Flusher {
     pub(super) fn step_retention(&mut self) -> StepResult {
@@ -18,23 +49,17 @@ impl Flusher {
         if self.closing.is_some() {
             return Ok(Work::Idle);
         }
-        let due = self.retention_at.min(self.producer_expiration_at);
+        let due = self.retention.due_at.min(self.producer_expiration.due_at);
         if now < due {
             return Ok(Work::Later(due));
         }
-        if now >= self.producer_expiration_at {
-            for log in self.registry.after(None, usize::MAX) {
-                expire_producers(&log, now);
-            }
-            self.producer_expiration_at = self.now() + self.shared.settings.producer_expiration_check;
+        for log in self.producer_expiration.next_logs(&self.registry, now) {
+            expire_producers(&log, now);
         }
-        if now >= self.retention_at {
-            let clock = &self.shared.env.clock;
-            let (expiry, wall) = (clock.expiry_ms().map(Timestamp), Timestamp(clock.wall_ms()));
-            for log in self.registry.after(None, usize::MAX) {
-                retain(&log, expiry, wall);
-            }
-            self.retention_at = self.now() + self.shared.settings.retention_check;
+        let clock = &self.shared.env.clock;
+        let (expiry, wall) = (clock.expiry_ms().map(Timestamp), Timestamp(clock.wall_ms()));
+        for log in self.retention.next_logs(&self.registry, now) {
+            retain(&log, expiry, wall);
         }
         Ok(Work::Done)
     }

@@ -116,7 +116,11 @@ impl Flusher {
     /// Whether all work is done, apart from flushing data that the shutdown leaves in the journal.
     fn is_quiet(&mut self) -> bool {
         let leaves_tails = self.leaves_tails();
+        if leaves_tails {
+            self.shared.removals.abandon();
+        }
         let is_busy = self.change.is_some()
+            || !self.shared.removals.is_idle()
             || self.is_checkpointing()
             || !self.plans.is_empty()
             || !self.planned.is_empty()
@@ -130,8 +134,10 @@ impl Flusher {
         !is_busy && !has_work && self.registry.after(None, usize::MAX).iter().all(is_settled)
     }
 
-    /// Writes the indexes of all active segments. Errors are only logged, since indexes can be rebuilt.
+    /// Writes the pending index entries of the active segments, until the deadline. Errors are only logged, since
+    /// indexes can be rebuilt.
     fn write_all_indexes(&mut self) {
+        let until = self.closing.as_ref().and_then(|closing| closing.writes_until);
         for log in self.registry.after(None, usize::MAX) {
             let (active, written) = {
                 let state = log.state();
@@ -139,7 +145,8 @@ impl Flusher {
                 let written = state.written_of(&active);
                 (active, written)
             };
-            if written.position > 0
+            if active.has_unwritten_index_entries(written)
+                && until.is_some_and(|until| self.now() < until)
                 && let Err(error) = active.write_indexes(written)
             {
                 tracing::warn!(log = %log.name(), "an index cannot be written: {error}");

@@ -179,6 +179,9 @@ impl Log {
     pub(crate) fn roll(&self, state: &mut LogState, base: Offset, now: Timestamp) {
         let segment = self.make_segment(state.config(), SegmentSummary::empty(base, now));
         state.roll(segment);
+        if state.config().compacts {
+            self.shared.cleanable.insert(self.log_id());
+        }
     }
 
     pub(crate) fn make_segment(&self, config: &crate::LogConfig, summary: SegmentSummary) -> Arc<Segment> {

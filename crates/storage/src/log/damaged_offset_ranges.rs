@@ -24,6 +24,7 @@ impl Log {
         let mut state = self.state();
         let range = state.ends().log_start..Offset(i64::MAX);
         mark(&mut state.faulty, range.clone());
+        self.shared.damaged.insert(self.log_id());
         state.request(LogOperation::Faulty { range });
         self.enqueue(&mut state);
         drop(state);
@@ -56,6 +57,7 @@ impl Log {
             let offsets = damage.offsets.start.max(state.ends().log_start)..damage.offsets.end;
             if !offsets.is_empty() && mark(&mut state.faulty, offsets.clone()) {
                 is_new = true;
+                self.shared.damaged.insert(self.log_id());
                 self.shared.settings.reached(RareState::DamageFound);
                 tracing::error!(
                     log = %self.name(), directory = %self.directory().display(), segment = %segment.base_offset(),

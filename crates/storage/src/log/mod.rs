@@ -25,7 +25,6 @@ pub(crate) use truncation_and_deletion::resolve;
 pub use truncation_and_deletion::{LogStartError, TruncateError};
 
 use crate::leader_epochs::LeaderEpochs;
-use crate::log_dir_layout;
 use crate::log_dir_shared_state::LogDirContext;
 use crate::producer_state::{AbortedTransaction, ProducerEntry};
 use crate::settings::{LogConfig, Mutant};
@@ -71,7 +70,13 @@ impl Log {
         high_watermark: Offset,
         state: LogState,
     ) -> Arc<Log> {
-        let directory = shared.path.join(log_dir_layout::log_dir_name(&name, log_id)).into();
+        let directory = state.files().active().directory().clone();
+        if state.concerns_cleaner() {
+            shared.cleanable.insert(log_id);
+        }
+        if !state.faulty.is_empty() {
+            shared.damaged.insert(log_id);
+        }
         Arc::new_cyclic(|me| Log {
             shared,
             directory,
@@ -154,6 +159,9 @@ impl Log {
             config.durability = state.config().durability;
         }
         state.configure(config);
+        if state.concerns_cleaner() {
+            self.shared.cleanable.insert(self.log_id);
+        }
     }
 
     pub fn end_offset_for_epoch(&self, epoch: LeaderEpoch) -> Option<(LeaderEpoch, Offset)> {

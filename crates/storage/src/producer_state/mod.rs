@@ -35,8 +35,9 @@ pub struct ProducerBatch {
 /// The producer state of one partition as of offset `end`.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct ProducerState {
-    // An ordered map, so that snapshots and evictions are the same on every replica.
-    producers: BTreeMap<ProducerId, ProducerEntry>,
+    // An ordered map, so that snapshots and evictions are the same on every replica. The entries are boxed, since
+    // the map allocates room for eleven at once, and most partitions have one or two producers.
+    producers: BTreeMap<ProducerId, Box<ProducerEntry>>,
     transactions: Transactions,
     /// All batches below this offset have been applied (Kafka's `lastMapOffset`).
     end: Offset,
@@ -82,11 +83,11 @@ impl ProducerState {
 
     /// All producers in the order of their ids, for DescribeProducers.
     pub fn producers(&self) -> impl Iterator<Item = (ProducerId, &ProducerEntry)> {
-        self.producers.iter().map(|(id, entry)| (*id, entry))
+        self.producers.iter().map(|(id, entry)| (*id, &**entry))
     }
 
     pub fn producer(&self, id: ProducerId) -> Option<&ProducerEntry> {
-        self.producers.get(&id)
+        self.producers.get(&id).map(Box::as_ref)
     }
 
     /// Applies a data batch at offsets `first..=last`. Epoch and sequence are not validated: the leader has done that.
@@ -148,7 +149,7 @@ impl ProducerState {
             if let Some(first) = left.txn_first_offset {
                 self.transactions.begin(*id, first);
             }
-            self.producers.insert(*id, left);
+            self.producers.insert(*id, Box::new(left));
         }
         let aborted = before.transactions.aborted.iter().filter(|aborted| aborted.last_offset < end);
         self.transactions.aborted = aborted.copied().collect();

@@ -188,7 +188,7 @@ fn decode_checked(bytes: &[u8], version: u16) -> Option<Snapshot> {
         if let Some(first) = entry.txn_first_offset {
             state.transactions.begin(id, first);
         }
-        if state.producers.insert(id, entry).is_some() {
+        if state.producers.insert(id, Box::new(entry)).is_some() {
             return None;
         }
     }

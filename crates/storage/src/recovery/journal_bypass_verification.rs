@@ -1,8 +1,9 @@
 //! Verifies during recovery that data written straight to segments matches the checksums in the journal.
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
+use env::disk::DirEntry;
 use env::{Disk, OpenOptions};
 
 use super::{OpenError, io_error};
@@ -19,9 +20,10 @@ pub(crate) fn end_at_torn_direct_write(
     scanned: &mut JournalScan,
 ) -> Result<BTreeSet<u64>, OpenError> {
     let mut torn = None;
+    let mut directories = LogDirectories::new(disk, root);
     for record in scanned.records.iter().filter(|record| record.commit > scanned.durable_commit) {
         let ScannedBody::DirectWrite { place, size_bytes, crc, .. } = &record.body else { continue };
-        if !is_direct_write_intact(disk, root, record.log_id, place, *size_bytes, *crc)? {
+        if !is_direct_write_intact(&mut directories, record.log_id, place, *size_bytes, *crc)? {
             torn = Some(record.commit);
             break;
         }
@@ -33,17 +35,16 @@ pub(crate) fn end_at_torn_direct_write(
     Ok(discarded.iter().filter(is_direct_write).map(|record| record.log_id).collect())
 }
 
-pub(crate) fn is_direct_write_intact(
-    disk: &dyn Disk,
-    root: &Path,
+fn is_direct_write_intact(
+    directories: &mut LogDirectories<'_>,
     log_id: u64,
     place: &SegmentPosition,
     size_bytes: u32,
     crc: u32,
 ) -> Result<bool, OpenError> {
-    let Some(directory) = directory_of(disk, root, log_id)? else { return Ok(false) };
+    let Some(directory) = directories.of(log_id)? else { return Ok(false) };
     let path = directory.join(file_name(place.segment, 0, FileKind::Log));
-    let file = match disk.open(&path, OpenOptions::READ) {
+    let file = match directories.disk.open(&path, OpenOptions::READ) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(false),
         other => other.map_err(|error| io_error(&path, &error))?,
     };
@@ -56,8 +57,25 @@ pub(crate) fn is_direct_write_intact(
     Ok(read == bytes.len() && crc32c::crc32c(&bytes) == crc)
 }
 
-pub(super) fn directory_of(disk: &dyn Disk, root: &Path, log_id: u64) -> Result<Option<PathBuf>, OpenError> {
-    let entries = disk.read_dir(root).map_err(|error| io_error(root, &error))?;
-    let is_it = |name: &str| log_dir_layout::parse_log_dir(name) == Some(log_id);
-    Ok(entries.iter().find(|entry| is_it(&entry.name)).map(|entry| root.join(&entry.name)))
+/// Finds the directories of logs by their ids. It lists the log directory at most once, since that may be large.
+pub(super) struct LogDirectories<'a> {
+    disk: &'a dyn Disk,
+    root: &'a Path,
+    names: Option<BTreeMap<u64, String>>,
+}
+
+impl<'a> LogDirectories<'a> {
+    pub fn new(disk: &'a dyn Disk, root: &'a Path) -> Self {
+        Self { disk, root, names: None }
+    }
+
+    pub fn of(&mut self, log_id: u64) -> Result<Option<PathBuf>, OpenError> {
+        if self.names.is_none() {
+            let entries = self.disk.read_dir(self.root).map_err(|error| io_error(self.root, &error))?;
+            let with_id = |entry: DirEntry| Some((log_dir_layout::parse_log_dir(&entry.name)?, entry.name));
+            // Of two names with the same id, the first one counts.
+            self.names = Some(entries.into_iter().rev().filter_map(with_id).collect());
+        }
+        Ok(self.names.as_ref().and_then(|names| names.get(&log_id)).map(|name| self.root.join(name)))
+    }
 }

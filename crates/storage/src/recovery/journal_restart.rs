@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use env::{Disk, OpenOptions};
 
-use super::journal_bypass_verification::directory_of;
+use super::journal_bypass_verification::LogDirectories;
 use super::{OpenError, io_error, sync_dir};
 use crate::coverage_counters::RareState;
 use crate::journal::scan::{JournalScan, JournalScanner, ScannedBody};
@@ -50,9 +50,10 @@ pub(super) fn make_durable(
     for slot in journal_files.iter().filter(|slot| touched.contains(&slot.number)) {
         slot.file.sync_data().map_err(io)?;
     }
+    let mut directories = LogDirectories::new(disk, &shared.path);
     for record in scanned.records.iter().filter(|record| record.commit > scanned.durable_commit) {
         let ScannedBody::DirectWrite { place, size_bytes, .. } = &record.body else { continue };
-        let Some(directory) = directory_of(disk, &shared.path, record.log_id)? else { continue };
+        let Some(directory) = directories.of(record.log_id)? else { continue };
         let path = directory.join(file_name(place.segment, 0, FileKind::Log));
         let io = |error: std::io::Error| io_error(&path, &error);
         let file = disk.open(&path, OpenOptions::WRITE).map_err(io)?;

@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use record::Offset;
 
-use super::OpenError;
 use super::plan::{self, RangeSource, RecoveryPlans};
 use super::repair::{LogRepair, RepairMode, RepairedLog};
+use super::{OpenError, io_error};
 use crate::checkpoint::CheckpointEntry;
 use crate::coverage_counters::RareState;
 use crate::in_memory_log_tail::Tail;
@@ -68,14 +68,21 @@ pub(super) fn repair_all(
             }
             ranges.push((commit, journal_at, log_id, range));
         }
-        repairs.insert(log_id, (plan, repair));
+        repairs.insert(log_id, Box::new((plan, repair)));
     }
     ranges.sort_by_key(|(commit, journal_at, log_id, _)| (*commit, *journal_at, *log_id));
+    let mut dirty = BTreeMap::new();
     for (_, _, log_id, range) in &ranges {
-        let (_, repair) = repairs.get_mut(log_id).expect("the range came from this log's plan");
+        let (_, repair) = &mut **repairs.get_mut(log_id).expect("the range came from this log's plan");
         repair.take(range, scanner, &shared.budget)?;
+        dirty.extend(repair.dirty_segments().map(|segment| ((*log_id, segment.base_offset()), segment.clone())));
+        // Each unsynced segment keeps a file open.
+        if dirty.len() > shared.settings.dirty_segments_max() {
+            let segments: Vec<_> = std::mem::take(&mut dirty).into_values().collect();
+            shared.sync_together(&segments, &[]).map_err(|error| io_error(&shared.path, &error))?;
+        }
     }
-    for (plan, repair) in repairs.into_values() {
+    for (plan, repair) in repairs.into_values().map(|boxed| *boxed) {
         let repaired = repair.finish()?;
         if repaired.kept_bytes + repaired.dropped_bytes > 0 {
             tracing::warn!(

@@ -6,12 +6,13 @@ use super::{OpenError, io_error, sync_dir};
 use crate::coverage_counters::RareState;
 use crate::log_dir_layout;
 use crate::log_dir_shared_state::LogDirContext;
+use crate::log_removal::RemovalStage;
 
 /// The highest plausible log id. A foreign directory with a larger number must not exhaust the ids.
 const LOG_ID_MAX: u64 = 1 << 48;
 
-/// Removes the directories of deleted logs. Unknown directories are moved to `set-aside/` for the operator, and their
-/// log ids are never reused.
+/// Queues the directories of deleted logs for removal. Unknown directories are moved to `set-aside/` for the operator,
+/// and their log ids are never reused.
 pub(super) fn set_orphans_aside(
     shared: &LogDirContext,
     plans: &mut RecoveryPlans,
@@ -33,7 +34,7 @@ pub(super) fn set_orphans_aside(
         let is_deleted = log_id < checkpointed_log_id || plans.deleted.contains(&log_id);
         if log_id < known_before && (is_deleted || !plans.may_lack_logs) {
             shared.settings.reached(RareState::OrphanOfDeleted);
-            env::disk::remove_dir_all(disk, &path).map_err(|error| io_error(&path, &error))?;
+            shared.remove_later(path.into(), RemovalStage::Directory);
             continue;
         }
         let aside = root.join(log_dir_layout::SET_ASIDE);

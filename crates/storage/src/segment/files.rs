@@ -1,10 +1,12 @@
 //! Creates, writes, syncs, closes and removes the files of a segment. All of these calls block on the disk.
 
 use std::io::{self, ErrorKind, IoSlice};
+use std::mem::replace;
 use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 
+use env::disk::FileSystem;
 use env::{File, OpenOptions};
 
 use super::index::{self, SparseIndex, StoredEntries};
@@ -50,8 +52,16 @@ impl Segment {
 
     /// Registers this segment with `OpenFiles`, which limits the number of open file descriptors.
     pub(super) fn note_open(&self) {
-        if !std::mem::replace(&mut self.state.lock().is_open, true) {
-            self.files.note(&self.me);
+        let (is_log_new, are_indexes_new) = {
+            let state = &mut *self.state.lock();
+            let has_index = state.offsets.is_open() || state.times.is_open();
+            (!replace(&mut state.is_open, true), has_index && !replace(&mut state.has_open_indexes, true))
+        };
+        if is_log_new {
+            self.files.note_log(&self.me);
+        }
+        if are_indexes_new {
+            self.files.note_indexes(&self.me);
         }
     }
 
@@ -94,10 +104,28 @@ impl Segment {
         let file = self.file()?;
         let writes = self.state.lock().writes;
         file.sync_data().map_err(|error| self.error(FileKind::Log, error))?;
+        self.note_synced(writes);
+        Ok(())
+    }
+
+    /// Like [`Self::sync`] for each of the segments, but with one sync of their file system.
+    pub fn sync_together(segments: &[Arc<Segment>], file_system: &dyn FileSystem) -> io::Result<()> {
+        let writes: Vec<u64> = segments.iter().map(|segment| segment.state.lock().writes).collect();
+        file_system.sync()?;
+        for (segment, writes) in segments.iter().zip(writes) {
+            if file_system.holds(&segment.path(FileKind::Log)) {
+                segment.note_synced(writes);
+            } else {
+                segment.sync().map_err(|error| io::Error::other(error.to_string()))?;
+            }
+        }
+        Ok(())
+    }
+
+    fn note_synced(&self, writes: u64) {
         let mut state = self.state.lock();
         assert!(writes <= state.writes, "a sync covers writes that were begun");
         state.synced = state.synced.max(writes);
-        Ok(())
     }
 
     /// Whether the file has unsynced writes.
@@ -109,6 +137,12 @@ impl Segment {
     pub fn indexes_due(&self, written: FilePosition) -> bool {
         let state = self.state.lock();
         state.offsets.due(self.base_offset, &written) >= ENTRIES_DUE
+    }
+
+    /// Whether `write_indexes` has anything to write.
+    pub fn has_unwritten_index_entries(&self, written: FilePosition) -> bool {
+        let state = self.state.lock();
+        state.offsets.due(self.base_offset, &written) + state.times.due(self.base_offset, &written) > 0
     }
 
     /// Writes the pending index entries below `written`. They are not synced, since they can be rebuilt from the log.
@@ -134,7 +168,7 @@ impl Segment {
     /// Closes the files unless they have unsynced writes or a reader. Returns true if they are closed.
     pub fn close_if_idle(&self) -> bool {
         let state = &mut *self.state.lock();
-        if state.is_dirty() || state.log.as_ref().is_some_and(|file| Arc::strong_count(file) > 1) {
+        if state.is_dirty() || state.is_in_use() {
             return false;
         }
         state.log = None;
@@ -144,12 +178,21 @@ impl Segment {
         true
     }
 
+    /// Closes the index files unless the segment has a reader. Returns true if they are closed.
+    pub(super) fn close_indexes(&self) -> bool {
+        let state = &mut *self.state.lock();
+        if state.is_in_use() {
+            return false;
+        }
+        state.offsets.close();
+        state.times.close();
+        state.has_open_indexes = false;
+        true
+    }
+
     pub fn open_files(&self) -> usize {
         let state = self.state.lock();
-        let index = |open: bool| usize::from(open);
-        index(state.log.is_some())
-            + index(state.offsets.stored.as_ref().is_some_and(|stored| stored.file.is_some()))
-            + index(state.times.stored.as_ref().is_some_and(|stored| stored.file.is_some()))
+        [state.log.is_some(), state.offsets.is_open(), state.times.is_open()].into_iter().map(usize::from).sum()
     }
 
     /// Closes and deletes this segment's files. Does not sync the directory.
@@ -232,5 +275,9 @@ impl Segment {
 impl SegmentState {
     fn is_dirty(&self) -> bool {
         self.synced < self.writes
+    }
+
+    fn is_in_use(&self) -> bool {
+        self.log.as_ref().is_some_and(|file| Arc::strong_count(file) > 1)
     }
 }

@@ -116,9 +116,13 @@ impl<E: IndexEntry> SparseIndex<E> {
 
     /// Closes the index file, if there is one. It is loaded again on the next lookup.
     pub fn close(&mut self) {
-        if self.stored.as_ref().is_some_and(|stored| stored.file.is_some()) {
+        if self.is_open() {
             self.stored = None;
         }
+    }
+
+    pub fn is_open(&self) -> bool {
+        self.stored.as_ref().is_some_and(|stored| stored.file.is_some())
     }
 
     /// Discards the entries at or beyond `limit`.

@@ -61,8 +61,9 @@ struct SegmentState {
     offsets: SparseIndex<OffsetEntry>,
     times: SparseIndex<TimeEntry>,
     log: Option<Arc<dyn File>>,
-    // Whether this segment is registered with `OpenFiles`.
+    // Whether this segment is registered with `OpenFiles`, for its `.log` file and for its indexes.
     is_open: bool,
+    has_open_indexes: bool,
     // Counts writes to the file, so that a sync is credited only with those that preceded it.
     writes: u64,
     // The value of `writes` when the last completed sync began. `synced <= writes`
@@ -110,6 +111,7 @@ impl Segment {
             times: if is_new { SparseIndex::without_file() } else { SparseIndex::unloaded() },
             log: None,
             is_open: false,
+            has_open_indexes: false,
             writes: 0,
             synced: 0,
             truncations: 0,
@@ -141,7 +143,7 @@ impl Segment {
         self.generation
     }
 
-    pub fn directory(&self) -> &Path {
+    pub fn directory(&self) -> &Arc<Path> {
         &self.directory
     }
 

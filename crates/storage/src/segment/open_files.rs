@@ -1,4 +1,4 @@
-//! Limits how many segments have open files, closing the oldest first, so that the process does not run out of file
+//! Limits how many files of segments are open, closing the oldest first, so that the process does not run out of file
 //! descriptors. Kafka keeps all segment files open and needs a limit of about 100,000; here any limit works.
 use std::collections::VecDeque;
 use std::io;
@@ -13,9 +13,16 @@ use super::Segment;
 
 pub struct OpenFiles {
     pub(super) disk: Arc<dyn Disk>,
-    segments_max: usize,
-    /// The segments that have open files, oldest first. Each appears at most once.
-    opened: Mutex<VecDeque<Weak<Segment>>>,
+    files_max: usize,
+    opened: Mutex<OpenSegments>,
+}
+
+/// Both queues have the oldest segment first, and each segment at most once.
+#[derive(Default)]
+struct OpenSegments {
+    with_log: VecDeque<Weak<Segment>>,
+    /// Each of these segments counts as two more files.
+    with_indexes: VecDeque<Weak<Segment>>,
 }
 
 /// How many other segments may be asked to close their files when one is opened. A segment with unsynced writes or a
@@ -23,8 +30,8 @@ pub struct OpenFiles {
 const ASKED_MAX: usize = 16;
 
 impl OpenFiles {
-    pub fn new(disk: Arc<dyn Disk>, segments_max: usize) -> Arc<Self> {
-        Arc::new(Self { disk, segments_max, opened: Mutex::default() })
+    pub fn new(disk: Arc<dyn Disk>, files_max: usize) -> Arc<Self> {
+        Arc::new(Self { disk, files_max, opened: Mutex::default() })
     }
 
     /// Opens a file. If file descriptors have run out, closes the files of idle segments and retries.
@@ -38,22 +45,39 @@ impl OpenFiles {
         }
     }
 
-    pub(super) fn note(&self, segment: &Weak<Segment>) {
-        self.opened.lock().push_back(segment.clone());
-        self.close_idle(self.segments_max, ASKED_MAX);
+    pub(super) fn note_log(&self, segment: &Weak<Segment>) {
+        self.opened.lock().with_log.push_back(segment.clone());
+        self.close_idle(self.files_max, ASKED_MAX);
     }
 
-    /// Closes idle segments until at most `segments_max` are open, or `asked_max` have been tried.
-    fn close_idle(&self, segments_max: usize, asked_max: usize) {
-        let mut opened = self.opened.lock();
-        for _ in 0..asked_max.min(opened.len()) {
-            if opened.len() <= segments_max {
+    pub(super) fn note_indexes(&self, segment: &Weak<Segment>) {
+        self.opened.lock().with_indexes.push_back(segment.clone());
+        self.close_idle(self.files_max, ASKED_MAX);
+    }
+
+    /// Closes idle files until at most `files_max` are open, or `asked_max` segments have been tried. Indexes go first
+    /// while they have more than a fifth of the files, since segments with unsynced writes may need the rest.
+    fn close_idle(&self, files_max: usize, asked_max: usize) {
+        let OpenSegments { with_log, with_indexes } = &mut *self.opened.lock();
+        let (mut logs_left, mut indexes_left) = (asked_max.min(with_log.len()), asked_max.min(with_indexes.len()));
+        while with_log.len() + 2 * with_indexes.len() > files_max {
+            if indexes_left > 0 && with_indexes.len() > files_max.div_ceil(10) {
+                indexes_left -= 1;
+                close_oldest(with_indexes, Segment::close_indexes);
+            } else if logs_left > 0 {
+                logs_left -= 1;
+                close_oldest(with_log, Segment::close_if_idle);
+            } else {
                 return;
             }
-            let Some(oldest) = opened.pop_front() else { return };
-            if oldest.upgrade().is_some_and(|segment| !segment.close_if_idle()) {
-                opened.push_back(oldest);
-            }
         }
+    }
+}
+
+fn close_oldest(queue: &mut VecDeque<Weak<Segment>>, close: fn(&Segment) -> bool) {
+    if let Some(oldest) = queue.pop_front()
+        && oldest.upgrade().is_some_and(|segment| !close(&segment))
+    {
+        queue.push_back(oldest);
     }
 }

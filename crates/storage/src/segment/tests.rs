@@ -110,6 +110,29 @@ fn a_file_with_unsynced_writes_stays_open() {
 }
 
 #[test]
+fn indexes_count_towards_the_limit_on_open_files() {
+    let disk = env::sim::Disk::new(1);
+    env::Disk::create_dir(&disk, Path::new(Model::DIRECTORY)).unwrap();
+    let files = OpenFiles::new(Arc::new(disk.clone()), 50);
+    let mut segments = Vec::new();
+    for base in (0..400).step_by(10) {
+        let summary = SegmentSummary::empty(Offset(base), Timestamp(0));
+        let segment = Segment::new(&files, Path::new(Model::DIRECTORY).into(), summary, IndexSettings::default());
+        for index in 0..3 {
+            let (offset, position) = (Offset(base + index), 5000 * index as u32);
+            let (base_offset, last_offset, max_timestamp) = (offset, offset, Timestamp(index));
+            segment.note(&BatchPosition { base_offset, last_offset, max_timestamp, position, size_bytes: 5000 });
+        }
+        segment.create().unwrap();
+        segment.write_at(&[IoSlice::new(&[0; 15_000])], 0).unwrap();
+        segment.seal().unwrap();
+        assert_eq!(segment.open_files(), 3);
+        segments.push(segment);
+    }
+    assert_eq!(segments.iter().map(|segment| segment.open_files()).sum::<usize>(), 50);
+}
+
+#[test]
 fn no_more_segments_are_open_than_may_be_but_those_that_cannot_be_closed() {
     let disk = env::sim::Disk::new(1);
     env::Disk::create_dir(&disk, Path::new(Model::DIRECTORY)).unwrap();

@@ -52,10 +52,15 @@ pub fn settings() -> Settings {
         direct_batch_bytes: 0,
         syncers: 1,
         snapshot_bytes: 0,
+        file_system_sync_min: FILE_SYSTEM_SYNC_MIN.get(),
         #[cfg(feature = "mutants")]
         mutant: mutant(),
         ..Settings::default()
     }
+}
+
+thread_local! {
+    pub static FILE_SYSTEM_SYNC_MIN: std::cell::Cell<usize> = const { std::cell::Cell::new(usize::MAX) };
 }
 
 #[cfg(feature = "mutants")]

@@ -56,7 +56,7 @@ pub fn settings() -> Settings {
         seal_after: Duration::from_millis(700),
         // All writes go through the journal, and none directly to a segment.
         direct_bytes: usize::MAX,
-        open_segments_max: 64,
+        segment_files_max: 64,
         syncers: 0,
         compaction: CompactionSettings { is_enabled: false, ..CompactionSettings::default() },
         free_bytes_min: 0,

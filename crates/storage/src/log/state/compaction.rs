@@ -92,10 +92,13 @@ pub(crate) struct CheckpointCoverage {
 }
 
 impl CheckpointCoverage {
-    /// Notes that the checkpoint in progress has just recorded this log's state.
-    pub fn capture(&mut self, synced: &LogPosition) {
+    /// Notes that the checkpoint in progress has just recorded this log's state. Returns false if that checkpoint adds
+    /// nothing to what both files know, so that [`Self::complete`] need not be called.
+    #[must_use]
+    pub fn capture(&mut self, synced: &LogPosition) -> bool {
         self.captured = synced.place.segment;
         self.captured_producers = true;
+        self.durable != [self.captured; 2] || self.lacks_producers()
     }
 
     /// Notes that the checkpoint with this log's state is durable and has replaced the older checkpoint.

@@ -214,6 +214,11 @@ impl LogState {
             || self.files.segments.iter().any(|segment| segment.generation() > 0)
     }
 
+    /// Whether the log is to be compacted, or may have files that an interrupted compaction has left.
+    pub fn concerns_cleaner(&self) -> bool {
+        self.config.compacts || self.files.segments.iter().any(|segment| segment.generation() > 0)
+    }
+
     pub fn acknowledged_end(&self) -> Offset {
         if self.is_relaxed() { self.ends.journal_end } else { self.ends.durable_end }
     }

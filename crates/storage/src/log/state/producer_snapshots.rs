@@ -13,7 +13,7 @@ pub(crate) struct SnapshotSchedule {
     /// The next snapshot is due when `appended_bytes` exceeds this.
     due_at_bytes: u64,
     /// A copy of the producer state, to be written once the log is durable up to its end offset.
-    taken: Option<PendingSnapshot>,
+    taken: Option<Box<PendingSnapshot>>,
     /// The latest offset at which the producer state was empty. A rebuild need not start earlier.
     empty_at: Option<Offset>,
 }
@@ -27,6 +27,10 @@ struct PendingSnapshot {
 /// For each multiple of this many producers, snapshots are another `interval_bytes` apart, so that they cost at most a
 /// twentieth of the appended bytes.
 const PRODUCERS_MANY: u64 = 8 << 10;
+
+/// The first append after a start makes a snapshot due, but not in a log that is smaller than this. Reading such a log
+/// costs less than a file for each of thousands of logs.
+const LOG_BYTES_MIN: u64 = 1 << 20;
 
 impl SnapshotSchedule {
     pub(super) fn new(producers: &ProducerState) -> Self {
@@ -59,6 +63,12 @@ impl LogState {
         if self.producers.is_empty() {
             self.snapshots.empty_at = Some(self.ends.log_end);
         }
+        if self.snapshots.due_at_bytes == 0 {
+            let size_bytes: u64 = self.files.segments.iter().map(|it| u64::from(it.summary().size_bytes)).sum();
+            if size_bytes < interval_bytes.min(LOG_BYTES_MIN) {
+                self.snapshots.due_at_bytes = self.snapshots.appended_bytes.saturating_add(interval_bytes - size_bytes);
+            }
+        }
         if !self.has_snapshot_due() {
             return None;
         }
@@ -67,11 +77,11 @@ impl LogState {
             let pause_bytes = interval_bytes.saturating_mul(1 + producers.len() as u64 / PRODUCERS_MANY);
             self.snapshots.due_at_bytes = self.snapshots.appended_bytes.saturating_add(pause_bytes);
             let last_leader_epoch = last_epoch(&self.epochs, producers.end());
-            self.snapshots.taken = Some(PendingSnapshot { producers, last_leader_epoch });
+            self.snapshots.taken = Some(Box::new(PendingSnapshot { producers, last_leader_epoch }));
         }
         let durable_end = self.ends.durable_end;
         let PendingSnapshot { producers, last_leader_epoch } =
-            self.snapshots.taken.take_if(|taken| taken.producers.end() <= durable_end)?;
+            *self.snapshots.taken.take_if(|taken| taken.producers.end() <= durable_end)?;
         Some((producers, SnapshotInfo { log_id, lsn: self.lsn, last_leader_epoch }))
     }
 

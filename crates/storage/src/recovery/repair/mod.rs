@@ -195,6 +195,12 @@ impl LogRepair {
         taken
     }
 
+    /// The segments that the repair has written to and not synced.
+    pub fn dirty_segments(&self) -> impl Iterator<Item = &Arc<Segment>> {
+        let touched = self.log.segments.iter().rev().take_while(|it| it.base_offset() >= self.synced.place.segment);
+        touched.filter(|segment| segment.is_dirty())
+    }
+
     /// Completes the repair. Must be called after the log's last journal record has been applied.
     pub fn finish(mut self) -> Result<RepairedLog, OpenError> {
         let mut log = self.take_log();
