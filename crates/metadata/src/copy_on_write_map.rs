@@ -101,6 +101,15 @@ impl<K: Ord + Clone, V: Clone> PersistentMap<K, V> {
         K: Borrow<Q>,
     {
         self.get(key)?; // Return early for a missing key, so that no nodes are copied.
+        self.get_mut_for_write(key)
+    }
+
+    /// Like [`Self::get_mut`] in half the time, for a key that is likely to exist or is inserted otherwise. The path is
+    /// copied even if the key is missing.
+    pub(crate) fn get_mut_for_write<Q: Ord + ?Sized>(&mut self, key: &Q) -> Option<&mut V>
+    where
+        K: Borrow<Q>,
+    {
         let mut node = Arc::make_mut(&mut self.root);
         loop {
             match node {

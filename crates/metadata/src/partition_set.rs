@@ -11,10 +11,29 @@ const WORDS: usize = 4;
 /// How many consecutive partitions share an entry.
 const BLOCK: i32 = WORD_BITS * WORDS as i32;
 
-/// Holds one set of partitions for each `Owner`, such as a broker. The keys end with the first index of a block, and no
-/// entry is without a bit.
+/// Holds one set of partitions for each `Owner`, such as a broker. No entry is without a bit.
 #[derive(Clone, Debug)]
-pub(crate) struct PartitionSets<Owner>(PersistentMap<(Owner, TopicId, i32), [u64; WORDS]>);
+pub(crate) struct PartitionSets<Owner>(PersistentMap<Block<Owner>, [u64; WORDS]>);
+
+#[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
+struct Block<Owner> {
+    owner: Owner,
+    /// The topic id as big-endian numbers, which have the order of its bytes and are compared much faster.
+    topic_high: u64,
+    topic_low: u64,
+    first_index: i32,
+}
+
+impl<Owner> Block<Owner> {
+    fn new(owner: Owner, topic: TopicId, first_index: i32) -> Self {
+        let topic = u128::from_be_bytes(topic.0);
+        Self { owner, topic_high: (topic >> 64) as u64, topic_low: topic as u64, first_index }
+    }
+
+    fn topic(&self) -> TopicId {
+        TopicId((u128::from(self.topic_high) << 64 | u128::from(self.topic_low)).to_be_bytes())
+    }
+}
 
 impl<Owner> Default for PartitionSets<Owner> {
     fn default() -> Self {
@@ -29,19 +48,25 @@ impl<Owner: Copy + Ord> PartitionSets<Owner> {
             return;
         }
         let place = index.rem_euclid(BLOCK);
-        let (key, word, bit) = ((owner, topic, index - place), (place / WORD_BITS) as usize, 1 << (place % WORD_BITS));
-        let mut words = self.0.get(&key).copied().unwrap_or_default();
-        words[word] = if after { words[word] | bit } else { words[word] & !bit };
-        match words == [0; WORDS] {
-            true => self.0.remove(&key),
-            false => self.0.insert(key, words),
-        };
+        let block = Block::new(owner, topic, index - place);
+        let mut new_words = [0; WORDS];
+        let words = self.0.get_mut_for_write(&block);
+        let is_new = words.is_none();
+        let words = words.unwrap_or(&mut new_words);
+        let (word, bit) = (&mut words[(place / WORD_BITS) as usize], 1u64 << (place % WORD_BITS));
+        *word = if after { *word | bit } else { *word & !bit };
+        if *words == [0; WORDS] {
+            self.0.remove(&block);
+        } else if is_new {
+            self.0.insert(block, new_words);
+        }
     }
 
     /// The owner's partitions, ordered by topic id and partition index.
     pub fn of(&self, owner: Owner) -> impl Iterator<Item = PartitionId> + use<'_, Owner> {
-        let blocks = self.0.range_from(&(owner, TopicId([0; 16]), i32::MIN));
-        blocks.take_while(move |((of, ..), _)| *of == owner).flat_map(|(&(_, topic, first), words)| {
+        let blocks = self.0.range_from(&Block::new(owner, TopicId([0; 16]), i32::MIN));
+        blocks.take_while(move |(block, _)| block.owner == owner).flat_map(|(block, words)| {
+            let (topic, first) = (block.topic(), block.first_index);
             let places = (0..).zip(words).flat_map(|(at, word)| set_bits(*word).map(move |bit| at * WORD_BITS + bit));
             places.map(move |place| (topic, first + place))
         })

@@ -201,7 +201,7 @@ impl Topics {
 
     /// Returns false if there is no such topic.
     pub fn set_partition(&mut self, id: TopicId, index: i32, partition: Partition) -> bool {
-        let Some(topic) = self.by_id.get_mut(&id) else { return false };
+        let Some(topic) = self.by_id.get_mut_for_write(&id) else { return false };
         let partition = Arc::new(partition);
         let before = Arc::make_mut(topic).partitions.0.insert(index, partition.clone());
         self.counts.update(before.as_deref(), Some(&partition));
