@@ -56,8 +56,8 @@ enum Phase {
 
 struct TrackedReplica {
     partition: Arc<Partition>,
-    /// Only a leader has one.
-    meter: Option<RateMeter>,
+    /// Only a leader has one. It is boxed, since most replicas are followers.
+    meter: Option<Box<RateMeter>>,
     reported: Option<ReplicaLoad>,
 }
 
@@ -81,7 +81,7 @@ impl LoadReporter {
         }
         let new = || TrackedReplica { partition: partition.clone(), meter: None, reported: None };
         let replica = state.replicas.entry(id).or_insert_with(new);
-        let meter = || replica.meter.take().unwrap_or_else(|| RateMeter::new(totals(partition), now));
+        let meter = || replica.meter.take().unwrap_or_else(|| Box::new(RateMeter::new(totals(partition), now)));
         replica.meter = (assignment.leader == Some(node)).then(meter);
     }
 

@@ -110,7 +110,7 @@ impl Partition {
     pub(crate) fn new(
         directory: LogDir,
         log: Arc<Log>,
-        rules: Rules,
+        rules: impl Into<Arc<Rules>>,
         permits: Arc<DecompressionPermits>,
         traffic: Arc<Traffic>,
     ) -> Arc<Self> {
@@ -125,7 +125,7 @@ impl Partition {
             is_leader_throttled: AtomicBool::new(false),
             watch: Arc::default(),
             lag_check: OnceLock::new(),
-            rules: ArcSwap::from_pointee(rules),
+            rules: ArcSwap::new(rules.into()),
             permits,
             traffic,
             load: load::PartitionLoad::default(),
@@ -214,8 +214,8 @@ impl Partition {
         before
     }
 
-    pub(crate) fn set_rules(&self, rules: Rules) {
-        self.rules.store(Arc::new(rules));
+    pub(crate) fn set_rules(&self, rules: Arc<Rules>) {
+        self.rules.store(rules);
     }
 
     /// Becomes leader in a new leader epoch, or applies a metadata change within the current one.

@@ -34,6 +34,7 @@ use crate::reassigned_logs::ReassignedLogs;
 use crate::stalled_followers;
 use crate::stray_logs;
 use crate::throttle::QuotaWindows;
+use crate::topic_config::SharedRules;
 use crate::topic_metrics::TrafficByTopic;
 
 pub struct Replicas {
@@ -55,6 +56,7 @@ pub struct Replicas {
     broker_configs: BrokerConfigs,
     topics: RwLock<FxHashMap<Arc<str>, ByIndex>>,
     permits: Arc<DecompressionPermits>,
+    rules: SharedRules,
     traffic: TrafficByTopic,
     load_reporter: LoadReporter,
     reassigned: ReassignedLogs,
@@ -121,6 +123,7 @@ impl Replicas {
             broker_configs,
             topics: RwLock::default(),
             permits: Arc::default(),
+            rules: SharedRules::default(),
             traffic: TrafficByTopic::default(),
             is_replaced: AtomicBool::new(false),
             has_had_relaxed_logs: AtomicBool::new(false),

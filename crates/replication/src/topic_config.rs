@@ -3,6 +3,7 @@ use std::sync::Arc;
 
 use metadata::configs::{BrokerConfigs, CompressionSetting, Durability, TopicConfig};
 use metadata::{Image, Resource};
+use parking_lot::Mutex;
 use record::{BrokerId, Compression, TopicPartition};
 use storage::LogConfig;
 use storage::batch_validation::{CompressionPolicy, Rules};
@@ -78,7 +79,21 @@ fn target(compression: Compression, level: Option<i32>) -> CompressionPolicy {
     CompressionPolicy::Codec { compression, level }
 }
 
-pub(crate) fn validation_rules_of(config: &TopicConfig) -> Rules {
+/// Remembers the latest rules, so that the partitions of a topic, and of topics that are configured alike, share them.
+#[derive(Default)]
+pub(crate) struct SharedRules(Mutex<Arc<Rules>>);
+
+impl SharedRules {
+    pub fn of(&self, config: &TopicConfig) -> Arc<Rules> {
+        let (rules, mut latest) = (validation_rules_of(config), self.0.lock());
+        if **latest != rules {
+            *latest = Arc::new(rules);
+        }
+        latest.clone()
+    }
+}
+
+fn validation_rules_of(config: &TopicConfig) -> Rules {
     Rules {
         compacted: config.cleanup.compact,
         compression: match config.compression {

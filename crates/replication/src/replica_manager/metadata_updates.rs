@@ -240,13 +240,8 @@ impl Replicas {
                 return None;
             }
         };
-        let partition = Partition::new(
-            directory,
-            log,
-            topic_config::validation_rules_of(config),
-            self.permits.clone(),
-            self.traffic.of(&topic.name),
-        );
+        let partition =
+            Partition::new(directory, log, self.rules.of(config), self.permits.clone(), self.traffic.of(&topic.name));
         self.lag_checks.attach(&partition);
         if is_gone {
             tracing::warn!(
@@ -299,7 +294,7 @@ impl Replicas {
     fn configure_topic(&self, Update { image, delta }: &Update, name: &str, config: &TopicConfig) {
         let Some(topic) = image.topics.by_name(name) else { return };
         for partition in self.partitions(name) {
-            partition.set_rules(topic_config::validation_rules_of(config));
+            partition.set_rules(self.rules.of(config));
             partition.log().configure(topic_config::log_config_of(partition.name(), config));
             let index = partition.name().partition;
             if !delta.partitions.contains(&(topic.id, index)) {
