@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use env::{Clock, Instant};
 use parking_lot::Mutex;
 use record::Offset;
+use smallvec::SmallVec;
 use tokio::sync::Notify;
 
 use crate::fetch_watch::{News, Watchers};
@@ -79,25 +80,31 @@ impl Purgatory {
     }
 
     pub fn durable_advanced(&self, to: Offset) {
-        Self::fire(&mut self.state.lock().durable, to);
+        let satisfied = Satisfied::take(&mut self.state.lock().durable, to);
+        satisfied.fire();
     }
 
     pub fn committed_advanced(&self, to: Offset) {
         let mut state = self.state.lock();
-        Self::fire(&mut state.committed, to);
+        let satisfied = Satisfied::take(&mut state.committed, to);
         state.watchers.notify(News::Committed);
+        drop(state);
+        satisfied.fire();
     }
 
     pub fn deleted_advanced(&self, to: Offset) {
-        Self::fire(&mut self.state.lock().deleted, to);
+        let satisfied = Satisfied::take(&mut self.state.lock().deleted, to);
+        satisfied.fire();
     }
 
     /// Wakes all waiters, since their conditions may never be met.
     pub fn abandon(&self) {
         let mut state = self.state.lock();
         let WaitQueues { watchers, durable, committed, deleted, next_id: _ } = &mut *state;
-        [durable, committed, deleted].into_iter().for_each(|queue| Self::fire(queue, Offset(i64::MAX)));
+        let all = [durable, committed, deleted].map(|queue| Satisfied::take(queue, Offset(i64::MAX)));
         watchers.notify(News::Changed);
+        drop(state);
+        all.into_iter().for_each(Satisfied::fire);
     }
 
     pub fn is_empty(&self) -> bool {
@@ -105,14 +112,21 @@ impl Purgatory {
         let WaitQueues { watchers, durable, committed, deleted, next_id: _ } = &*state;
         watchers.is_empty() && [durable, committed, deleted].into_iter().all(Queue::is_empty)
     }
+}
 
-    fn fire(queue: &mut Queue, to: Offset) {
-        while let Some(first) = queue.first_entry() {
-            if first.key().0 > to {
-                return;
-            }
-            first.remove().fired();
-        }
+/// Waiters that have left their queue. They are woken after the lock is released: a woken thread often takes the waker's
+/// core, and its first step is to drop its [`Registration`], which needs that lock.
+#[must_use]
+struct Satisfied(SmallVec<[Arc<DelayedRequest>; 8]>);
+
+impl Satisfied {
+    fn take(queue: &mut Queue, to: Offset) -> Self {
+        let next = || queue.first_entry().filter(|first| first.key().0 <= to).map(|first| first.remove());
+        Self(std::iter::from_fn(next).collect())
+    }
+
+    fn fire(self) {
+        self.0.iter().for_each(|waiting| waiting.fired());
     }
 }
 
