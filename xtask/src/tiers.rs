@@ -93,6 +93,7 @@ const CI: &[Step] = &[
         FindBug("clusters --count 40 --failovers --bug SkipDivergenceCheck"),
         FindBug("clusters --count 40 --failovers --bug TruncateToHighWatermark"),
         FindBug("clusters --count 4 --failovers --idle-partitions --strikes 0 --bug LoseIdleWakeup"),
+        FindBug("clusters --count 4 --failovers --idle-partitions --strikes 0 --bug LosePartitionAtSync"),
         FindBug("clusters --count 4 --failovers --idle-partitions --strikes 0 --bug TrustSilentSession"),
     ]),
     Step("simulation", "more brokers and clusters", &[

@@ -12,8 +12,6 @@ planted_bugs::declare! {
     DropStrayAtOnce,
     /// A follower fetches again before it has synced its records, so the leader takes them for durable.
     FetchBeforeSync,
-    /// A follower never looks at a partition again once it has backed off after an error.
-    ForgetPartitionInBackoff,
     /// The high watermark does not wait for an ISR member that has not fetched in this leader epoch.
     IgnoreFollowerWithoutFetch,
     /// The high watermark does not wait for a follower that a pending AlterPartition request adds to the ISR.
@@ -36,6 +34,8 @@ planted_bugs::declare! {
     KeepPendingIsr,
     /// A watch is not armed again after a new high watermark, so a follower misses the next append to an idle partition.
     LoseIdleWakeup,
+    /// A follower takes a partition out of its fetch session while it is being synced, and does not look at it again.
+    LosePartitionAtSync,
     /// The rate of catch-up may fall below the write rate of the partitions that catch up.
     NoCatchUpFloor,
     /// A follower sends no last fetched epoch, so the leader cannot detect divergence.

@@ -51,6 +51,7 @@ impl Fetcher {
         for key in partitions.take_changed(now) {
             let Some(followed) = partitions.followed.get(&key) else { continue };
             match readiness(followed, Lane::InSync, now) {
+                Readiness::AfterSync(_) if has(Mutant::LosePartitionAtSync) => partitions.set_position(key, None),
                 Readiness::AfterSync(position) => {
                     plan.wait_for_sync(followed, position);
                     partitions.mark_changed(key);
@@ -58,9 +59,7 @@ impl Fetcher {
                 // The partition leaves the session, or the leader would repeat its error in every response.
                 Readiness::NotBefore(at) => {
                     partitions.set_position(key, None);
-                    if !has(Mutant::ForgetPartitionInBackoff) {
-                        partitions.mark_changed_at(key, at);
-                    }
+                    partitions.mark_changed_at(key, at);
                 }
                 Readiness::Ready(position) => partitions.set_position(key, Some(position)),
             }
