@@ -46,7 +46,7 @@ struct HostInner<C: Coordinator> {
     after_use: Box<AfterUse<C>>,
     state: Mutex<HostedShards<C>>,
     wake: Notify,
-    /// When `run_timers` next wakes by itself, in nanoseconds. A shard with an earlier deadline must notify it.
+    /// When `run_timers` next visits all shards, in nanoseconds. No shard has an earlier deadline.
     next_wakeup: AtomicU64,
     closed: AtomicBool,
 }
@@ -182,9 +182,14 @@ impl<C: Coordinator> HostInner<C> {
         if shard.is_unloaded() {
             self.lead_or_resign(shard.index());
         }
-        if shard.next_deadline().is_some_and(|deadline| deadline.0 < self.next_wakeup.load(Ordering::Acquire)) {
+        if self.lower_next_wakeup(shard) {
             self.wake.notify_one();
         }
+    }
+
+    /// Makes sure that `next_wakeup` is not after the shard's next deadline. Returns whether it had to be changed.
+    fn lower_next_wakeup(&self, shard: &Shard<C>) -> bool {
+        shard.next_deadline().is_some_and(|at| at.0 < self.next_wakeup.fetch_min(at.0, Ordering::AcqRel))
     }
 
     fn forget_all(&self) {
@@ -195,10 +200,16 @@ impl<C: Coordinator> HostInner<C> {
 
 /// The background task of a host. It passes high watermark updates to the shards and runs their expired timers.
 async fn run_timers<C: Coordinator>(inner: Arc<HostInner<C>>) {
+    let clock = &*inner.env.clock;
+    let next_wakeup = || Instant(inner.next_wakeup.load(Ordering::Acquire));
     while !inner.closed.load(Ordering::Acquire) {
-        let clock = &*inner.env.clock;
-        inner.next_wakeup.store(0, Ordering::Release); // While this task is running, no shard needs to wake it.
-        let shards: Vec<Arc<Shard<C>>> = inner.state.lock().shards.values().cloned().collect();
+        // Responses wait for this task after each commit, so it locks the other shards only when a timer may be due.
+        let visits_all = next_wakeup() <= clock.now();
+        if visits_all {
+            inner.next_wakeup.store(Instant::NEVER.0, Ordering::Release);
+        }
+        let is_due = |shard: &&Arc<Shard<C>>| visits_all || shard.has_committed();
+        let shards: Vec<Arc<Shard<C>>> = inner.state.lock().shards.values().filter(is_due).cloned().collect();
         for shard in &shards {
             if shard.catch_up(clock) {
                 (inner.after_use)(shard);
@@ -206,16 +217,9 @@ async fn run_timers<C: Coordinator>(inner: Arc<HostInner<C>>) {
             if shard.is_unloaded() {
                 inner.lead_or_resign(shard.index());
             }
+            inner.lower_next_wakeup(shard);
         }
-        let next = shards.iter().filter_map(|shard| shard.next_deadline()).min().unwrap_or(Instant::NEVER);
-        inner.next_wakeup.store(next.0, Ordering::Release);
-        // A deadline that was set during this iteration saw `next_wakeup` at 0, so it did not notify this task.
-        let missed =
-            shards.iter().filter_map(|shard| shard.next_deadline()).min().is_some_and(|deadline| deadline < next);
-        if missed {
-            continue;
-        }
-        let sleep = clock.sleep_until(next);
+        let sleep = clock.sleep_until(next_wakeup());
         tokio::select! {
             biased;
             () = inner.wake.notified() => {}

@@ -52,6 +52,10 @@ impl<C: Coordinator> Shard<C> {
         self.committed.store(true, Ordering::Release);
     }
 
+    pub(super) fn has_committed(&self) -> bool {
+        self.committed.load(Ordering::Acquire)
+    }
+
     /// Passes a new high watermark to the state machine and runs its expired timers. Returns false if neither was due.
     pub(super) fn catch_up(&self, clock: &dyn Clock) -> bool {
         let has_committed = self.committed.swap(false, Ordering::AcqRel);
