@@ -8,7 +8,6 @@ use record::Offset;
 use crate::journal::record::SegmentPosition;
 use crate::memory_budget::MemoryBudget;
 
-const SLAB_BYTES_MIN: usize = 4 << 10;
 const SLAB_BYTES_MAX: usize = 16 << 10;
 
 #[derive(Default)]
@@ -55,7 +54,8 @@ impl Tail {
     ) {
         let size = parts[0].len() + parts[1].len();
         if self.slab.capacity() - self.slab.len() < size {
-            let slab_bytes = if self.batches.is_empty() { SLAB_BYTES_MIN } else { SLAB_BYTES_MAX };
+            // Slabs grow with the tail, so that many logs with one small batch each take little memory.
+            let slab_bytes = self.size_bytes.min(SLAB_BYTES_MAX);
             // A large batch gets a slab of its own.
             let capacity = if size > slab_bytes / 2 { size } else { slab_bytes };
             budget.charge(capacity);
@@ -90,7 +90,7 @@ impl Tail {
             self.size_bytes -= batch.bytes.len();
         }
         self.release_slabs(offset, budget);
-        self.check();
+        self.free_if_empty();
     }
 
     /// Drops all batches that end above `offset`.
@@ -116,13 +116,15 @@ impl Tail {
         }
         self.slab = BytesMut::new();
         budget.release(released);
-        self.check();
+        self.free_if_empty();
     }
 
-    /// Asserts that an empty tail holds no memory, which would be unavailable to other logs until the next append.
-    fn check(&self) {
-        let holds_nothing = self.size_bytes == 0 && self.slabs.is_empty();
-        assert!(!self.batches.is_empty() || holds_nothing, "an empty tail holds no memory");
+    /// Frees the queues and the partly used slab of an empty tail, so that an idle log holds no memory.
+    fn free_if_empty(&mut self) {
+        if self.batches.is_empty() {
+            assert!(self.size_bytes == 0 && self.slabs.is_empty(), "an empty tail has released its memory budget");
+            *self = Self::default();
+        }
     }
 
     pub fn mark_in_file(&mut self, from: Offset, to: Offset) {
@@ -135,10 +137,24 @@ impl Tail {
         while self.slabs.front().is_some_and(|(_, last)| *last <= offset) {
             released += self.slabs.pop_front().expect("checked above").0;
         }
-        if self.batches.is_empty() {
-            // Frees the partly used slab, so that an idle log holds no memory.
-            self.slab = BytesMut::new();
-        }
         budget.release(released);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn memory_grows_with_the_batches_and_is_freed_with_the_last() {
+        let (mut tail, budget) = (Tail::default(), MemoryBudget::new(1 << 20));
+        let place = SegmentPosition { segment: Offset::ZERO, position: 0 };
+        for offset in 0..1000 {
+            tail.push(Offset(offset), Offset(offset + 1), place, [&[0; 61], &[0; 39]], &budget);
+            assert!(budget.used() <= 2 * tail.size_bytes(), "{} for {}", budget.used(), tail.size_bytes());
+        }
+        assert!(tail.slabs.len() < 20, "small batches share slabs");
+        tail.forget_below(Offset(1000), &budget);
+        assert_eq!((budget.used(), tail.batches.capacity(), tail.slabs.capacity(), tail.slab.capacity()), (0, 0, 0, 0));
     }
 }
