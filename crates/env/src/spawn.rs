@@ -32,6 +32,10 @@ pub struct ThreadUsage {
 
 pub trait Worker: Send {
     fn step(&mut self) -> Next;
+    /// How long it is worth keeping a core busy for the next wake-up, instead of sleeping at once. This is only a hint.
+    fn busy_wait(&self) -> Duration {
+        Duration::ZERO
+    }
 }
 
 /// When a worker's next step should run. A wake-up that arrives during a step is never lost.
@@ -62,6 +66,8 @@ impl WorkerHandle {
         (Self { waker, stopped }, move || signal.close())
     }
 
+    /// Makes the worker run another step. A task's wake-up may take effect only when the task next yields, so a task
+    /// must not block its thread to wait for a worker.
     pub fn wake(&self) {
         self.waker.wake_by_ref();
     }

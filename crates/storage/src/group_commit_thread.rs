@@ -6,6 +6,7 @@ use std::io;
 use std::sync::Arc;
 use std::sync::Weak;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use env::{Instant, Next, Worker};
 use record::{LeaderEpoch, Offset};
@@ -36,6 +37,8 @@ pub(crate) struct Committer {
     begun_at: Instant,
     /// When the current group commit was written to the journal.
     written_at: Instant,
+    /// How long the last group commit took, if its data fitted into one block.
+    small_commit_time: Option<Duration>,
 }
 
 pub(crate) enum CommitStage {
@@ -76,7 +79,7 @@ struct CapturedLog {
 
 impl Committer {
     pub fn new(shared: Arc<LogDirContext>, journal: JournalWriter) -> Self {
-        let builder = CommitBatchBuilder::new(journal.incarnation, shared.settings.commit_bytes_max);
+        let builder = CommitBatchBuilder::new(journal.incarnation, BLOCK);
         Self {
             shared,
             journal,
@@ -89,6 +92,7 @@ impl Committer {
             seal: Seal::Done,
             begun_at: Instant::default(),
             written_at: Instant::default(),
+            small_commit_time: None,
         }
     }
 
@@ -254,6 +258,8 @@ impl Committer {
         self.shared.counters.commits.add(1);
         let now = self.shared.env.clock.now();
         self.publish(number);
+        let is_small = !self.captured.is_empty() && self.direct.is_empty() && self.builder.size_bytes() <= BLOCK;
+        self.small_commit_time = is_small.then(|| now - self.begun_at);
         if !self.captured.is_empty() {
             self.record_times(now);
             let at = now + self.shared.settings.seal_after;
@@ -316,11 +322,12 @@ impl Committer {
             journal.written_bytes += (self.builder.size_bytes() as u64).next_multiple_of(BLOCK as u64);
             ready |= journal.written_bytes >= journal.checkpoint_at_bytes;
         }
+        // Responses go first, since the woken flusher may take this thread's core.
+        self.notify_listeners();
+        with_new_start.iter().for_each(|listener| listener.log_start_advanced());
         if ready {
             self.shared.wake_flusher();
         }
-        self.notify_listeners();
-        with_new_start.iter().for_each(|listener| listener.log_start_advanced());
     }
 
     fn notify_listeners(&mut self) {
@@ -358,6 +365,11 @@ impl Worker for Committer {
         let has_work = !matches!(self.stage, CommitStage::Gather) || !self.backlog.is_empty();
         self.shared.observed.is_committing.store(has_work, Ordering::Relaxed);
         next
+    }
+
+    /// A small commit usually serves a client that sends its next request as soon as it has the response.
+    fn busy_wait(&self) -> Duration {
+        self.small_commit_time.map_or(Duration::ZERO, |time| 2 * time)
     }
 }
 

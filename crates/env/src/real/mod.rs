@@ -1,4 +1,5 @@
 //! The production implementation of `Env`: the kernel's clock, files and sockets, OS threads, and tokio.
+mod busy_wait;
 mod clock;
 mod disk;
 mod file_system;
@@ -7,6 +8,7 @@ mod resolver;
 mod rng;
 mod spawn;
 mod syscalls;
+mod wake_signal;
 
 use std::io;
 use std::sync::Arc;

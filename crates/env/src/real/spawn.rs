@@ -3,16 +3,18 @@
 //! connection.
 use std::io::Write;
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, OnceLock};
-use std::task::{Poll, Wake};
-use std::thread::{self, Thread};
+use std::task::Poll;
+use std::thread;
 
 use tokio::runtime::Handle;
 
 use super::Clock;
+use super::busy_wait::BusyWait;
+use super::wake_signal::{WakeSignal, with_deferred_wakes};
 use crate::spawn::{Next, ThreadUsage, Worker, WorkerHandle};
-use crate::{BoxFuture, Clock as _};
+use crate::{BoxFuture, Clock as _, Instant};
 
 #[derive(Clone, Debug)]
 pub struct Spawn {
@@ -63,7 +65,7 @@ impl crate::Spawn for Spawn {
         let signal = Arc::new(WakeSignal::default());
         let (handle, stopped) = WorkerHandle::new(signal.clone().into());
         let run = move || {
-            signal.thread.get_or_init(thread::current);
+            signal.bind_to_current_thread();
             // Unwind safety does not matter here, because the process aborts after a panic.
             if catch_unwind(AssertUnwindSafe(|| run(worker, &signal))).is_err() {
                 abort("worker", name);
@@ -83,48 +85,19 @@ impl crate::Spawn for Spawn {
 }
 
 fn run(mut worker: Box<dyn Worker>, signal: &WakeSignal) {
+    let mut busy_wait = BusyWait::new(super::cores());
     loop {
-        // The flag is cleared before the step, so that a wake-up during the step causes another step.
-        signal.is_woken.swap(false, Ordering::AcqRel);
-        match worker.step() {
-            Next::Again => {}
-            Next::At(at) => {
-                while !signal.is_woken.load(Ordering::Acquire) {
-                    let left = at.since(Clock.now());
-                    if left.is_zero() {
-                        break;
-                    }
-                    thread::park_timeout(left);
-                }
-            }
-            Next::Idle => {
-                while !signal.is_woken.load(Ordering::Acquire) {
-                    thread::park();
-                }
-            }
+        // The signal is cleared before the step, so that a wake-up during the step causes another step.
+        signal.clear();
+        let until = match worker.step() {
+            Next::Again => continue,
+            Next::At(at) => at,
+            Next::Idle => Instant::NEVER,
             Next::Stop => return,
-        }
-    }
-}
-
-#[derive(Default)]
-struct WakeSignal {
-    is_woken: AtomicBool,
-    /// The worker's thread, once it has started. Its first step runs without a wake-up.
-    thread: OnceLock<Thread>,
-}
-
-impl Wake for WakeSignal {
-    fn wake(self: Arc<Self>) {
-        self.wake_by_ref();
-    }
-
-    fn wake_by_ref(self: &Arc<Self>) {
-        // Only the first wake-up since the step began needs a system call to unpark the thread.
-        if !self.is_woken.swap(true, Ordering::AcqRel)
-            && let Some(thread) = self.thread.get()
-        {
-            thread.unpark();
+        };
+        if !signal.is_woken() {
+            busy_wait.until(worker.busy_wait(), || Clock.now(), || signal.is_woken());
+            signal.sleep_until(until);
         }
     }
 }
@@ -141,9 +114,11 @@ fn abort(kind: &str, name: &str) -> ! {
 
 /// Runs the future to its end, and returns whether it has panicked. It is not polled again after a panic.
 async fn panics(mut future: BoxFuture<()>) -> bool {
-    std::future::poll_fn(|context| match catch_unwind(AssertUnwindSafe(|| future.as_mut().poll(context))) {
-        Ok(poll) => poll.map(|()| false),
-        Err(_) => Poll::Ready(true),
+    std::future::poll_fn(|context| {
+        match with_deferred_wakes(|| catch_unwind(AssertUnwindSafe(|| future.as_mut().poll(context)))) {
+            Ok(poll) => poll.map(|()| false),
+            Err(_) => Poll::Ready(true),
+        }
     })
     .await
 }

@@ -1,5 +1,5 @@
 //! Builds one commit batch (a group commit to the journal) in a buffer aligned for O_DIRECT: a header sector, then the
-//! records. The buffer is reused, and grows only for a record batch larger than any before.
+//! records. The buffer is reused, and grows with the largest commit.
 use ::record::Offset;
 use bytes::Bytes;
 use env::AlignedBuffer;
