@@ -110,7 +110,7 @@ impl CommitHeader {
 
     /// Decodes the Raft log entries in `body`, or returns `None` if `body` does not match this header.
     pub fn entries(&self, body: &Bytes) -> Option<Vec<Entry>> {
-        if body.len() != self.body_bytes as usize || crc32c::crc32c(body) != self.body_crc {
+        if body.len() != self.body_bytes as usize || record::crc32c(body) != self.body_crc {
             return None;
         }
         let mut entries = Vec::new();
@@ -153,7 +153,7 @@ impl<'a> Fields<'a> {
     pub fn checked(bytes: &'a [u8], len: usize, magic: &[u8]) -> Result<Fields<'a>, Invalid> {
         let whole = bytes.get(..len).ok_or(Invalid::Unrecognized)?;
         let (covered, crc) = whole.split_at(len - 4);
-        if !covered.starts_with(magic) || crc32c::crc32c(covered).to_be_bytes() != crc {
+        if !covered.starts_with(magic) || record::crc32c(covered).to_be_bytes() != crc {
             return Err(Invalid::Unrecognized);
         }
         Ok(Fields { bytes: &whole[magic.len()..] })

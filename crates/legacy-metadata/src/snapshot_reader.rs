@@ -87,7 +87,7 @@ pub fn read(disk: &dyn Disk, path: &Path, named: LogId) -> Result<Snapshot, Read
                 .ok_or(ReadError::Damaged("its trailer does not match its content"));
         }
         let piece = read(at + PIECE_HEADER_BYTES as u64, length as usize)?;
-        if crc32c::crc32c(&piece) != crc {
+        if record::crc32c(&piece) != crc {
             return Err(ReadError::Damaged("the checksum of a chunk is wrong"));
         }
         at += (PIECE_HEADER_BYTES + piece.len()) as u64;

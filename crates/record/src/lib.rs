@@ -3,6 +3,7 @@
 
 pub mod batch;
 pub mod builder;
+mod checksum;
 pub mod compression;
 pub mod control_records;
 pub mod ids;
@@ -12,6 +13,7 @@ mod varint;
 
 pub use batch::{BatchError, BatchHeader, BatchMut, BatchView, Batches, HEADER_BYTES};
 pub use builder::BatchBuilder;
+pub use checksum::{crc32c, crc32c_of_parts};
 pub use compression::{BodyReader, Compression, CompressionError, Decompressor};
 pub use ids::{
     BrokerId, LeaderEpoch, Offset, OffsetAndEpoch, ProducerEpoch, ProducerId, Sequence, Timestamp, TimestampType,

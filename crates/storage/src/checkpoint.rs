@@ -117,7 +117,7 @@ impl CheckpointBuilder {
         out[72..76].copy_from_slice(&point.place.file_number.to_be_bytes());
         out[76..80].copy_from_slice(&point.previous_crc.to_be_bytes());
         out[80..88].copy_from_slice(&header.journal_file_bytes.to_be_bytes());
-        let crc = crc32c::crc32c(out);
+        let crc = record::crc32c(out);
         out.extend_from_slice(&crc.to_be_bytes());
         self.bytes
     }
@@ -190,7 +190,7 @@ pub(crate) fn decode(bytes: &[u8]) -> Result<(CheckpointHeader, Vec<CheckpointEn
     // Leftover bytes of an older, longer checkpoint may follow.
     let whole = usize::try_from(total).ok().and_then(|total| bytes.get(..total)).ok_or(short(total))?;
     let (content, crc) = whole.split_last_chunk::<4>().ok_or(short(total))?;
-    if content.len() < HEADER_BYTES || crc32c::crc32c(content) != u32::from_be_bytes(*crc) {
+    if content.len() < HEADER_BYTES || record::crc32c(content) != u32::from_be_bytes(*crc) {
         return Err(CheckpointError::Checksum);
     }
     let header = decode_header(head).ok_or(CheckpointError::Content { entry: 0 })?;

@@ -40,7 +40,7 @@ pub(crate) struct DirectWrite {
 
 impl DirectWrite {
     pub fn journal_record(&self) -> Body<'static> {
-        let crc = self.parts.iter().fold(0, |crc, part| crc32c::crc32c_append(crc, part));
+        let crc = record::crc32c_of_parts(self.parts.iter().map(|part| &part[..]));
         Body::DirectWrite { end: self.to, place: self.place, size_bytes: self.size_bytes, crc }
     }
 }

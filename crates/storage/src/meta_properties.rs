@@ -184,7 +184,7 @@ fn replace(disk: &dyn Disk, directory: &Path, properties: &MetaProperties) -> Re
          directory.id={}\n",
         properties.cluster_id, properties.node_id, properties.directory_id
     );
-    text += &format!("{CHECKSUM}{:08x}\n", crc32c::crc32c(text.as_bytes()));
+    text += &format!("{CHECKSUM}{:08x}\n", record::crc32c(text.as_bytes()));
     replace_file(disk, &path, text.as_bytes())
         .map_err(|error| MetaError::Io { path: path.display().to_string(), error: error.to_string() })
 }
@@ -196,7 +196,7 @@ const CHECKSUM: &str = "checksum=";
 fn is_as_written(bytes: &[u8]) -> bool {
     let Some(at) = bytes.windows(CHECKSUM.len()).rposition(|part| part == CHECKSUM.as_bytes()) else { return true };
     let said = bytes[at + CHECKSUM.len()..].trim_ascii_end();
-    said == format!("{:08x}", crc32c::crc32c(&bytes[..at])).as_bytes()
+    said == format!("{:08x}", record::crc32c(&bytes[..at])).as_bytes()
 }
 
 pub(crate) fn random_id(env: &Env) -> TopicId {

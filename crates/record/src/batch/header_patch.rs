@@ -114,7 +114,7 @@ fn stamp(header: &mut [u8], body: &[u8], timestamp_type: TimestampType, timestam
     let kept = attributes & (COMPRESSION_MASK | TRANSACTIONAL | CONTROL | DELETE_HORIZON);
     put(header, ATTRIBUTES, (kept | log_append_time).to_be_bytes());
     put(header, MAX_TIMESTAMP, timestamp.0.to_be_bytes());
-    let crc = crc32c::crc32c_append(crc32c::crc32c(&header[ATTRIBUTES..]), body);
+    let crc = crate::crc32c_of_parts([&header[ATTRIBUTES..], body]);
     put(header, CRC, crc.to_be_bytes());
 }
 

@@ -58,16 +58,19 @@ pub enum BatchError {
 
 impl<'a> BatchView<'a> {
     /// Parses the batch at the start of `bytes` and ignores the rest. Checks the length and magic, but not the CRC.
+    #[inline]
     pub fn parse(bytes: &'a [u8]) -> Result<BatchView<'a>, BatchError> {
         let size = batch_bytes(bytes)?;
         Ok(BatchView { bytes: &bytes[..size] })
     }
 
+    #[inline]
     pub fn bytes(&self) -> &'a [u8] {
         self.bytes
     }
 
     /// The size of the batch, including its header.
+    #[inline]
     pub fn size_bytes(&self) -> usize {
         self.bytes.len()
     }
@@ -77,32 +80,39 @@ impl<'a> BatchView<'a> {
         &self.bytes[HEADER_BYTES..]
     }
 
+    #[inline]
     pub fn base_offset(&self) -> Offset {
         Offset(i64::from_be_bytes(self.field(0)))
     }
 
+    #[inline]
     pub fn last_offset(&self) -> Offset {
         self.base_offset() + i64::from(self.last_offset_delta())
     }
 
     /// The offset after this batch's last offset.
+    #[inline]
     pub fn next_offset(&self) -> Offset {
         self.last_offset().next()
     }
 
+    #[inline]
     pub fn partition_leader_epoch(&self) -> LeaderEpoch {
         LeaderEpoch(i32::from_be_bytes(self.field(LEADER_EPOCH)))
     }
 
+    #[inline]
     pub fn crc(&self) -> u32 {
         u32::from_be_bytes(self.field(CRC))
     }
 
     /// Computes the CRC-32C from the attributes to the end. The base offset and leader epoch are not covered.
+    #[inline]
     pub fn computed_crc(&self) -> u32 {
-        crc32c::crc32c(&self.bytes[ATTRIBUTES..])
+        crate::crc32c(&self.bytes[ATTRIBUTES..])
     }
 
+    #[inline]
     pub fn crc_is_valid(&self) -> bool {
         self.crc() == self.computed_crc()
     }
@@ -135,6 +145,7 @@ impl<'a> BatchView<'a> {
         (self.attributes() & DELETE_HORIZON != 0).then(|| self.base_timestamp())
     }
 
+    #[inline]
     pub fn last_offset_delta(&self) -> i32 {
         i32::from_be_bytes(self.field(LAST_OFFSET_DELTA))
     }
@@ -143,6 +154,7 @@ impl<'a> BatchView<'a> {
         Timestamp(i64::from_be_bytes(self.field(BASE_TIMESTAMP)))
     }
 
+    #[inline]
     pub fn max_timestamp(&self) -> Timestamp {
         Timestamp(i64::from_be_bytes(self.field(MAX_TIMESTAMP)))
     }
@@ -168,6 +180,7 @@ impl<'a> BatchView<'a> {
         self.base_sequence().advance(self.last_offset_delta())
     }
 
+    #[inline]
     pub fn record_count(&self) -> i32 {
         i32::from_be_bytes(self.field(RECORD_COUNT))
     }
@@ -209,6 +222,7 @@ fn field<const N: usize>(bytes: &[u8], at: usize) -> [u8; N] {
 
 /// Returns the size of the batch at the start of `bytes`, if it is complete. As in `ByteBufferLogInputStream`, an
 /// invalid length or magic is reported even if the batch is incomplete.
+#[inline]
 fn batch_bytes(bytes: &[u8]) -> Result<usize, BatchError> {
     let truncated = |needed| BatchError::Truncated { have: bytes.len(), needed };
     if bytes.len() < LOG_OVERHEAD_BYTES {

@@ -100,7 +100,7 @@ impl CommitBatchHeader {
         sector[56..60].copy_from_slice(&self.place.file_number.to_be_bytes());
         sector[60..64].copy_from_slice(&self.previous_crc.to_be_bytes());
         sector[64..68].copy_from_slice(&self.next_location.encode().to_be_bytes());
-        let crc = crc32c::crc32c(&sector[..CRC_AT]);
+        let crc = record::crc32c(&sector[..CRC_AT]);
         sector[CRC_AT..].copy_from_slice(&crc.to_be_bytes());
         crc
     }
@@ -112,7 +112,7 @@ impl CommitBatchHeader {
             return None;
         }
         let crc = u32_at(sector, CRC_AT);
-        if crc != crc32c::crc32c(&sector[..CRC_AT]) {
+        if crc != record::crc32c(&sector[..CRC_AT]) {
             return None;
         }
         let kind = match sector[10] {

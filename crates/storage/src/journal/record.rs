@@ -171,7 +171,7 @@ pub(crate) fn finish(record: &mut [u8], incarnation: u64, kind: u8, log_id: u64,
 }
 
 fn checksum(incarnation: u64, bytes: &[u8]) -> u32 {
-    crc32c::crc32c_append(crc32c::crc32c(&incarnation.to_be_bytes()), bytes)
+    record::crc32c_of_parts([&incarnation.to_be_bytes()[..], bytes])
 }
 
 fn decode_body<'a>(kind: u8, fields: &mut Fields<'a>) -> Option<Body<'a>> {

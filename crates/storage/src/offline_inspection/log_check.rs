@@ -426,7 +426,7 @@ impl InspectedLog<'_> {
                     true => self.range(&path, *place, *size_bytes as usize)?,
                     false => self.in_segment(segments, *place, *end, *size_bytes as usize)?,
                 };
-                if there.as_ref().map_or(is_needed, |there| crc32c::crc32c(there) != *crc) {
+                if there.as_ref().map_or(is_needed, |there| record::crc32c(there) != *crc) {
                     let why = format!(
                         "the data does not match its checksum in commit batch {} of the journal",
                         record.commit

@@ -145,14 +145,14 @@ fn put_producer(out: &mut Vec<u8>, id: ProducerId, entry: &ProducerEntry) {
 }
 
 fn put_crc(out: &mut Vec<u8>) {
-    let crc = crc32c::crc32c(out);
+    let crc = record::crc32c(out);
     out.extend_from_slice(&crc.to_be_bytes());
 }
 
 /// Checks that the last four bytes are the checksum of all bytes before them.
 fn check_crc(bytes: &[u8]) -> Result<(), SnapshotError> {
     let (covered, stored) = bytes.split_last_chunk().ok_or(SnapshotError::Content)?;
-    let (stored, computed) = (u32::from_be_bytes(*stored), crc32c::crc32c(covered));
+    let (stored, computed) = (u32::from_be_bytes(*stored), record::crc32c(covered));
     if stored == computed { Ok(()) } else { Err(SnapshotError::Checksum { stored, computed }) }
 }
 

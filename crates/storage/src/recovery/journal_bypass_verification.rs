@@ -54,7 +54,7 @@ fn is_direct_write_intact(
     }
     let mut bytes = vec![0; size_bytes as usize];
     let read = file.read_at(&mut bytes, place.position.into()).map_err(|error| io_error(&path, &error))?;
-    Ok(read == bytes.len() && crc32c::crc32c(&bytes) == crc)
+    Ok(read == bytes.len() && record::crc32c(&bytes) == crc)
 }
 
 /// Finds the directories of logs by their ids. It lists the log directory at most once, since that may be large.

@@ -145,7 +145,7 @@ fn encode(sequence: u64, election: &ElectionState) -> Vec<u8> {
     bytes.extend(voted.directory_id.0);
     bytes.extend((cluster_id.len() as u16).to_be_bytes());
     bytes.extend(cluster_id);
-    bytes.extend(crc32c::crc32c(&bytes).to_be_bytes());
+    bytes.extend(record::crc32c(&bytes).to_be_bytes());
     bytes.resize(FILE_BYTES, 0);
     bytes
 }
@@ -172,7 +172,7 @@ fn decode(bytes: &[u8]) -> Option<(u64, ElectionState)> {
     let cluster_id = std::str::from_utf8(take(length)?).ok()?;
     let crc = take(4)?;
     let covered = 8 + 2 + 2 + 8 + 4 + 4 + 4 + 16 + 2 + length;
-    if crc != crc32c::crc32c(&bytes[..covered]).to_be_bytes() || epoch.is_none() {
+    if crc != record::crc32c(&bytes[..covered]).to_be_bytes() || epoch.is_none() {
         return None;
     }
     let election = ElectionState {

@@ -347,7 +347,7 @@ impl LogRepair {
             file => file?,
         };
         let read = file.read_at(&mut bytes, range.place.position.into()).map_err(|error| self.io(error))?;
-        let is_whole = read == bytes.len() && crc32c::crc32c(&bytes) == crc;
+        let is_whole = read == bytes.len() && record::crc32c(&bytes) == crc;
         Ok((range.is_truncated || is_whole).then_some(bytes))
     }
 
