@@ -228,3 +228,31 @@ fn other_protocol(first: [u8; 4]) -> Option<&'static str> {
         _ => None,
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::io::Cursor;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn frames_are_read_wherever_the_reads_split_them() {
+        let bodies = [vec![1; 5], vec![2; FIRST_READ_BYTES - 4], vec![3; FIRST_READ_BYTES + 1], vec![4; 9]];
+        let framed = |body: &Vec<u8>| [&(body.len() as u32).to_be_bytes()[..], &body[..]].concat();
+        let stream: Vec<u8> = bodies.iter().flat_map(framed).collect();
+        for split in (0..20).chain(stream.len() - 20..stream.len()) {
+            let (first, second) = (Cursor::new(stream[..split].to_vec()), Cursor::new(stream[split..].to_vec()));
+            let mut receiver: Box<dyn Receive> = Box::new(AsyncReadExt::chain(first, second));
+            let mut buffer = BytesMut::new();
+            for body in &bodies {
+                assert_eq!(frame(&mut receiver, &mut buffer, 1 << 20).await.unwrap().unwrap(), body[..], "{split}");
+            }
+            assert!(frame(&mut receiver, &mut buffer, 1 << 20).await.unwrap().is_none());
+        }
+        for length in [2, 6] {
+            let mut receiver: Box<dyn Receive> = Box::new(Cursor::new(stream[..length].to_vec()));
+            let error = frame(&mut receiver, &mut BytesMut::new(), 1 << 20).await.unwrap_err();
+            assert_eq!(error.kind(), io::ErrorKind::UnexpectedEof);
+        }
+    }
+}

@@ -1,6 +1,7 @@
 //! Tests the configs of followers, of the ISR, and of replica placement and leader election.
 use protocol::ApiKey;
 use protocol::create_topics_request::{CreatableTopic, CreateTopicsRequest};
+use protocol::delete_records_request::{DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic};
 use protocol::fetch_request::FetchRequest;
 use protocol::produce_request::ProduceRequest;
 use record::BrokerId;
@@ -61,6 +62,30 @@ fn a_follower_repeats_a_fetch_that_has_timed_out() {
         cluster.create_with_silent_follower().await;
         cluster.world.sleep(seconds(10.0)).await;
         assert_seconds(cluster.recorder.intervals(2, BROKER_PORT, ApiKey::Fetch)[0], 6.9..7.8);
+    });
+}
+
+#[test]
+fn a_follower_behind_the_log_start_offsets_of_many_partitions_resets_them_with_two_requests() {
+    with_nodes(2, &[], |mut cluster| async move {
+        cluster.create_topic(TOPIC, 5, &[1, 2]).await;
+        cluster.stop(2).await;
+        let mut partitions = Vec::new();
+        for partition_index in 0..5 {
+            cluster.fill(partition_index, 6, 1).await;
+            let offset = i64::from(partition_index) + 1;
+            partitions.push(DeleteRecordsPartition { partition_index, offset, ..Default::default() });
+        }
+        let topics = vec![DeleteRecordsTopic { name: TOPIC.to_owned(), partitions, ..Default::default() }];
+        let request = DeleteRecordsRequest { topics, timeout_ms: 5_000, ..Default::default() };
+        cluster.connect(1).await.ask(&request, 2).await.expect("a response");
+        cluster.start([2]).await.unwrap();
+        cluster.world.sleep(seconds(2.0)).await;
+        let replicas = cluster.running[&2].broker().replicas.partitions(TOPIC);
+        let ends = replicas.iter().map(|replica| replica.log().ends());
+        let ends: Vec<(i64, i64)> = ends.map(|ends| (ends.log_start.0, ends.log_end.0)).collect();
+        assert_eq!(ends, [(1, 6), (2, 6), (3, 6), (4, 6), (5, 6)]);
+        assert_eq!(cluster.recorder.sent(BROKER_PORT, ApiKey::ListOffsets).len(), 2);
     });
 }
 
