@@ -1,6 +1,6 @@
 //! Removes the directories of logs whose deletion is durable. Idle sync threads do that, since an unlink can take
-//! milliseconds, and the flusher must go on while a topic with thousands of partitions is deleted. Nothing is synced:
-//! recovery removes a directory that a power loss brings back.
+//! milliseconds, and the flusher must go on while a topic with thousands of partitions is deleted. The next
+//! checkpoint makes a removal durable, and recovery removes a directory that a power loss brings back before that.
 use std::collections::VecDeque;
 use std::io::{self, ErrorKind};
 use std::path::Path;
@@ -22,6 +22,8 @@ pub(crate) struct Removals {
 struct RemovalQueue {
     waiting: VecDeque<(Arc<Path>, RemovalStage)>,
     running: usize,
+    /// Whether a directory was removed since the flusher last asked.
+    is_unsynced: bool,
 }
 
 pub(crate) enum RemovalStage {
@@ -38,6 +40,11 @@ impl Removals {
     pub fn is_idle(&self) -> bool {
         let queue = self.queue.lock();
         queue.waiting.is_empty() && queue.running == 0
+    }
+
+    /// Whether the log directory needs a sync to make removals durable. Clears the flag: the caller must sync.
+    pub fn take_unsynced(&self) -> bool {
+        std::mem::take(&mut self.queue.lock().is_unsynced)
     }
 
     /// Leaves the waiting directories to the next start.
@@ -73,8 +80,9 @@ impl LogDirContext {
         });
         let mut queue = self.removals.queue.lock();
         queue.running -= 1;
-        if let Some(stage) = next {
-            queue.waiting.push_front((directory, stage));
+        match next {
+            Some(stage) => queue.waiting.push_front((directory, stage)),
+            None => queue.is_unsynced = true,
         }
         true
     }

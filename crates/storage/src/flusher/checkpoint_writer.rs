@@ -170,6 +170,9 @@ impl Flusher {
                 };
                 match written {
                     Ok(None) => {
+                        if self.shared.removals.take_unsynced() {
+                            self.dirty_directories.insert(self.shared.path.clone());
+                        }
                         self.sync_file_system_if_many();
                         CheckpointStage::Sync { segments: self.segments_to_sync(usize::MAX) }
                     }
