@@ -46,7 +46,7 @@ async fn write(cluster: &Cluster, topic: &str, index: i32) {
 
 /// How many times Fetch requests have read a partition of [`IDLE`].
 fn reads(cluster: &Cluster) -> u64 {
-    let (topics, _) = cluster.running[&LEADER].broker().replicas.traffic();
+    let topics = cluster.running[&LEADER].broker().replicas.traffic().page("", usize::MAX);
     topics.iter().find(|(name, _)| &**name == IDLE).expect("the leader has it").1.fetch_requests
 }
 
