@@ -140,7 +140,10 @@ fn everything_expires_once_a_majority_of_the_clocks_has_moved_on() {
         let expected = [Kind::Offsets, Kind::OpenTransactions, Kind::Records, Kind::Tombstones, Kind::TransactionalIds];
         assert_eq!(cluster.lost(&[1]).await, expected.into());
         for index in 0..3 {
-            assert_eq!(cluster.log_starts("events-1", index), [Offset(1); 3], "followers delete what their leader has");
+            // The abort marker at offset 1 expires too, if the leader wrote it before it had learned the new time.
+            let starts = cluster.log_starts("events-1", index);
+            let are_equal = starts == [Offset(1); 3] || starts == [Offset(2); 3];
+            assert!(are_equal, "followers delete what their leader has: {starts:?}");
         }
     });
 }
