@@ -4,7 +4,7 @@
 mod context;
 mod messages;
 mod partitions;
-mod sessionless_cache;
+pub(crate) mod sessionless_cache;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::AtomicUsize;
@@ -15,14 +15,13 @@ use env::{Instant, Rng};
 use parking_lot::Mutex;
 use protocol::ErrorCode;
 
+pub use self::context::FetchContext;
 use self::context::FetchKind;
-pub use self::context::{AclsVersion, FetchContext, Viewpoint};
 pub use self::messages::{
-    FetchedPartition, Idleness, PartitionKey, PartitionOffsets, PartitionRequest, PartitionResult, ReadyPartition,
-    RequestedPartition, SessionRequest, SessionResult, TopicKey,
+    AclsVersion, FetchedPartition, Idleness, PartitionKey, PartitionOffsets, PartitionRequest, PartitionResult,
+    ReadyPartition, RequestedPartition, SessionRequest, SessionResult, TopicKey, Viewpoint,
 };
 use self::partitions::SessionPartitions;
-pub(crate) use self::sessionless_cache::SessionlessCache;
 use crate::request_sender::Peer;
 
 /// The fetch session cache of a broker. It holds at most `max.incremental.fetch.session.cache.slots` sessions.
@@ -31,7 +30,7 @@ pub struct FetchSessions {
     /// The most partitions in all sessions together. The connections may cache as many again.
     partitions_max: usize,
     state: Mutex<SessionCache>,
-    /// How many partitions all connections together have in their [`SessionlessCache`].
+    /// How many partitions all connections together have in their [`sessionless_cache::SessionlessCache`].
     sessionless_partitions: Arc<AtomicUsize>,
 }
 
@@ -194,18 +193,22 @@ impl SessionCache {
         self.partitions += partitions.capacity() - session.capacity;
         (session.len, session.capacity) = (partitions.len(), partitions.capacity());
         drop(partitions);
-        if self.partitions > partitions_max {
-            // The client goes on with a full Fetch, which competes with the other sessions for the space.
-            self.close(session_id, closed);
-            return Err(ErrorCode::FetchSessionIdNotFound);
-        }
         if session.len == 0 {
             self.close(session_id, closed);
             return Ok(None);
         }
         (session.epoch, session.used_at, session.connection) = (next_epoch(session.epoch), now, Arc::downgrade(peer));
         let kind = FetchKind::Incremental { session_id, epoch: session.epoch };
-        Ok(Some(FetchContext { kind, partitions: session.partitions.clone(), turn }))
+        let context = FetchContext { kind, partitions: session.partitions.clone(), turn };
+        while self.partitions > partitions_max {
+            // A session that grows competes for the space as a new one does, so a follower displaces consumers.
+            let Some(victim) = self.victim_for(&self.sessions[&session_id], now) else {
+                self.close(session_id, closed);
+                return Err(ErrorCode::FetchSessionIdNotFound);
+            };
+            self.close(victim, closed);
+        }
+        Ok(Some(context))
     }
 
     fn close(&mut self, session_id: i32, closed: &mut ClosedSessions) {

@@ -6,7 +6,7 @@ use std::sync::{Arc, OnceLock};
 use security::Principal;
 
 use crate::client_telemetry::TelemetrySlot;
-use crate::fetch_session::SessionlessCache;
+use crate::fetch_session::sessionless_cache::SessionlessCache;
 
 /// The client at the other end of a connection, and the listener that it connected to.
 pub struct Peer {

@@ -1,19 +1,13 @@
 //! One Fetch request's access to the partitions of its session. A later request of the same session supersedes it.
-use std::net::IpAddr;
 use std::sync::Arc;
 
 use env::{Clock, Instant};
-use metadata::Acls;
 use parking_lot::Mutex;
 use protocol::ErrorCode;
-use record::BrokerId;
 use replication::Partition;
-use replication::fetch_watch::Interest;
-use replication::partition::Visibility;
-use security::Principal;
 
+use super::messages::{FetchedPartition, PartitionKey, PartitionOffsets, ReadyPartition, Viewpoint};
 use super::partitions::SessionPartitions;
-use super::{FetchedPartition, PartitionKey, PartitionOffsets, ReadyPartition};
 
 pub struct FetchContext {
     pub(super) kind: FetchKind,
@@ -27,31 +21,6 @@ pub(super) enum FetchKind {
     Sessionless,
     Full { uses_topic_ids: bool, is_follower: bool },
     Incremental { session_id: i32, epoch: i32 },
-}
-
-/// Everything besides a partition's own state that decides what reading it returns. No partition reports a change of
-/// these, so a request whose viewpoint differs from the last one reads all partitions.
-#[derive(PartialEq)]
-pub struct Viewpoint {
-    pub visibility: Visibility,
-    pub interest: Interest,
-    /// A follower's broker epoch in its request, and in the metadata.
-    pub broker_epochs: Option<(i64, i64)>,
-    /// It is `None` without an authorizer.
-    pub authorization: Option<(Arc<Principal>, IpAddr, AclsVersion)>,
-    /// For a consumer with a rack: the followers in that rack, and whether this broker is leaving.
-    pub rack: Option<(Vec<BrokerId>, bool)>,
-    /// A directory whose disk hangs may be unable to tell its partitions that it is offline.
-    pub offline_directories: usize,
-}
-
-/// The ACLs of a metadata image, compared in constant time.
-pub struct AclsVersion(pub Acls);
-
-impl PartialEq for AclsVersion {
-    fn eq(&self, other: &Self) -> bool {
-        self.0.is_clone_of(&other.0)
-    }
 }
 
 impl FetchContext {

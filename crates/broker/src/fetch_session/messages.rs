@@ -1,9 +1,14 @@
 //! What the Fetch handler and the fetch sessions tell each other about a request and its partitions.
+use std::net::IpAddr;
 use std::sync::Arc;
 
+use metadata::Acls;
 use protocol::{ErrorCode, Uuid};
+use record::BrokerId;
 use replication::Partition;
-use replication::fetch_watch::WatchId;
+use replication::fetch_watch::{Interest, WatchId};
+use replication::partition::Visibility;
+use security::Principal;
 
 /// The fields of a Fetch request that concern its session.
 pub struct SessionRequest {
@@ -42,6 +47,31 @@ pub struct PartitionRequest {
     pub current_leader_epoch: i32,
     pub last_fetched_epoch: i32,
     pub log_start_offset: i64,
+}
+
+/// Everything besides a partition's own state that decides what reading it returns. No partition reports a change of
+/// these, so a request whose viewpoint differs from the last one reads all partitions.
+#[derive(PartialEq)]
+pub struct Viewpoint {
+    pub visibility: Visibility,
+    pub interest: Interest,
+    /// A follower's broker epoch in its request, and in the metadata.
+    pub broker_epochs: Option<(i64, i64)>,
+    /// It is `None` without an authorizer.
+    pub authorization: Option<(Arc<Principal>, IpAddr, AclsVersion)>,
+    /// For a consumer with a rack: the followers in that rack, and whether this broker is leaving.
+    pub rack: Option<(Vec<BrokerId>, bool)>,
+    /// A directory whose disk hangs may be unable to tell its partitions that it is offline.
+    pub offline_directories: usize,
+}
+
+/// The ACLs of a metadata image, compared in constant time.
+pub struct AclsVersion(pub Acls);
+
+impl PartialEq for AclsVersion {
+    fn eq(&self, other: &Self) -> bool {
+        self.0.is_clone_of(&other.0)
+    }
 }
 
 /// A partition that a Fetch has to read.

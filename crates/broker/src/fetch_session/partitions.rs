@@ -13,7 +13,7 @@ use replication::fetch_watch::{NewsList, Watch};
 use replication::leader::LastFetch;
 use replication::partition::Visibility;
 
-use super::{
+use super::messages::{
     FetchedPartition, Idleness, PartitionKey, PartitionOffsets, PartitionRequest, ReadyPartition, RequestedPartition,
     Viewpoint,
 };

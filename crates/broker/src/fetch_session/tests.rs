@@ -367,6 +367,18 @@ fn the_partitions_of_all_sessions_and_of_all_connections_are_bounded() {
 }
 
 #[test]
+fn a_growing_session_of_a_follower_takes_the_space_of_consumers() {
+    let sessions = FetchSessions::new(10, 3);
+    let of_consumer = open(&sessions, &[0, 1]);
+    let begun =
+        begin(&sessions, SessionRequest { is_follower: true, ..request(0, 0, &[0]) }, NOW).expect("a full fetch");
+    let of_follower = finish(&sessions, &begun, &[QUIET], NOW).0.session_id;
+    let grown = begin(&sessions, request(of_follower, 1, &[1, 2]), NOW).expect("the session goes on");
+    assert_eq!(grown.indexes(), [0, 1, 2]);
+    assert_eq!(begin(&sessions, request(of_consumer, 1, &[]), NOW).err(), Some(ErrorCode::FetchSessionIdNotFound));
+}
+
+#[test]
 fn a_new_session_of_a_follower_ends_those_that_followers_have_left_with_their_connections() {
     let sessions = FetchSessions::new(10, 100);
     let open_on = |peer: &Arc<Peer>| {
