@@ -7,8 +7,7 @@ use coordinator::group::{GroupState, GroupSummary};
 use http_server::prometheus_format::ScraperGone;
 
 use crate::consumer_time_lag::{LagTimes, PartitionOffset};
-use crate::partitions::ROWS_AT_ONCE;
-use crate::sample_writer::{MetricsWriter, Number, Samples};
+use crate::sample_writer::{MetricsWriter, Number, ROWS_AT_ONCE, Samples};
 
 /// A snapshot, for one scrape, of the groups that this broker coordinates.
 pub struct GroupMetrics {

@@ -10,7 +10,7 @@ use record::BrokerId;
 use replication::alter_partition::IsrChanges;
 use replication::topic_metrics::TrafficSums;
 
-use crate::sample_writer::{Column, MetricsWriter, Samples};
+use crate::sample_writer::{Column, MetricsWriter, ROWS_AT_ONCE, Samples};
 
 /// A snapshot of one partition, taken during a scrape.
 struct PartitionRow {
@@ -42,9 +42,6 @@ struct PartitionRow {
 
 /// A transaction is late once it is open for this much longer than the maximum timeout, as in Kafka's `ReplicaManager`.
 const LATE_AFTER: Duration = Duration::from_secs(300);
-/// How many partitions or topics are read before the scrape yields to other tasks. The runtime looks at the sockets
-/// only after some 60 such turns.
-pub const ROWS_AT_ONCE: usize = 32;
 
 /// The broker-wide sums, each with what one partition adds to it.
 const SUMS: [Column<PartitionRow, usize>; 11] = [

@@ -1,6 +1,7 @@
 //! Writes the samples of metric families to the response, under each selected name, and skips unselected families.
 use std::time::Duration;
 
+use broker::future_combinators::yield_now;
 use counters::{Distribution, OCTAVES};
 use http_server::prometheus_format::{MetricsPage, ScraperGone, Value};
 
@@ -24,6 +25,10 @@ pub struct Samples<'r> {
     /// The number of doublings from one histogram bucket bound to the next.
     octaves: u32,
 }
+
+/// How many rows a scrape reads or writes before it yields to other tasks. The runtime looks at the sockets only after
+/// some 60 such turns.
+pub const ROWS_AT_ONCE: usize = 32;
 
 /// The smallest histogram bucket bound, as a power of two in microseconds: 64 µs.
 const OCTAVES_FIRST: u32 = 6;
@@ -70,9 +75,13 @@ impl MetricsWriter {
         let family = metric_definitions::find(name);
         for name in self.selection.names(family) {
             self.page.family(name, family.kind, family.unit, family.help);
-            for row in rows {
+            for (count, row) in (1..).zip(rows) {
                 write(&mut Samples { page: &mut self.page, name, octaves: 1 }, row);
                 self.page.send_if_full().await?;
+                // Sending does not wait while the scraper keeps up.
+                if count % ROWS_AT_ONCE == 0 {
+                    yield_now().await;
+                }
             }
         }
         Ok(())
