@@ -5,6 +5,9 @@ the interval between two records and `linger.ms`: an undisturbed producer has pa
 
 In every other kill the producers write to all brokers. In the rest they write only to the one that is killed, so that the
 others are idle, and their followers wait in delayed Fetches.
+
+Each kill has a new librdkafka producer, since its reconnect backoff remembers the kills of the last ten seconds. Java's producer
+stays, so that its JVM is warm.
 """
 
 import subprocess
@@ -60,8 +63,9 @@ class PacedProducer:
         return float(line)
 
     def close(self) -> None:
-        self.process.kill()
-        self.process.communicate()
+        if self.process.poll() is None:
+            self.process.kill()
+            self.process.communicate()
 
 
 def producer_pauses(cluster: Cluster, cache: Cache, kills: int, clients: Sequence[str] = CLIENTS,
@@ -71,17 +75,21 @@ def producer_pauses(cluster: Cluster, cache: Cache, kills: int, clients: Sequenc
     create_topic(cluster, topic, PARTITIONS)
     pauses: dict[str, list[float]] = {client: [] for client in clients}
     with ExitStack() as cleanup:
-        producers = []
-        for client in clients:
-            producers.append(PacedProducer(client, cache, cluster.bootstrap, topic))
-            cleanup.callback(producers[-1].close)
+        producers: dict[str, PacedProducer] = {}
 
         def longest_pauses(partitions: Sequence[int], more_seconds: float) -> list[float]:
-            until_writing = [producer.take_longest_pause(partitions) for producer in producers]
+            until_writing = [producer.take_longest_pause(partitions) for producer in producers.values()]
             time.sleep(more_seconds)
-            return [max(pause, producer.take_longest_pause(partitions)) for pause, producer in zip(until_writing, producers)]
+            return [max(pause, producer.take_longest_pause(partitions)) for pause, producer in zip(until_writing, producers.values())]
 
         for kill in range(kills):
+            for client in clients:
+                if client in producers and client == "librdkafka":
+                    producers[client].close()
+                elif client in producers:
+                    continue
+                producers[client] = PacedProducer(client, cache, cluster.bootstrap, topic)
+                cleanup.callback(producers[client].close)
             raw_requests.elect_preferred_leaders(cluster.brokers[0], topic)
             controller = raw_requests.active_controller(cluster.brokers[0])
             victim = (controller + kill + 1) % BROKERS
