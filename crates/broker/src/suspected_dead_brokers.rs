@@ -20,6 +20,8 @@ const ELECTED_WITHIN: Duration = Duration::from_secs(1);
 pub struct SuspectedBrokers {
     state: Mutex<State>,
     changed: Notify,
+    /// The brokers that were fenced while they were suspected, and until when each counts as having just died.
+    died: Mutex<BTreeMap<BrokerId, Instant>>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -53,8 +55,18 @@ impl SuspectedBrokers {
 
     /// Clears the suspicion, because the broker is fenced in this image, which the replicas have applied.
     pub fn end_with(&self, broker: BrokerId, image: &Arc<Image>) {
-        self.state.lock().image = Arc::downgrade(image);
+        let mut state = self.state.lock();
+        state.image = Arc::downgrade(image);
+        if let Some(suspicion) = state.brokers.get(&broker) {
+            self.died.lock().insert(broker, suspicion.delays_until + ELECTED_WITHIN);
+        }
+        drop(state);
         self.end(broker);
+    }
+
+    /// Whether the process of this fenced broker has died within the last two seconds.
+    pub fn has_just_died(&self, broker: BrokerId, now: Instant) -> bool {
+        self.died.lock().get(&broker).is_some_and(|until| now < *until)
     }
 
     /// Returns the latest image once no suspected broker leads the requested partitions, or after the maximum delay.

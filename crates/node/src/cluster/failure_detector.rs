@@ -11,8 +11,9 @@ use controller::ControllerHandle;
 use env::Env;
 use metadata::Image;
 use parking_lot::Mutex;
+use protocol::api_versions_request::ApiVersionsRequest;
 use record::BrokerId;
-use tokio::io::AsyncReadExt;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::oneshot;
 
 pub(crate) struct FailureDetector {
@@ -36,8 +37,6 @@ struct LivenessConnection {
 
 /// A firewall may silently drop an idle connection, so each one is replaced after this time.
 const CONNECTION_AGE_MAX: Duration = Duration::from_secs(240);
-/// A dying process may still accept a connection, so one must last this long to show that the broker is alive.
-const ALIVE_AFTER: Duration = Duration::from_millis(100);
 /// The backoff is the time since the connection was lost divided by this, so it adds only that share to a failover.
 const BACKOFF_DIVISOR: u32 = 8;
 const BACKOFF_MIN: Duration = Duration::from_millis(2);
@@ -84,6 +83,22 @@ impl FailureDetector {
         }
     }
 
+    /// Returns when the connection closes. A dying process may still accept a connection, so a suspicion ends only with
+    /// the response to a request, which is sent if `asks`.
+    async fn until_closed(&self, broker: BrokerId, connection: &mut env::Connection, asks: bool) {
+        if asks {
+            let request = protocol::encode_request(&ApiVersionsRequest::default(), 0, 0, Some("liveness"));
+            let request = request.expect("version 0 has no fields");
+            if connection.sender.write_all(&request).await.is_err() || connection.sender.flush().await.is_err() {
+                return;
+            }
+        }
+        let mut response = [0; 256];
+        while connection.receiver.read(&mut response).await.is_ok_and(|bytes| bytes > 0) {
+            self.doubts.end(broker);
+        }
+    }
+
     /// Keeps reconnecting to one broker, and reports it to the controller when a connection is refused.
     async fn monitor(&self, broker: BrokerId, epoch: i64, address: &Address) {
         // If this node has never reached the address, a refused connection does not show that the broker has crashed.
@@ -95,18 +110,12 @@ impl FailureDetector {
             match attempt.reach(&self.env, address).await {
                 Ok(mut connection) => {
                     attempt.succeeded();
-                    was_reached = true;
-                    let mut nothing = [0; 64];
-                    let ended =
-                        async { while connection.receiver.read(&mut nothing).await.is_ok_and(|bytes| bytes > 0) {} };
-                    let aged = async {
-                        self.env.clock.sleep_until(self.env.clock.now() + ALIVE_AFTER).await;
-                        self.doubts.end(broker);
-                        self.env.clock.sleep_until(began + CONNECTION_AGE_MAX).await;
-                    };
+                    let asks = std::mem::replace(&mut was_reached, true);
                     tokio::select! { biased;
-                        () = ended => self.doubts.begin(broker, epoch, self.env.clock.now()),
-                        () = aged => {}
+                        () = self.until_closed(broker, &mut connection, asks) => {
+                            self.doubts.begin(broker, epoch, self.env.clock.now());
+                        }
+                        () = self.env.clock.sleep_until(began + CONNECTION_AGE_MAX) => {}
                     }
                     if self.env.clock.now() - began >= BACKOFF_MAX {
                         lost_at = self.env.clock.now();

@@ -1,5 +1,6 @@
 //! Tests how soon a partition accepts writes again after its leader's process was killed, in simulated time.
 use protocol::create_topics_request::{CreatableTopic, CreateTopicsRequest};
+use protocol::metadata_request::{MetadataRequest, MetadataRequestTopic};
 
 use super::cluster::{Cluster, TOPIC, metadata, with_nodes};
 use super::{assert_seconds, seconds};
@@ -99,5 +100,37 @@ fn a_restarted_broker_is_soon_in_all_isrs_again() {
         cluster.until(have_isrs_of(2)).await;
         cluster.start([3]).await.unwrap();
         assert_seconds(cluster.until(have_isrs_of(3)).await, 0.0..0.2);
+    });
+}
+
+#[test]
+fn a_killed_broker_leaves_a_producers_list_of_brokers_later_than_its_partitions_move() {
+    with_nodes(0, &KEYS, |mut cluster| async move {
+        cluster.start_with_idle_topic().await;
+        cluster.kill_process(3).await;
+        let topic = MetadataRequestTopic { name: Some("idle".to_owned()), ..Default::default() };
+        let by_name = MetadataRequest { topics: Some(vec![topic]), ..Default::default() };
+        let mut wire = cluster.connect(1).await;
+        for (after, listed) in [(0.002, 3), (2.0, 2)] {
+            cluster.world.sleep(seconds(after)).await;
+            let response = wire.ask(&by_name, 9).await.unwrap();
+            assert!(response.topics[0].partitions.iter().all(|partition| [1, 2].contains(&partition.leader_id)));
+            assert_eq!(response.brokers.len(), listed);
+            assert_eq!(metadata(&mut wire).await.unwrap().brokers.len(), 2, "a request for all topics");
+        }
+    });
+}
+
+#[test]
+fn a_live_broker_that_closes_idle_connections_is_not_fenced_and_delays_no_metadata() {
+    with_nodes(0, &["connections.max.idle.ms=1500"], |mut cluster| async move {
+        cluster.start_with_idle_topic().await;
+        let mut wire = cluster.connect(1).await;
+        for _ in 0..100 {
+            cluster.world.sleep(seconds(0.04)).await;
+            let began = cluster.world.now();
+            assert_eq!(metadata(&mut wire).await.unwrap().brokers.len(), 3);
+            assert_seconds(cluster.world.now().since(began), 0.0..0.045);
+        }
     });
 }

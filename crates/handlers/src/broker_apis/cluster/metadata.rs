@@ -41,7 +41,7 @@ pub async fn handle(call: Call) -> RequestResult {
     };
     topics.extend(refused);
     call.reply(&MetadataResponse {
-        brokers: brokers(&call, &image),
+        brokers: brokers(&call, &image, request.topics.is_some_and(|topics| !topics.is_empty())),
         cluster_id: Some(call.broker.cluster_id.clone()),
         // Any broker can be named as the controller, because each one forwards admin requests.
         controller_id: call.broker.node_id.0,
@@ -189,7 +189,10 @@ async fn until_created(call: &Call, names: &BTreeSet<&str>) -> Arc<Image> {
     call.broker.image()
 }
 
-fn brokers(call: &Call, image: &Image) -> Vec<MetadataResponseBroker> {
+/// Lists the unfenced brokers. A client that names its topics also gets a broker that has just died, which Kafka lists
+/// until its session times out. If one response both drops a broker and moves its partitions, librdkafka may forget
+/// their new leader when it closes that broker's thread, and asks again only a second later.
+fn brokers(call: &Call, image: &Image, names_topics: bool) -> Vec<MetadataResponseBroker> {
     let broker = |broker: &metadata::Broker| {
         let endpoint = broker.endpoint(&call.peer.listener)?;
         Some(MetadataResponseBroker {
@@ -200,7 +203,14 @@ fn brokers(call: &Call, image: &Image) -> Vec<MetadataResponseBroker> {
             ..Default::default()
         })
     };
-    image.brokers.iter().filter(|broker| !broker.fenced).filter_map(|one| broker(one)).collect()
+    let has_just_died =
+        |id| names_topics && call.broker.suspected_brokers.has_just_died(id, call.broker.env.clock.now());
+    image
+        .brokers
+        .iter()
+        .filter(|broker| !broker.fenced || has_just_died(broker.id))
+        .filter_map(|one| broker(one))
+        .collect()
 }
 
 struct TopicDescriber<'c> {
