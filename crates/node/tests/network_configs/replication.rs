@@ -70,6 +70,7 @@ fn a_follower_behind_the_log_start_offsets_of_many_partitions_resets_them_with_t
     with_nodes(2, &[], |mut cluster| async move {
         cluster.create_topic(TOPIC, 5, &[1, 2]).await;
         cluster.stop(2).await;
+        cluster.kill(2).await; // The fetchers of a stopped node run until its process ends.
         let mut partitions = Vec::new();
         for partition_index in 0..5 {
             cluster.fill(partition_index, 6, 1).await;
