@@ -353,8 +353,13 @@ fn add(topics: &mut Vec<FetchableTopicResponse>, topic: &TopicKey, data: Partiti
         TopicKey::Id(id) => ("", *id),
         TopicKey::Name(name) => (&**name, Uuid::ZERO),
     };
+    // Two empty names are not compared: their dangling pointers make glibc's `memcmp` for AVX-512 very slow.
     match topics.last_mut() {
-        Some(last) if last.topic == name && last.topic_id == id => last.partitions.push(data),
+        Some(last)
+            if last.topic_id == id && last.topic.len() == name.len() && (name.is_empty() || last.topic == name) =>
+        {
+            last.partitions.push(data);
+        }
         _ => topics.push(FetchableTopicResponse {
             topic: name.to_owned(),
             topic_id: id,
