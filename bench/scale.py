@@ -25,7 +25,12 @@ from generator import RECORD_BYTES, Generator
 from harness.broker import Kafka
 from harness.cache import Cache
 from harness.cluster import Cluster
-from local_cluster import admin_library, cluster_of, create_topic
+from local_cluster import (
+    admin_library,
+    cluster_of,
+    create_topic,
+    single_record_producer,
+)
 from observed import cpu_seconds
 from producer_pauses import producer_pauses
 from programs import RELEASE, ROOT, build
@@ -153,6 +158,20 @@ def wide(loads: Loads, found: list[Figures]) -> None:
         produce(partitions)
     for figures in found:
         figures |= produce(100) | produce(WIDE)
+    for figures in found if cluster.name == "ottla" else ():
+        figures[scale_page.ONE_TO_EACH] = one_to_each(cluster)
+
+
+def one_to_each(cluster: Cluster) -> float:
+    """The seconds in which librdkafka writes one record to each of the 10,000 partitions."""
+    producer, began = single_record_producer(cluster.bootstrap), time.monotonic()
+    errors: list[object] = []
+    for partition in range(WIDE):
+        producer.produce(f"over-{WIDE}", b"x", partition=partition, on_delivery=lambda error, _: errors.append(error))
+    producer.flush(120)
+    if errors != [None] * WIDE:
+        raise RuntimeError(f"{WIDE - errors.count(None)} records were not acknowledged: {set(map(str, errors))}")
+    return time.monotonic() - began
 
 
 PARTS: dict[str, Callable[[Run], Rounds]] = {

@@ -14,6 +14,7 @@ from rounds import Figures, Rounds, number
 
 PAGE, CHART = ROOT / "docs/performance.md", ROOT / "docs/latency-over-partitions.svg"
 LEADERS, FULL_ISRS = "SIGKILL until all have a leader, s", "restart until all ISRs are full, s"
+ONE_TO_EACH = "one record to each of 10,000 partitions, s"
 DISK, SYNCS = "the disk alone: MiB/s", "the disk alone: syncs/s"
 # A figure's name, or how it follows from the figures of one round.
 Source = str | Callable[[Figures], float]
@@ -118,6 +119,7 @@ TARGETS: dict[str, list[Row]] = {
         Row("10,000 partitions: records a second", over(10_000, "records/s")),
         Row("that against 100 partitions in the same cluster", quotient(over(10_000, "records/s"), over(100, "records/s")), least=0.5),
         Row("10,000 partitions: CPU seconds per GiB", over(10_000, "CPU-s per GiB")),
+        Row("librdkafka writes one record to each of them, s", ONE_TO_EACH),
     ],
     "SIGKILL of one broker of three": [
         *pauses("librdkafka", "librdkafka"),
