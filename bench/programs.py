@@ -9,6 +9,5 @@ RELEASE = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target")) / "release"
 
 
 def build(*packages):
-    """Builds packages in release mode, one by one, so that none gets another's features."""
-    for package in packages:
-        subprocess.run(["cargo", "build", "--quiet", "--release", "-p", package], cwd=ROOT, check=True)
+    """Builds packages in release mode, by one command, or their common crates would be built twice."""
+    subprocess.run(["cargo", "build", "--quiet", "--release", *(f"--package={package}" for package in packages)], cwd=ROOT, check=True)
