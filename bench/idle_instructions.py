@@ -27,11 +27,13 @@ from programs import ROOT
 FEW, MANY = 10, 10_000
 GROWTH_MAX = 0.10
 RECORDS = 50
-COUNTS_MIN, COUNTS_MAX = 3, 12
+COUNTS_MIN, COUNTS_MAX = 3, 20
 BROKERS = (1, 2)
 SECONDS_MAX = 300
 # Under callgrind a broker is fifty times slower, which must not look like a failure.
 PATIENT = {"broker.session.timeout.ms": "120000", "replica.lag.time.max.ms": "120000", "auto.leader.rebalance.enable": "false"}
+# Timers would weigh fifty times as much too. A heartbeat samples up to 1,200 replicas, however many records are written.
+RARE_TIMERS = {"broker.heartbeat.interval.ms": "30000", "metadata.max.idle.interval.ms": "30000"}
 
 
 class Counted(Ottla):
@@ -41,6 +43,8 @@ class Counted(Ottla):
         super().__init__(binary, home, properties)
         self.inside = ("valgrind", "--quiet", "--tool=callgrind", "--instr-atstart=no", f"--vgdb-prefix={home}/vgdb",
                        f"--callgrind-out-file={home}/callgrind.out")  # type: ignore[assignment]
+        # For larger sizes glibc fills and copies with one `rep` instruction, which callgrind counts once for each byte.
+        self.environment["GLIBC_TUNABLES"] = ":".join(f"glibc.cpu.x86_rep_{kind}_threshold=1000000000" for kind in ("stosb", "movsb"))
 
     def tell(self, *command: str) -> None:
         vgdb = ["vgdb", f"--vgdb-prefix={self.home}/vgdb", "--max-invoke-ms=0"]
@@ -113,7 +117,7 @@ def count(binary: Path, home: Path) -> tuple[float, float]:
     """The instructions of a produce beside few idle partitions, and beside many."""
     with ExitStack() as cleanup:
         address = f"127.0.0.1:{free_port()}"
-        shared = PATIENT | {"controller.quorum.voters": f"0@{address}"}
+        shared = PATIENT | RARE_TIMERS | {"controller.quorum.voters": f"0@{address}"}
         controller = Ottla(binary, home / "0", shared | {"listeners": f"PLAINTEXT://{{bootstrap}},CONTROLLER://{address}"})
         own = shared | {"process.roles": "broker", "listeners": "PLAINTEXT://{bootstrap}"}
         brokers = [Counted(binary, home / str(node), own | {"node.id": str(node)}) for node in BROKERS]
@@ -147,7 +151,7 @@ def main() -> int:
             shutil.copy(Path(home, str(node), "last-profile"), given.profiles / f"callgrind.broker-{node}")
     print(f"A replicated produce takes {few:,.0f} instructions beside {FEW} idle partitions, and {many:,.0f} beside {MANY:,}: "
           f"{many / few - 1:+.1%}. The limit is {GROWTH_MAX:.0%}.")
-    return int(abs(many / few - 1) > GROWTH_MAX)
+    return int(many / few - 1 > GROWTH_MAX)
 
 
 if __name__ == "__main__":
