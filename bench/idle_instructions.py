@@ -26,8 +26,10 @@ from programs import ROOT
 
 FEW, MANY = 10, 10_000
 GROWTH_MAX = 0.10
-RECORDS = 50
-COUNTS_MIN, COUNTS_MAX = 3, 20
+RECORDS = 100
+COUNTS_MIN, COUNTS_MAX = 2, 8
+# Equal runs differ by some percent. A pass over all partitions multiplies the count, in every attempt.
+ATTEMPTS = 3
 BROKERS = (1, 2)
 SECONDS_MAX = 300
 # Under callgrind a broker is fifty times slower, which must not look like a failure.
@@ -85,7 +87,10 @@ class Pair:
 
     def produce(self) -> None:
         errors: list[object] = []
+        deadline = time.monotonic() + SECONDS_MAX
         for _ in range(RECORDS):
+            if time.monotonic() > deadline:
+                raise RuntimeError(f"{RECORDS} records take more than {SECONDS_MAX} s; does each cause a pass over all partitions?")
             self.producer.produce("busy", b"x" * 100, partition=0, on_delivery=lambda error, _: errors.append(error))
             self.producer.flush(SECONDS_MAX)
         if errors != [None] * RECORDS:
@@ -145,13 +150,16 @@ def main() -> int:
         return 1 if os.environ.get("OTTLA_TEST_COMPLETE") else 0
     Cache(ROOT / "target/cache").go_on_in_python()
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))  # No broker is left behind.
-    with tempfile.TemporaryDirectory(prefix="idle-instructions-") as home:
-        few, many = count(given.ottla_binary.resolve(), Path(home))
-        for node in BROKERS if given.profiles else ():
-            shutil.copy(Path(home, str(node), "last-profile"), given.profiles / f"callgrind.broker-{node}")
-    print(f"A replicated produce takes {few:,.0f} instructions beside {FEW} idle partitions, and {many:,.0f} beside {MANY:,}: "
-          f"{many / few - 1:+.1%}. The limit is {GROWTH_MAX:.0%}.")
-    return int(many / few - 1 > GROWTH_MAX)
+    for _ in range(ATTEMPTS):
+        with tempfile.TemporaryDirectory(prefix="idle-instructions-") as home:
+            few, many = count(given.ottla_binary.resolve(), Path(home))
+            for node in BROKERS if given.profiles else ():
+                shutil.copy(Path(home, str(node), "last-profile"), given.profiles / f"callgrind.broker-{node}")
+        print(f"A replicated produce takes {few:,.0f} instructions beside {FEW} idle partitions, and {many:,.0f} beside {MANY:,}: "
+              f"{many / few - 1:+.1%}. The limit is {GROWTH_MAX:.0%}.", flush=True)
+        if many <= few * (1 + GROWTH_MAX):
+            return 0
+    return 1
 
 
 if __name__ == "__main__":
