@@ -98,7 +98,8 @@ def measure(cluster: Cluster, empty: Cluster | None, found: list[Figures], secon
             local_cluster.create_topic(cluster, f"idle-{made}", TOPIC_PARTITIONS)
         probe.settle()
         rounds.say(f"  {cluster.name} has {idle:,} idle partitions after {time.monotonic() - began:.0f} s")
-        for figures in found:
+        # For Kafka these would show the JVM: its compilers work on after a load, and its heap fills whatever is live.
+        for figures in found if cluster.name == "ottla" else ():
             figures[figure(idle, "idle CPU, % of a core")] = probe.idle_cpu(seconds) * 100
             figures[figure(idle, "memory of a node, MiB")] = sum(memory_mib(pid, "VmRSS") for pid in probe.pids()) / BROKERS
         for figures in found:

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Measures all targets of docs/performance.md, beside Apache Kafka up to 10,000 partitions, and writes them into that page.
 
-It takes about 40 minutes, and needs Java, Maven and a machine that does nothing else. Each part adds its figures to
+It takes about 30 minutes, and needs Java, Maven and a machine that does nothing else. Each part adds its figures to
 target/bench/scale.json once it has ended, so `--only` can repeat a part, and `--only page` writes the page alone.
 """
 

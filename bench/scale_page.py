@@ -170,8 +170,8 @@ def partitions(results: Results) -> str:
     lines = [f"| Idle partitions | {' | '.join(f'{idle:,}' for idle in steps)} |", "|---" * (len(steps) + 1) + "|"]
     for what in ("ms a record", *(f"ms a record, {client} consumer" for client in CONSUMERS), "idle CPU, % of a core", "memory of a node, MiB"):
         for product in ("kafka", "ottla"):
-            line = over_partitions(results, product, what)
-            lines.append(f"| {product.title()}: {what} | {' | '.join(number(line[idle]) if idle in line else '' for idle in steps)} |")
+            if line := over_partitions(results, product, what):
+                lines.append(f"| {product.title()}: {what} | {' | '.join(number(line[idle]) if idle in line else '' for idle in steps)} |")
     return "\n".join(lines)
 
 
