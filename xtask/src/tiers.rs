@@ -49,10 +49,15 @@ pub enum Action {
     FindBug(&'static str),
     /// Arguments of `tests-clients/run.py`.
     Clients(&'static str),
+    /// Compares the instructions of the hot paths with the agreed figures.
     Instructions,
+    /// Compares the instructions of a replicated produce beside few and beside many idle partitions.
+    IdleInstructions,
 }
 
-use Action::{Build, Cargo, Check, Clients, FindBug, Instructions, LongerRustTests, RustTests, Simulate};
+use Action::{
+    Build, Cargo, Check, Clients, FindBug, IdleInstructions, Instructions, LongerRustTests, RustTests, Simulate,
+};
 
 #[rustfmt::skip]
 const TEST: &[Step] = &[
@@ -87,12 +92,17 @@ const CI: &[Step] = &[
         FindBug("clusters --count 40 --failovers --bug IgnoreMinIsr"),
         FindBug("clusters --count 40 --failovers --bug SkipDivergenceCheck"),
         FindBug("clusters --count 40 --failovers --bug TruncateToHighWatermark"),
+        FindBug("clusters --count 4 --failovers --idle-partitions --strikes 0 --bug LoseIdleWakeup"),
+        FindBug("clusters --count 4 --failovers --idle-partitions --strikes 0 --bug LosePartitionAtSync"),
+        FindBug("clusters --count 4 --failovers --idle-partitions --strikes 0 --bug TrustSilentSession"),
     ]),
     Step("simulation", "more brokers and clusters", &[
         Simulate("seeds --from 5 --count 6"),
         Simulate("clusters --from 3 --count 2 --share-groups --streams-groups"),
         Simulate("clusters --count 2 --transactions"),
         Simulate("clusters --count 2 --failovers"),
+        Simulate("clusters --from 3 --count 2 --failovers --idle-partitions --strikes 5"),
+        Simulate("clusters --count 1 --brokers 20 --strikes 8"),
         Simulate("operators --from 100 --count 40"),
         // In these two seeds, the controllers come back with older metadata than the brokers have.
         Simulate("operators --from 431 --count 1"),
@@ -112,6 +122,7 @@ const CI: &[Step] = &[
         FindBug("balancing --count 4 --scenario late-return --bug ReassignWithoutLeader"),
         FindBug("balancing --count 4 --scenario cancelled-drain --bug RemoveBeforeAdd"),
     ]),
+    Step("idle-partitions", "a replicated produce takes no more instructions beside 10,000 idle partitions", &[IdleInstructions]),
     Step("clients", "each client family, Kafka's recorded responses, operations", &[Clients("--broker ottla --tier ci")]),
 ];
 
@@ -123,6 +134,8 @@ const LONG: &[Step] = &[
         Simulate("clusters --from {from} --count {clusters} --share-groups --streams-groups"),
         Simulate("clusters --from {from} --count {clusters} --transactions"),
         Simulate("clusters --from {from} --count {clusters} --failovers"),
+        Simulate("clusters --from {from} --count {clusters} --failovers --idle-partitions"),
+        Simulate("clusters --from {from} --count 6 --brokers 100 --strikes 16"),
     ]),
     Step("operators", "new seeds of clusters with an operator", &[
         Simulate("operators --from {from} --count {seeds}"),

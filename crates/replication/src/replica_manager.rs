@@ -23,16 +23,19 @@ use crate::damaged_replicas;
 use crate::directory_moves::Moves;
 use crate::fetcher::{FetchSettings, Fetchers};
 use crate::future_replica::MoveError;
+use crate::lag_checks::LagChecks;
 use crate::leader::{FollowerFetch, LagMax};
 use crate::live_brokers::LiveBrokers;
 use crate::load_reporter::LoadReporter;
 use crate::log_dir_placement::{Placement, Replica};
+use crate::new_leaderships::NewLeaderships;
 use crate::partition::{FetchEffects, Location, Partition};
 use crate::reassigned_logs::ReassignedLogs;
 use crate::stalled_followers;
 use crate::stray_logs;
 use crate::throttle::QuotaWindows;
-use crate::topic_metrics::{TrafficByTopic, TrafficSums};
+use crate::topic_config::SharedRules;
+use crate::topic_metrics::TrafficByTopic;
 
 pub struct Replicas {
     env: Env,
@@ -45,12 +48,15 @@ pub struct Replicas {
     image: ArcSwap<Image>,
     brokers: ArcSwap<LiveBrokers>,
     isr_checks: Arc<PartitionQueue>,
+    lag_checks: Arc<LagChecks>,
     /// The partitions whose high watermark waits for a follower, and which are checked for stalled followers.
     waiting: Arc<PartitionQueue>,
     isr_changes: Arc<IsrChanges>,
+    new_leaderships: NewLeaderships,
     broker_configs: BrokerConfigs,
     topics: RwLock<FxHashMap<Arc<str>, ByIndex>>,
     permits: Arc<DecompressionPermits>,
+    rules: SharedRules,
     traffic: TrafficByTopic,
     load_reporter: LoadReporter,
     reassigned: ReassignedLogs,
@@ -101,7 +107,7 @@ impl Replicas {
     ) -> Self {
         let limits = Arc::new(ReplicationLimits::new(env.clock.clone(), settings.quota_windows));
         Self {
-            fetchers: Fetchers::new(env.clone(), node_id, &settings, limits.clone()),
+            fetchers: Fetchers::new(env.clone(), node_id, &settings, directories.clone(), limits.clone()),
             limits,
             env,
             node_id,
@@ -109,12 +115,15 @@ impl Replicas {
             image: ArcSwap::default(),
             brokers: ArcSwap::default(),
             isr_checks: Arc::default(),
+            lag_checks: Arc::default(),
             waiting: Arc::default(),
             isr_changes: Arc::default(),
+            new_leaderships: NewLeaderships::default(),
             placement: Placement::new(directories),
             broker_configs,
             topics: RwLock::default(),
             permits: Arc::default(),
+            rules: SharedRules::default(),
             traffic: TrafficByTopic::default(),
             is_replaced: AtomicBool::new(false),
             has_had_relaxed_logs: AtomicBool::new(false),
@@ -161,6 +170,11 @@ impl Replicas {
         broker_epoch == -1 || broker_epoch >= self.brokers.load().epoch_of(follower)
     }
 
+    /// The broker's epoch in the metadata that the replicas have applied, or -1.
+    pub fn broker_epoch(&self, broker: BrokerId) -> i64 {
+        self.brokers.load().epoch_of(broker)
+    }
+
     /// Records a follower's Fetch, and schedules any ISR or stall check that it makes necessary.
     pub fn follower_fetched(&self, partition: &Arc<Partition>, fetch: &FollowerFetch) {
         let FetchEffects { may_join, awaits_others } = partition.follower_fetched(fetch);
@@ -170,6 +184,11 @@ impl Replicas {
         if awaits_others {
             self.waiting.push(partition);
         }
+    }
+
+    /// Returns when a delayed Fetch of this follower must end, because a new leadership waits for its next Fetch.
+    pub async fn until_follower_is_missed(&self, follower: BrokerId) {
+        self.new_leaderships.until_missed(follower, &*self.env.clock).await;
     }
 
     /// `replica.fetch.wait.max.ms`
@@ -183,10 +202,19 @@ impl Replicas {
         responded_at.is_some_and(|at| self.env.clock.now() <= at + silence_max)
     }
 
-    /// Schedules an ISR check of every led partition, since followers may have fallen behind.
+    /// Schedules an ISR check of every led partition, since the live brokers have changed.
     pub(crate) fn check_followers(&self) {
+        self.check_followers_of(self.all());
+    }
+
+    /// Schedules an ISR check of the led partitions in which followers may have fallen behind.
+    pub(crate) fn check_lagging_followers(&self) {
+        self.check_followers_of(self.lag_checks.take());
+    }
+
+    fn check_followers_of(&self, partitions: Vec<Arc<Partition>>) {
         let (brokers, now) = (self.brokers.load_full(), self.env.clock.now());
-        for partition in self.all().into_iter().filter(|partition| partition.has_followers()) {
+        for partition in partitions.into_iter().filter(|partition| partition.has_followers()) {
             partition.refresh(&brokers, now);
             self.isr_checks.push(&partition);
         }
@@ -209,9 +237,8 @@ impl Replicas {
         self.topics.read().get(topic).map(|partitions| partitions.values().cloned().collect()).unwrap_or_default()
     }
 
-    /// Returns the traffic counters of each hosted topic, sorted by name, and the totals including deleted topics.
-    pub fn traffic(&self) -> (Vec<(Arc<str>, TrafficSums)>, TrafficSums) {
-        self.traffic.read()
+    pub fn traffic(&self) -> &TrafficByTopic {
+        &self.traffic
     }
 
     pub fn load_reporter(&self) -> &LoadReporter {
@@ -280,10 +307,9 @@ impl Replicas {
     pub fn lost_with_directories(&self, image: &Image) -> usize {
         let is_lost = |partition: &metadata::Partition| {
             let directory = partition.directory_of(self.node_id);
-            partition.leader.is_none() && directory.is_some_and(|directory| self.placement.is_gone(directory))
+            directory.is_some_and(|directory| self.placement.is_gone(directory))
         };
-        let partitions = image.topics.iter().flat_map(|topic| topic.partitions.iter());
-        partitions.filter(|(_, partition)| is_lost(partition)).count()
+        image.topics.leaderless().filter_map(|id| image.topics.partition(id)).filter(|it| is_lost(it)).count()
     }
 
     /// Uses the first metadata image after startup to keep or delete stray logs, which belong to no assigned replica.

@@ -11,8 +11,9 @@ use controller::ControllerHandle;
 use env::Env;
 use metadata::Image;
 use parking_lot::Mutex;
+use protocol::api_versions_request::ApiVersionsRequest;
 use record::BrokerId;
-use tokio::io::AsyncReadExt;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::oneshot;
 
 pub(crate) struct FailureDetector {
@@ -36,8 +37,9 @@ struct LivenessConnection {
 
 /// A firewall may silently drop an idle connection, so each one is replaced after this time.
 const CONNECTION_AGE_MAX: Duration = Duration::from_secs(240);
-/// The initial backoff after a connection failed or closed quickly. A dying process may still accept a connection.
-const BACKOFF_MIN: Duration = Duration::from_millis(20);
+/// The backoff is the time since the connection was lost divided by this, so it adds only that share to a failover.
+const BACKOFF_DIVISOR: u32 = 8;
+const BACKOFF_MIN: Duration = Duration::from_millis(2);
 const BACKOFF_MAX: Duration = Duration::from_secs(1);
 
 impl FailureDetector {
@@ -52,12 +54,13 @@ impl FailureDetector {
     }
 
     /// Keeps a connection to each broker that is unfenced in this metadata image, and closes all others.
-    pub fn follow(self: &Arc<Self>, image: &Image) {
+    pub fn follow(self: &Arc<Self>, image: &Arc<Image>) {
         let mut connections = self.connections.lock();
         connections.retain(|id, connections| {
-            let serves = image.brokers.unfenced().any(|broker| (broker.id, broker.epoch) == (*id, connections.epoch));
+            let serves =
+                image.brokers.find(*id).is_some_and(|broker| !broker.fenced && broker.epoch == connections.epoch);
             if !serves {
-                self.doubts.end(*id);
+                self.doubts.end_with(*id, image);
             }
             serves
         });
@@ -80,25 +83,43 @@ impl FailureDetector {
         }
     }
 
+    /// Returns when the connection closes. A dying process may still accept a connection, so a suspicion ends only with
+    /// the response to a request, which is sent if `asks`.
+    async fn until_closed(&self, broker: BrokerId, connection: &mut env::Connection, asks: bool) {
+        if asks {
+            let request = protocol::encode_request(&ApiVersionsRequest::default(), 0, 0, Some("liveness"));
+            let request = request.expect("version 0 has no fields");
+            if connection.sender.write_all(&request).await.is_err() || connection.sender.flush().await.is_err() {
+                return;
+            }
+        }
+        let mut response = [0; 256];
+        while connection.receiver.read(&mut response).await.is_ok_and(|bytes| bytes > 0) {
+            self.doubts.end(broker);
+        }
+    }
+
     /// Keeps reconnecting to one broker, and reports it to the controller when a connection is refused.
     async fn monitor(&self, broker: BrokerId, epoch: i64, address: &Address) {
         // If this node has never reached the address, a refused connection does not show that the broker has crashed.
         let mut was_reached = false;
-        let mut backoff = BACKOFF_MIN;
+        let mut lost_at = self.env.clock.now();
         loop {
             let began = self.env.clock.now();
             let attempt = self.links.attempt(&self.env, Some(broker.0), address, "liveness");
             match attempt.reach(&self.env, address).await {
                 Ok(mut connection) => {
                     attempt.succeeded();
-                    was_reached = true;
-                    self.doubts.end(broker);
-                    let mut nothing = [0; 64];
-                    let ended =
-                        async { while connection.receiver.read(&mut nothing).await.is_ok_and(|bytes| bytes > 0) {} };
+                    let asks = std::mem::replace(&mut was_reached, true);
                     tokio::select! { biased;
-                        () = ended => self.doubts.begin(broker, epoch),
+                        () = self.until_closed(broker, &mut connection, asks) => {
+                            self.doubts.begin(broker, epoch, self.env.clock.now());
+                        }
                         () = self.env.clock.sleep_until(began + CONNECTION_AGE_MAX) => {}
+                    }
+                    if self.env.clock.now() - began >= BACKOFF_MAX {
+                        lost_at = self.env.clock.now();
+                        continue;
                     }
                 }
                 // The report is repeated at each attempt, until an active controller can act on it.
@@ -109,13 +130,8 @@ impl FailureDetector {
                 }
                 Err(_) => {}
             }
-            let now = self.env.clock.now();
-            if now - began >= BACKOFF_MAX {
-                backoff = BACKOFF_MIN;
-                continue;
-            }
-            self.env.clock.sleep_until(now + backoff).await;
-            backoff = (backoff * 2).min(BACKOFF_MAX);
+            let backoff = (self.env.clock.now().since(lost_at) / BACKOFF_DIVISOR).clamp(BACKOFF_MIN, BACKOFF_MAX);
+            self.env.clock.sleep_until(began + backoff).await;
         }
     }
 }

@@ -195,6 +195,12 @@ impl LogRepair {
         taken
     }
 
+    /// The segments that the repair has written to and not synced.
+    pub fn dirty_segments(&self) -> impl Iterator<Item = &Arc<Segment>> {
+        let touched = self.log.segments.iter().rev().take_while(|it| it.base_offset() >= self.synced.place.segment);
+        touched.filter(|segment| segment.is_dirty())
+    }
+
     /// Completes the repair. Must be called after the log's last journal record has been applied.
     pub fn finish(mut self) -> Result<RepairedLog, OpenError> {
         let mut log = self.take_log();
@@ -341,7 +347,7 @@ impl LogRepair {
             file => file?,
         };
         let read = file.read_at(&mut bytes, range.place.position.into()).map_err(|error| self.io(error))?;
-        let is_whole = read == bytes.len() && crc32c::crc32c(&bytes) == crc;
+        let is_whole = read == bytes.len() && record::crc32c(&bytes) == crc;
         Ok((range.is_truncated || is_whole).then_some(bytes))
     }
 
