@@ -120,7 +120,9 @@ mod tests {
     #[test]
     fn the_limits_on_partitions_are_those_of_the_docs() {
         let config = config(&[]);
-        for (machine_mib, replicas, partitions) in [(128, 1_920, 3_840), (1024, 25_088, 50_176)] {
+        let rows =
+            [(128, 1_920, 3_840), (1024, 25_088, 50_176), (8192, 360_960, 721_920), (32_768, 1_638_912, 3_277_824)];
+        for (machine_mib, replicas, partitions) in rows {
             let limits = MemoryBudget::of(&config, machine_mib * MIB).partition_limits(&config);
             let expected =
                 [format!("ottla.replicas.max={replicas}"), format!("ottla.cluster.partitions.max={partitions}")];
