@@ -1,0 +1,1 @@
+//! What a broker knows beyond Kafka's protocol, as queries and their results.
