@@ -10,13 +10,13 @@ use crate::{cargo_metadata, config_test_coverage, import_cycles, unlisted_test_f
 /// The layers, bottom up. A crate may use only crates of lower layers (ARCHITECTURE.md).
 const LAYERS: &[&[&str]] = &[
     &["env", "counters", "planted-bugs"],
-    &["balancer", "configs", "protocol", "record", "security", "tls"],
+    &["balancer", "configs", "inspection", "protocol", "record", "security", "tls"],
     &["storage", "coordinator-runtime", "client", "providers"],
     &["quorum", "oauth"],
     &["metadata"],
     &["replication", "coordinator", "controller", "legacy-metadata", "node-config"],
     &["network", "http-server"],
-    &["broker"],
+    &["broker", "console"],
     &["handlers"],
     &["metrics"],
     &["node", "cli"],

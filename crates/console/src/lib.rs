@@ -1,1 +1,21 @@
-//! The HTTP API and the web console.
+//! The HTTP API and the web console. Its handlers are Kafka clients under the caller's principal, so authentication,
+//! ACLs, quotas and the audit log are the broker's own.
+#![allow(dead_code, unused_imports)]
+pub mod api;
+mod api_error;
+mod caller;
+mod json_lines;
+#[cfg(test)]
+mod openapi;
+mod outcome;
+mod page;
+mod routes;
+
+pub use api_error::ApiError;
+pub use caller::Caller;
+pub(crate) use inspection::Int64;
+pub(crate) use json_lines::{JsonLines, LineSender};
+pub(crate) use outcome::{Change, Command, Outcome};
+pub(crate) use page::{Order, Page, Paging};
+pub(crate) use routes::NoArguments;
+pub use routes::{Route, Routes};

@@ -1,1 +1,7 @@
-//! What a broker knows beyond Kafka's protocol, as queries and their results.
+//! What a broker knows beyond Kafka's protocol, as queries and their results. The commands and the HTTP API both use
+//! them. A broker checks the caller's ACLs for each query, as for a Kafka request.
+mod int64;
+mod query;
+
+pub use int64::Int64;
+pub use query::{Query, QueryError, REQUEST_BYTES_MAX, Request, TAG};

@@ -2,6 +2,7 @@
 use std::io::Write;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
+use client::shell_words::quoted;
 use node::Node;
 use node_config::{Config, Profile};
 
@@ -56,24 +57,9 @@ pub fn program() -> String {
     quoted(&name.and_then(|name| name.into_string().ok()).unwrap_or_else(|| "ottla".to_owned()))
 }
 
-/// The word, quoted for a shell if that is needed.
-fn quoted(word: &str) -> String {
-    let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "/._-+:@%".contains(letter);
-    match word.chars().all(is_plain) {
-        true => word.to_owned(),
-        false => format!("'{}'", word.replace('\'', "'\\''")),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn only_what_a_shell_would_misread_is_quoted() {
-        assert_eq!(quoted("./target/release/ottla"), "./target/release/ottla");
-        assert_eq!(quoted("/my disk/it's/ottla"), "'/my disk/it'\\''s/ottla'");
-    }
 
     #[test]
     fn localhost_is_called_so() {

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use clap::{ArgGroup, Args};
 use client::admin::offset_reset::{self, ResetTarget, TargetOffsets};
 use client::offset_lookup::OffsetSpec;
+use client::shell_words::quoted;
 use env::Env;
 
 use super::offsets_csv;
@@ -116,26 +117,5 @@ impl Seek {
                 Ok(format!("printf '{lines}\\n' | ottla group seek {group} --yes --from-file -"))
             }
         }
-    }
-}
-
-/// Quotes `text` for a shell if necessary.
-fn quoted(text: &str) -> String {
-    let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "._-/:@%+=".contains(letter);
-    match !text.is_empty() && text.chars().all(is_plain) {
-        true => text.to_owned(),
-        false => format!("'{}'", text.replace('\'', r"'\''")),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_shell_reads_names_as_they_are() {
-        assert_eq!(quoted("a.b-c_1"), "a.b-c_1");
-        assert_eq!(quoted("it's $HOME"), r"'it'\''s $HOME'");
-        assert_eq!(quoted(""), "''");
     }
 }

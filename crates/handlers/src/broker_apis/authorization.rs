@@ -4,7 +4,7 @@ use broker::authorizer::{AclSubject, AuthorizationContext, cluster_operations, o
 use broker::required_acl_permissions::{OF_BROKERS, On};
 use coordinator::group::VisibleTopics;
 use metadata::{Operation, ResourceType};
-use protocol::ErrorCode;
+use protocol::{ApiKey, ErrorCode};
 
 use super::request_context::Call;
 
@@ -27,6 +27,15 @@ impl Call {
 
     pub fn may_to(&self, operation: Operation, on: On<'_>) -> bool {
         self.authorization().is_none_or(|authorization| authorization.finds(Some(operation), on))
+    }
+
+    /// Like `check`, for an inspection query that reveals what `api` reveals, and so needs the permission of that API.
+    pub fn check_as(&self, api: ApiKey, on: On<'_>) -> Result<(), ErrorCode> {
+        self.authorization_as(api).map_or(Ok(()), |authorization| authorization.check(None, on))
+    }
+
+    pub fn may_as(&self, api: ApiKey, on: On<'_>) -> bool {
+        self.authorization_as(api).is_none_or(|authorization| authorization.finds(None, on))
     }
 
     /// Whether the client may write to at least one topic.
@@ -56,6 +65,10 @@ impl Call {
 
     pub fn has_authorizer(&self) -> bool {
         self.broker.authorizer.is_some()
+    }
+
+    fn authorization_as(&self, api: ApiKey) -> Option<AuthorizationContext<'_>> {
+        Some(AuthorizationContext { request: (api, i16::MAX), ..self.authorization()? })
     }
 
     fn authorization(&self) -> Option<AuthorizationContext<'_>> {

@@ -5,6 +5,7 @@ use protocol::ErrorCode;
 use protocol::describe_cluster_request::DescribeClusterRequestView;
 use protocol::describe_cluster_response::{DescribeClusterBroker, DescribeClusterResponse};
 
+use crate::broker_apis::inspection;
 use crate::broker_apis::request_context::{Call, RequestResult};
 
 const ENDPOINT_BROKERS: i8 = 1;
@@ -12,6 +13,10 @@ const ENDPOINT_CONTROLLERS: i8 = 2;
 
 pub async fn handle(call: Call) -> RequestResult {
     let request: DescribeClusterRequestView<'_> = call.request()?;
+    let fields = request.unknown_tagged_fields.to_fields(&[]);
+    if let Some(query) = fields.iter().find(|field| field.tag == ::inspection::TAG) {
+        return Box::pin(inspection::handle(&call, &query.value)).await;
+    }
     match request.endpoint_type {
         ENDPOINT_BROKERS => call.reply(&cluster(&call, &request)),
         ENDPOINT_CONTROLLERS => {

@@ -1,0 +1,77 @@
+//! Finds the handler of a query of the crate `inspection`. Each handler checks the caller's ACLs itself.
+use inspection::{Query, QueryError, REQUEST_BYTES_MAX, Request, TAG};
+use protocol::describe_cluster_response::DescribeClusterResponse;
+use protocol::{ErrorCode, TaggedField};
+
+use super::request_context::{Call, RequestResult};
+
+/// Each handler is an `async fn(&Call, Q) -> Result<Q::Result, Refusal>` for a query `Q`.
+macro_rules! handlers {
+    ($($handler:path,)*) => {
+        #[allow(unused_variables)]
+        async fn answer(call: &Call, request: Request) -> Result<Vec<u8>, Refusal> {
+            $(if let Some(json) = run(&request, |query| $handler(call, query)).await? {
+                return Ok(json);
+            })*
+            let message = format!("this broker's release does not know the query {:?}", request.query);
+            Err(Refusal::new(ErrorCode::UnsupportedVersion, message))
+        }
+    };
+}
+
+handlers! {}
+
+pub(super) struct Refusal(QueryError);
+
+impl Refusal {
+    pub(super) fn new(code: ErrorCode, message: impl Into<String>) -> Refusal {
+        Refusal(QueryError { code: code.code(), message: message.into() })
+    }
+
+    pub(super) fn invalid(message: impl Into<String>) -> Refusal {
+        Refusal::new(ErrorCode::InvalidRequest, message)
+    }
+}
+
+impl From<ErrorCode> for Refusal {
+    fn from(code: ErrorCode) -> Refusal {
+        Refusal::new(code, "")
+    }
+}
+
+/// Responds to a DescribeCluster request that carries this query.
+pub(super) async fn handle(call: &Call, json: &[u8]) -> RequestResult {
+    let answered = async { answer(call, parse(json)?).await }.await;
+    let json = answered.unwrap_or_else(|Refusal(error)| serde_json::to_vec(&Err::<(), _>(error)).unwrap_or_default());
+    call.reply(&DescribeClusterResponse {
+        unknown_tagged_fields: vec![TaggedField { tag: TAG, value: json.into() }],
+        cluster_id: call.broker.cluster_id.clone(),
+        ..Default::default()
+    })
+}
+
+fn parse(json: &[u8]) -> Result<Request, Refusal> {
+    if json.len() > REQUEST_BYTES_MAX {
+        return Err(Refusal::invalid(format!("the query has {} bytes; the limit is {REQUEST_BYTES_MAX}", json.len())));
+    }
+    serde_json::from_slice(json).map_err(unreadable)
+}
+
+/// Returns `None` if the request is not for this handler.
+#[allow(dead_code)]
+async fn run<Q: Query, F: Future<Output = Result<Q::Result, Refusal>>>(
+    request: &Request,
+    handler: impl FnOnce(Q) -> F,
+) -> Result<Option<Vec<u8>>, Refusal> {
+    if request.query != Q::NAME {
+        return Ok(None);
+    }
+    let query = serde_json::from_str(request.arguments.get()).map_err(unreadable)?;
+    let result = Box::pin(handler(query)).await?;
+    let json = serde_json::to_vec(&Ok::<_, ()>(result));
+    json.map(Some).map_err(|error| Refusal::new(ErrorCode::UnknownServerError, error.to_string()))
+}
+
+fn unreadable(error: serde_json::Error) -> Refusal {
+    Refusal::invalid(format!("the query cannot be read: {error}"))
+}
