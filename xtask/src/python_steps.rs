@@ -9,7 +9,8 @@ use crate::test_results::Outcome;
 use crate::tiers::Tier;
 use crate::{command, execute, output_of, target_directory};
 
-const LINTERS: [&str; 2] = ["ruff==0.17.8", "mypy==2.5.0"];
+/// Mypy needs pytest for the types in the wheel's plugin.
+const LINTERS: [&str; 3] = ["ruff==0.17.8", "mypy==2.5.0", "pytest==9.2.0"];
 
 fn harness(root: &Path) -> Command {
     let mut harness = command(root, "python3");
