@@ -140,8 +140,10 @@ class Node:
         return self.wait_for_exit()
 
     def signal(self, number):
-        """Sends a signal, such as SIGSTOP or SIGCONT, and does not wait."""
+        """Sends a signal. After SIGSTOP it waits, since on a busy machine other threads run on until one has taken the signal."""
         self.process.send_signal(number)
+        if number == signal.SIGSTOP:
+            os.waitid(os.P_PID, self.process.pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT)
 
     def wait_for_exit(self, seconds=TIMEOUT_SECONDS):
         try:
@@ -166,7 +168,6 @@ class Node:
         shutil.rmtree(copy, ignore_errors=True)
         if was_running:
             self.signal(signal.SIGSTOP)
-            os.waitid(os.P_PID, self.process.pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT)
         try:
             subprocess.run(["cp", "-a", self.data, copy], check=True)
         finally:
