@@ -39,13 +39,13 @@ impl Session {
         self.timeout
     }
 
-    pub(crate) fn with_timeout_max(&self, timeout_max: Duration) -> Session {
+    pub fn with_timeout_max(&self, timeout_max: Duration) -> Session {
         Session { timeout: self.timeout.min(timeout_max), ..self.clone() }
     }
 
     /// Returns a session for a request to the controller that the caller can do without. It gives up soon, and has its
     /// own connections, because a request without a response blocks those behind it.
-    pub(crate) fn for_optional_request(&self) -> Session {
+    pub fn for_optional_request(&self) -> Session {
         Session { client: self.client.detached(), ..self.with_timeout_max(OPTIONAL_RESPONSE_TIMEOUT) }
     }
 
