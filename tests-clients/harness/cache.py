@@ -42,7 +42,6 @@ class Cache:
     def __init__(self, root: Path):
         self.root = root
         self.python = root / "python"
-        self.node = root / "node"
         self.go = root / "go"
         self.kafka_python = root / "kafka-python"
         root.mkdir(parents=True, exist_ok=True)
@@ -149,18 +148,27 @@ class Cache:
 
     def with_node(self):
         """node_modules with kafkajs, its codecs and the flights of vega-datasets."""
+        return self.npm_packages("node")
+
+    def with_console_tools(self):
+        """node_modules with Playwright, axe-core, tsc, oxlint and the types of the console's libraries."""
+        return self.npm_packages("console")
+
+    def npm_packages(self, name):
+        """Installs the packages of the lock file in the folder with this name."""
         runtime("node", "nodejs")
         npm = runtime("npm", "npm")
-        lock = [HERE / "node" / "package.json", HERE / "node" / "package-lock.json"]
+        lock = [HERE / name / "package.json", HERE / name / "package-lock.json"]
+        folder = self.root / name
 
         def make():
-            shutil.rmtree(self.node, ignore_errors=True)
-            self.node.mkdir()
+            shutil.rmtree(folder, ignore_errors=True)
+            folder.mkdir()
             for file in lock:
-                shutil.copy(file, self.node)
-            run([npm, "ci", "--no-audit", "--no-fund", "--silent"], cwd=self.node)
-        self.once("node", lock, make)
-        return self.node / "node_modules"
+                shutil.copy(file, folder)
+            run([npm, "ci", "--no-audit", "--no-fund", "--silent"], cwd=folder)
+        self.once(name, lock, make)
+        return folder / "node_modules"
 
     def with_go_program(self, name):
         go = runtime("go", "golang-go")

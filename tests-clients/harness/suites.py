@@ -9,6 +9,7 @@ from . import librdkafka, results
 from .broker import LOGIN_KEYS, PROVIDER, free_port, port_is_free, with_listeners
 from .cache import HERE, LIBRDKAFKA, RDKAFKA, RSKAFKA, NotHere, runtime
 from .canaries import KEY_PASSWORD, NODE_PASSWORD, PASSWORD, TOKEN_KEY
+from .console import Console
 from .engines import Connect, ConnectExactlyOnce, ConnectExactlyOnceOverCluster, Flink, Spark, Streams, StreamsOverCluster
 from .handover import Handover, HandoverToKafka
 from .levels import NewLevels, NewLevelsOfFormatted
@@ -821,7 +822,7 @@ SUITES = [suite() for suite in (Kcat, JavaClient, ShareGroups, ShareGroupsOverCl
                                 ConnectExactlyOnce, ConnectExactlyOnceOverCluster,
                                 RollingRestart,
                                 Streams, StreamsOverCluster, Flink, Spark,
-                                OttlaCommands, Prometheus, Alerts, Transactions, Logins, TokensBesideKafka, Tls,
+                                OttlaCommands, Console, Prometheus, Alerts, Transactions, Logins, TokensBesideKafka, Tls,
                                 LibrdkafkaOwn, WireLimits, WireAccess, Wire, WireSequences, WireMembers, WireTransactions, WireShareStates,
                                 WireShares, WireStreams,
                                 WireDirs, WireRestarts, WireGenerated, Churn, Hostile, Flights,

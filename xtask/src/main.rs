@@ -6,6 +6,7 @@ use std::process::{Command, ExitCode, Stdio};
 use tiers::Tier;
 
 mod config_test_coverage;
+mod console_files;
 mod import_cycles;
 mod licences;
 mod message_schemas;

@@ -1,4 +1,4 @@
-//! The steps that need Python: the client suites of `tests-clients/run.py`, and the linters of Python files.
+//! The steps that need Python: the client suites of `tests-clients/run.py`, and the linters of Python and JavaScript.
 use std::fs;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
@@ -106,6 +106,11 @@ pub fn lint(root: &Path) -> Result<String, String> {
         execute(tool("mypy").env("MYPYPATH", "tests-clients").args(options).args(&sources))?;
     }
     Ok(format!("ruff has checked {} files, and mypy {}", files.len(), sources.len()))
+}
+
+pub fn lint_javascript(root: &Path) -> Result<String, String> {
+    execute(command(root, "python3").arg("tests-clients/console/lint.py"))?;
+    Ok("tsc has checked the console, and oxlint also its tests".to_owned())
 }
 
 #[cfg(test)]

@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use crate::{cargo_metadata, config_test_coverage, import_cycles, unlisted_test_files};
+use crate::{cargo_metadata, config_test_coverage, console_files, import_cycles, unlisted_test_files};
 
 /// The layers, bottom up. A crate may use only crates of lower layers (ARCHITECTURE.md).
 const LAYERS: &[&[&str]] = &[
@@ -68,6 +68,7 @@ pub fn run(root: &Path) -> Result<String, String> {
         unlisted_test_files::check(root, package, &mut findings)?;
     }
     config_test_coverage::check(root, &mut findings)?;
+    console_files::check(root, &mut findings)?;
     let mut files = 0;
     for (name, layer) in &packages {
         let (src, mut code) = (root.join("crates").join(name).join("src"), BTreeMap::new());
@@ -200,6 +201,10 @@ fn names(line: &str, what: &str) -> bool {
 }
 
 pub fn rust_files(directory: &Path) -> Result<Vec<PathBuf>, String> {
+    files_with_extension(directory, &["rs"])
+}
+
+pub fn files_with_extension(directory: &Path, extensions: &[&str]) -> Result<Vec<PathBuf>, String> {
     let mut files = Vec::new();
     let mut directories = vec![directory.to_owned()];
     while let Some(directory) = directories.pop() {
@@ -207,7 +212,7 @@ pub fn rust_files(directory: &Path) -> Result<Vec<PathBuf>, String> {
             let path = entry.path();
             if path.is_dir() {
                 directories.push(path);
-            } else if path.extension().is_some_and(|extension| extension == "rs") {
+            } else if path.extension().is_some_and(|extension| extensions.iter().any(|wanted| extension == *wanted)) {
                 files.push(path);
             }
         }

@@ -77,6 +77,7 @@ const TEST: &[Step] = &[
 const CI: &[Step] = &[
     Step("licences", "all licences are permissive", &[Check(licences::run)]),
     Step("python", "ruff and mypy find nothing", &[Check(python_steps::lint)]),
+    Step("javascript", "tsc and oxlint find nothing", &[Check(python_steps::lint_javascript)]),
     Step("clippy", "clippy finds nothing", &[Cargo("clippy --profile ci --workspace --all-targets -- -D warnings")]),
     Step("system", "Rust tests that need strace or mount namespaces", &[RustTests(Group::System)]),
     Step("oracle", "Apache Kafka gives the same results", &[

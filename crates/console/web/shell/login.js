@@ -1,0 +1,47 @@
+// The login form. It takes the credentials of a Kafka client: a user with a password, or an OAuth token.
+import { Button, ErrorNotice, Notice, Segmented, Sentence, TextArea, TextField, html, post, session, useEffect, useForm, useState } from '../kit.js';
+
+const METHODS = [{ value: 'password', label: 'Password' }, { value: 'token', label: 'OAuth token' }];
+
+/** @param {{ session: import('../lib/api.js').Session }} props */
+export function Login({ session: { login_methods: accepted, login_problem: problem, node_id: node } }) {
+  const methods = METHODS.filter(({ value }) => accepted.includes(value));
+  const { values, field } = useForm({ method: methods[0]?.value, username: '', password: '', token: '' });
+  const [error, setError] = useState(/** @type {Error | null} */ (null));
+  const [isBusy, setBusy] = useState(false);
+  useEffect(() => {
+    document.title = 'Log in · Ottla';
+    /** @type {HTMLElement | null} */ (document.querySelector('input, textarea'))?.focus();
+  }, []);
+
+  const onSubmit = async (/** @type {Event} */ event) => {
+    event.preventDefault();
+    if (isBusy) return;
+    setBusy(true);
+    setError(null);
+    const { method, username, password, token } = values;
+    await post('session/login', method === 'token' ? { token: token.trim() } : { username, password }).then(session.set, setError);
+    setBusy(false);
+  };
+  const form = html`<form class="stack" method="post" onSubmit=${onSubmit}>
+    ${methods.length > 1 && html`<${Segmented} label="Login method" options=${methods} ...${field('method')} />`}
+    ${values.method === 'token'
+      ? html`<${TextArea} label="Token" required mono ...${field('token')} />`
+      : html`<${TextField} label="User" required name="username" autocomplete="username" ...${field('username')} />
+          <${TextField} label="Password" required type="password" name="password" autocomplete="current-password" ...${field('password')} />`}
+    ${error && html`<${ErrorNotice} error=${error} />`}
+    <${Button} kind="primary" type="submit" aria-disabled=${isBusy}>Log in<//>
+  </form>`;
+  const obstacle = problem ?? (methods.length ? null : 'This node accepts only client certificates. Install yours in the browser, and load the page again.');
+  return html`<main class="centered">
+    <div class="login card stack">
+      <img src="logo.svg" alt="" width="44" height="44" />
+      <div>
+        <h1>Log in to Ottla</h1>
+        <p class="muted">Use the credentials of a Kafka client. Your ACLs decide what you can see and change.</p>
+      </div>
+      ${obstacle ? html`<${Notice} tone="warn"><${Sentence} text=${obstacle} /><//>` : form}
+    </div>
+    <p class="hint">Node ${node}</p>
+  </main>`;
+}

@@ -1,0 +1,186 @@
+"""The topics and clients that the console's tests look at. Tests only read them, and change topics and groups of their own.
+
+The flights and airports are those of the npm package vega-datasets. The flights come from the U.S. Bureau of Transportation Statistics.
+"""
+
+import csv
+import itertools
+import json
+import math
+import socket
+import struct
+import threading
+import time
+
+from confluent_kafka import (
+    Consumer,
+    KafkaException,
+    Producer,
+    ShareConsumer,
+    TopicPartition,
+)
+from confluent_kafka.admin import NewTopic
+from nodes import CLIENT_PORT, TIMEOUT_SECONDS, expect, wait_until
+
+TOPICS = {
+    "flights": (12, {"retention.ms": "259200000"}),
+    "flights.delayed": (6, {"retention.ms": "86400000", "compression.type": "zstd"}),
+    "airports": (3, {"cleanup.policy": "compact"}),
+    "bookings": (3, {"retention.ms": "-1"}),
+    "odd-records": (1, {}),
+}
+# A name with markup, a slash, a direction override and a control character. `tab.js` has the same one.
+ODD = '<img src=x onerror=alert(1)>/..\u202e\x07"'
+ODD_RECORDS = [
+    (ODD, f"<script>alert(1)</script>{ODD}\x00\x1b[31m", [(ODD, ODD.encode())]),
+    ("int64", '{"id":9007199254740993,"amount":0.10000000000000000001}', []),
+    ("=1+1", "=HYPERLINK(\"x\")", [("empty", b""), ("null", None)]),
+    ("binary", bytes(range(256)), []),
+    ("tombstone", None, []),
+    (None, "", []),
+]
+HISTORY_MS = 3_600_000
+DELAYED_MINUTES = 15
+
+
+def now_ms():
+    return time.time_ns() // 1_000_000
+
+
+class Traffic:
+    def __init__(self, cluster, data):
+        self.cluster, self.data = cluster, data
+        self.flights = json.loads((data / "flights-20k.json").read_text())
+        # What has ended a client's thread.
+        self.errors = []
+        self.open_transaction = None
+
+    def start(self):
+        admin = self.cluster.admin()
+        new = [NewTopic(name, partitions, 3, config=config) for name, (partitions, config) in TOPICS.items()]
+        for created in admin.create_topics(new).values():
+            created.result(TIMEOUT_SECONDS)
+        producer = self.producer("flight-ingest", {"compression.type": "lz4"})
+        self.write_history(producer)
+        self.spawn(self.write_live, producer)
+        for number in (1, 2):
+            self.spawn(self.consume, "flight-dashboard", f"dashboard-{number}", ["flights", "airports"], "consumer")
+            self.spawn(self.consume, "delay-alerts", f"alerts-{number}", ["flights.delayed"], "classic")
+        self.spawn(self.consume, "warehouse-export", "exporter", ["flights"], "consumer", 0.5)
+        self.spawn(self.consume, ODD, ODD, ["odd-records"], "classic")
+        self.spawn(self.consume_shared, "rebooking-workers", "flights.delayed")
+        self.spawn(self.join_streams_group, "route-statistics", "flights")
+        self.write_transactions()
+        stopped = Consumer(self.cluster.config_of("analytics") | {"group.id": "nightly-report"})
+        stopped.commit(offsets=[TopicPartition("flights", index, 100) for index in range(12)], asynchronous=False)
+        stopped.close()
+
+        def groups_are_there():
+            expect(not self.errors, f"a client has failed: {self.errors}")
+            return len(json.loads(self.cluster.ottla("group", "list", "-o", "json").stdout or "[]")) == 7
+
+        wait_until(groups_are_there, "all groups exist")
+
+    def spawn(self, client, *arguments):
+        def run():
+            try:
+                client(*arguments)
+            except Exception as error:  # noqa: BLE001 - The run reports it.
+                self.errors.append(repr(error))
+
+        threading.Thread(target=run, daemon=True).start()
+
+    def producer(self, client_id, config):
+        return Producer(self.cluster.config_of("ingest") | {"client.id": client_id, "enable.idempotence": True} | config)
+
+    @staticmethod
+    def write_flight(producer, number, flight, timestamp):
+        value, headers = json.dumps({"id": number} | flight, separators=(",", ":")), {"source": "bts", "route": "{origin}-{destination}".format(**flight)}
+        for topic in ["flights", "flights.delayed"] if flight["delay"] > DELAYED_MINUTES else ["flights"]:
+            producer.produce(topic, value, flight["origin"], timestamp=timestamp, headers=headers)
+
+    def write_history(self, producer):
+        """Writes 20,000 flights with times in the last hour, at a rate that rises and falls."""
+        start = now_ms() - HISTORY_MS
+        for number, flight in enumerate(self.flights):
+            share = number / len(self.flights)
+            self.write_flight(producer, number, flight, start + int(HISTORY_MS * (share + math.sin(share * 6 * math.pi) / 32)))
+        with open(self.data / "airports.csv", newline="") as file:
+            for airport in csv.DictReader(file):
+                producer.produce("airports", json.dumps(airport), airport["iata"])
+        odd = self.producer(ODD, {})
+        for key, value, headers in ODD_RECORDS:
+            odd.produce("odd-records", value, key, headers=headers)
+        expect(producer.flush(TIMEOUT_SECONDS) + odd.flush(TIMEOUT_SECONDS) == 0, "the first records were not acknowledged")
+
+    def write_live(self, producer):
+        flights = enumerate(itertools.cycle(self.flights), len(self.flights))
+        while True:
+            count = 60 + 25 * math.sin(time.monotonic() / 19) + 10 * math.sin(time.monotonic() / 4.3)
+            for number, flight in itertools.islice(flights, int(count)):
+                self.write_flight(producer, number, flight, now_ms())
+            producer.poll(0)
+            time.sleep(0.5)
+
+    def write_transactions(self):
+        """Each partition of `bookings` gets a committed and an aborted record. A third transaction stays open in partition 0."""
+        producer = self.producer("booking-service", {"transactional.id": "booking-service-1", "transaction.timeout.ms": 900_000})
+        producer.init_transactions(TIMEOUT_SECONDS)
+        for state, partitions, end in (("committed", 3, producer.commit_transaction), ("aborted", 3, producer.abort_transaction), ("open", 1, None)):
+            producer.begin_transaction()
+            for partition in range(partitions):
+                producer.produce("bookings", json.dumps({"state": state, "seat": f"{partition + 12}A"}), f"{state}-{partition}", partition)
+            producer.flush(TIMEOUT_SECONDS)
+            if end:
+                end(TIMEOUT_SECONDS)
+        self.open_transaction = producer
+
+    def consume(self, group, client_id, topics, protocol, pause_seconds=0):
+        """With a pause the consumer is slower than the producer."""
+        own = {"group.id": group, "client.id": client_id, "group.protocol": protocol, "auto.offset.reset": "earliest",
+               "auto.commit.interval.ms": 1000, "fetch.wait.max.ms": 1000}
+        consumer = Consumer(self.cluster.config_of("analytics") | own)
+        consumer.subscribe(topics)
+        while True:
+            consumer.consume(10 if pause_seconds else 5000, 0.5)
+            time.sleep(pause_seconds)
+
+    def consume_shared(self, group, topic):
+        consumer = ShareConsumer(self.cluster.config_of("analytics") | {"group.id": group, "client.id": "rebooking-1"})
+        consumer.subscribe([topic])
+        while True:
+            try:
+                consumer.poll(1)
+            except KafkaException as error:
+                # A test kills a broker.
+                if error.args[0].fatal():
+                    raise
+            time.sleep(0.5)
+
+    def join_streams_group(self, group, topic):
+        """Sends StreamsGroupHeartbeat by hand, since only Java has a client for it. The member reads nothing."""
+        def text(value):
+            return bytes([len(value) + 1]) + value.encode()
+
+        topology = b"\x01" + bytes(4) + b"\x02" + text("0") + b"\x02" + text(topic) + b"\x01" * 5 + bytes(2)
+        joining = struct.pack(">i", 60_000) + topology + b"\x01" * 3 + text("process-1") + b"\xff\x01" + bytes(4)
+        unchanged = struct.pack(">i", -1) + b"\xff" + bytes(4) + b"\xff" + bytes(5)
+        epoch, nodes = 0, itertools.cycle(self.cluster.voters)
+        node = next(nodes)
+        while True:
+            request = struct.pack(">hhih", 88, 0, 1, 12) + b"statistics-1\0" + text(group) + text("member-1")
+            request += struct.pack(">ii", epoch, 0) + bytes(2) + (unchanged if epoch else joining)
+            try:
+                with socket.create_connection((self.cluster[node].host, CLIENT_PORT), timeout=5) as connection:
+                    connection.sendall(struct.pack(">i", len(request)) + request)
+                    stream = connection.makefile("rb")
+                    response = stream.read(int.from_bytes(stream.read(4), "big"))
+            except OSError:
+                response = b""
+            # The error code follows the correlation id, the header's tagged fields and the throttle time.
+            if response[9:11] == bytes(2):
+                epoch = struct.unpack_from(">i", response, response.index(text("member-1")) + len(text("member-1")))[0]
+                time.sleep(3)
+            else:
+                epoch, node = 0, next(nodes)
+                time.sleep(0.2)
