@@ -4,7 +4,7 @@ use std::os::unix::process::ExitStatusExt;
 use std::path::Path;
 use std::process::{ExitStatus, Stdio};
 
-use rustix::process::{Pid, Signal, kill_process, set_parent_process_death_signal};
+use rustix::process::{Pid, Signal, kill_process};
 use tokio::process::{self, Command};
 
 /// A child process. It has its own process group, so that Ctrl-C does not reach it.
@@ -39,9 +39,9 @@ pub fn start(arguments: &[String], output: &Path) -> io::Result<Child> {
     Ok(Child { process, handle })
 }
 
-/// Lets the kernel send this process a SIGTERM when the thread that has started it ends.
+/// Makes this process get a SIGTERM when its parent ends, or on Linux the parent's thread that has started it.
 pub fn end_with_parent() -> io::Result<()> {
-    Ok(set_parent_process_death_signal(Some(Signal::TERM))?)
+    crate::os::end_with_parent()
 }
 
 impl Child {

@@ -1,14 +1,15 @@
 //! A node's access to the operating system: clock, random numbers, disk, network, TLS, tasks and threads. Each is a
 //! trait with a real implementation (`real`) and a simulated one (`sim`, a feature), so that a whole cluster can run in
 //! one deterministic process. Other crates must not use these resources directly; `cargo xtask tidy` checks that.
-#[cfg(not(target_os = "linux"))]
-compile_error!("Ottla runs on Linux only for now: it relies on O_DIRECT, fdatasync, preadv2 and sendfile.");
+#[cfg(not(unix))]
+compile_error!("Ottla needs Linux, or macOS for development. On Windows, use WSL 2 or the container image.");
 
 pub mod buffer;
 pub mod child_process;
 pub mod clock;
 pub mod disk;
 pub mod net;
+mod os;
 pub mod process;
 pub mod real;
 pub mod rng;

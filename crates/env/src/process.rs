@@ -4,13 +4,15 @@ use std::ffi::OsString;
 use std::fs;
 use std::future::poll_fn;
 use std::io::{self, IsTerminal};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::task::Poll;
 use std::time::Duration;
 
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::signal::unix::{Signal, SignalKind, signal};
+
+use crate::os;
 
 /// The program's name and its arguments.
 pub fn arguments() -> Vec<OsString> {
@@ -74,22 +76,21 @@ pub fn stdout_is_closed() -> bool {
     let stdout = io::stdout();
     let mut watched = [PollFd::new(&stdout, PollFlags::empty())];
     let now = Timespec { tv_sec: 0, tv_nsec: 0 };
-    poll(&mut watched, Some(&now)).is_ok() && watched[0].revents().contains(PollFlags::ERR)
+    // Linux reports a closed pipe as an error, and macOS as a hang-up.
+    poll(&mut watched, Some(&now)).is_ok() && watched[0].revents().intersects(PollFlags::ERR | PollFlags::HUP)
 }
 
 /// The memory available to this process: the host's physical memory, or a lower cgroup limit.
 pub fn memory_bytes() -> u64 {
-    let system = rustix::system::sysinfo();
-    let physical = (system.totalram as u64).saturating_mul(u64::from(system.mem_unit));
-    let groups = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
-    let read = |path: &str| fs::read_to_string(Path::new("/sys/fs/cgroup").join(path)).ok();
+    let physical = os::physical_memory_bytes();
+    let groups = os::read_kernel_file("/proc/self/cgroup").unwrap_or_default();
+    let read = |path: &str| os::read_kernel_file(&format!("/sys/fs/cgroup/{path}")).ok();
     cgroup_memory_limit(&groups, read).map_or(physical, |limit| limit.min(physical))
 }
 
 /// Switches transparent huge pages off. With them, a few bytes could take up a page of 2 MiB.
 pub fn disable_huge_pages() {
-    // The call fails on a kernel without huge pages, which does not matter.
-    let _ = rustix::thread::disable_transparent_huge_pages(true);
+    os::disable_huge_pages();
 }
 
 /// The lowest memory limit of this process's cgroup and its ancestors. `groups` is the content of /proc/self/cgroup,
@@ -123,10 +124,13 @@ fn cgroup_memory_limit(groups: &str, read: impl Fn(&str) -> Option<String>) -> O
 /// Raises the soft limit on open files to the hard limit, and returns it. `None` means unlimited.
 pub fn raise_open_files_limit() -> io::Result<Option<u64>> {
     let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
-    if current != maximum {
-        setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum })?;
+    // On macOS the hard limit is usually unlimited, but a soft limit above OPEN_MAX may be refused.
+    const OPEN_MAX: u64 = 10_240;
+    let wanted = maximum.or(current.map(|current| current.max(OPEN_MAX)));
+    if current != wanted {
+        setrlimit(Resource::Nofile, Rlimit { current: wanted, maximum })?;
     }
-    Ok(maximum)
+    Ok(wanted)
 }
 
 /// The resource usage of this process.
@@ -144,14 +148,15 @@ pub struct Usage {
     pub disk_written_bytes: Option<u64>,
 }
 
+/// It fails on a system without `/proc`.
 pub fn usage() -> io::Result<Usage> {
     let cpu = rustix::time::clock_gettime(rustix::time::ClockId::ProcessCPUTime);
-    let status = fs::read_to_string("/proc/self/status")?;
+    let status = os::read_kernel_file("/proc/self/status")?;
     let field = |name: &str| {
         number_after(&status, name).ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, "/proc/self/status"))
     };
     // `read_bytes` and `write_bytes` count only disks, not sockets or the page cache.
-    let io = fs::read_to_string("/proc/self/io").unwrap_or_default();
+    let io = os::read_kernel_file("/proc/self/io").unwrap_or_default();
     Ok(Usage {
         cpu: Duration::new(cpu.tv_sec as u64, cpu.tv_nsec as u32),
         resident_bytes: field("VmRSS:")? * 1024,
@@ -176,17 +181,10 @@ fn number_after(lines: &str, name: &str) -> Option<u64> {
 pub fn termination() -> io::Result<Termination> {
     let mut signals = vec![signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?];
     // A process that `nohup` has started must go on ignoring SIGHUP.
-    if !is_ignored(SignalKind::hangup()) {
+    if !os::is_signal_ignored(libc::SIGHUP) {
         signals.push(signal(SignalKind::hangup())?);
     }
     Ok(Termination { signals })
-}
-
-fn is_ignored(kind: SignalKind) -> bool {
-    let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
-    let mask = mask.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok()).unwrap_or(0);
-    mask & 1 << (kind.as_raw_value() - 1) != 0
 }
 
 pub struct Termination {
@@ -242,10 +240,15 @@ mod tests {
     }
 
     #[test]
-    fn this_process_reports_its_memory_files_and_cpu_time() {
+    fn this_process_knows_its_memory_and_raises_its_limit_of_files() {
         assert!(memory_bytes() > 64 << 20 && !host_name().is_empty());
         let limit = raise_open_files_limit().unwrap();
         assert_eq!(getrlimit(Resource::Nofile).current, limit);
+    }
+
+    #[test]
+    #[cfg(all(target_os = "linux", not(feature = "portable")))]
+    fn this_process_reports_its_memory_files_and_cpu_time() {
         let before = usage().unwrap();
         let _file = fs::File::open("/proc/self/statm").unwrap();
         let after = usage().unwrap();

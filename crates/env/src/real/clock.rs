@@ -1,7 +1,7 @@
 //! The real clock: CLOCK_MONOTONIC and the host's wall clock. Timers have a resolution of one millisecond.
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use super::syscalls;
+use crate::os;
 use crate::{BoxFuture, Instant};
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -10,7 +10,7 @@ pub struct Clock;
 impl crate::Clock for Clock {
     /// The time since the host booted. No process start time is subtracted, since this is on every request's path.
     fn now(&self) -> Instant {
-        Instant(syscalls::monotonic_nanos())
+        Instant(os::monotonic_nanos())
     }
 
     fn wall_ms(&self) -> i64 {

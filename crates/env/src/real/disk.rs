@@ -1,21 +1,20 @@
 //! The real file system. Each call is one system call, or several after a partial read or write. A failed sync is never
 //! retried.
 use std::fs::{self, TryLockError};
-use std::io::{self, IoSlice, IoSliceMut};
-use std::num::NonZeroU64;
+use std::io::{self, IoSlice};
 use std::ops::Range;
-use std::os::fd::{AsFd, AsRawFd, RawFd};
+use std::os::fd::{AsRawFd, RawFd};
 use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::UNIX_EPOCH;
 
 use rustix::fs::OFlags;
-use rustix::io::{Errno, ReadWriteFlags};
+use rustix::io::Errno;
 
-use super::syscalls;
 use crate::buffer::BLOCK;
 use crate::disk::{DirEntry, File, Lock, OpenOptions, Space};
+use crate::os;
 
 /// The maximum number of buffers in one pwritev call (Linux's IOV_MAX).
 const PARTS_MAX: usize = 1024;
@@ -34,7 +33,7 @@ impl crate::disk::Disk for Disk {
         };
         let refused = |error: &io::Error| error.raw_os_error() == Some(libc::EINVAL);
         let file = if options.direct {
-            match open(options.create_new, libc::O_DIRECT) {
+            match open(options.create_new, os::O_DIRECT) {
                 // The file system does not support O_DIRECT. Some kernels create the file before they report that.
                 Err(error) if refused(&error) => open(false, 0).or_else(|_| open(options.create_new, 0))?,
                 other => other?,
@@ -89,7 +88,7 @@ impl crate::disk::Disk for Disk {
     }
 
     fn file_system(&self, path: &Path) -> Option<Box<dyn crate::disk::FileSystem>> {
-        Some(Box::new(super::file_system::FileSystem::of(path)?))
+        os::file_system(path)
     }
 
     fn space(&self, path: &Path) -> io::Result<Space> {
@@ -104,7 +103,7 @@ impl crate::disk::Disk for Disk {
     }
 
     fn bytes_read(&self) -> u64 {
-        syscalls::disk_bytes_read()
+        os::disk_bytes_read()
     }
 
     fn lock(&self, path: &Path, name: &str) -> io::Result<Box<dyn Lock>> {
@@ -189,21 +188,7 @@ impl File for OpenFile {
 
     fn read_cached_at(&self, bytes: &mut [u8], at: u64) -> io::Result<Option<usize>> {
         self.check_direct(bytes, at)?;
-        let mut done = 0;
-        while done < bytes.len() {
-            let mut part = [IoSliceMut::new(&mut bytes[done..])];
-            match rustix::io::preadv2(&self.file, &mut part, at + done as u64, ReadWriteFlags::NOWAIT) {
-                // Linux 5.9 and 5.10 return 0 also for bytes that are not cached.
-                Ok(0) if at + (done as u64) < self.len()? => return Ok(None),
-                Ok(0) => break,
-                Ok(read) => done += read,
-                Err(Errno::INTR) => {}
-                // The bytes are not cached, or RWF_NOWAIT is unsupported. The caller falls back to a blocking read,
-                // which reports any real I/O error.
-                Err(_) => return Ok(None),
-            }
-        }
-        Ok(Some(done))
+        os::read_cached_at(&self.file, bytes, at)
     }
 
     fn write_all_at(&self, parts: &[IoSlice<'_>], mut at: u64) -> io::Result<()> {
@@ -231,19 +216,16 @@ impl File for OpenFile {
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        // The standard library's `sync_data` retries after EINTR, but a failed sync must never be retried.
-        Ok(rustix::fs::fdatasync(&self.file)?)
+        os::sync_data(&self.file)
     }
 
     fn start_writeback(&self, range: Range<u64>) -> io::Result<()> {
-        // Writeback is only a hint, so errors are ignored. The next sync reports any I/O error.
-        let _ = syscalls::start_writeback(self.file.as_fd(), range);
+        os::start_writeback(&self.file, range);
         Ok(())
     }
 
     fn evict_cached(&self, range: Range<u64>) -> io::Result<()> {
-        let Some(len) = NonZeroU64::new(range.end.saturating_sub(range.start)) else { return Ok(()) };
-        let _ = rustix::fs::fadvise(&self.file, range.start, Some(len), rustix::fs::Advice::DontNeed);
+        os::evict_cached(&self.file, range);
         Ok(())
     }
 
@@ -265,10 +247,11 @@ impl OpenFile {
     /// larger alignment than a block. False if the file was not open with O_DIRECT.
     fn disable_direct(&self) -> io::Result<bool> {
         let flags = rustix::fs::fcntl_getfl(&self.file)?;
-        if !flags.contains(OFlags::DIRECT) {
+        let direct = OFlags::from_bits_retain(os::O_DIRECT as _);
+        if !flags.intersects(direct) {
             return Ok(false);
         }
-        rustix::fs::fcntl_setfl(&self.file, flags - OFlags::DIRECT)?;
+        rustix::fs::fcntl_setfl(&self.file, flags - direct)?;
         Ok(true)
     }
 

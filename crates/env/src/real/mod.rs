@@ -2,12 +2,10 @@
 mod busy_wait;
 mod clock;
 mod disk;
-mod file_system;
 mod net;
 mod resolver;
 mod rng;
 mod spawn;
-mod syscalls;
 mod wake_signal;
 
 use std::io;

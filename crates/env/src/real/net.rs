@@ -2,11 +2,11 @@
 //! single write and nothing follows that could be coalesced with it.
 use std::io::{self, IoSlice};
 use std::net::SocketAddr;
+use std::os::fd::AsFd;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
-use rustix::io::Errno;
 use socket2::{Domain, Protocol, Socket, Type};
 use tokio::io::{AsyncWrite, Interest};
 use tokio::net::tcp::OwnedWriteHalf;
@@ -14,10 +14,9 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::Handle;
 
 use super::resolver::Resolver;
-use super::syscalls;
-use crate::BoxFuture;
 use crate::disk::File;
 use crate::net::{Connection, ListenOptions};
+use crate::{BoxFuture, os};
 
 /// The most bytes that one [`crate::net::Send::poll_send_file`] call copies when `sendfile` is unavailable.
 const COPY_BYTES: usize = 64 * 1024;
@@ -36,8 +35,8 @@ impl Net {
 
 impl crate::Net for Net {
     fn listen(&self, address: SocketAddr, wanted: ListenOptions) -> io::Result<Box<dyn crate::Listener>> {
-        let kind = Type::STREAM.nonblocking().cloexec();
-        let socket = Socket::new(Domain::for_address(address), kind, Some(Protocol::TCP))?;
+        let socket = Socket::new(Domain::for_address(address), Type::STREAM, Some(Protocol::TCP))?;
+        socket.set_nonblocking(true)?;
         // SO_REUSEADDR lets a restarted broker bind while the previous process's connections are in TIME_WAIT.
         socket.set_reuse_address(true)?;
         if address.is_ipv6() {
@@ -182,14 +181,11 @@ impl crate::net::Send for Sender {
 }
 
 fn send_file(stream: &TcpStream, file: &dyn File, at: u64, len: usize) -> io::Result<usize> {
-    if let Some(descriptor) = syscalls::descriptor(file) {
-        match rustix::fs::sendfile(stream, descriptor, Some(&mut { at }), len) {
-            // This file system cannot splice, so the bytes are copied below.
-            Err(Errno::INVAL | Errno::NOSYS | Errno::OPNOTSUPP) => {}
-            other => return Ok(other?),
-        }
+    if let Some(sent) = os::send_file(stream.as_fd(), file, at, len) {
+        return sent;
     }
     let mut bytes = vec![0; len.min(COPY_BYTES)];
     let read = file.read_at(&mut bytes, at)?;
-    Ok(rustix::net::send(stream, &bytes[..read], rustix::net::SendFlags::NOSIGNAL)?)
+    // Like `sendfile`, this relies on Rust programs ignoring SIGPIPE.
+    Ok(rustix::io::write(stream, &bytes[..read])?)
 }
