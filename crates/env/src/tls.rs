@@ -75,6 +75,33 @@ pub struct Accepted {
     pub subject: Option<String>,
 }
 
+/// The payload of an `io::Error` with which TLS ends a connection, for callers that act on the cause.
+#[derive(Debug)]
+pub struct TlsFailure {
+    pub cause: TlsFailureCause,
+    /// The cause in words, with its remedy.
+    pub message: String,
+}
+
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum TlsFailureCause {
+    Other,
+    OwnCertificateMissing,
+    OwnCertificateRefused,
+    /// The peer's certificate has expired, or is not valid yet.
+    PeerCertificateExpired,
+    PeerCertificateUntrusted,
+    WrongHostName,
+}
+
+impl fmt::Display for TlsFailure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.message)
+    }
+}
+
+impl std::error::Error for TlsFailure {}
+
 /// The TLS settings of a server or a client: Kafka's `ssl.*` configs.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct TlsSettings {

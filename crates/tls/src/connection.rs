@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll, Waker, ready};
 
 use bytes::{Buf, BytesMut};
+use env::tls::TlsFailure;
 use env::{Connection, File};
 use rustls::kernel::KernelConnection;
 use rustls::{ConnectionTrafficSecrets, ExtractedSecrets, ProtocolVersion};
@@ -117,9 +118,10 @@ impl Receiver {
                 [_, 0] => self.has_ended = true,
                 // With TLS 1.3, this alert is how a client learns that its certificate was rejected.
                 [_, alert] => {
-                    let reason =
+                    let cause = crate::error_messages::cause(&rustls::Error::AlertReceived(alert.into()));
+                    let message =
                         format!("the peer has ended the connection: {}", crate::error_messages::alert(alert.into()));
-                    return Err(io::Error::new(io::ErrorKind::ConnectionAborted, reason));
+                    return Err(io::Error::new(io::ErrorKind::ConnectionAborted, TlsFailure { cause, message }));
                 }
                 _ => return Err(invalid("received a malformed TLS alert")),
             },

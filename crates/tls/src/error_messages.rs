@@ -1,5 +1,6 @@
 //! Log messages for failed TLS handshakes, with the cause and the remedy. TLS alerts are vague and libraries use them
 //! differently, so the message for an alert lists every likely cause.
+use env::tls::TlsFailureCause;
 use rustls::{AlertDescription, CertificateError, Error, OtherError, PeerIncompatible};
 
 use crate::certificate_chain::UncheckedNameConstraints;
@@ -45,6 +46,29 @@ pub fn error(error: &Error, role: Role<'_>) -> String {
             | PeerIncompatible::Tls13RequiredForQuic,
         ) => "both sides have no version of TLS in common: compare ssl.enabled.protocols".to_owned(),
         other => format!("the handshake has failed: {other}"),
+    }
+}
+
+/// Classifies the error of a handshake, or an alert that follows it.
+pub fn cause(error: &Error) -> TlsFailureCause {
+    use AlertDescription as Alert;
+    use CertificateError::*;
+    match error {
+        Error::AlertReceived(Alert::CertificateRequired) => TlsFailureCause::OwnCertificateMissing,
+        Error::AlertReceived(
+            Alert::BadCertificate
+            | Alert::CertificateExpired
+            | Alert::CertificateUnknown
+            | Alert::DecryptError
+            | Alert::UnknownCA
+            | Alert::UnsupportedCertificate,
+        ) => TlsFailureCause::OwnCertificateRefused,
+        Error::InvalidCertificate(Expired | ExpiredContext { .. } | NotValidYet | NotValidYetContext { .. }) => {
+            TlsFailureCause::PeerCertificateExpired
+        }
+        Error::InvalidCertificate(NotValidForName | NotValidForNameContext { .. }) => TlsFailureCause::WrongHostName,
+        Error::InvalidCertificate(_) => TlsFailureCause::PeerCertificateUntrusted,
+        _ => TlsFailureCause::Other,
     }
 }
 

@@ -4,6 +4,7 @@ use std::io;
 
 use bytes::{Buf, BytesMut};
 use env::Connection;
+use env::tls::TlsFailure;
 use rustls::client::UnbufferedClientConnection;
 use rustls::server::UnbufferedServerConnection;
 use rustls::unbuffered::{ConnectionState, EncodeError, UnbufferedStatus};
@@ -107,7 +108,8 @@ pub async fn handshake(
             }
             Err(error) => {
                 send_alert(session, sent, connection).await;
-                return Err(invalid(error_messages::error(&error, role)));
+                let (cause, message) = (error_messages::cause(&error), error_messages::error(&error, role));
+                return Err(invalid(TlsFailure { cause, message }));
             }
         }
     }
