@@ -144,7 +144,7 @@ fn suggestion(text: &str, names: &[&str]) -> String {
 }
 
 /// Converts a value such as `1.5GiB` to `unit`. Returns `None` if it is malformed or the result is fractional.
-fn with_suffix(text: &str, unit: Unit) -> Option<i64> {
+pub fn with_suffix(text: &str, unit: Unit) -> Option<i64> {
     let (units, base): (&[(&str, u64)], u64) = match unit {
         Unit::Count => return None,
         Unit::Bytes => (SIZES, 1),

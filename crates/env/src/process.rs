@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use rustix::termios::{LocalModes, OptionalActions, Termios, tcgetattr, tcsetattr};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use crate::os;
@@ -61,6 +62,24 @@ pub fn temporary_directory(name: &str) -> PathBuf {
 
 pub fn stdin_is_terminal() -> bool {
     io::stdin().is_terminal()
+}
+
+/// While this value lives, the terminal does not echo what is typed.
+pub struct HiddenInput(Termios);
+
+/// Switches off the echo of the terminal on stdin, for a password prompt.
+pub fn hide_input() -> io::Result<HiddenInput> {
+    let before = tcgetattr(io::stdin())?;
+    let mut hidden = before.clone();
+    hidden.local_modes.remove(LocalModes::ECHO);
+    tcsetattr(io::stdin(), OptionalActions::Now, &hidden)?;
+    Ok(HiddenInput(before))
+}
+
+impl Drop for HiddenInput {
+    fn drop(&mut self) {
+        let _ = tcsetattr(io::stdin(), OptionalActions::Now, &self.0);
+    }
 }
 
 pub fn stdout_is_terminal() -> bool {
