@@ -36,6 +36,11 @@ pub trait Worker: Send {
     fn busy_wait(&self) -> Duration {
         Duration::ZERO
     }
+    /// Whether its thread should get only the CPU time that others leave. It must then hold no lock that they need for
+    /// long. This is only a hint.
+    fn is_background(&self) -> bool {
+        false
+    }
 }
 
 /// When a worker's next step should run. A wake-up that arrives during a step is never lost.

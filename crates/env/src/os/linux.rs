@@ -83,6 +83,12 @@ pub fn disable_huge_pages() {
     let _ = rustix::thread::disable_transparent_huge_pages(true);
 }
 
+pub fn lower_thread_priority() {
+    // On Linux each thread has a nice value of its own. If a sandbox forbids the call, the thread keeps its priority.
+    const NICE_MAX: i32 = 19;
+    let _ = rustix::process::setpriority_process(Some(rustix::thread::gettid()), NICE_MAX);
+}
+
 /// Lets the kernel send this process a SIGTERM when the thread that has started it ends.
 pub fn end_with_parent() -> io::Result<()> {
     Ok(rustix::process::set_parent_process_death_signal(Some(Signal::TERM))?)

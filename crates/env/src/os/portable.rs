@@ -55,6 +55,9 @@ pub fn fill_random(bytes: &mut [u8]) -> io::Result<()> {
 
 pub fn disable_huge_pages() {}
 
+/// A nice value would apply to the whole process.
+pub fn lower_thread_priority() {}
+
 /// Sends this process a SIGTERM once another process has adopted it.
 pub fn end_with_parent() -> io::Result<()> {
     let parent = getppid();

@@ -85,6 +85,9 @@ impl crate::Spawn for Spawn {
 }
 
 fn run(mut worker: Box<dyn Worker>, signal: &WakeSignal) {
+    if worker.is_background() {
+        crate::os::lower_thread_priority();
+    }
     let mut busy_wait = BusyWait::new(super::cores());
     loop {
         // The signal is cleared before the step, so that a wake-up during the step causes another step.
