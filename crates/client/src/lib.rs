@@ -34,7 +34,7 @@ pub use metadata_cache::{Broker, Client, Cluster, Partition, Purpose, Topic, Top
 pub use node_link_health::{Attempt, LASTING_AFTER, Links, SetupTimeout};
 pub use request_routing::{Session, partition_name};
 pub use socket::ConnectionOptions;
-pub use tls_sasl::{Credentials, SecuritySettings, TokenSupplier};
+pub use tls_sasl::{Credentials, SecuritySettings, TokenSupplier, call_during_setup};
 
 #[cfg(test)]
 mod connection_setup_tests;

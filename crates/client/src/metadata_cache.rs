@@ -28,6 +28,8 @@ pub struct Client {
 struct ClientState {
     env: Env,
     bootstrap: Vec<Address>,
+    /// Whether this client runs inside the broker that `bootstrap` names, which is then always the first choice.
+    is_inside_broker: bool,
     options: ConnectionOptions,
     cluster: Mutex<Arc<Cluster>>,
     // The connection pool, with at most one connection per broker address and purpose.
@@ -110,13 +112,22 @@ impl Client {
     /// Creates a client. It opens its connections only when they are needed.
     pub fn new(env: Env, bootstrap: Vec<Address>, options: ConnectionOptions) -> Client {
         assert!(!bootstrap.is_empty(), "a client needs a bootstrap server");
-        let shared = ClientState { env, bootstrap, options, cluster: Mutex::default(), connections: Mutex::default() };
-        Client { shared: Arc::new(shared) }
+        Client::with_state(env, bootstrap, options, false)
+    }
+
+    pub(crate) fn inside_broker(env: Env, broker: Address, options: ConnectionOptions) -> Client {
+        Client::with_state(env, vec![broker], options, true)
+    }
+
+    fn with_state(env: Env, bootstrap: Vec<Address>, options: ConnectionOptions, is_inside_broker: bool) -> Client {
+        let (cluster, connections) = Default::default();
+        Client { shared: Arc::new(ClientState { env, bootstrap, is_inside_broker, options, cluster, connections }) }
     }
 
     /// Returns a client of the same cluster that shares no connection and no metadata with this one.
     pub(crate) fn detached(&self) -> Client {
-        Client::new(self.shared.env.clone(), self.shared.bootstrap.clone(), self.shared.options.clone())
+        let ClientState { env, bootstrap, options, is_inside_broker, .. } = &*self.shared;
+        Client::with_state(env.clone(), bootstrap.clone(), options.clone(), *is_inside_broker)
     }
 
     pub fn env(&self) -> &Env {
@@ -161,7 +172,7 @@ impl Client {
     /// servers.
     pub async fn any(&self) -> Result<Connection, CallError> {
         let known = self.cluster();
-        let brokers = known.brokers.values().map(|broker| &broker.address);
+        let brokers = known.brokers.values().map(|broker| &broker.address).filter(|_| !self.shared.is_inside_broker);
         let mut attempts = Vec::new();
         for address in brokers.chain(&self.shared.bootstrap) {
             attempts.push(Box::pin(self.connection(address, Purpose::General)));
@@ -186,6 +197,7 @@ impl Client {
     /// Adds a hint if an advertised address cannot be reached, which often happens with containers.
     fn advertised(&self, error: CallError) -> CallError {
         match error {
+            _ if self.shared.is_inside_broker => error,
             CallError::Connect { address, reason, kind } if !self.shared.bootstrap.contains(&address) => {
                 let hint = "the cluster says that a broker is there; see its advertised.listeners";
                 CallError::Connect { reason: format!("{reason}; {hint}"), address, kind }

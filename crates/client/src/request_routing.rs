@@ -18,6 +18,8 @@ pub struct Session {
     pub(crate) env: Env,
     /// The timeout of each request, and of the retries of each operation.
     pub(crate) timeout: Duration,
+    /// The retries of an operation end after this time, if that is before `timeout`.
+    pub(crate) retry_time_max: Duration,
 }
 
 /// The longest wait for a topic's creation or deletion to appear in the brokers' metadata.
@@ -31,7 +33,22 @@ const OPTIONAL_RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Session {
     pub fn new(env: Env, bootstrap: Vec<Address>, options: ConnectionOptions) -> Session {
-        Session { timeout: options.request_timeout, client: Client::new(env.clone(), bootstrap, options), env }
+        Session::of(Client::new(env, bootstrap, options))
+    }
+
+    /// Creates a session that runs inside `broker`, and sends it every request that any broker can answer.
+    pub fn inside_broker(env: Env, broker: Address, options: ConnectionOptions) -> Session {
+        Session::of(Client::inside_broker(env, broker, options))
+    }
+
+    fn of(client: Client) -> Session {
+        let timeout = client.options().request_timeout;
+        Session { env: client.env().clone(), timeout, retry_time_max: timeout, client }
+    }
+
+    /// Returns a session on the same connections that gives up sooner while a broker is down.
+    pub fn with_retry_time_max(&self, retry_time_max: Duration) -> Session {
+        Session { retry_time_max, ..self.clone() }
     }
 
     /// The timeout of each request, and of the retries of each operation.
@@ -67,7 +84,7 @@ impl Session {
     }
 
     pub(crate) fn deadline(&self) -> Instant {
-        self.env.clock.now() + self.timeout
+        self.env.clock.now() + self.timeout.min(self.retry_time_max)
     }
 
     pub(crate) fn timeout_ms(&self) -> i32 {

@@ -147,7 +147,7 @@ async fn authenticate(
     random: [u8; 24],
 ) -> io::Result<Option<Duration>> {
     let handshake = SaslHandshakeRequest { mechanism: mechanism.name().to_owned(), ..Default::default() };
-    let response = call(connection, &handshake, HANDSHAKE_VERSION).await?;
+    let response = call_during_setup(connection, &handshake, HANDSHAKE_VERSION).await?;
     if response.error_code != 0 {
         let served = response.mechanisms.join(", ");
         return Err(refused(format!("the server has not enabled the mechanism {mechanism}, only {served}")));
@@ -156,7 +156,7 @@ async fn authenticate(
     let mut lasts_ms = 0;
     while let Some(bytes) = message {
         let request = SaslAuthenticateRequest { auth_bytes: bytes.into(), ..Default::default() };
-        let response = call(connection, &request, AUTHENTICATE_VERSION).await?;
+        let response = call_during_setup(connection, &request, AUTHENTICATE_VERSION).await?;
         if response.error_code != 0 {
             let error = ErrorCode::from_code(response.error_code).map_or_else(String::new, |error| error.to_string());
             return Err(refused(response.error_message.unwrap_or(error)));
@@ -172,7 +172,11 @@ fn refused(why: String) -> io::Error {
 }
 
 /// Sends a request and waits for its response. No other request may be in flight on the connection.
-async fn call<R: Request>(connection: &mut env::Connection, request: &R, version: i16) -> io::Result<R::Response> {
+pub async fn call_during_setup<R: Request>(
+    connection: &mut env::Connection,
+    request: &R,
+    version: i16,
+) -> io::Result<R::Response> {
     let invalid = |error: &dyn std::fmt::Display| io::Error::new(io::ErrorKind::InvalidData, error.to_string());
     let frame = protocol::encode_request(request, version, 0, Some("ottla")).map_err(|error| invalid(&error))?;
     connection.sender.write_all(&frame).await?;

@@ -4,6 +4,7 @@
 pub mod api;
 mod api_error;
 mod caller;
+mod gateway;
 mod json_lines;
 #[cfg(test)]
 mod openapi;
@@ -13,6 +14,7 @@ mod routes;
 
 pub use api_error::ApiError;
 pub use caller::Caller;
+pub use gateway::{Backend, Console, Credentials, Login, Settings, serve_controller_notice};
 pub(crate) use inspection::Int64;
 pub(crate) use json_lines::{JsonLines, LineSender};
 pub(crate) use outcome::{Change, Command, Outcome};

@@ -38,7 +38,9 @@ fn document() -> Value {
         results: settings.for_serialize().into_generator(),
     };
     let mut paths = Map::new();
-    for route in crate::api::routes().0 {
+    let mut routes = crate::api::routes();
+    crate::gateway::session_routes::describe(&mut routes);
+    for route in routes.0 {
         let method = route.method.as_str().to_lowercase();
         paths.insert(route.path.to_owned(), json!({ method: operation(&route, &mut generators) }));
     }

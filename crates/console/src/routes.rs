@@ -119,6 +119,18 @@ impl Routes {
         self.add_stream(path, summary, handler).describe::<A, (), String>("application/octet-stream");
     }
 
+    /// Adds a route that is served elsewhere, for the OpenAPI document.
+    #[cfg(test)]
+    pub(crate) fn document<A: Described, T: Described>(
+        &mut self,
+        method: Method,
+        path: &'static str,
+        summary: &'static str,
+    ) {
+        let handler = Box::new(|_, _: &str, _: &[u8]| Err(ApiError::not_found("it is served elsewhere")));
+        self.add(method, path, summary, handler).describe::<A, (), T>("application/json");
+    }
+
     /// Finds the route of a path below `/api/v1`.
     pub fn find(&self, method: &Method, path: &str) -> Result<&Route, ApiError> {
         match self.0.iter().find(|route| route.path == path) {

@@ -1,36 +1,30 @@
-//! The routes of the HTTP server, and the adapter that lets axum use the sockets of `env`.
-use std::io;
-use std::net::SocketAddr;
+//! The routes of the port for operators. All of them only read.
 use std::sync::Arc;
-use std::time::Duration;
 
-use axum::Router;
-use axum::extract::{RawQuery, Request, State};
-use axum::http::{HeaderMap, StatusCode, header};
-use axum::middleware::{Next, from_fn_with_state};
+use axum::extract::Request;
+use axum::http::request::Parts;
+use axum::http::{Method, StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use axum::routing::get;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
-use env::net::{Receive, Send};
 use env::tls::Secret;
-use env::{BoxFuture, Clock, Listener};
+use env::{BoxFuture, Env, Listener};
 use subtle::ConstantTimeEq;
-use tokio::io::Join;
 
 use crate::prometheus_format::Format;
 use crate::query_string;
 use crate::scrape_body::{self, WriteMetrics};
+use crate::server::{self, Handler, Open};
 
 /// The source of a node's health and metrics.
-pub trait Status: std::marker::Send + Sync + 'static {
+pub trait Status: Send + Sync + 'static {
     fn health(&self) -> Health;
     /// Returns a function that writes the metrics that `query` selects, or an error message if the query is invalid.
     fn metrics(self: Arc<Self>, query: &[(String, String)]) -> Result<WriteMetrics, String>;
 }
 
 /// Finds out whether the node may be stopped now. The error has the reasons, one in each line.
-pub type AskRestartable = Arc<dyn Fn() -> BoxFuture<Result<(), String>> + std::marker::Send + Sync>;
+pub type AskRestartable = Arc<dyn Fn() -> BoxFuture<Result<(), String>> + Send + Sync>;
 
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Health {
@@ -44,60 +38,70 @@ pub struct Health {
     pub out_of_sync: Option<String>,
 }
 
+struct Routes {
+    status: Arc<dyn Status>,
+    ask_restartable: AskRestartable,
+    /// The credentials of HTTP Basic authentication (RFC 7617), in base64.
+    login: Option<String>,
+}
+
 /// Serves HTTP until the process ends. `login` is the `name:password` that all routes except the health checks require.
 pub async fn serve(
+    env: Env,
     listener: Box<dyn Listener>,
-    clock: Arc<dyn Clock>,
     status: Arc<dyn Status>,
     ask_restartable: AskRestartable,
     login: Option<Secret>,
-) -> io::Result<()> {
-    let guarded = Router::new().route("/metrics", get(metrics));
-    let guarded = match login {
-        Some(login) => guarded.route_layer(from_fn_with_state(Arc::new(BasicAuth::new(&login)), BasicAuth::check)),
-        None => guarded,
-    };
-    let routes = Router::new()
-        .route("/health/live", get(live))
-        .route("/health/ready", get(ready))
-        .route("/health/restartable", get(move || restartable(ask_restartable())))
-        .merge(guarded)
-        .with_state(status);
-    axum::serve(AxumListener { listener, clock }, routes).await
+) {
+    let routes = Arc::new(Routes { status, ask_restartable, login: login.map(|login| BASE64.encode(login.reveal())) });
+    let open: Open = Box::new(move |connection| {
+        let routes = routes.clone();
+        let handler: Handler =
+            Box::new(move |request: Request| Box::pin(routes.clone().respond(request.into_parts().0)));
+        Box::pin(std::future::ready(Some((connection, handler))))
+    });
+    server::serve(env, listener, open).await;
 }
 
-/// Middleware for HTTP Basic authentication (RFC 7617).
-struct BasicAuth {
-    expected: String,
-}
-
-impl BasicAuth {
-    fn new(login: &Secret) -> Self {
-        Self { expected: BASE64.encode(login.reveal()) }
+impl Routes {
+    async fn respond(self: Arc<Self>, request: Parts) -> Response {
+        let query = request.uri.query().unwrap_or_default();
+        match (request.uri.path(), matches!(request.method, Method::GET | Method::HEAD)) {
+            ("/health/live", true) if self.status.health().live => "live\n".into_response(),
+            ("/health/live", true) => (StatusCode::SERVICE_UNAVAILABLE, "not live\n").into_response(),
+            ("/health/ready", true) => readiness(self.status.health(), query).into_response(),
+            ("/health/restartable", true) => restartable((self.ask_restartable)()).await.into_response(),
+            ("/metrics", _) if !self.is_authenticated(&request) => {
+                let asks = [(header::WWW_AUTHENTICATE, "Basic realm=\"ottla\"")];
+                (StatusCode::UNAUTHORIZED, asks, "a name and a password are needed: ottla.http.login\n").into_response()
+            }
+            ("/metrics", true) => self.metrics(&request, query),
+            ("/health/live" | "/health/ready" | "/health/restartable" | "/metrics", false) => {
+                (StatusCode::METHOD_NOT_ALLOWED, [(header::ALLOW, "GET,HEAD")]).into_response()
+            }
+            _ => StatusCode::NOT_FOUND.into_response(),
+        }
     }
 
-    async fn check(State(guard): State<Arc<BasicAuth>>, request: Request, next: Next) -> Response {
-        let given = request.headers().get(header::AUTHORIZATION).and_then(|value| value.to_str().ok());
+    fn is_authenticated(&self, request: &Parts) -> bool {
+        let Some(expected) = &self.login else { return true };
+        let given = request.headers.get(header::AUTHORIZATION).and_then(|value| value.to_str().ok());
         let given =
             given.and_then(|value| value.split_once(' ')).filter(|(scheme, _)| scheme.eq_ignore_ascii_case("basic"));
-        let is_right = given.is_some_and(|(_, login)| login.trim().as_bytes().ct_eq(guard.expected.as_bytes()).into());
-        if is_right {
-            return next.run(request).await;
+        given.is_some_and(|(_, login)| login.trim().as_bytes().ct_eq(expected.as_bytes()).into())
+    }
+
+    fn metrics(&self, request: &Parts, query: &str) -> Response {
+        let accept = request.headers.get_all(header::ACCEPT).iter().filter_map(|value| value.to_str().ok());
+        let format = Format::accepted(&accept.collect::<Vec<_>>().join(","));
+        match self.status.clone().metrics(&query_string::values(query)) {
+            Ok(writing) => {
+                let content_type = [(header::CONTENT_TYPE, format.content_type())];
+                (StatusCode::OK, content_type, scrape_body::body(format, writing)).into_response()
+            }
+            Err(reason) => (StatusCode::BAD_REQUEST, format!("{reason}\n")).into_response(),
         }
-        let asks = [(header::WWW_AUTHENTICATE, "Basic realm=\"ottla\"")];
-        (StatusCode::UNAUTHORIZED, asks, "a name and a password are needed: ottla.http.login\n").into_response()
     }
-}
-
-async fn live(State(status): State<Arc<dyn Status>>) -> impl IntoResponse {
-    match status.health().live {
-        true => (StatusCode::OK, "live\n"),
-        false => (StatusCode::SERVICE_UNAVAILABLE, "not live\n"),
-    }
-}
-
-async fn ready(State(status): State<Arc<dyn Status>>, RawQuery(query): RawQuery) -> impl IntoResponse {
-    readiness(status.health(), &query.unwrap_or_default())
 }
 
 async fn restartable(verdict: BoxFuture<Result<(), String>>) -> impl IntoResponse {
@@ -119,48 +123,6 @@ fn readiness(health: Health, query: &str) -> (StatusCode, String) {
     match notice.into_iter().chain(out_of_sync).collect::<Vec<_>>().join("; ") {
         notices if notices.is_empty() => (StatusCode::OK, "ready\n".to_owned()),
         notices => (StatusCode::OK, format!("ready, but {notices}\n")),
-    }
-}
-
-async fn metrics(State(status): State<Arc<dyn Status>>, RawQuery(query): RawQuery, headers: HeaderMap) -> Response {
-    let accept: Vec<&str> = headers.get_all(header::ACCEPT).iter().filter_map(|value| value.to_str().ok()).collect();
-    let format = Format::accepted(&accept.join(","));
-    match status.metrics(&query_string::values(&query.unwrap_or_default())) {
-        Ok(writing) => {
-            let content_type = [(header::CONTENT_TYPE, format.content_type())];
-            (StatusCode::OK, content_type, scrape_body::body(format, writing)).into_response()
-        }
-        Err(reason) => (StatusCode::BAD_REQUEST, format!("{reason}\n")).into_response(),
-    }
-}
-
-/// Adapts a listener of `env` to axum's `Listener` trait.
-struct AxumListener {
-    listener: Box<dyn Listener>,
-    clock: Arc<dyn Clock>,
-}
-
-/// The backoff after a connection could not be accepted, for example for lack of file descriptors.
-const ACCEPT_RETRY: Duration = Duration::from_millis(100);
-
-impl axum::serve::Listener for AxumListener {
-    type Io = Join<Box<dyn Receive>, Box<dyn Send>>;
-    type Addr = SocketAddr;
-
-    async fn accept(&mut self) -> (Self::Io, SocketAddr) {
-        loop {
-            match self.listener.accept().await {
-                Ok(connection) => return (tokio::io::join(connection.receiver, connection.sender), connection.peer),
-                Err(error) => {
-                    tracing::warn!(%error, "HTTP listener: a connection could not be accepted");
-                    self.clock.sleep_until(self.clock.now() + ACCEPT_RETRY).await;
-                }
-            }
-        }
-    }
-
-    fn local_addr(&self) -> io::Result<SocketAddr> {
-        Ok(self.listener.local_address())
     }
 }
 

@@ -67,7 +67,7 @@ impl ConnectionLimits {
         self.protected.as_deref() == Some(listener)
     }
 
-    fn of_ip(&self, ip: IpAddr) -> usize {
+    pub fn of_ip(&self, ip: IpAddr) -> usize {
         self.per_ip_overrides.get(&ip).copied().unwrap_or(self.per_ip_max)
     }
 

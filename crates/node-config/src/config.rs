@@ -8,6 +8,7 @@ use oauth::Proxies;
 
 use crate::authorizer::AuthorizerConfig;
 use crate::config_value_sources::Sources;
+use crate::console_listener::ConsoleConfig;
 use crate::default_value_overrides::Profile;
 use crate::errors::Problem;
 use crate::http_listener::{HttpListener, http};
@@ -54,6 +55,7 @@ pub struct Config {
     pub audit_log: Option<PathBuf>,
     pub replication: ReplicationConfig,
     pub http: Option<HttpListener>,
+    pub console: Option<ConsoleConfig>,
     pub network: NetworkConfig,
     pub topics: TopicDefaults,
     pub log: LogConfig,
@@ -167,9 +169,11 @@ pub(crate) fn config(sources: &Sources<'_>, settings: Settings) -> Result<Config
     let cluster = ClusterConfig::of(&settings, node_id(&settings), &listeners)?;
     let SecurityConfigs { security, to_brokers_security, to_controllers_security } =
         SecurityConfigs::of(&settings, &listeners, cluster.is_alone(node_id(&settings)))?;
+    let console = ConsoleConfig::of(&settings, &listeners).map_err(|problem| vec![problem])?;
     let Listeners { listeners, advertised, inter_broker, controllers, controllers_advertised, .. } = listeners;
     let warn = |listener: &Listener| listener_warnings::warnings(listener, &security[&listener.name], access.as_ref());
     let mut notes: Vec<String> = listeners.iter().chain(&controllers).flat_map(warn).collect();
+    notes.extend(console.as_ref().and_then(|console| console.warning(&security, access.as_ref())));
     // Without a controller listener, no other broker can ever join this node.
     let stays_alone = cluster.is_alone(node_id(&settings)) && controllers.is_empty();
     notes.extend(warnings(&settings, stays_alone));
@@ -222,6 +226,7 @@ pub(crate) fn config(sources: &Sources<'_>, settings: Settings) -> Result<Config
                 .map(|timeout| timeout.max(STALL_TIMEOUT_MIN)),
         },
         http,
+        console,
         network: NetworkConfig {
             backlog: number("socket.listen.backlog.size") as u32,
             connections_max_idle: limited("connections.max.idle.ms").map(Duration::from_millis),

@@ -5,6 +5,7 @@ mod class_name_configs;
 mod config;
 mod config_docs_page;
 mod config_value_sources;
+mod console_listener;
 mod default_value_overrides;
 mod docker_secrets;
 pub mod dynamic_listeners;
@@ -32,6 +33,7 @@ pub use config::{
 };
 pub use config_docs_page::configuration_page;
 pub use config_value_sources::Sources;
+pub use console_listener::ConsoleConfig;
 pub use default_value_overrides::{DEVIATIONS, Deviation, Profile};
 pub use errors::{ConfigErrors, Problem};
 pub use http_listener::HttpListener;

@@ -82,6 +82,13 @@ const GSSAPI: &str = "GSSAPI";
 /// The key that selects the SASL mechanism for connections to controllers.
 pub(crate) const TO_CONTROLLERS: &str = "sasl.mechanism.controller.protocol";
 
+impl ListenerSecurity {
+    /// Whether the listener refuses anonymous clients.
+    pub fn needs_authentication(&self) -> bool {
+        self.sasl.is_some() || self.tls.as_ref().is_some_and(|tls| tls.client_auth == ClientAuth::Required)
+    }
+}
+
 impl SecurityProtocol {
     pub fn has_tls(self) -> bool {
         matches!(self, SecurityProtocol::Ssl | SecurityProtocol::SaslSsl)

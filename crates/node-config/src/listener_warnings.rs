@@ -2,7 +2,6 @@
 //! Host names are not resolved: only `localhost` and loopback addresses are treated as local.
 use std::net::IpAddr;
 
-use env::tls::ClientAuth;
 use security::Principal;
 
 use crate::authorizer::AuthorizerConfig;
@@ -30,17 +29,10 @@ fn without_authentication(
     access: Option<&AuthorizerConfig>,
 ) -> Option<String> {
     let Listener { name, host, port, .. } = listener;
-    let needs_certificate = security.tls.as_ref().is_some_and(|tls| tls.client_auth == ClientAuth::Required);
-    if security.sasl.is_some() || needs_certificate || host.as_deref().is_some_and(is_loopback) {
+    if security.needs_authentication() || host.as_deref().is_some_and(is_loopback) {
         return None;
     }
-    let permissions = match access {
-        Some(access) if !access.super_users.contains(&Principal::anonymous()) => match access.allows_without_acls {
-            true => "is User:ANONYMOUS, and may use every resource that has no ACL",
-            false => "is User:ANONYMOUS, and may do what the ACLs allow that user",
-        },
-        Some(_) | None => "may do everything",
-    };
+    let permissions = anonymous_permissions(access);
     let remedy = if security.tls.is_some() { "set ssl.client.auth=required, use SASL" } else { "use SASL" };
     Some(format!(
         "listener {name} binds {} without authentication: whoever reaches port {port} of this machine {permissions}; \
@@ -49,6 +41,16 @@ fn without_authentication(
     ))
 }
 
-fn is_loopback(host: &str) -> bool {
+pub(crate) fn anonymous_permissions(access: Option<&AuthorizerConfig>) -> &'static str {
+    match access {
+        Some(access) if !access.super_users.contains(&Principal::anonymous()) => match access.allows_without_acls {
+            true => "is User:ANONYMOUS, and may use every resource that has no ACL",
+            false => "is User:ANONYMOUS, and may do what the ACLs allow that user",
+        },
+        Some(_) | None => "may do everything",
+    }
+}
+
+pub(crate) fn is_loopback(host: &str) -> bool {
     host.eq_ignore_ascii_case("localhost") || host.parse::<IpAddr>().is_ok_and(|ip| ip.to_canonical().is_loopback())
 }

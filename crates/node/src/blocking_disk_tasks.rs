@@ -1,4 +1,4 @@
-//! Runs blocking disk work on a worker thread.
+//! Runs blocking work, such as that on a disk, on a worker thread.
 use env::{Env, Next, Worker};
 use tokio::sync::oneshot;
 

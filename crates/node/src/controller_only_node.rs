@@ -12,6 +12,7 @@ use node_config::Config;
 use storage::Identity;
 
 use crate::cluster_time::clock::ClusterClock;
+use crate::console::listener::ConsoleListener;
 use crate::disks::log_dirs::{self, MetadataDir};
 use crate::health::ControllerStatus;
 use crate::listeners::socket_server::SocketServer;
@@ -84,6 +85,11 @@ impl ControllerOnlyNode {
 
     pub fn http(&self) -> Option<SocketAddr> {
         self.http
+    }
+
+    /// Tells those who open the console here to use a broker's.
+    pub fn serve_console(&self, listener: ConsoleListener) {
+        listener.serve_notice(self.controller.clone());
     }
 
     pub fn cluster_id(&self) -> &str {

@@ -4,7 +4,7 @@ use std::sync::{Arc, OnceLock};
 
 use client::Links;
 use env::tls::CertificateLifetime;
-use env::{Clock, Env, ListenOptions};
+use env::{Clock, Env};
 use http_server::{AskRestartable, Health, Status, WriteMetrics};
 use metadata::{Image, PartitionId};
 use metrics::{BrokerMetrics, ControllerMetrics, DiskSample, NodeProbe};
@@ -21,6 +21,7 @@ use crate::cluster::restart_verdict::RestartVerdict;
 use crate::cluster_time::clock;
 use crate::disks::disk_monitor::{DiskHealth, DiskStatus};
 use crate::listeners::client_listeners::ListenerStatus;
+use crate::listeners::sockets::listen_for_http;
 use crate::settings::partition_limits::LimitNotice;
 use crate::start_error::StartError;
 
@@ -118,35 +119,17 @@ pub(crate) async fn begin(
         limit_notice,
     });
     let Some(wanted) = &config.http else { return Ok(HttpEndpoints { address: None, status }) };
-    let failed = |error: std::io::Error| {
-        let place = format!("{}:{}", wanted.host, wanted.port);
-        StartError(format!("cannot listen on {place} for HTTP: {error}; see ottla.http.listener (empty: no HTTP)"))
-    };
-    let addresses = env.net.resolve(&wanted.host, wanted.port).await.map_err(failed)?;
-    let address = addresses.first().ok_or_else(|| StartError(format!("{} has no address", wanted.host)))?;
-    let listener = match env.net.listen(*address, ListenOptions::with_backlog(64)) {
-        Err(error) if error.kind() == std::io::ErrorKind::AddrInUse && wanted.is_default => {
-            tracing::warn!(
-                %address,
-                "the default address for HTTP is taken, so this node serves neither /metrics nor /health; set \
-                 ottla.http.listener"
-            );
-            return Ok(HttpEndpoints { address: None, status });
-        }
-        listener => listener.map_err(failed)?,
+    let Some(listener) = listen_for_http(env, wanted, "ottla.http.listener", "neither /metrics nor /health").await?
+    else {
+        return Ok(HttpEndpoints { address: None, status });
     };
     let local = listener.local_address();
-    let (clock, served, login) = (env.clock.clone(), status.clone(), wanted.login.clone());
     let asked = status.clone();
     let ask_restartable: AskRestartable = Arc::new(move || {
         let status = asked.clone();
         Box::pin(async move { status.restart_verdict.get().ok_or("The node is starting.")?.ask().await })
     });
-    let serving = async move {
-        if let Err(error) = http_server::serve(listener, clock, served, ask_restartable, login).await {
-            tracing::error!(%error, "HTTP has stopped");
-        }
-    };
+    let serving = http_server::serve(env.clone(), listener, status.clone(), ask_restartable, wanted.login.clone());
     env.spawn.task("http", Box::pin(serving));
     Ok(HttpEndpoints { address: Some(local), status })
 }

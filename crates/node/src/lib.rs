@@ -4,6 +4,7 @@ mod blocking_disk_tasks;
 mod broker_builder;
 mod cluster;
 mod cluster_time;
+mod console;
 mod controller_only_node;
 mod disks;
 mod health;
@@ -17,6 +18,7 @@ mod settings;
 mod shared_server;
 mod start_error;
 
+pub use self::console::listener::ConsoleListener;
 pub use broker_builder::Tuning;
 pub use controller_only_node::ControllerOnlyNode;
 pub use node::{Node, Resources};

@@ -17,6 +17,7 @@ use crate::cluster::metadata_subscribers::Subscribers;
 use crate::cluster::registration;
 use crate::cluster::replica_log_reports::LogReports;
 use crate::cluster_time::clock::ClusterClock;
+use crate::console::listener::{ConsoleContext, ConsoleListener};
 use crate::disks::failure_handler::FatalFailure;
 use crate::disks::log_dirs::{self, MetadataDir, OpenedLogDirs};
 use crate::health::BrokerStatus;
@@ -42,6 +43,8 @@ pub struct Node {
     subscribers: Arc<Subscribers>,
     addresses: Vec<(String, SocketAddr)>,
     http: Option<SocketAddr>,
+    console_context: ConsoleContext,
+    console: Option<String>,
     /// Whether `controlled.shutdown.enable` is set and the controlled shutdown has not been attempted yet.
     controlled_shutdown: AtomicBool,
 }
@@ -141,6 +144,11 @@ impl Node {
             subscribers: shared.metadata.subscribers.clone(),
             addresses,
             http: shared.http_endpoints.address(),
+            console_context: ConsoleContext {
+                to_brokers: shared.to_brokers.clone(),
+                buffer_bytes_max: shared.memory.http_bytes(),
+            },
+            console: None,
             controlled_shutdown: AtomicBool::new(config.cluster.controlled_shutdown),
         })
     }
@@ -152,6 +160,16 @@ impl Node {
 
     pub fn http(&self) -> Option<SocketAddr> {
         self.http
+    }
+
+    /// Serves the console and the HTTP API until the node stops.
+    pub fn serve_console(&mut self, listener: ConsoleListener) {
+        self.console = listener.serve(&self.broker, &self.socket_server, &self.console_context);
+    }
+
+    /// The URL of the console, if it is served.
+    pub fn console(&self) -> Option<String> {
+        self.console.clone()
     }
 
     pub fn broker(&self) -> &Arc<Broker> {

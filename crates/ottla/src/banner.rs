@@ -7,6 +7,7 @@ use node::Node;
 use node_config::{Config, Profile};
 
 pub fn print(node: &Node, config: &Config) {
+    node.console().inspect(|url| tracing::info!("console on {url}"));
     log_addresses(node.addresses(), node.http());
     if config.profile != Profile::Dev {
         return;
@@ -18,6 +19,7 @@ pub fn print(node: &Node, config: &Config) {
     let program = program();
     let data = config.log_dirs.iter().map(|path| path.display().to_string()).collect::<Vec<_>>().join(", ");
     let kept = if config.ephemeral { "removed at the end" } else { "kept" };
+    let console = node.console().map(|url| format!("See it in a browser: {url}\n")).unwrap_or_default();
     let text = format!(
         "
 Ottla is ready on {client_address}. Data: {data} ({kept}). Ctrl-C stops it.
@@ -26,7 +28,7 @@ Ottla is ready on {client_address}. Data: {data} ({kept}). Ctrl-C stops it.
   {program} consume letters --offset start{bootstrap}
 
 Any Kafka client works too: bootstrap.servers={client_address}
-
+{console}
 "
     );
     // A write error is ignored, since stderr may be closed.

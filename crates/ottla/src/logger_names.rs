@@ -3,7 +3,7 @@
 
 /// The loggers that stand for other crates than the one of their own name.
 const CRATES: &[(&str, &[&str])] = &[
-    ("admin", &["http_server"]),
+    ("admin", &["console", "http_server"]),
     ("node", &["legacy_metadata", "metrics", "node_config"]),
     ("server", &["broker", "handlers", "network"]),
 ];

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use env::real::Runtime;
 use env::{Disk, Env, Rng};
-use node::{ControllerOnlyNode, Node, Resources};
+use node::{ConsoleListener, ControllerOnlyNode, Node, Resources};
 use node_config::{Config, Profile, Sources};
 
 use tracing_subscriber::EnvFilter;
@@ -78,18 +78,25 @@ fn run_in(start: ServerOptions, log: Log, ephemeral: Option<&Path>) -> Result<()
     let config = load(start, ephemeral).map_err(Failure::Config)?;
     // One core is left to the thread that syncs the journal: most of a commit's latency is the hand-over between busy
     // threads.
-    let runtime = Runtime::new(env::real::cores() - 1)
-        .map_err(|error| Failure::Start(format!("threads cannot be started: {error}")))?;
+    let runtime = start_threads(env::real::cores() - 1)?;
+    // The console has a thread of its own, so that a large list or a search does not hold up Produce requests.
+    let console_runtime = config.console.is_some().then(|| start_threads(1)).transpose()?;
+    let console = console_runtime.as_ref().map(|own| own.block_on(ConsoleListener::bind(own.env(), &config)));
+    let console = console.transpose().map_err(|error| Failure::Start(error.to_string()))?.flatten();
     let (env, limiter) = (with_tls(runtime.env()), log.limiter.clone());
     env.spawn
         .task("log limiter", Box::pin(logging_rate_limiter::report_every_minute(limiter.clone(), env.clock.clone())));
     env.spawn.task("allocator purge", Box::pin(allocator::purge_when_idle(env.clone())));
     let ended = match config.cluster.is_broker {
-        true => runtime.block_on(serve(env, &config, log)),
-        false => runtime.block_on(serve_controller(env, &config, log)),
+        true => runtime.block_on(serve(env, &config, console, log)),
+        false => runtime.block_on(serve_controller(env, &config, console, log)),
     };
     limiter.end_minute();
     ended
+}
+
+fn start_threads(count: usize) -> Result<Runtime, Failure> {
+    Runtime::new(count).map_err(|error| Failure::Start(format!("threads cannot be started: {error}")))
 }
 
 /// Adds TLS to the environment of a runtime.
@@ -167,12 +174,18 @@ fn resources() -> Resources {
 }
 
 /// Runs a controller-only node. It needs no controlled shutdown, since all that it has acknowledged is on disk.
-async fn serve_controller(env: Env, config: &Config, log: Log) -> Result<(), Failure> {
+async fn serve_controller(
+    env: Env,
+    config: &Config,
+    console: Option<ConsoleListener>,
+    log: Log,
+) -> Result<(), Failure> {
     let mut signals = Signals::listen(&env)
         .map_err(|error| Failure::Start(format!("signal handlers cannot be installed: {error}")))?;
     let started = ControllerOnlyNode::start(env.clone(), config, resources()).await;
     signals.enable_graceful_stop();
     let node = started.map_err(|error| Failure::Start(error.to_string()))?;
+    console.into_iter().for_each(|listener| node.serve_console(listener));
     node.loggers().connect(&log.directives, log.change);
     tracing::info!(cluster_id = node.cluster_id(), node_id = config.node_id, "started as a controller");
     banner::log_addresses(node.addresses(), node.http());
@@ -188,7 +201,7 @@ async fn serve_controller(env: Env, config: &Config, log: Log) -> Result<(), Fai
     stop_in_time(&env, &mut signals, node.stop()).await
 }
 
-async fn serve(env: Env, config: &Config, log: Log) -> Result<(), Failure> {
+async fn serve(env: Env, config: &Config, console: Option<ConsoleListener>, log: Log) -> Result<(), Failure> {
     let mut signals = Signals::listen(&env)
         .map_err(|error| Failure::Start(format!("signal handlers cannot be installed: {error}")))?;
     if config.ephemeral {
@@ -198,7 +211,8 @@ async fn serve(env: Env, config: &Config, log: Log) -> Result<(), Failure> {
     let began = env.clock.now();
     let started = Node::start(env.clone(), config, resources()).await;
     signals.enable_graceful_stop();
-    let node = started.map_err(|error| Failure::Start(error.to_string()))?;
+    let mut node = started.map_err(|error| Failure::Start(error.to_string()))?;
+    console.into_iter().for_each(|listener| node.serve_console(listener));
     node.broker().loggers.connect(&log.directives, log.change);
     tracing::info!(
         cluster_id = node.broker().cluster_id,

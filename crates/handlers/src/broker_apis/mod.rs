@@ -7,6 +7,7 @@ mod dispatch;
 mod find_coordinator;
 mod forwarding;
 mod groups;
+pub mod impersonation;
 mod inspection;
 mod leader_hints;
 mod partitions;

@@ -64,6 +64,13 @@ impl Authenticator {
         self.tls.is_none() && self.sasl.is_none()
     }
 
+    /// Returns the principal of a client without SASL, which has shown a certificate with this subject or none.
+    pub fn principal_of(&self, subject: Option<String>) -> Result<Principal, String> {
+        let Some(subject) = subject else { return Ok(Principal::anonymous()) };
+        let name = (self.name_of)(&subject);
+        name.map(Principal::user).ok_or_else(|| format!("no rule of ssl.principal.mapping.rules names {subject}"))
+    }
+
     /// Performs the TLS handshake and SASL authentication. `service` handles an ApiVersions request before SASL.
     pub(crate) async fn authenticate(
         &self,
@@ -93,14 +100,7 @@ impl Authenticator {
             .await;
             return outcome.unwrap_or_else(|reason| Err(AuthenticationError::Refused(authenticator.failure(reason))));
         }
-        let principal = match subject {
-            Some(subject) => {
-                let name = (self.name_of)(&subject);
-                let unnamed = || refused(format!("no rule of ssl.principal.mapping.rules names {subject}"));
-                Principal::user(name.ok_or_else(unnamed)?)
-            }
-            None => Principal::anonymous(),
-        };
+        let principal = self.principal_of(subject).map_err(refused)?;
         let proven = Authenticated { principal, is_token_authenticated: false, expires_ms: None };
         Ok(AuthenticatedConnection { connection, proven, session: None })
     }

@@ -52,12 +52,12 @@ impl SaslContext {
     }
 
     /// Returns a credential verifier that uses one consistent metadata image.
-    pub(super) fn judge(&self) -> impl CredentialProvider + '_ {
+    pub fn judge(&self) -> impl CredentialProvider + '_ {
         CredentialChecks { server: self, image: (self.image)() }
     }
 
     /// Returns the session lifetime for the SaslAuthenticate response, and the time at which the session expires.
-    pub(super) fn lifetime(&self, mechanism: Mechanism, proven: &Authenticated) -> (i64, Instant) {
+    pub fn lifetime(&self, mechanism: Mechanism, proven: &Authenticated) -> (i64, Instant) {
         let clock: &dyn Clock = &*self.env.clock;
         let credential_ms = proven.expires_ms.map(|expires_ms| (expires_ms - clock.wall_ms()).max(0));
         let session_ms = self.settings.session_max.get(&mechanism).map(|longest| longest.as_millis() as i64);

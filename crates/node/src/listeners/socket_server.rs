@@ -10,6 +10,7 @@ use broker::request_sender::Requester;
 use broker::runtime_log_levels::Loggers;
 use env::Env;
 use handlers::broker_apis::BrokerConnection;
+use handlers::broker_apis::impersonation::SwitchableConnection;
 use handlers::controller_apis::{ControllerConnection, ControllerNode};
 use network::acceptor::{Acceptor, accept};
 use network::audit_events::Audit;
@@ -45,6 +46,7 @@ pub(crate) struct SocketServer {
     pub of_controllers: ConnectionSettings,
     windows: Windows,
     securities: ListenerSecurities,
+    inter_broker_listener: String,
 }
 
 /// The tasks that accept the connections of one listener. Dropping this does not stop them.
@@ -89,6 +91,7 @@ impl SocketServer {
             limits,
             windows,
             securities,
+            inter_broker_listener: config.inter_broker_listener.clone(),
         }
     }
 
@@ -147,9 +150,10 @@ impl SocketServer {
             let controller = broker.controller.clone();
             let entrance = added.unwrap_or(&self.securities).of(&name, move || controller.image());
             let door = self.door(name.clone(), &self.counts, &acceptors.counts, entrance);
-            let service = move |connection: &env::Connection| BrokerConnection {
-                broker: broker.clone(),
-                peer: Arc::new(Peer::new(Arc::new(Principal::anonymous()), connection.peer, name.clone())),
+            let is_inter_broker = *name == *self.inter_broker_listener;
+            let service = move |connection: &env::Connection| {
+                let peer = Arc::new(Peer::new(Arc::new(Principal::anonymous()), connection.peer, name.clone()));
+                SwitchableConnection::new(BrokerConnection { broker: broker.clone(), peer }, is_inter_broker)
             };
             let accepting = Box::pin(accept(socket, self.env.clone(), door, self.limits.clone(), service));
             let (stop, (has_stopped, stopped)) = (acceptors.stop.clone(), oneshot::channel());
@@ -164,6 +168,12 @@ impl SocketServer {
             self.env.spawn.task("listener", Box::pin(until_stopped));
         }
         acceptors
+    }
+
+    /// Returns the TLS and SASL setup of a configured listener. It follows the reloads of the listener's certificates.
+    pub fn authenticator(&self, broker: &Broker, listener: &str) -> Arc<Authenticator> {
+        let controller = broker.controller.clone();
+        self.securities.of(listener, move || controller.image())
     }
 
     /// Closes the sockets of a listener, so that its port is free, and then its connections.

@@ -2,7 +2,7 @@
 use std::net::SocketAddr;
 
 use env::{Env, ListenOptions, Listener};
-use node_config::{Config, Endpoint};
+use node_config::{Config, Endpoint, HttpListener};
 
 use crate::start_error::StartError;
 
@@ -69,6 +69,29 @@ pub async fn bind(env: &Env, config: &Config, all: &[node_config::Listener]) -> 
         }
     }
     Ok(listeners)
+}
+
+/// Binds the HTTP listener of the config `key`. Returns `None` if its default address is taken, and warns that the node
+/// then serves `nothing`.
+pub async fn listen_for_http(
+    env: &Env,
+    wanted: &HttpListener,
+    key: &str,
+    nothing: &str,
+) -> Result<Option<Box<dyn Listener>>, StartError> {
+    let failed = |error: std::io::Error| {
+        let place = format!("{}:{}", wanted.host, wanted.port);
+        StartError(format!("cannot listen on {place} for HTTP: {error}; see {key} (empty: no HTTP)"))
+    };
+    let addresses = env.net.resolve(&wanted.host, wanted.port).await.map_err(failed)?;
+    let address = addresses.first().ok_or_else(|| StartError(format!("{} has no address", wanted.host)))?;
+    match env.net.listen(*address, ListenOptions::with_backlog(256)) {
+        Err(error) if wanted.is_default => {
+            tracing::warn!(%address, %error, "the default address for HTTP is taken, so this node serves {nothing}; set {key}");
+            Ok(None)
+        }
+        listener => listener.map(Some).map_err(failed),
+    }
 }
 
 /// The addresses of `localhost`, including IPv6 if the host has it: Node.js tries [::1] first, other clients 127.0.0.1.

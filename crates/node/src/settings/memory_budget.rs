@@ -59,6 +59,11 @@ impl MemoryBudget {
         }
     }
 
+    /// The part of the budget for responses that the HTTP API may take. One body of the largest size always fits.
+    pub fn http_bytes(&self) -> usize {
+        (self.responses_bytes / 4).max(2 << 20)
+    }
+
     /// Gives partitions the memory that the budgets leave, and at least an eighth if those are configured too high.
     pub fn partition_limits(&self, config: &Config) -> PartitionLimits {
         let left = (self.machine_bytes / 8 * 7).saturating_sub(PROCESS_BYTES.saturating_add(self.held_bytes(config)));

@@ -1,0 +1,31 @@
+//! The files of the page, which `build.rs` embeds.
+use axum::http::request::Parts;
+use axum::http::{Method, StatusCode, header};
+use axum::response::{IntoResponse, Response};
+
+use crate::ApiError;
+
+struct File {
+    path: &'static str,
+    content_type: &'static str,
+    etag: &'static str,
+    bytes: &'static [u8],
+}
+
+static FILES: &[File] = include!(concat!(env!("OUT_DIR"), "/files.rs"));
+
+pub fn respond(request: &Parts) -> Result<Response, ApiError> {
+    let path = if request.uri.path() == "/" { "/index.html" } else { request.uri.path() };
+    let file = FILES.iter().find(|file| file.path == path).ok_or_else(|| {
+        ApiError::not_found(format!("the console has no file {path}")).remedy(
+            "the page is at / and the API below /api/v1; /metrics and /health are on the port of ottla.http.listener",
+        )
+    })?;
+    super::guards::require_method(request, &Method::GET)?;
+    // The names of the files stay the same after an upgrade, so a browser must always ask.
+    let caching = [(header::ETAG, file.etag), (header::CACHE_CONTROL, "no-cache")];
+    Ok(match super::guards::header_text(request, "if-none-match").is_some_and(|known| known.contains(file.etag)) {
+        true => (StatusCode::NOT_MODIFIED, caching).into_response(),
+        false => (caching, [(header::CONTENT_TYPE, file.content_type)], file.bytes).into_response(),
+    })
+}

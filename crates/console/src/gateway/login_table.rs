@@ -1,0 +1,116 @@
+//! Bounded tables of logins and of failed attempts. Their keys are hashes, so that they hold no secret.
+use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
+
+use env::Instant;
+use parking_lot::Mutex;
+
+use super::backend::Login;
+
+pub type Key = [u8; 32];
+
+const LOGINS_MAX: usize = 1024;
+/// A user who logs in again and again displaces only their own logins.
+const LOGINS_PER_PRINCIPAL_MAX: usize = 32;
+
+/// The oldest login comes first.
+#[derive(Default)]
+pub struct LoginTable(Mutex<VecDeque<(Key, Login, Instant)>>);
+
+impl LoginTable {
+    pub fn insert(&self, key: Key, login: Login, now: Instant, lifetime: Duration) {
+        let mut all = self.0.lock();
+        all.retain(|(other, _, expires)| *other != key && *expires > now);
+        let own: Vec<usize> = (0..all.len()).filter(|place| all[*place].1.principal == login.principal).collect();
+        if own.len() >= LOGINS_PER_PRINCIPAL_MAX {
+            all.remove(own[0]);
+        } else if all.len() >= LOGINS_MAX {
+            all.pop_front();
+        }
+        all.push_back((key, login, now + lifetime));
+    }
+
+    /// Returns the login while it is valid.
+    pub fn find(&self, key: &Key, now: Instant) -> Option<Login> {
+        let (_, login, expires) = self.0.lock().iter().find(|(other, ..)| other == key)?.clone();
+        if expires > now && (login.is_valid)() {
+            return Some(login);
+        }
+        self.remove(key);
+        None
+    }
+
+    /// Removes the logins whose keys begin with these bytes.
+    pub fn remove(&self, prefix: &[u8]) {
+        self.0.lock().retain(|(key, ..)| !key.starts_with(prefix));
+    }
+}
+
+/// After this many wrong passwords in a row, each further attempt has to wait twice as long as the one before.
+const FAILURES_WITHOUT_BACKOFF: u32 = 5;
+const BACKOFF_MAX: Duration = Duration::from_secs(60);
+const FAILURE_ENTRIES_MAX: usize = 4096;
+
+/// The number of failures in a row, and when the next attempt is allowed, for each pair of address and user name.
+#[derive(Default)]
+pub struct FailureTable(Mutex<BTreeMap<Key, (u32, Instant)>>);
+
+impl FailureTable {
+    pub fn backoff(&self, key: &Key, now: Instant) -> Duration {
+        self.0.lock().get(key).map_or(Duration::ZERO, |(_, until)| until.since(now))
+    }
+
+    pub fn add(&self, key: Key, now: Instant) {
+        let mut all = self.0.lock();
+        if all.len() >= FAILURE_ENTRIES_MAX
+            && !all.contains_key(&key)
+            && let Some((_, first)) = all.iter().map(|(key, (_, until))| (*until, *key)).min()
+        {
+            all.remove(&first);
+        }
+        let (count, until) = all.entry(key).or_default();
+        *count = count.saturating_add(1);
+        let backoff = count.checked_sub(FAILURES_WITHOUT_BACKOFF).map(|more| Duration::from_secs(1 << more.min(16)));
+        *until = now + backoff.unwrap_or_default().min(BACKOFF_MAX);
+    }
+
+    pub fn clear(&self, key: &Key) {
+        self.0.lock().remove(key);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use security::Principal;
+
+    use super::*;
+
+    fn key(number: usize) -> Key {
+        std::array::from_fn(|place| number.to_le_bytes().get(place).copied().unwrap_or(0))
+    }
+
+    #[test]
+    fn many_logins_of_one_user_do_not_end_those_of_another() {
+        let (table, now) = (LoginTable::default(), Instant(0));
+        let login = |name: &str| Login { principal: Principal::user(name), is_valid: Arc::new(|| true) };
+        table.insert(key(0), login("alice"), now, BACKOFF_MAX);
+        (1..=LOGINS_MAX).for_each(|number| table.insert(key(number), login("bob"), now, BACKOFF_MAX));
+        assert_eq!([0, 1, LOGINS_MAX].map(|number| table.find(&key(number), now).is_some()), [true, false, true]);
+        (0..2 * LOGINS_MAX).for_each(|number| table.insert(key(number), login(&number.to_string()), now, BACKOFF_MAX));
+        assert_eq!(table.0.lock().len(), LOGINS_MAX);
+    }
+
+    #[test]
+    fn the_backoff_doubles_up_to_a_minute() {
+        let (table, now) = (FailureTable::default(), Instant(0));
+        let fail = |_| {
+            table.add(key(0), now);
+            table.backoff(&key(0), now).as_secs()
+        };
+        assert_eq!((0..12).map(fail).collect::<Vec<_>>(), [0, 0, 0, 0, 1, 2, 4, 8, 16, 32, 60, 60]);
+        (1..=FAILURE_ENTRIES_MAX).for_each(|number| table.add(key(number), now));
+        assert_eq!((table.0.lock().len(), table.backoff(&key(0), now)), (FAILURE_ENTRIES_MAX, BACKOFF_MAX));
+    }
+}

@@ -1,0 +1,60 @@
+//! Reads the JSON body of a request, within limits on its size, its time and the memory of all bodies.
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::body::{Body, HttpBody};
+use axum::http::StatusCode;
+use axum::http::request::Parts;
+use bytes::Bytes;
+use env::Clock;
+use http_body_util::BodyExt;
+use http_server::{Buffers, Charge};
+
+use super::guards;
+use crate::ApiError;
+
+const TIME_MAX: Duration = Duration::from_secs(20);
+
+/// Returns the body, and its charge against `buffers`.
+pub async fn read(
+    request: &Parts,
+    mut body: Body,
+    bytes_max: usize,
+    buffers: Option<&Arc<Buffers>>,
+    clock: &dyn Clock,
+) -> Result<(Bytes, Option<Charge>), ApiError> {
+    guards::check_content_type(request)?;
+    if guards::header_text(request, "content-encoding").is_some_and(|name| !name.eq_ignore_ascii_case("identity")) {
+        let error = ApiError::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, "the API takes no compressed bodies");
+        return Err(error.remedy("send the body without Content-Encoding"));
+    }
+    let too_large = || {
+        ApiError::new(StatusCode::PAYLOAD_TOO_LARGE, format!("the body has more than {bytes_max} bytes"))
+            .remedy("send less in one request")
+    };
+    let announced = body.size_hint().exact().unwrap_or(bytes_max as u64);
+    let room = usize::try_from(announced).ok().filter(|bytes| *bytes <= bytes_max).ok_or_else(too_large)?;
+    let charge = buffers.map(|buffers| buffers.reserve(room).ok_or_else(out_of_memory)).transpose()?;
+    let (mut bytes, mut timeout) = (Vec::with_capacity(room), clock.sleep_until(clock.now() + TIME_MAX));
+    loop {
+        let frame = tokio::select! { biased;
+            () = &mut timeout => {
+                let message = format!("the body has not arrived within {} s", TIME_MAX.as_secs());
+                return Err(ApiError::new(StatusCode::REQUEST_TIMEOUT, message));
+            }
+            frame = body.frame() => frame,
+        };
+        let Some(frame) = frame else { return Ok((bytes.into(), charge)) };
+        let frame = frame.map_err(|error| ApiError::invalid(format!("the body cannot be read: {error}")))?;
+        let chunk = frame.into_data().unwrap_or_default();
+        if bytes.len() + chunk.len() > room {
+            return Err(too_large());
+        }
+        bytes.extend_from_slice(&chunk);
+    }
+}
+
+pub fn out_of_memory() -> ApiError {
+    ApiError::new(StatusCode::SERVICE_UNAVAILABLE, "other requests and responses take all the memory of the HTTP API")
+        .remedy("try again; the API has a sixteenth of ottla.memory.bytes")
+}

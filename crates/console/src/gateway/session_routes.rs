@@ -1,0 +1,110 @@
+//! The routes of the login form. They are not in the route table, because they are served without a login.
+use axum::http::header;
+use axum::http::request::Parts;
+use axum::response::{IntoResponse, Response};
+use env::tls::Secret;
+use security::Principal;
+use serde::{Deserialize, Serialize};
+
+use super::backend::Credentials;
+use super::logins::{LoginKind, Peer};
+use super::site::Console;
+use crate::ApiError;
+use crate::routes::json_response;
+
+pub const SESSION: &str = "/session";
+pub const LOGIN: &str = "/session/login";
+pub const LOGOUT: &str = "/session/logout";
+
+#[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+struct SessionInfo {
+    /// The caller, such as `User:alice`. It is null if a login is needed.
+    principal: Option<String>,
+    login: Option<LoginKind>,
+    /// Which of `password`, `token` and `certificate` the node accepts.
+    login_methods: Vec<&'static str>,
+    /// Why no login can succeed on this connection.
+    login_problem: Option<String>,
+    /// Whether the node refuses all writes.
+    read_only: bool,
+    node_id: i32,
+    /// It is null if a login is needed.
+    cluster_id: Option<String>,
+    version: &'static str,
+}
+
+/// Either a user name and a password, or an OAuth token.
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(deny_unknown_fields)]
+struct LoginForm {
+    username: Option<String>,
+    password: Option<String>,
+    token: Option<String>,
+}
+
+impl Console {
+    pub(super) async fn describe_session(&self, request: &Parts, peer: &Peer) -> Result<Response, ApiError> {
+        let identity = self.logins.identify(request, peer).await?;
+        Ok(self.session_info(peer, identity.map(|(login, kind)| (login.principal, kind))))
+    }
+
+    pub(super) async fn log_in(&self, request: &Parts, peer: &Peer, body: &[u8]) -> Result<Response, ApiError> {
+        if peer.principal.is_some() {
+            return Err(ApiError::conflict(
+                "this console takes no passwords or tokens, as its Kafka listener has no SASL",
+            ));
+        }
+        // The parser's own message could repeat the password.
+        let credentials = match serde_json::from_slice(body) {
+            Ok(LoginForm { username: Some(user), password: Some(password), token: None }) => {
+                Credentials::Password { user, password: Secret::new(password) }
+            }
+            Ok(LoginForm { username: None, password: None, token: Some(token) }) => {
+                Credentials::Token(Secret::new(token.trim()))
+            }
+            _ => return Err(ApiError::invalid("the body must have the strings username and password, or only token")),
+        };
+        let login = self.logins.verify(credentials, peer.address.ip()).await?;
+        let info = self.session_info(peer, Some((login.principal.clone(), LoginKind::Form)));
+        Ok(([(header::SET_COOKIE, self.logins.begin_session(request, login))], info).into_response())
+    }
+
+    pub(super) async fn log_out(&self, request: &Parts, peer: &Peer) -> Result<Response, ApiError> {
+        let deletion = self.logins.end_session(request);
+        Ok(([(header::SET_COOKIE, deletion)], self.describe_session(request, peer).await?).into_response())
+    }
+
+    fn session_info(&self, peer: &Peer, identity: Option<(Principal, LoginKind)>) -> Response {
+        let settings = &self.settings;
+        let methods = [
+            ("password", settings.accepts_passwords),
+            ("token", settings.accepts_tokens),
+            ("certificate", settings.accepts_certificates),
+        ];
+        let problem = self.logins.check_transport(peer.address.ip()).err().filter(|_| identity.is_none());
+        json_response(&SessionInfo {
+            principal: identity.as_ref().map(|(principal, _)| principal.to_string()),
+            login: identity.as_ref().map(|(_, kind)| *kind),
+            login_methods: methods.into_iter().filter_map(|(name, is_accepted)| is_accepted.then_some(name)).collect(),
+            login_problem: problem
+                .map(|it| format!("No login works: {}; {}.", it.message, it.remedy.unwrap_or_default())),
+            read_only: settings.is_read_only,
+            node_id: settings.node_id,
+            cluster_id: identity.is_some().then(|| settings.cluster_id.clone()),
+            version: env!("CARGO_PKG_VERSION"),
+        })
+    }
+}
+
+/// Adds these routes to the table from which the OpenAPI document is derived.
+#[cfg(test)]
+pub fn describe(api: &mut crate::Routes) {
+    use axum::http::Method;
+
+    use crate::NoArguments;
+    api.document::<NoArguments, SessionInfo>(Method::GET, SESSION, "Who the caller is, and how to log in.");
+    api.document::<LoginForm, SessionInfo>(Method::POST, LOGIN, "Logs in, and sets a cookie.");
+    api.document::<NoArguments, SessionInfo>(Method::POST, LOGOUT, "Ends the login of the cookie.");
+}

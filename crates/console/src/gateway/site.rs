@@ -1,0 +1,165 @@
+//! The way of a request through the console: guards, login, limits, and then a file or the handler of a route.
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::body::Body;
+use axum::extract::Request;
+use axum::http::request::Parts;
+use axum::http::{HeaderValue, Method, StatusCode, header};
+use axum::response::{IntoResponse, Response};
+use env::{Env, Listener};
+use http_server::Buffers;
+use http_server::server::{Handler, Open};
+use tokio::sync::oneshot;
+
+use super::backend::{Backend, Settings};
+use super::concurrency_limit::ConcurrencyLimit;
+use super::logins::{Logins, Peer, unauthorized};
+use super::session_pool::SessionPool;
+use super::session_routes::{LOGIN, LOGOUT, SESSION};
+use super::{files, guards, request_body, stream_body};
+use crate::{ApiError, Caller, Route, Routes};
+
+const BODY_BYTES_MAX: usize = 2 << 20;
+/// Anybody may send a login, so its body is no larger than the head of a request, and like that takes none of
+/// the memory of those who have logged in.
+const LOGIN_BYTES_MAX: usize = 32 << 10;
+/// How long a read retries while a broker is down. A page would rather show a part soon.
+const READ_RETRY_TIME_MAX: Duration = Duration::from_secs(2);
+/// Writes and streams outlast a failover.
+const RETRY_TIME_MAX: Duration = Duration::from_secs(15);
+
+pub struct Console {
+    env: Env,
+    pub(super) settings: Arc<Settings>,
+    backend: Arc<dyn Backend>,
+    buffers: Arc<Buffers>,
+    routes: Routes,
+    pub(super) logins: Arc<Logins>,
+    sessions: Arc<SessionPool>,
+    requests: ConcurrencyLimit,
+    streams: ConcurrencyLimit,
+}
+
+impl Console {
+    pub fn new(env: Env, settings: Settings, backend: Arc<dyn Backend>, buffers: Arc<Buffers>) -> Console {
+        let settings = Arc::new(settings);
+        Console {
+            logins: Arc::new(Logins::new(env.clone(), settings.clone(), backend.clone())),
+            routes: crate::api::routes(),
+            sessions: Arc::default(),
+            requests: ConcurrencyLimit::new("requests", 32, 96),
+            streams: ConcurrencyLimit::new("streams", 16, 64),
+            env,
+            settings,
+            backend,
+            buffers,
+        }
+    }
+
+    pub async fn serve(self, listener: Box<dyn Listener>) {
+        let (env, console) = (self.env.clone(), Arc::new(self));
+        let open: Open = Box::new(move |connection| {
+            let console = console.clone();
+            Box::pin(async move {
+                let (connection, principal) = console.backend.clone().accept(connection).await?;
+                let peer = Peer { address: connection.peer, principal };
+                let handler: Handler =
+                    Box::new(move |request| Box::pin(console.clone().respond(request, peer.clone())));
+                Some((connection, handler))
+            })
+        });
+        http_server::server::serve(env, listener, open).await;
+    }
+
+    async fn respond(self: Arc<Self>, request: Request, peer: Peer) -> Response {
+        let (request, body) = request.into_parts();
+        let mut response = self.route(&request, body, &peer).await.unwrap_or_else(IntoResponse::into_response);
+        if response.status() == StatusCode::UNAUTHORIZED {
+            // For `Basic`, a browser would open its own dialog in front of the login form.
+            let is_browser = guards::header_text(&request, "user-agent").is_some_and(|it| it.starts_with("Mozilla/"));
+            let asks_password = self.settings.accepts_passwords && !is_browser;
+            let challenge = if asks_password { "Basic realm=\"ottla\"" } else { "Bearer realm=\"ottla\"" };
+            response.headers_mut().insert(header::WWW_AUTHENTICATE, HeaderValue::from_static(challenge));
+        }
+        guards::with_security_headers(response)
+    }
+
+    async fn route(self: &Arc<Self>, request: &Parts, body: Body, peer: &Peer) -> Result<Response, ApiError> {
+        guards::check_host(request, &self.settings.hosts)?;
+        let Some(path) = request.uri.path().strip_prefix("/api/v1") else { return files::respond(request) };
+        guards::check_origin(request)?;
+        match path {
+            "/openapi.json" => {
+                guards::require_method(request, &Method::GET)?;
+                Ok(([(header::CONTENT_TYPE, "application/json")], include_str!("../../openapi.json")).into_response())
+            }
+            SESSION => {
+                guards::require_method(request, &Method::GET)?;
+                self.describe_session(request, peer).await
+            }
+            LOGIN | LOGOUT => {
+                guards::require_method(request, &Method::POST)?;
+                let (body, _) = request_body::read(request, body, LOGIN_BYTES_MAX, None, &*self.env.clock).await?;
+                if path == LOGIN { self.log_in(request, peer, &body).await } else { self.log_out(request, peer).await }
+            }
+            _ => Ok(self.buffers.charge_response(self.call(request, path, body, peer).await?)),
+        }
+    }
+
+    async fn call(
+        self: &Arc<Self>,
+        request: &Parts,
+        path: &str,
+        body: Body,
+        peer: &Peer,
+    ) -> Result<Response, ApiError> {
+        let (login, _) = self.logins.identify(request, peer).await?.ok_or_else(|| unauthorized("a login is needed"))?;
+        let route = self.routes.find(&request.method, path)?;
+        let is_write = route.method == Method::POST;
+        if is_write && self.settings.is_read_only {
+            let error =
+                ApiError::new(StatusCode::FORBIDDEN, "this console is read-only: ottla.console.read.only is set");
+            return Err(error.remedy("make the change with an `ottla` command"));
+        }
+        let permit = if route.is_stream { &self.streams } else { &self.requests }.acquire(&login.principal)?;
+        self.buffers.reserve(0).ok_or_else(request_body::out_of_memory)?;
+        let query = request.uri.query().unwrap_or_default().to_owned();
+        let (body, charge) = match is_write {
+            true => request_body::read(request, body, BODY_BYTES_MAX, Some(&self.buffers), &*self.env.clock).await?,
+            false => Default::default(),
+        };
+        let owner = (login.principal.clone(), peer.address.ip());
+        let session =
+            self.sessions.take(&owner).unwrap_or_else(|| self.backend.clone().session(&owner.0, peer.address));
+        let caller = Caller {
+            session: session.with_retry_time_max(retry_time_max(route)),
+            env: self.env.clone(),
+            is_dry_run: false,
+        };
+        // The session of a stream or of an abandoned request may have a request in flight, so it is not used again.
+        if route.is_stream {
+            let response = route.call(caller, &query, body).await;
+            return Ok(stream_body::until_login_ends(response, login, permit, self.env.clock.clone()));
+        }
+        let (this, method, path) = (self.clone(), request.method.clone(), route.path);
+        let handling = async move {
+            let response = this.routes.find(&method, path)?.call(caller, &query, body).await;
+            this.sessions.put(&this.env, owner, session);
+            drop((permit, charge));
+            Ok(response)
+        };
+        if !is_write {
+            return handling.await;
+        }
+        // A write of several steps must not stop halfway because its client has gone.
+        let (sender, response) = oneshot::channel();
+        self.env.spawn.connection(Box::pin(async move { drop(sender.send(handling.await)) }));
+        let failed = || ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, "the write has failed; see the node's log");
+        response.await.map_err(|_| failed())?
+    }
+}
+
+fn retry_time_max(route: &Route) -> Duration {
+    if route.is_stream || route.method == Method::POST { RETRY_TIME_MAX } else { READ_RETRY_TIME_MAX }
+}

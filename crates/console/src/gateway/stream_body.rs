@@ -1,0 +1,49 @@
+//! The body of a stream or a download, which ends when its caller's login does.
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use axum::body::{Body, BodyDataStream};
+use axum::http::header;
+use axum::response::Response;
+use bytes::Bytes;
+use env::{BoxFuture, Clock};
+use futures_core::Stream;
+
+use super::backend::Login;
+use super::concurrency_limit::Permit;
+
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);
+
+pub fn until_login_ends(response: Response, login: Login, permit: Permit, clock: Arc<dyn Clock>) -> Response {
+    let is_download = response.headers().get(header::CONTENT_TYPE).is_none_or(|name| name != "application/x-ndjson");
+    let login_ended = Box::pin(async move {
+        while (login.is_valid)() {
+            clock.sleep_until(clock.now() + CHECK_INTERVAL).await;
+        }
+    });
+    response.map(|body| {
+        Body::from_stream(StreamBody { chunks: body.into_data_stream(), login_ended, is_download, _permit: permit })
+    })
+}
+
+struct StreamBody {
+    chunks: BodyDataStream,
+    login_ended: BoxFuture<()>,
+    is_download: bool,
+    _permit: Permit,
+}
+
+impl Stream for StreamBody {
+    type Item = Result<Bytes, axum::Error>;
+
+    fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        if self.login_ended.as_mut().poll(context).is_pending() {
+            return Pin::new(&mut self.chunks).poll_next(context);
+        }
+        self.login_ended = Box::pin(std::future::ready(()));
+        // The error breaks the connection, so that a part of a file cannot pass for all of it.
+        Poll::Ready(self.is_download.then(|| Err(axum::Error::new("the login has ended"))))
+    }
+}

@@ -1,0 +1,90 @@
+//! Counts the memory of request bodies and unsent responses. It is charged to a budget of the node, and has a limit of
+//! its own, so that HTTP clients cannot take all of that budget.
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use axum::body::{Body, HttpBody};
+use axum::http::header;
+use axum::response::Response;
+use bytes::Bytes;
+use http_body_util::BodyExt;
+
+/// Charges bytes to the node's budget, until the result is dropped.
+pub type ChargeMemory = Box<dyn Fn(usize) -> Box<dyn Send + Sync> + Send + Sync>;
+
+pub struct Buffers {
+    bytes: AtomicUsize,
+    bytes_max: usize,
+    charge: ChargeMemory,
+}
+
+/// Dropping it frees the memory.
+pub struct Charge {
+    buffers: Arc<Buffers>,
+    bytes: usize,
+    _of_node: Box<dyn Send + Sync>,
+}
+
+struct ChargedChunk {
+    chunk: Bytes,
+    _charge: Charge,
+}
+
+impl Buffers {
+    pub fn new(bytes_max: usize, charge: ChargeMemory) -> Arc<Buffers> {
+        Arc::new(Buffers { bytes: AtomicUsize::new(0), bytes_max, charge })
+    }
+
+    /// Charges the room for a request body, unless that would exceed the limit.
+    pub fn reserve(self: &Arc<Self>, bytes: usize) -> Option<Charge> {
+        Some(self.charge(bytes)).filter(|_| self.bytes.load(Ordering::Relaxed) <= self.bytes_max)
+    }
+
+    /// Charges each chunk until the socket has taken it. That may exceed the limit, since the work is done already.
+    pub fn charge_response(self: &Arc<Self>, mut response: Response) -> Response {
+        if let Some(length) = response.body().size_hint().exact() {
+            response.headers_mut().insert(header::CONTENT_LENGTH, length.into());
+        }
+        let buffers = self.clone();
+        let charged =
+            move |chunk: Bytes| Bytes::from_owner(ChargedChunk { _charge: buffers.charge(chunk.len()), chunk });
+        response.map(|body| Body::new(body.map_frame(move |frame| frame.map_data(&charged))))
+    }
+
+    fn charge(self: &Arc<Self>, bytes: usize) -> Charge {
+        self.bytes.fetch_add(bytes, Ordering::Relaxed);
+        Charge { buffers: self.clone(), bytes, _of_node: (self.charge)(bytes) }
+    }
+}
+
+impl Drop for Charge {
+    fn drop(&mut self) {
+        self.buffers.bytes.fetch_sub(self.bytes, Ordering::Relaxed);
+    }
+}
+
+impl AsRef<[u8]> for ChargedChunk {
+    fn as_ref(&self) -> &[u8] {
+        &self.chunk
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn an_unsent_response_keeps_out_requests_until_it_is_gone() {
+        let charges = Arc::new(());
+        let held = charges.clone();
+        let buffers = Buffers::new(100, Box::new(move |_| Box::new(held.clone())));
+        let mut response = buffers.charge_response(Response::new(Body::from(vec![0; 150])));
+        assert_eq!(response.headers()[header::CONTENT_LENGTH], "150");
+        let chunk = response.body_mut().frame().await;
+        assert!(buffers.reserve(0).is_none());
+        assert_eq!(Arc::strong_count(&charges), 3, "the chunk is charged to the node");
+        drop(chunk);
+        assert!(buffers.reserve(100).is_some() && buffers.reserve(101).is_none());
+        assert_eq!(Arc::strong_count(&charges), 2);
+    }
+}
