@@ -8,6 +8,7 @@ export { ActionButton, ActionDialog, Changes } from './components/action.js';
 export * from './components/chart.js';
 export { Dialog, closeDialog, openDialog, toast } from './components/dialog.js';
 export { Button, Checkbox, SearchField, Segmented, Select, TextArea, TextField, useForm } from './components/form.js';
+export * from './components/history.js';
 export * from './components/icon.js';
 export { Card, Facts, Meter, PageHeader, Stat, Tabs } from './components/layout.js';
 export { Empty, ErrorNotice, ErrorState, Loaded, Loading, Notice, Problems } from './components/states.js';

@@ -59,6 +59,7 @@ function OutcomeView({ outcome, isDone, details }) {
  * @property {string} path
  * @property {object} body The request. When it changes, the dry run has to be repeated.
  * @property {Children} [children] The form's fields. Without any, the dry run starts at once.
+ * @property {string} [invalid] Why the fields make no request. Preview shows this sentence instead of a dry run.
  * @property {boolean} [danger]
  * @property {boolean} [wide]
  * @property {string} [confirm] A name that the user has to type before the request runs.
@@ -69,8 +70,8 @@ function OutcomeView({ outcome, isDone, details }) {
  */
 
 /** @param {ActionProps} props */
-export function ActionDialog({ title, verb, path, body, children, danger, wide, confirm, finalBody, details, after, onDone }) {
-  const request = JSON.stringify([path, body]);
+export function ActionDialog({ title, verb, path, body, children, invalid, danger, wide, confirm, finalBody, details, after, onDone }) {
+  const request = JSON.stringify([path, body, invalid]);
   const [last, setLast] = useState(/** @type {{ request?: string, outcome?: Outcome, error?: Error, isDone?: boolean }} */ ({}));
   const [isBusy, setBusy] = useState(false);
   const [typed, setTyped] = useState('');
@@ -82,6 +83,7 @@ export function ActionDialog({ title, verb, path, body, children, danger, wide, 
   const send = async (dryRun) => {
     setBusy(true);
     try {
+      if (invalid) throw new Error(invalid);
       /** @type {Outcome} */
       const next = await post(path, dryRun && finalBody ? finalBody(dryRun) : body, { dryRun: !dryRun });
       setLast({ request, outcome: next, isDone: !!dryRun });

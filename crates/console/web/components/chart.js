@@ -1,6 +1,6 @@
 // Charts over time: a large one that uPlot draws, and a sparkline.
 import { useLayoutEffect, useRef, useState } from '../vendor/preact-hooks.js';
-import { formatCompact, formatTime } from '../lib/format.js';
+import { formatByteRate, formatBytes, formatCompact, formatSeconds, formatTime } from '../lib/format.js';
 import { classes, html } from '../lib/html.js';
 import { colorOf, theme } from '../lib/theme.js';
 
@@ -13,13 +13,19 @@ import { colorOf, theme } from '../lib/theme.js';
  * @property {(value: number | null | undefined) => string} [format]
  * @property {number} [height]
  * @property {boolean} [bars] Draws a bar from each time to the next, instead of a line.
- * @property {boolean} [binary] Puts the ticks at powers of two, as bytes need.
  * @property {(fromMs: number, toMs: number) => void} [onSelect] Is called when the user has dragged over a range.
  */
 
 const COLORS = 6;
 const POWERS_OF_TWO = Array.from({ length: 60 }, (_, exponent) => 2 ** exponent);
 const DAY_MS = 86_400_000;
+const ROUND_SECONDS = [0.001, 0.01, 0.1, 0.25, 0.5, 1, 2, 5, 10, 15, 30, 60, 120, 300, 600, 1200, 1800, 3600, 7200, 21_600, 43_200];
+/** The steps between ticks, for the formats in which a power of ten is no round number. */
+const TICK_STEPS = new Map([
+  [formatBytes, POWERS_OF_TWO],
+  [formatByteRate, POWERS_OF_TWO],
+  [formatSeconds, [...ROUND_SECONDS, ...POWERS_OF_TWO.map((days) => days * 86_400)]],
+]);
 
 /** @type {(series: Series, index: number) => string} */
 const colorVariable = (series, index) => `--series-${series.color ?? (index % COLORS) + 1}`;
@@ -27,11 +33,11 @@ const colorVariable = (series, index) => `--series-${series.color ?? (index % CO
 /** @type {(color: string, alpha: number) => string} */
 const translucent = (color, alpha) => color.replace('rgb(', 'rgba(').replace(')', `, ${alpha})`);
 
-/** @type {(time: number, stepMs: number) => string} */
-function tickOf(time, stepMs) {
+/** @type {(time: number, stepMs: number, spanMs: number) => string} */
+function tickOf(time, stepMs, spanMs) {
   const text = formatTime(time, { milliseconds: true });
   if (stepMs >= DAY_MS) return text.slice(0, 10);
-  if (stepMs >= DAY_MS / 6) return text.slice(5, 16);
+  if (spanMs > DAY_MS) return text.slice(5, 16);
   return text.slice(11, stepMs >= 60_000 ? 16 : stepMs >= 1000 ? 19 : 23);
 }
 
@@ -42,7 +48,8 @@ function tickOf(time, stepMs) {
  * @returns {import('uplot').Options}
  */
 function optionsOf(latest, element, onCursor) {
-  const { series, height = 180, bars, binary, onSelect } = latest.current;
+  const { series, height = 180, bars, onSelect } = latest.current;
+  const incrs = TICK_STEPS.get(/** @type {any} */ (latest.current.format));
   const axis = { stroke: colorOf('--text-muted'), font: `11px ${getComputedStyle(element).fontFamily}`, ticks: { show: false } };
   const format = (/** @type {number} */ value) => (latest.current.format ?? formatCompact)(value);
   /** @type {(one: Series, index: number) => import('uplot').Series} */
@@ -69,7 +76,7 @@ function optionsOf(latest, element, onCursor) {
     width: element.clientWidth,
     height,
     ms: 1,
-    padding: [8, 8, 0, 0],
+    padding: [8, 14, 0, 0],
     legend: { show: false },
     cursor: { y: false, points: { show: bars ? () => document.createElement('div') : undefined, size: 7 }, drag: { x: !!onSelect, setScale: false } },
     scales: {
@@ -77,14 +84,21 @@ function optionsOf(latest, element, onCursor) {
       y: { range: (_plot, _min, max) => [0, max > 0 ? max * 1.12 : 1] },
     },
     axes: [
-      { ...axis, size: 26, space: 90, grid: { show: false }, values: (_plot, ticks, _axis, _space, step) => ticks.map((time) => tickOf(time, step)) },
+      {
+        ...axis,
+        size: 24,
+        // Labels with seconds or with a date are wider than those with hours and minutes.
+        space: (_plot, _axis, min, max, width) => (max - min <= DAY_MS && ((max - min) / width) * 44 > 30_000 ? 44 : 90),
+        grid: { show: false },
+        values: ({ scales: { x } }, ticks, _axis, _space, step) => ticks.map((time) => tickOf(time, step, Number(x.max) - Number(x.min))),
+      },
       {
         ...axis,
         space: 34,
         size: (_plot, labels) => 14 + 6.4 * Math.max(4, ...(labels ?? []).map((text) => text.length)),
         grid: { stroke: colorOf('--border'), width: 1 },
         values: (_plot, ticks) => ticks.map((value) => (value === 0 ? '0' : format(value))),
-        ...(binary && { incrs: POWERS_OF_TWO }),
+        ...(incrs && { incrs }),
       },
     ],
     series: [{}, ...series.map(drawn)],
@@ -97,7 +111,7 @@ function optionsOf(latest, element, onCursor) {
  * @param {ChartProps} props
  */
 export function TimeChart(props) {
-  const { label, times, series, format = formatCompact, height = 180, bars, binary, onSelect } = props;
+  const { label, times, series, format = formatCompact, height = 180, bars, onSelect } = props;
   const element = useRef(/** @type {HTMLElement | null} */ (null));
   const plot = useRef(/** @type {import('uplot') | null} */ (null));
   const latest = useRef(props);
@@ -115,7 +129,7 @@ export function TimeChart(props) {
       observer.disconnect();
       created.destroy();
     };
-  }, [theme.use(), series.map(colorVariable).join(), height, bars, binary, !onSelect]);
+  }, [theme.use(), series.map(colorVariable).join(), height, bars, !onSelect]);
   // Only a change of the props brings new data, and a move of the pointer does not.
   useLayoutEffect(() => plot.current?.setData(data), [times, series]);
 

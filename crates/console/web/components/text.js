@@ -31,7 +31,9 @@ export function Text({ value, mono, multiline, max = Infinity }) {
  */
 export function Sentence({ text }) {
   if (!text) return null;
-  const sentence = text.replace(/^[a-z](?=[a-z]*[ ,])/, (initial) => initial.toUpperCase()).replace(/[^.!?]$/u, '$&.');
+  // A first word before "has" or "is" is mostly the name of a topic or of an argument, and names keep their case.
+  const isName = /^(?!(?:there|it|this|that|nothing|access) )\S+ (?:has|is|does) /.test(text);
+  const sentence = text.replace(/^[a-z](?=[a-z]*[ ,])/, (initial) => (isName ? initial : initial.toUpperCase())).replace(/[^.!?]$/u, '$&.');
   return html`<span>${sentence.split(/`([^`]+)`/).map((part, index) => (index % 2 ? html`<code>${part}</code>` : part))}</span>`;
 }
 

@@ -43,9 +43,12 @@ export function formatBytes(value) {
   return value == null ? MISSING : scaled(Number(value), 1024, [' B', ' KiB', ' MiB', ' GiB', ' TiB', ' PiB', ' EiB']);
 }
 
-/** @param {Numeric} perSecond */
-export function formatRate(perSecond) {
-  return perSecond == null ? MISSING : `${formatCompact(perSecond)}/s`;
+/**
+ * @param {Numeric} perSecond
+ * @param {string} [unit]
+ */
+export function formatRate(perSecond, unit) {
+  return perSecond == null ? MISSING : `${formatCompact(perSecond)}${unit ? ` ${unit}` : ''}/s`;
 }
 
 /** @param {Numeric} perSecond */

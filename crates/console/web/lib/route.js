@@ -37,6 +37,8 @@ export function href(screen, params = {}) {
  */
 export function navigate(screen, params = {}) {
   location.hash = href(screen, params);
+  // The event comes later, and until then the old screen would poll for something that may be deleted.
+  route.set(parse());
 }
 
 /**

@@ -1,6 +1,156 @@
-// The first screen.
-import { PageHeader, html } from '../kit.js';
+// The first screen: what is wrong now, the cluster's figures and history, and what to do next with an empty cluster.
+import {
+  ActionButton, Badge, Button, Card, Command, Empty, GroupLink, HistoryChart, HistoryNotes, Icon, Loaded, Meter, Notice, PageHeader,
+  RangePicker, Sentence, Sparkline, Stat, Table, TimeChart, TopicLink, formatByteRate, formatInteger, formatRate, formatSeconds, href,
+  html, plural, useApi, useRange,
+} from '../kit.js';
+import { CreateTopic } from './topic/actions.js';
+
+/** @typedef {import('./topic/facts.js').Throughput} Throughput */
+/** @typedef {{ severity: 'error' | 'warning' | 'info', text: string, command: string | null }} Finding */
+/** @typedef {{ topic: string, rates: Throughput }} BusyTopic */
+/** @typedef {{ group: string, lag: string | null, lag_seconds: number | null, trend: string | null, sparkline: (number | null)[] }} Group */
+/**
+ * @typedef {object} Cluster
+ * @property {boolean | null} healthy
+ * @property {Finding[]} findings
+ * @property {number} brokers
+ * @property {number} brokers_up
+ * @property {number} topics
+ * @property {number} partitions
+ * @property {number} partitions_leaderless
+ * @property {number} partitions_under_replicated
+ * @property {number | null} groups
+ * @property {number | null} connections
+ * @property {Throughput | null} rates
+ * @property {BusyTopic[]} busiest_topics
+ */
+
+const TONES = { error: 'bad', warning: 'warn', info: 'info' };
+const GROUPS_SHOWN = 5;
+
+/** @param {{ findings: Finding[] }} props */
+function Findings({ findings }) {
+  if (!findings.length) return null;
+  return html`<${Card} title="Needs attention" flush>
+    <ul class="findings">
+      ${findings.map(({ severity, text, command }) => html`<li class=${TONES[severity]}>
+        <${Icon} name=${TONES[severity]} />
+        <p><span class="visually-hidden">${severity}: </span><${Sentence} text=${text} /></p>
+        ${command && html`<${Command} text=${command} />`}
+      </li>`)}
+    </ul>
+  <//>`;
+}
+
+/** @param {{ cluster: Cluster }} props */
+function Figures({ cluster }) {
+  const { brokers, brokers_up: up, partitions_leaderless: leaderless, partitions_under_replicated: underReplicated, rates } = cluster;
+  const [partitionTone, partitionHint] =
+    leaderless ? ['bad', `${formatInteger(leaderless)} without a leader`]
+    : underReplicated ? ['warn', `${formatInteger(underReplicated)} under-replicated`]
+    : [undefined, cluster.partitions ? 'All replicas in sync' : undefined];
+  return html`<div class="stats">
+    <${Stat} label="Brokers" value=${up < brokers ? `${up} of ${brokers}` : brokers} tone=${up < brokers ? 'bad' : undefined}
+      hint=${up < brokers ? `${brokers - up} down` : 'All running'} href=${href('brokers')} />
+    <${Stat} label="Topics" value=${formatInteger(cluster.topics)} href=${href('topics')}
+      hint=${cluster.groups !== null && `Read by ${plural(cluster.groups, 'group')}`} />
+    <${Stat} label="Partitions" value=${formatInteger(cluster.partitions)} tone=${partitionTone} hint=${partitionHint} href=${href('topics')} />
+    ${cluster.connections !== null && html`<${Stat} label="Connections" value=${formatInteger(cluster.connections)} hint="Of clients" href=${href('clients')} />`}
+    ${rates && html`<${Stat} label="Produced" value=${formatByteRate(rates.bytes_in)} hint=${formatRate(rates.records_in, 'records')} />
+      <${Stat} label="Consumed" value=${formatByteRate(rates.bytes_out)} hint=${formatRate(rates.records_out, 'records')} />`}
+  </div>`;
+}
+
+function FirstSteps() {
+  const steps = [
+    ['Create a topic', 'A topic is a log of records, split into partitions.', 'ottla topic create greetings'],
+    ['Produce a record', 'Any Kafka client can write to it, and so can this command.', 'echo hello | ottla produce greetings'],
+    ['Consume it', 'A group remembers how far it has read, and the console shows its lag.', 'ottla consume greetings --group readers'],
+  ];
+  return html`<${Card} title="This cluster has no topics yet" subtitle="Three steps bring it to life. On another address than localhost:9092, add -b HOST:PORT."
+    actions=${html`<${ActionButton} kind="primary" icon="plus" dialog=${CreateTopic}>Create topic<//>`}>
+    <ol class="steps">
+      ${steps.map(([title, text, command]) => html`<li><h3>${title}</h3><p class="muted">${text}</p><${Command} text=${command} /></li>`)}
+    </ol>
+  <//>`;
+}
+
+/** @param {{ range: string }} props */
+function LagChart({ range }) {
+  const history = useApi('groups/history', { range });
+  /** @param {{ times_ms: number[], lag_seconds: (number | null)[] }} data */
+  const chart = (data) => html`<${TimeChart} label="The highest lag over time" times=${data.times_ms} format=${formatSeconds}
+    series=${[{ label: 'Slowest group', values: data.lag_seconds, color: 3 }]} />`;
+  return html`<${Card} title="Lag"><${Loaded} resource=${history} quiet>${chart}<//><//>`;
+}
+
+/** @param {{ cluster: Cluster }} props */
+function Charts({ cluster }) {
+  const range = useRange();
+  const history = useApi(cluster.rates ? 'history' : null, { range });
+  return html`<div class="charts">
+      ${cluster.rates && html`<${HistoryChart} history=${history} chart="bytes" /><${HistoryChart} history=${history} chart="latency" />`}
+      <${LagChart} range=${range} />
+    </div>
+    <${HistoryNotes} history=${history} />`;
+}
+
+/** @param {{ topics: BusyTopic[] }} props */
+function BusiestTopics({ topics }) {
+  const load = (/** @type {BusyTopic} */ { rates }) => rates.bytes_in + rates.bytes_out;
+  const top = Math.max(...topics.map(load));
+  /** @type {import('../components/table.js').Column<BusyTopic>[]} */
+  const columns = [
+    { key: 'topic', label: 'Topic', cell: (row) => html`<${TopicLink} name=${row.topic} />` },
+    { key: 'load', label: 'Traffic', optional: true, cell: (row) => html`<${Meter} label="Traffic beside the busiest topic" value=${load(row) / top} />` },
+    { key: 'in', label: 'Produced', numeric: true, cell: (row) => formatByteRate(row.rates.bytes_in) },
+    { key: 'out', label: 'Consumed', numeric: true, cell: (row) => formatByteRate(row.rates.bytes_out) },
+  ];
+  const all = html`<${Button} small kind="quiet" href=${href('topics', { sort: '-bytes_in' })}>All topics<//>`;
+  return html`<${Card} title="Busiest topics" actions=${all} flush>
+    <${Table} id="topics" label="Busiest topics" columns=${columns} rows=${topics} empty=${html`<${Empty} icon="topics" title="No traffic right now" />`} />
+  <//>`;
+}
+
+/** @type {import('../components/table.js').Column<Group>[]} */
+const GROUP_COLUMNS = [
+  { key: 'group', label: 'Group', cell: (row) => html`<${GroupLink} name=${row.group} />` },
+  { key: 'trend', label: 'Trend', optional: true, cell: (row) => html`<${Sparkline} values=${row.sparkline} color=${3} />` },
+  { key: 'lag', label: 'Records', numeric: true, cell: (row) => formatInteger(row.lag) },
+  { key: 'lag_seconds', label: 'Lag', numeric: true, cell: (row) => formatSeconds(row.lag_seconds) },
+];
+
+function SlowestGroups() {
+  const groups = useApi('groups', { sort: '-lag_seconds', limit: GROUPS_SHOWN });
+  return html`<${Card} title="Groups furthest behind" actions=${html`<${Button} small kind="quiet" href=${href('groups')}>All groups<//>`} flush>
+    <${Loaded} resource=${groups} quiet>
+      ${(/** @type {{ items: Group[] }} */ { items }) => html`<${Table} id="groups" label="Groups furthest behind" columns=${GROUP_COLUMNS}
+        rows=${items} empty=${html`<${Empty} icon="groups" title="No groups yet" />`} />`}
+    <//>
+  <//>`;
+}
+
+/** @param {{ cluster: Cluster }} props */
+function Body({ cluster }) {
+  // Whoever may not describe the cluster sees only the topics of their ACLs, so no topics does not mean an empty cluster.
+  const isLimited = cluster.healthy === null && !cluster.rates;
+  return html`<${Findings} findings=${cluster.findings} />
+    ${isLimited && html`<${Notice} title="You see a part of this cluster">
+      The figures count only the topics and groups that your ACLs allow. Health and traffic need Describe on the cluster.
+    <//>`}
+    <${Figures} cluster=${cluster} />
+    ${cluster.topics === 0 && !isLimited && html`<${FirstSteps} />`}
+    ${cluster.topics > 0 && html`<${Charts} cluster=${cluster} />
+      <div class="columns"><${BusiestTopics} topics=${cluster.busiest_topics} /><${SlowestGroups} /></div>`}`;
+}
 
 export default function Overview() {
-  return html`<${PageHeader} title="Overview" />`;
+  const overview = useApi('overview');
+  const { healthy = null, cluster_id: id, topics } = overview.data ?? {};
+  const badge = healthy !== null && html`<${Badge} dot tone=${healthy ? 'good' : 'bad'}>${healthy ? 'Healthy' : 'Not healthy'}<//>`;
+  return html`<${PageHeader} title="Overview" badges=${badge} subtitle=${id && html`Cluster <code>${id}</code>`}>
+      ${topics > 0 && html`<${RangePicker} />`}
+    <//>
+    <${Loaded} resource=${overview}>${(/** @type {Cluster} */ cluster) => html`<${Body} cluster=${cluster} />`}<//>`;
 }

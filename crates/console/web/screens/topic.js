@@ -1,11 +1,68 @@
-// One topic.
-import { PageHeader, Tabs, html } from '../kit.js';
+// One topic: its figures, history, writers and readers, and tabs for its records, partitions and configuration.
+import {
+  ActionButton, Badge, Card, Empty, GroupLink, HistoryChart, HistoryNotes, Loaded, PageHeader, PagedTable, RangePicker, Stat,
+  Tabs, formatByteRate, formatBytes, formatInteger, formatRate, formatSeconds, html, plural, useApi, useRange,
+} from '../kit.js';
 import { lazy } from './index.js';
+import { AddPartitions, DeleteRecords, DeleteTopic } from './topic/actions.js';
+import { Configuration } from './topic/configuration.js';
+import { TopicBadges, retentionOf } from './topic/facts.js';
+import { Partitions } from './topic/partitions.js';
+
+/** @typedef {import('./topic/facts.js').Topic} Topic */
 
 const Records = lazy(() => import('./records.js'));
+const TopicClients = lazy(() => import('./clients.js').then((module) => ({ default: module.TopicClients })));
+
+/** @type {import('../components/table.js').Column<import('./overview.js').Group & { kind: string | null, state: string }>[]} */
+const GROUP_COLUMNS = [
+  { key: 'group', label: 'Group', sort: true, cell: (row) => html`<${GroupLink} name=${row.group} />` },
+  { key: 'kind', label: 'Kind', sort: true, optional: true },
+  { key: 'state', label: 'State', sort: true, optional: true, cell: (row) => html`<${Badge} dot tone=${row.state === 'Stable' ? 'good' : undefined}>${row.state}<//>` },
+  { key: 'members', label: 'Members', sort: true, numeric: true, optional: true },
+  { key: 'lag', label: 'Records behind', sort: true, numeric: true, cell: (row) => formatInteger(row.lag) },
+  { key: 'lag_seconds', label: 'Lag', sort: true, numeric: true, cell: (row) => formatSeconds(row.lag_seconds) },
+];
+
+/** @param {{ topic: Topic }} props */
+function Activity({ topic }) {
+  const history = useApi('history', { topic: topic.topic, range: useRange() });
+  const { rates, replication_factor: replicas, min_insync_replicas: inSync } = topic;
+  return html`<div class="stats">
+      <${Stat} label="Records" value=${formatInteger(topic.records)} hint=${`In ${plural(topic.partitions, 'partition')}`} />
+      <${Stat} label="Size" value=${formatBytes(topic.size_bytes)} hint="Of one replica" />
+      <${Stat} label="Produced" value=${formatByteRate(rates?.bytes_in)} hint=${formatRate(rates?.records_in, 'records')} />
+      <${Stat} label="Consumed" value=${formatByteRate(rates?.bytes_out)} hint=${formatRate(rates?.records_out, 'records')} />
+      <${Stat} label="Retention" value=${retentionOf(topic)} hint=${topic.cleanup_policy && `cleanup.policy=${topic.cleanup_policy}`} />
+      <${Stat} label="Replicas" value=${replicas} hint=${inSync && `acks=all needs ${Math.min(Number(inSync), replicas)}`} />
+    </div>
+    <div class="row"><h2>History</h2><div class="push"><${RangePicker} /></div></div>
+    <div class="columns"><${HistoryChart} history=${history} chart="bytes" /><${HistoryChart} history=${history} chart="records" /></div>
+    <${HistoryNotes} history=${history} />
+    <${Card} title="Groups that read it" flush>
+      <${PagedTable} id="groups" label="Groups" path="groups" args=${{ topic: topic.topic }} columns=${GROUP_COLUMNS} sort="-lag_seconds"
+        pageSize=${10} filter=${false} quiet empty=${html`<${Empty} icon="groups" title="No group has offsets in this topic" />`} />
+    <//>
+    <${Card} title="Clients that write and read it" flush><${TopicClients} topic=${topic.topic} /><//>`;
+}
 
 /** @param {{ name: string }} props */
-export default function Topic({ name }) {
-  return html`<${PageHeader} title=${name} parent=${{ label: 'Topics', screen: 'topics' }} />
-    <${Tabs} tabs=${[{ id: 'records', label: 'Records', render: () => html`<${Records} topic=${name} />` }]} />`;
+export default function TopicScreen({ name }) {
+  const resource = useApi('topic', { topic: name });
+  /** @type {Topic | undefined} */
+  const found = resource.data;
+  /** @param {Topic} topic */
+  const tabs = (topic) => html`<${Tabs} tabs=${[
+    { id: 'activity', label: 'Activity', render: () => html`<${Activity} topic=${topic} />` },
+    { id: 'records', label: 'Records', render: () => html`<${Records} topic=${name} />` },
+    { id: 'partitions', label: 'Partitions', count: formatInteger(topic.partitions), render: () => html`<${Partitions} topic=${name} />` },
+    { id: 'configuration', label: 'Configuration', render: () => html`<${Configuration} topic=${name} />` },
+  ]} />`;
+  return html`<${PageHeader} title=${name} parent=${{ label: 'Topics', screen: 'topics' }} badges=${found && html`<${TopicBadges} topic=${found} />`}>
+      ${found && !found.internal && html`
+        <${ActionButton} icon="plus" dialog=${AddPartitions} props=${{ topic: found }}>Add partitions<//>
+        <${ActionButton} dialog=${DeleteRecords} props=${{ topic: found }}>Delete records<//>
+        <${ActionButton} kind="danger" icon="trash" label="Delete the topic" dialog=${DeleteTopic} props=${{ topic: found }} />`}
+    <//>
+    <${Loaded} resource=${resource}>${tabs}<//>`;
 }

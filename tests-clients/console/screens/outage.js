@@ -1,0 +1,49 @@
+// Every screen while a broker is killed: at once, when the others still take it for alive, and after it has been fenced.
+import assert from 'node:assert/strict';
+import { until } from '../tab.js';
+
+/** Each view, and a text that only its data has. */
+const VIEWS = [
+  ['overview', {}, 'Throughput'],
+  ['topics', {}, 'airports'],
+  ['topic', { name: 'flights' }, 'Groups that read it'],
+  ['topic', { name: 'flights', tab: 'records' }, /"origin"/],
+  ['topic', { name: 'flights', tab: 'partitions' }, 'High watermark'],
+  ['topic', { name: 'flights', tab: 'configuration' }, 'retention.ms'],
+  ['groups', {}, 'flight-dashboard'],
+  ['group', { name: 'nightly-report' }, 'flights'],
+  ['brokers', {}, 'zone-a'],
+  ['clients', {}, 'flight-ingest'],
+  ['access', {}, 'viewer'],
+];
+
+export default {
+  async 'every screen works while a broker is killed, and the overview names it'({ admin, control, defer }) {
+    // A request for a partition or a group of the dead broker may fail until it has another leader.
+    admin.allow(503);
+    await control('kill');
+    let isBack = false;
+    defer(() => isBack || control('start'));
+    for (const [screen, params] of VIEWS) await admin.open(screen, params);
+
+    await until(async () => (await admin.api('overview')).json.brokers_up === 2, 'broker 3 is fenced');
+    for (const [screen, params, text] of VIEWS) {
+      await admin.open(screen, params);
+      await admin.see(text);
+      assert.doesNotMatch(await admin.main.innerText(), /This screen has failed|\bundefined\b|\bNaN\b/, screen);
+    }
+    await admin.open('topic', { name: 'flights', tab: 'partitions' });
+    await admin.see('12 under-replicated');
+    assert.equal(await admin.main.getByText('3: offline').count(), 12);
+    await admin.open('overview');
+    await admin.see('Not healthy');
+    await admin.see('2 of 3');
+    await admin.main.locator('.findings').getByText(/broker 3/i).first().waitFor();
+    await admin.check('overview-outage');
+
+    await control('start');
+    isBack = true;
+    await admin.open('overview');
+    await admin.see(/^Healthy$/);
+  },
+};
