@@ -20,7 +20,6 @@ import { CreateTopic } from './topic/actions.js';
  * @property {number} partitions
  * @property {number} partitions_leaderless
  * @property {number} partitions_under_replicated
- * @property {number | null} groups
  * @property {number | null} connections
  * @property {Throughput | null} rates
  * @property {BusyTopic[]} busiest_topics
@@ -43,8 +42,8 @@ function Findings({ findings }) {
   <//>`;
 }
 
-/** @param {{ cluster: Cluster }} props */
-function Figures({ cluster }) {
+/** @param {{ cluster: Cluster, groups: number | undefined }} props */
+function Figures({ cluster, groups }) {
   const { brokers, brokers_up: up, partitions_leaderless: leaderless, partitions_under_replicated: underReplicated, rates } = cluster;
   const [partitionTone, partitionHint] =
     leaderless ? ['bad', `${formatInteger(leaderless)} without a leader`]
@@ -54,7 +53,7 @@ function Figures({ cluster }) {
     <${Stat} label="Brokers" value=${up < brokers ? `${up} of ${brokers}` : brokers} tone=${up < brokers ? 'bad' : undefined}
       hint=${up < brokers ? `${brokers - up} down` : 'All running'} href=${href('brokers')} />
     <${Stat} label="Topics" value=${formatInteger(cluster.topics)} href=${href('topics')}
-      hint=${cluster.groups !== null && `Read by ${plural(cluster.groups, 'group')}`} />
+      hint=${groups !== undefined && `Read by ${plural(groups, 'group')}`} />
     <${Stat} label="Partitions" value=${formatInteger(cluster.partitions)} tone=${partitionTone} hint=${partitionHint} href=${href('topics')} />
     ${cluster.connections !== null && html`<${Stat} label="Connections" value=${formatInteger(cluster.connections)} hint="Of clients" href=${href('clients')} />`}
     ${rates && html`<${Stat} label="Produced" value=${formatByteRate(rates.bytes_in)} hint=${formatRate(rates.records_in, 'records')} />
@@ -121,8 +120,8 @@ const GROUP_COLUMNS = [
   { key: 'lag_seconds', label: 'Lag', numeric: true, cell: (row) => formatSeconds(row.lag_seconds) },
 ];
 
-function SlowestGroups() {
-  const groups = useApi('groups', { sort: '-lag_seconds', limit: GROUPS_SHOWN });
+/** @param {{ groups: import('../lib/api.js').Resource<{ items: Group[] }> }} props */
+function SlowestGroups({ groups }) {
   return html`<${Card} title="Groups furthest behind" actions=${html`<${Button} small kind="quiet" href=${href('groups')}>All groups<//>`} flush>
     <${Loaded} resource=${groups} quiet>
       ${(/** @type {{ items: Group[] }} */ { items }) => html`<${Table} id="groups" label="Groups furthest behind" columns=${GROUP_COLUMNS}
@@ -133,16 +132,17 @@ function SlowestGroups() {
 
 /** @param {{ cluster: Cluster }} props */
 function Body({ cluster }) {
+  const groups = useApi(cluster.topics ? 'groups' : null, { sort: '-lag_seconds', limit: GROUPS_SHOWN });
   // Whoever may not describe the cluster sees only the topics of their ACLs, so no topics does not mean an empty cluster.
   const isLimited = cluster.healthy === null && !cluster.rates;
   return html`<${Findings} findings=${cluster.findings} />
     ${isLimited && html`<${Notice} title="You see a part of this cluster">
       The figures count only the topics and groups that your ACLs allow. Health and traffic need Describe on the cluster.
     <//>`}
-    <${Figures} cluster=${cluster} />
+    <${Figures} cluster=${cluster} groups=${groups.data?.total} />
     ${cluster.topics === 0 && !isLimited && html`<${FirstSteps} />`}
     ${cluster.topics > 0 && html`<${Charts} cluster=${cluster} />
-      <div class="columns"><${BusiestTopics} topics=${cluster.busiest_topics} /><${SlowestGroups} /></div>`}`;
+      <div class="columns"><${BusiestTopics} topics=${cluster.busiest_topics} /><${SlowestGroups} groups=${groups} /></div>`}`;
 }
 
 export default function Overview() {

@@ -1,7 +1,7 @@
 // One topic: its figures, history, writers and readers, and tabs for its records, partitions and configuration.
 import {
-  ActionButton, Badge, Card, Empty, GroupLink, HistoryChart, HistoryNotes, Loaded, PageHeader, PagedTable, RangePicker, Stat,
-  Tabs, formatByteRate, formatBytes, formatInteger, formatRate, formatSeconds, html, plural, useApi, useRange,
+  ActionButton, Card, HistoryChart, HistoryNotes, Loaded, PageHeader, RangePicker, Stat, Tabs, formatByteRate, formatBytes,
+  formatInteger, formatRate, html, plural, useApi, useRange,
 } from '../kit.js';
 import { lazy } from './index.js';
 import { AddPartitions, DeleteRecords, DeleteTopic } from './topic/actions.js';
@@ -13,16 +13,7 @@ import { Partitions } from './topic/partitions.js';
 
 const Records = lazy(() => import('./records.js'));
 const TopicClients = lazy(() => import('./clients.js').then((module) => ({ default: module.TopicClients })));
-
-/** @type {import('../components/table.js').Column<import('./overview.js').Group & { kind: string | null, state: string }>[]} */
-const GROUP_COLUMNS = [
-  { key: 'group', label: 'Group', sort: true, cell: (row) => html`<${GroupLink} name=${row.group} />` },
-  { key: 'kind', label: 'Kind', sort: true, optional: true },
-  { key: 'state', label: 'State', sort: true, optional: true, cell: (row) => html`<${Badge} dot tone=${row.state === 'Stable' ? 'good' : undefined}>${row.state}<//>` },
-  { key: 'members', label: 'Members', sort: true, numeric: true, optional: true },
-  { key: 'lag', label: 'Records behind', sort: true, numeric: true, cell: (row) => formatInteger(row.lag) },
-  { key: 'lag_seconds', label: 'Lag', sort: true, numeric: true, cell: (row) => formatSeconds(row.lag_seconds) },
-];
+const GroupTable = lazy(() => import('./groups.js').then((module) => ({ default: module.GroupTable })));
 
 /** @param {{ topic: Topic }} props */
 function Activity({ topic }) {
@@ -39,10 +30,7 @@ function Activity({ topic }) {
     <div class="row"><h2>History</h2><div class="push"><${RangePicker} /></div></div>
     <div class="columns"><${HistoryChart} history=${history} chart="bytes" /><${HistoryChart} history=${history} chart="records" /></div>
     <${HistoryNotes} history=${history} />
-    <${Card} title="Groups that read it" flush>
-      <${PagedTable} id="groups" label="Groups" path="groups" args=${{ topic: topic.topic }} columns=${GROUP_COLUMNS} sort="-lag_seconds"
-        pageSize=${10} filter=${false} quiet empty=${html`<${Empty} icon="groups" title="No group has offsets in this topic" />`} />
-    <//>
+    <${Card} title="Groups that read it" flush><${GroupTable} topic=${topic.topic} /><//>
     <${Card} title="Clients that write and read it" flush><${TopicClients} topic=${topic.topic} /><//>`;
 }
 
