@@ -76,6 +76,23 @@ pub fn hide_input() -> io::Result<HiddenInput> {
     Ok(HiddenInput(before))
 }
 
+/// Like [`hide_input`], and delivers each key at once. Ctrl-C and Ctrl-Z are keys too, and send no signal.
+pub fn read_single_keys() -> io::Result<HiddenInput> {
+    let before = tcgetattr(io::stdin())?;
+    let mut single = before.clone();
+    single.local_modes.remove(LocalModes::ECHO | LocalModes::ICANON | LocalModes::ISIG);
+    single.special_codes[rustix::termios::SpecialCodeIndex::VMIN] = 1;
+    single.special_codes[rustix::termios::SpecialCodeIndex::VTIME] = 0;
+    tcsetattr(io::stdin(), OptionalActions::Now, &single)?;
+    Ok(HiddenInput(before))
+}
+
+/// The columns and rows of the terminal on stdout, if it tells them.
+pub fn terminal_size() -> Option<(usize, usize)> {
+    let size = rustix::termios::tcgetwinsize(io::stdout()).ok()?;
+    (size.ws_col > 0 && size.ws_row > 0).then_some((size.ws_col.into(), size.ws_row.into()))
+}
+
 impl Drop for HiddenInput {
     fn drop(&mut self) {
         let _ = tcsetattr(io::stdin(), OptionalActions::Now, &self.0);
