@@ -83,6 +83,26 @@ impl Distribution {
         self.nanos += other.nanos;
     }
 
+    /// Returns the index and the count of each bucket that is not empty. Nodes of different releases exchange them.
+    pub fn buckets(&self) -> Box<[(u8, u32)]> {
+        let used = (0..).zip(self.buckets).filter(|(_, count)| *count > 0);
+        used.map(|(index, count)| (index, u32::try_from(count).unwrap_or(u32::MAX))).collect()
+    }
+
+    /// Adds up results of [`Self::buckets`]. They lack the sum of the durations, which is therefore 0.
+    pub fn from_buckets<'b>(buckets: impl IntoIterator<Item = &'b (u8, u32)>) -> Distribution {
+        let mut sum = Distribution::NONE;
+        for (index, count) in buckets {
+            sum.buckets[usize::from(*index).min(BUCKETS - 1)] += u64::from(*count);
+        }
+        sum
+    }
+
+    /// Like [`Self::quantile`], in milliseconds with three decimals.
+    pub fn quantile_ms(&self, share: f64) -> Option<f64> {
+        self.quantile(share).map(|time| time.as_micros() as f64 / 1e3)
+    }
+
     /// Adds `count` durations of zero.
     pub fn add_instant(&mut self, count: u64) {
         self.buckets[0] += count;
