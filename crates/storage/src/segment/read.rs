@@ -213,9 +213,6 @@ impl Segment {
         let mut unverified = entry;
         loop {
             let position = headers.position();
-            if position == wanted {
-                return Ok(Boundary::at(position));
-            }
             let step = headers.next();
             if let Some(entry) = unverified.take()
                 && !is_true(&entry, &step)
@@ -226,6 +223,8 @@ impl Segment {
                 HeaderStep::Batch(place) if headers.position() > wanted => {
                     return Ok(Search::Done(Boundary { position, next: Some(place.base_offset) }));
                 }
+                // The range is full, so the next header would only have told at which offset it ends.
+                _ if position == wanted => return Ok(Boundary::at(position)),
                 HeaderStep::Batch(_) => {}
                 HeaderStep::Cold => return Ok(Search::Cold),
                 HeaderStep::End => return Ok(Boundary::at(position)),
