@@ -16,6 +16,7 @@ use quorum::kraft::Quorum;
 use record::BrokerId;
 use replication::{Partition, Replicas};
 
+use crate::activity::Activity;
 use crate::authorizer::Authorizer;
 use crate::auto_topic_creation::{AutoCreation, InternalTopics};
 use crate::channels::controller_channel::ControllerChannel;
@@ -65,6 +66,7 @@ pub struct Broker {
     pub request_times: RequestTimes,
     /// Error codes in responses, indexed by the position of the API in the table of served APIs.
     pub error_counts: ErrorCounts,
+    pub activity: Activity,
     pub settings: Settings,
 }
 

@@ -1,5 +1,6 @@
 //! The running parts of a broker that request handlers use: the group, transaction and share coordinators, share
 //! partitions, fetch sessions, the authorizer, and the channels to the controller and to other brokers.
+pub mod activity;
 pub mod authorizer;
 pub mod auto_topic_creation;
 mod broker;

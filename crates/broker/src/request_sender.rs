@@ -5,6 +5,7 @@ use std::sync::{Arc, OnceLock};
 
 use security::Principal;
 
+use crate::activity::connection::ConnectionActivity;
 use crate::client_telemetry::TelemetrySlot;
 use crate::fetch_session::sessionless_cache::SessionlessCache;
 
@@ -21,12 +22,24 @@ pub struct Peer {
     /// Whether this peer's last Fetch was a follower fetch.
     pub is_follower: AtomicBool,
     pub(crate) fetch_cache: SessionlessCache,
+    /// It is set by the first request after authentication.
+    pub(crate) activity: OnceLock<Arc<ConnectionActivity>>,
 }
 
 impl Peer {
     pub fn new(principal: Arc<Principal>, address: SocketAddr, listener: Arc<str>) -> Self {
-        let (software, telemetry_slot, is_follower, fetch_cache) = Default::default();
-        Self { principal, is_by_token: false, address, listener, software, telemetry_slot, is_follower, fetch_cache }
+        let (software, telemetry_slot, is_follower, fetch_cache, activity) = Default::default();
+        Self {
+            principal,
+            is_by_token: false,
+            address,
+            listener,
+            software,
+            telemetry_slot,
+            is_follower,
+            fetch_cache,
+            activity,
+        }
     }
 
     /// Returns this client's identity for a request that is forwarded to the controller.

@@ -1,7 +1,11 @@
 //! What a broker knows beyond Kafka's protocol, as queries and their results. The commands and the HTTP API both use
 //! them. A broker checks the caller's ACLs for each query, as for a Kafka request.
+pub mod clients;
+pub mod history;
 mod int64;
 mod query;
+pub mod traffic;
+pub mod unstable_partitions;
 
 pub use int64::Int64;
 pub use query::{Query, QueryError, REQUEST_BYTES_MAX, Request, TAG};

@@ -64,6 +64,11 @@ impl RequestTimes {
         }
     }
 
+    /// Like [`Self::read`], without the phases.
+    pub fn total(&self, api: usize) -> Option<Distribution> {
+        Some(self.by_api.get(api)?.get()?.total.read())
+    }
+
     /// Returns a snapshot of an API's histograms, or `None` if it has had no request yet.
     pub fn read(&self, api: usize) -> Option<ApiDistributions> {
         let of_api = self.by_api.get(api)?.get()?;

@@ -1,6 +1,7 @@
 //! Constructs the components of a broker and wires them together into the [`Broker`] that request handlers use.
 use std::sync::Arc;
 
+use broker::activity::Activity;
 use broker::auto_topic_creation::AutoCreation;
 use broker::channels::broker_channel::BrokerChannel;
 use broker::client_telemetry::Telemetry;
@@ -31,11 +32,12 @@ use crate::shared_server::SharedServer;
 #[derive(Default)]
 pub struct Tuning {
     pub storage: Option<storage::Settings>,
+    /// Sampling would add events to every simulated second, and decides nothing that a simulation checks.
+    pub without_history: bool,
     #[cfg(feature = "mutants")]
     pub watermark_over_received: bool,
 }
 
-#[cfg_attr(not(feature = "mutants"), allow(unused_variables))]
 pub(crate) fn build_broker(shared: &SharedServer, cluster_id: String, logs: &LogDirs, tuning: &Tuning) -> Arc<Broker> {
     let SharedServer { env, memory, to_brokers: to_others, socket_server, to_controller, .. } = shared;
     let ClusterMetadata { quorum, controller, doubts, links, .. } = &shared.metadata;
@@ -141,6 +143,7 @@ pub(crate) fn build_broker(shared: &SharedServer, cluster_id: String, logs: &Log
         suspected_brokers: doubts.clone(),
         request_times: RequestTimes::new(FETCH_FOLLOWER + 1),
         error_counts: ErrorCounts::new(SERVED.len()),
+        activity: Activity::new(env.clock.clone(), if tuning.without_history { 0 } else { memory.history_bytes }),
         producer_ids,
         settings: Settings {
             auto_create_topics: config.topics.auto_create,

@@ -1,4 +1,5 @@
 //! Assembles a node from the lower crates, starts it and stops it. Start reading at `node.rs` and `services.rs`.
+mod activity_sampler;
 mod auth;
 mod blocking_disk_tasks;
 mod broker_builder;

@@ -125,6 +125,7 @@ impl Node {
         join_cluster(&shared, &lifecycle).await?;
         sockets::open(&mut advertised)?;
         services.start(&shared);
+        crate::activity_sampler::start(&broker);
         let (listeners, addresses) = ClientListeners::start(
             &shared.configs,
             &shared.socket_server,

@@ -149,6 +149,7 @@ pub struct BrokerConnection {
 impl Drop for BrokerConnection {
     fn drop(&mut self) {
         self.broker.telemetry.forget(&self.peer.telemetry_slot);
+        self.broker.activity.disconnect(&self.peer);
         acknowledgements::connection_ended(&self.broker, &self.peer);
     }
 }
@@ -191,6 +192,10 @@ impl Service for BrokerConnection {
         let answered_at = parsed.response_version(&served.versions);
         let body_at = frame.bytes.len() - body.len();
         let (broker, peer) = (self.broker.clone(), self.peer.clone());
+        // ApiVersions names the client's library, and comes before the authentication that names its principal.
+        if api_key != ApiKey::ApiVersions {
+            broker.activity.count_request(&peer, parsed.client_id);
+        }
         let quota_usage = QuotaUsage::of(&broker, &peer.principal, parsed.client_id, frame.bytes.len());
         let meter = quota_usage.as_ref().and_then(|quota_usage| quota_usage.meter.clone());
         let change = broker.audit.as_ref().and_then(|audit| {

@@ -114,12 +114,17 @@ impl Call {
         if throttle.is_zero() {
             return self.reply_at(response, self.version);
         }
+        self.count_throttle(throttle);
         let mut told = response.clone();
         told.set_throttle_time_ms(i32::try_from(throttle.as_millis()).unwrap_or(i32::MAX));
         match self.reply_at(&told, self.version)? {
             Handled::Reply(reply) => Ok(Handled::Throttled { reply: Some(reply), throttle }),
             handled => Ok(handled),
         }
+    }
+
+    pub(super) fn count_throttle(&self, throttle: Duration) {
+        self.broker.activity.count(&self.peer, |counts| counts.throttled(throttle));
     }
 
     /// Charges the request's thread time to the request quota, and returns the throttle time.

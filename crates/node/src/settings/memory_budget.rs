@@ -1,5 +1,6 @@
 //! Divides the memory of this process (the host's, or its cgroup limit) among everything that buffers data for clients.
 //! What is left is for partitions. All of it, with the process itself, stays an eighth below the limit.
+use broker::activity;
 use node_config::Config;
 
 use super::partition_limits::PartitionLimits;
@@ -21,6 +22,8 @@ pub(crate) struct MemoryBudget {
     pub keys_bytes_max: usize,
     /// The most partitions in all fetch sessions together.
     pub session_partitions_max: usize,
+    /// The most that history takes. By default that is a quarter of the eighth which the other budgets leave free.
+    pub history_bytes: usize,
     /// The size of each connection's socket buffers; `None` leaves it to the kernel.
     socket_bytes: Option<usize>,
     machine_bytes: u64,
@@ -54,6 +57,7 @@ impl MemoryBudget {
             response_bytes_max: (of_clients / 16) as usize,
             keys_bytes_max: (of_clients / 2) as usize,
             session_partitions_max: (machine_bytes / BYTES_PER_SESSION_PARTITION) as usize,
+            history_bytes: ((of_clients / 8) as usize).clamp(activity::BYTES_MIN, activity::BYTES_MAX),
             socket_bytes: (machine_bytes < SMALL_BYTES).then_some(SOCKET_BYTES),
             machine_bytes,
         }
@@ -145,6 +149,7 @@ mod tests {
         assert_eq!(fitting.fetch.response_bytes_max, config.fetch.response_bytes_max);
         assert_eq!(fitting.log.cleaner.key_bytes_max, config.log.cleaner.key_bytes_max);
         assert_eq!((memory.tails_bytes, memory.requests_bytes), (512 << 20, 256 << 20));
+        assert_eq!(memory.history_bytes, 28 << 20);
     }
 
     #[test]
@@ -152,6 +157,7 @@ mod tests {
         let config = config(&["ottla.memory.bytes=64MiB", "socket.send.buffer.bytes=4096"]);
         let memory = MemoryBudget::of(&config, 16 << 30);
         assert_eq!((memory.tails_bytes, memory.requests_bytes, memory.responses_bytes), (32 << 20, 16 << 20, 16 << 20));
+        assert_eq!(memory.history_bytes, 8 << 20);
         assert_eq!(MemoryBudget::of(&config, 256 << 20).fit(&config).network.send_buffer_bytes, Some(4096));
     }
 }

@@ -57,6 +57,8 @@ pub struct Fetch {
 pub struct Fetched {
     pub slices: Vec<Slice>,
     pub size_bytes: usize,
+    /// If there are slices, no batch in them extends beyond this offset.
+    pub end: Offset,
     pub high_watermark: Offset,
     pub last_stable_offset: Offset,
     pub log_start: Offset,
@@ -171,6 +173,7 @@ impl Partition {
                 *aborted = location.log.aborted_transactions(fetch.from..read.end).map_err(ReadError::Log)?;
             }
             fetched.size_bytes = read.size_bytes;
+            fetched.end = read.end;
             fetched.slices = read.slices;
         }
         Ok(fetched)

@@ -193,7 +193,8 @@ impl Nodes {
         env.clone().spawn.task(
             "node",
             Box::pin(async move {
-                let tuning = Tuning { storage: Some(nodes.settings.clone()), ..Tuning::default() };
+                let tuning =
+                    Tuning { storage: Some(nodes.settings.clone()), without_history: true, ..Tuning::default() };
                 let node = match Node::start_tuned(env, &config, RESOURCES, tuning).await {
                     Ok(node) => node,
                     // The power failed during startup. The simulator takes the host down as soon as this task yields.

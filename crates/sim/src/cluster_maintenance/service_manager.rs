@@ -150,7 +150,7 @@ impl Service {
             }
             return stop_in_time(&env, node.stop()).await;
         }
-        let tuning = Tuning { storage: Some(storage), ..Tuning::default() };
+        let tuning = Tuning { storage: Some(storage), without_history: true, ..Tuning::default() };
         let node = Node::start_tuned(env.clone(), &config, RESOURCES, tuning).await.map_err(|error| error.0)?;
         monitor.watch(&node, machine);
         self.has_started(&node.broker().cluster_id, Some(node.broker().controller.clone()));

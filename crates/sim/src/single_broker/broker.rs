@@ -73,6 +73,7 @@ impl BrokerSetup {
         let mutant = self.bug.and_then(|bug| bug.mutant());
         Tuning {
             storage: Some(Settings { mutant, ..self.settings.clone() }),
+            without_history: true,
             watermark_over_received: self.bug == Some(Bug::HighWatermarkOverReceived),
         }
     }

@@ -1,4 +1,6 @@
 //! Finds the handler of a query of the crate `inspection`. Each handler checks the caller's ACLs itself.
+mod activity;
+
 use inspection::{Query, QueryError, REQUEST_BYTES_MAX, Request, TAG};
 use protocol::describe_cluster_response::DescribeClusterResponse;
 use protocol::{ErrorCode, TaggedField};
@@ -8,7 +10,6 @@ use super::request_context::{Call, RequestResult};
 /// Each handler is an `async fn(&Call, Q) -> Result<Q::Result, Refusal>` for a query `Q`.
 macro_rules! handlers {
     ($($handler:path,)*) => {
-        #[allow(unused_variables)]
         async fn answer(call: &Call, request: Request) -> Result<Vec<u8>, Refusal> {
             $(if let Some(json) = run(&request, |query| $handler(call, query)).await? {
                 return Ok(json);
@@ -19,7 +20,12 @@ macro_rules! handlers {
     };
 }
 
-handlers! {}
+handlers! {
+    activity::clients,
+    activity::history,
+    activity::traffic,
+    activity::unstable_partitions,
+}
 
 pub(super) struct Refusal(QueryError);
 
@@ -58,7 +64,6 @@ fn parse(json: &[u8]) -> Result<Request, Refusal> {
 }
 
 /// Returns `None` if the request is not for this handler.
-#[allow(dead_code)]
 async fn run<Q: Query, F: Future<Output = Result<Q::Result, Refusal>>>(
     request: &Request,
     handler: impl FnOnce(Q) -> F,

@@ -56,7 +56,7 @@ pub fn handle(call: Call) -> impl Future<Output = RequestResult> {
         if let Some(follower) = reader.follower {
             note_follower(&call, follower, &mut targets, arrived);
         }
-        wait_for_enough(&call, &reader, &context, &mut targets, deadline).await;
+        let woken = wait_for_enough(&call, &reader, &context, &mut targets, deadline).await;
         let mut reservation = call.broker.response_memory.reserve();
         while !find_chunks(&call, &mut targets, &mut reservation).await {
             // This rare path is boxed to keep the future of a Fetch small.
@@ -66,7 +66,7 @@ pub fn handle(call: Call) -> impl Future<Output = RequestResult> {
             // The commit that has woken this Fetch has also woken a producer's response, which is far smaller.
             yield_now().await;
         }
-        answer(call, &reader, &context, targets, reservation)
+        answer(call, &reader, &context, targets, reservation, woken.unwrap_or(arrived))
     }
 }
 
@@ -130,19 +130,20 @@ fn find_ready(call: &Call, reader: &Reader, context: &FetchContext, now: Instant
     context.ready(viewpoint, now, |key, was_called| lookup.find(key, was_called))
 }
 
-/// Reads again whenever partitions have news, until `min_bytes`, an error or the deadline is reached.
+/// Reads again whenever partitions have news, until `min_bytes`, an error or the deadline is reached. Returns when
+/// the last wait ended, if there was one.
 async fn wait_for_enough(
     call: &Call,
     reader: &Reader,
     context: &FetchContext,
     targets: &mut Vec<PartitionFetch>,
     deadline: Instant,
-) {
+) -> Option<Instant> {
     let clock = &*call.broker.env.clock;
     if targets.is_empty() && context.partitions_count() == 0 {
-        return;
+        return None;
     }
-    let (mut missed, mut is_missed) = (pin!(until_missed(call, reader)), false);
+    let (mut missed, mut is_missed, mut woken) = (pin!(until_missed(call, reader)), false, None);
     while !is_enough(reader, targets) && !is_missed && clock.now() < deadline {
         // A waiting Fetch must not pin the memory of the logs.
         targets.iter_mut().for_each(PartitionFetch::leave_for_later);
@@ -151,11 +152,13 @@ async fn wait_for_enough(
             () = context.until_news(clock, wake_at) => {}
             () = &mut missed => is_missed = true,
         }
+        woken = Some(clock.now());
         if !take_news(context, targets) {
-            return;
+            break;
         }
         read_all(call, reader, targets).await;
     }
+    woken
 }
 
 /// Returns when a new leadership of this broker waits for the follower's next Fetch. For a consumer it never returns.
@@ -287,6 +290,7 @@ fn answer(
     context: &FetchContext,
     mut targets: Vec<PartitionFetch>,
     reservation: Reservation,
+    began: Instant,
 ) -> RequestResult {
     let broker = &call.broker;
     let is_follower = reader.follower.is_some();
@@ -300,7 +304,11 @@ fn answer(
         }
     }
     let answers = targets.iter_mut().map(PartitionFetch::for_session);
-    let session = broker.fetch_sessions.finish(context, answers, &call.peer, broker.env.clock.now(), &*broker.env.rng);
+    let now = broker.env.clock.now();
+    let session = broker.fetch_sessions.finish(context, answers, &call.peer, now, &*broker.env.rng);
+    if !is_follower && !targets.is_empty() {
+        count_consumed(&call, &targets, now - began);
+    }
     let mut response =
         FetchResponse { error_code: session.error.code(), session_id: session.session_id, ..Default::default() };
     for target in &targets {
@@ -313,6 +321,22 @@ fn answer(
     add_partitions(&call, reader, context, &targets, &mut response);
     let told = targets.into_iter().filter(|target| target.in_response && !target.chunks.is_empty());
     call.reply_with_records(&response, told.map(|target| target.chunks), reservation)
+}
+
+/// Counts what a consumer gets. `took` is the time since the Fetch arrived or last waited for records.
+fn count_consumed(call: &Call, targets: &[PartitionFetch], took: Duration) {
+    let activity = &call.broker.activity;
+    activity.count(&call.peer, |counts| {
+        for target in targets {
+            if let (Ok(partition), Ok(fetched)) = (&target.partition, &target.read) {
+                let records = if target.chunks.is_empty() { 0 } else { fetched.end.0 - target.from().0 };
+                counts.consumed(partition.topic_id(), target.size_bytes(), records.max(0) as u64);
+            }
+        }
+    });
+    if targets.iter().any(|target| !target.chunks.is_empty()) {
+        activity.count_fetch_latency(took);
+    }
 }
 
 /// An incremental response has the partitions that have changed. Any other has all, and the session knows the offsets

@@ -88,6 +88,7 @@ async fn append(call: &Call, request: &ProduceRequestView<'_>, produced: &mut Pr
     for topic in topics.iter().filter(|topic| !topic.partition_data.is_empty()) {
         let known = find_topic(call, topic.name, topic.topic_id);
         let mut responses = Vec::with_capacity(topic.partition_data.len());
+        let (mut topic_bytes, mut topic_records) = (0, 0);
         for (place, partition) in topic.partition_data.into_iter().enumerate() {
             let index = partition.index;
             let records = partition.records.map(|records| call.slice_of_frame(records)).unwrap_or_default();
@@ -101,6 +102,8 @@ async fn append(call: &Call, request: &ProduceRequestView<'_>, produced: &mut Pr
             let response = &mut responses[place];
             match appended {
                 Ok((partition, appended)) => {
+                    topic_bytes += records.len() as u64;
+                    topic_records += (appended.last_offset.next().0 - appended.base_offset.0) as u64;
                     response.base_offset = appended.base_offset.0;
                     response.log_append_time_ms = appended.log_append_time.unwrap_or(Timestamp::NONE).0;
                     response.log_start_offset = appended.log_start.0;
@@ -110,6 +113,9 @@ async fn append(call: &Call, request: &ProduceRequestView<'_>, produced: &mut Pr
                 }
                 Err(refused) => refused.fill(call, response, &mut produced.response.node_endpoints),
             }
+        }
+        if let (Ok(known), 1..) = (&known, topic_bytes) {
+            call.broker.activity.count(&call.peer, |counts| counts.produced(known.id, topic_bytes, topic_records));
         }
         produced.response.responses.push(TopicProduceResponse {
             name: topic.name.to_owned(),
@@ -274,7 +280,10 @@ fn silent(call: &Call, response: &ProduceResponse) -> RequestResult {
         }
         None => match call.produce_throttle() {
             Duration::ZERO => Ok(Handled::NoResponse),
-            throttle => Ok(Handled::Throttled { reply: None, throttle }),
+            throttle => {
+                call.count_throttle(throttle);
+                Ok(Handled::Throttled { reply: None, throttle })
+            }
         },
     }
 }

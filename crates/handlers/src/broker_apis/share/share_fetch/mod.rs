@@ -90,6 +90,12 @@ fn reply(
     };
     let mut told = told.into_iter();
     fetched.retain(|_| told.next().unwrap_or(false));
+    call.broker.activity.count(&call.peer, |counts| {
+        for result in fetched.iter().filter(|result| result.error == ErrorCode::None) {
+            let records = result.acquired.iter().map(|acquired| acquired.offsets.end.0 - acquired.offsets.start.0);
+            counts.consumed(result.id.topic, result.size_bytes(), records.sum::<i64>() as u64);
+        }
+    });
     let lock_duration = call.broker.share_partitions.rules(&call.broker.image(), &session.group_id).lock_duration;
     let mut response = ShareFetchResponse {
         error_code: error.code(),
