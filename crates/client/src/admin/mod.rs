@@ -2,8 +2,10 @@
 //! print. A destructive operation has two steps, a plan that can be shown to the user and its execution.
 pub mod acls;
 pub mod balancing;
+pub mod blocking_transactions;
 pub mod broker_removal;
 pub mod brokers;
+pub mod clients;
 pub mod cluster;
 pub mod committed_offsets;
 pub mod configs;
@@ -11,6 +13,8 @@ pub mod delete_records;
 pub mod elections;
 pub mod groups;
 pub mod health;
+pub mod health_problems;
+pub mod history;
 mod log_dir_usage;
 mod log_end_offsets;
 pub mod maintenance;
@@ -18,6 +22,7 @@ pub mod move_health;
 pub mod offset_reset;
 pub mod open_transactions;
 pub mod operation_progress;
+pub mod overview;
 pub mod partition_moves;
 pub mod partitions;
 pub mod quorum;
@@ -25,6 +30,7 @@ pub mod reassignments;
 mod share_groups;
 mod streams_groups;
 pub mod topics;
+pub mod traffic;
 pub mod transactions;
 
 use crate::Error;

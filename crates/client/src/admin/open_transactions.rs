@@ -38,7 +38,7 @@ impl OpenTransaction {
         TopicPartition::new(self.topic.as_str(), self.partition)
     }
 
-    fn is_among(&self, others: &[OpenTransaction]) -> bool {
+    pub(super) fn is_among(&self, others: &[OpenTransaction]) -> bool {
         let key = |it: &OpenTransaction| (it.partition, it.start_offset, it.producer_id);
         others.iter().any(|other| other.topic == self.topic && key(other) == key(self))
     }
@@ -176,7 +176,7 @@ async fn on_partition(session: &Session, partition: &TopicPartition) -> Result<V
 const PARTITIONS_PER_REQUEST: usize = 500;
 
 /// Finds the transactions that are open on `partitions`. A partition that has been deleted has none.
-async fn open_on(session: &Session, partitions: &[TopicPartition]) -> PartialResult<OpenTransaction> {
+pub(super) async fn open_on(session: &Session, partitions: &[TopicPartition]) -> PartialResult<OpenTransaction> {
     let deadline = session.deadline();
     let (mut open, mut failed) = (Vec::new(), BTreeMap::new());
     let mut pending: BTreeSet<TopicPartition> = partitions.iter().cloned().collect();

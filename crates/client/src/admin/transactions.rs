@@ -10,9 +10,11 @@ use protocol::list_transactions_request::ListTransactionsRequest;
 use record::TopicPartition;
 use serde::Serialize;
 
+use super::PartialResult;
 use super::groups::partitions_of;
+use crate::inspect::BROKER_TIMEOUT;
 use crate::request_routing::is_coordinator_error;
-use crate::{Error, Session, Topics, partition_name};
+use crate::{Error, ErrorKind, Session, Topics, partition_name};
 
 /// The states of a transaction that has begun and not ended.
 const IN_PROGRESS: [&str; 3] = ["Ongoing", "PrepareCommit", "PrepareAbort"];
@@ -148,6 +150,41 @@ pub(super) async fn all(
         found.extend(transactions.into_iter().map(|transaction| (transaction.id.clone(), transaction)));
     }
     Ok(found)
+}
+
+/// Describes the transactional ids of all coordinators that respond soon, and returns the errors of the others.
+pub async fn available(session: &Session) -> PartialResult<Transaction> {
+    available_without(session, &[], &[]).await
+}
+
+/// Like [`available`], for these `producers` unless there are none, and without waiting for the `silent` brokers again.
+pub(super) async fn available_without(
+    session: &Session,
+    producers: &[i64],
+    silent: &[i32],
+) -> PartialResult<Transaction> {
+    let session = session.with_timeout_max(BROKER_TIMEOUT);
+    let cluster = session.client.metadata(Topics::None).await?;
+    let brokers: Vec<i32> = cluster.brokers.keys().copied().filter(|id| !silent.contains(id)).collect();
+    let calls = brokers.iter().map(|&id| {
+        let request = ListTransactionsRequest { producer_id_filters: producers.to_vec(), ..Default::default() };
+        let session = session.clone();
+        (id, move |_| async move { Some(of_broker(&session, id, &request).await) })
+    });
+    let mut responses = session.call_each(calls.collect::<Vec<_>>(), session.timeout).await;
+    let (mut found, mut errors) = (Vec::new(), Vec::new());
+    for id in brokers {
+        match responses.remove(&id) {
+            Some(Ok(Ok(transactions))) => found.extend(transactions),
+            Some(Ok(Err(code))) => {
+                errors.push(Error::from_code(&format!("the transactions of broker {id}"), code, None))
+            }
+            Some(Err(error)) => errors.push(error),
+            None => errors
+                .push(Error { kind: ErrorKind::Unreachable, ..Error::new(format!("broker {id} does not respond")) }),
+        }
+    }
+    Ok((found, errors))
 }
 
 /// Finds the transactional id whose current transaction has this producer id and includes this partition.

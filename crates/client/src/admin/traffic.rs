@@ -1,0 +1,69 @@
+//! The current rates of all brokers and topics, from one query to each broker.
+use std::collections::BTreeMap;
+
+pub use inspection::traffic::{BrokerLoad, Throughput, TopicLoad};
+use inspection::traffic::{DescribeTraffic, Topics};
+
+use super::PartialResult;
+use crate::{Error, ErrorKind, Session, inspect};
+
+#[derive(Default)]
+pub struct ClusterTraffic {
+    /// The brokers that have responded. There are none if the caller may not describe the cluster.
+    pub brokers: BTreeMap<i32, BrokerLoad>,
+    /// The sums over all brokers, for the topics that the caller may describe.
+    pub topics: BTreeMap<String, TopicLoad>,
+    /// The brokers that do not respond, or run Kafka or an older release.
+    pub failures: BTreeMap<i32, Error>,
+}
+
+impl ClusterTraffic {
+    /// The sum of the brokers' rates, if any is known.
+    pub fn rates(&self) -> Option<Throughput> {
+        let mut sum = Throughput::default();
+        self.brokers.values().for_each(|broker| sum.add(&broker.rates));
+        (!self.brokers.is_empty()).then_some(sum)
+    }
+
+    /// The topics that have traffic, the busiest first.
+    pub fn busiest_topics(&self) -> Vec<(&str, Throughput)> {
+        let busy = self.topics.iter().filter(|(_, load)| !load.rates.is_zero());
+        let mut topics: Vec<_> = busy.map(|(name, load)| (name.as_str(), load.rates)).collect();
+        topics.sort_unstable_by(|a, b| b.1.bytes().total_cmp(&a.1.bytes()).then(a.0.cmp(b.0)));
+        topics
+    }
+}
+
+pub async fn current(session: &Session, topics: Topics) -> Result<ClusterTraffic, Error> {
+    let mut traffic = ClusterTraffic::default();
+    for (id, response) in inspect::ask_all(session, &DescribeTraffic { topics }).await? {
+        match response {
+            Ok(of_broker) => {
+                traffic.brokers.extend(of_broker.broker.map(|load| (id, load)));
+                of_broker
+                    .topics
+                    .into_iter()
+                    .for_each(|(name, load)| traffic.topics.entry(name).or_default().add(&load));
+            }
+            Err(error) => drop(traffic.failures.insert(id, error)),
+        }
+    }
+    Ok(traffic)
+}
+
+/// Separates the brokers' results from their errors. If there is no result, the first error is that of the operation.
+pub(super) fn some_results<T>(responses: BTreeMap<i32, Result<T, Error>>) -> PartialResult<(i32, T)> {
+    let (mut results, mut errors) = (Vec::new(), Vec::new());
+    for (id, response) in responses {
+        match response {
+            Ok(result) => results.push((id, result)),
+            Err(error) => errors.push(error),
+        }
+    }
+    if results.is_empty() && !errors.is_empty() {
+        // A broker's refusal says more than the silence of another.
+        let refusal = errors.iter().position(|error| error.kind != ErrorKind::Unreachable);
+        return Err(errors.swap_remove(refusal.unwrap_or(0)));
+    }
+    Ok((results, errors))
+}

@@ -1,0 +1,121 @@
+//! The route of the overview: what is wrong now, the size of the cluster, and its current rates.
+use client::admin::health_problems::{self, HealthProblem};
+use client::admin::overview;
+use inspection::traffic::Throughput;
+use replication::health_decoders::DECODERS;
+use serde::Serialize;
+
+use crate::{ApiError, Caller, NoArguments, Routes};
+
+const BUSIEST_TOPICS: usize = 5;
+
+pub fn routes(api: &mut Routes) {
+    api.read("/overview", "Show what is wrong now, the size of the cluster and its current rates", describe);
+}
+
+/// The counts of topics and partitions include only those that the caller may describe.
+#[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+struct Overview {
+    cluster_id: Option<String>,
+    /// It is null if the check has failed or is not allowed, and the metadata shows no problem either.
+    healthy: Option<bool>,
+    /// What `ottla cluster health` would print.
+    findings: Vec<Finding>,
+    brokers: usize,
+    brokers_up: usize,
+    /// The number of topics, without internal ones.
+    topics: usize,
+    partitions: usize,
+    partitions_leaderless: usize,
+    partitions_under_replicated: usize,
+    /// The connections of clients. Like `rates`, it is null without Describe on the cluster.
+    connections: Option<u32>,
+    /// The mean of the last 10 seconds.
+    rates: Option<Throughput>,
+    busiest_topics: Vec<BusyTopic>,
+    problems: Vec<ApiError>,
+}
+
+#[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+struct Finding {
+    severity: Severity,
+    /// What is wrong, and what to do about it.
+    text: String,
+    /// A command that shows more.
+    command: Option<&'static str>,
+}
+
+/// An error means that clients cannot do something now, or that records are at risk.
+#[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(rename_all = "lowercase")]
+enum Severity {
+    Error,
+    Info,
+    Warning,
+}
+
+#[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+struct BusyTopic {
+    topic: String,
+    rates: Throughput,
+}
+
+async fn describe(caller: Caller, _: NoArguments) -> Result<Overview, ApiError> {
+    let overview::Overview { cluster_id, topic_count, health, health_failure, traffic } =
+        Box::pin(overview::describe(&caller.session, DECODERS)).await?;
+    let mut findings: Vec<Finding> = health_problems::list(&health).into_iter().map(finding).collect();
+    let healthy = (health_failure.is_none() || !findings.is_empty()).then_some(health.healthy);
+    if let Some(moves) = &health.moves {
+        let info = |text, command| Finding { severity: Severity::Info, text, command: Some(command) };
+        if moves.moving > 0 {
+            findings
+                .push(info(format!("Partitions that are moving: {}.", moves.moving), "ottla partition list --moving"));
+        }
+        for broker in &moves.brokers {
+            findings
+                .push(info(format!("Broker {}: {}.", broker.id, broker.operations.join(", ")), "ottla broker list"));
+        }
+        for blocked in &moves.blocked {
+            findings.push(info(format!("Moves are blocked: {}.", blocked.message), "ottla cluster health"));
+        }
+    }
+    let busiest = traffic.busiest_topics().into_iter().take(BUSIEST_TOPICS);
+    Ok(Overview {
+        cluster_id,
+        healthy,
+        findings,
+        brokers: health.broker_count,
+        brokers_up: health.broker_count - health.brokers_away.len(),
+        topics: topic_count,
+        partitions: health.partition_count,
+        partitions_leaderless: health.partitions_leaderless.len(),
+        partitions_under_replicated: health.partitions_out_of_sync.len(),
+        connections: traffic.brokers.values().map(|broker| broker.connections).reduce(u32::saturating_add),
+        rates: traffic.rates(),
+        busiest_topics: busiest.map(|(topic, rates)| BusyTopic { topic: topic.to_owned(), rates }).collect(),
+        problems: health_failure.into_iter().chain(traffic.failures.into_values()).map(ApiError::from).collect(),
+    })
+}
+
+fn finding(problem: HealthProblem) -> Finding {
+    let HealthProblem { count, title, which, remedy, is_outage } = problem;
+    let mut text = format!("{}{} ({count})", title[..1].to_uppercase(), &title[1..]);
+    if !which.is_empty() {
+        text = format!("{text}: {}", which.replace(", ", " ").replace(' ', ", "));
+    }
+    if !text.ends_with('…') {
+        text.push('.');
+    }
+    if let Some(remedy) = remedy {
+        // A remedy may end with a command on a line of its own.
+        text = match remedy.split_once("\n  ") {
+            Some((sentences, command)) => format!("{text} {sentences} `{command}`"),
+            None => format!("{text} {}", remedy.replace('\n', " ")),
+        };
+    }
+    Finding { severity: if is_outage { Severity::Error } else { Severity::Warning }, text, command: None }
+}
