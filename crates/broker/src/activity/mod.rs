@@ -60,7 +60,8 @@ impl Activity {
             fetch_latency: Histogram::new(),
             clients: Mutex::new(ClientTable::new(bytes_max / 8)),
             recent: Mutex::new(RecentSamples::new(bytes_max / 8)),
-            history: Mutex::new(History::new(&*clock, bytes_max / 4 * 3)),
+            // The shares leave a twelfth for the sample that is being taken.
+            history: Mutex::new(History::new(&*clock, bytes_max / 3 * 2)),
             clock,
         }
     }
@@ -73,7 +74,7 @@ impl Activity {
     pub fn bytes(&self) -> usize {
         let of_history = self.history.lock().bytes();
         let of_clients = self.clients.lock().bytes();
-        of_history + of_clients + self.recent.lock().bytes()
+        of_history + of_clients + self.recent().bytes()
     }
 
     /// Counts a request of an authenticated connection. The first one makes the connection a client.
@@ -162,20 +163,25 @@ impl Activity {
         self.recent.lock().push(Sample { step, connections });
     }
 
+    /// A query works on a copy, so that the sampler never waits for it.
+    fn recent(&self) -> RecentSamples {
+        self.recent.lock().clone()
+    }
+
     pub fn broker_load(&self) -> BrokerLoad {
         let connections = self.clients.lock().client_connections();
-        BrokerLoad { connections, ..self.recent.lock().broker_load() }
+        BrokerLoad { connections, ..self.recent().broker_load() }
     }
 
     /// The current rates of the topics that have traffic.
     pub fn topic_rates(&self) -> BTreeMap<TopicId, Throughput> {
-        self.recent.lock().topic_rates()
+        self.recent().topic_rates()
     }
 
     /// Lists the connected clients, or those that have used a topic. Also says whether the bound has dropped some uses.
     pub fn clients(&self, topic: Option<TopicId>) -> (Vec<ListedClient>, bool) {
         let (mut clients, is_truncated) = self.clients.lock().list(topic, self.clock.now());
-        self.recent.lock().add_rates(&mut clients, topic);
+        self.recent().add_rates(&mut clients, topic);
         (clients, is_truncated)
     }
 

@@ -1,5 +1,6 @@
 //! The samples of the last 10 seconds, from which a query computes the current rates of broker, topics and clients.
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
 
 use counters::Distribution;
 use inspection::traffic::{BrokerLoad, Throughput};
@@ -11,8 +12,9 @@ use super::history::BrokerStep;
 
 const SAMPLES_MAX: usize = 5;
 
+#[derive(Clone)]
 pub(super) struct RecentSamples {
-    samples: VecDeque<Sample>,
+    samples: VecDeque<Arc<Sample>>,
     /// Beyond this size the rates are those of a shorter time, but always of the newest sample.
     bytes_max: usize,
 }
@@ -28,7 +30,7 @@ impl RecentSamples {
     }
 
     pub fn push(&mut self, sample: Sample) {
-        self.samples.push_back(sample);
+        self.samples.push_back(Arc::new(sample));
         while self.samples.len() > SAMPLES_MAX || self.samples.len() > 1 && self.bytes() > self.bytes_max {
             self.samples.pop_front();
         }

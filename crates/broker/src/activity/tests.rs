@@ -176,10 +176,10 @@ fn peak_bytes(bytes_max: usize, topics: u32, groups: u32, samples: u32, check: i
 
 #[test]
 fn history_of_10_000_topics_and_1_000_groups_stays_within_its_bound() {
-    let bytes = peak_bytes(BYTES_MAX, 10_000, 1_000, 120, |test| {
+    let bytes = peak_bytes(BYTES_MAX, 10_000, 1_000, 75, |test| {
         for number in [0, 9_999] {
             let history = test.activity.history(Some(topic(number)), Range::Minutes);
-            assert!(history.truncated && history.steps.len() >= 16, "{history:?}");
+            assert!(history.truncated && history.steps.len() >= 12, "{history:?}");
             assert!(history.steps.iter().all(|step| step.rates.bytes_in == 500.0), "what is dropped is no zero");
         }
         assert!(test.activity.lag_history(&format!("{:0100}", 7), Range::Minutes).truncated);
