@@ -80,6 +80,7 @@ const CI: &[Step] = &[
     Step("javascript", "tsc and oxlint find nothing", &[Check(python_steps::lint_javascript)]),
     Step("clippy", "clippy finds nothing", &[Cargo("clippy --profile ci --workspace --all-targets -- -D warnings")]),
     Step("system", "Rust tests that need strace or mount namespaces", &[RustTests(Group::System)]),
+    Step("portable", "the fallbacks of `env` for macOS pass its tests", &[Cargo("test --profile ci -p env --features portable")]),
     Step("oracle", "Apache Kafka gives the same results", &[
         RustTests(Group::Oracle),
         Clients("--broker kafka --only ottla-commands"),

@@ -10,8 +10,6 @@ use crate::operation::{self, Plan, PlanArgs, ProgressBar, Waiter};
 use crate::standard_streams::Console;
 use crate::table_output::size;
 
-/// The job may copy this much more than the plan says, because partitions grow and the controller plans again.
-const ALLOWANCE_PERCENT: u64 = 20;
 const BALANCED: &str = "the cluster is balanced";
 const NOTHING_HELPS: &str = "no further move is possible now that improves the balance";
 
@@ -46,9 +44,7 @@ impl Balance {
         let verdict = if is_under_way { Ok(rest_of_job(status)) } else { operation::settled(&env, preview).await? };
         let mut plan = Plan::new("balance the cluster".to_owned(), verdict);
         let Preview { move_count, bytes, .. } = plan.preview;
-        // With few partitions, the percentage may not cover a single further move.
-        let largest = plan.preview.moves.iter().map(|it| it.bytes).max().unwrap_or(0);
-        let bytes_max = bytes.saturating_add(bytes.div_ceil(100 / ALLOWANCE_PERCENT)).saturating_add(largest);
+        let bytes_max = balancing::bytes_allowed(&plan.preview);
         let is_blocked = !plan.preview.blocked.is_empty();
         let starts = !is_under_way && move_count > 0;
         if starts && bytes > 0 {

@@ -45,6 +45,15 @@ pub async fn run(session: &Session, operation: &Operation) -> Result<Verdict, Er
     verdict(session, &Request::Run(operation.clone())).await?.ok_or_else(unsupported)
 }
 
+/// Returns how much a balancing job with this plan may copy. That is more than the plan says, because partitions grow
+/// and the controller plans again.
+pub fn bytes_allowed(plan: &Preview) -> u64 {
+    const ALLOWANCE_PERCENT: u64 = 20;
+    // With few partitions, the percentage may not cover a single further move.
+    let largest = plan.moves.iter().map(|it| it.bytes).max().unwrap_or(0);
+    plan.bytes.saturating_add(plan.bytes.div_ceil(100 / ALLOWANCE_PERCENT)).saturating_add(largest)
+}
+
 /// Adds the moves under way that `concerns` selects to a preview, which lists only those that would start.
 pub fn add_moves_under_way(preview: &mut Preview, status: &Status, concerns: impl Fn(&Move) -> bool) {
     let listed: BTreeSet<(&str, i32)> = preview.moves.iter().map(|it| (it.topic.as_str(), it.partition)).collect();

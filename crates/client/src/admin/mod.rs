@@ -16,6 +16,7 @@ pub mod health;
 pub mod health_problems;
 pub mod history;
 mod log_dir_usage;
+pub mod log_dirs;
 mod log_end_offsets;
 pub mod maintenance;
 pub mod move_health;
