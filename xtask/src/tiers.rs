@@ -80,7 +80,10 @@ const CI: &[Step] = &[
     Step("javascript", "tsc and oxlint find nothing", &[Check(python_steps::lint_javascript)]),
     Step("clippy", "clippy finds nothing", &[Cargo("clippy --profile ci --workspace --all-targets -- -D warnings")]),
     Step("system", "Rust tests that need strace or mount namespaces", &[RustTests(Group::System)]),
-    Step("portable", "the fallbacks of `env` for macOS pass its tests", &[Cargo("test --profile ci -p env --features portable")]),
+    Step("portable", "the fallbacks of `env` for macOS pass its tests", &[
+        // Other features make this a build of its own, so it is not optimised at all.
+        Cargo("test --profile ci --config profile.ci.package.'*'.opt-level=0 --config profile.ci.package.env.opt-level=0 -p env --features portable --tests"),
+    ]),
     Step("oracle", "Apache Kafka gives the same results", &[
         RustTests(Group::Oracle),
         Clients("--broker kafka --only ottla-commands"),
