@@ -13,6 +13,16 @@ pub struct Broker {
     broker: i32,
 }
 
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(deny_unknown_fields)]
+pub struct Drain {
+    broker: i32,
+    /// Starts even if some replicas have nowhere to go yet. They stay until they have.
+    #[serde(default)]
+    force: bool,
+}
+
 #[derive(Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Plan {
@@ -38,12 +48,12 @@ pub async fn cancel_balance(caller: Caller, _: NoArguments) -> Result<Outcome<Pl
     run(&caller, Operation::CancelBalance, summary, Command::new("cluster balance --cancel")).await
 }
 
-pub async fn drain(caller: Caller, Broker { broker }: Broker) -> Result<Outcome<Plan>, ApiError> {
+pub async fn drain(caller: Caller, Drain { broker, force }: Drain) -> Result<Outcome<Plan>, ApiError> {
     let status = balancing::status(&caller.session).await?;
     operation_progress::check_drainable(&caller.session, &status, &[broker]).await?;
-    let operation = Operation::Drain { brokers: vec![broker], remove: false, force: false };
+    let operation = Operation::Drain { brokers: vec![broker], remove: false, force };
     let summary = format!("Move all replicas off broker {broker}, and give it no new ones.");
-    run(&caller, operation, &summary, Command::new("broker drain").arguments([broker])).await
+    run(&caller, operation, &summary, Command::new("broker drain").switch("--force", force).arguments([broker])).await
 }
 
 pub async fn cancel_drain(caller: Caller, Broker { broker }: Broker) -> Result<Outcome<Plan>, ApiError> {

@@ -1,0 +1,76 @@
+// The screen Brokers: the heat map, moves, disks and the quorum, and draining, balancing and elections.
+import assert from 'node:assert/strict';
+import { until } from '../tab.js';
+
+const TOPIC = 'brokers-skewed';
+
+export default {
+  async 'a skewed cluster is shown, and balanced until that is stopped'({ admin, ottla, defer }) {
+    // A topic that is created while two brokers drain has all its partitions on the third.
+    await admin.open('brokers');
+    for (const id of [2, 3]) {
+      defer(() => ottla(['broker', 'drain', `${id}`, '--cancel']));
+      await admin.click(`Drain, broker ${id}`);
+      admin.allow(409);
+      assert.equal(await admin.preview(), null, 'topics with three replicas have nowhere to go');
+      assert.equal(await admin.preview({ 'Start even if some replicas have nowhere to go yet': true }), `ottla broker drain --force ${id}`);
+      await admin.confirm();
+    }
+    await ottla(['topic', 'create', TOPIC, '-p', '9', '-r', '1', '-c', 'leader.replication.throttled.replicas=*', '-c', 'min.insync.replicas=1']);
+    defer(() => ottla(['topic', 'delete', TOPIC, '--yes']));
+    await ottla(['produce', TOPIC, '--key-separator', ':'], Array.from({ length: 90 }, (_, key) => `${key}:${'x'.repeat(200_000)}\n`).join(''));
+    await ottla(['config', 'set', 'broker', '1', 'leader.replication.throttled.rate=1000']);
+    defer(() => ottla(['config', 'unset', 'broker', '1', 'leader.replication.throttled.rate']));
+    for (const id of [2, 3]) {
+      await admin.click(`Stop drain, broker ${id}`);
+      assert.equal(await admin.preview(), `ottla broker drain --cancel ${id}`);
+      await admin.confirm();
+    }
+
+    await until(async () => (await admin.api('balancing/start?dry_run=true', {})).json.change_count > 0, 'a balancing job has moves');
+    await admin.click('Balance');
+    assert.equal(await admin.preview(), 'ottla cluster balance');
+    await admin.see(new RegExp(`replicas of ${TOPIC}-`));
+    await admin.confirm();
+    await admin.row(TOPIC).first().waitFor();
+    await admin.see(/\d+ moving out/);
+    await admin.see(/\d+ moving in/);
+    await admin.see('Active controller');
+    assert.equal(await admin.main.getByRole('table', { name: 'Log directories' }).getByRole('progressbar').count(), 3);
+    assert.ok(await admin.main.locator('tbody tr:first-child .heat.above').count(), 'broker 1 is above the mean');
+    await admin.check('brokers');
+
+    await admin.click('Stop balancing');
+    assert.equal(await admin.preview(), 'ottla cluster balance --cancel');
+    await admin.confirm();
+    await admin.see('No replica is moving');
+  },
+
+  async 'a preferred leader is elected'({ admin, ottla, defer }) {
+    const topic = 'brokers-elected';
+    await ottla(['topic', 'create', topic, '-p', '1', '-r', '3']);
+    defer(() => ottla(['topic', 'delete', topic, '--yes']));
+    const partition = async () => JSON.parse(await ottla(['partition', 'list', topic, '-o', 'json']))[0];
+    const reversed = (await partition()).replicas.toReversed();
+    await ottla(['partition', 'move', topic, '-p', '0', '--to', reversed.join(), '--yes']);
+    await admin.open('brokers');
+    await admin.click('Elect preferred leaders');
+    assert.equal(await admin.preview(), 'ottla partition elect --all');
+    await admin.see(`leader of ${topic}-0`);
+    await admin.confirm();
+    await until(async () => (await partition()).leader === reversed[0], 'the first replica leads');
+  },
+
+  async 'a user without ACLs sees the brokers and changes nothing'({ guest }) {
+    await guest.open('brokers');
+    assert.equal(await guest.row('Active').count(), 3);
+    await guest.check('brokers-guest');
+    for (const [path, body] of [
+      ['balancing/start', {}], ['balancing/cancel', {}], ['brokers/drain', { broker: 1, force: true }], ['brokers/cancel-drain', { broker: 1 }],
+    ]) assert.equal((await guest.api(path, body)).status, 403, path);
+    await guest.click('Balance');
+    assert.equal(await guest.preview(), null);
+    await guest.see(/CLUSTER_AUTHORIZATION_FAILED/);
+    await guest.click('Cancel');
+  },
+};
