@@ -1,4 +1,5 @@
 //! All routes below `/api/v1`, in one module for each subject.
+mod brokers;
 mod clients;
 mod history;
 mod overview;
@@ -8,6 +9,7 @@ use crate::Routes;
 
 pub fn routes() -> Routes {
     let mut api = Routes::default();
+    brokers::routes(&mut api);
     clients::routes(&mut api);
     history::routes(&mut api);
     overview::routes(&mut api);

@@ -59,7 +59,8 @@ pub async fn brokers(caller: Caller, _: NoArguments, paging: Paging) -> Result<P
     let (listed, traffic) = tokio::join!(brokers::list(&session), traffic::current(&session, Topics::None));
     let ((listed, controller_error), traffic) = (listed?, traffic?);
     let matches = |broker: &BrokerListing| {
-        let names = [Some(&broker.id.to_string()), broker.address.as_ref(), broker.rack.as_ref()].map(Option::<&_>::cloned);
+        let names =
+            [Some(&broker.id.to_string()), broker.address.as_ref(), broker.rack.as_ref()].map(Option::<&_>::cloned);
         names.iter().flatten().any(|name| paging.matches(name))
     };
     let rows = listed.into_iter().filter(matches).map(|broker| row(traffic.brokers.get(&broker.id), broker));

@@ -62,7 +62,12 @@ pub async fn cancel_drain(caller: Caller, Broker { broker }: Broker) -> Result<O
     run(&caller, Operation::CancelDrain { brokers: vec![broker] }, &summary, command).await
 }
 
-async fn run(caller: &Caller, operation: Operation, summary: &str, command: Command) -> Result<Outcome<Plan>, ApiError> {
+async fn run(
+    caller: &Caller,
+    operation: Operation,
+    summary: &str,
+    command: Command,
+) -> Result<Outcome<Plan>, ApiError> {
     let verdict = match caller.is_dry_run {
         true => balancing::preview(&caller.session, &operation).await?,
         false => balancing::run(&caller.session, &operation).await?,
