@@ -16,7 +16,6 @@ COPIED = {
     "etc/ottla/server.properties": "server.properties",
     "usr/lib/systemd/system/ottla.service": "ottla.service",
     "usr/share/doc/ottla/copyright": "copyright",
-    "usr/share/lintian/overrides/ottla": "lintian-overrides",
 }
 COMPLETIONS = {
     "bash": "usr/share/bash-completion/completions/ottla",
