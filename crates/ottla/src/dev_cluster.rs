@@ -1,5 +1,7 @@
 //! `ottla dev --brokers 3`: a development cluster on this machine. Each broker is an `ottla server` process of its own,
 //! so that the user can kill any of them. A killed broker is restarted.
+use std::io::Write;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
@@ -11,30 +13,33 @@ use env::{Disk, Env, Instant, OpenOptions};
 use tokio::sync::mpsc;
 
 use crate::banner::program;
-use crate::server_command::{remove, temporary_directory};
+use crate::dev_ports::{DEFAULT_PORT, Ports};
+use crate::ready_line::{self, ReadyBroker};
+use crate::server_command::{Supervision, remove, temporary_directory};
+use crate::service_manager;
+use crate::signals::Signals;
 
 /// The options of the command line.
-pub struct Cluster {
-    pub brokers: u16,
-    /// The port of the first broker. The other brokers have the next ports, and the controllers the ones after these.
-    pub port: u16,
+pub struct Cluster<'a> {
+    /// The ports of each broker.
+    pub ports: &'a [Ports],
     pub overrides: Vec<String>,
     pub strict: bool,
     pub ephemeral: bool,
+    pub supervision: Supervision,
 }
 
-pub const DEFAULT_PORT: u16 = 9092;
 const DIRECTORY: &str = "./ottla-cluster";
-/// The offset from a broker's Kafka port to its HTTP port. It gives 9644 for 9092, the default of a single broker.
-const TO_HTTP_PORT: u16 = 552;
-/// Each broker has values of its own for these keys, so an override cannot set them.
-const OWN_KEYS: [&str; 8] = [
+const CONSOLE_KEY: &str = "ottla.console.listener";
+/// Each broker has values of its own for these keys, so an override cannot set them. It can switch the consoles off.
+const OWN_KEYS: [&str; 9] = [
     "advertised.listeners",
     "broker.id",
     "controller.quorum.voters",
     "listeners",
     "log.dirs",
     "node.id",
+    CONSOLE_KEY,
     "ottla.http.listener",
     "process.roles",
 ];
@@ -48,7 +53,7 @@ const LOG_TAIL_BYTES: usize = 4096;
 
 /// One broker of the cluster, whether it runs or not.
 struct Broker {
-    number: u16,
+    number: usize,
     arguments: Vec<String>,
     log: PathBuf,
     process: Option<Handle>,
@@ -63,8 +68,8 @@ struct Brokers {
 }
 
 pub fn run(cluster: Cluster) -> ExitCode {
-    let key_of = |text: &String| text.split('=').next().unwrap_or_default().trim().to_owned();
-    if let Some(key) = cluster.overrides.iter().map(key_of).find(|key| OWN_KEYS.contains(&key.as_str())) {
+    let is_refused = |&(key, value): &(&str, &str)| OWN_KEYS.contains(&key) && (key, value) != (CONSOLE_KEY, "");
+    if let Some((key, _)) = cluster.overridden().find(is_refused) {
         eprintln!("--override {key} cannot be the same for all brokers of `ottla dev --brokers`; take it out");
         return ExitCode::from(2);
     }
@@ -79,10 +84,15 @@ pub fn run(cluster: Cluster) -> ExitCode {
     match ended {
         Ok(()) => ExitCode::SUCCESS,
         Err(reason) => {
-            eprintln!("ottla: {reason}");
+            say(&format!("ottla: {reason}\n"));
             ExitCode::FAILURE
         }
     }
+}
+
+/// Writes to stderr. Unlike `eprint!` it does not panic if stderr is closed, so the brokers still get stopped.
+fn say(text: &str) {
+    let _ = std::io::stderr().write_all(text.as_bytes());
 }
 
 fn run_in(directory: &Path, cluster: &Cluster) -> Result<(), String> {
@@ -93,26 +103,37 @@ fn run_in(directory: &Path, cluster: &Cluster) -> Result<(), String> {
 }
 
 /// Starts the brokers, starts killed ones again, and stops all at the end.
-async fn supervise(env: Env, directory: &Path, cluster: &Cluster) -> Result<(), String> {
-    let mut wish =
-        env::process::termination().map_err(|error| format!("signal handlers cannot be installed: {error}"))?;
-    let (ends, mut ended) = mpsc::channel(usize::from(cluster.brokers));
-    let all = (1..=cluster.brokers).map(|number| Broker::new(number, directory, cluster)).collect();
+async fn supervise(env: Env, directory: &Path, cluster: &Cluster<'_>) -> Result<(), String> {
+    let mut signals = Signals::listen(&env).map_err(|error| format!("signal handlers cannot be installed: {error}"))?;
+    signals.enable_graceful_stop();
+    if cluster.supervision.stop_with_stdin {
+        signals.watch_stdin(&env);
+    }
+    let (ends, mut ended) = mpsc::channel(cluster.ports.len());
+    let all = (1..=cluster.ports.len()).map(|number| Broker::new(number, directory, cluster)).collect();
     let mut brokers = Brokers { env: env.clone(), all, ends };
     let mut outcome = brokers.start_all();
-    let mut ready = Box::pin(until_all_serve(env.clone(), cluster.brokers, cluster.port));
+    let mut ready = Box::pin(until_all_serve(&env, cluster));
     let mut is_ready = false;
     while outcome.is_ok() {
         let next_start = brokers.next_start();
         tokio::select! { biased;
-            () = wish.next() => break,
+            () = signals.next() => break,
             Some((place, how)) = ended.recv() => outcome = brokers.ended(place, how),
             () = env.clock.sleep_until(next_start) => outcome = brokers.start_due(),
-            () = &mut ready, if !is_ready => {
+            cluster_id = &mut ready, if !is_ready => {
                 is_ready = true;
-                eprint!("{}", brokers.greeting(directory, cluster));
+                say(&brokers.greeting(directory, cluster));
+                if cluster.supervision.ready_json {
+                    ready_line::print(&cluster_id, directory, &brokers.described(cluster));
+                }
+                service_manager::notify_ready();
             }
         }
+    }
+    if cluster.ephemeral {
+        // Nothing is worth a controlled shutdown, since the data is removed next.
+        brokers.kill_all();
     }
     // The brokers stop one after the other, so that each can hand over its leaderships.
     for place in (0..brokers.all.len()).rev() {
@@ -122,7 +143,7 @@ async fn supervise(env: Env, directory: &Path, cluster: &Cluster) -> Result<(), 
         while brokers.all[place].process.is_some() {
             tokio::select! { biased;
                 Some((place, _)) = ended.recv() => brokers.all[place].process = None,
-                () = wish.next() => brokers.all.iter().filter_map(|broker| broker.process).for_each(Handle::kill),
+                () = signals.next() => brokers.kill_all(),
                 () = env.clock.sleep_until(deadline) => process.kill(),
             }
         }
@@ -130,46 +151,58 @@ async fn supervise(env: Env, directory: &Path, cluster: &Cluster) -> Result<(), 
     outcome
 }
 
-impl Cluster {
+impl Cluster<'_> {
     /// How many brokers are also controllers. A quorum of three survives one failure, and a quorum of two survives
     /// none.
-    fn controllers(&self) -> u16 {
-        if self.brokers < 3 { 1 } else { 3 }
+    fn controllers(&self) -> usize {
+        if self.ports.len() < 3 { 1 } else { 3 }
+    }
+
+    /// The key and the value of each override.
+    fn overridden(&self) -> impl Iterator<Item = (&str, &str)> {
+        let pairs = self.overrides.iter().map(|text| text.split_once('=').unwrap_or((text, "")));
+        pairs.map(|(key, value)| (key.trim(), value.trim()))
+    }
+
+    fn console(&self, ports: Ports) -> Option<SocketAddr> {
+        let is_off = self.overridden().any(|(key, _)| key == CONSOLE_KEY);
+        (!is_off).then(|| SocketAddr::from((Ipv4Addr::LOCALHOST, ports.console)))
     }
 }
 
 impl Broker {
-    fn new(number: u16, directory: &Path, cluster: &Cluster) -> Broker {
-        let port = cluster.port + number - 1;
-        let controller_port = |number: u16| cluster.port + cluster.brokers + number - 1;
-        let replicas = cluster.brokers.min(3);
+    fn new(number: usize, directory: &Path, cluster: &Cluster) -> Broker {
+        let count = cluster.ports.len();
+        let (replicas, min_isr) = (count.min(3), count.min(3).div_ceil(2));
         let name = format!("broker-{number}");
-        let voter = |number: u16| format!("{number}@localhost:{}", controller_port(number));
-        let clients = format!("PLAINTEXT://localhost:{port}");
-        let (roles, listeners) = match number <= cluster.controllers() {
-            true => ("broker,controller", format!("{clients},CONTROLLER://localhost:{}", controller_port(number))),
-            false => ("broker", clients),
-        };
-        let memory_bytes = (env::process::memory_bytes() / 4).min(1 << 30) / u64::from(cluster.brokers);
+        let voter = |number: usize| format!("{number}@localhost:{}", cluster.ports[number - 1].controller);
+        let is_controller = number <= cluster.controllers();
+        let memory_bytes = (env::process::memory_bytes() / 4).min(1 << 30) / count as u64;
         let settings = [
             ("controller.listener.names", "CONTROLLER".to_owned()),
             ("controller.quorum.voters", (1..=cluster.controllers()).map(voter).collect::<Vec<_>>().join(",")),
             ("default.replication.factor", replicas.to_string()),
             ("group.initial.rebalance.delay.ms", "0".to_owned()),
-            ("listeners", listeners),
             ("log.dirs", directory.join(&name).display().to_string()),
-            ("min.insync.replicas", replicas.div_ceil(2).to_string()),
+            ("min.insync.replicas", min_isr.to_string()),
             ("node.id", number.to_string()),
             ("offsets.topic.replication.factor", replicas.to_string()),
-            ("ottla.http.listener", format!("127.0.0.1:{}", port + TO_HTTP_PORT)),
             ("ottla.memory.bytes", memory_bytes.to_string()),
-            ("process.roles", roles.to_owned()),
+            ("process.roles", if is_controller { "broker,controller" } else { "broker" }.to_owned()),
         ];
-        let settings = settings.into_iter().map(|(key, value)| format!("{key}={value}"));
+        let mut settings: Vec<String> = settings.into_iter().map(|(key, value)| format!("{key}={value}")).collect();
+        if replicas < 3 {
+            // With Kafka's three replicas, these topics could not be created.
+            for topic in ["share.coordinator.state.topic", "transaction.state.log"] {
+                settings.push(format!("{topic}.replication.factor={replicas}"));
+                settings.push(format!("{topic}.min.isr={min_isr}"));
+            }
+        }
+        settings.extend(cluster.ports[number - 1].settings(is_controller));
         let mut arguments = vec!["server".to_owned(), "--ends-with-parent".to_owned()];
         arguments.extend(cluster.strict.then(|| "--strict".to_owned()));
         // The user's overrides come last, so that they take precedence.
-        for setting in settings.chain(cluster.overrides.iter().cloned()) {
+        for setting in settings.into_iter().chain(cluster.overrides.iter().cloned()) {
             arguments.extend(["--override".to_owned(), setting]);
         }
         Broker { number, arguments, log: directory.join(format!("{name}.log")), process: None, starts_at: None }
@@ -208,6 +241,10 @@ impl Brokers {
         Ok(())
     }
 
+    fn kill_all(&self) {
+        self.all.iter().filter_map(|broker| broker.process).for_each(Handle::kill);
+    }
+
     fn next_start(&self) -> Instant {
         self.all.iter().filter_map(|broker| broker.starts_at).min().unwrap_or(Instant::NEVER)
     }
@@ -220,7 +257,7 @@ impl Brokers {
                 self.start(place)?;
                 let Broker { number, process, .. } = &self.all[place];
                 let id = process.map_or(0, Handle::id);
-                eprintln!("Broker {number} starts again, as process {id}.");
+                say(&format!("Broker {number} starts again, as process {id}.\n"));
             }
         }
         Ok(())
@@ -232,7 +269,7 @@ impl Brokers {
         let broker = &mut self.all[place];
         broker.process = None;
         if how == ChildExit::Killed {
-            eprintln!("Broker {} was killed. It starts again in {} s.", broker.number, RESTART_DELAY.as_secs());
+            say(&format!("Broker {} was killed. It starts again in {} s.\n", broker.number, RESTART_DELAY.as_secs()));
             broker.starts_at = Some(self.env.clock.now() + RESTART_DELAY);
             return Ok(());
         }
@@ -240,14 +277,27 @@ impl Brokers {
         Err(format!("broker {number} has ended, and so do the others: {} ({log})", broker.log_tail()))
     }
 
+    fn described(&self, cluster: &Cluster) -> Vec<ReadyBroker> {
+        let describe = |(broker, ports): (&Broker, &Ports)| ReadyBroker {
+            id: broker.number as i32,
+            address: Address::new("localhost", ports.kafka),
+            console: cluster.console(*ports).map(|address| format!("http://{address}")),
+            http: Some(format!("http://127.0.0.1:{}", ports.http)),
+            pid: broker.process.map_or(0, Handle::id).into(),
+        };
+        self.all.iter().zip(cluster.ports).map(describe).collect()
+    }
+
     fn greeting(&self, directory: &Path, cluster: &Cluster) -> String {
         let program = program();
-        let bootstrap = match cluster.port {
+        let bootstrap = match cluster.ports[0].kafka {
             DEFAULT_PORT => String::new(),
             port => format!(" --bootstrap localhost:{port}"),
         };
         let count = self.all.len();
-        let ports: Vec<String> = (0..cluster.brokers).map(|place| (cluster.port + place).to_string()).collect();
+        let ports: Vec<String> = cluster.ports.iter().map(|ports| ports.kafka.to_string()).collect();
+        let console = cluster.console(cluster.ports[0]);
+        let console = console.map(|address| format!("See it in a browser: http://{address}\n\n")).unwrap_or_default();
         let kept = if cluster.ephemeral { "removed at the end" } else { "kept" };
         let who = match cluster.controllers() {
             1 => "Any broker but the first, which is the controller,",
@@ -264,7 +314,7 @@ Ottla is ready: {count} brokers on the ports {} of localhost. Data and logs: {} 
   echo 'hello' | {program} produce letters{bootstrap}
   {program} consume letters --offset start{bootstrap}
 
-{who} may die. Try it, and look who leads then:
+{console}{who} may die. Try it, and look who leads then:
 
   kill -9 {victim}   # of the processes {processes}; it starts again {} s later
   {program} topic describe letters{bootstrap}
@@ -277,15 +327,26 @@ Ottla is ready: {count} brokers on the ports {} of localhost. Data and logs: {} 
     }
 }
 
-/// Returns when all brokers serve clients.
-async fn until_all_serve(env: Env, count: u16, port: u16) {
-    let options = ConnectionOptions::default();
-    let client = Client::new(env.clone(), vec![Address::new("localhost", port)], options);
-    loop {
-        let known = client.metadata(Topics::None).await.map_or(0, |cluster| cluster.brokers.len());
-        if known >= usize::from(count) {
-            return;
+/// Waits until each broker serves clients and its console, and knows all others. Returns the id of the cluster.
+async fn until_all_serve(env: &Env, cluster: &Cluster<'_>) -> String {
+    let mut cluster_id = None;
+    for ports in cluster.ports {
+        cluster_id = loop {
+            // A client that knows the cluster may ask any broker, so each attempt has a new one.
+            let bootstrap = vec![Address::new("localhost", ports.kafka)];
+            let client = Client::new(env.clone(), bootstrap, ConnectionOptions::default());
+            if let Ok(known) = client.metadata(Topics::None).await
+                && known.brokers.len() >= cluster.ports.len()
+            {
+                break known.id.clone();
+            }
+            env.clock.sleep_until(env.clock.now() + POLL_INTERVAL).await;
+        };
+        while let Some(console) = cluster.console(*ports)
+            && env.net.connect(console).await.is_err()
+        {
+            env.clock.sleep_until(env.clock.now() + POLL_INTERVAL).await;
         }
-        env.clock.sleep_until(env.clock.now() + POLL_INTERVAL).await;
     }
+    cluster_id.unwrap_or_default()
 }

@@ -2,10 +2,13 @@
 mod allocator;
 mod banner;
 mod dev_cluster;
+mod dev_ports;
 mod logger_names;
 mod logging_rate_limiter;
 mod quorum_command;
+mod ready_line;
 mod server_command;
+mod service_manager;
 mod signals;
 
 use std::path::PathBuf;
@@ -13,6 +16,9 @@ use std::process::ExitCode;
 
 use clap::{Args, CommandFactory, Parser, Subcommand};
 use node_config::Profile;
+
+use crate::dev_ports::{DEFAULT_PORT, Reservation};
+use crate::server_command::{ServerOptions, Supervision};
 
 /// A distributed log that speaks Apache Kafka's protocol. Without a command: `ottla dev`.
 #[derive(Debug, Parser)]
@@ -45,9 +51,15 @@ struct Dev {
     /// Start a cluster of this many brokers, each a process that may be killed; data in ./ottla-cluster
     #[arg(long, value_name = "COUNT", default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=9))]
     brokers: u16,
-    /// The port of the first broker of a cluster
-    #[arg(long, default_value_t = dev_cluster::DEFAULT_PORT, requires = "brokers", value_parser = clap::value_parser!(u16).range(1024..=60000))]
-    port: u16,
+    /// The port of the first broker, from which the other ports follow (9092); with 0, every listener gets a free port
+    #[arg(long, value_parser = dev_ports::parse)]
+    port: Option<u16>,
+    /// Print one line of JSON with the addresses to stdout when the brokers are ready
+    #[arg(long)]
+    ready_json: bool,
+    /// Stop when stdin is closed, as it is when the program at the other end of a pipe ends
+    #[arg(long)]
+    stop_with_stdin: bool,
     #[command(flatten)]
     settings: SettingsArgs,
 }
@@ -90,25 +102,15 @@ fn main() -> ExitCode {
         }
     };
     match ottla.command.unwrap_or(Command::Dev(ottla.dev)) {
-        Command::Dev(Dev { ephemeral, brokers, port, settings: SettingsArgs { overrides, strict } }) => match brokers {
-            1 => server_command::run(server_command::ServerOptions {
-                profile: Profile::Dev,
-                file: None,
-                overrides,
-                strict,
-                ephemeral,
-                ends_with_parent: false,
-            }),
-            _ => dev_cluster::run(dev_cluster::Cluster { brokers, port, overrides, strict, ephemeral }),
-        },
+        Command::Dev(dev) => run_dev(dev),
         Command::Server(Server { config, ends_with_parent, settings: SettingsArgs { overrides, strict } }) => {
-            server_command::run(server_command::ServerOptions {
+            server_command::run(ServerOptions {
                 profile: Profile::Server,
                 file: config,
                 overrides,
                 strict,
                 ephemeral: false,
-                ends_with_parent,
+                supervision: Supervision { ends_with_parent, ..Supervision::default() },
             })
         }
         Command::Quorum(command) => run_command(async |env, mut console| {
@@ -116,6 +118,28 @@ fn main() -> ExitCode {
         }),
         Command::Client(command) => run_command(async |env, console| cli::run(command, env, console).await),
     }
+}
+
+fn run_dev(dev: Dev) -> ExitCode {
+    let Dev { ephemeral, brokers, port, ready_json, stop_with_stdin, settings: SettingsArgs { overrides, strict } } =
+        dev;
+    let supervision = Supervision { ready_json, stop_with_stdin, ends_with_parent: false };
+    // A single broker without --port takes its listeners from the defaults and the variables.
+    let first_port = port.or((brokers > 1).then_some(DEFAULT_PORT));
+    let reservation = match first_port.map(|port| Reservation::new(port, brokers)).transpose() {
+        Ok(reservation) => reservation,
+        Err(error) => {
+            eprintln!("ottla: no free ports can be reserved: {error}");
+            return ExitCode::FAILURE;
+        }
+    };
+    let ports = reservation.as_ref().map_or(&[][..], |reservation| &reservation.brokers);
+    if brokers > 1 {
+        return dev_cluster::run(dev_cluster::Cluster { ports, overrides, strict, ephemeral, supervision });
+    }
+    // The user's overrides come last, so that they take precedence.
+    let overrides = ports.iter().flat_map(|ports| ports.settings(false)).chain(overrides).collect();
+    server_command::run(ServerOptions { profile: Profile::Dev, file: None, overrides, strict, ephemeral, supervision })
 }
 
 fn run_command(command: impl AsyncFnOnce(env::Env, cli::Console) -> u8) -> ExitCode {

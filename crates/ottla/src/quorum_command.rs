@@ -113,15 +113,9 @@ fn describe(found: &Recovery, now_ms: i64) -> String {
 impl NodeConfig {
     fn load(self) -> Result<Config, Failure> {
         let NodeConfig { config: file, overrides } = self;
-        let (strict, ephemeral, ends_with_parent) = (false, false, false);
-        let start = server_command::ServerOptions {
-            profile: Profile::Server,
-            file,
-            overrides,
-            strict,
-            ephemeral,
-            ends_with_parent,
-        };
+        let (strict, ephemeral, supervision) = (false, false, Default::default());
+        let start =
+            server_command::ServerOptions { profile: Profile::Server, file, overrides, strict, ephemeral, supervision };
         server_command::load(start, None).map_err(Failure::usage)
     }
 }

@@ -14,7 +14,7 @@ use tracing_subscriber::util::SubscriberInitExt;
 
 use crate::logging_rate_limiter::{self, LogLimiter};
 use crate::signals::Signals;
-use crate::{allocator, banner, logger_names};
+use crate::{allocator, banner, logger_names, ready_line, service_manager};
 
 /// The options of the command line.
 pub struct ServerOptions {
@@ -23,8 +23,16 @@ pub struct ServerOptions {
     pub overrides: Vec<String>,
     pub strict: bool,
     pub ephemeral: bool,
+    pub supervision: Supervision,
+}
+
+/// What the program that has started this process asks of it.
+#[derive(Clone, Copy, Default)]
+pub struct Supervision {
     /// The process ends when its parent does.
     pub ends_with_parent: bool,
+    pub ready_json: bool,
+    pub stop_with_stdin: bool,
 }
 
 /// The limit on open files that is assumed if the system does not report one.
@@ -46,7 +54,7 @@ enum Failure {
 
 pub fn run(start: ServerOptions) -> ExitCode {
     let log = start_log();
-    if start.ends_with_parent
+    if start.supervision.ends_with_parent
         && let Err(error) = env::child_process::end_with_parent()
     {
         tracing::warn!(%error, "this process may outlive the one that has started it");
@@ -75,6 +83,7 @@ pub fn run(start: ServerOptions) -> ExitCode {
 }
 
 fn run_in(start: ServerOptions, log: Log, ephemeral: Option<&Path>) -> Result<(), Failure> {
+    let supervision = start.supervision;
     let config = load(start, ephemeral).map_err(Failure::Config)?;
     // One core is left to the thread that syncs the journal: most of a commit's latency is the hand-over between busy
     // threads.
@@ -88,7 +97,7 @@ fn run_in(start: ServerOptions, log: Log, ephemeral: Option<&Path>) -> Result<()
         .task("log limiter", Box::pin(logging_rate_limiter::report_every_minute(limiter.clone(), env.clock.clone())));
     env.spawn.task("allocator purge", Box::pin(allocator::purge_when_idle(env.clone())));
     let ended = match config.cluster.is_broker {
-        true => runtime.block_on(serve(env, &config, console, log)),
+        true => runtime.block_on(serve(env, &config, console, log, supervision)),
         false => runtime.block_on(serve_controller(env, &config, console, log)),
     };
     limiter.end_minute();
@@ -189,6 +198,7 @@ async fn serve_controller(
     node.loggers().connect(&log.directives, log.change);
     tracing::info!(cluster_id = node.cluster_id(), node_id = config.node_id, "started as a controller");
     banner::log_addresses(node.addresses(), node.http());
+    service_manager::notify_ready();
     tokio::select! {
         biased;
         () = signals.next() => {}
@@ -198,15 +208,25 @@ async fn serve_controller(
         }
     }
     tracing::info!("stopping; a second signal ends the process at once");
+    service_manager::notify_stopping();
     stop_in_time(&env, &mut signals, node.stop()).await
 }
 
-async fn serve(env: Env, config: &Config, console: Option<ConsoleListener>, log: Log) -> Result<(), Failure> {
+async fn serve(
+    env: Env,
+    config: &Config,
+    console: Option<ConsoleListener>,
+    log: Log,
+    supervision: Supervision,
+) -> Result<(), Failure> {
     let mut signals = Signals::listen(&env)
         .map_err(|error| Failure::Start(format!("signal handlers cannot be installed: {error}")))?;
     if config.ephemeral {
         // An ephemeral node must remove its directory, so even a signal during startup leads to a graceful stop.
         signals.enable_graceful_stop();
+    }
+    if supervision.stop_with_stdin {
+        signals.watch_stdin(&env);
     }
     let began = env.clock.now();
     let started = Node::start(env.clone(), config, resources()).await;
@@ -222,6 +242,10 @@ async fn serve(env: Env, config: &Config, console: Option<ConsoleListener>, log:
         if node.was_clean() { "nothing had to be recovered" } else { "recovered: the last process was not stopped" }
     );
     banner::print(&node, config);
+    if supervision.ready_json {
+        ready_line::print_for_node(&node, config);
+    }
+    service_manager::notify_ready();
     tokio::select! {
         biased;
         () = signals.next() => {}
@@ -231,6 +255,7 @@ async fn serve(env: Env, config: &Config, console: Option<ConsoleListener>, log:
         }
     }
     tracing::info!("stopping; a second signal ends the process at once");
+    service_manager::notify_stopping();
     tokio::select! {
         biased;
         () = node.leave() => {}
