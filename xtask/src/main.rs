@@ -24,6 +24,7 @@ cargo xtask COMMAND
   test           format, tidy, Rust tests, some seeds, and a real client against one and three brokers
   ci             what .ci/run runs after `test`: linters, Kafka as the oracle, planted bugs, each client family
   long           everything else: the optimised builds, new seeds, the clients' own test suites
+  package        write the packages into target/dist; `package --help` has its options
   schema JAR..   rewrite crates/protocol/schema from Kafka's jars
   tidy           check layers, import cycles, banned names, file headers, that every test file is compiled, and that every key has a test
   licences       check the licences of all dependencies
@@ -50,6 +51,7 @@ fn main() -> ExitCode {
         Some("test") => return step_runner::run(&root, Tier::Test, &arguments[1..]),
         Some("ci") => return step_runner::run(&root, Tier::Ci, &arguments[1..]),
         Some("long") => return step_runner::run(&root, Tier::Long, &arguments[1..]),
+        Some("package") => return python_steps::package(&root, &arguments[1..]),
         Some("licences") => licences::run(&root),
         Some("schema") => message_schemas::run(&arguments[1..])
             .map(|()| "schema: written".to_owned())

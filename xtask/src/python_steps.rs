@@ -1,7 +1,7 @@
-//! The steps that need Python: the client suites of `tests-clients/run.py`, and the linters of Python and JavaScript.
+//! The steps that need Python: the client suites of `tests-clients/run.py`, the linters, and packaging.
 use std::fs;
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Command, ExitCode, Stdio};
 
 use serde_json::Value;
 
@@ -89,6 +89,18 @@ fn outcome_of(summary: &Value) -> Outcome {
     outcome
 }
 
+/// Runs `packaging/package.py` in the caller's directory, where the paths among the arguments begin.
+pub fn package(root: &Path, arguments: &[String]) -> ExitCode {
+    let mut program = command(Path::new("."), "python3");
+    match program.arg(root.join("packaging/package.py")).args(arguments).status() {
+        Ok(status) => ExitCode::from(status.code().unwrap_or(1) as u8),
+        Err(error) => {
+            eprintln!("cargo xtask package needs Python 3.11 or later, and python3 cannot be run: {error}");
+            ExitCode::FAILURE
+        }
+    }
+}
+
 /// Runs ruff on the files that `ruff.toml` does not exclude, and mypy on those of them that are not tests.
 pub fn lint(root: &Path) -> Result<String, String> {
     let environment = root.join("target/cache/linters");
@@ -116,6 +128,13 @@ pub fn lint_javascript(root: &Path) -> Result<String, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_command_package_passes_on_its_arguments_and_its_exit_code() {
+        let exit_code = |argument: &str| package(&crate::root(), &[argument.to_owned()]);
+        assert_eq!(exit_code("--help"), ExitCode::SUCCESS);
+        assert_eq!(exit_code("--only=floppy"), ExitCode::from(2));
+    }
 
     #[test]
     fn failed_and_skipped_checks_are_named_with_their_suite() {
