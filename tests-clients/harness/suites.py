@@ -14,6 +14,7 @@ from .engines import Connect, ConnectExactlyOnce, ConnectExactlyOnceOverCluster,
 from .handover import Handover, HandoverToKafka
 from .levels import NewLevels, NewLevelsOfFormatted
 from .operations import Guides, Operations, RawOperations, ToolOperations, Upgrade
+from .packages import PACKAGE_SUITES
 from .racks import FollowerReads, FollowerReadsBesideKafka, FollowerReadsFromKafka, FollowerReadsKilled
 from .results import FAILED, NOT_APPLICABLE, Check
 from .suite import OurProgram, Suite
@@ -853,6 +854,7 @@ SUITES += [
     Operations("set_aside", "records that a replica must keep when its leader lacks them; topics deleted while a broker is away"),
     Upgrade("upgrade", "a cluster of an earlier release is upgraded node by node, and all at once, under producers, a group and transactions"),
 ]
+SUITES += PACKAGE_SUITES
 
 
 def port_for(suite):

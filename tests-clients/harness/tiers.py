@@ -23,6 +23,8 @@ LONG = {
     "follower-reads-beside-kafka", "follower-reads-from-kafka", "follower-reads-killed",
     # The step `unit` runs the same tests against a broker in their own process.
     "ottla-commands",
+    # These compile Ottla again, or install a Debian system.
+    "packages-cargo", "packages-debian", "packages-portable",
     # These are upgrades and migrations.
     "handover", "handover-to-kafka", "new-levels", "new-levels-formatted", "operations-upgrade",
 }
