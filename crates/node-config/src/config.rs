@@ -176,7 +176,7 @@ pub(crate) fn config(sources: &Sources<'_>, settings: Settings) -> Result<Config
     notes.extend(console.as_ref().and_then(|console| console.warning(&security, access.as_ref())));
     // Without a controller listener, no other broker can ever join this node.
     let stays_alone = cluster.is_alone(node_id(&settings)) && controllers.is_empty();
-    notes.extend(warnings(&settings, stays_alone));
+    notes.extend(warnings(&settings, stays_alone, sources.ephemeral));
     notes.extend(unknown_listener_warnings(&settings, &listeners, &cluster.controller_listeners));
     if !stays_alone && access.as_ref().is_some_and(|access| access.super_users.is_empty()) {
         let why = "other nodes need it before any ACL is known, and will be refused";

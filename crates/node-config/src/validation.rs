@@ -137,7 +137,7 @@ pub(crate) fn contradictions(settings: &Settings) -> Vec<Problem> {
 }
 
 /// Returns warnings about settings that are valid but probably unintended.
-pub(crate) fn warnings(settings: &Settings, stays_alone: bool) -> Vec<String> {
+pub(crate) fn warnings(settings: &Settings, stays_alone: bool, is_ephemeral: bool) -> Vec<String> {
     let mut notes = Vec::new();
     let factor = settings.number("offsets.topic.replication.factor");
     if factor > 1 && stays_alone {
@@ -169,7 +169,7 @@ pub(crate) fn warnings(settings: &Settings, stays_alone: bool) -> Vec<String> {
     if without_duplicates(dirs.clone()).len() < dirs.len() {
         notes.push("log.dirs names a directory more than once; it is taken once".to_owned());
     }
-    if let Some(dir) = dirs.into_iter().find(|dir| *dir == "/tmp" || dir.starts_with("/tmp/")) {
+    if let Some(dir) = dirs.into_iter().find(|dir| !is_ephemeral && (*dir == "/tmp" || dir.starts_with("/tmp/"))) {
         notes
             .push(format!("log.dirs is in {dir}: most machines empty /tmp when they start, and the data is gone then"));
     }

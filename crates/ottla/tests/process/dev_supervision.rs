@@ -138,3 +138,12 @@ fn a_port_outside_of_the_range_is_refused() {
         assert!(run(ottla(&home, &["dev", "--port", port])).with_code(2).err.contains("or 0 for free ports"));
     }
 }
+
+#[test]
+fn ephemeral_data_in_tmp_is_no_reason_for_a_warning() {
+    let home = TestDir::new("supervised");
+    let mut command = ottla(&home, &["dev", "--ephemeral", "--port", "0", "--stop-with-stdin"]);
+    command.env("TMPDIR", "/tmp");
+    let log = run(command).with_code(0).err;
+    assert!(log.contains("Data: /tmp/ottla-") && !log.contains("log.dirs is in"), "{log}");
+}
