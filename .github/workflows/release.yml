@@ -25,7 +25,7 @@ jobs:
       - name: Install the tools
         run: |
           apt-get update
-          apt-get install --yes --no-install-recommends python3-venv umoci
+          apt-get install --yes --no-install-recommends busybox ca-certificates netcat-openbsd python3-venv
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - name: Compare the tag with the version
         if: github.ref_type == 'tag'
