@@ -1,4 +1,4 @@
-// The screen Brokers: the heat map, moves, disks and the quorum, and draining, balancing and elections.
+// The screen Brokers: the heat map, moves, disks and the quorum, draining and balancing. `outage.js` tests elections.
 import assert from 'node:assert/strict';
 import { until } from '../tab.js';
 
@@ -44,21 +44,6 @@ export default {
     assert.equal(await admin.preview(), 'ottla cluster balance --cancel');
     await admin.confirm();
     await admin.see('No replica is moving');
-  },
-
-  async 'a preferred leader is elected'({ admin, ottla, defer }) {
-    const topic = 'brokers-elected';
-    await ottla(['topic', 'create', topic, '-p', '1', '-r', '3']);
-    defer(() => ottla(['topic', 'delete', topic, '--yes']));
-    const partition = async () => JSON.parse(await ottla(['partition', 'list', topic, '-o', 'json']))[0];
-    const reversed = (await partition()).replicas.toReversed();
-    await ottla(['partition', 'move', topic, '-p', '0', '--to', reversed.join(), '--yes']);
-    await admin.open('brokers');
-    await admin.click('Elect preferred leaders');
-    assert.equal(await admin.preview(), 'ottla partition elect --all');
-    await admin.see(`leader of ${topic}-0`);
-    await admin.confirm();
-    await until(async () => (await partition()).leader === reversed[0], 'the first replica leads');
   },
 
   async 'a user without ACLs sees the brokers and changes nothing'({ guest }) {

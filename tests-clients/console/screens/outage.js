@@ -46,4 +46,18 @@ export default {
     await admin.open('overview');
     await admin.see(/^Healthy$/);
   },
+
+  async 'the broker that has returned gets its leaderships back by an election'({ admin, guest }) {
+    const due = async () => (await admin.api('leaders/elect?dry_run=true', {})).json.change_count;
+    const before = await due();
+    assert.ok(before > 0, 'no election is due');
+    await guest.api('leaders/elect', {});
+    assert.equal(await due(), before, 'a user without ACLs has elected leaders');
+    await admin.open('brokers');
+    await admin.click('Elect preferred leaders');
+    assert.equal(await admin.preview(), 'ottla partition elect --all');
+    await admin.see(/leader of flights-/);
+    await admin.confirm();
+    await until(async () => (await due()) === 0, 'every partition has its preferred leader');
+  },
 };

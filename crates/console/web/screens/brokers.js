@@ -1,7 +1,7 @@
 // The brokers as a heat map, the replicas that move between them, their disks, and the metadata quorum.
 import {
   ActionButton, ActionDialog, Badge, Card, Empty, Icon, Loaded, Meter, Notice, PageHeader, PagedTable, Sentence, Table, Text, TopicLink,
-  formatBytes, formatInteger, formatPercent, html, plural, useApi,
+  formatBytes, formatInteger, html, plural, useApi,
 } from '../kit.js';
 import { HeatMap } from './brokers/heat-map.js';
 
@@ -11,7 +11,7 @@ import { HeatMap } from './brokers/heat-map.js';
 /** @typedef {{ id: number, role: string, state: string, log_end: string | null, lag: string | null }} Voter */
 /** @typedef {{ leader: number, epoch: number, voters: Voter[], observers: number[] }} Quorum */
 
-const DISK_WARNING = 0.8;
+const FREE_SHARE_LOW = 0.1;
 
 /** @type {import('../components/table.js').Column<Move>[]} */
 const MOVE_COLUMNS = [
@@ -26,20 +26,24 @@ const MOVE_COLUMNS = [
   { key: 'bytes', label: 'Copied', sort: true, numeric: true, cell: (row) => `${formatBytes(row.copied_bytes)} of ${formatBytes(row.bytes)}` },
 ];
 
-/** @param {LogDir} directory */
-function DiskUse({ broker, path, error, total_bytes: total, free_bytes: free }) {
+/**
+ * A file system may reserve blocks, so the bytes that are not free are not all in use. Only the free ones are shown.
+ * @param {LogDir} directory
+ */
+function FreeSpace({ broker, path, error, total_bytes: total, free_bytes: free }) {
   if (error) return html`<${Badge} dot tone="bad">Offline: ${error}<//>`;
-  const used = total && free ? 1 - Number(free) / Number(total) : null;
-  const tone = used !== null && used >= DISK_WARNING ? 'warn' : undefined;
-  return html`<span class="disk-use"><${Meter} label=${`Use of ${path} on broker ${broker}`} value=${used ?? 0} tone=${tone} />${formatPercent(used)}</span>`;
+  const share = Number(free) / Number(total);
+  return html`<span class="disk-use">
+    ${formatBytes(free)}<${Meter} label=${`Free space of ${path} on broker ${broker}`} value=${share} tone=${share < FREE_SHARE_LOW ? 'warn' : 'good'} />
+  </span>`;
 }
 
 /** @type {import('../components/table.js').Column<LogDir>[]} */
 const LOG_DIR_COLUMNS = [
   { key: 'broker', label: 'Broker', sort: true },
   { key: 'path', label: 'Log directory', cell: (row) => html`<${Text} mono value=${row.path} />` },
-  { key: 'use', label: 'Used', cell: (row) => html`<${DiskUse} ...${row} />` },
-  { key: 'free_bytes', label: 'Free', sort: true, numeric: true, optional: true, cell: (row) => formatBytes(row.free_bytes) },
+  { key: 'total_bytes', label: 'Size', numeric: true, optional: true, cell: (row) => formatBytes(row.total_bytes) },
+  { key: 'free_bytes', label: 'Free', sort: true, numeric: true, cell: (row) => html`<${FreeSpace} ...${row} />` },
 ];
 
 /** @type {import('../components/table.js').Column<Voter>[]} */
