@@ -9,8 +9,8 @@ use crate::{cargo_metadata, config_test_coverage, console_files, import_cycles, 
 
 /// The layers, bottom up. A crate may use only crates of lower layers (ARCHITECTURE.md).
 const LAYERS: &[&[&str]] = &[
-    &["env", "counters", "planted-bugs"],
-    &["balancer", "configs", "inspection", "protocol", "record", "security", "tls"],
+    &["env", "counters", "planted-bugs", "record"],
+    &["balancer", "configs", "inspection", "protocol", "security", "tls"],
     &["storage", "coordinator-runtime", "client", "providers"],
     &["quorum", "oauth"],
     &["metadata"],

@@ -6,6 +6,7 @@ mod int64;
 mod query;
 pub mod traffic;
 pub mod unstable_partitions;
+pub mod search;
 
 pub use int64::Int64;
 pub use query::{Query, QueryError, REQUEST_BYTES_MAX, Request, TAG};

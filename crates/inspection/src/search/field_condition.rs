@@ -1,0 +1,193 @@
+//! A condition on a field of a JSON value, such as `order.items[*].price >= 10`: its syntax, its meaning, and the bytes
+//! that each record that meets it must contain.
+use std::cmp::Ordering;
+
+use memchr::memmem::Finder;
+
+use super::decimal::Decimal;
+use super::json_path::{self, Step, split_string, unquoted};
+
+/// The most names and indexes in a path.
+const STEPS_MAX: usize = 32;
+/// Fewer digits occur in most records, so looking for them would only cost time.
+const TELLING_DIGITS_MIN: usize = 6;
+
+/// An operator comes before those that it begins with.
+const OPERATORS: [(&str, &[Ordering]); 8] = [
+    ("==", &[Ordering::Equal]),
+    ("=", &[Ordering::Equal]),
+    ("!=", &[Ordering::Less, Ordering::Greater]),
+    ("<=", &[Ordering::Less, Ordering::Equal]),
+    ("<", &[Ordering::Less]),
+    (">=", &[Ordering::Greater, Ordering::Equal]),
+    (">", &[Ordering::Greater]),
+    ("~", &[]),
+];
+
+pub struct FieldCondition {
+    path: Vec<Step>,
+    test: Test,
+}
+
+enum Test {
+    Contains(String, Box<Finder<'static>>),
+    Equals(Operand),
+    Exists,
+    NotEquals(Operand),
+    /// The field compares with the operand in one of these ways.
+    Orders(Operand, &'static [Ordering]),
+}
+
+enum Operand {
+    /// `true`, `false` or `null`.
+    Keyword(String),
+    Number(String),
+    Text(String),
+}
+
+impl FieldCondition {
+    /// Parses conditions with `&&` between them. The error says what is wrong.
+    pub fn parse_all(mut text: &str) -> Result<Vec<FieldCondition>, String> {
+        let mut conditions = Vec::new();
+        loop {
+            let path = take_path(&mut text)?;
+            conditions.push(FieldCondition { path, test: take_test(&mut text)? });
+            match text.trim().strip_prefix("&&") {
+                Some(rest) => text = rest,
+                None if text.trim().is_empty() => return Ok(conditions),
+                None => return Err(format!("an operator or && was expected before {:?}", text.trim())),
+            }
+        }
+    }
+
+    pub fn is_met(&self, json: &[u8]) -> bool {
+        json_path::any_value(json, &self.path, &|value| match &self.test {
+            Test::Contains(_, finder) => unquoted(value).is_some_and(|text| finder.find(&text).is_some()),
+            Test::Equals(operand) => operand.order_of(value) == Some(Ordering::Equal),
+            Test::Exists => true,
+            Test::NotEquals(operand) => operand.order_of(value) != Some(Ordering::Equal),
+            Test::Orders(operand, orders) => operand.order_of(value).is_some_and(|order| orders.contains(&order)),
+        })
+    }
+
+    /// Returns byte strings of which JSON that meets the condition contains at least one.
+    pub fn clues(&self) -> Option<[Vec<u8>; 2]> {
+        let of_value = match &self.test {
+            Test::Contains(text, _) | Test::Equals(Operand::Text(text)) => clues_of_string(text),
+            Test::Equals(Operand::Number(number)) => clues_of_number(number),
+            _ => None,
+        };
+        of_value.or_else(|| {
+            self.path.iter().rev().find_map(|step| if let Step::Name(name) = step { clues_of_string(name) } else { None })
+        })
+    }
+}
+
+/// JSON may write any character as `\uXXXX`, and quotes, slashes and control characters in other ways too.
+fn clues_of_string(text: &str) -> Option<[Vec<u8>; 2]> {
+    let runs = text.split(|letter| matches!(letter, '"' | '\\' | '/' | ..' '));
+    let longest = runs.max_by_key(|run| run.len()).filter(|run| !run.is_empty())?;
+    Some([longest.into(), br"\u".into()])
+}
+
+/// With an exponent the point may be between any two digits, but it splits at most one half of them.
+fn clues_of_number(number: &str) -> Option<[Vec<u8>; 2]> {
+    let digits: Vec<u8> = Decimal::parse(number.as_bytes())?.digits().collect();
+    let (first, second) = digits.split_at(digits.len() / 2);
+    (digits.len() >= TELLING_DIGITS_MIN).then(|| [first.into(), second.into()])
+}
+
+impl Operand {
+    /// How the JSON text `value` compares with this operand, or `None` if their types differ.
+    fn order_of(&self, value: &[u8]) -> Option<Ordering> {
+        match self {
+            Operand::Keyword(keyword) => (value == keyword.as_bytes()).then_some(Ordering::Equal),
+            Operand::Number(number) => {
+                // Many producers write 64-bit numbers as strings.
+                let digits = if let [b'"', digits @ .., b'"'] = value { digits } else { value };
+                Some(Decimal::parse(digits)?.compare(&Decimal::parse(number.as_bytes())?))
+            }
+            Operand::Text(text) => Some((*unquoted(value)?).cmp(text.as_bytes())),
+        }
+    }
+}
+
+fn take_path(text: &mut &str) -> Result<Vec<Step>, String> {
+    *text = text.trim_start();
+    *text = text.strip_prefix("$.").or_else(|| text.strip_prefix('.')).unwrap_or(text);
+    let mut path = Vec::new();
+    loop {
+        if let Some(rest) = text.strip_prefix('[') {
+            *text = rest;
+            path.push(take_subscript(text)?);
+        } else if let Some(rest) = if path.is_empty() { Some(*text) } else { text.strip_prefix('.') } {
+            let ends_name = |letter: char| letter.is_whitespace() || ".[]=!<>~&|\"'".contains(letter);
+            let (name, rest) = rest.split_at(rest.find(ends_name).unwrap_or(rest.len()));
+            if name.is_empty() {
+                return Err("the name of a field is missing".to_owned());
+            }
+            *text = rest;
+            path.push(Step::Name(name.to_owned()));
+        } else if path.len() > STEPS_MAX {
+            return Err(format!("its path has {} steps, and the limit is {STEPS_MAX}", path.len()));
+        } else {
+            return Ok(path);
+        }
+    }
+}
+
+/// Takes what follows a `[`.
+fn take_subscript(text: &mut &str) -> Result<Step, String> {
+    let name = text.starts_with('"').then(|| take_string(text)).transpose()?;
+    let (inside, rest) = text.split_once(']').ok_or("a ] is missing")?;
+    *text = rest;
+    match (name, inside, inside.parse()) {
+        (Some(name), "", _) => Ok(Step::Name(name)),
+        (None, "*", _) => Ok(Step::Any),
+        (None, _, Ok(index)) => Ok(Step::Index(index)),
+        _ => Err("brackets hold an index, *, or a name in double quotes".to_owned()),
+    }
+}
+
+fn take_string(text: &mut &str) -> Result<String, String> {
+    let length = split_string(text.as_bytes()).ok_or("a closing quote is missing")?.0.len();
+    let (quoted, rest) = text.split_at(length);
+    *text = rest;
+    serde_json::from_str(quoted).map_err(|error| format!("a string is not valid JSON: {error}"))
+}
+
+fn take_test(text: &mut &str) -> Result<Test, String> {
+    *text = text.trim_start();
+    let Some(&(symbol, orders)) = OPERATORS.iter().find(|(symbol, _)| text.starts_with(symbol)) else {
+        return Ok(Test::Exists);
+    };
+    *text = text[symbol.len()..].trim_start();
+    Ok(match (symbol, take_operand(text)?) {
+        ("~", Operand::Keyword(part) | Operand::Number(part) | Operand::Text(part)) => {
+            let finder = Box::new(Finder::new(&part).into_owned());
+            Test::Contains(part, finder)
+        }
+        ("=" | "==", operand) => Test::Equals(operand),
+        ("!=", operand) => Test::NotEquals(operand),
+        (_, Operand::Keyword(keyword)) => return Err(format!("{keyword} can be compared only by = and !=")),
+        (_, operand) => Test::Orders(operand, orders),
+    })
+}
+
+fn take_operand(text: &mut &str) -> Result<Operand, String> {
+    if text.starts_with('"') {
+        return take_string(text).map(Operand::Text);
+    }
+    let (word, rest) = text.split_at(text.find("&&").unwrap_or(text.len()));
+    *text = rest;
+    match word.trim() {
+        "" => Err("a value is missing after the operator".to_owned()),
+        // As text, `a = 1 || b = 2`, `a =~ x` and `a = 'x'` would find nothing, and hide the mistake.
+        word if word.contains(['=', '<', '>', '~', '|', '"']) || word.starts_with(['\'', '{', '[']) => {
+            Err(format!("the value {word:?} needs double quotes, if it is meant as text"))
+        }
+        word @ ("true" | "false" | "null") => Ok(Operand::Keyword(word.to_owned())),
+        word if Decimal::parse(word.as_bytes()).is_some() => Ok(Operand::Number(word.to_owned())),
+        word => Ok(Operand::Text(word.to_owned())),
+    }
+}

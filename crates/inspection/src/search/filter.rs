@@ -1,0 +1,165 @@
+//! The conditions of a search, and their compiled form. Most conditions imply that a record contains certain bytes, its
+//! clues. A batch or record that lacks a clue is passed over at the speed of `memmem`.
+use std::ops::Range;
+
+use memchr::memmem::Finder;
+use record::Record;
+use serde::de::IgnoredAny;
+use serde::{Deserialize, Serialize};
+
+use super::field_condition::FieldCondition;
+use super::pattern::{Pattern, TooCostly};
+
+/// The most header and field conditions of one search.
+const CONDITIONS_MAX: usize = 16;
+const CONDITION_BYTES_MAX: usize = 1024;
+
+/// A record matches if it meets all conditions. A broker refuses a condition that it does not know.
+#[derive(Clone, Debug, Default, Deserialize, Eq, PartialEq, Serialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct Filter {
+    /// The key, the value, or the name or value of a header contains this text.
+    pub text: Option<String>,
+    /// One of those contains a match of this regular expression.
+    pub pattern: Option<String>,
+    /// It applies to `text` and `pattern`.
+    pub ignore_case: bool,
+    pub key: Option<String>,
+    /// Each is `NAME` or `NAME=VALUE`.
+    pub headers: Vec<String>,
+    /// Conditions on the fields of a JSON value.
+    pub fields: Vec<String>,
+    pub since_ms: Option<i64>,
+    /// A record with this timestamp does not match.
+    pub until_ms: Option<i64>,
+}
+
+impl Filter {
+    /// Whether there is a condition on more than the timestamp.
+    pub fn tests_content(&self) -> bool {
+        self.conditions().next().is_some()
+    }
+
+    /// Says what is wrong with the conditions, as a broker would.
+    pub fn check(&self) -> Result<(), String> {
+        Matcher::new(self).map(drop)
+    }
+
+    fn conditions(&self) -> impl Iterator<Item = &String> {
+        [&self.text, &self.pattern, &self.key].into_iter().flatten().chain(&self.headers).chain(&self.fields)
+    }
+}
+
+#[derive(Default)]
+pub(super) struct Matcher {
+    /// A match contains at least one byte string of each of these lists.
+    clues: Vec<Vec<Occurrences>>,
+    text: Option<Finder<'static>>,
+    patterns: Vec<Pattern>,
+    key: Option<String>,
+    headers: Vec<(String, Option<String>)>,
+    fields: Vec<FieldCondition>,
+}
+
+/// Finds a byte string in a batch in one pass, however many records ask for it.
+struct Occurrences {
+    finder: Finder<'static>,
+    /// The position of the next occurrence, or `usize::MAX`. It is `None` before the first search in a batch.
+    next: Option<usize>,
+}
+
+impl Matcher {
+    pub fn new(filter: &Filter) -> Result<Matcher, String> {
+        if let Some(long) = filter.conditions().find(|condition| condition.len() > CONDITION_BYTES_MAX) {
+            return Err(format!("a condition has {} bytes, and the limit is {CONDITION_BYTES_MAX}", long.len()));
+        }
+        let mut matcher = Matcher { key: filter.key.clone(), ..Matcher::default() };
+        for field in filter.fields.iter().take(CONDITIONS_MAX + 1) {
+            matcher.fields.extend(FieldCondition::parse_all(field).map_err(|why| {
+                format!("the field condition {field:?} cannot be read: {why}; write it like user.age >= 18 && city = Oslo")
+            })?);
+        }
+        if matcher.fields.len() + filter.headers.len() > CONDITIONS_MAX {
+            return Err(format!("a search has at most {CONDITIONS_MAX} conditions on headers and fields"));
+        }
+        let mut clues: Vec<Vec<Vec<u8>>> = filter.key.iter().map(|key| vec![key.as_str().into()]).collect();
+        let mut patterns = Vec::from_iter(filter.pattern.clone());
+        match &filter.text {
+            Some(text) if filter.ignore_case => patterns.push(regex_syntax::escape(text)),
+            Some(text) => {
+                matcher.text = Some(Finder::new(text).into_owned());
+                clues.push(vec![text.as_str().into()]);
+            }
+            None => {}
+        }
+        for pattern in patterns {
+            let compiled = Pattern::new(&pattern, filter.ignore_case);
+            let compiled = compiled.map_err(|why| format!("the pattern {pattern:?} cannot be used: {why}"))?;
+            clues.push(vec![compiled.clue.clone()]);
+            matcher.patterns.push(compiled);
+        }
+        for header in &filter.headers {
+            let (name, value) = header.split_once('=').map_or((&**header, None), |(name, value)| (name, Some(value)));
+            clues.push(vec![value.unwrap_or(name).into()]);
+            matcher.headers.push((name.to_owned(), value.map(str::to_owned)));
+        }
+        clues.extend(matcher.fields.iter().filter_map(FieldCondition::clues).map(Vec::from));
+        let occurrences = |bytes: &Vec<u8>| Occurrences { finder: Finder::new(bytes).into_owned(), next: None };
+        clues.retain(|choices| choices.iter().all(|bytes| !bytes.is_empty()));
+        matcher.clues = clues.iter().map(|choices| choices.iter().map(occurrences).collect()).collect();
+        Ok(matcher)
+    }
+
+    /// Whether the time of [`Self::matches`] may be more than linear.
+    pub fn has_pattern(&self) -> bool {
+        !self.patterns.is_empty()
+    }
+
+    /// Must be called before [`Self::has_clues`] gets the body of another batch.
+    pub fn begin_batch(&mut self) {
+        self.clues.iter_mut().flatten().for_each(|occurrences| occurrences.next = None);
+    }
+
+    /// Whether a match may lie in `part` of a batch's body. No part may begin before that of an earlier call.
+    #[inline]
+    pub fn has_clues(&mut self, body: &[u8], part: Range<usize>) -> bool {
+        self.clues.iter_mut().all(|choices| {
+            choices.iter_mut().any(|occurrences| {
+                let next = occurrences.next.filter(|next| *next >= part.start).unwrap_or_else(|| {
+                    occurrences.finder.find(&body[part.start..]).map_or(usize::MAX, |at| part.start + at)
+                });
+                occurrences.next = Some(next);
+                next < part.end
+            })
+        })
+    }
+
+    /// Tests all conditions but those on the timestamp.
+    pub fn matches(&mut self, record: &Record<'_>) -> Result<bool, TooCostly> {
+        let parts = || {
+            let of_headers = record.headers.iter().flat_map(|(name, value)| [Some(name), value]);
+            [record.value, record.key].into_iter().chain(of_headers).flatten()
+        };
+        let has_header = |(name, value): &(String, Option<String>)| {
+            record.headers.iter().any(|header| {
+                header.0 == name.as_bytes() && value.as_ref().is_none_or(|value| header.1 == Some(value.as_bytes()))
+            })
+        };
+        let value = record.value.unwrap_or_default();
+        let is_candidate = self.key.as_ref().is_none_or(|key| record.key == Some(key.as_bytes()))
+            && self.headers.iter().all(has_header)
+            && self.text.as_ref().is_none_or(|text| parts().any(|part| text.find(part).is_some()))
+            && self.fields.iter().all(|field| field.is_met(value))
+            // Only the few values that meet the conditions are validated, which needs no stack either.
+            && (self.fields.is_empty() || serde_json::from_slice::<IgnoredAny>(value).is_ok());
+        if !is_candidate {
+            return Ok(false);
+        }
+        for pattern in &mut self.patterns {
+            if !pattern.is_in_any(parts())? {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+}

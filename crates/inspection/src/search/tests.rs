@@ -1,0 +1,227 @@
+//! Tests of the conditions, the transactions and the limits of a scan, on batches in memory.
+use record::control_records::EndTxnMarker;
+use record::{BatchBuilder, Compression, Decompressor, ProducerEpoch, ProducerId, Sequence, Timestamp};
+
+use super::decimal::Decimal;
+use super::*;
+
+fn at(offset: i64, mut batch: Vec<u8>) -> Vec<u8> {
+    batch[..8].copy_from_slice(&offset.to_be_bytes());
+    batch
+}
+
+/// Each value's timestamp is its index.
+fn batch(mut builder: BatchBuilder, values: &[&str]) -> Vec<u8> {
+    for (index, value) in values.iter().enumerate() {
+        builder.append(Timestamp(index as i64), None, Some(value.as_bytes()));
+    }
+    builder.build()
+}
+
+fn query(filter: Filter) -> ScanRecords {
+    ScanRecords { end_offset: i64::MAX, filter, matches_max: usize::MAX, ..ScanRecords::default() }
+}
+
+fn scan(query: ScanRecords, bytes: &[u8]) -> Scanned {
+    let mut scan = Scan::new(query).unwrap();
+    scan.search(bytes, &mut Decompressor::new(), &|| false);
+    scan.into_result()
+}
+
+fn offsets(scanned: &Scanned) -> Vec<i64> {
+    scanned.records.iter().map(|record| record.offset).collect()
+}
+
+/// Returns the indexes of the values that match. Alone in a batch, a value cannot profit from the clues in another.
+fn matching(filter: Filter, values: &[&str]) -> Vec<i64> {
+    let together = offsets(&scan(query(filter.clone()), &batch(BatchBuilder::new(Compression::Lz4), values)));
+    let alone = (0..).zip(values).flat_map(|(offset, value)| at(offset, batch(BatchBuilder::default(), &[value])));
+    assert_eq!(offsets(&scan(query(filter), &alone.collect::<Vec<_>>())), together);
+    together
+}
+
+fn field(condition: &str) -> Filter {
+    Filter { fields: vec![condition.to_owned()], ..Filter::default() }
+}
+
+fn pattern(pattern: &str) -> Filter {
+    Filter { pattern: Some(pattern.to_owned()), ..Filter::default() }
+}
+
+#[test]
+fn numbers_are_compared_without_rounding() {
+    let ascending: [&[&str]; 11] = [
+        &["-1e400"],
+        &["-9223372036854775808"],
+        &["-1.5", "-15e-1"],
+        &["0", "-0", "0.000", "0e9"],
+        &["1e-99999999999999999999"],
+        &["0.0501", "5.01E-2"],
+        &["0.1"],
+        &["100", "1e2", "1.0e+2", "100.00", "0.01e4"],
+        &["100.01"],
+        &["9007199254740992.0"],
+        &["9007199254740993", "9.007199254740993e15"],
+    ];
+    let all: Vec<_> = (0..).zip(ascending).flat_map(|(rank, same)| same.iter().map(move |it| (rank, it))).collect();
+    for ((rank, text), (other_rank, other)) in all.iter().flat_map(|a| all.iter().map(move |b| (a, b))) {
+        let order = Decimal::parse(text.as_bytes()).unwrap().compare(&Decimal::parse(other.as_bytes()).unwrap());
+        assert_eq!(order, i32::cmp(rank, other_rank), "{text} and {other}");
+    }
+    for text in ["", "-", "007", "1.", ".5", "1e", "+1", "1x", "1e1.5"] {
+        assert!(Decimal::parse(text.as_bytes()).is_none(), "{text}");
+    }
+}
+
+#[test]
+fn a_field_is_found_however_it_is_written() {
+    let ids = [
+        r#"{"id":9007199254740993}"#,
+        r#"{"id":9007199254740992}"#,
+        r#" { "x" : [1, {"id": 2}, "]\"}"] , "id" : 900.7199254740993e13 } "#,
+        r#"{"\u0069d":"9007199254740993"}"#,
+        r#"{"x":{"id":9007199254740993}}"#,
+        r#"{"id":9007199254740993,"#,
+        r#"{"id":null}"#,
+        "9007199254740993",
+    ];
+    assert_eq!(matching(field("id = 9007199254740993"), &ids), [0, 2, 3]);
+    assert_eq!(matching(field("id<9007199254740993"), &ids), [1]);
+    assert_eq!(matching(field("id != 9007199254740993"), &ids), [1, 6]);
+    assert_eq!(matching(field("id == null"), &ids), [6]);
+    assert_eq!(matching(field("id"), &ids), [0, 1, 2, 3, 6]);
+    assert_eq!(matching(field("$.x[1].id >= 2 && x[*] ~ \"]\\\"\""), &ids), [2]);
+    assert_eq!(matching(field("x[0].id"), &ids), [0; 0]);
+
+    let names = [r#"{"a b":"José/1"}"#, r#"{"a b":"Jos\u00e9/1"}"#, r#"{"a b":"José\/1"}"#, r#"{"a b":"José/12"}"#, "{}"];
+    assert_eq!(matching(field(r#"["a b"] = José/1"#), &names), [0, 1, 2]);
+    assert_eq!(matching(field(r#"["a b"] ~ é/1"#), &names), [0, 1, 2, 3]);
+    assert_eq!(matching(field(r#"["a b"] > José/1"#), &names), [3]);
+    assert_eq!(matching(field("[*]"), &["[]", "[ ]", "[0]"]), [2]);
+}
+
+#[test]
+fn deep_and_truncated_json_needs_no_stack() {
+    let deep = format!(r#"{{"a":{}{},"b":1}}"#, "[".repeat(200_000), "]".repeat(200_000));
+    assert_eq!(matching(field("b = 1"), &[&deep, &deep[..300_000]]), [0]);
+    let whole = r#"{"a":[{"b":"\\"},"\"",-1.5e3],"c":{"d":true}}"#;
+    let beginnings: Vec<&str> = (0..=whole.len()).map(|length| &whole[..length]).collect();
+    assert_eq!(matching(field("a[*] < 0 && c.d = true"), &beginnings), [whole.len() as i64]);
+}
+
+#[test]
+fn text_key_header_and_time_are_tested_in_their_own_places() {
+    let mut builder = BatchBuilder::default();
+    builder.append(Timestamp(30), Some(b"alice"), None);
+    builder.append(Timestamp(10), Some(b"alice2"), Some(b"trace"));
+    builder.append_with_headers(Timestamp(20), None, Some(b"\xff ALICE"), &[(b"trace", Some(b"a=b"))]);
+    builder.append_with_headers(Timestamp(40), None, Some(b"a=b"), &[(b"trace", None), (b"by", Some(b"alice"))]);
+    let bytes = builder.build();
+    let found = |filter| offsets(&scan(query(filter), &bytes));
+    let (any, some) = (Filter::default, |text: &str| Some(text.to_owned()));
+    assert_eq!(found(Filter { text: some("alice"), ..any() }), [0, 1, 3]);
+    assert_eq!(found(Filter { text: some("aLice"), ignore_case: true, ..any() }), [0, 1, 2, 3]);
+    assert_eq!(found(Filter { text: some("a.b"), ignore_case: true, ..any() }), [0; 0]);
+    assert_eq!(found(Filter { key: some("alice"), ..any() }), [0]);
+    assert_eq!(found(Filter { headers: vec!["trace".into()], ..any() }), [2, 3]);
+    assert_eq!(found(Filter { headers: vec!["trace=a=b".into()], ..any() }), [2]);
+    assert_eq!(found(Filter { since_ms: Some(20), until_ms: Some(40), ..any() }), [0, 2]);
+    assert_eq!(found(Filter { since_ms: Some(40), ..pattern("^alice$") }), [3]);
+}
+
+#[test]
+fn only_literals_that_a_pattern_requires_are_its_clues() {
+    let values = ["order-17", "refund-17", "-17", "größe order", "reorder ü"];
+    assert_eq!(matching(pattern(r"(order|refund)-\d+"), &values), [0, 1]);
+    assert_eq!(matching(pattern(r"^(refund)?-1"), &values), [1, 2]);
+    assert_eq!(matching(pattern(r"\border\b"), &values), [0, 3]);
+}
+
+#[test]
+fn what_cannot_be_a_filter_is_refused_with_its_cause() {
+    for (filter, cause) in [
+        (field("= 1"), "the name of a field is missing"),
+        (field("a ="), "a value is missing"),
+        (field("a b"), "an operator or && was expected"),
+        (field("a[x]"), "brackets hold"),
+        (field("a = \"ü\\ü"), "a closing quote is missing"),
+        (field("a < null"), "only by = and !="),
+        (field("a = 1 || b = 2"), "needs double quotes"),
+        (field(&["a"; 33].join(".")), "the limit is 32"),
+        (field(&["a"; 17].join("&&")), "at most 16 conditions"),
+        (pattern(&"a".repeat(1025)), "the limit is 1024"),
+        (pattern("ab("), "unclosed group, at column 3"),
+        (pattern("(a{1000}){1000}"), "more than 1 MiB"),
+        (pattern(&format!("{}a{}", "(".repeat(40), ")".repeat(40))), "nested"),
+    ] {
+        let refusal = filter.check().unwrap_err();
+        assert!(refusal.contains(cause), "{refusal}");
+    }
+}
+
+#[test]
+fn a_bomb_and_a_costly_record_are_skipped_and_named() {
+    let bomb = batch(BatchBuilder::new(Compression::Zstd), &[&"a".repeat(scan::BATCH_BYTES_MAX), "a"]);
+    let mut seed = 1u32;
+    let mut letter = |_| {
+        seed = seed.wrapping_mul(1_664_525).wrapping_add(1_013_904_223);
+        if seed >> 31 == 0 { 'a' } else { 'b' }
+    };
+    let noise: String = (0..200_000).map(&mut letter).collect();
+    let found = format!("a{}c", "b".repeat(200));
+    let bytes = [bomb, at(2, batch(BatchBuilder::default(), &[&(noise + "c"), &found]))].concat();
+    let scanned = scan(query(pattern("a[ab]{200}[cd]")), &bytes);
+    assert_eq!(offsets(&scanned), [3]);
+    assert_eq!(
+        scanned.skipped.iter().map(|skipped| skipped.describe("t/0")).collect::<Vec<_>>(),
+        [
+            "t/0: offsets 0 to 1 were skipped, because the batch decompresses to more than 32 MiB",
+            "t/0: offset 2 was skipped, because the pattern would take too long on such a record",
+        ]
+    );
+}
+
+#[test]
+fn a_scan_stops_at_each_of_its_bounds_and_says_where() {
+    let large = "x".repeat(200 << 10);
+    let bytes = [batch(BatchBuilder::default(), &["a", "b", "a"]), at(10, batch(BatchBuilder::default(), &[&*large; 3]))];
+    let (bytes, all) = (bytes.concat(), || query(Filter::default()));
+    let ends = |query| {
+        let scanned = scan(query, &bytes);
+        (offsets(&scanned), scanned.next_offset)
+    };
+    assert_eq!(ends(ScanRecords { start_offset: 1, matches_max: 1, ..all() }), (vec![1], 2));
+    assert_eq!(ends(ScanRecords { end_offset: 2, ..all() }), (vec![0, 1], 2));
+    assert_eq!(ends(ScanRecords { start_offset: 3, end_offset: 7, ..all() }), (vec![], 7));
+    assert_eq!(ends(ScanRecords { start_offset: 3, ..all() }), (vec![10, 11], 12));
+    let cut = scan(ScanRecords { start_offset: 12, payload_bytes_max: Some(2), ..all() }, &bytes);
+    assert_eq!(cut.records[0].value, Some(Payload { bytes: b"xx".to_vec(), size_bytes: large.len() }));
+
+    let mut late = Scan::new(query(pattern("[bc]"))).unwrap();
+    assert!(!late.search(&bytes, &mut Decompressor::new(), &|| true));
+    assert_eq!(late.next_offset(), 1);
+}
+
+#[test]
+fn aborted_records_and_markers_are_found_only_on_request() {
+    use Transaction::*;
+    let data = |id| batch(BatchBuilder::default().with_producer(ProducerId(id), ProducerEpoch(0), Sequence(0), true), &["v"]);
+    let marker = |id, committed| {
+        let marker = EndTxnMarker { committed, coordinator_epoch: 0 };
+        record::builder::end_txn_marker(Timestamp(0), ProducerId(id), ProducerEpoch(0), marker)
+    };
+    let log = [data(1), data(2), marker(1, false), data(1), marker(1, true), marker(2, true), data(1), marker(1, false), data(3)];
+    let bytes: Vec<u8> = (0..).zip(log).flat_map(|(offset, batch)| at(offset, batch)).collect();
+    let states = |uncommitted, filter| {
+        let mut scan = Scan::new(ScanRecords { uncommitted, ..query(filter) }).unwrap();
+        scan.set_transactions(8, vec![(1, 0), (1, 6)]);
+        scan.search(&bytes, &mut Decompressor::new(), &|| false);
+        scan.into_result().records.iter().map(|record| record.transaction.unwrap()).collect::<Vec<_>>()
+    };
+    assert_eq!(states(false, Filter::default()), [Committed, Committed]);
+    assert_eq!(
+        states(true, Filter::default()),
+        [Aborted, Committed, AbortMarker, Committed, CommitMarker, CommitMarker, Aborted, AbortMarker, Pending]
+    );
+    assert_eq!(states(true, pattern("")), [Aborted, Committed, Committed, Aborted, Pending]);
+}
