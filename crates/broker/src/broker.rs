@@ -24,6 +24,7 @@ use crate::client_telemetry::Telemetry;
 use crate::fetch_session::FetchSessions;
 use crate::group_coordinator::GroupCoordinators;
 use crate::producer_ids::ProducerIds;
+use crate::record_search::SearchQueue;
 use crate::request_sender::Peer;
 use crate::runtime_log_levels::Loggers;
 use crate::share::coordinator::ShareCoordinators;
@@ -56,6 +57,7 @@ pub struct Broker {
     pub latest_offsets: LatestOffsets,
     pub loggers: Arc<Loggers>,
     pub fetch_sessions: FetchSessions,
+    pub searches: SearchQueue,
     pub response_memory: Arc<ResponseMemory>,
     pub producer_ids: Arc<ProducerIds>,
     pub quotas: Arc<Quotas>,

@@ -14,6 +14,7 @@ pub mod future_combinators;
 pub mod group_coordinator;
 pub mod logging_rate_limit;
 pub mod producer_ids;
+pub mod record_search;
 pub mod request_sender;
 pub mod required_acl_permissions;
 pub mod runtime_log_levels;

@@ -90,7 +90,7 @@ impl RecordPrinter<'_> {
 
 impl RecordSink for RecordPrinter<'_> {
     fn write(&mut self, partition: &TopicPartition, record: &Record<'_>) -> io::Result<Flow> {
-        self.format.put(&partition.topic, partition.partition, record, &mut self.out);
+        self.format.put(&partition.topic, partition.partition, record, self.console.output_is_terminal, &mut self.out);
         if self.out.len() >= OUT_BYTES {
             self.write_out()?;
         }

@@ -35,6 +35,12 @@ pub fn parse_offset(text: &str) -> Result<OffsetSpec, String> {
     })
 }
 
+/// Parses a time such as `-1h` or `2026-11-26T10:00Z`, with or without the `@` of an offset.
+pub fn parse_time(text: &str) -> Result<OffsetSpec, String> {
+    time(text.strip_prefix('@').unwrap_or(text))
+        .ok_or_else(|| format!("`{text}` is not a time: write -1h, 2026-11-26, 2026-11-26T10:00:00Z or 1790000000000"))
+}
+
 fn point(text: &str) -> Option<OffsetSpec> {
     match text {
         "start" | "beginning" | "earliest" => return Some(OffsetSpec::Start),

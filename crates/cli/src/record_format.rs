@@ -1,6 +1,7 @@
 //! Formats consumed records, either with the `%` placeholders that kcat and rpk use, or as one JSON object each.
+use client::record_text;
+use inspection::search::json_object;
 use record::Record;
-use serde_json::{Value, json};
 
 /// The parsed value of the `--format` option of `ottla consume`.
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -76,23 +77,22 @@ impl Format {
     }
 
     /// Formats one record and appends it to `out`.
-    pub fn put(&self, topic: &str, partition: i32, record: &Record<'_>, out: &mut Vec<u8>) {
+    pub fn put(&self, topic: &str, partition: i32, record: &Record<'_>, is_terminal: bool, out: &mut Vec<u8>) {
         match self {
             Format::Json => {
-                let object = object(topic, partition, record);
-                out.extend_from_slice(object.to_string().as_bytes());
+                put_text(json_object(topic, partition, record).to_string().as_bytes(), is_terminal, out);
                 out.push(b'\n');
             }
             Format::Template(parts) => {
                 for part in parts {
-                    put_part(part, topic, partition, record, out);
+                    put_part(part, topic, partition, record, is_terminal, out);
                 }
             }
         }
     }
 }
 
-fn put_part(part: &FormatPart, topic: &str, partition: i32, record: &Record<'_>, out: &mut Vec<u8>) {
+fn put_part(part: &FormatPart, topic: &str, partition: i32, record: &Record<'_>, is_terminal: bool, out: &mut Vec<u8>) {
     let size = |bytes: Option<&[u8]>| bytes.map_or("-1".to_owned(), |bytes| bytes.len().to_string());
     match part {
         FormatPart::Headers => {
@@ -100,51 +100,26 @@ fn put_part(part: &FormatPart, topic: &str, partition: i32, record: &Record<'_>,
                 if index > 0 {
                     out.push(b',');
                 }
-                out.extend_from_slice(name);
+                put_text(name, is_terminal, out);
                 out.push(b'=');
-                out.extend_from_slice(value.unwrap_or_default());
+                put_text(value.unwrap_or_default(), is_terminal, out);
             }
         }
-        FormatPart::Key => out.extend_from_slice(record.key.unwrap_or_default()),
+        FormatPart::Key => put_text(record.key.unwrap_or_default(), is_terminal, out),
         FormatPart::KeySize => out.extend_from_slice(size(record.key).as_bytes()),
         FormatPart::Literal(bytes) => out.extend_from_slice(bytes),
         FormatPart::Offset => out.extend_from_slice(record.offset.0.to_string().as_bytes()),
         FormatPart::Partition => out.extend_from_slice(partition.to_string().as_bytes()),
         FormatPart::Timestamp => out.extend_from_slice(record.timestamp.0.to_string().as_bytes()),
         FormatPart::Topic => out.extend_from_slice(topic.as_bytes()),
-        FormatPart::Value => out.extend_from_slice(record.value.unwrap_or_default()),
+        FormatPart::Value => put_text(record.value.unwrap_or_default(), is_terminal, out),
         FormatPart::ValueSize => out.extend_from_slice(size(record.value).as_bytes()),
     }
 }
 
-/// Converts a record to the JSON that `ottla produce --format json` reads. A key or value that is not UTF-8 goes into
-/// `key_base64` or `value_base64`.
-fn object(topic: &str, partition: i32, record: &Record<'_>) -> Value {
-    let mut object = json!({
-        "topic": topic,
-        "partition": partition,
-        "offset": record.offset.0,
-        "timestamp": record.timestamp.0,
-    });
-    put_bytes(&mut object, "key", record.key);
-    put_bytes(&mut object, "value", record.value);
-    if !record.headers.is_empty() {
-        let header = |(name, value): (&[u8], Option<&[u8]>)| {
-            let mut header = json!({ "name": String::from_utf8_lossy(name) });
-            put_bytes(&mut header, "value", value);
-            header
-        };
-        object["headers"] = record.headers.iter().map(header).collect();
-    }
-    object
-}
-
-fn put_bytes(object: &mut Value, name: &str, bytes: Option<&[u8]>) {
-    match bytes.map(|bytes| (str::from_utf8(bytes), bytes)) {
-        None => object[name] = Value::Null,
-        Some((Ok(text), _)) => object[name] = json!(text),
-        Some((Err(_), bytes)) => object[format!("{name}_base64")] = json!(base64(bytes)),
-    }
+/// Appends bytes of a record, of which a terminal gets only those unchanged that it shows as text.
+pub fn put_text(bytes: &[u8], is_terminal: bool, out: &mut Vec<u8>) {
+    if is_terminal { out.extend(record_text::escaped(bytes).bytes()) } else { out.extend_from_slice(bytes) }
 }
 
 /// Parses the rest of a backslash escape: `\n`, `\t`, `\r`, `\0`, `\\` or `\xNN`.
@@ -181,19 +156,6 @@ pub fn separator(text: &str) -> Result<Vec<u8>, String> {
 
 const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
 
-/// Encodes bytes as padded base64 (RFC 4648).
-pub fn base64(bytes: &[u8]) -> String {
-    let mut text = String::with_capacity(bytes.len().div_ceil(3) * 4);
-    for chunk in bytes.chunks(3) {
-        let bits = chunk.iter().fold(0u32, |bits, byte| bits << 8 | u32::from(*byte)) << (8 * (3 - chunk.len()));
-        for index in 0..4 {
-            let sextet = bits >> (18 - 6 * index) & 63;
-            text.push(if index <= chunk.len() { ALPHABET[sextet as usize].into() } else { '=' });
-        }
-    }
-    text
-}
-
 /// Decodes padded base64. Returns `None` if `text` is not valid.
 pub fn from_base64(text: &str) -> Option<Vec<u8>> {
     let bare = text.trim_end_matches('=');
@@ -226,7 +188,7 @@ mod tests {
         let batch = BatchView::parse(&batch).unwrap();
         let record = Records::new(&batch, batch.body()).unwrap().next().unwrap().unwrap();
         let mut out = Vec::new();
-        Format::parse(format).unwrap().put("t", 3, &record, &mut out);
+        Format::parse(format).unwrap().put("t", 3, &record, false, &mut out);
         String::from_utf8(out).unwrap()
     }
 
@@ -247,6 +209,13 @@ mod tests {
     }
 
     #[test]
+    fn a_terminal_gets_control_characters_as_text() {
+        let mut out = Vec::new();
+        put_text(&["\x1b[2J\r\u{9b}\u{202e}ü\t\n".as_bytes(), b"\x9b"].concat(), true, &mut out);
+        assert_eq!(String::from_utf8(out).unwrap(), "\\u001b[2J\\u000d\\u009b\\u202eü\t\n\\x9b");
+    }
+
+    #[test]
     fn what_means_nothing_is_said() {
         for format in ["%x", "%", "\\q", "\\", "\\x1", "\\xzz"] {
             assert!(
@@ -263,7 +232,6 @@ mod tests {
         for (bytes, text) in
             [("", ""), ("f", "Zg=="), ("fo", "Zm8="), ("foo", "Zm9v"), ("foob", "Zm9vYg=="), ("foobar", "Zm9vYmFy")]
         {
-            assert_eq!(base64(bytes.as_bytes()), text);
             assert_eq!(from_base64(text).as_deref(), Some(bytes.as_bytes()));
         }
         for text in ["Z", "Zg=", "Z===", "Zg!=", "===="] {

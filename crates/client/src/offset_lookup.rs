@@ -36,7 +36,7 @@ pub struct OffsetRange {
 /// The special timestamps with which ListOffsets requests the latest and the earliest offset.
 pub const LATEST: i64 = -1;
 
-const EARLIEST: i64 = -2;
+pub(crate) const EARLIEST: i64 = -2;
 
 /// A partition's log start offset, and the offset after its last record.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]

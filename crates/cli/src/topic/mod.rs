@@ -1,9 +1,10 @@
 //! `ottla topic` creates, lists, describes and deletes topics, changes their configurations, partitions and replicas, and
-//! trims them.
+//! searches and trims them.
 mod add_partitions;
 mod alter;
 mod delete_records;
 mod replication_factor;
+mod search;
 
 use clap::{Args, Subcommand};
 use client::admin::topics::{self, TopicDescription, TopicSettings};
@@ -36,6 +37,8 @@ pub enum TopicCommand {
     List(List),
     /// Change the replication factor of topics; shows what changes
     Replicate(Replicate),
+    /// Find records by text, pattern, key, header, JSON field or time; the brokers do the searching
+    Search(Box<search::Search>),
     /// Delete the records before an offset or a time; shows how many, and asks for confirmation
     Trim(Trim),
 }
@@ -129,6 +132,7 @@ pub async fn run(command: TopicCommand, env: Env, console: &mut Console) -> Resu
         TopicCommand::Describe(describe) => describe.run(env, console).await,
         TopicCommand::List(list) => list.run(env, console).await,
         TopicCommand::Replicate(replicate) => replicate.run(env, console).await,
+        TopicCommand::Search(search) => search.run(env, console).await,
         TopicCommand::Trim(trim) => trim.run(env, console).await,
     }
 }

@@ -6,7 +6,7 @@ use serde_json::Value;
 use crate::harness::{ok, parsed, ran};
 
 /// Polls `acl list` until it has `count` ACLs, since Kafka's brokers apply a change after it is acknowledged.
-fn until(list: &str, count: usize) -> Value {
+pub fn until(list: &str, count: usize) -> Value {
     let deadline = Instant::now() + Duration::from_secs(30);
     loop {
         let rows = parsed(list);

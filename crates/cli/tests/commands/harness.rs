@@ -116,12 +116,26 @@ impl RunningCommand {
         RunningCommand::with_words(std::iter::once("ottla").chain(line.split(' ')).chain(["-b", bootstrap()]), stdin)
     }
 
+    /// Starts a command whose queries the broker skips, as one of Kafka does.
+    pub fn start_without_queries(line: &str) -> RunningCommand {
+        let words = std::iter::once("ottla").chain(line.split(' ')).chain(["-b", bootstrap()]);
+        RunningCommand::in_env(words, "", crate::simulated::unknown_tag_net::around)
+    }
+
     /// Starts a command that contacts no cluster.
     pub fn start_alone(line: &str) -> RunningCommand {
         RunningCommand::with_words(std::iter::once("ottla").chain(line.split(' ')), "")
     }
 
     fn with_words<'a>(words: impl Iterator<Item = &'a str>, stdin: impl Into<Vec<u8>>) -> RunningCommand {
+        RunningCommand::in_env(words, stdin, |env| env)
+    }
+
+    fn in_env<'a>(
+        words: impl Iterator<Item = &'a str>,
+        stdin: impl Into<Vec<u8>>,
+        change: fn(env::Env) -> env::Env,
+    ) -> RunningCommand {
         let command = Arguments::try_parse_from(words).unwrap_or_else(|error| panic!("{error}")).command;
         let (out, err, stdin) = (CapturedOutput::default(), CapturedOutput::default(), stdin.into());
         let (interrupt, interrupted) = oneshot::channel();
@@ -136,7 +150,7 @@ impl RunningCommand {
                 });
                 let (out, err) = streams;
                 let console = Console::new(Box::new(Cursor::new(stdin)), Box::new(out), Box::new(err), interrupted);
-                cli::run(command, env::real::env(), console).await
+                cli::run(command, change(env::real::env()), console).await
             })
         });
         RunningCommand { out, err, interrupt: Some(interrupt), thread }

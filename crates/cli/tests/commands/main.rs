@@ -5,6 +5,7 @@ mod acls;
 mod administration;
 mod harness;
 mod partitions;
+mod search;
 mod simulated;
 mod transactional_producer;
 mod transactions;

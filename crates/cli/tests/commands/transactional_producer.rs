@@ -88,11 +88,15 @@ impl Producer {
     }
 
     pub fn commit(&self) {
+        self.end(true);
+    }
+
+    pub fn end(&self, committed: bool) {
         let request = EndTxnRequest {
             transactional_id: self.transactional_id.clone(),
             producer_id: self.id,
             producer_epoch: self.epoch,
-            committed: true,
+            committed,
             ..Default::default()
         };
         self.call(Destination::Coordinator, &request, 0..=4, |response| response.error_code);

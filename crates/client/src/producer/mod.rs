@@ -179,6 +179,22 @@ impl Producer {
         })
     }
 
+    /// Writes one record and waits for its acknowledgement.
+    pub async fn write_one(mut self, record: &ProducerRecord) -> Result<AcknowledgedBatch, Error> {
+        let clock = self.session.env.clock.clone();
+        self.append(record, clock.now());
+        loop {
+            if let Some(retry_at) = self.dispatch(clock.now(), true) {
+                clock.sleep_until(retry_at).await;
+                continue;
+            }
+            let done = self.completion().await;
+            if let Some(batch) = self.complete(done).await?.pop() {
+                return Ok(batch);
+            }
+        }
+    }
+
     pub fn topic(&self) -> &str {
         &self.topic
     }

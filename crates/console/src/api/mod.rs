@@ -4,6 +4,7 @@ mod clients;
 mod history;
 mod overview;
 mod transactions;
+mod records;
 
 use crate::Routes;
 
@@ -14,5 +15,6 @@ pub fn routes() -> Routes {
     history::routes(&mut api);
     overview::routes(&mut api);
     transactions::routes(&mut api);
+    records::routes(&mut api);
     api
 }

@@ -157,6 +157,16 @@ impl Call {
         throttle
     }
 
+    /// Charges the bytes that a search has read and its worker's time to the client's quotas, and returns the throttle
+    /// time.
+    pub(super) fn search_throttle(&self, bytes: u64, spent: Duration) -> Duration {
+        let Some(quota_usage) = &self.quota_usage else { return Duration::ZERO };
+        let (quotas, client) = (&self.broker.quotas, quota_usage.client());
+        let (image, now) = (self.broker.image(), self.broker.env.clock.now());
+        let of_bytes = quotas.record(&image.quotas, Flow::Fetch, client, bytes as f64, now);
+        of_bytes.max(quotas.record_request(&image.quotas, client, spent, now))
+    }
+
     /// Returns the largest Fetch response that the client's quota allows at once.
     pub(super) fn fetch_bytes_max(&self) -> usize {
         let burst = self.quota_usage.as_ref().and_then(|quota_usage| {

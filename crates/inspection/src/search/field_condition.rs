@@ -78,7 +78,10 @@ impl FieldCondition {
             _ => None,
         };
         of_value.or_else(|| {
-            self.path.iter().rev().find_map(|step| if let Step::Name(name) = step { clues_of_string(name) } else { None })
+            self.path
+                .iter()
+                .rev()
+                .find_map(|step| if let Step::Name(name) = step { clues_of_string(name) } else { None })
         })
     }
 }

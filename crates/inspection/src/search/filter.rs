@@ -76,7 +76,9 @@ impl Matcher {
         let mut matcher = Matcher { key: filter.key.clone(), ..Matcher::default() };
         for field in filter.fields.iter().take(CONDITIONS_MAX + 1) {
             matcher.fields.extend(FieldCondition::parse_all(field).map_err(|why| {
-                format!("the field condition {field:?} cannot be read: {why}; write it like user.age >= 18 && city = Oslo")
+                format!(
+                    "the field condition {field:?} cannot be read: {why}; write it like user.age >= 18 && city = Oslo"
+                )
             })?);
         }
         if matcher.fields.len() + filter.headers.len() > CONDITIONS_MAX {

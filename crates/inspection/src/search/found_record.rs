@@ -7,8 +7,8 @@ use serde::de::Error;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::{Value, json};
 
-/// A record whose payloads are cut also has only this many of its headers.
-const CUT_HEADERS_MAX: usize = 32;
+/// Headers are cut to no fewer bytes than this. Those that then exceed the limit are left out.
+const CUT_HEADER_BYTES_MIN: usize = 64;
 /// What a payload takes in a response beside its bytes.
 const PAYLOAD_OVERHEAD_BYTES: usize = 32;
 
@@ -57,7 +57,7 @@ impl FoundRecord {
             Payload { bytes: bytes[..length].to_vec(), size_bytes: bytes.len() }
         };
         // The headers share the limit, so that a record with many of them is not much larger.
-        let shown = record.headers.len().min(payload_bytes_max.map_or(usize::MAX, |_| CUT_HEADERS_MAX));
+        let shown = record.headers.len().min(payload_bytes_max.map_or(usize::MAX, |max| max / CUT_HEADER_BYTES_MIN));
         let headers = record.headers.iter().take(shown);
         FoundRecord {
             offset: record.offset.0,

@@ -1,9 +1,9 @@
 //! A regular expression whose size and time are bounded. A lazy DFA runs it. Where that gives up, a slower engine takes
 //! over, but only for input that it can search in a fraction of a second.
-use regex_automata::{Input, MatchErrorKind};
 use regex_automata::hybrid::dfa::{self, DFA};
 use regex_automata::nfa::thompson::pikevm::{self, PikeVM};
 use regex_automata::nfa::thompson::{self, WhichCaptures};
+use regex_automata::{Input, MatchErrorKind};
 use regex_syntax::hir::{Hir, HirKind};
 
 const NFA_BYTES_MAX: usize = 1 << 20;
@@ -33,9 +33,8 @@ impl Pattern {
             regex_syntax::Error::Translate(error) => error.kind().to_string(),
             error => error.to_string(),
         })?;
-        let too_large = || {
-            format!("it needs more than {} MiB; use shorter repetitions, or [a-z] for \\w", NFA_BYTES_MAX >> 20)
-        };
+        let too_large =
+            || format!("it needs more than {} MiB; use shorter repetitions, or [a-z] for \\w", NFA_BYTES_MAX >> 20);
         let limits = thompson::Config::new().nfa_size_limit(Some(NFA_BYTES_MAX));
         let mut compiler = thompson::Compiler::new();
         compiler.configure(limits.utf8(false).which_captures(WhichCaptures::Implicit));
@@ -60,7 +59,11 @@ impl Pattern {
                 Err(error) => {
                     is_cache_full |= matches!(error.kind(), MatchErrorKind::GaveUp { .. });
                     steps += self.nfa.get_nfa().states().len() * (part.len() + 1);
-                    if steps > NFA_STEPS_MAX { Err(TooCostly) } else { Ok(self.nfa.is_match(&mut self.nfa_cache, input)) }
+                    if steps > NFA_STEPS_MAX {
+                        Err(TooCostly)
+                    } else {
+                        Ok(self.nfa.is_match(&mut self.nfa_cache, input))
+                    }
                 }
             };
             if !matches!(outcome, Ok(false)) {

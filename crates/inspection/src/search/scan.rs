@@ -12,8 +12,9 @@ use super::{FoundRecord, ScanRecords, Scanned, Skipped, Transaction};
 pub(super) const BATCH_BYTES_MAX: usize = 32 << 20;
 /// A scan ends with the match that brings its result to this size.
 const RESULT_BYTES_MAX: usize = 256 << 10;
-/// A match with more headers is skipped, unless its headers are cut.
-const HEADERS_MAX: usize = 10_000;
+/// A match with more headers is skipped, unless it is cut to at most `CUT_BYTES_MAX`, which leaves out most of them.
+const HEADERS_MAX: usize = 20_000;
+const CUT_BYTES_MAX: usize = 1 << 20;
 /// A scan ends once it has skipped this many ranges.
 const SKIPPED_MAX: usize = 100;
 
@@ -138,7 +139,8 @@ impl Scan {
         let mut position = 0;
         for record in Records::new(batch, body).map_err(damaged)? {
             let record = record.map_err(damaged)?;
-            let (offset, timestamp, part) = (record.offset.0, record.timestamp.0, position..position + record.size_bytes);
+            let (offset, timestamp, part) =
+                (record.offset.0, record.timestamp.0, position..position + record.size_bytes);
             position = part.end;
             if offset >= self.query.end_offset {
                 break;
@@ -148,7 +150,7 @@ impl Scan {
                 continue;
             }
             self.result.next_offset = offset;
-            let is_whole = self.query.payload_bytes_max.is_none();
+            let is_whole = self.query.payload_bytes_max.is_none_or(|max| max > CUT_BYTES_MAX);
             match self.matcher.matches(&record) {
                 Ok(false) => {}
                 Ok(true) if is_whole && record.headers.len() > HEADERS_MAX => {

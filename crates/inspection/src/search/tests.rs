@@ -93,7 +93,8 @@ fn a_field_is_found_however_it_is_written() {
     assert_eq!(matching(field("$.x[1].id >= 2 && x[*] ~ \"]\\\"\""), &ids), [2]);
     assert_eq!(matching(field("x[0].id"), &ids), [0; 0]);
 
-    let names = [r#"{"a b":"José/1"}"#, r#"{"a b":"Jos\u00e9/1"}"#, r#"{"a b":"José\/1"}"#, r#"{"a b":"José/12"}"#, "{}"];
+    let names =
+        [r#"{"a b":"José/1"}"#, r#"{"a b":"Jos\u00e9/1"}"#, r#"{"a b":"José\/1"}"#, r#"{"a b":"José/12"}"#, "{}"];
     assert_eq!(matching(field(r#"["a b"] = José/1"#), &names), [0, 1, 2]);
     assert_eq!(matching(field(r#"["a b"] ~ é/1"#), &names), [0, 1, 2, 3]);
     assert_eq!(matching(field(r#"["a b"] > José/1"#), &names), [3]);
@@ -184,7 +185,8 @@ fn a_bomb_and_a_costly_record_are_skipped_and_named() {
 #[test]
 fn a_scan_stops_at_each_of_its_bounds_and_says_where() {
     let large = "x".repeat(200 << 10);
-    let bytes = [batch(BatchBuilder::default(), &["a", "b", "a"]), at(10, batch(BatchBuilder::default(), &[&*large; 3]))];
+    let bytes =
+        [batch(BatchBuilder::default(), &["a", "b", "a"]), at(10, batch(BatchBuilder::default(), &[&*large; 3]))];
     let (bytes, all) = (bytes.concat(), || query(Filter::default()));
     let ends = |query| {
         let scanned = scan(query, &bytes);
@@ -205,12 +207,23 @@ fn a_scan_stops_at_each_of_its_bounds_and_says_where() {
 #[test]
 fn aborted_records_and_markers_are_found_only_on_request() {
     use Transaction::*;
-    let data = |id| batch(BatchBuilder::default().with_producer(ProducerId(id), ProducerEpoch(0), Sequence(0), true), &["v"]);
+    let data =
+        |id| batch(BatchBuilder::default().with_producer(ProducerId(id), ProducerEpoch(0), Sequence(0), true), &["v"]);
     let marker = |id, committed| {
         let marker = EndTxnMarker { committed, coordinator_epoch: 0 };
         record::builder::end_txn_marker(Timestamp(0), ProducerId(id), ProducerEpoch(0), marker)
     };
-    let log = [data(1), data(2), marker(1, false), data(1), marker(1, true), marker(2, true), data(1), marker(1, false), data(3)];
+    let log = [
+        data(1),
+        data(2),
+        marker(1, false),
+        data(1),
+        marker(1, true),
+        marker(2, true),
+        data(1),
+        marker(1, false),
+        data(3),
+    ];
     let bytes: Vec<u8> = (0..).zip(log).flat_map(|(offset, batch)| at(offset, batch)).collect();
     let states = |uncommitted, filter| {
         let mut scan = Scan::new(ScanRecords { uncommitted, ..query(filter) }).unwrap();

@@ -2,4 +2,5 @@
 mod brokers;
 mod cluster;
 mod partitions;
-mod unknown_tag_net;
+mod search;
+pub mod unknown_tag_net;

@@ -1,12 +1,11 @@
-//! A network that changes the tag of Ottla's admin requests on their way, so that a controller skips the field as Kafka's
-//! and those of older releases do.
+//! A network that changes the tags of Ottla's admin requests and queries on their way, so that a node skips the field as
+//! Kafka's and those of older releases do.
 use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
-use balancer::admin_messages::TAG;
 use env::{BoxFuture, Connection, Env, File, ListenOptions, Listener, Net};
 use tokio::io::AsyncWrite;
 
@@ -39,10 +38,12 @@ struct Sender(Box<dyn env::net::Send>);
 
 impl AsyncWrite for Sender {
     fn poll_write(mut self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        let varint = [TAG as u8 | 0x80, (TAG >> 7) as u8 | 0x80, (TAG >> 14) as u8 | 0x80, (TAG >> 21) as u8];
+        let varint =
+            |tag: u32| [tag as u8 | 0x80, (tag >> 7) as u8 | 0x80, (tag >> 14) as u8 | 0x80, (tag >> 21) as u8];
+        let tags = [balancer::admin_messages::TAG, inspection::TAG].map(varint);
         let mut bytes = bytes.to_vec();
         // Only the first byte changes, so a short write cannot leave half of the change undone.
-        if let Some(start) = bytes.windows(varint.len()).position(|window| window == varint) {
+        if let Some(start) = bytes.array_windows().position(|window| tags.contains(window)) {
             bytes[start] = 0x80;
         }
         Pin::new(&mut self.0).poll_write(context, &bytes)

@@ -1,5 +1,6 @@
 //! Finds the handler of a query of the crate `inspection`. Each handler checks the caller's ACLs itself.
 mod activity;
+mod search;
 
 use inspection::{Query, QueryError, REQUEST_BYTES_MAX, Request, TAG};
 use protocol::describe_cluster_response::DescribeClusterResponse;
@@ -25,6 +26,7 @@ handlers! {
     activity::history,
     activity::traffic,
     activity::unstable_partitions,
+    search::scan_records,
 }
 
 pub(super) struct Refusal(QueryError);

@@ -1,0 +1,141 @@
+//! One query's scan of a log, in steps that each read and search one chunk. What it reads from the disk it drops from
+//! the page cache again, so that old records do not displace those that consumers read.
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use env::{Env, Instant};
+use inspection::search::{Scan, ScanRecords, Scanned};
+use protocol::ErrorCode;
+use record::{Decompressor, Offset};
+use replication::Partition;
+use storage::{FileSlice, Log, ReadError, Slice};
+
+use crate::error_codes;
+
+/// A scan ends with the step that exceeds this time.
+const SCAN_TIME_MAX: Duration = Duration::from_millis(200);
+/// Chunks grow and shrink so that searching one takes about this long. A chunk has at least one batch.
+const STEP_TIME: Duration = Duration::from_micros(400);
+const CHUNK_BYTES_MIN: usize = 16 << 10;
+const CHUNK_BYTES_MAX: usize = 512 << 10;
+/// The page cache drops only whole folios, which may be this large.
+const FOLIO_BYTES_MAX: u64 = 2 << 20;
+
+#[derive(Debug)]
+pub struct ScanError {
+    pub code: ErrorCode,
+    pub message: String,
+}
+
+pub struct LogScan {
+    log: Arc<Log>,
+    last_stable_offset: Offset,
+    /// The offset up to which the client may read.
+    visible_end: Offset,
+    bytes_max: u64,
+    /// The first step takes the query and compiles it, which may take long too.
+    query: Option<ScanRecords>,
+    running: Option<(Scan, Instant)>,
+    chunk_bytes: usize,
+    /// How much more the scan has read from the disk than it has dropped from the page cache.
+    cold_bytes: u64,
+}
+
+impl LogScan {
+    /// Fails unless this broker leads the partition. The scan ends with the step that exceeds `bytes_max`.
+    pub fn new(partition: &Partition, mut query: ScanRecords, bytes_max: u64) -> Result<LogScan, ErrorCode> {
+        let ends = partition.ends(None).map_err(|error| error_codes::of_read(&error))?;
+        let visible_end = if query.uncommitted { ends.high_watermark } else { ends.last_stable_offset };
+        query.end_offset = query.end_offset.min(visible_end.0);
+        Ok(LogScan {
+            log: partition.log(),
+            last_stable_offset: ends.last_stable_offset,
+            visible_end,
+            bytes_max,
+            query: Some(query),
+            running: None,
+            chunk_bytes: CHUNK_BYTES_MIN,
+            cold_bytes: 0,
+        })
+    }
+
+    /// Returns the result once the scan has ended.
+    pub(super) fn step(&mut self, env: &Env, decompressor: &mut Decompressor) -> Option<Result<Scanned, ScanError>> {
+        let (mut scan, deadline) = match self.query.take().map(Scan::new) {
+            Some(Ok(scan)) => (scan, env.clock.now() + SCAN_TIME_MAX),
+            Some(Err(message)) => return Some(Err(ScanError { code: ErrorCode::InvalidRequest, message })),
+            None => self.running.take().expect("a scan that has ended gets no more steps"),
+        };
+        if !scan.is_over() {
+            match self.search_chunk(env, &mut scan, deadline, decompressor) {
+                // The index or the damage that was in the way is known now, so the next read will succeed.
+                Ok(()) | Err(ReadError::Cold) => {}
+                Err(ReadError::OutOfRange { log_start, .. }) if log_start.0 > scan.next_offset() => {
+                    scan.advance_to(log_start.0);
+                }
+                Err(ReadError::Faulty { range, .. }) => {
+                    scan.skip_to(range.end.0, "the log on the broker's disk is damaged there".to_owned());
+                }
+                // Only a replica that no longer leads is truncated.
+                Err(error @ ReadError::OutOfRange { .. }) => {
+                    return Some(Err(ScanError { code: ErrorCode::NotLeaderOrFollower, message: error.to_string() }));
+                }
+                Err(error) => {
+                    return Some(Err(ScanError { code: error_codes::of_log_read(&error), message: error.to_string() }));
+                }
+            }
+        }
+        if scan.is_over() || scan.scanned_bytes() >= self.bytes_max || env.clock.now() >= deadline {
+            return Some(Ok(scan.into_result()));
+        }
+        self.running = Some((scan, deadline));
+        None
+    }
+
+    fn search_chunk(
+        &mut self,
+        env: &Env,
+        scan: &mut Scan,
+        deadline: Instant,
+        decompressor: &mut Decompressor,
+    ) -> Result<(), ReadError> {
+        let (from, read_before) = (Offset(scan.next_offset()), env.disk.bytes_read());
+        let read = self.log.read_blocking(from, self.chunk_bytes, self.visible_end, true)?;
+        if read.slices.is_empty() {
+            // Compaction has left no batch up to the next segment, or up to the end.
+            scan.advance_to(if read.end > from { read.end.0 } else { self.visible_end.0 });
+            return Ok(());
+        }
+        let aborted = self.log.aborted_transactions(from..read.end)?;
+        let aborted = aborted.iter().map(|aborted| (aborted.producer_id.0, aborted.first_offset.0));
+        scan.set_transactions(self.last_stable_offset.0, aborted.collect());
+        let mut batches = Vec::with_capacity(read.slices.len());
+        for slice in read.slices {
+            batches.push(match slice {
+                Slice::Memory(bytes) => bytes,
+                Slice::File(slice) => self.read_file(env, &slice, read_before)?,
+            });
+        }
+        let began = env.clock.now();
+        let is_late = || env.clock.now() >= deadline;
+        let _ = batches.iter().all(|bytes| scan.search(bytes, decompressor, &is_late));
+        let growth = STEP_TIME.div_duration_f64(env.clock.now() - began).min(2.0);
+        self.chunk_bytes = ((self.chunk_bytes as f64 * growth) as usize).clamp(CHUNK_BYTES_MIN, CHUNK_BYTES_MAX);
+        Ok(())
+    }
+
+    fn read_file(&mut self, env: &Env, slice: &FileSlice, read_before: u64) -> Result<Bytes, ReadError> {
+        // This makes the segment forget that evicted bytes were verified, before read-ahead brings them back.
+        let _ = slice.may_be_sent();
+        let bytes = slice.read_checked()?;
+        // Read-ahead makes later chunks look cached, so as much is dropped as was read.
+        self.cold_bytes += env.disk.bytes_read().saturating_sub(read_before);
+        if self.cold_bytes > 0 {
+            let start = slice.position - slice.position % FOLIO_BYTES_MAX;
+            let _ = slice.file.evict_cached(start..slice.position + slice.size_bytes as u64);
+            self.cold_bytes = self.cold_bytes.saturating_sub(slice.size_bytes as u64);
+        }
+        Ok(bytes)
+    }
+}

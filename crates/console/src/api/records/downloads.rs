@@ -1,0 +1,139 @@
+//! Returns records, or one key or value, as a file. An export that would lack records breaks off, so that no client
+//! takes it for complete.
+use std::pin::Pin;
+use std::task::{Context, Poll};
+
+use axum::body::{Body, BodyDataStream};
+use axum::http::header;
+use axum::response::{IntoResponse, Response};
+use bytes::Bytes;
+use client::record_text::{CSV_HEADER, csv_row};
+use client::search::{Found, Search, in_background};
+use futures_core::Stream;
+use inspection::search::FoundRecord;
+use serde::Deserialize;
+
+use super::reading::{Place, first_record};
+use super::selection::Selection;
+use crate::json_lines::streamed_body;
+use crate::{ApiError, Caller, Int64};
+
+/// Formats a record of a topic's partition.
+type Row = fn(&str, i32, &FoundRecord) -> String;
+
+pub async fn csv(caller: Caller, selection: Selection) -> Result<Response, ApiError> {
+    export(caller, selection, "csv", CSV_HEADER, csv_row).await
+}
+
+pub async fn jsonl(caller: Caller, selection: Selection) -> Result<Response, ApiError> {
+    export(caller, selection, "jsonl", "", |topic, partition, record| format!("{}\n", record.to_json(topic, partition)))
+        .await
+}
+
+async fn export(
+    caller: Caller,
+    selection: Selection,
+    extension: &str,
+    head: &str,
+    row: Row,
+) -> Result<Response, ApiError> {
+    let (search, problem) = selection.open(&caller, None).await?;
+    problem.map_or(Ok(()), Err)?;
+    let name = format!("{}.{extension}", selection.topic);
+    let mut export = Export { caller, search, left: selection.limit_or(usize::MAX), topic: selection.topic, row };
+    // The first scan is awaited here, so that a missing ACL or a wrong condition gets its own status.
+    let mut next = Ok(Some(head.to_owned() + &export.next_rows().await?.unwrap_or_default()));
+    let body = streamed_body(async move |chunks| {
+        while let Ok(Some(rows)) = next {
+            if !rows.is_empty() {
+                let _ = chunks.send(rows.into()).await;
+            }
+            next = export.next_rows().await;
+        }
+        if let Err(error) = next {
+            tracing::info!(topic = export.topic, reason = error.message, "an export of records has broken off");
+            let _ = chunks.send(Bytes::new()).await;
+        }
+    });
+    Ok(attachment(&name, Body::from_stream(FailsWhenEmpty(body.into_data_stream()))))
+}
+
+struct Export {
+    caller: Caller,
+    search: Search,
+    left: usize,
+    topic: String,
+    row: Row,
+}
+
+impl Export {
+    async fn next_rows(&mut self) -> Result<Option<String>, ApiError> {
+        let found = if self.left > 0 { self.search.next(self.left).await? } else { None };
+        if let Some(failure) = self.search.take_failures().pop() {
+            return Err(failure.into());
+        }
+        if let Some(warning) = self.search.take_warnings().into_iter().next() {
+            return Err(ApiError::conflict(warning).remedy("export the offsets before and after these"));
+        }
+        let Some(Found { partition, mut records }) = found else { return Ok(None) };
+        records.truncate(self.left);
+        self.left -= records.len();
+        let (topic, row) = (self.topic.clone(), self.row);
+        let rows = move || Ok(records.iter().map(|record| row(&topic, partition, record)).collect());
+        Ok(Some(in_background(&self.caller.env, rows).await?))
+    }
+}
+
+/// Turns an empty chunk into an error, at which the server closes the connection without ending the body.
+struct FailsWhenEmpty(BodyDataStream);
+
+impl Stream for FailsWhenEmpty {
+    type Item = Result<Bytes, axum::Error>;
+
+    fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        match Pin::new(&mut self.0).poll_next(context) {
+            Poll::Ready(Some(Ok(chunk))) if chunk.is_empty() => {
+                Poll::Ready(Some(Err(axum::Error::new("the export is incomplete"))))
+            }
+            polled => polled,
+        }
+    }
+}
+
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(deny_unknown_fields)]
+pub struct PayloadPlace {
+    topic: String,
+    partition: i32,
+    offset: Int64,
+    part: Part,
+}
+
+#[derive(Clone, Copy, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(rename_all = "snake_case")]
+enum Part {
+    Key,
+    Value,
+}
+
+pub async fn payload(caller: Caller, place: PayloadPlace) -> Result<Response, ApiError> {
+    let PayloadPlace { topic, partition, offset, part } = place;
+    let record =
+        first_record(&caller, Place { topic: topic.clone(), partition, offset, uncommitted: true }, None).await?;
+    let missing = |what| ApiError::not_found(format!("{topic}/{partition} has no {what} at offset {offset}"));
+    let record = record.filter(|record| record.offset == offset.0).ok_or_else(|| missing("record"))?;
+    let (payload, part) = match part {
+        Part::Key => (record.key, "key"),
+        Part::Value => (record.value, "value"),
+    };
+    let bytes = payload.ok_or_else(|| missing(part))?.bytes;
+    Ok(attachment(&format!("{topic}-{partition}-{offset}-{part}.bin"), bytes.into()))
+}
+
+/// `name` is made of the name of a topic that exists, whose characters need no quoting.
+fn attachment(name: &str, body: Body) -> Response {
+    let disposition = (header::CONTENT_DISPOSITION, format!("attachment; filename=\"{name}\""));
+    ([(header::CONTENT_TYPE, "application/octet-stream".to_owned()), disposition], body).into_response()
+}

@@ -1,0 +1,93 @@
+//! Writes one record to a topic that exists.
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
+use client::admin::topics::select_partitions;
+use client::producer::{Producer, ProducerConfig, ProducerRecord};
+use client::shell_words::quoted;
+use serde::{Deserialize, Serialize};
+
+use crate::{ApiError, Caller, Command, Int64, Outcome};
+
+/// The keys are those of an export as JSON lines. Without `value` and `value_base64` the record is a tombstone.
+#[derive(Deserialize, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(deny_unknown_fields)]
+pub struct NewRecord {
+    #[serde(skip_serializing)]
+    topic: String,
+    /// By default the key's hash chooses it, as in the Java producer.
+    #[serde(skip_serializing)]
+    partition: Option<i32>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    key: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    key_base64: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    value: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    value_base64: Option<String>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    headers: Vec<NewHeader>,
+}
+
+#[derive(Deserialize, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(deny_unknown_fields)]
+struct NewHeader {
+    name: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    value: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    value_base64: Option<String>,
+}
+
+#[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub struct WrittenRecord {
+    partition: i32,
+    offset: Int64,
+}
+
+/// The details are null in a dry run.
+pub async fn produce(caller: Caller, new: NewRecord) -> Result<Outcome<Option<WrittenRecord>>, ApiError> {
+    let mut record = ProducerRecord { number: 1, ..ProducerRecord::default() };
+    record.key = bytes_of("key", &new.key, &new.key_base64)?;
+    record.value = bytes_of("value", &new.value, &new.value_base64)?;
+    for header in &new.headers {
+        record.headers.push((header.name.clone().into(), bytes_of("value", &header.value, &header.value_base64)?));
+    }
+    // The producer alone would create a topic whose name is misspelt.
+    let partitions =
+        select_partitions(&caller.session, std::slice::from_ref(&new.topic), new.partition.as_slice()).await?;
+
+    let command = Command::new("produce").flag("--format", "json");
+    let command = new.partition.iter().fold(command, |command, partition| command.flag("--partition", partition));
+    let place = match &*partitions {
+        [only] => format!("partition {} of {}", only.partition, new.topic),
+        _ => new.topic.clone(),
+    };
+    let noun = if record.value.is_some() { "record" } else { "tombstone" };
+    let deletes = "A record without a value deletes its key if the topic is compacted.";
+    let mut outcome = Outcome::new(&caller, format!("Write one {noun} to {place}."), command.arguments([&new.topic]))
+        .warnings(record.value.is_none().then(|| deletes.to_owned()));
+    let input = serde_json::to_string(&new).unwrap_or_default();
+    outcome.command = format!("printf %s {} | {}", quoted(&input), outcome.command);
+    if caller.is_dry_run {
+        return Ok(outcome.details(None));
+    }
+    let config = ProducerConfig { partition: new.partition, ..ProducerConfig::default() };
+    let producer = Box::pin(Producer::open(caller.session, new.topic, config)).await?;
+    let written = Box::pin(producer.write_one(&record)).await?;
+    Ok(outcome.details(Some(WrittenRecord { partition: written.partition, offset: Int64(written.base_offset) })))
+}
+
+fn bytes_of(name: &str, text: &Option<String>, base64: &Option<String>) -> Result<Option<Vec<u8>>, ApiError> {
+    match (text, base64) {
+        (Some(_), Some(_)) => Err(ApiError::invalid(format!("{name} and {name}_base64 are both given"))),
+        (None, Some(base64)) => match BASE64_STANDARD.decode(base64) {
+            Ok(bytes) => Ok(Some(bytes)),
+            Err(error) => Err(ApiError::invalid(format!("{name}_base64 is not base64: {error}"))),
+        },
+        (text, None) => Ok(text.clone().map(String::into_bytes)),
+    }
+}

@@ -1,0 +1,242 @@
+//! Returns records as a page, alone, or as the stream of a search or a tail.
+use std::time::Duration;
+
+use client::offset_lookup::OffsetSpec;
+use client::search::{FOLLOW_INTERVAL, Found, Search, SearchRequest};
+use inspection::search::FoundRecord;
+use serde::{Deserialize, Serialize};
+
+use super::record_view::RecordView;
+use super::selection::{Commands, Selection, leaders};
+use crate::{ApiError, Caller, Int64, JsonLines, LineSender};
+
+const PAGE_RECORDS_DEFAULT: usize = 50;
+const PAGE_RECORDS_MAX: usize = 1000;
+const PAGE_TIMEOUT: Duration = Duration::from_secs(2);
+const LISTED_BYTES_MAX: usize = 2 << 10;
+const ONE_BYTES_MAX: usize = 1 << 20;
+/// A search without new matches reports its progress this often.
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
+/// One scan for a stream returns at most this many records, so that the partitions take turns.
+const SCAN_RECORDS_MAX: usize = 200;
+
+/// A page, or one line of a stream. The last line of a search has `is_last`; without it the stream was cut off.
+#[derive(Default, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "RecordList"))]
+pub struct RecordList {
+    records: Vec<RecordView>,
+    /// The place after these records.
+    cursor: String,
+    /// Whether offsets are left after the cursor.
+    has_more: bool,
+    is_last: bool,
+    /// How many offsets this request has to search, and how many of them are left.
+    offsets: Int64,
+    offsets_left: Int64,
+    scanned_bytes: Int64,
+    /// How many offsets a tail has passed over, because it had reached its limit.
+    skipped_offsets: Int64,
+    /// Whether a quota slows the search down.
+    is_throttled: bool,
+    /// The brokers that cannot search, because they run Kafka or an older release. Their records are fetched.
+    fetched_from: Vec<i32>,
+    /// Which records were not searched, and why.
+    warnings: Vec<String>,
+    /// Why partitions are missing.
+    problems: Vec<ApiError>,
+    /// A stream has them in its first line.
+    commands: Option<Commands>,
+}
+
+impl RecordList {
+    fn of(search: &mut Search, records: Vec<RecordView>) -> RecordList {
+        let progress = search.progress();
+        RecordList {
+            records,
+            cursor: search.cursor().to_string(),
+            has_more: search.has_more(),
+            offsets: progress.offsets.into(),
+            offsets_left: progress.offsets_left.into(),
+            scanned_bytes: progress.scanned_bytes.into(),
+            is_throttled: progress.is_throttled,
+            fetched_from: search.fetched_from().iter().copied().collect(),
+            warnings: search.take_warnings(),
+            problems: search.take_failures().into_iter().map(Into::into).collect(),
+            ..RecordList::default()
+        }
+    }
+}
+
+pub async fn page(caller: Caller, selection: Selection) -> Result<RecordList, ApiError> {
+    let limit = selection.limit_or(PAGE_RECORDS_DEFAULT);
+    if limit > PAGE_RECORDS_MAX {
+        let error = ApiError::invalid(format!("limit is {limit}, but a page has at most {PAGE_RECORDS_MAX} records"));
+        return Err(error.remedy("ask for the next pages with cursor"));
+    }
+    let (mut search, problem) = selection.open(&caller, Some(LISTED_BYTES_MAX)).await?;
+    let records = search.page(limit, PAGE_TIMEOUT).await?;
+    let records = records.into_iter().map(|(partition, record)| RecordView::new(partition, record)).collect();
+    let mut page = RecordList::of(&mut search, records);
+    page.problems.extend(problem);
+    Ok(RecordList { is_last: true, commands: Some(selection.commands(Some(limit), false)), ..page })
+}
+
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(deny_unknown_fields)]
+pub struct Place {
+    pub topic: String,
+    pub partition: i32,
+    pub offset: Int64,
+    /// Includes the records of aborted and open transactions, and markers.
+    #[serde(default)]
+    pub uncommitted: bool,
+}
+
+#[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub struct OneRecord {
+    /// It is null if there is none at or after the offset.
+    record: Option<RecordView>,
+}
+
+pub async fn one(caller: Caller, place: Place) -> Result<OneRecord, ApiError> {
+    let partition = place.partition;
+    let record = first_record(&caller, place, Some(ONE_BYTES_MAX)).await?;
+    Ok(OneRecord { record: record.map(|record| RecordView::new(partition, record)) })
+}
+
+pub async fn first_record(
+    caller: &Caller,
+    Place { topic, partition, offset, uncommitted }: Place,
+    payload_bytes_max: Option<usize>,
+) -> Result<Option<FoundRecord>, ApiError> {
+    let (partition, offset) = (Some(partition), Some(offset));
+    let selection = Selection { topic, partition, offset, uncommitted, ..Selection::default() };
+    let (mut search, _) = selection.open(caller, payload_bytes_max).await?;
+    let record = search.page(1, PAGE_TIMEOUT).await?.pop();
+    // After a warning, the record that was found may not be the first.
+    match (search.take_failures().pop(), search.take_warnings().into_iter().next()) {
+        (Some(failure), _) => Err(failure.into()),
+        (None, Some(warning)) => Err(ApiError::conflict(warning)),
+        (None, None) => Ok(record.map(|(_, record)| record)),
+    }
+}
+
+/// A search that is turned into lines, until it has ended or has found `left` records.
+struct Run {
+    search: Search,
+    left: usize,
+    is_over: bool,
+}
+
+impl Run {
+    /// Returns as soon as there are matches, and otherwise after the interval.
+    async fn next_line(&mut self, caller: &Caller) -> Result<RecordList, ApiError> {
+        let (due, mut records) = (caller.env.clock.now() + PROGRESS_INTERVAL, Vec::new());
+        loop {
+            let share = self.left.div_ceil(self.search.partition_count().max(1)).clamp(1, SCAN_RECORDS_MAX);
+            let Some(Found { partition, records: mut found }) = self.search.next(share).await? else {
+                self.is_over = true;
+                break;
+            };
+            if let Some(unused) = found.get(self.left) {
+                self.search.give_back(partition, unused);
+                found.truncate(self.left);
+            }
+            self.left -= found.len();
+            self.is_over = self.left == 0;
+            records.extend(found.into_iter().map(|record| RecordView::new(partition, record)));
+            if !records.is_empty() || caller.env.clock.now() >= due {
+                break;
+            }
+        }
+        Ok(RecordList::of(&mut self.search, records))
+    }
+}
+
+pub async fn search(caller: Caller, selection: Selection) -> Result<JsonLines<RecordList>, ApiError> {
+    let (search, problem) = selection.open(&caller, Some(LISTED_BYTES_MAX)).await?;
+    let mut run = Run { search, left: selection.limit_or(usize::MAX), is_over: false };
+    // The first scan is awaited here, so that a missing ACL or a wrong condition gets its own status.
+    let mut line = run.next_line(&caller).await?;
+    line.problems.extend(problem);
+    line.commands = Some(selection.commands(None, false));
+    Ok(JsonLines::new(async move |lines| {
+        while !run.is_over {
+            lines.send(line).await;
+            line = run.next_line(&caller).await.unwrap_or_else(|error| {
+                run.is_over = true;
+                RecordList { problems: vec![error], ..RecordList::of(&mut run.search, Vec::new()) }
+            });
+        }
+        lines.send(RecordList { is_last: true, ..line }).await;
+    }))
+}
+
+/// A tail searches what is new in rounds. Each round looks up the leaders again, and so follows failovers.
+struct Tail {
+    caller: Caller,
+    selection: Selection,
+    request: SearchRequest,
+}
+
+pub async fn tail(caller: Caller, selection: Selection) -> Result<JsonLines<RecordList>, ApiError> {
+    if selection.newest_first || selection.offset.is_some() || selection.until_ms.is_some() {
+        let error = ApiError::invalid("a tail begins at the end and does not stop");
+        return Err(error.remedy("leave out newest_first, offset and until_ms"));
+    }
+    let request = SearchRequest { start: OffsetSpec::End, ..selection.request(Some(LISTED_BYTES_MAX))? };
+    let mut tail = Tail { caller, selection, request };
+    let (run, line) = tail.begin_round().await?;
+    let line = RecordList { commands: Some(tail.selection.commands(None, true)), ..line };
+    Ok(JsonLines::new(async move |lines| {
+        let Err(error) = Box::pin(tail.follow(run, line, &lines)).await;
+        let cursor = tail.request.cursor.unwrap_or_default().to_string();
+        lines.send(RecordList { cursor, is_last: true, problems: vec![error], ..RecordList::default() }).await;
+    }))
+}
+
+impl Tail {
+    async fn begin_round(&mut self) -> Result<(Run, RecordList), ApiError> {
+        let (leaders, problem) = leaders(&self.caller, &self.selection.topic, self.selection.partition).await?;
+        let search = Search::open(&self.caller.session, leaders.without_retries(), self.request.clone());
+        let mut run =
+            Run { search: Box::pin(search).await?, left: self.selection.limit_or(usize::MAX), is_over: false };
+        let mut line = run.next_line(&self.caller).await?;
+        line.problems.extend(problem);
+        Ok((run, line))
+    }
+
+    /// Ends only with an error that another round cannot fix. Each round sends at least one line.
+    async fn follow(
+        &mut self,
+        mut run: Run,
+        mut line: RecordList,
+        lines: &LineSender<RecordList>,
+    ) -> Result<std::convert::Infallible, ApiError> {
+        let clock = self.caller.env.clock.clone();
+        loop {
+            if run.left == 0 {
+                line.skipped_offsets = run.search.skip_rest().into();
+                line.cursor = run.search.cursor().to_string();
+            }
+            self.request.cursor = Some(run.search.cursor());
+            lines.send(line).await;
+            if !run.is_over {
+                line = run.next_line(&self.caller).await?;
+                continue;
+            }
+            (run, line) = loop {
+                clock.sleep_until(clock.now() + FOLLOW_INTERVAL).await;
+                match self.begin_round().await {
+                    Err(error) if error.status == 503 => {
+                        let cursor = run.search.cursor().to_string();
+                        lines.send(RecordList { cursor, problems: vec![error], ..RecordList::default() }).await;
+                    }
+                    round => break round?,
+                }
+            };
+        }
+    }
+}
