@@ -4,9 +4,9 @@ pub mod clients;
 pub mod history;
 mod int64;
 mod query;
+pub mod search;
 pub mod traffic;
 pub mod unstable_partitions;
-pub mod search;
 
 pub use int64::Int64;
 pub use query::{Query, QueryError, REQUEST_BYTES_MAX, Request, TAG};

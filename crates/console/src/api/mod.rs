@@ -3,8 +3,8 @@ mod brokers;
 mod clients;
 mod history;
 mod overview;
-mod transactions;
 mod records;
+mod transactions;
 
 use crate::Routes;
 

@@ -1,0 +1,70 @@
+// The dialog that writes one record. With a record it sends that one again: what the user does not edit stays exact.
+import { ActionDialog, Checkbox, TextArea, TextField, html, useForm } from '../../kit.js';
+
+/** @typedef {import('./record_view.js').KafkaRecord} KafkaRecord */
+/** @typedef {{ name: string, value?: string, value_base64?: string }} Header */
+
+const contentOf = (/** @type {import('./payload.js').Payload | null | undefined} */ payload) => payload?.text ?? payload?.base64 ?? '';
+
+/**
+ * A line of the form cannot hold every header, so a line that is still there stands for the header that it was made of.
+ * @param {KafkaRecord | undefined} record
+ * @returns {[string, Header][]}
+ */
+function headerLines(record) {
+  return (record?.headers ?? []).map(({ name, value }) => {
+    const header = { name: contentOf(name), ...(value && { [value.text === null ? 'value_base64' : 'value']: contentOf(value) }) };
+    return [JSON.stringify(value ? `${header.name}=${contentOf(value)}` : header.name).slice(1, -1).replaceAll('\\"', '"'), header];
+  });
+}
+
+/**
+ * @param {string} text
+ * @param {[string, Header][]} originals
+ */
+function headersOf(text, originals) {
+  const unused = [...originals];
+  return text.split('\n').flatMap((line) => {
+    const index = unused.findIndex(([original]) => original === line);
+    if (index >= 0) return [unused.splice(index, 1)[0][1]];
+    const [name, ...value] = line.split('=');
+    return line ? [{ name, ...(value.length > 0 && { value: value.join('=') }) }] : [];
+  });
+}
+
+/** @param {{ topic: string, record?: KafkaRecord, onWritten?: () => void }} props */
+export function Produce({ topic, record, onWritten }) {
+  const originals = headerLines(record);
+  const { values, set, field } = useForm({
+    topic,
+    partition: '',
+    key: contentOf(record?.key),
+    value: contentOf(record?.value),
+    headers: originals.map(([line]) => line).join('\n'),
+    isKeyBinary: record?.key?.text === null,
+    isValueBinary: record?.value?.text === null,
+    isTombstone: record?.value === null,
+  });
+  const hasKey = values.key !== '' || record?.key?.size_bytes === 0;
+  const body = {
+    topic: values.topic,
+    partition: values.partition === '' ? null : Number(values.partition),
+    ...(hasKey && { [values.isKeyBinary ? 'key_base64' : 'key']: values.key }),
+    ...(!values.isTombstone && { [values.isValueBinary ? 'value_base64' : 'value']: values.value }),
+    headers: headersOf(values.headers, originals),
+  };
+  /** @type {(name: 'isKeyBinary' | 'isValueBinary' | 'isTombstone', label: string) => unknown} */
+  const checkbox = (name, label) => html`<${Checkbox} label=${label} checked=${values[name]} onChange=${(/** @type {boolean} */ isOn) => set({ [name]: isOn })} />`;
+  return html`<${ActionDialog} title=${record ? 'Send the record again' : 'Produce a record'} verb="Send" path="records/produce" body=${body} onDone=${onWritten}>
+    <div class="fields">
+      <${TextField} label="Key" mono placeholder="None" ...${field('key')} />
+      <${TextField} label="Topic" required ...${field('topic')} />
+      <${TextField} label="Partition" type="number" min="0" placeholder="By the key" ...${field('partition')} />
+    </div>
+    <${TextArea} label="Value" mono rows="6" disabled=${values.isTombstone} ...${field('value')} />
+    <div class="records-switches">
+      ${checkbox('isKeyBinary', 'Key is base64')}${checkbox('isValueBinary', 'Value is base64')}${checkbox('isTombstone', 'No value (tombstone)')}
+    </div>
+    <${TextArea} label="Headers" mono rows="2" hint="One name=value in each line" ...${field('headers')} />
+  <//>`;
+}

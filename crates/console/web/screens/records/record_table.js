@@ -1,0 +1,95 @@
+// The list of records, with the progress of a search above it. A row opens to show its whole record.
+import {
+  Button, Command, Empty, ErrorNotice, ErrorState, Loading, Meter, Notice, Problems, Table, Text, Time, Badge, formatBytes, formatInteger,
+  formatPercent, html, plural, useParam,
+} from '../../kit.js';
+import { PayloadPreview } from './payload.js';
+import { RecordAt, RecordView, TransactionBadge, isCut, isMarker } from './record_view.js';
+
+/** @typedef {import('./record_view.js').KafkaRecord} KafkaRecord */
+/** @typedef {import('./listing.js').Listing} Listing */
+
+const placeOf = (/** @type {KafkaRecord} */ record) => `${record.partition}:${record.offset}`;
+
+/** @param {{ listing: Listing }} props */
+function SearchProgress({ listing: { last, found, offsets, scannedBytes, isRunning, cancel } }) {
+  const share = last ? 1 - Number(last.offsets_left) / Math.max(offsets, 1) : 0;
+  const state = isRunning ? (last?.is_throttled ? 'Waiting for a quota' : 'Searching') : last && !last.has_more ? 'Done' : 'Stopped';
+  return html`<div class="records-status">
+    <${Badge} dot tone=${isRunning ? 'info' : state === 'Done' ? 'good' : undefined}><span role="status">${state}</span><//>
+    <${Meter} label="Progress of the search" value=${share} />
+    <span>${plural(found, 'record')} found in ${formatPercent(share)} of ${plural(offsets, 'offset')}, ${formatBytes(scannedBytes)} read</span>
+    ${isRunning && html`<${Button} small icon="stop" onClick=${cancel}>Cancel<//>`}
+  </div>`;
+}
+
+/** @param {{ listing: Listing }} props */
+function TailStatus({ listing: { last, found, skippedOffsets, isRunning, cancel, more } }) {
+  const state = isRunning ? (last ? 'Live' : 'Connecting') : 'Paused';
+  return html`<div class="records-status">
+    <${Badge} dot tone=${state === 'Live' ? 'good' : undefined}><span role="status">${state}</span><//>
+    <span>${plural(found, 'new record')}${skippedOffsets > 0 && `, and ${plural(skippedOffsets, 'offset')} passed over to keep up`}</span>
+    <${Button} small icon=${isRunning ? 'pause' : 'play'} onClick=${isRunning ? cancel : more}>${isRunning ? 'Pause' : 'Resume'}<//>
+  </div>`;
+}
+
+/** @param {{ topic: string, listing: Listing, isNarrowed: boolean }} props */
+function NoRecords({ topic, listing: { mode, error, isRunning, last }, isNarrowed }) {
+  if (error) return null;
+  if (mode === 'tail') return html`<${Empty} icon="clock" title="No new records yet">They appear here as producers write them.<//>`;
+  if (isRunning) return mode === 'page' ? html`<${Loading} />` : html`<${Empty} icon="search" title="Nothing found yet" />`;
+  if (!last || last.has_more) return html`<${Empty} icon="search" title="Nothing found so far" />`;
+  if (isNarrowed) return html`<${Empty} icon="search" title="No record meets the conditions" />`;
+  return html`<${Empty} icon="topics" title="No records to show">
+    Write one with the button Produce, or in a terminal:<${Command} text=${`echo hello | ottla produce ${topic.startsWith('-') ? '-- ' : ''}${topic}`} />
+  <//>`;
+}
+
+/** @param {{ topic: string, mode: import('./listing.js').Mode, listing: Listing, isNarrowed: boolean, onWritten?: () => void }} props */
+export function RecordTable({ topic, mode, listing, isNarrowed, onWritten }) {
+  const [opened, setOpened] = useParam('record');
+  const { records, last, error, isRunning, found } = listing;
+  if (error && !last) return error.status === 400 ? html`<${ErrorNotice} error=${error} />` : html`<${ErrorState} error=${error} />`;
+
+  const toggle = (/** @type {KafkaRecord} */ record) => {
+    // New records would push the opened one out of view.
+    if (mode === 'tail') listing.cancel();
+    setOpened(placeOf(record) === opened ? '' : placeOf(record));
+  };
+  /** @type {import('../../components/table.js').Column<KafkaRecord>[]} */
+  const columns = [
+    { key: 'open', label: 'Details', actions: true, cell: (record) => html`<${Button} small kind="quiet" icon=${placeOf(record) === opened ? 'down' : 'right'}
+      label=${`Offset ${record.offset} of partition ${record.partition}`} aria-expanded=${placeOf(record) === opened} onClick=${() => toggle(record)} />` },
+    { key: 'time', label: 'Time', optional: true, cell: (record) => html`<${Time} milliseconds value=${record.timestamp_ms} />` },
+    { key: 'partition', label: 'Partition', numeric: true, optional: true },
+    { key: 'offset', label: 'Offset', numeric: true, optional: true, cell: (record) => formatInteger(record.offset) },
+    { key: 'key', label: 'Key', cell: (record) => html`<div class="records-key">
+      ${isMarker(record) ? html`<${Text} value=${null} />` : html`<${PayloadPreview} payload=${record.key} />`}
+    </div>` },
+    { key: 'value', label: 'Value', cell: (record) => html`<div class="records-value" onClick=${() => getSelection()?.isCollapsed && toggle(record)}>
+      ${record.transaction !== 'committed' && html`<${TransactionBadge} record=${record} />`}
+      ${isMarker(record) ? html`<span class="muted">of producer ${record.producer_id}</span>` : html`<${PayloadPreview} payload=${record.value} missing="Tombstone" />`}
+    </div>` },
+  ];
+  /** @param {KafkaRecord} record */
+  const detail = (record) => placeOf(record) === opened && (isCut(record)
+    ? html`<${RecordAt} topic=${topic} partition=${record.partition} offset=${record.offset} uncommitted onWritten=${onWritten} />`
+    : html`<${RecordView} topic=${topic} record=${record} onWritten=${onWritten} />`);
+  const fetched = last?.fetched_from ?? [];
+  const canGoOn = mode !== 'tail' && (last ? last.has_more : !isRunning) && (records.length > 0 || !isRunning);
+  return html`${mode === 'search' && html`<${SearchProgress} listing=${listing} />`}
+    ${mode === 'tail' && html`<${TailStatus} listing=${listing} />`}
+    ${error && html`<${ErrorNotice} error=${error} />`}
+    <${Problems} problems=${listing.problems} />
+    ${mode === 'search' && fetched.length > 0 && html`<${Notice} title="This search is slower">
+      ${`Its records are fetched from the brokers that run Kafka or an older release: ${fetched.join(', ')}.`}
+    <//>`}
+    <div class="records-table" aria-busy=${isRunning && (mode !== 'tail' || !last)}>
+      <${Table} id="records" label="Records" rows=${mode === 'tail' ? records.toReversed() : records} columns=${columns} rowKey=${placeOf}
+        pageSize=${Math.max(1, records.length)} detail=${detail} empty=${html`<${NoRecords} topic=${topic} listing=${listing} isNarrowed=${isNarrowed} />`} />
+    </div>
+    ${(canGoOn || records.length > 0) && html`<div class="pager">
+      <span>${found > records.length ? `The last ${formatInteger(records.length)} of ${plural(found, 'record')}` : plural(found, 'record')}</span>
+      ${canGoOn && html`<${Button} small aria-disabled=${isRunning} onClick=${() => isRunning || listing.more()}>${mode === 'page' ? 'Load more' : 'Search on'}<//>`}
+    </div>`}`;
+}
