@@ -23,7 +23,9 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import rounds
-from local_cluster import ROOT
+from local_cluster import ROOT  # It makes the harness importable.
+
+# isort: split
 from harness.broker import Broker, Ottla, free_port
 from harness.cache import Cache
 from harness.cluster import Cluster
