@@ -23,6 +23,7 @@ use crate::channels::controller_channel::ControllerChannel;
 use crate::client_telemetry::Telemetry;
 use crate::fetch_session::FetchSessions;
 use crate::group_coordinator::GroupCoordinators;
+use crate::group_lag::LagMonitor;
 use crate::producer_ids::ProducerIds;
 use crate::record_search::SearchQueue;
 use crate::request_sender::Peer;
@@ -48,6 +49,7 @@ pub struct Broker {
     pub authorizer: Option<Arc<Authorizer>>,
     pub audit: Option<Arc<dyn Audit>>,
     pub groups: GroupCoordinators,
+    pub group_lag: LagMonitor,
     pub transactions: TransactionCoordinators,
     pub marker_writer: Arc<MarkerWriter>,
     pub share_partitions: SharePartitions,

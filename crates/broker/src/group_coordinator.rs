@@ -4,11 +4,12 @@ use std::sync::Arc;
 
 use coordinator::group::{
     Caller, DeletedTopic, GroupConfig, GroupRecord, GroupRequest, GroupResponse, GroupShard, GroupSummary,
-    PatternMatches, ShareInitialization, UnresolvedPatterns,
+    PatternMatches, ShareInitialization, UnresolvedPatterns, topic_changes,
 };
 use coordinator::transaction::Producer;
 use coordinator_runtime::Now;
 use env::Env;
+use inspection::rebalances::Rebalances;
 use metadata::{Image, Resource, Update};
 use parking_lot::Mutex;
 use protocol::{ErrorCode, Uuid};
@@ -86,8 +87,12 @@ impl GroupCoordinators {
         let before = std::mem::replace(&mut *self.image.lock(), update.image.clone());
         self.host.apply(update);
         if concerns_groups(&before, update) {
+            let changes = topic_changes(&before, &update.image, &update.delta);
             for shard in self.host.shards() {
-                self.host.with(&shard, |machine, _, _| (machine.cluster_changed(&update.image), Vec::new()));
+                self.host.with(&shard, |machine, _, _| {
+                    machine.topics_changed(&changes);
+                    (machine.cluster_changed(&update.image), Vec::new())
+                });
             }
         }
     }
@@ -152,6 +157,28 @@ impl GroupCoordinators {
     /// Summarizes the groups in one partition of `__consumer_offsets`. That shard's requests are blocked meanwhile.
     pub fn summaries(&self, shard: i32) -> Vec<GroupSummary> {
         self.host.shard(shard).and_then(|shard| shard.read(GroupShard::summaries)).unwrap_or_default()
+    }
+
+    /// Summarizes one group, or returns the error that a request for it would get.
+    pub fn summary(&self, group_id: &str) -> Result<GroupSummary, ErrorCode> {
+        let shard = self.host.shard_of(group_id).ok_or(ErrorCode::NotCoordinator)?;
+        shard.read(|machine| machine.summary(group_id)).unwrap_or(Err(ErrorCode::NotCoordinator))
+    }
+
+    /// Lists the recent rebalances of a group, or returns the error that a request for it would get.
+    pub fn rebalances(&self, group_id: &str, now: env::Instant) -> Result<Rebalances, ErrorCode> {
+        let shard = self.host.shard_of(group_id).ok_or(ErrorCode::NotCoordinator)?;
+        shard.read(|machine| machine.rebalances(group_id, now)).unwrap_or(Err(ErrorCode::NotCoordinator))
+    }
+
+    /// The memory that the recorded rebalances of all groups take.
+    pub fn rebalances_bytes(&self) -> usize {
+        self.host.shards().iter().filter_map(|shard| shard.read(GroupShard::rebalances_bytes)).sum()
+    }
+
+    /// Whether a partition of `__consumer_offsets` is still being loaded, so that its groups are not known yet.
+    pub fn is_loading(&self) -> bool {
+        self.host.shards().iter().any(|shard| shard.read(GroupShard::is_active) != Some(true))
     }
 
     /// Returns the partition of `__consumer_offsets` that stores a group, or `None` before the topic exists.

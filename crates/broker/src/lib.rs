@@ -12,6 +12,7 @@ pub mod features;
 pub mod fetch_session;
 pub mod future_combinators;
 pub mod group_coordinator;
+pub mod group_lag;
 pub mod logging_rate_limit;
 pub mod producer_ids;
 pub mod record_search;

@@ -5,6 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use inspection::{Query, QueryError, Request, TAG};
 use protocol::describe_cluster_request::DescribeClusterRequest;
+use protocol::describe_cluster_response::DescribeClusterResponse;
 use protocol::{ErrorCode, TaggedField};
 
 use crate::{Connection, Error, ErrorKind, Hint, Purpose, Session, Topics};
@@ -46,9 +47,24 @@ async fn exchange_with_all(session: &Session, json: Bytes) -> Result<Vec<(i32, R
 }
 
 async fn exchange(connection: &Connection, broker: i32, json: Bytes, timeout: Duration) -> Result<Bytes, Error> {
-    let unknown_tagged_fields = vec![TaggedField { tag: TAG, value: json }];
-    let request = DescribeClusterRequest { unknown_tagged_fields, ..Default::default() };
-    let response = connection.call_within(&request, 0..=2, timeout).await?;
+    unwrap(broker, connection.call_within(&wrap(json), 0..=2, timeout).await?)
+}
+
+/// Builds the request of a query, for a caller that sends it itself.
+pub fn request<Q: Query>(query: &Q) -> Result<DescribeClusterRequest, Error> {
+    encode(query).map(wrap)
+}
+
+/// Reads the response to a [`request`].
+pub fn result<Q: Query>(broker: i32, response: DescribeClusterResponse) -> Result<Q::Result, Error> {
+    decode::<Q>(broker, unwrap(broker, response))
+}
+
+fn wrap(json: Bytes) -> DescribeClusterRequest {
+    DescribeClusterRequest { unknown_tagged_fields: vec![TaggedField { tag: TAG, value: json }], ..Default::default() }
+}
+
+fn unwrap(broker: i32, response: DescribeClusterResponse) -> Result<Bytes, Error> {
     Error::check(&format!("broker {broker}"), response.error_code, response.error_message.as_deref())?;
     let field = response.unknown_tagged_fields.into_iter().find(|field| field.tag == TAG);
     field.map(|field| field.value).ok_or_else(|| Error {

@@ -69,7 +69,8 @@ fn every_planted_bug_changes_a_transcript() {
 /// Runs the commands of a transcript, and returns it with the actual output.
 fn play(expected: &str) -> String {
     let mut out = String::new();
-    let mut transcript = Transcript { world: TestShard::new(GroupConfig::default()), answered: Vec::new() };
+    let mut transcript =
+        Transcript { world: TestShard::new(GroupConfig::default()), answered: Vec::new(), is_quiet: false };
     let mut outcome = String::new();
     let mut in_outcome = false;
     for line in expected.lines().chain([""]) {
@@ -100,6 +101,8 @@ struct Transcript {
     world: TestShard,
     /// The handles of completed requests, to detect a second response.
     answered: Vec<String>,
+    /// Whether records and responses are left out, because the transcript is about something else.
+    is_quiet: bool,
 }
 
 struct Command<'a> {
@@ -195,6 +198,15 @@ impl Transcript {
                 answers.extend(self.world.commit());
                 answers
             }
+            "rebalances" => {
+                let listed = self.world.shard.rebalances(command.handle, self.world.now.at);
+                let _ = writeln!(outcome, "{}", formatting::rebalances(listed));
+                Vec::new()
+            }
+            "quiet" => {
+                self.is_quiet = true;
+                Vec::new()
+            }
             "match_patterns" => self.world.match_patterns(),
             "topics" => {
                 let words = line.split_whitespace().skip(1).map(|word| word.split_once('=').expect("topic=partitions"));
@@ -253,6 +265,8 @@ impl Transcript {
     }
 
     fn print(&mut self, answers: Responses<String>, outcome: &mut String) {
+        let mut discarded = String::new();
+        let outcome = if self.is_quiet { &mut discarded } else { outcome };
         for record in self.world.log.appended.drain(..) {
             let _ = writeln!(outcome, "{}", formatting::record(&record));
         }
@@ -307,6 +321,7 @@ fn request(verb: &str, command: &Command<'_>) -> GroupRequest {
             group_instance_id,
             protocol_type: command.text("type", "consumer"),
             protocols: protocols(&command.text("protocols", "range:t"), command.fields.get("owns").copied()),
+            reason: command.fields.get("reason").map(|reason| (*reason).to_owned()),
             ..Default::default()
         }),
         "sync" => GroupRequest::SyncGroup(SyncGroupRequest {
@@ -331,7 +346,8 @@ fn request(verb: &str, command: &Command<'_>) -> GroupRequest {
                 // A member is written as `id`, `id/instance` or `/instance`.
                 let (id, instance) = word.split_once('/').map_or((word, None), |(id, instance)| (id, Some(instance)));
                 let group_instance_id = instance.map(str::to_owned);
-                MemberIdentity { member_id: lengthen(id), group_instance_id, ..Default::default() }
+                let reason = command.fields.get("reason").map(|reason| (*reason).to_owned());
+                MemberIdentity { member_id: lengthen(id), group_instance_id, reason, ..Default::default() }
             };
             let members: Vec<MemberIdentity> = command.words.iter().map(|word| identity(word)).collect();
             GroupRequest::LeaveGroup(LeaveGroupRequest { group_id, member_id, members, ..Default::default() })

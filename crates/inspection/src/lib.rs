@@ -1,10 +1,12 @@
 //! What a broker knows beyond Kafka's protocol, as queries and their results. The commands and the HTTP API both use
 //! them. A broker checks the caller's ACLs for each query, as for a Kafka request.
 pub mod clients;
+pub mod groups;
 pub mod history;
 mod int64;
 mod query;
 pub mod search;
+pub mod rebalances;
 pub mod traffic;
 pub mod unstable_partitions;
 

@@ -2,13 +2,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use broker::group_lag::RecordTimes;
 use env::Env;
 use http_server::WriteMetrics;
 use http_server::prometheus_format::{MetricsPage, ScraperGone};
 use parking_lot::Mutex;
 
 use crate::consumer_groups::GroupMetrics;
-use crate::consumer_time_lag::LagTimes;
 use crate::counter_sliding_window::RecentReadings;
 use crate::metric_sources::{MetricsSource, Reading};
 use crate::sample_writer::MetricsWriter;
@@ -20,7 +20,7 @@ pub struct BrokerMetrics {
     /// The metrics that a scrape without query parameters gets.
     default_selection: Selection,
     recent: Mutex<RecentReadings<Arc<Reading>>>,
-    lag_times: LagTimes,
+    lag_times: RecordTimes,
 }
 
 const READING_INTERVAL: Duration = Duration::from_secs(60);
@@ -34,7 +34,7 @@ impl BrokerMetrics {
             source,
             default_selection,
             recent: Mutex::new(RecentReadings::new(first)),
-            lag_times: LagTimes::default(),
+            lag_times: RecordTimes::default(),
         });
         env.spawn.task("recent metrics", Box::pin(Self::keep_recent(Arc::downgrade(&metrics), env.clone())));
         metrics

@@ -3,10 +3,10 @@ use std::sync::Arc;
 
 use broker::Broker;
 use broker::future_combinators::yield_now;
+use broker::group_lag::{RecordTimes, WaitingRecord};
 use coordinator::group::{GroupState, GroupSummary};
 use http_server::prometheus_format::ScraperGone;
 
-use crate::consumer_time_lag::{LagTimes, PartitionOffset};
 use crate::sample_writer::{MetricsWriter, Number, ROWS_AT_ONCE, Samples};
 
 /// A snapshot, for one scrape, of the groups that this broker coordinates.
@@ -41,18 +41,19 @@ struct GroupPartitionRow {
     /// The index of the group in `groups`.
     group: usize,
     topic: Box<str>,
-    partition: i32,
     /// The partition index as a string, for use as a label value.
     number: String,
     offset: i64,
     /// The lag in records, or `None` if this broker does not lead the partition.
     lag: Option<u64>,
+    /// The first record that the group has not committed, if there is one.
+    waiting: Option<WaitingRecord>,
     lag_seconds: Option<f64>,
 }
 
 impl GroupMetrics {
     /// Reads the groups that this broker coordinates. If there are too many offsets to export, only sums are kept.
-    pub async fn read(broker: &Broker, report: &MetricsWriter, lag_times: &LagTimes) -> GroupMetrics {
+    pub async fn read(broker: &Broker, report: &MetricsWriter, lag_times: &RecordTimes) -> GroupMetrics {
         let mut groups = GroupMetrics { groups: vec![], topics: vec![], partitions: vec![], offsets: 0 };
         for shard in broker.groups.shards() {
             for summary in broker.groups.summaries(shard) {
@@ -65,7 +66,7 @@ impl GroupMetrics {
     }
 
     async fn add(&mut self, broker: &Broker, report: &MetricsWriter, summary: GroupSummary) {
-        let index = self.groups.len();
+        let (image, index) = (broker.image(), self.groups.len());
         let mut group = GroupRow {
             id: summary.group_id.clone(),
             state: summary.state,
@@ -108,13 +109,19 @@ impl GroupMetrics {
                 }),
             }
             if shows_partitions {
+                let waiting = ends.zip(image.topics.by_name(&committed.topic)).map(|(ends, topic)| WaitingRecord {
+                    topic: topic.id,
+                    partition: committed.partition,
+                    offset: committed.offset.max(ends.log_start.0),
+                    high_watermark: ends.high_watermark.0,
+                });
                 self.partitions.push(GroupPartitionRow {
                     group: index,
                     topic: committed.topic,
-                    partition: committed.partition,
                     number: committed.partition.to_string(),
                     offset: committed.offset,
                     lag,
+                    waiting: waiting.filter(|record| record.offset < record.high_watermark),
                     lag_seconds: None,
                 });
             }
@@ -122,28 +129,19 @@ impl GroupMetrics {
         self.groups.push(group);
     }
 
-    async fn find_lag_times(&mut self, broker: &Broker, lag_times: &LagTimes) {
-        let now_ms = broker.env.clock.wall_ms();
-        let mut lookups = lag_times.begin();
+    async fn find_lag_times(&mut self, broker: &Broker, lag_times: &RecordTimes) {
+        let records: Vec<WaitingRecord> = self.partitions.iter().filter_map(|row| row.waiting).collect();
+        lag_times.retain(&records);
+        let mut ages_ms = lag_times.ages_ms(broker, &records).await.into_iter();
         for row in &mut self.partitions {
-            let written_ms = match row.lag {
-                Some(0) => Some(now_ms),
-                Some(_) => {
-                    let place =
-                        PartitionOffset { topic: row.topic.clone(), partition: row.partition, offset: row.offset };
-                    lookups.written_ms(broker, place).await
-                }
-                None => None,
-            };
-            // The lag is clamped to zero, because a producer's clock may be ahead of the broker's.
-            row.lag_seconds = written_ms.map(|written_ms| now_ms.saturating_sub(written_ms).max(0) as f64 / 1000.0);
+            let age_ms = if row.waiting.is_some() { ages_ms.next().flatten() } else { row.lag.map(|_| 0) };
+            row.lag_seconds = age_ms.map(|age_ms| age_ms as f64 / 1000.0);
             let most = &mut self.groups[row.group].lag_seconds_max;
             *most = match (*most, row.lag_seconds) {
                 (Some(most), Some(seconds)) => Some(most.max(seconds)),
                 (most, seconds) => most.or(seconds),
             };
         }
-        lookups.end();
     }
 
     /// The number of groups, and of their partitions, that are not exported individually.

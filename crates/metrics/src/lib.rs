@@ -5,7 +5,6 @@ mod catch_up;
 mod certificates;
 mod cluster;
 mod consumer_groups;
-mod consumer_time_lag;
 mod controller_metrics;
 mod counter_sliding_window;
 mod metric_definitions;

@@ -219,7 +219,7 @@ const REQUESTS: &[Family] = &[
     own(Counter, "ottla_throttle_seconds_total", &["quota"], "Total throttle time of clients").in_unit("seconds"),
     own(Gauge, "ottla_answer_memory_bytes", &[], "Records in responses that are held in memory, not sent from files")
         .in_unit("bytes"),
-    own(Gauge, "ottla_history_memory_bytes", &[], "History of rates, lag and clients that is kept for the console")
+    own(Gauge, "ottla_history_memory_bytes", &[], "History of rates, lag, rebalances and clients for the console")
         .in_unit("bytes"),
     own(Gauge, "ottla_request_memory_bytes", &[], "Requests in memory that are larger than 16 KiB").in_unit("bytes"),
     strimzi(Gauge, "kafka_server_fetchsessioncache_numincrementalfetchsessions", &[],

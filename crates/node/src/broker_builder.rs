@@ -7,6 +7,7 @@ use broker::channels::broker_channel::BrokerChannel;
 use broker::client_telemetry::Telemetry;
 use broker::fetch_session::FetchSessions;
 use broker::group_coordinator::GroupCoordinators;
+use broker::group_lag::LagMonitor;
 use broker::producer_ids::ProducerIds;
 use broker::share::coordinator::ShareCoordinators;
 use broker::share::latest_offsets::LatestOffsets;
@@ -120,6 +121,7 @@ pub(crate) fn build_broker(shared: &SharedServer, cluster_id: String, logs: &Log
         quorum: quorum.clone(),
         authorizer: socket_server.authorizer.clone(),
         audit: socket_server.audit.clone(),
+        group_lag: LagMonitor::new(to_brokers.clone()),
         latest_offsets: LatestOffsets {
             node_id,
             controller: controller.clone(),

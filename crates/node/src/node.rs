@@ -126,6 +126,7 @@ impl Node {
         sockets::open(&mut advertised)?;
         services.start(&shared);
         crate::activity_sampler::start(&broker);
+        broker::group_lag::start_sampler(&broker);
         let (listeners, addresses) = ClientListeners::start(
             &shared.configs,
             &shared.socket_server,

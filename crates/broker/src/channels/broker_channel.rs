@@ -29,6 +29,8 @@ type Slot = Arc<Mutex<Option<(Address, Connection)>>>;
 pub enum Purpose {
     /// Produce requests to the dead letter queue topic of a share group.
     DeadLetters,
+    /// Queries from a group coordinator to partition leaders, to measure the lag of its groups.
+    GroupLag,
     /// ListOffsets requests to partition leaders, to compute the lag of a share group.
     LatestOffsets,
     /// WriteTxnMarkers requests from a transaction coordinator to partition leaders.
@@ -119,6 +121,7 @@ impl Purpose {
     fn name(self) -> &'static str {
         match self {
             Purpose::DeadLetters => "dead-letters",
+            Purpose::GroupLag => "group-lag",
             Purpose::LatestOffsets => "latest-offsets",
             Purpose::Markers => "transaction-markers",
             Purpose::ShareCoordinators => "share-states",

@@ -13,6 +13,7 @@ mod modern;
 mod monitoring_summaries;
 mod offsets;
 mod partitioner;
+mod rebalances;
 mod record;
 mod shard;
 mod share;
@@ -27,6 +28,7 @@ pub use consumer::{
 pub use monitoring_summaries::{CommittedOffset, GroupState, GroupSummary};
 pub use offsets::DeletedTopic;
 pub use partitioner::partition_for;
+pub use rebalances::topic_changes;
 pub use record::{GroupRecord, ReplayError, Replayed, TransactionalProducer};
 pub use shard::{GroupShard, Responses};
 pub use share::{

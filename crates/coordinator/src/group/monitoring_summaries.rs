@@ -1,20 +1,26 @@
 //! Summaries of groups and their committed offsets, for monitoring.
 use std::sync::Arc;
 
-use super::Groups;
+use inspection::groups::GroupKind;
+
 use super::classic::ClassicState;
 use super::consumer::ConsumerGroupState;
 use super::streams::StreamsGroupState;
+use super::{Groups, SharePartitions};
 
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct GroupSummary {
     pub group_id: Arc<str>,
+    pub kind: GroupKind,
     pub state: GroupState,
     pub members: usize,
     pub committed: Vec<CommittedOffset>,
+    /// The partitions of a share group. Their offsets are stored by the share coordinators.
+    pub share_partitions: SharePartitions,
 }
 
-/// The union of Kafka's `ClassicGroupState`, `ConsumerGroupState` and `StreamsGroupState`, without Dead.
+/// The union of Kafka's `ClassicGroupState`, `ConsumerGroupState` and `StreamsGroupState`, without Dead. The names of
+/// the variants are those of the protocol.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum GroupState {
     Assigning,
@@ -34,46 +40,57 @@ pub struct CommittedOffset {
 }
 
 impl<T> Groups<T> {
+    /// The ids of the groups that ListGroups reports.
+    fn ids(&self) -> impl Iterator<Item = &Arc<str>> {
+        let classic = self.groups.keys().filter(|group_id| !self.unrecorded.contains(*group_id));
+        let shares = self.shares.iter().map(|(group_id, _)| group_id);
+        classic.chain(self.consumers.keys()).chain(shares).chain(self.streams.ids())
+    }
+
     pub(super) fn summaries(&self) -> impl Iterator<Item = GroupSummary> {
-        let classic = self.groups.values().map(|group| GroupSummary {
-            group_id: group.id.clone(),
-            state: match group.state {
+        self.ids().filter_map(|group_id| self.summary(group_id))
+    }
+
+    pub(super) fn summary(&self, group_id: &str) -> Option<GroupSummary> {
+        let (kind, state, members) = self.kind_state_and_members(group_id)?;
+        let committed = self.offsets.committed(group_id);
+        let committed =
+            committed.map(|(topic, partition, offset)| CommittedOffset { topic: topic.into(), partition, offset });
+        let (committed, share_partitions) = (committed.collect(), self.share_partitions(group_id));
+        Some(GroupSummary { group_id: group_id.into(), kind, state, members, committed, share_partitions })
+    }
+
+    fn kind_state_and_members(&self, group_id: &str) -> Option<(GroupKind, GroupState, usize)> {
+        if let Some(group) = self.groups.get(group_id) {
+            let state = match group.state {
                 ClassicState::CompletingRebalance => GroupState::CompletingRebalance,
                 ClassicState::Empty => GroupState::Empty,
                 ClassicState::PreparingRebalance { .. } => GroupState::PreparingRebalance,
                 ClassicState::Stable => GroupState::Stable,
-            },
-            members: group.members.len(),
-            committed: self.committed(&group.id),
-        });
-        let consumers = self.consumers.iter().map(|(group_id, group)| GroupSummary {
-            group_id: group_id.clone(),
-            state: match group.state() {
+            };
+            return Some((GroupKind::Classic, state, group.members.len()));
+        }
+        if let Some(group) = self.consumers.get(group_id) {
+            let state = match group.state() {
                 ConsumerGroupState::Assigning => GroupState::Assigning,
                 ConsumerGroupState::Empty => GroupState::Empty,
                 ConsumerGroupState::Reconciling => GroupState::Reconciling,
                 ConsumerGroupState::Stable => GroupState::Stable,
-            },
-            members: group.members.len(),
-            committed: self.committed(group_id),
-        });
-        let streams = self.streams.iter().map(|(group_id, group)| GroupSummary {
-            group_id: group_id.clone(),
-            state: match group.state() {
-                StreamsGroupState::Assigning => GroupState::Assigning,
-                StreamsGroupState::Empty => GroupState::Empty,
-                StreamsGroupState::NotReady => GroupState::NotReady,
-                StreamsGroupState::Reconciling => GroupState::Reconciling,
-                StreamsGroupState::Stable => GroupState::Stable,
-            },
-            members: group.members.len(),
-            committed: self.committed(group_id),
-        });
-        classic.chain(consumers).chain(self.shares.summaries()).chain(streams)
-    }
-
-    fn committed(&self, group_id: &str) -> Vec<CommittedOffset> {
-        let committed = self.offsets.committed(group_id);
-        committed.map(|(topic, partition, offset)| CommittedOffset { topic: topic.into(), partition, offset }).collect()
+            };
+            return Some((GroupKind::Consumer, state, group.members.len()));
+        }
+        if let Some(group) = self.shares.get(group_id) {
+            let state = if group.members.is_empty() { GroupState::Empty } else { GroupState::Stable };
+            return Some((GroupKind::Share, state, group.members.len()));
+        }
+        let group = self.streams.get(group_id)?;
+        let state = match group.state() {
+            StreamsGroupState::Assigning => GroupState::Assigning,
+            StreamsGroupState::Empty => GroupState::Empty,
+            StreamsGroupState::NotReady => GroupState::NotReady,
+            StreamsGroupState::Reconciling => GroupState::Reconciling,
+            StreamsGroupState::Stable => GroupState::Stable,
+        };
+        Some((GroupKind::Streams, state, group.members.len()))
     }
 }

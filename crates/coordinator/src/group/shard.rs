@@ -8,6 +8,7 @@ use coordinator_runtime::{
     CoordinatorRuntime, Now, PartitionWriter, RuntimeLimits, StateMachine, Step, TooManyRequests,
 };
 use env::{Instant, Rng};
+use inspection::rebalances::{RebalanceCause, Rebalances};
 use metadata::Image;
 use protocol::ErrorCode;
 use protocol::join_group_response::JoinGroupResponse;
@@ -176,6 +177,13 @@ impl<T> GroupShard<T> {
         groups.cluster_changed(image.clone());
     }
 
+    /// Takes the changes of [`super::topic_changes`], by which the next rebalances are explained.
+    pub fn topics_changed(&mut self, changes: &[RebalanceCause]) {
+        if let Some(groups) = self.state.machine_mut() {
+            groups.note_topic_changes(changes);
+        }
+    }
+
     /// Returns the subscription regexes that the caller must resolve. Each is returned only once.
     pub fn take_unresolved_patterns(&mut self) -> Vec<UnresolvedPatterns> {
         self.state.machine_mut().map(Groups::take_unresolved_patterns).unwrap_or_default()
@@ -261,6 +269,33 @@ impl<T> GroupShard<T> {
     /// Builds a summary of each group. The list is empty while the partition loads.
     pub fn summaries(&self) -> Vec<GroupSummary> {
         self.state.machine().map(|groups| groups.summaries().collect()).unwrap_or_default()
+    }
+
+    /// Builds the summary of one group. As in a Kafka request, an error says why there is none.
+    pub fn summary(&self, group_id: &str) -> Result<GroupSummary, ErrorCode> {
+        self.loaded_groups()?.summary(group_id).ok_or(ErrorCode::GroupIdNotFound)
+    }
+
+    /// Lists the rebalances of a group since this shard was loaded.
+    pub fn rebalances(&self, group_id: &str, now: Instant) -> Result<Rebalances, ErrorCode> {
+        let groups = self.loaded_groups()?;
+        let exists = groups.shares.contains(group_id) || groups.is_of_another_type(group_id);
+        exists.then(|| groups.rebalances.list(group_id, now)).ok_or(ErrorCode::GroupIdNotFound)
+    }
+
+    /// The memory that the recorded rebalances take.
+    pub fn rebalances_bytes(&self) -> usize {
+        self.state.machine().map_or(0, |groups| groups.rebalances.size_bytes())
+    }
+
+    /// Whether the partition has been loaded, and the shard serves requests.
+    pub fn is_active(&self) -> bool {
+        self.state.machine().is_some()
+    }
+
+    fn loaded_groups(&self) -> Result<&Groups<T>, ErrorCode> {
+        let error = if self.is_unloaded() { ErrorCode::NotCoordinator } else { ErrorCode::CoordinatorLoadInProgress };
+        self.state.machine().ok_or(error)
     }
 
     /// The number of requests that still wait for their response.

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use coordinator_runtime::{Now, StateMachine, Step, Timers, WriteFailure};
 use env::{Instant, Rng};
+use inspection::rebalances::CauseKind;
 use metadata::Image;
 use protocol::ErrorCode;
 use protocol::heartbeat_request::HeartbeatRequest;
@@ -20,6 +21,7 @@ use protocol::sync_group_response::SyncGroupResponse;
 use super::classic::{GroupContext, HeartbeatError, MemberError, left};
 use super::consumer::cancel_timers;
 use super::offsets::{DeletedTopic, Offsets};
+use super::rebalances::{Operation, RebalanceLog};
 use super::share::ShareGroups;
 use super::{
     Caller, ClassicGroup, ConsumerChange, ConsumerGroup, GroupConfig, GroupRecord, GroupRequest, GroupResponse,
@@ -50,6 +52,8 @@ pub(crate) struct Groups<T> {
     /// The metadata image as of the last change of topics, partitions or group configs.
     pub(super) image: Arc<Image>,
     pub(super) offsets: Offsets,
+    pub(super) rebalances: RebalanceLog,
+    pub(super) operation: Operation,
     pub(super) timers: Timers<Timer>,
     /// The group id after which an interrupted scan for expired offsets continues.
     pub(super) expired_up_to: Option<Arc<str>>,
@@ -78,6 +82,18 @@ pub(crate) enum Timer {
     Sync(Arc<str>),
 }
 
+impl Timer {
+    /// The cause of the rebalance that follows if this timer removes a member.
+    fn removal_cause(&self) -> CauseKind {
+        match self {
+            Timer::ConsumerSession(..) | Timer::Session(..) | Timer::ShareSession(..) | Timer::StreamsSession(..) => {
+                CauseKind::SessionTimeout
+            }
+            _ => CauseKind::RebalanceTimeout,
+        }
+    }
+}
+
 impl<T> StateMachine for Groups<T> {
     type Record = GroupRecord;
     type RequestHandle = T;
@@ -85,6 +101,9 @@ impl<T> StateMachine for Groups<T> {
 
     fn apply(&mut self, record: &GroupRecord) {
         self.unrecorded.clear();
+        if !self.loading {
+            self.note_record(record);
+        }
         match record {
             GroupRecord::Consumer { group_id, change } => self.apply_to_consumers(group_id, change),
             GroupRecord::GroupMetadata { group_id, value: None } => {
@@ -99,7 +118,7 @@ impl<T> StateMachine for Groups<T> {
                 if let Some(group) = self.downgraded.take() {
                     group.members.keys().for_each(|id| cancel_timers(&mut self.timers, group_id, id));
                     self.groups.insert(group.id.clone(), group);
-                    return;
+                    return self.note_applied_record(record);
                 }
                 self.streams.remove(group_id);
                 match self.groups.get_mut(group_id.as_str()) {
@@ -124,6 +143,9 @@ impl<T> StateMachine for Groups<T> {
             GroupRecord::TransactionalOffsetCommit { producer, group_id, topic, partition, value } => {
                 self.apply_in_transaction(producer.id, group_id, topic, *partition, value);
             }
+        }
+        if !self.loading {
+            self.note_applied_record(record);
         }
     }
 
@@ -172,6 +194,8 @@ impl<T> Groups<T> {
             outdated: BTreeSet::new(),
             unresolved: BTreeMap::new(),
             resolved_at: BTreeMap::new(),
+            rebalances: RebalanceLog::new(&image),
+            operation: Operation::default(),
             image,
             offsets: Offsets::default(),
             timers: Timers::default(),
@@ -184,6 +208,8 @@ impl<T> Groups<T> {
     /// Finishes the load, and starts the session timers of all members.
     pub fn loaded(&mut self, now: Now, step: &mut Step<Self>) {
         self.loading = false;
+        self.begin_operation(now);
+        self.rebalances.since_ms = now.wall_ms;
         self.timers.set(Timer::Expiry, now.at + self.config.retention_check_interval);
         for group_id in self.groups.keys().cloned().collect::<Vec<_>>() {
             let mut context = self.context(&group_id, now, step).expect("the key is from this map");
@@ -284,10 +310,12 @@ impl<T> Groups<T> {
         step: &'a mut Step<Self>,
     ) -> Option<GroupContext<'a, T>> {
         let group = self.groups.get_mut(group_id)?;
-        Some(GroupContext { config: &self.config, group, now, rng: &*self.rng, step, timers: &mut self.timers })
+        let (rebalances, timers) = (&mut self.rebalances, &mut self.timers);
+        Some(GroupContext { config: &self.config, group, now, rebalances, rng: &*self.rng, step, timers })
     }
 
     pub fn decide(&mut self, caller: &Caller, request: GroupRequest, handle: T, now: Now, step: &mut Step<Self>) {
+        self.begin_operation(now);
         match request {
             GroupRequest::ConsumerGroupDescribe(groups) => {
                 let described = groups.iter().map(|group_id| self.describe_consumer_group(group_id));
@@ -335,6 +363,8 @@ impl<T> Groups<T> {
     }
 
     pub fn timer(&mut self, timer: &Timer, now: Now, step: &mut Step<Self>) {
+        self.begin_operation(now);
+        self.operation.timeout = Some(timer.removal_cause());
         match timer {
             Timer::ConsumerRevocation(group_id, member_id) => {
                 self.consumer_revocation_timer(group_id, member_id, now, step);

@@ -235,3 +235,22 @@ fn short(text: &str) -> String {
 pub fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
+
+/// Formats the rebalances of a group, the oldest first.
+pub fn rebalances(listed: Result<inspection::rebalances::Rebalances, protocol::ErrorCode>) -> String {
+    let listed = match listed {
+        Ok(listed) => listed,
+        Err(error) => return error.name().to_owned(),
+    };
+    let mut lines = vec![format!("rebalances since {}", listed.since_ms)];
+    for rebalance in listed.rebalances.iter().rev() {
+        let outcome = rebalance.outcome.map(|it| format!("epoch={} members={}", it.epoch, it.members));
+        let (outcome, moved) = (outcome.as_deref().unwrap_or("under way"), rebalance.partitions_moved);
+        lines.push(format!("at={} took={} {outcome} moved={moved:?}", rebalance.started_ms, rebalance.duration_ms));
+        for cause in &rebalance.causes {
+            let member = cause.member.as_ref().map(|member| format!("{}: ", shorten(&member.id))).unwrap_or_default();
+            lines.push(format!("  {member}{}", cause.describe()));
+        }
+    }
+    lines.join("\n")
+}

@@ -131,7 +131,9 @@ impl TestShard {
 
     /// Replaces the topics in the cluster metadata.
     pub fn set_topics(&mut self, topics: &[(&str, i32)]) {
-        self.image = consumer::image(topics);
+        let before = std::mem::replace(&mut self.image, consumer::image(topics));
+        let delta = metadata::Delta::between(&before, &self.image);
+        self.shard.topics_changed(&coordinator::group::topic_changes(&before, &self.image, &delta));
         self.shard.cluster_changed(&self.image);
     }
 

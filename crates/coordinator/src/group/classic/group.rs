@@ -353,7 +353,7 @@ impl<T> ClassicGroup<T> {
 }
 
 /// Decodes the topics of a subscription as version 0, which is a prefix of every later version.
-fn subscribed_topics(metadata: &[u8]) -> Option<Vec<String>> {
+pub(super) fn subscribed_topics(metadata: &[u8]) -> Option<Vec<String>> {
     let (_version, body) = metadata.split_first_chunk::<2>()?;
     let subscription = ConsumerProtocolSubscriptionView::decode(0, body).ok()?;
     Some(subscription.topics.iter().map(str::to_owned).collect())

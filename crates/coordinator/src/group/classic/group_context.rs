@@ -11,12 +11,14 @@ use protocol::sync_group_response::SyncGroupResponse;
 
 use super::ClassicGroup;
 use super::member::Member;
+use crate::group::rebalances::RebalanceLog;
 use crate::group::{GroupConfig, GroupResponse, Groups, Timer};
 
 pub(crate) struct GroupContext<'a, T> {
     pub config: &'a GroupConfig,
     pub group: &'a mut ClassicGroup<T>,
     pub now: Now,
+    pub rebalances: &'a mut RebalanceLog,
     pub rng: &'a dyn Rng,
     pub step: &'a mut Step<Groups<T>>,
     pub timers: &'a mut Timers<Timer>,

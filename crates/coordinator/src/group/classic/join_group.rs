@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use env::Rng;
+use inspection::rebalances::CauseKind;
 use protocol::ErrorCode;
 use protocol::join_group_request::{JoinGroupRequest, JoinGroupRequestProtocol};
 use protocol::join_group_response::JoinGroupResponse;
@@ -140,6 +141,7 @@ impl<T> GroupContext<'_, T> {
             let answer = self.group.joined(&member_id, is_leader);
             return self.step.respond(handle, GroupResponse::JoinGroup(answer));
         }
+        self.note_rejoin(&request);
         self.update_member(&member_id, request, Some(handle));
         self.rebalance_or_complete_join(&why);
     }
@@ -167,6 +169,7 @@ impl<T> GroupContext<'_, T> {
             is_new: true,
         };
         self.group.add(member, &request.protocol_type);
+        self.note_cause(CauseKind::MemberJoined, &member_id, request.reason.as_deref());
         self.timers.set(Timer::Session(self.group.id.clone(), member_id), self.now.at + NEW_MEMBER_JOIN_TIMEOUT);
         self.rebalance_or_complete_join(&why);
     }
@@ -198,6 +201,10 @@ impl<T> GroupContext<'_, T> {
         self.cancel_session(old_id);
         self.extend_session(&new_id);
         let why = format!("static member {new_id} took the place of {old_id}; client reason: {}", reason_of(&request));
+        let reason = request.reason.clone();
+        if self.group.state != ClassicState::Stable {
+            self.note_cause(CauseKind::MemberReplaced, &new_id, reason.as_deref());
+        }
         match self.group.state {
             ClassicState::Stable => {
                 self.update_member(&new_id, request, None);
@@ -205,6 +212,7 @@ impl<T> GroupContext<'_, T> {
                     self.keep_generation(caller, handle, &new_id, leader_before);
                 } else {
                     self.await_join(&new_id, handle);
+                    self.note_cause(CauseKind::MemberReplaced, &new_id, reason.as_deref());
                     self.prepare_rebalance(&why);
                 }
             }

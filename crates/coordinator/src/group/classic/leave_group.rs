@@ -1,5 +1,6 @@
 //! Handles LeaveGroup for classic groups. An administrator may remove several members with one request (KIP-345).
 
+use inspection::rebalances::CauseKind;
 use protocol::ErrorCode;
 use protocol::leave_group_request::MemberIdentity;
 use protocol::leave_group_response::MemberResponse;
@@ -42,6 +43,7 @@ impl<T> GroupContext<'_, T> {
             reason = member.reason.as_deref().unwrap_or("not provided"),
             "a member leaves"
         );
+        self.note_cause(CauseKind::MemberLeft, &member_id, member.reason.as_deref());
         self.cancel_session(&member_id);
         self.remove_member(&member_id);
         Ok(())

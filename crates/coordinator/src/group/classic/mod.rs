@@ -9,6 +9,7 @@ mod join_group;
 mod leave_group;
 mod member;
 mod rebalance;
+mod rebalance_causes;
 mod replay;
 mod sync_group;
 

@@ -5,11 +5,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use inspection::rebalances::CauseKind;
 use protocol::ErrorCode;
 use protocol::join_group_response::{JoinGroupResponse, JoinGroupResponseMember};
 
 use super::GroupContext;
 use super::group::{ClassicGroup, ClassicState, InitialDelay};
+use crate::group::rebalances::other_cause;
 use crate::group::{GroupResponse, Timer};
 
 impl<T> GroupContext<'_, T> {
@@ -31,6 +33,7 @@ impl<T> GroupContext<'_, T> {
 
     /// Moves the group to PreparingRebalance, so that all members must rejoin.
     pub fn prepare_rebalance(&mut self, reason: &str) {
+        self.rebalances.record(&self.group.id, Vec::new(), Some(other_cause(reason)));
         if self.group.state == ClassicState::CompletingRebalance {
             self.discard_assignment();
         }
@@ -74,6 +77,7 @@ impl<T> GroupContext<'_, T> {
         }
         let late: Vec<Arc<str>> = self.group.unsynced.iter().cloned().collect();
         for member_id in &late {
+            self.note_cause(CauseKind::RebalanceTimeout, member_id, None);
             self.remove_member(member_id);
             self.cancel_session(member_id);
         }
@@ -92,6 +96,7 @@ impl<T> GroupContext<'_, T> {
             return; // The member waits for a response, which will restart its session.
         }
         tracing::info!(group = &*self.group.id, member = member_id, "the member's session has expired");
+        self.note_cause(CauseKind::SessionTimeout, member_id, None);
         self.remove_member(member_id);
         if matches!(self.group.state, ClassicState::Stable | ClassicState::CompletingRebalance) {
             self.prepare_rebalance(&format!("removing member {member_id} on heartbeat expiration."));
@@ -160,6 +165,7 @@ impl<T> GroupContext<'_, T> {
         let missing = members.filter(|member| member.awaiting_join.is_none() && member.instance_id.is_none());
         for member_id in missing.map(|member| member.id.clone()).collect::<Vec<_>>() {
             tracing::info!(group = &*self.group.id, member = &*member_id, "removed a member that did not join again");
+            self.note_cause(CauseKind::RebalanceTimeout, &member_id, None);
             self.remove_member(&member_id);
             self.cancel_session(&member_id);
         }
@@ -194,6 +200,9 @@ impl<T> GroupContext<'_, T> {
 
     /// Drops the assignments of a generation that ended before it was complete.
     fn discard_assignment(&mut self) {
+        if self.group.members.values().any(|member| !member.assignment.is_empty()) {
+            self.rebalances.add_moved(&self.group.id, None); // The next assignment has nothing to be compared with.
+        }
         for member_id in self.group.members.keys().cloned().collect::<Vec<_>>() {
             let member = self.group.members.get_mut(&member_id).expect("the key is from this map");
             member.assignment = Bytes::new();

@@ -79,6 +79,7 @@ impl<T> GroupContext<'_, T> {
     fn assign(&mut self, assigned: Vec<SyncGroupRequestAssignment>) {
         let assigned = assigned.into_iter().map(|part| (Arc::from(part.member_id), part.assignment));
         let assignments: BTreeMap<Arc<str>, Bytes> = assigned.collect();
+        self.note_assignments(&assignments);
         self.step.record(self.group.to_record(&assignments));
         self.group.state_since_ms = Some(self.now.wall_ms); // The record keeps the timestamp of the previous state.
         for member_id in self.group.members.keys().cloned().collect::<Vec<_>>() {

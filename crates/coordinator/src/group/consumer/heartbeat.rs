@@ -47,6 +47,9 @@ impl<T> Groups<T> {
             LEAVE_EPOCH | STATIC_LEAVE_EPOCH => self.leave_consumer_group(&request, now, step),
             _ => self.handle_consumer_heartbeat(caller, &request, now, step),
         });
+        if let Err(HeartbeatError::FencedEpoch { .. }) = answer {
+            self.note_fenced(&request.group_id, &request.member_id, (&caller.client_id, &caller.host));
+        }
         let answer = answer.unwrap_or_else(|error| refused(error, &request, self));
         step.respond(handle, GroupResponse::ConsumerGroupHeartbeat(answer));
     }

@@ -70,6 +70,7 @@ impl<T> Groups<T> {
 
     /// Writes the resolved regexes. In the meantime the group may have been deleted or have changed its regexes.
     pub fn patterns_resolved(&mut self, group_id: &str, matched: &PatternMatches, now: Now, step: &mut Step<Self>) {
+        self.begin_operation(now);
         let Some(group) = self.consumers.get(group_id) else { return };
         let mut draft = GroupDraft::of(group_id, Some(group));
         let (used, mut has_news) = (group.used_patterns(), false);

@@ -9,9 +9,9 @@ use env::Instant;
 use protocol::list_groups_response::ListedGroup;
 
 use super::record::ShareChange;
-use super::{ShareGroup, ShareInitialization};
+use super::{ShareGroup, ShareInitialization, SharePartitions};
+use crate::group::Groups;
 use crate::group::modern::ModernGroup;
-use crate::group::{GroupState, GroupSummary, Groups};
 
 /// The group type of share groups, and the protocol type of their members.
 const SHARE: &str = "share";
@@ -90,15 +90,6 @@ impl ShareGroups {
             ..Default::default()
         })
     }
-
-    pub fn summaries(&self) -> impl Iterator<Item = GroupSummary> {
-        self.groups.iter().map(|(group_id, group)| GroupSummary {
-            group_id: group_id.clone(),
-            state: if group.members.is_empty() { GroupState::Empty } else { GroupState::Stable },
-            members: group.members.len(),
-            committed: Vec::new(),
-        })
-    }
 }
 
 impl<T> Groups<T> {
@@ -133,6 +124,13 @@ impl<T> Groups<T> {
         self.restart_share_timers(&group_id, now);
         self.shares.uninitialized.retain(|initialization| initialization.group_id != group_id);
         self.shares.stale.insert(group_id);
+    }
+
+    /// The partitions for which a share group has initialized state.
+    pub fn share_partitions(&self, group_id: &str) -> SharePartitions {
+        let topics = self.shares.get(group_id).and_then(|group| group.topics.as_deref());
+        let initialized = topics.into_iter().flat_map(|topics| &topics.initialized);
+        initialized.map(|(topic_id, topic)| (*topic_id, topic.partitions.clone())).collect()
     }
 
     pub fn is_of_another_type(&self, group_id: &str) -> bool {

@@ -32,10 +32,7 @@ impl<T> Groups<T> {
                 Ok(ShareGroupResponse::OffsetsDeleted)
             }
             ShareGroupRequest::Partitions { group_id } => {
-                let topics = self.shares.get(group_id).and_then(|group| group.topics.as_deref());
-                let initialized = topics.into_iter().flat_map(|topics| &topics.initialized);
-                let partitions = initialized.map(|(topic_id, topic)| (*topic_id, topic.partitions.clone()));
-                Ok(ShareGroupResponse::Partitions(partitions.collect()))
+                Ok(ShareGroupResponse::Partitions(self.share_partitions(group_id)))
             }
         };
         step.respond(handle, GroupResponse::ShareGroup(answer.unwrap_or_else(ShareGroupResponse::Refused)));

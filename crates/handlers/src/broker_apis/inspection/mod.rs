@@ -1,6 +1,7 @@
 //! Finds the handler of a query of the crate `inspection`. Each handler checks the caller's ACLs itself.
 mod activity;
 mod search;
+mod groups;
 
 use inspection::{Query, QueryError, REQUEST_BYTES_MAX, Request, TAG};
 use protocol::describe_cluster_response::DescribeClusterResponse;
@@ -27,6 +28,12 @@ handlers! {
     activity::traffic,
     activity::unstable_partitions,
     search::scan_records,
+    groups::describe,
+    groups::history,
+    groups::list,
+    groups::log_bounds,
+    groups::rebalances,
+    groups::record_times,
 }
 
 pub(super) struct Refusal(QueryError);

@@ -66,6 +66,7 @@ impl<T> Groups<T> {
         now: Now,
         step: &mut Step<Self>,
     ) {
+        self.operation.reason.clone_from(&request.reason);
         let answer = self.join_as_classic(caller, request, now, step).unwrap_or_else(|error| error.response());
         step.respond(handle, GroupResponse::JoinGroup(answer));
     }

@@ -98,6 +98,7 @@ impl<T> Groups<T> {
         let group = self.consumers.get(group_id)?;
         let found: Vec<_> = members.iter().map(|member| group.named(member)).collect();
         let leaving: BTreeSet<Arc<str>> = found.iter().flatten().cloned().collect();
+        self.operation.reason = members.first().and_then(|member| member.reason.clone());
         self.remove_consumers(group_id, &leaving, now, step);
         Some(members.iter().zip(found).map(|(member, found)| left(member, found.map(|_| ()))).collect())
     }

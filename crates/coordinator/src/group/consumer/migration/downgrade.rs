@@ -84,7 +84,8 @@ impl<T> Groups<T> {
     ) {
         tracing::info!(group = &*classic.id, generation = classic.generation, "downgrading the consumer group");
         let (config, rng, timers) = (&self.config, &*self.rng, &mut self.timers);
-        let mut context = GroupContext { config, group: &mut classic, now, rng, step, timers };
+        let rebalances = &mut self.rebalances;
+        let mut context = GroupContext { config, group: &mut classic, now, rebalances, rng, step, timers };
         for member_id in context.group.members.keys().cloned().collect::<Vec<_>>() {
             context.extend_session(&member_id);
         }
