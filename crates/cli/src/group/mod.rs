@@ -1,9 +1,12 @@
-//! `ottla group` lists groups, shows their members and lag, resets their offsets and deletes them.
+//! `ottla group` lists groups, shows their members, lag and rebalances, resets their offsets and deletes them.
 mod delete;
 mod offsets_csv;
+mod rebalances;
 mod reset_offsets;
 
 use clap::{Args, Subcommand};
+use client::Session;
+use client::admin::group_lag::{self, ListGroupLag};
 use client::admin::groups::{self, Group, GroupMember, GroupProgress};
 use env::Env;
 use serde_json::{Value, json};
@@ -13,16 +16,19 @@ use crate::connection_args::ConnectionArgs;
 use crate::standard_streams::Console;
 use crate::table_output::{Output, Table, to_json};
 use delete::Delete;
+use rebalances::Rebalances;
 use reset_offsets::Seek;
 
 #[derive(Debug, Subcommand)]
 pub enum GroupCommand {
     /// Delete empty groups, with their committed offsets
     Delete(Delete),
-    /// Show a group's members, its committed offsets and its lag
+    /// Show a group's members, its committed offsets, and its lag in records and in seconds
     Describe(Describe),
     /// List all groups
     List(List),
+    /// Show a group's recent rebalances, the newest first, with their causes
+    Rebalances(Rebalances),
     /// Reset the offsets of an empty group; shows the change, asks for confirmation, and prints how to undo it
     Seek(Seek),
 }
@@ -43,6 +49,14 @@ pub struct Describe {
 
 #[derive(Args, Debug)]
 pub struct List {
+    /// Show the members, the lag in records and in seconds, and whether that is rising or falling
+    #[arg(long)]
+    lag: bool,
+
+    /// Only the groups with offsets in this topic, with their lag in it
+    #[arg(short, long, add = crate::completions::topics())]
+    topic: Option<String>,
+
     /// Output format: a table or JSON
     #[arg(short, long, value_enum, default_value_t)]
     output: Output,
@@ -56,14 +70,30 @@ pub async fn run(command: GroupCommand, env: Env, console: &mut Console) -> Resu
         GroupCommand::Delete(delete) => delete.run(env, console).await,
         GroupCommand::Describe(describe) => describe.run(env, console).await,
         GroupCommand::List(list) => list.run(env, console).await,
+        GroupCommand::Rebalances(rebalances) => rebalances.run(env, console).await,
         GroupCommand::Seek(seek) => seek.run(env, console).await,
     }
 }
 
 impl List {
     async fn run(self, env: Env, console: &mut Console) -> Result<(), Failure> {
-        let groups = groups::list(&self.connect.session(&env, console)?).await?;
-        Table::of(&["GROUP", "STATE", "TYPE", "PROTOCOL"], groups).print(self.output, console)
+        let session = self.connect.session(&env, console)?;
+        if !self.lag && self.topic.is_none() {
+            let groups = groups::list(&session).await?;
+            return Table::of(&["GROUP", "STATE", "TYPE", "PROTOCOL"], groups).print(self.output, console);
+        }
+        let listed = group_lag::list(&session, &ListGroupLag { topic: self.topic }).await?;
+        let mut table = Table::new(&["GROUP", "STATE", "TYPE", "MEMBERS", "LAG", "LAG_SECONDS", "TREND"]);
+        for group in &listed.groups {
+            let seconds = group.lag_ms.map(|lag_ms| lag_ms as f64 / 1000.0);
+            let numbers = [json!(group.members), json!(group.lag), json!(seconds), json!(group.trend)];
+            table.row([json!(group.group), json!(group.state), json!(group.kind)].into_iter().chain(numbers).collect());
+        }
+        table.print(self.output, console)?;
+        if listed.groups.iter().flat_map(|group| &group.topics).any(|topic| topic.partitions_unknown > 0) {
+            console.say("the lag leaves out partitions that have no leader, or whose leader does not respond");
+        }
+        console.end(listed.failures.into_values().collect())
     }
 }
 
@@ -73,8 +103,8 @@ impl Describe {
         let (mut described, mut failures) = (Vec::new(), Vec::new());
         for (index, name) in self.groups.iter().enumerate() {
             match (groups::describe(&session, name).await, self.output) {
-                (Ok(group), Output::Json) => described.push(groups::progress(&session, group).await?),
-                (Ok(group), Output::Table) => print(&groups::progress(&session, group).await?, index == 0, console)?,
+                (Ok(group), Output::Json) => described.push(progress(&session, group).await?),
+                (Ok(group), Output::Table) => print(&progress(&session, group).await?, index == 0, console)?,
                 (Err(error), _) => failures.push(error),
             }
         }
@@ -83,6 +113,12 @@ impl Describe {
         }
         console.end(failures)
     }
+}
+
+async fn progress(session: &Session, group: Group) -> Result<GroupProgress, client::Error> {
+    let mut progress = groups::progress(session, group).await?;
+    groups::add_lag_seconds(session, &mut progress).await?;
+    Ok(progress)
 }
 
 fn print(
@@ -109,10 +145,11 @@ fn print(
         row["host"] = of_members(|member| &member.host);
         row
     });
-    let mut table = Table::of(&["TOPIC", "PARTITION", "COMMITTED", "END", "LAG", "MEMBER", "CLIENT", "HOST"], rows);
+    let mut table =
+        Table::of(&["TOPIC", "PARTITION", "COMMITTED", "END", "LAG", "MEMBER", "CLIENT", "HOST", "LAG_SECONDS"], rows);
     // A member without partitions gets a row of its own.
     for GroupMember { id, client_id, host, .. } in members.iter().filter(|member| member.partitions.is_empty()) {
-        table.row([vec![Value::Null; 5], vec![json!(id), json!(client_id), json!(host)]].concat());
+        table.row([vec![Value::Null; 5], vec![json!(id), json!(client_id), json!(host), Value::Null]].concat());
     }
     table.print(Output::Table, console)
 }

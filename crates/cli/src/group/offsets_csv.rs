@@ -1,5 +1,6 @@
 //! Reads and writes offsets as CSV lines of `topic,partition,offset`, the export format of kafka-consumer-groups. The
-//! offset `-` means that none is committed, which undoing a reset may need.
+//! offset `-` means that none is committed, which undoing a reset may need. A fourth column, if there is one, is the
+//! offset that the group is expected to have now.
 
 use std::fmt::Write as _;
 
@@ -8,30 +9,34 @@ use record::TopicPartition;
 
 use crate::command_error::Failure;
 
-pub fn parse(text: &str) -> Result<TargetOffsets, Failure> {
-    let mut goals = TargetOffsets::new();
+/// Returns the new offsets, and the expected ones.
+pub fn parse(text: &str) -> Result<(TargetOffsets, TargetOffsets), Failure> {
+    let (mut goals, mut expected) = (TargetOffsets::new(), TargetOffsets::new());
     for (index, line) in text.lines().enumerate() {
         let line = line.trim();
         if line.is_empty() || line.starts_with('#') {
             continue;
         }
-        let goal = goal(line).ok_or_else(|| {
+        let (partition, offsets) = parse_line(line).ok_or_else(|| {
             Failure::new(format!("line {}: `{line}` is not of the form topic,partition,offset", index + 1))
-                .remedy("the offset is a number, or - for none")
+                .remedy("the offset is a number, or - for none; the expected offset may follow it")
         })?;
-        goals.insert(goal.0, goal.1);
+        expected.extend(offsets.get(1).map(|offset| (partition.clone(), *offset)));
+        goals.insert(partition, offsets[0]);
     }
-    Ok(goals)
+    Ok((goals, expected))
 }
 
-fn goal(line: &str) -> Option<(TopicPartition, Option<i64>)> {
+/// Returns the partition of a line, and its one or two offsets.
+fn parse_line(line: &str) -> Option<(TopicPartition, Vec<Option<i64>>)> {
     // kafka-consumer-groups may put topic names in quotes.
     let fields: Vec<&str> = line.split(',').map(|field| field.trim().trim_matches('"')).collect();
-    let [topic, partition, offset] = fields[..] else { return None };
+    let [topic, partition, ref offsets @ ..] = fields[..] else { return None };
     let number = |text: &str| text.parse::<i64>().ok().filter(|number| *number >= 0);
     let partition = i32::try_from(number(partition)?).ok()?;
-    let offset = if offset == "-" { None } else { Some(number(offset)?) };
-    (!topic.is_empty()).then(|| (TopicPartition::new(topic, partition), offset))
+    let offsets = offsets.iter().map(|&offset| if offset == "-" { Some(None) } else { number(offset).map(Some) });
+    let offsets: Vec<Option<i64>> = offsets.collect::<Option<_>>()?;
+    (!topic.is_empty() && matches!(offsets.len(), 1 | 2)).then(|| (TopicPartition::new(topic, partition), offsets))
 }
 
 pub fn write(goals: &TargetOffsets) -> String {
@@ -56,9 +61,12 @@ mod tests {
             (TopicPartition::new("a.b-c", 11), None),
             (TopicPartition::new("z", 3), Some(i64::MAX)),
         ]);
-        assert_eq!(parse(&write(&goals)).unwrap(), goals);
-        assert_eq!(parse("# a note\n\n \"z\" , 3 , 9223372036854775807 \na.b-c,0,7\na.b-c,11,-").unwrap(), goals);
-        for wrong in ["a", "a,0", "a,0,1,2", "a,x,1", "a,0,-1", "a,-1,0", ",0,0", "a,0,"] {
+        assert_eq!(parse(&write(&goals)).unwrap(), (goals.clone(), TargetOffsets::new()));
+        assert_eq!(parse("# a note\n\n \"z\" , 3 , 9223372036854775807 \na.b-c,0,7\na.b-c,11,-").unwrap().0, goals);
+        let expected =
+            TargetOffsets::from([(TopicPartition::new("a", 0), None), (TopicPartition::new("a", 2), Some(5))]);
+        assert_eq!(parse("a,0,1,-\na,1,1\na,2,-,5").unwrap().1, expected);
+        for wrong in ["a", "a,0", "a,0,1,2,3", "a,0,1,x", "a,x,1", "a,0,-1", "a,-1,0", ",0,0", "a,0,"] {
             assert!(parse(wrong).is_err(), "{wrong}");
         }
     }

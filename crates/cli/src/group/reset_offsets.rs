@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use clap::{ArgGroup, Args};
-use client::admin::offset_reset::{self, ResetTarget, TargetOffsets};
+use client::admin::offset_reset::{self, ResetPosition, ResetTarget, TargetOffsets};
 use client::offset_lookup::OffsetSpec;
 use client::shell_words::quoted;
 use env::Env;
@@ -15,7 +15,7 @@ use crate::standard_streams::Console;
 use crate::table_output::{Output, Table, counted};
 
 #[derive(Args, Debug)]
-#[command(group = ArgGroup::new("goal").args(["to", "from_file"]).required(true))]
+#[command(group = ArgGroup::new("goal").args(["to", "shift", "from_file"]).required(true))]
 pub struct Seek {
     /// Group whose offsets to reset
     #[arg(add = crate::completions::groups())]
@@ -24,6 +24,10 @@ pub struct Seek {
     /// Offset at which the group resumes: start, end, 42, +10, -10, @-1h, @2026-11-26
     #[arg(long, value_name = "OFFSET", value_parser = crate::offset_syntax::parse_offset, allow_hyphen_values = true)]
     to: Option<OffsetSpec>,
+
+    /// Move the offsets forward by this many, or back if it is negative, but not beyond the log
+    #[arg(long, value_name = "COUNT", allow_negative_numbers = true)]
+    shift: Option<i64>,
 
     /// Only these topics, also ones that the group has not read yet [default: all with committed offsets]
     #[arg(
@@ -36,7 +40,8 @@ pub struct Seek {
     #[arg(short, long, value_delimiter = ',', requires = "topics")]
     partition: Vec<i32>,
 
-    /// CSV file of topic,partition,offset lines, or - for stdin; the offset - deletes the committed offset
+    /// CSV file of topic,partition,offset lines, or - for stdin; the offset - deletes the committed offset. A fourth
+    /// column is the offset that the group must have now, or else nothing is moved
     #[arg(short, long, value_name = "FILE")]
     from_file: Option<PathBuf>,
 
@@ -67,12 +72,15 @@ impl Seek {
     pub async fn run(self, env: Env, console: &mut Console) -> Result<(), Failure> {
         let session = self.connect.session(&env, console)?;
         let may_create = !self.topics.is_empty() || self.from_file.is_some();
-        let kind = offset_reset::check_group(&session, &self.group, may_create, self.dry_run).await?;
-        let target = match self.to {
+        let group = offset_reset::check_group(&session, &self.group, may_create, self.dry_run).await?;
+        let target = match self.to.map(ResetPosition::At).or(self.shift.map(ResetPosition::Shift)) {
             Some(to) => ResetTarget::Position { to, topics: &self.topics, partitions: &self.partition },
-            None => ResetTarget::Offsets(offsets_csv::parse(&self.read_file(&env, console).await?)?),
+            None => {
+                let (goals, expected) = offsets_csv::parse(&self.read_file(&env, console).await?)?;
+                ResetTarget::Offsets { goals, expected }
+            }
         };
-        let plan = offset_reset::plan(&session, &self.group, kind, target).await?;
+        let plan = offset_reset::plan(&session, &self.group, group.map(|group| group.kind), target).await?;
         Table::of(&["TOPIC", "PARTITION", "OLD", "NEW", "MOVE", "LAG"], &plan.changes).print(self.output, console)?;
         console.flush()?;
         if plan.goals.is_empty() || self.dry_run {

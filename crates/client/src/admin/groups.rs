@@ -11,7 +11,7 @@ use protocol::{ErrorCode, Request};
 use record::TopicPartition;
 use serde::Serialize;
 
-use super::{committed_offsets, share_groups, streams_groups, topics};
+use super::{committed_offsets, group_lag, share_groups, streams_groups, topics};
 use crate::consumer::group_member::assigned;
 use crate::{Error, Hint, Session, Topics, offset_lookup};
 
@@ -62,6 +62,8 @@ pub struct PartitionProgress {
     pub committed: Option<i64>,
     pub end: Option<i64>,
     pub lag: Option<i64>,
+    /// The age of the first record that the group has not committed. [`add_lag_seconds`] sets it.
+    pub lag_seconds: Option<f64>,
     #[serde(flatten)]
     pub assignees: Assignees,
 }
@@ -132,7 +134,11 @@ pub async fn delete(session: &Session, name: &str) -> Result<Result<(), Error>, 
 
 /// Builds an error hint that lists the members which must stop before the group can be changed.
 pub(super) async fn stop_members_hint(session: &Session, name: &str) -> Result<String, Error> {
-    let group = describe(session, name).await?;
+    Ok(members_to_stop(&describe(session, name).await?))
+}
+
+/// Names the members that must stop before the group can be changed.
+pub fn members_to_stop(group: &Group) -> String {
     let mut members: Vec<String> =
         group.members.iter().map(|member| format!("{} at {}", member.client_id, member.host)).collect();
     members.sort();
@@ -142,7 +148,7 @@ pub(super) async fn stop_members_hint(session: &Session, name: &str) -> Result<S
     if rest > 0 {
         members.push(format!("{rest} more"));
     }
-    Ok(format!("stop these first: {}", members.join(", ")))
+    format!("stop these first: {}", members.join(", "))
 }
 
 const MEMBERS_SHOWN: usize = 8;
@@ -223,17 +229,39 @@ pub(super) fn partitions_of(topic: &str, indexes: &[i32]) -> impl Iterator<Item 
     indexes.iter().map(move |index| TopicPartition::new(topic, *index))
 }
 
+/// Returns the members that each partition is assigned to.
+pub fn assignees(members: &[GroupMember]) -> BTreeMap<&TopicPartition, Vec<&GroupMember>> {
+    let mut assignees: BTreeMap<_, Vec<_>> = BTreeMap::new();
+    for member in members {
+        member.partitions.iter().for_each(|partition| assignees.entry(partition).or_default().push(member));
+    }
+    assignees
+}
+
+/// Adds the lag in seconds, unless the coordinator runs Kafka or an older release.
+pub async fn add_lag_seconds(session: &Session, progress: &mut GroupProgress) -> Result<(), Error> {
+    let measured = match group_lag::describe(session, &progress.group.name).await {
+        Err(error) if group_lag::is_unsupported(&error) => return Ok(()),
+        result => result?.partitions,
+    };
+    for row in &mut progress.partitions {
+        let found = measured.binary_search_by(|it| (&it.topic, it.partition).cmp(&(&row.topic, row.partition)));
+        row.lag_seconds = found.ok().and_then(|index| measured[index].lag_ms).map(|lag_ms| lag_ms as f64 / 1000.0);
+    }
+    Ok(())
+}
+
 /// Fetches a group's offsets and the end offsets of its partitions, and computes its lag.
 pub async fn progress(session: &Session, group: Group) -> Result<GroupProgress, Error> {
+    let members = assignees(&group.members);
     let row = |partition: &TopicPartition, committed, end, lag| {
-        let members = group.members.iter().filter(|member| member.partitions.contains(partition));
-        let mut ids = members.map(|member| member.id.clone());
+        let mut ids = members.get(partition).into_iter().flatten().map(|member| member.id.clone());
         let assignees = match group.kind {
             share_groups::KIND => Assignees::Members(ids.collect()),
             _ => Assignees::Member(ids.next()),
         };
         let (topic, partition) = (partition.topic.to_string(), partition.partition);
-        PartitionProgress { topic, partition, committed, end, lag, assignees }
+        PartitionProgress { topic, partition, committed, end, lag, lag_seconds: None, assignees }
     };
     let partitions = if group.kind == share_groups::KIND {
         // The coordinator counts a share group's lag, since some records after the start offset may be finished already.

@@ -11,6 +11,7 @@ pub mod committed_offsets;
 pub mod configs;
 pub mod delete_records;
 pub mod elections;
+pub mod group_lag;
 pub mod groups;
 pub mod health;
 pub mod health_problems;

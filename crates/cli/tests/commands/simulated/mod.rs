@@ -1,6 +1,7 @@
 //! Runs the commands that need several brokers against a simulated cluster. OTTLA_TEST_BOOTSTRAP has no effect here.
 mod brokers;
 mod cluster;
+mod groups;
 mod partitions;
 mod search;
 pub mod unknown_tag_net;
