@@ -5,8 +5,8 @@ pub mod groups;
 pub mod history;
 mod int64;
 mod query;
-pub mod search;
 pub mod rebalances;
+pub mod search;
 pub mod traffic;
 pub mod unstable_partitions;
 

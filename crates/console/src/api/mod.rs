@@ -1,6 +1,7 @@
 //! All routes below `/api/v1`, in one module for each subject.
 mod brokers;
 mod clients;
+mod groups;
 mod history;
 mod overview;
 mod records;
@@ -12,6 +13,7 @@ pub fn routes() -> Routes {
     let mut api = Routes::default();
     brokers::routes(&mut api);
     clients::routes(&mut api);
+    groups::routes(&mut api);
     history::routes(&mut api);
     overview::routes(&mut api);
     transactions::routes(&mut api);

@@ -1,7 +1,7 @@
 //! Finds the handler of a query of the crate `inspection`. Each handler checks the caller's ACLs itself.
 mod activity;
-mod search;
 mod groups;
+mod search;
 
 use inspection::{Query, QueryError, REQUEST_BYTES_MAX, Request, TAG};
 use protocol::describe_cluster_response::DescribeClusterResponse;
