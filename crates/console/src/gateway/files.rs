@@ -15,10 +15,13 @@ struct File {
 static FILES: &[File] = include!(concat!(env!("OUT_DIR"), "/files.rs"));
 
 pub fn respond(request: &Parts) -> Result<Response, ApiError> {
-    let path = if request.uri.path() == "/" { "/index.html" } else { request.uri.path() };
-    let file = FILES.iter().find(|file| file.path == path).ok_or_else(|| {
+    let path = request.uri.path();
+    let wanted = if path.ends_with('/') { "/index.html" } else { path };
+    // What precedes the file's own path is the prefix of a proxy.
+    let file = FILES.iter().filter(|file| wanted.ends_with(file.path)).max_by_key(|file| file.path.len());
+    let file = file.ok_or_else(|| {
         ApiError::not_found(format!("the console has no file {path}")).remedy(
-            "the page is at / and the API below /api/v1; /metrics and /health are on the port of ottla.http.listener",
+            "the page's path ends with /, and the API is below /api/v1; /metrics and /health are on ottla.http.listener",
         )
     })?;
     super::guards::require_method(request, &Method::GET)?;

@@ -82,12 +82,17 @@ impl Console {
             let challenge = if asks_password { "Basic realm=\"ottla\"" } else { "Bearer realm=\"ottla\"" };
             response.headers_mut().insert(header::WWW_AUTHENTICATE, HeaderValue::from_static(challenge));
         }
+        if response.status() == StatusCode::METHOD_NOT_ALLOWED {
+            let is_write = |path| matches!(path, LOGIN | LOGOUT) || self.routes.find(&Method::POST, path).is_ok();
+            let allowed = if api_path(&request).is_some_and(is_write) { "POST" } else { "GET" };
+            response.headers_mut().insert(header::ALLOW, HeaderValue::from_static(allowed));
+        }
         guards::with_security_headers(response)
     }
 
     async fn route(self: &Arc<Self>, request: &Parts, body: Body, peer: &Peer) -> Result<Response, ApiError> {
         guards::check_host(request, &self.settings.hosts)?;
-        let Some(path) = request.uri.path().strip_prefix("/api/v1") else { return files::respond(request) };
+        let Some(path) = api_path(request) else { return files::respond(request) };
         guards::check_origin(request)?;
         match path {
             "/openapi.json" => {
@@ -158,6 +163,12 @@ impl Console {
         let failed = || ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, "the write has failed; see the node's log");
         response.await.map_err(|_| failed())?
     }
+}
+
+/// Returns the path below `/api/v1`. A proxy may have left its prefix in front of that.
+fn api_path(request: &Parts) -> Option<&str> {
+    let path = request.uri.path();
+    path.rfind("/api/v1/").map(|start| &path[start + "/api/v1".len()..])
 }
 
 fn retry_time_max(route: &Route) -> Duration {
