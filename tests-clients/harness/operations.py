@@ -56,8 +56,8 @@ class ToolOperations(Operations):
         return ["env", f"KAFKA_TOOLS={run.cache.jars('tools')}", *super().command(run)]
 
 
-class Guides(ToolOperations):
-    """Needs namespaces, and Kafka's tools for the commands that the guides name."""
+class NamespaceOperations(Operations):
+    """Runs in namespaces of its own."""
 
     def prepare(self, cache):
         super().prepare(cache)
@@ -68,6 +68,10 @@ class Guides(ToolOperations):
         probe = [runtime("unshare", "util-linux"), *as_root, "--net", "--uts", "--mount", "true"]
         if subprocess.run(probe, capture_output=True, check=False).returncode != 0:
             raise NotHere("this user may not create namespaces: allow user namespaces, or run the tests as root")
+
+
+class Guides(NamespaceOperations, ToolOperations):
+    """Needs namespaces, and Kafka's tools for the commands that the guides name."""
 
 
 class Upgrade(Operations):

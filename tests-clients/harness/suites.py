@@ -13,7 +13,7 @@ from .console import Console
 from .engines import Connect, ConnectExactlyOnce, ConnectExactlyOnceOverCluster, Flink, Spark, Streams, StreamsOverCluster
 from .handover import Handover, HandoverToKafka
 from .levels import NewLevels, NewLevelsOfFormatted
-from .operations import Guides, Operations, RawOperations, ToolOperations, Upgrade
+from .operations import Guides, NamespaceOperations, Operations, RawOperations, ToolOperations, Upgrade
 from .packages import PACKAGE_SUITES
 from .racks import FollowerReads, FollowerReadsBesideKafka, FollowerReadsFromKafka, FollowerReadsKilled
 from .results import FAILED, NOT_APPLICABLE, Check
@@ -841,6 +841,10 @@ SUITES += [
     Operations("configuration", "config providers, JAAS files, variables, Java classes and librdkafka's names, in nodes and commands"),
     Operations("elections", "elections after outages, with restored snapshots, replaced disks and brokers that stay away"),
     Operations("keys_network", "listeners that are added, moved and removed at runtime; the keys of sockets and metrics"),
+    Operations("http_guards", "the guards and limits of both HTTP ports, and the console's files and keys"),
+    Operations("http_logins", "passwords, tokens, certificates and cookies at the console"),
+    Operations("http_callers", "ACLs, quotas and the audit log for the console's users on other brokers; a frozen broker"),
+    NamespaceOperations("http_exposure", "the console's default port, and what other hosts may do there"),
     Operations("oauth", "claims of OAuth tokens, EdDSA, assertions, a provider behind a proxy"),
     Operations("quorum", "restored and lost disks of controllers, new addresses, changes of voters, `ottla quorum recover`"),
     Operations("tls", "the keys `ssl.*`, keystores and truststores that are replaced at runtime, certificates that expire"),

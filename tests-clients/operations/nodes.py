@@ -45,7 +45,7 @@ from confluent_kafka.admin import AdminClient, NewTopic
 
 ROOT = Path(__file__).resolve().parents[2]
 # The ports are below the range from which the kernel chooses those of outgoing connections.
-CLIENT_PORT, CONTROLLER_PORT, HTTP_PORT, RESERVATION_PORT = 21092, 21093, 21644, 21000
+CLIENT_PORT, CONTROLLER_PORT, HTTP_PORT, CONSOLE_PORT, RESERVATION_PORT = 21092, 21093, 21644, 21680, 21000
 # How long a test waits for something that must happen. It is generous, because the machine may be busy.
 TIMEOUT_SECONDS = 90
 POLL_SECONDS = 0.2
@@ -112,6 +112,7 @@ class Node:
             "default.replication.factor": 3,
             "min.insync.replicas": 2,
             "ottla.http.listener": f"{self.host}:{HTTP_PORT}",
+            "ottla.console.listener": f"{self.host}:{CONSOLE_PORT}",
         }
         if self.id not in self.cluster.voters:
             keys |= {"process.roles": "broker", "listeners": f"PLAINTEXT://{self.address}"}

@@ -41,9 +41,14 @@ async fn exchange_with_all(session: &Session, json: Bytes) -> Result<Vec<(i32, R
         let json = json.clone();
         (id, move |connection: Connection| async move { Some(exchange(&connection, id, json, timeout).await) })
     });
-    let mut responses = session.call_each(calls.collect::<Vec<_>>(), timeout).await;
+    let mut responses = session.try_call_each(calls.collect::<Vec<_>>(), timeout).await;
     let silent = |id| Error { kind: ErrorKind::Unreachable, ..Error::new(format!("broker {id} does not respond")) };
-    Ok(brokers.into_iter().map(|id| (id, responses.remove(&id).unwrap_or_else(|| Err(silent(id))))).collect())
+    let mut outcome = |id| match responses.remove(&id) {
+        Some(Ok(response)) => response,
+        Some(Err(cause)) => Err(Error { message: format!("broker {id} does not respond: {cause}"), ..silent(id) }),
+        None => Err(silent(id)),
+    };
+    Ok(brokers.into_iter().map(|id| (id, outcome(id))).collect())
 }
 
 async fn exchange(connection: &Connection, broker: i32, json: Bytes, timeout: Duration) -> Result<Bytes, Error> {

@@ -139,14 +139,25 @@ impl Session {
         brokers: impl IntoIterator<Item = (i32, impl FnOnce(Connection) -> F + Send + 'static)>,
         timeout: Duration,
     ) -> BTreeMap<i32, T> {
+        let outcomes = self.try_call_each(brokers, timeout).await;
+        outcomes.into_iter().filter_map(|(id, outcome)| Some((id, outcome.ok()?))).collect()
+    }
+
+    /// Like `call_each`, and also returns why a broker could not be connected to.
+    pub(crate) async fn try_call_each<T: Send + 'static, F: Future<Output = Option<T>> + Send + 'static>(
+        &self,
+        brokers: impl IntoIterator<Item = (i32, impl FnOnce(Connection) -> F + Send + 'static)>,
+        timeout: Duration,
+    ) -> BTreeMap<i32, Result<T, CallError>> {
         let deadline = self.env.clock.now() + timeout;
         let mut pending = Vec::new();
         for (id, call) in brokers {
             let (client, clock) = (self.client.clone(), self.env.clock.clone());
             let (sender, receiver) = oneshot::channel();
             let task = async move {
+                let calling = async { Ok(call(client.broker(id, Purpose::General).await?).await) };
                 let _ = sender.send(tokio::select! { biased;
-                    result = async { call(client.broker(id, Purpose::General).await.ok()?).await } => result,
+                    result = calling => result.transpose(),
                     () = clock.sleep_until(deadline) => None,
                 });
             };
