@@ -843,7 +843,7 @@ SUITES += [
     Operations("keys_network", "listeners that are added, moved and removed at runtime; the keys of sockets and metrics"),
     Operations("http_guards", "the guards and limits of both HTTP ports, and the console's files and keys"),
     Operations("http_logins", "passwords, tokens, certificates and cookies at the console"),
-    Operations("http_callers", "ACLs, quotas and the audit log for the console's users on other brokers; a frozen broker"),
+    RawOperations("http_callers", "ACLs, quotas and the audit log for the console's users on other brokers; a frozen broker"),
     NamespaceOperations("http_exposure", "the console's default port, and what other hosts may do there"),
     Operations("oauth", "claims of OAuth tokens, EdDSA, assertions, a provider behind a proxy"),
     Operations("quorum", "restored and lost disks of controllers, new addresses, changes of voters, `ottla quorum recover`"),

@@ -7,6 +7,7 @@ import os
 import signal
 import sys
 
+from api_client import Api, basic, plain, start
 from nodes import expect, expect_equal, run, wait_until
 from workload import KEYS, PARTITIONS, TOPICS, Clients
 
@@ -132,8 +133,25 @@ def nothing_moves_until_the_upgrade_is_complete_and_it_can_be_rolled_back_afterw
     clients.finish_and_check()
 
 
+def the_console_uses_an_old_broker_only_as_anybody_could(cluster):
+    cluster.keys, cluster[2].binary = plain("secured", "alice"), OLD
+    new, _ = (start(cluster[node_id], protocol="SASL_PLAINTEXT") for node_id in (1, 2))
+    cluster.create_topic("letters", [[1], [2]])
+
+    def high_watermarks(api):
+        return [row["high_watermark"] for row in api.get("topic/partitions?topic=letters").expect(200).json["items"]]
+
+    alice = Api(new, basic("alice"))
+    wait_until(lambda: high_watermarks(alice) == ["0", None], "only the new broker answers for alice")
+    alice.get("topics").expect(200, "older release")
+    new.stop()
+    start(new, {"ottla.console.security.listener.name": "PLAINTEXT"}, "SASL_PLAINTEXT")
+    wait_until(lambda: high_watermarks(Api(new)) == ["0", "0"], "both brokers answer an anonymous user")
+
+
 if __name__ == "__main__":
-    run(node_by_node_under_an_old_controller,
+    run(the_console_uses_an_old_broker_only_as_anybody_could,
+        node_by_node_under_an_old_controller,
         node_by_node_under_a_new_controller,
         all_nodes_are_stopped_and_then_upgraded,
         all_nodes_are_stopped_in_turn_and_then_upgraded,

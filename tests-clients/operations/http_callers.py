@@ -1,0 +1,162 @@
+"""The console's users are clients like any other, on every broker: ACLs, quotas and the audit log. And brokers that fail."""
+
+import json
+import signal
+import time
+from concurrent.futures import ThreadPoolExecutor
+
+from api_client import AUTHORIZER, ONE_REPLICA, SECURED_PORT, Api, basic, plain, start
+from nodes import TIMEOUT_SECONDS, expect, expect_equal, run, wait_until
+from oauth import audited
+from raw_client import PATIENT_WITH_FOLLOWERS, SCHEMAS, Connection
+from schema import unsigned_varint
+
+TAG = 0x0774_6C90
+INVALID_REQUEST, CLUSTER_AUTHORIZATION_FAILED, TOPIC_AUTHORIZATION_FAILED = 42, 31, 29
+
+
+def connect(node, user=None):
+    """Connects to the listener SECURED as this user, or to PLAINTEXT."""
+    connection = Connection(f"{node.host}:{SECURED_PORT}" if user else node.address, SCHEMAS, timeout=TIMEOUT_SECONDS)
+    node.cluster.defer(connection.socket.close)
+    if user:
+        connection.ask("SaslHandshake", 1, {"mechanism": "PLAIN"})
+        connection.ask("SaslAuthenticate", 2, {"authBytes": f"\0{user}\0{user}-secret".encode()})
+    return connection
+
+
+def allow(cluster, user, *words):
+    added = cluster.ottla("acl", "add", "--allow", f"User:{user}", *words)
+    expect(added.returncode == 0, added.stderr)
+
+
+def high_watermarks(api, topic):
+    page = api.get(f"topic/partitions?topic={topic}").expect(200).json
+    return [row["high_watermark"] for row in page["items"]], page["problems"]
+
+
+def other_brokers_apply_the_callers_acls_and_quotas(cluster):
+    cluster.keys = AUTHORIZER | plain("secured", "alice", "bob") | {"super.users": "User:ANONYMOUS", "auto.create.topics.enable": "false"}
+    controller, via = (start(cluster[node_id], protocol="SASL_PLAINTEXT") for node_id in (1, 2))
+    leader, home = start(cluster[3], protocol="SASL_PLAINTEXT"), cluster.host(9)
+    cluster.create_topic("letters", [[3]])
+    cluster.create_topic("secrets", [[3]])
+    allow(cluster, "alice", "--operation", "describe", "--topic", "letters")
+    allow(cluster, "alice", "--operation", "read,write", "--topic", "letters", "--host", home)
+    allow(cluster, "alice", "--operation", "create", "--topic", "own*", "--host", home)
+    alice, away, bob = Api(via, basic("alice"), source=home), Api(via, basic("alice"), source=cluster.host(10)), Api(via, basic("bob"))
+
+    def produce(api, size=1):
+        return api.post("records/produce", {"topic": "letters", "value": "x" * size})
+
+    wait_until(lambda: alice.post("topic/create?dry_run=true", {"topic": "own"}).status == 200, "the last ACL holds")
+    wait_until(lambda: produce(alice).status == 200, "alice may write")
+    for api, seen in ((alice, ["letters"]), (bob, [])):
+        expect_equal([row["topic"] for row in api.get("topics").expect(200).json["items"]], seen, "the visible topics")
+    alice.get("records/one?topic=letters&partition=0&offset=0").expect(200, '"text":"x"')
+    alice.get("records/one?topic=secrets&partition=0&offset=0").expect(403)
+    # Broker 2 lets her describe the topic, so it is the leader that refuses her address.
+    produce(away).expect(403, "TOPIC_AUTHORIZATION_FAILED")
+    away.get("records/one?topic=letters&partition=0&offset=0").expect(403)
+    refusal = {"event": "refused", "principal": "User:alice", "host": cluster.host(10), "name": "letters", "api": "Produce"}
+    wait_until(lambda: audited(leader, **refusal), "the leader has audited the refusal")
+    forwarded = audited(leader, event="login", principal="User:alice", host=home)
+    expect(forwarded and forwarded[0]["mechanism"].startswith("forwarded by User:ANONYMOUS at 127."), f"the logins are {forwarded}")
+
+    alice.post("topic/create", {"topic": "own"}).expect(200)
+    away.post("topic/create", {"topic": "own-too"}).expect(403)
+    wait_until(lambda: audited(via, event="change", api="CreateTopics", principal="User:alice", host=home), "the change is audited")
+    wait_until(lambda: audited(controller, event="refused", principal="User:alice", host=cluster.host(10)), "the controller has refused")
+
+    entity = [{"entityType": "user", "entityName": "alice"}]
+    quota = {"entries": [{"entity": entity, "ops": [{"key": "producer_byte_rate", "value": 10_000.0, "remove": False}]}]}
+    expect_equal(connect(controller).ask("AlterClientQuotas", 1, quota)["entries"][0]["errorCode"], 0, "the error of setting a quota")
+    is_throttled = lambda: leader.metric("ottla_throttles_total", 'quota="produce"')
+    wait_until(lambda: produce(alice, 40_000).expect(200) and is_throttled(), "the leader throttles alice")
+
+
+def only_a_broker_may_act_for_a_client(cluster):
+    node = start(cluster[1], AUTHORIZER | plain("secured", "node", "root", "eve", "trusted") | {
+        "inter.broker.listener.name": "SECURED",
+        "sasl.mechanism.inter.broker.protocol": "PLAIN",
+        "super.users": "User:node;User:root;User:ANONYMOUS",
+        "allow.everyone.if.no.acl.found": "true",
+    }, "SASL_PLAINTEXT")
+
+    def switch(connection, user, listener="SECURED", content=None):
+        content = content or json.dumps([f"User:{user}", False, "10.1.2.3:4", listener]).encode()
+        response = connection.ask("DescribeCluster", 0, b"\0\1" + unsigned_varint(TAG) + unsigned_varint(len(content)) + content)
+        expect_equal(f"unknown tag {TAG}" in response, response["errorCode"] == 0, "whether the switch is acknowledged")
+        return response["errorCode"]
+
+    def error_of_describing(connection):
+        return connection.ask("Metadata", 12, {"topics": [{"name": "secrets"}], "allowAutoTopicCreation": False})["topics"][0]["errorCode"]
+
+    # The cluster has no ACL yet, so Kafka's rule gives eve ClusterAction.
+    eve = connect(node, "eve")
+    expect_equal(switch(eve, "root"), CLUSTER_AUTHORIZATION_FAILED, "the switch of a client")
+    cluster.create_topic("secrets", [[1]])
+    allow(cluster, "trusted", "--operation", "describe", "--topic", "secrets")
+    allow(cluster, "trusted", "--operation", "cluster-action", "--cluster")
+    wait_until(lambda: switch(connect(node, "trusted"), "eve") == 0, "an ACL allows the switch")
+    expect_equal(error_of_describing(eve), TOPIC_AUTHORIZATION_FAILED, "the error after a refused switch")
+    expect_equal(switch(connect(node), "root"), INVALID_REQUEST, "the switch of a super user on another listener")
+    stranger = Connection(f"{node.host}:{SECURED_PORT}", SCHEMAS)
+    stranger.send(stranger.frame("DescribeCluster", 0, b"\0\1" + unsigned_varint(TAG) + b"\0"))
+    expect_equal(stranger.fate(TIMEOUT_SECONDS), "closed", "a switch before the authentication")
+
+    broker = connect(node, "node")
+    expect_equal([switch(broker, "eve", "NONE"), switch(broker, "eve", content=b"{")], [INVALID_REQUEST] * 2, "wrong switches")
+    expect_equal([error_of_describing(broker), switch(broker, "eve")], [0, 0], "the errors of a broker")
+    expect_equal(error_of_describing(broker), TOPIC_AUTHORIZATION_FAILED, "the error after the switch")
+    expect_equal([switch(broker, "node"), error_of_describing(broker)], [INVALID_REQUEST, TOPIC_AUTHORIZATION_FAILED], "switching back")
+
+
+def a_frozen_or_killed_broker_makes_a_response_partial(cluster):
+    cluster.keys = PATIENT_WITH_FOLLOWERS
+    # The broker that fails has a lower id than the one that is asked, so that an ordinary client would try it first.
+    _, failing, via = (start(cluster[node_id]) for node_id in (1, 2, 3))
+    cluster.create_topic("letters", [[1], [2], [3]])
+    api = Api(via)
+
+    def is_whole():
+        return high_watermarks(api, "letters") == (["0", "0", "0"], [])
+
+    def expect_partial(_):
+        began = time.monotonic()
+        found, problems = high_watermarks(api, "letters")
+        expect(found[1] is None and problems, f"the response is {found} with the problems {problems}")
+        # It takes about 2 s. The timeouts of a connection's setup and of a request are 10 s and 30 s.
+        expect(time.monotonic() - began < 9, f"the response took {time.monotonic() - began:.0f} s")
+
+    wait_until(is_whole, "all brokers respond")
+    failing.signal(signal.SIGSTOP)
+    # The first of them has a connection to the frozen broker, and the others must make one.
+    with ThreadPoolExecutor(3) as pool:
+        list(pool.map(expect_partial, range(3)))
+    wait_until(lambda: high_watermarks(api, "letters")[0] == ["0", None, "0"], "the other brokers respond")
+    failing.signal(signal.SIGCONT)
+    wait_until(is_whole, "the broker is back")
+    cluster.kill(2)
+    began = time.monotonic()
+    expect(high_watermarks(api, "letters")[0][1] is None and time.monotonic() - began < 9, "a killed broker holds up the response")
+
+
+def a_controller_points_to_the_brokers(cluster):
+    cluster.voters = [1]
+    controller = cluster[1].start(ONE_REPLICA | {"process.roles": "controller", "listeners": f"CONTROLLER://{cluster[1].controller_address}"})
+    broker = start(cluster[2])
+    wait_until(lambda: "listening on" in controller.log(), "the controller has started")
+    Api(controller).get("/").expect(421, f"broker 2 is on {broker.host}")
+    expect("controller only" in Api(controller).get("topics").expect(421).json["message"], "the API does not say why")
+    Api(controller).get("/", {"Host": "evil.example"}).expect(403)
+    Api(broker).post("topic/create", {"topic": "letters"}).expect(200)
+
+
+if __name__ == "__main__":
+    run(
+        other_brokers_apply_the_callers_acls_and_quotas,
+        a_frozen_or_killed_broker_makes_a_response_partial,
+        only_a_broker_may_act_for_a_client,
+        a_controller_points_to_the_brokers,
+    )
