@@ -111,6 +111,7 @@ mod tests {
         };
         assert_eq!((0..12).map(fail).collect::<Vec<_>>(), [0, 0, 0, 0, 1, 2, 4, 8, 16, 32, 60, 60]);
         (1..=FAILURE_ENTRIES_MAX).for_each(|number| table.add(key(number), now));
-        assert_eq!((table.0.lock().len(), table.backoff(&key(0), now)), (FAILURE_ENTRIES_MAX, BACKOFF_MAX));
+        assert_eq!(table.0.lock().len(), FAILURE_ENTRIES_MAX);
+        assert_eq!(table.backoff(&key(0), now), BACKOFF_MAX);
     }
 }
