@@ -26,22 +26,20 @@ const DEFAULTS: [(&str, &str); 4] = [
     ("ssl.truststore.type", "JKS"),
 ];
 
-/// Returns a copy of `env` whose connections use the TLS and SASL settings in `file`, and the file's `client.rack`. Adds
-/// warnings about the file to `warnings`.
-pub fn secured(
+/// Returns the TLS and SASL settings in `file`, and its `client.rack`. Adds warnings about the file to `warnings`.
+pub fn read_file(
     env: &Env,
     file: &Path,
     variables: &[(String, String)],
     warnings: &mut Vec<String>,
-) -> Result<(Env, Option<String>), Failure> {
+) -> Result<(SecuritySettings, Option<String>), Failure> {
     let host = Host { disk: Some(&*env.disk), variables };
     let in_file = |what: String| format!("{}: {what}", file.display());
     let mut of_file = Vec::new();
     let bytes = host.read(file).map_err(|error| error.to_string());
     let login = bytes.and_then(|bytes| read(env, host, &bytes, &mut of_file));
     warnings.extend(of_file.into_iter().map(in_file));
-    let (login, rack) = login.map_err(|what| Failure::usage(in_file(what)))?;
-    Ok((login.secure(env), rack))
+    login.map_err(|what| Failure::usage(in_file(what)))
 }
 
 fn read(

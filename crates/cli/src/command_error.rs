@@ -80,7 +80,7 @@ fn remedy(hint: Hint) -> String {
     let text = match hint {
         Hint::CheckBootstrapServers => "is a broker running there? -b host:port names another; `ottla` starts one",
         Hint::CheckSecuritySettings => {
-            "check security.protocol, the truststore and the credentials in --command-config"
+            "check security.protocol, the truststore and the credentials in --command-config; `ottla doctor` says which is wrong"
         }
         Hint::CreateTopic(topic) => &format!(
             "`ottla topic create {topic}` creates it; the broker does not do so itself (auto.create.topics.enable)"

@@ -11,7 +11,7 @@ use client::admin::{brokers, groups, topics, transactions};
 use client::{Address, ConnectionOptions, Error, Session};
 use env::{BoxFuture, Env};
 
-use crate::command_config::secured;
+use crate::command_config::read_file;
 use crate::command_error::Failure;
 use crate::standard_streams::Console;
 
@@ -86,8 +86,8 @@ fn candidates(names: NameKind, start: &OsStr) -> Vec<CompletionCandidate> {
         let env = env::real::env();
         match written(&["--command-config"], "KAFKA_COMMAND_CONFIG") {
             // Completion runs without TLS support, so it gets no names from a cluster that requires TLS.
-            Some(file) => match secured(&env, Path::new(&file), &env::process::variables(), &mut Vec::new()) {
-                Ok((env, _)) => live(env, &bootstrap, names).await,
+            Some(file) => match read_file(&env, Path::new(&file), &env::process::variables(), &mut Vec::new()) {
+                Ok((security, _)) => live(security.secure(&env), &bootstrap, names).await,
                 Err(_) => Vec::new(),
             },
             None => live(env, &bootstrap, names).await,

@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use clap::Args;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
-use client::{Address, ConnectionOptions, Session};
+use client::{Address, ConnectionOptions, SecuritySettings, Session};
 use env::Env;
 
-use crate::command_config::secured;
+use crate::command_config::read_file;
 use crate::command_error::Failure;
 use crate::standard_streams::Console;
 
@@ -28,6 +28,14 @@ pub struct ConnectionArgs {
     timeout: Duration,
 }
 
+/// The options with their defaults applied and the command config read.
+pub struct ConnectionSettings {
+    pub bootstrap: Vec<Address>,
+    pub options: ConnectionOptions,
+    pub security: SecuritySettings,
+    pub rack: Option<String>,
+}
+
 impl ConnectionArgs {
     pub fn session(&self, env: &Env, console: &mut Console) -> Result<Session, Failure> {
         Ok(self.session_and_rack(env, console)?.0)
@@ -35,6 +43,11 @@ impl ConnectionArgs {
 
     /// Also returns the `client.rack` of the command config.
     pub fn session_and_rack(&self, env: &Env, console: &mut Console) -> Result<(Session, Option<String>), Failure> {
+        let ConnectionSettings { bootstrap, options, security, rack } = self.settings(env, console)?;
+        Ok((Session::new(security.secure(env), bootstrap, options), rack))
+    }
+
+    pub fn settings(&self, env: &Env, console: &mut Console) -> Result<ConnectionSettings, Failure> {
         let variable = console.variables.iter().find(|(name, _)| name == "KAFKA_BOOTSTRAP_SERVERS");
         let (text, whence) = match (&self.bootstrap_server, variable) {
             (Some(text), _) => (text.as_str(), "--bootstrap-server"),
@@ -51,11 +64,10 @@ impl ConnectionArgs {
         let of_variable = || console.variables.iter().find(|(name, _)| name == "KAFKA_COMMAND_CONFIG");
         let file = self.command_config.clone().or_else(|| of_variable().map(|(_, file)| file.into()));
         let mut warnings = Vec::new();
-        let read =
-            file.map_or_else(|| Ok((env.clone(), None)), |file| secured(env, &file, &console.variables, &mut warnings));
+        let read = file.map(|file| read_file(env, &file, &console.variables, &mut warnings));
         warnings.into_iter().for_each(|warning| console.warn_once(warning));
-        let (env, rack) = read?;
-        Ok((Session::new(env, bootstrap, options), rack))
+        let (security, rack) = read.transpose()?.unwrap_or_default();
+        Ok(ConnectionSettings { bootstrap, options, security, rack })
     }
 }
 

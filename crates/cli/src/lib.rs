@@ -11,6 +11,7 @@ pub mod completions;
 mod config;
 mod connection_args;
 mod consume;
+mod doctor;
 mod group;
 mod log;
 mod offset_syntax;
@@ -36,6 +37,7 @@ pub use command_error::{Exit, Failure};
 pub use completions::Completions;
 pub use config::ConfigCommand;
 pub use consume::Consume;
+pub use doctor::Doctor;
 pub use group::GroupCommand;
 pub use log::LogCommand;
 pub use partition::PartitionCommand;
@@ -67,6 +69,8 @@ pub enum Command {
     Config(ConfigCommand),
     /// Consume records and print them
     Consume(Consume),
+    /// Follow a connection step by step, and name what is wrong with it
+    Doctor(Doctor),
     /// Show groups, reset their offsets and delete them
     #[command(subcommand)]
     Group(GroupCommand),
@@ -99,6 +103,7 @@ pub async fn run(command: Command, env: Env, mut console: Console) -> u8 {
         Command::Completions(completions) => completions::run(&completions, &mut console),
         Command::Config(command) => config::run(command, env, &mut console).await,
         Command::Consume(consume) => consume::run(consume, env, &mut console).await,
+        Command::Doctor(doctor) => Box::pin(doctor.run(env, &mut console)).await,
         Command::Group(command) => group::run(command, env, &mut console).await,
         Command::Log(command) => log::run(command, env, &mut console).await,
         Command::Partition(command) => Box::pin(partition::run(command, env, &mut console)).await,

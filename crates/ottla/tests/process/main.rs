@@ -9,6 +9,7 @@ mod compaction;
 mod completions;
 mod dev_cluster;
 mod dev_supervision;
+mod doctor;
 mod duplicate_broker_id;
 mod earlier_releases;
 mod foreign_protocols_and_variables;
