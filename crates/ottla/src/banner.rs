@@ -9,6 +9,10 @@ use node_config::{Config, Profile};
 pub fn print(node: &Node, config: &Config) {
     node.console().inspect(|url| tracing::info!("console on {url}"));
     log_addresses(node.addresses(), node.http());
+    // The container image sets this to the words that Testcontainers waits for, which no log level may hide.
+    if let Some((_, message)) = env::process::variables().iter().find(|(name, _)| name == "OTTLA_READY_MESSAGE") {
+        let _ = writeln!(std::io::stderr(), "{message}");
+    }
     if config.profile != Profile::Dev {
         return;
     }
