@@ -13,7 +13,7 @@ import tomllib
 from collections.abc import Callable
 from pathlib import Path
 
-from forms import binary, deb, licences, tarball, wheel
+from forms import binary, chart, deb, image, licences, tarball, wheel
 from forms.inputs import Inputs
 from forms.tools import ROOT, TARGET, Failure, MissingTool, run
 
@@ -21,6 +21,8 @@ FORMS: dict[str, Callable[[Inputs], list[Path]]] = {
     "tarball": tarball.build,
     "deb": deb.build,
     "wheel": wheel.build,
+    "image": image.build,
+    "chart": chart.build,
 }
 # A zip file cannot hold a time before 1980.
 EPOCH_SECONDS_MIN = 315_532_800

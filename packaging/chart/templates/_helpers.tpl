@@ -1,0 +1,31 @@
+{{/* The name of all objects. A StatefulSet's name may have 52 characters, and a service's must begin with a letter. */}}
+{{- define "ottla.name" -}}
+{{- $name := ternary .Release.Name (printf "%s-ottla" .Release.Name) (contains "ottla" .Release.Name) -}}
+{{- if not (regexMatch "^[a-z][a-z0-9-]{0,51}$" $name) -}}
+{{- fail (printf "%s cannot name a service and a StatefulSet: choose a release name of at most 46 letters, digits and dashes that begins with a letter" $name) -}}
+{{- end -}}
+{{- $name -}}
+{{- end }}
+
+{{/* The DNS name of the service. Each pod's name is one label longer. */}}
+{{- define "ottla.domain" -}}
+{{ include "ottla.name" . }}.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}
+{{- end }}
+
+{{- define "ottla.selector" -}}
+app.kubernetes.io/name: ottla
+app.kubernetes.io/instance: {{ .Release.Name | quote }}
+{{- end }}
+
+{{- define "ottla.metadata" -}}
+name: {{ include "ottla.name" . }}
+namespace: {{ .Release.Namespace | quote }}
+labels:
+  {{- include "ottla.selector" . | nindent 2 }}
+  app.kubernetes.io/version: {{ .Chart.AppVersion | quote }}
+  app.kubernetes.io/managed-by: {{ .Release.Service }}
+{{- end }}
+
+{{- define "ottla.protocol" -}}
+{{ if .Values.sasl.secretName }}SASL_{{ end }}{{ if .Values.tls.secretName }}SSL{{ else }}PLAINTEXT{{ end }}
+{{- end }}
