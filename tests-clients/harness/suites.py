@@ -10,6 +10,7 @@ from .broker import LOGIN_KEYS, PROVIDER, free_port, port_is_free, with_listener
 from .cache import HERE, LIBRDKAFKA, RDKAFKA, RSKAFKA, NotHere, runtime
 from .canaries import KEY_PASSWORD, NODE_PASSWORD, PASSWORD, TOKEN_KEY
 from .console import Console
+from .containers import CONTAINER_SUITES
 from .engines import Connect, ConnectExactlyOnce, ConnectExactlyOnceOverCluster, Flink, Spark, Streams, StreamsOverCluster
 from .handover import Handover, HandoverToKafka
 from .levels import NewLevels, NewLevelsOfFormatted
@@ -830,6 +831,7 @@ SUITES = [suite() for suite in (Kcat, JavaClient, ShareGroups, ShareGroupsOverCl
                                 FlightsOverCluster, FlightsSecured, FlightsBesideKafka, TransactionsOverCluster, Events, Growth,
                                 FollowerReads, FollowerReadsKilled, FollowerReadsBesideKafka, FollowerReadsFromKafka,
                                 NewLevels, NewLevelsOfFormatted, Handover, HandoverToKafka)]
+SUITES += CONTAINER_SUITES
 SUITES += [
     Operations("clocks", "retention, health and metrics while the clock of one node is ahead or behind"),
     RawOperations("keys_groups", "the effect of each configuration key of groups and offsets"),

@@ -15,6 +15,8 @@ LONG = {
     "kafka-python-own", "librdkafka-own", "rdkafka-own", "rskafka-own",
     # These fetch hundreds of megabytes.
     "flink", "spark",
+    # These fetch helm and docker-compose, and restart whole clusters.
+    "containers-chart", "containers-compose",
     # These measure memory or need a fast broker.
     "churn", "events", "flights", "flights-cluster", "flights-secured", "growth", "hostile",
     # These are variants of suites that `ci` runs.

@@ -1,0 +1,203 @@
+"""The Helm chart is valid, and its pods form a cluster that serves clients through upgrades and restarts."""
+
+import json
+import os
+import socket
+import ssl
+import subprocess
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+from clients import QUIET, Writer, describe, expect_kept, expect_served
+from confluent_kafka import KafkaError, KafkaException
+from confluent_kafka.admin import (
+    AdminClient,
+    NewTopic,
+    ScramCredentialInfo,
+    ScramMechanism,
+    UserScramCredentialUpsertion,
+)
+from engine import call, enter_namespaces
+from nodes import ROOT, TIMEOUT_SECONDS, expect, expect_equal, run, wait_until
+from stateful_set import StatefulSet, helm, render
+
+SECURED = {"tls": {"secretName": "certificate"}, "sasl": {"secretName": "users"}}
+SINGLE = {"replicas": 1, "controllers": 1}
+QUICK = {"group.initial.rebalance.delay.ms": 0, "offsets.topic.num.partitions": 3, "transaction.state.log.num.partitions": 3}
+EVERYTHING = SECURED | {
+    "image": {"repository": "registry.example/ottla", "tag": "1", "pullSecrets": ["registry"]}, "replicas": 6, "controllers": 5,
+    "clusterId": "4L6g3nShT-eMCtK--X86sw", "storage": {"size": "1Ti", "className": "fast"}, "priorityClassName": "high",
+    "config": {"log.retention.bytes": 10_000_000_000, "auto.create.topics.enable": False, "ssl.principal.mapping.rules": r"RULE:^CN=(\w+)$/$1/"},
+    "affinity": {"nodeAffinity": {}}, "nodeSelector": {"disk": "nvme"}, "tolerations": [{"key": "brokers", "operator": "Exists"}],
+    "topologySpreadConstraints": [{"maxSkew": 1, "topologyKey": "topology.kubernetes.io/zone", "whenUnsatisfiable": "DoNotSchedule"}],
+    "podAnnotations": {"prometheus.io/port": "9644"}, "env": [{"name": "OTTLA_LOG", "value": "debug"}],
+}
+
+
+def manifests_are_valid_and_wrong_values_are_refused(cluster):
+    def validate(name, manifests):
+        (cluster.home / name).write_text(manifests)
+        command = [Path(os.environ["VALIDATOR"]) / "bin/kubernetes-validate", "--strict", cluster.home / name]
+        return subprocess.run(command, capture_output=True, text=True, check=False)
+
+    call(*helm("lint", "--strict"), input=json.dumps(EVERYTHING))
+    everything = render("kafka", EVERYTHING)
+    valid = validate("valid.yaml", render("kafka", {}) + everything)
+    expect(valid.returncode == 0 and valid.stdout.count(" passed for ") == 8, f"the manifests are not valid: {valid}")
+    expect(validate("misspelt.yaml", everything.replace("preStop:", "prestop:")).returncode != 0, "a misspelt field is valid")
+    for line in ("log.retention.bytes=10000000000", "auto.create.topics.enable=false", r"ssl.principal.mapping.rules=RULE:^CN=(\\w+)$/$1/"):
+        expect(f" {line}\n" in everything, f"server.properties lacks {line}")
+    for release, values, cause in (
+        ("kafka", {"replica": 3}, "replica"), ("kafka", {"replicas": 2}, "at least controllers"), ("kafka", {"controllers": 2}, "controllers"),
+        ("kafka", {"config": {"log.dirs": "/tmp"}}, "sets itself"), ("kafka", {"config": {"a\nb": 1}}, "pattern"), ("1st", {}, "release name"),
+    ):
+        refused = subprocess.run(helm("template", release), input=json.dumps(values), capture_output=True, text=True, check=False)
+        expect(refused.returncode != 0 and cause in refused.stderr, f"{values} gives {refused.stderr or 'no error'}")
+
+
+def shellcheck_passes_the_scripts_of_the_image_and_the_chart(_cluster):
+    scripts = [path for pattern in ("image/root/etc/*/docker/*", "image/root/opt/kafka/bin/*", "chart/files/*")
+               for path in (ROOT / "packaging").glob(pattern)]
+    call(Path(os.environ["CONTAINER_TOOLS"]) / "shellcheck", "--external-sources", *scripts)
+
+
+def upgrade_under_load(cluster, pods, values, config):
+    writer, before = Writer(cluster, config), pods.template
+    pods.apply(values | {"config": QUICK | {"num.partitions": 5}})
+    expect(pods.template != before, "a change of `config` would restart no pod")
+
+    def check():
+        # The broker that is asked may learn of the last ISR a moment after the one that has joined it.
+        wait_until(lambda: writer.isr_sizes() == [3, 3, 3], "the ISRs are full after the pod has become ready", seconds=5)
+        writer.wait_for_progress()
+
+    pods.roll(check)
+    writer.finish()
+    expect_equal(len(wait_until(lambda: describe(config | {"allow.auto.create.topics": True}, "new").topics["new"].partitions,
+                                "the topic is created")), 5, "the partitions of a topic after the upgrade")
+
+
+def pods_start_in_any_order_and_are_upgraded_under_load(cluster):
+    values = {"config": QUICK}
+    pods = StatefulSet(cluster, "plain", values)
+    pods.create(2)
+    pods.wait_for(2, "startupProbe")
+    expect(pods.passes(2, "livenessProbe") and not pods.passes(2, "readinessProbe"), "a pod without a quorum must be live, and not ready")
+    pods.start(0, 1)
+    expect_served(pods.bootstrap)
+    upgrade_under_load(cluster, pods, values, pods.bootstrap)
+
+    before = pods.template
+    pods.apply({"replicas": 4, "config": QUICK | {"num.partitions": 5}})
+    expect(pods.template == before, "one more pod would restart the others")
+    pods.start(3)
+    wait_until(lambda: len(describe(pods.bootstrap).brokers) == 4, "the cluster has four brokers")
+
+
+def a_pod_stays_while_another_is_down_and_all_may_restart_at_once(cluster):
+    pods = StatefulSet(cluster, "outage", {"config": QUICK})
+    pods.start()
+    expect_served(pods.bootstrap)
+    writer, cluster_id = Writer(cluster, pods.bootstrap), describe(pods.bootstrap).cluster_id
+    pods.pods[0].kill()
+    writer.wait_for_progress()
+    with ThreadPoolExecutor(3) as threads:
+        deletion = threads.submit(pods.delete, 2)
+        pods.pods[2].wait_until(lambda: "The pod waits" in pods.pods[2].log(), "has logged why it does not stop")
+        writer.wait_for_progress()
+        expect(not deletion.done(), "the pod has stopped while another was down")
+        pods.create(0)
+        deletion.result()
+        writer.wait_for_progress()
+        pods.start(2)
+
+        pods.apply({"config": QUICK, "stopWaitSeconds": 5})
+        list(threads.map(pods.delete, range(3)))
+    pods.start()
+    writer.finish()
+    expect_kept(pods.bootstrap)
+    expect_equal(describe(pods.bootstrap).cluster_id, cluster_id, "the cluster id")
+
+
+def certificate(home, domain, serial):
+    """The keys of a secret that cert-manager would write: an RSA key in PKCS#1, and a certificate without a subject."""
+    if not (home / "ca.crt").exists():
+        call("openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-subj", "/CN=ca", "-keyout", "ca.key", "-out", "ca.crt", cwd=home)
+    call("openssl", "genrsa", "-traditional", "-out", "tls.key", cwd=home)
+    call("openssl", "req", "-x509", "-key", "tls.key", "-subj", "/", "-CA", "ca.crt", "-CAkey", "ca.key", "-set_serial", serial,
+         "-addext", f"subjectAltName=critical,DNS:{domain},DNS:*.{domain}", "-addext", "basicConstraints=CA:FALSE",
+         "-addext", "extendedKeyUsage=serverAuth,clientAuth", "-out", "tls.crt", cwd=home)
+    return {name: home / name for name in ("ca.crt", "tls.crt", "tls.key")}
+
+
+def tls_and_sasl_come_from_secrets(cluster):
+    password, domain = 'a "long" \\ pa$$word; //', "secured-ottla.streams.svc.cluster.local"
+    secrets = {"certificate": certificate(cluster.home, domain, 1), "users": {"node": "of-node\n", "admin": password, "app.1": "of-app"}}
+    values = SECURED | {"config": QUICK}
+    pods = StatefulSet(cluster, "secured", values, secrets)
+    pods.start()
+
+    def login(user, secret, mechanism="PLAIN"):
+        return pods.bootstrap | {"security.protocol": "SASL_SSL", "ssl.ca.location": str(cluster.home / "ca.crt"),
+                                 "sasl.mechanism": mechanism, "sasl.username": user, "sasl.password": secret}
+
+    def problem(port, user, secret):
+        properties = f"security.protocol=SASL_SSL ssl.ca.location=/etc/ottla/tls/ca.crt sasl.mechanism=PLAIN sasl.username={user} sasl.password={secret}"
+        report = pods.pods[0].shell(f"printf '%s\\n' {properties} >/run/ottla/client; "
+                                    f"ottla doctor -b {domain}:{port} --command-config /run/ottla/client -o json || true")
+        return json.loads(report)["addresses"][0]["steps"][-1]["problem"]
+
+    expect_served(login("admin", password))
+    expect_equal([problem(9092, "app.1", "of-app"), problem(9092, "app.1", "wrong"), problem(9092, "node", "of-node"),
+                  problem(9093, "node", "of-node"), problem(9094, "node", "of-node")],
+                 [None, *["credentials_refused"] * 2, *["client_certificate_missing"] * 2], "the problems")
+    application, admin = AdminClient(login("app.1", "of-app") | QUIET), AdminClient(login("admin", password) | QUIET)
+    denied = application.create_topics([NewTopic("forbidden", 1)])["forbidden"].exception(TIMEOUT_SECONDS)
+    expect(isinstance(denied, KafkaException) and denied.args[0].code() == KafkaError.TOPIC_AUTHORIZATION_FAILED, "ACLs are off")
+    user = UserScramCredentialUpsertion("later", ScramCredentialInfo(ScramMechanism.SCRAM_SHA_512, 4096), b"of-later")
+    admin.alter_user_scram_credentials([user])["later"].result(TIMEOUT_SECONDS)
+    describe(login("later", "of-later", "SCRAM-SHA-512"))
+
+    def serial_number():
+        context = ssl.create_default_context(cafile=cluster.home / "ca.crt")
+        with context.wrap_socket(socket.create_connection((pods.pods[0].address, 9092)), server_hostname=domain) as connection:
+            return int(connection.getpeercert()["serialNumber"], 16)
+
+    pods.network.directory("certificate", certificate(cluster.home, domain, 2))
+    wait_until(lambda: serial_number() == 2, "a running pod presents the renewed certificate")
+    upgrade_under_load(cluster, pods, values, login("admin", password))
+
+
+def one_pod_with_tls_alone_serves_and_does_not_wait_to_stop(cluster):
+    secrets = {"certificate": certificate(cluster.home, "one-ottla.streams.svc.cluster.local", 1), "users": {"admin": "of-admin"}}
+    pods = StatefulSet(cluster, "one", SINGLE | SECURED, secrets)
+    pod = pods.create(0)
+    expect(pod.process.wait(TIMEOUT_SECONDS) == 2 and "has no key node" in pod.log(), f"an incomplete secret gives: {pod.log()}")
+
+    pods.apply(SINGLE | {"tls": SECURED["tls"], "config": QUICK, "clusterId": EVERYTHING["clusterId"]})
+    pods.start()
+    config = pods.bootstrap | {"security.protocol": "SSL", "ssl.ca.location": str(cluster.home / "ca.crt")}
+    expect_served(config)
+    expect_equal(describe(config).cluster_id, EVERYTHING["clusterId"], "the cluster id")
+    pods.delete(0)
+    expect("The pod waits" not in pods.pods[0].log(), "the hook has waited for what cannot happen")
+
+
+def tls_is_switched_on_by_a_restart_of_all_pods(cluster):
+    secrets = {"certificate": certificate(cluster.home, "tls-ottla.streams.svc.cluster.local", 1)}
+    pods = StatefulSet(cluster, "tls", {"config": QUICK}, secrets)
+    pods.start()
+    expect_served(pods.bootstrap)
+    pods.apply({"tls": SECURED["tls"], "config": QUICK})
+    for pod in pods.pods.values():
+        pod.stop()
+    pods.start()
+    expect_kept(pods.bootstrap | {"security.protocol": "SSL", "ssl.ca.location": str(cluster.home / "ca.crt")})
+
+
+if __name__ == "__main__":
+    enter_namespaces()
+    run(pods_start_in_any_order_and_are_upgraded_under_load, a_pod_stays_while_another_is_down_and_all_may_restart_at_once,
+        tls_and_sasl_come_from_secrets, manifests_are_valid_and_wrong_values_are_refused,
+        shellcheck_passes_the_scripts_of_the_image_and_the_chart, one_pod_with_tls_alone_serves_and_does_not_wait_to_stop,
+        tls_is_switched_on_by_a_restart_of_all_pods, side_by_side=4)

@@ -1,0 +1,66 @@
+"""The suites of `containers/`, which run the container image and the Helm chart without a container engine."""
+
+import os
+import shutil
+import subprocess
+
+from .cache import HERE, NotHere, run, runtime
+from .operations import Operations
+
+DEBIAN = {"busybox": "busybox", "bwrap": "bubblewrap", "cargo": "rustup, see rust-toolchain.toml", "dpkg-query": "dpkg", "ip": "iproute2",
+          "nc.openbsd": "netcat-openbsd", "nsenter": "util-linux", "readelf": "binutils", "strip": "binutils", "umoci": "umoci"}
+CONDA_FORGE = ("docker-compose=5.5.1", "kubernetes-helm=4.2.0", "shellcheck=0.11.0")
+VALIDATOR = "kubernetes-validate==1.37.0"
+
+
+class Containers(Operations):
+    """Runs `containers/KIND_checks.py`."""
+
+    def __init__(self, kind, exercises):
+        super().__init__(kind, exercises, name=f"containers-{kind}")
+
+    def prepare(self, cache):
+        super().prepare(cache)
+        for command, package in DEBIAN.items():
+            runtime(command, package)
+        as_root = [] if os.geteuid() == 0 else ["--map-root-user"]
+        probe = [runtime("unshare", "util-linux"), *as_root, "--net", "--pid", "--fork", "--mount-proc",
+                 "bwrap", "--unshare-user", "--unshare-pid", "--bind", "/", "/", "--proc", "/proc", "true"]
+        if subprocess.run(probe, capture_output=True, check=False).returncode != 0:
+            raise NotHere("bubblewrap may not create namespaces here: allow user namespaces")
+
+    def variables(self, _cache):
+        return []
+
+    def command(self, run):
+        return ["env", f"PYTHONPATH={HERE / 'operations'}", *self.variables(run.cache), run.cache.with_python(),
+                HERE / "containers" / f"{self.kind}_checks.py", "--ottla-binary", run.ottla, "--home", run.home]
+
+
+class Orchestrated(Containers):
+    """Also needs the programs that read compose files and charts."""
+
+    def prepare(self, cache):
+        super().prepare(cache)
+        runtime("openssl", "openssl")
+        micromamba = runtime("micromamba", "none; take it from conda-forge")
+        tools, validator = cache.root / "container-tools", cache.root / "kubernetes-validate"
+
+        def install():
+            for directory in (tools, validator):
+                shutil.rmtree(directory, ignore_errors=True)
+            run([micromamba, "create", "--yes", "--quiet", "--prefix", tools, "--override-channels", "--channel", "conda-forge", *CONDA_FORGE])
+            run([runtime("python3", "python3-venv"), "-m", "venv", validator])
+            run([validator / "bin/pip", "install", "-q", "--disable-pip-version-check", VALIDATOR])
+
+        cache.once(tools.name, [*CONDA_FORGE, VALIDATOR], install)
+
+    def variables(self, cache):
+        return [f"CONTAINER_TOOLS={cache.root / 'container-tools/bin'}", f"VALIDATOR={cache.root / 'kubernetes-validate'}"]
+
+
+CONTAINER_SUITES = [
+    Containers("image", "the image without settings, under the scripts of Testcontainers, with TLS, SASL, a mounted file and health checks"),
+    Orchestrated("compose", "the compose file for three nodes, of which one is killed"),
+    Orchestrated("chart", "the chart is linted and validated; its pods start, are upgraded under load and restart, also with TLS and SASL"),
+]
