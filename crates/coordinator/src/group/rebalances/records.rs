@@ -201,6 +201,16 @@ impl<T> Groups<T> {
                 };
                 self.note_epoch(group_id, has_members, reason);
             }
+            // A downgrade deletes the records of all members, also of those that stay in the classic group.
+            ConsumerChange::Group(None) => {
+                let Some(classic) = self.downgraded.as_ref().filter(|classic| classic.state.is_preparing()) else {
+                    return;
+                };
+                let mut causes = std::mem::take(&mut self.operation.causes);
+                causes.retain(|cause| cause.member.as_ref().is_some_and(|it| !classic.members.contains_key(&*it.id)));
+                causes.push(other_cause("the group was downgraded to the classic protocol"));
+                self.rebalances.record(group_id, causes, None);
+            }
             ConsumerChange::Member { member_id, value } => {
                 let before = group.and_then(|group| group.members.get(member_id.as_str())).map(|it| &it.metadata);
                 let resubscribes = before.zip(value.as_ref()).is_some_and(|(before, after)| {
@@ -218,7 +228,9 @@ impl<T> Groups<T> {
                 }
             }
             ConsumerChange::Pattern { pattern, value: Some(value) } => {
-                let Some(before) = group.and_then(|group| group.patterns.get(pattern.as_str())) else { return };
+                let Some(before) = group.and_then(|group| group.patterns.get(pattern.as_str())) else {
+                    return self.operation.causes.push(other_cause("a new subscription regex was resolved"));
+                };
                 let created = value.topics.iter().filter(|topic| !before.topics.contains(topic.as_str()));
                 self.operation.causes.extend(created.map(|topic| topic_cause(CauseKind::TopicCreated, topic)));
             }
