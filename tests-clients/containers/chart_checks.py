@@ -8,7 +8,7 @@ import subprocess
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from clients import QUIET, Writer, describe, expect_kept, expect_served
+from clients import QUIET, Writer, describe, expect_kept, expect_served, get
 from confluent_kafka import KafkaError, KafkaException
 from confluent_kafka.admin import (
     AdminClient,
@@ -94,19 +94,33 @@ def pods_start_in_any_order_and_are_upgraded_under_load(cluster):
     wait_until(lambda: len(describe(pods.bootstrap).brokers) == 4, "the cluster has four brokers")
 
 
-def a_pod_stays_while_another_is_down_and_all_may_restart_at_once(cluster):
+def a_pod_stays_while_another_is_down_or_lags_and_all_may_restart_at_once(cluster):
     pods = StatefulSet(cluster, "outage", {"config": QUICK})
     pods.start()
     expect_served(pods.bootstrap)
     writer, cluster_id = Writer(cluster, pods.bootstrap), describe(pods.bootstrap).cluster_id
+
+    def ottla(line):
+        return pods.pods[1].shell(f"{line} -b {pods.name}-1.{pods.domain}:9092")
+
     pods.pods[0].kill()
+    wait_until(lambda: writer.isr_sizes() == [2, 2, 2], "the first pod has left the ISRs")
     writer.wait_for_progress()
+    # The throttle will keep one replica of that pod behind. It would spare a replica that has been in sync lately.
+    ottla("ottla config set broker default leader.replication.throttled.rate=1024")
+    ottla("ottla topic create backlog --config 'leader.replication.throttled.replicas=*'")
+    ottla("head -c 6000000 /dev/urandom | base64 | ottla produce backlog")
     with ThreadPoolExecutor(3) as threads:
         deletion = threads.submit(pods.delete, 2)
         pods.pods[2].wait_until(lambda: "The pod waits" in pods.pods[2].log(), "has logged why it does not stop")
         writer.wait_for_progress()
-        expect(not deletion.done(), "the pod has stopped while another was down")
-        pods.create(0)
+        lagging = pods.create(0)
+        wait_until(lambda: writer.isr_sizes() == [3, 3, 3], "the first pod has caught up with all but the backlog")
+        writer.wait_for_progress()
+        expect(get(lagging.address, 9644, "/health/ready")[0] == 200 and pods.passes(0, "livenessProbe"), "the lagging pod does not serve")
+        expect(not pods.passes(0, "readinessProbe"), "a pod with a lagging replica is ready")
+        expect(not deletion.done(), "the pod has stopped while another was down or lagged")
+        ottla("ottla config set broker default leader.replication.throttled.rate=1000000000")
         deletion.result()
         writer.wait_for_progress()
         pods.start(2)
@@ -197,7 +211,7 @@ def tls_is_switched_on_by_a_restart_of_all_pods(cluster):
 
 if __name__ == "__main__":
     enter_namespaces()
-    run(pods_start_in_any_order_and_are_upgraded_under_load, a_pod_stays_while_another_is_down_and_all_may_restart_at_once,
+    run(pods_start_in_any_order_and_are_upgraded_under_load, a_pod_stays_while_another_is_down_or_lags_and_all_may_restart_at_once,
         tls_and_sasl_come_from_secrets, manifests_are_valid_and_wrong_values_are_refused,
         shellcheck_passes_the_scripts_of_the_image_and_the_chart, one_pod_with_tls_alone_serves_and_does_not_wait_to_stop,
         tls_is_switched_on_by_a_restart_of_all_pods, side_by_side=4)
