@@ -206,6 +206,23 @@ def a_mounted_file_lies_below_the_variables_and_above_the_defaults(cluster):
     expect((node.root / "tmp/of-the-file").is_dir() and not has_console(node), "a default has overridden the file")
 
 
+def the_console_binds_no_more_interfaces_than_the_listeners(cluster):
+    network = Network(cluster)
+    shared = ONE_NODE | {"KAFKA_CONTROLLER_QUORUM_VOTERS": "1@localhost:9093",
+                         "KAFKA_LISTENER_SECURITY_PROTOCOL_MAP": "PLAINTEXT:PLAINTEXT,OTHER:PLAINTEXT,CONTROLLER:PLAINTEXT"}
+    for name, listeners, console, has_metrics in (
+        ("sidecar", "PLAINTEXT://localhost:9092,CONTROLLER://:9093", "127.0.0.1", False),
+        ("mixed", "PLAINTEXT://:9092,OTHER://127.0.0.1:9094,CONTROLLER://:9093", "127.0.0.1", True),
+        ("named", "PLAINTEXT://named:9092,OTHER://0.0.0.0:9094,CONTROLLER://localhost:9093", None, True),
+    ):
+        node = Container(network, name, shared | {"KAFKA_LISTENERS": listeners}).start()
+        node.wait_until(lambda node=node: RECOVERED in node.log(), "is ready")
+        bound = [line.split()[3] for line in node.shell("netstat -ltn").splitlines() if ":9680 " in line]
+        expect_equal(bound, [f"{console or node.address}:9680"], f"the console's address with {listeners}")
+        expect_equal(get(node.address, 9644, "/metrics")[0] == 200, has_metrics, f"whether /metrics is open with {listeners}")
+        expect(node.is_healthy(), f"the health check fails with {listeners}")
+
+
 def controllers_and_brokers_of_a_cluster_get_no_defaults_of_a_single_node(cluster):
     network = Network(cluster)
     shared = {"KAFKA_CONTROLLER_QUORUM_VOTERS": "1@controller:9093", "KAFKA_CONTROLLER_LISTENER_NAMES": "CONTROLLER"}
@@ -228,5 +245,5 @@ if __name__ == "__main__":
     run(the_archive_describes_one_image_for_docker_and_for_oci, without_settings_it_is_one_node_that_keeps_its_data_in_the_volume,
         testcontainers_for_java_starts_it, testcontainers_for_go_starts_it, testcontainers_for_python_starts_it,
         the_plaintext_example_works_with_the_usual_health_checks, the_ssl_example_works, the_sasl_example_works,
-        a_mounted_file_lies_below_the_variables_and_above_the_defaults,
+        a_mounted_file_lies_below_the_variables_and_above_the_defaults, the_console_binds_no_more_interfaces_than_the_listeners,
         controllers_and_brokers_of_a_cluster_get_no_defaults_of_a_single_node, side_by_side=5)
