@@ -23,13 +23,14 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import rounds
-from local_cluster import ROOT  # It makes the harness importable.
+from local_cluster import create_topic  # This import makes the harness importable.
+from programs import ROOT
+from rounds import Figures
 
 # isort: split
 from harness.broker import Broker, Ottla, free_port
 from harness.cache import Cache
 from harness.cluster import Cluster
-from rounds import Figures
 
 CODECS = ("none", "zstd")
 PARTITIONS = 6
@@ -94,7 +95,7 @@ class Bench:
         for codec in CODECS:
             self.ottla("topic", "create", codec, "-p", PARTITIONS, "-r", 1)
             self.ottla("produce", codec, "-z", codec, stdin=lines)
-        self.ottla("topic", "create", "latency", "-p", PARTITIONS, "-r", 3)
+        create_topic(self.cluster, "latency", PARTITIONS)
 
     def search(self, topic: str, query: Query) -> tuple[float, list[bytes]]:
         began = time.monotonic()
