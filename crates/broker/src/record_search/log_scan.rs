@@ -63,7 +63,7 @@ impl LogScan {
     /// Returns the result once the scan has ended.
     pub(super) fn step(&mut self, env: &Env, decompressor: &mut Decompressor) -> Option<Result<Scanned, ScanError>> {
         let (mut scan, deadline) = match self.query.take().map(Scan::new) {
-            Some(Ok(scan)) => (scan, env.clock.now() + SCAN_TIME_MAX),
+            Some(Ok(scan)) => (scan.without_large_matches(), env.clock.now() + SCAN_TIME_MAX),
             Some(Err(message)) => return Some(Err(ScanError { code: ErrorCode::InvalidRequest, message })),
             None => self.running.take().expect("a scan that has ended gets no more steps"),
         };

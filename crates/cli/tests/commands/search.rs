@@ -79,6 +79,14 @@ fn aborted_and_open_transactions_are_searched_only_on_request() {
 }
 
 #[test]
+fn a_record_that_is_too_large_for_a_query_is_fetched() {
+    let topic = topic("search-large", "-p 1");
+    fed(&format!("produce {topic} -z zstd"), format!("a\nb\n{}\nab\nb\n", "a".repeat(2 << 20))).expect(0, "");
+    assert_eq!(search(&topic, "a -f %o:%V,"), "0:1,2:2097152,3:2,");
+    assert_eq!(search(&topic, "a --newest -f %o,"), "3,2,0,");
+}
+
+#[test]
 fn csv_has_no_formulas_and_no_control_characters() {
     let topic = topic("search-csv", "-p 1");
     let record = json!({ "key": " =1+1", "value": "say \"hi\"\u{1b}\n<b>", "timestamp": 1_790_000_000_000i64,

@@ -1,5 +1,5 @@
-//! Runs one scan of a partition. If its leader runs Kafka or an older release, the client fetches the records and applies
-//! the same scan to them.
+//! Runs one scan of a partition. If its leader runs Kafka or an older release, or the next match is very large, the
+//! client fetches the records and applies the same scan to them.
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -33,6 +33,7 @@ pub(super) async fn scan(
         match inspect::ask(session, leader, &query).await {
             Err(error) if error.code == Some(ErrorCode::UnsupportedVersion) => *is_fetching = true,
             Err(error) => return Err(Error { message: format!("{place}: {}", error.message), ..error }),
+            Ok(scanned) if scanned.needs_fetch && scanned.next_offset == query.start_offset => {}
             scanned => return scanned,
         }
     }

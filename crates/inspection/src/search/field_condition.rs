@@ -10,7 +10,9 @@ use super::json_path::{self, Step, split_string, unquoted};
 /// The most names and indexes in a path.
 const STEPS_MAX: usize = 32;
 /// Fewer digits occur in most records, so looking for them would only cost time.
-const TELLING_DIGITS_MIN: usize = 6;
+const TELLING_DIGITS_MIN: usize = 5;
+/// This many digits seldom occur by chance.
+const LAST_DIGITS: usize = 5;
 
 /// An operator comes before those that it begins with.
 const OPERATORS: [(&str, &[Ordering]); 8] = [
@@ -93,11 +95,12 @@ fn clues_of_string(text: &str) -> Option<[Vec<u8>; 2]> {
     Some([longest.into(), br"\u".into()])
 }
 
-/// With an exponent the point may be between any two digits, but it splits at most one half of them.
+/// With an exponent the point may be between any two digits, but it splits only one of two parts that overlap by a digit.
+/// The first part is the longer one, since ids that were made at about the same time begin alike.
 fn clues_of_number(number: &str) -> Option<[Vec<u8>; 2]> {
     let digits: Vec<u8> = Decimal::parse(number.as_bytes())?.digits().collect();
-    let (first, second) = digits.split_at(digits.len() / 2);
-    (digits.len() >= TELLING_DIGITS_MIN).then(|| [first.into(), second.into()])
+    let shared = digits.len().saturating_sub(LAST_DIGITS).max(digits.len() / 2);
+    (digits.len() >= TELLING_DIGITS_MIN).then(|| [digits[..=shared].into(), digits[shared..].into()])
 }
 
 impl Operand {

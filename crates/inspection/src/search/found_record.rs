@@ -76,7 +76,7 @@ impl FoundRecord {
     }
 
     /// About how many bytes this record adds to a response.
-    pub(super) fn response_bytes(&self) -> usize {
+    pub fn response_bytes(&self) -> usize {
         let of_headers = self.headers.iter().flat_map(|(name, value)| [Some(name), value.as_ref()]);
         let payloads = [self.key.as_ref(), self.value.as_ref(), None, None].into_iter().chain(of_headers);
         payloads.map(|payload| PAYLOAD_OVERHEAD_BYTES + payload.map_or(0, |payload| payload.bytes.len())).sum()

@@ -47,6 +47,8 @@ pub struct Scanned {
     pub skipped: Vec<Skipped>,
     /// The size of the batches that were read, as they are stored.
     pub scanned_bytes: u64,
+    /// Whether the record at `next_offset` matches, but is so large that the client has to get it by a Fetch.
+    pub needs_fetch: bool,
     /// How long the client must wait before its next query, because it has exceeded a quota.
     pub throttle_ms: u64,
 }

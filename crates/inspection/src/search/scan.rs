@@ -12,9 +12,10 @@ use super::{FoundRecord, ScanRecords, Scanned, Skipped, Transaction};
 pub(super) const BATCH_BYTES_MAX: usize = 32 << 20;
 /// A scan ends with the match that brings its result to this size.
 const RESULT_BYTES_MAX: usize = 256 << 10;
-/// A match with more headers is skipped, unless it is cut to at most `CUT_BYTES_MAX`, which leaves out most of them.
+/// A larger match is too large for a broker's response, unless its payloads are cut to at most this size.
+const MATCH_BYTES_MAX: usize = 1 << 20;
+/// A match with more headers is skipped, unless it is cut like that, which leaves out most of them.
 const HEADERS_MAX: usize = 20_000;
-const CUT_BYTES_MAX: usize = 1 << 20;
 /// A scan ends once it has skipped this many ranges.
 const SKIPPED_MAX: usize = 100;
 
@@ -23,6 +24,7 @@ pub struct Scan {
     matcher: Matcher,
     result: Scanned,
     result_bytes: usize,
+    match_bytes_max: usize,
     last_stable_offset: i64,
     /// The producer id and first offset of each aborted transaction whose marker is still to come.
     aborted: BTreeSet<(i64, i64)>,
@@ -33,7 +35,21 @@ impl Scan {
     pub fn new(query: ScanRecords) -> Result<Scan, String> {
         let result = Scanned { next_offset: query.start_offset, ..Scanned::default() };
         let matcher = Matcher::new(&query.filter)?;
-        Ok(Scan { query, matcher, result, result_bytes: 0, last_stable_offset: i64::MAX, aborted: BTreeSet::new() })
+        Ok(Scan {
+            query,
+            matcher,
+            result,
+            result_bytes: 0,
+            match_bytes_max: usize::MAX,
+            last_stable_offset: i64::MAX,
+            aborted: BTreeSet::new(),
+        })
+    }
+
+    /// Makes the scan stop before a large match. A small batch may hold a huge record, and only the memory of Fetch
+    /// responses has a budget.
+    pub fn without_large_matches(self) -> Scan {
+        Scan { match_bytes_max: MATCH_BYTES_MAX, ..self }
     }
 
     pub fn next_offset(&self) -> i64 {
@@ -49,6 +65,7 @@ impl Scan {
             || self.result.records.len() >= self.query.matches_max
             || self.result.skipped.len() >= SKIPPED_MAX
             || self.result_bytes >= RESULT_BYTES_MAX
+            || self.result.needs_fetch
     }
 
     pub fn into_result(self) -> Scanned {
@@ -150,11 +167,15 @@ impl Scan {
                 continue;
             }
             self.result.next_offset = offset;
-            let is_whole = self.query.payload_bytes_max.is_none_or(|max| max > CUT_BYTES_MAX);
+            let is_whole = self.query.payload_bytes_max.is_none_or(|max| max > MATCH_BYTES_MAX);
             match self.matcher.matches(&record) {
                 Ok(false) => {}
                 Ok(true) if is_whole && record.headers.len() > HEADERS_MAX => {
                     self.skip_to(offset + 1, format!("the record has more than {HEADERS_MAX} headers"));
+                }
+                Ok(true) if is_whole && record.size_bytes > self.match_bytes_max => {
+                    self.result.needs_fetch = true;
+                    return Ok(false);
                 }
                 Ok(true) => {
                     let found = FoundRecord::new(batch, &record, transaction, self.query.payload_bytes_max);

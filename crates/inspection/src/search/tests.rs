@@ -92,6 +92,12 @@ fn a_field_is_found_however_it_is_written() {
     assert_eq!(matching(field("id"), &ids), [0, 1, 2, 3, 6]);
     assert_eq!(matching(field("$.x[1].id >= 2 && x[*] ~ \"]\\\"\""), &ids), [2]);
     assert_eq!(matching(field("x[0].id"), &ids), [0; 0]);
+    for digits in ["12345", "9007199254740993"] {
+        for point in 1..digits.len() {
+            let written = format!(r#"{{"id":{}.{}e{}}}"#, &digits[..point], &digits[point..], digits.len() - point);
+            assert_eq!(matching(field(&format!("id = {digits}")), &[&written]), [0], "{written}");
+        }
+    }
 
     let names =
         [r#"{"a b":"José/1"}"#, r#"{"a b":"Jos\u00e9/1"}"#, r#"{"a b":"José\/1"}"#, r#"{"a b":"José/12"}"#, "{}"];
@@ -198,6 +204,12 @@ fn a_scan_stops_at_each_of_its_bounds_and_says_where() {
     assert_eq!(ends(ScanRecords { start_offset: 3, ..all() }), (vec![10, 11], 12));
     let cut = scan(ScanRecords { start_offset: 12, payload_bytes_max: Some(2), ..all() }, &bytes);
     assert_eq!(cut.records[0].value, Some(Payload { bytes: b"xx".to_vec(), size_bytes: large.len() }));
+
+    let huge = batch(BatchBuilder::new(Compression::Zstd), &["a", &"a".repeat(2 << 20)]);
+    let mut of_broker = Scan::new(all()).unwrap().without_large_matches();
+    of_broker.search(&huge, &mut Decompressor::new(), &|| false);
+    let stopped = of_broker.into_result();
+    assert_eq!((offsets(&stopped), stopped.next_offset, stopped.needs_fetch), (vec![0], 1, true));
 
     let mut late = Scan::new(query(pattern("[bc]"))).unwrap();
     assert!(!late.search(&bytes, &mut Decompressor::new(), &|| true));

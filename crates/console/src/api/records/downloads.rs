@@ -18,6 +18,9 @@ use super::selection::Selection;
 use crate::json_lines::streamed_body;
 use crate::{ApiError, Caller, Int64};
 
+/// As text a record may be six times as large, and a node serves many exports at once.
+const RECORD_BYTES_MAX: usize = 4 << 20;
+
 /// Formats a record of a topic's partition.
 type Row = fn(&str, i32, &FoundRecord) -> String;
 
@@ -78,6 +81,11 @@ impl Export {
         let Some(Found { partition, mut records }) = found else { return Ok(None) };
         records.truncate(self.left);
         self.left -= records.len();
+        if let Some(large) = records.iter().find(|record| record.response_bytes() > RECORD_BYTES_MAX) {
+            let (topic, offset, mib) = (&self.topic, large.offset, RECORD_BYTES_MAX >> 20);
+            let error = ApiError::conflict(format!("{topic}/{partition} has more than {mib} MiB at offset {offset}"));
+            return Err(error.remedy("`ottla topic search` exports larger records"));
+        }
         let (topic, row) = (self.topic.clone(), self.row);
         let rows = move || Ok(records.iter().map(|record| row(&topic, partition, record)).collect());
         Ok(Some(in_background(&self.caller.env, rows).await?))
