@@ -77,6 +77,11 @@ impl Reply {
         Self { chunks: smallvec![Chunk::Frame(frame)], reservation: None }
     }
 
+    /// Keeps this memory reserved until the response has been sent.
+    pub fn hold(&mut self, reservation: Reservation) {
+        self.reservation = Some(reservation);
+    }
+
     #[cfg(test)]
     pub(crate) fn bytes(&self) -> &[u8] {
         match &self.chunks[..] {

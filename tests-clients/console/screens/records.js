@@ -160,7 +160,7 @@ export default {
     const costly = new URLSearchParams({ topic: 'records-costly', regex: String.raw`\b[a-z]{4,40}\b` });
     await assert.rejects(admin.page.request.get(`${admin.url}api/v1/records/jsonl?${costly}`), /aborted|hang up|ECONNRESET/);
     const searched = lines(await (await admin.page.request.get(`${admin.url}api/v1/records/search?${costly}`)).text());
-    assert.match(searched.flatMap(({ warnings }) => warnings).join(), /offset 1 was skipped, because the pattern would take too long/);
+    assert.match(searched.flatMap(({ warnings }) => warnings).join(), /offset 1 was skipped, because the conditions would take too long/);
     for (const [path, status] of [
       ['records?topic=records-absent', 404], ['records?topic=flights&partition=12', 404], ['records?topic=flights&cursor=x', 400],
       ['records?topic=flights&limit=1001', 400], ['records/tail?topic=flights&offset=1', 400], ['records/search?topic=flights&field=a%3D', 400],

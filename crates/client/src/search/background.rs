@@ -11,7 +11,9 @@ pub async fn in_background<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, Error> + Send + 'static,
 ) -> Result<T, Error> {
     let (sender, result) = oneshot::channel();
-    env.spawn.worker("records", Box::new(OneStep(Some(Box::new(move || drop(sender.send(work())))))));
+    let worker = Box::new(OneStep(Some(Box::new(move || drop(sender.send(work()))))));
+    // If the process may start no more threads, only this work fails.
+    let _ = catch_unwind(AssertUnwindSafe(|| env.spawn.worker("records", worker)));
     result.await.unwrap_or_else(|_| Err(Error::new("the records could not be processed")))
 }
 

@@ -43,8 +43,26 @@ impl<'a> Decimal<'a> {
     }
 
     /// The significant digits, which are the same in each way to write this number.
-    pub fn digits(&self) -> impl Iterator<Item = u8> {
+    fn digits(&self) -> impl Iterator<Item = u8> {
         self.digits[0].iter().chain(self.digits[1]).copied()
+    }
+}
+
+/// A number that is parsed once and compared often.
+pub struct OwnedDecimal {
+    sign: i8,
+    pub digits: Vec<u8>,
+    exponent: i64,
+}
+
+impl OwnedDecimal {
+    pub fn parse(text: &str) -> Option<OwnedDecimal> {
+        let number = Decimal::parse(text.as_bytes())?;
+        Some(OwnedDecimal { sign: number.sign, digits: number.digits().collect(), exponent: number.exponent })
+    }
+
+    pub fn view(&self) -> Decimal<'_> {
+        Decimal { sign: self.sign, digits: [&self.digits, &[]], exponent: self.exponent }
     }
 }
 

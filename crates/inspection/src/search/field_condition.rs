@@ -4,7 +4,7 @@ use std::cmp::Ordering;
 
 use memchr::memmem::Finder;
 
-use super::decimal::Decimal;
+use super::decimal::{Decimal, OwnedDecimal};
 use super::json_path::{self, Step, split_string, unquoted};
 
 /// The most names and indexes in a path.
@@ -43,7 +43,7 @@ enum Test {
 enum Operand {
     /// `true`, `false` or `null`.
     Keyword(String),
-    Number(String),
+    Number(String, OwnedDecimal),
     Text(String),
 }
 
@@ -62,6 +62,11 @@ impl FieldCondition {
         }
     }
 
+    /// How often [`Self::is_met`] reads each byte at most. Each `[*]` reads an element again to find the next one.
+    pub fn passes(&self) -> usize {
+        1 + self.path.iter().filter(|step| **step == Step::Any).count()
+    }
+
     pub fn is_met(&self, json: &[u8]) -> bool {
         json_path::any_value(json, &self.path, &|value| match &self.test {
             Test::Contains(_, finder) => unquoted(value).is_some_and(|text| finder.find(&text).is_some()),
@@ -76,7 +81,7 @@ impl FieldCondition {
     pub fn clues(&self) -> Option<[Vec<u8>; 2]> {
         let of_value = match &self.test {
             Test::Contains(text, _) | Test::Equals(Operand::Text(text)) => clues_of_string(text),
-            Test::Equals(Operand::Number(number)) => clues_of_number(number),
+            Test::Equals(Operand::Number(_, number)) => clues_of_number(&number.digits),
             _ => None,
         };
         of_value.or_else(|| {
@@ -97,8 +102,7 @@ fn clues_of_string(text: &str) -> Option<[Vec<u8>; 2]> {
 
 /// With an exponent the point may be between any two digits, but it splits only one of two parts that overlap by a digit.
 /// The first part is the longer one, since ids that were made at about the same time begin alike.
-fn clues_of_number(number: &str) -> Option<[Vec<u8>; 2]> {
-    let digits: Vec<u8> = Decimal::parse(number.as_bytes())?.digits().collect();
+fn clues_of_number(digits: &[u8]) -> Option<[Vec<u8>; 2]> {
     let shared = digits.len().saturating_sub(LAST_DIGITS).max(digits.len() / 2);
     (digits.len() >= TELLING_DIGITS_MIN).then(|| [digits[..=shared].into(), digits[shared..].into()])
 }
@@ -108,10 +112,10 @@ impl Operand {
     fn order_of(&self, value: &[u8]) -> Option<Ordering> {
         match self {
             Operand::Keyword(keyword) => (value == keyword.as_bytes()).then_some(Ordering::Equal),
-            Operand::Number(number) => {
+            Operand::Number(_, number) => {
                 // Many producers write 64-bit numbers as strings.
                 let digits = if let [b'"', digits @ .., b'"'] = value { digits } else { value };
-                Some(Decimal::parse(digits)?.compare(&Decimal::parse(number.as_bytes())?))
+                Some(Decimal::parse(digits)?.compare(&number.view()))
             }
             Operand::Text(text) => Some((*unquoted(value)?).cmp(text.as_bytes())),
         }
@@ -169,7 +173,7 @@ fn take_test(text: &mut &str) -> Result<Test, String> {
     };
     *text = text[symbol.len()..].trim_start();
     Ok(match (symbol, take_operand(text)?) {
-        ("~", Operand::Keyword(part) | Operand::Number(part) | Operand::Text(part)) => {
+        ("~", Operand::Keyword(part) | Operand::Number(part, _) | Operand::Text(part)) => {
             let finder = Box::new(Finder::new(&part).into_owned());
             Test::Contains(part, finder)
         }
@@ -193,7 +197,9 @@ fn take_operand(text: &mut &str) -> Result<Operand, String> {
             Err(format!("the value {word:?} needs double quotes, if it is meant as text"))
         }
         word @ ("true" | "false" | "null") => Ok(Operand::Keyword(word.to_owned())),
-        word if Decimal::parse(word.as_bytes()).is_some() => Ok(Operand::Number(word.to_owned())),
-        word => Ok(Operand::Text(word.to_owned())),
+        word => Ok(match OwnedDecimal::parse(word) {
+            Some(number) => Operand::Number(word.to_owned(), number),
+            None => Operand::Text(word.to_owned()),
+        }),
     }
 }

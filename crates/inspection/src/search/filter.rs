@@ -13,6 +13,8 @@ use super::pattern::{Pattern, TooCostly};
 /// The most header and field conditions of one search.
 const CONDITIONS_MAX: usize = 16;
 const CONDITION_BYTES_MAX: usize = 1024;
+/// The most bytes that the field conditions may read of one value, in all their passes.
+const FIELD_BYTES_MAX: usize = 64 << 20;
 
 /// A record matches if it meets all conditions. A broker refuses a condition that it does not know.
 #[derive(Clone, Debug, Default, Deserialize, Eq, PartialEq, Serialize)]
@@ -59,6 +61,7 @@ pub(super) struct Matcher {
     key: Option<String>,
     headers: Vec<(String, Option<String>)>,
     fields: Vec<FieldCondition>,
+    field_passes: usize,
 }
 
 /// Finds a byte string in a batch in one pass, however many records ask for it.
@@ -84,6 +87,7 @@ impl Matcher {
         if matcher.fields.len() + filter.headers.len() > CONDITIONS_MAX {
             return Err(format!("a search has at most {CONDITIONS_MAX} conditions on headers and fields"));
         }
+        matcher.field_passes = matcher.fields.iter().map(FieldCondition::passes).sum();
         let mut clues: Vec<Vec<Vec<u8>>> = filter.key.iter().map(|key| vec![key.as_str().into()]).collect();
         let mut patterns = Vec::from_iter(filter.pattern.clone());
         match &filter.text {
@@ -112,7 +116,7 @@ impl Matcher {
         Ok(matcher)
     }
 
-    /// Whether the time of [`Self::matches`] may be more than linear.
+    /// Whether the time of [`Self::matches`] may be long even for a short record.
     pub fn has_pattern(&self) -> bool {
         !self.patterns.is_empty()
     }
@@ -148,6 +152,9 @@ impl Matcher {
             })
         };
         let value = record.value.unwrap_or_default();
+        if value.len().saturating_mul(self.field_passes) > FIELD_BYTES_MAX {
+            return Err(TooCostly);
+        }
         let is_candidate = self.key.as_ref().is_none_or(|key| record.key == Some(key.as_bytes()))
             && self.headers.iter().all(has_header)
             && self.text.as_ref().is_none_or(|text| parts().any(|part| text.find(part).is_some()))

@@ -1,5 +1,5 @@
 //! Finds a field in JSON text without building a tree. It skips what is not on the path by counting brackets, so its
-//! time is linear and its stack is as deep as the path, however deep the JSON is. It does not validate the JSON.
+//! stack is only as deep as the path, however deep the JSON is. It does not validate the JSON.
 use std::borrow::Cow;
 
 #[derive(Debug, Eq, PartialEq)]

@@ -21,7 +21,7 @@ pub struct Pattern {
     pub clue: Vec<u8>,
 }
 
-/// The pattern would take too long on this record.
+/// The conditions would take too long on this record.
 pub struct TooCostly;
 
 impl Pattern {

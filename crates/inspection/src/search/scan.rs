@@ -16,6 +16,8 @@ const RESULT_BYTES_MAX: usize = 256 << 10;
 const MATCH_BYTES_MAX: usize = 1 << 20;
 /// A match with more headers is skipped, unless it is cut like that, which leaves out most of them.
 const HEADERS_MAX: usize = 20_000;
+/// Reading the clock takes about as long as testing a field, so it is read only after records of this size in all.
+const UNTIMED_BYTES_MAX: usize = 64 << 10;
 /// A scan ends once it has skipped this many ranges.
 const SKIPPED_MAX: usize = 100;
 
@@ -25,6 +27,7 @@ pub struct Scan {
     result: Scanned,
     result_bytes: usize,
     match_bytes_max: usize,
+    untimed_bytes: usize,
     last_stable_offset: i64,
     /// The producer id and first offset of each aborted transaction whose marker is still to come.
     aborted: BTreeSet<(i64, i64)>,
@@ -41,6 +44,7 @@ impl Scan {
             result,
             result_bytes: 0,
             match_bytes_max: usize::MAX,
+            untimed_bytes: 0,
             last_stable_offset: i64::MAX,
             aborted: BTreeSet::new(),
         })
@@ -182,10 +186,13 @@ impl Scan {
                     self.result_bytes += found.response_bytes();
                     self.result.records.push(found);
                 }
-                Err(_) => self.skip_to(offset + 1, "the pattern would take too long on such a record".to_owned()),
+                Err(_) => self.skip_to(offset + 1, "the conditions would take too long on such a record".to_owned()),
             }
             self.result.next_offset = offset + 1;
-            if self.is_over() || self.matcher.has_pattern() && is_late() {
+            self.untimed_bytes += record.size_bytes;
+            let is_due = self.matcher.has_pattern() || self.untimed_bytes >= UNTIMED_BYTES_MAX;
+            self.untimed_bytes %= UNTIMED_BYTES_MAX;
+            if self.is_over() || is_due && is_late() {
                 return Ok(false);
             }
         }

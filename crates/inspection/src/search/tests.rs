@@ -183,9 +183,12 @@ fn a_bomb_and_a_costly_record_are_skipped_and_named() {
         scanned.skipped.iter().map(|skipped| skipped.describe("t/0")).collect::<Vec<_>>(),
         [
             "t/0: offsets 0 to 1 were skipped, because the batch decompresses to more than 32 MiB",
-            "t/0: offset 2 was skipped, because the pattern would take too long on such a record",
+            "t/0: offset 2 was skipped, because the conditions would take too long on such a record",
         ]
     );
+    let nested = format!("{}{}1{}", "[".repeat(31), "1,".repeat(1 << 20), "]".repeat(31));
+    let costly = query(field(&format!("{} > 1", "[*]".repeat(31))));
+    assert_eq!(scan(costly, &batch(BatchBuilder::default(), &[&nested])).skipped.len(), 1);
 }
 
 #[test]

@@ -86,6 +86,9 @@ impl Export {
             let error = ApiError::conflict(format!("{topic}/{partition} has more than {mib} MiB at offset {offset}"));
             return Err(error.remedy("`ottla topic search` exports larger records"));
         }
+        if records.is_empty() {
+            return Ok(Some(String::new()));
+        }
         let (topic, row) = (self.topic.clone(), self.row);
         let rows = move || Ok(records.iter().map(|record| row(&topic, partition, record)).collect());
         Ok(Some(in_background(&self.caller.env, rows).await?))

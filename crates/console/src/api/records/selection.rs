@@ -50,7 +50,7 @@ pub struct Selection {
     pub uncommitted: bool,
     /// Goes on where a response to the same arguments has stopped.
     pub cursor: Option<String>,
-    /// The most records: 50 of a page by default, and at most 1,000. A tail skips those beyond this many in half a second.
+    /// The most records: 50 of a page by default, and at most 1,000 or 4 MiB. A tail skips those beyond this many in half a second.
     pub limit: Option<u32>,
 }
 

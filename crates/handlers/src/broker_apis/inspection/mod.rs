@@ -4,6 +4,7 @@ mod groups;
 mod search;
 
 use inspection::{Query, QueryError, REQUEST_BYTES_MAX, Request, TAG};
+use network::connection::Handled;
 use protocol::describe_cluster_response::DescribeClusterResponse;
 use protocol::{ErrorCode, TaggedField};
 
@@ -58,11 +59,17 @@ impl From<ErrorCode> for Refusal {
 pub(super) async fn handle(call: &Call, json: &[u8]) -> RequestResult {
     let answered = async { answer(call, parse(json)?).await }.await;
     let json = answered.unwrap_or_else(|Refusal(error)| serde_json::to_vec(&Err::<(), _>(error)).unwrap_or_default());
-    call.reply(&DescribeClusterResponse {
+    let mut reservation = call.broker.response_memory.reserve();
+    reservation.add(json.len());
+    let mut handled = call.reply(&DescribeClusterResponse {
         unknown_tagged_fields: vec![TaggedField { tag: TAG, value: json.into() }],
         cluster_id: call.broker.cluster_id.clone(),
         ..Default::default()
-    })
+    })?;
+    if let Handled::Reply(reply) | Handled::Throttled { reply: Some(reply), .. } = &mut handled {
+        reply.hold(reservation);
+    }
+    Ok(handled)
 }
 
 fn parse(json: &[u8]) -> Result<Request, Refusal> {
