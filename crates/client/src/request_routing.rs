@@ -87,12 +87,17 @@ impl Session {
         self.env.clock.now() + self.timeout.min(self.retry_time_max)
     }
 
+    /// The end of a wait for a change to appear in the brokers' metadata.
+    pub fn propagation_deadline(&self) -> Instant {
+        self.env.clock.now() + METADATA_PROPAGATION_MAX.min(self.timeout)
+    }
+
     pub(crate) fn timeout_ms(&self) -> i32 {
         i32::try_from(self.timeout.as_millis()).unwrap_or(i32::MAX)
     }
 
     /// Sleeps for the retry backoff. Returns false at once if the backoff would end after `deadline`.
-    pub(crate) async fn backoff(&self, deadline: Instant) -> bool {
+    pub async fn backoff(&self, deadline: Instant) -> bool {
         let then = self.env.clock.now() + RETRY_BACKOFF;
         if then > deadline {
             return false;

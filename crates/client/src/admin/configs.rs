@@ -13,7 +13,7 @@ use serde::{Serialize, Serializer};
 use crate::{CallError, Connection, Error, Hint, Purpose, Session};
 
 /// The codes of Kafka's `ConfigResource.Type`.
-#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+#[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
 #[repr(i8)]
 pub enum ResourceKind {
     Topic = 2,
@@ -35,9 +35,19 @@ impl ResourceKind {
             ResourceKind::Group => "group",
         }
     }
+
+    fn own_source(self) -> i8 {
+        match self {
+            ResourceKind::Topic => 1,
+            ResourceKind::Broker => 2,
+            ResourceKind::BrokerLogger => 6,
+            ResourceKind::ClientMetrics => 7,
+            ResourceKind::Group => 8,
+        }
+    }
 }
 
-#[derive(Clone, Debug, Eq, PartialEq)]
+#[derive(Clone, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub struct Resource {
     pub kind: ResourceKind,
     /// The resource's name. An empty broker name stands for the cluster-wide default.
@@ -45,13 +55,18 @@ pub struct Resource {
 }
 
 impl Resource {
-    fn display_name(&self) -> &str {
+    pub fn display_name(&self) -> &str {
         if self.name.is_empty() { "default" } else { &self.name }
+    }
+
+    /// The `ConfigSource` of the values that are set on this resource itself.
+    pub(super) fn own_source(&self) -> i8 {
+        if self.kind == ResourceKind::Broker && self.name.is_empty() { 3 } else { self.kind.own_source() }
     }
 
     /// Connects to a broker that serves this resource: the broker itself for a broker's configs, and otherwise any
     /// broker.
-    async fn connect(&self, session: &Session) -> Result<Connection, Error> {
+    pub(super) async fn connect(&self, session: &Session) -> Result<Connection, Error> {
         match self.kind {
             ResourceKind::Broker | ResourceKind::BrokerLogger if !self.name.is_empty() => {
                 let usage =
@@ -142,13 +157,7 @@ impl ConfigEntry {
 
     /// Returns the value that would apply if this config were deleted from a resource of type `kind`.
     fn value_after_reset(&self, kind: ResourceKind) -> Option<String> {
-        let own: i8 = match kind {
-            ResourceKind::Topic => 1,
-            ResourceKind::Broker => 2,
-            ResourceKind::BrokerLogger => 6,
-            ResourceKind::ClientMetrics => 7,
-            ResourceKind::Group => 8,
-        };
+        let own = kind.own_source();
         // Source 3 is the cluster-wide broker default. An entry with that source has no per-broker synonym.
         let is_own = |source: i8| source == own || (kind == ResourceKind::Broker && source == 3 && self.source == 3);
         self.synonyms.iter().find(|synonym| !is_own(synonym.source))?.value.clone()
@@ -283,7 +292,7 @@ pub async fn alter(session: &Session, resource: &Resource, changes: &[Change], d
 }
 
 /// Whether a config is a password, judged by its name, because a broker does not describe a key that is not set yet.
-fn is_password(name: &str) -> bool {
+pub fn is_password(name: &str) -> bool {
     let is_named =
         |key: &ConfigKey| name.strip_suffix(key.name).is_some_and(|rest| rest.is_empty() || rest.ends_with('.'));
     configs::broker_keys().iter().any(|key| key.kind == ConfigType::Password && is_named(key))

@@ -8,6 +8,7 @@ pub mod brokers;
 pub mod clients;
 pub mod cluster;
 pub mod committed_offsets;
+pub mod config_overrides;
 pub mod configs;
 pub mod delete_records;
 pub mod elections;
@@ -27,15 +28,32 @@ pub mod operation_progress;
 pub mod overview;
 pub mod partition_moves;
 pub mod partitions;
+pub mod permissions;
 pub mod quorum;
+pub mod quotas;
 pub mod reassignments;
 mod share_groups;
 mod streams_groups;
+pub mod topic_layouts;
 pub mod topics;
 pub mod traffic;
 pub mod transactions;
+pub mod users;
 
 use crate::Error;
 
 /// The outcome of an operation on several resources: the results of those that succeeded, and the errors of the others.
 pub type PartialResult<T> = Result<(Vec<T>, Vec<Error>), Error>;
+
+/// The longest string in Kafka's protocol.
+pub const STRING_BYTES_MAX: usize = i16::MAX as usize;
+
+/// Fails if the name of `what` is empty, or too long for a request.
+fn check_name(what: &str, name: &str) -> Result<(), Error> {
+    match name.len() {
+        1..=STRING_BYTES_MAX => Ok(()),
+        length => {
+            Err(Error::invalid_argument(format!("{what} must have from 1 to {STRING_BYTES_MAX} bytes, not {length}")))
+        }
+    }
+}

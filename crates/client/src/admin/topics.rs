@@ -4,13 +4,12 @@ use std::collections::BTreeMap;
 use protocol::create_partitions_request::{CreatePartitionsRequest, CreatePartitionsTopic};
 use protocol::create_topics_request::{CreatableTopic, CreatableTopicConfig, CreateTopicsRequest};
 use protocol::delete_topics_request::{DeleteTopicState, DeleteTopicsRequest};
-use protocol::{ApiKey, ErrorCode};
+use protocol::{ApiKey, ErrorCode, Uuid};
 use record::TopicPartition;
 use serde::Serialize;
 
 use super::configs::{self, Resource, ResourceKind};
 use super::{PartialResult, log_end_offsets};
-use crate::request_routing::METADATA_PROPAGATION_MAX;
 use crate::{Cluster, Error, Partition, Session, Topic, Topics};
 
 /// The settings of new topics. `None` stands for the broker's default.
@@ -55,7 +54,7 @@ pub struct ReplicaState {
 }
 
 /// A topic with its current and its new partition count.
-#[derive(Serialize)]
+#[derive(Clone, Serialize)]
 pub struct PartitionIncrease {
     pub topic: String,
     pub old: i32,
@@ -76,19 +75,29 @@ pub async fn create(
     settings: &TopicSettings,
     validate_only: bool,
 ) -> Result<TopicResults, Error> {
+    create_each(session, &names.iter().map(|name| (name, settings)).collect::<Vec<_>>(), validate_only).await
+}
+
+/// Creates topics that differ in their settings, with one request.
+pub async fn create_each(
+    session: &Session,
+    topics: &[(&String, &TopicSettings)],
+    validate_only: bool,
+) -> Result<TopicResults, Error> {
     let config =
         |(name, value): (String, String)| CreatableTopicConfig { name, value: Some(value), ..Default::default() };
-    let topic = |name: &String| CreatableTopic {
+    let topic = |&(name, settings): &(&String, &TopicSettings)| CreatableTopic {
         name: name.clone(),
         num_partitions: settings.partitions.unwrap_or(-1),
         replication_factor: settings.replicas.unwrap_or(-1),
         configs: settings.configs.iter().cloned().map(config).collect(),
         ..Default::default()
     };
-    let topics = names.iter().map(topic).collect();
+    let has_defaults = topics.iter().any(|(_, settings)| settings.partitions.is_none() || settings.replicas.is_none());
+    let topics = topics.iter().map(topic).collect();
     let request = CreateTopicsRequest { topics, timeout_ms: session.timeout_ms(), validate_only, ..Default::default() };
     // Only version 4 and later accept -1 for the broker's default (KIP-464).
-    let versions = if settings.partitions.is_none() || settings.replicas.is_none() { 4..=7 } else { 2..=7 };
+    let versions = if has_defaults { 4..=7 } else { 2..=7 };
     let response =
         session.call_controller(&request, versions, |it| it.topics.first().map_or(0, |it| it.error_code)).await?;
     Ok(response.topics.into_iter().map(|it| topic_result(it.name, it.error_code, it.error_message)).collect())
@@ -107,6 +116,20 @@ pub async fn delete(session: &Session, names: &[String]) -> Result<TopicResults,
         .await?;
     let results = response.responses.into_iter();
     Ok(results.map(|it| topic_result(it.name.unwrap_or_default(), it.error_code, it.error_message)).collect())
+}
+
+/// Deletes topics by their ids (KIP-516), so that a newer topic of the same name stays.
+pub async fn delete_by_id(session: &Session, topics: &[(&String, Uuid)]) -> Result<TopicResults, Error> {
+    let state = |(_, id): &(&String, Uuid)| DeleteTopicState { name: None, topic_id: *id, ..Default::default() };
+    let (states, timeout_ms) = (topics.iter().map(state).collect(), session.timeout_ms());
+    let request = DeleteTopicsRequest { topics: states, timeout_ms, ..Default::default() };
+    let response =
+        session.call_controller(&request, 6..=6, |it| it.responses.first().map_or(0, |it| it.error_code)).await?;
+    let results = response.responses.into_iter().filter_map(|result| {
+        let (name, _) = topics.iter().find(|(_, id)| *id == result.topic_id)?;
+        Some(topic_result((*name).clone(), result.error_code, result.error_message))
+    });
+    Ok(results.collect())
 }
 
 /// Lists the topics, sorted by name.
@@ -228,7 +251,7 @@ pub(super) async fn await_metadata(
     names: &[String],
     holds: impl Fn(&Cluster) -> bool,
 ) -> Result<(), Error> {
-    let deadline = session.env.clock.now() + METADATA_PROPAGATION_MAX.min(session.timeout);
+    let deadline = session.propagation_deadline();
     loop {
         let cluster = session.topics(names).await?;
         if holds(&cluster) || !session.backoff(deadline).await {

@@ -1,0 +1,55 @@
+//! Checks the caller's authorized operations (KIP-430), for dry runs of requests that have no `validate_only`.
+use std::collections::BTreeSet;
+
+use protocol::ErrorCode;
+use protocol::describe_cluster_request::DescribeClusterRequest;
+use protocol::metadata_request::{MetadataRequest, MetadataRequestTopic};
+
+use crate::{CallError, Error, Session};
+
+// The bits of Kafka's `AclOperation` codes.
+const DELETE: i32 = 1 << 6;
+const ALTER: i32 = 1 << 7;
+const CLUSTER_ACTION: i32 = 1 << 9;
+/// The value of a bit field that the broker has not filled in.
+const OMITTED: i32 = i32::MIN;
+
+/// Returns the caller's operations on the cluster. A broker that is too old to tell is taken to allow all.
+async fn on_cluster(session: &Session) -> Result<i32, Error> {
+    let request = DescribeClusterRequest { include_cluster_authorized_operations: true, ..Default::default() };
+    match session.call_any(&request, 0..=2).await {
+        Ok(response) if response.cluster_authorized_operations != OMITTED => Ok(response.cluster_authorized_operations),
+        Ok(_) | Err(CallError::Unsupported { .. }) => Ok(i32::MAX),
+        Err(error) => Err(error.into()),
+    }
+}
+
+/// Fails unless the caller has ALTER on the cluster, which changes of users, ACLs and replicas need.
+pub async fn check_cluster_alter(session: &Session) -> Result<(), Error> {
+    let (denied, message) = (ErrorCode::ClusterAuthorizationFailed.code(), "this needs the operation ALTER");
+    match on_cluster(session).await? & ALTER {
+        0 => Err(Error::from_code("the cluster", denied, Some(message))),
+        _ => Ok(()),
+    }
+}
+
+/// Returns those of the topics that the caller may not delete, each with the error that the attempt would get.
+pub async fn undeletable_topics(session: &Session, names: &[String]) -> Result<Vec<(String, Error)>, Error> {
+    // ALL on the cluster allows deleting any topic. It has no bit, but only it and super users have both of these.
+    if on_cluster(session).await? & (ALTER | CLUSTER_ACTION) == ALTER | CLUSTER_ACTION {
+        return Ok(Vec::new());
+    }
+    let topic = |name: &String| MetadataRequestTopic { name: Some(name.clone()), ..Default::default() };
+    let request = MetadataRequest {
+        topics: Some(names.iter().map(topic).collect()),
+        allow_auto_topic_creation: false,
+        include_topic_authorized_operations: true,
+        ..Default::default()
+    };
+    let topics = session.call_any(&request, 8..=12).await?.topics.into_iter();
+    let denied =
+        topics.filter(|it| it.topic_authorized_operations != OMITTED && it.topic_authorized_operations & DELETE == 0);
+    let denied: BTreeSet<String> = denied.filter_map(|topic| topic.name).collect();
+    let (code, message) = (ErrorCode::TopicAuthorizationFailed.code(), Some("this needs the operation DELETE"));
+    Ok(denied.into_iter().map(|name| (name.clone(), Error::from_code(&name, code, message))).collect())
+}
