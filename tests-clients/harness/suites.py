@@ -343,8 +343,8 @@ class OttlaCommands(Suite):
     client = "Ottla's own commands"
     version = "this checkout"
     language = "Rust"
-    exercises = ("`ottla topic`, `produce`, `consume`, `group`, `transaction`, `config`, `acl` and `cluster`, which speak "
-                 "to any Kafka")
+    exercises = ("`ottla topic`, `produce`, `consume`, `group`, `transaction`, `config`, `acl`, `user`, `quota`, "
+                 "`plan`, `apply`, `export` and `cluster`, which speak to any Kafka")
     seconds_max = 900  # The tests may have to be compiled first.
     # Access control entries need an authorizer; this one refuses nobody.
     properties = {"allow.everyone.if.no.acl.found": "true",

@@ -174,7 +174,7 @@ def listeners_and_sasl_are_set_up_by_hand(cluster):
     client.file("/etc/ottla/alice.properties").write_text(Section("security.md", "Commands").block("security.protocol"))
     as_plain = "--bootstrap-server kafka-1:9092 --command-config plain.properties"
     wait_until_healthy(client, nodes, as_plain)
-    client.run(f"{logins.code('--entity-type users')} {as_plain}")
+    client.run(f"{logins.code('ottla user create')} {as_plain}", "...\n")
     as_scram = "-b kafka-1:9092 --command-config alice.properties"
     for name in NAMES:
         wait_until(lambda name=name: client.attempt(f"ottla topic list {as_scram.replace('kafka-1', name)}").returncode == 0, "alice is known")

@@ -1,5 +1,5 @@
-//! `ottla completions` prints a shell completion script for commands, options, brokers, topics, groups and transactional ids. At
-//! each Tab the script runs `ottla`, which has one second to fetch the names from the cluster.
+//! `ottla completions` prints a shell completion script for commands, options, brokers, topics, groups, users and
+//! transactional ids. At each Tab the script runs `ottla`, which has one second to fetch the names.
 use std::ffi::{OsStr, OsString};
 use std::path::Path;
 use std::time::Duration;
@@ -7,7 +7,7 @@ use std::time::Duration;
 use clap::{Args, ValueEnum};
 use clap_complete::engine::{ArgValueCompleter, CompletionCandidate};
 use clap_complete::env::{CompleteEnv, Shells};
-use client::admin::{brokers, groups, topics, transactions};
+use client::admin::{brokers, groups, topics, transactions, users};
 use client::{Address, ConnectionOptions, Error, Session};
 use env::{BoxFuture, Env};
 
@@ -59,6 +59,7 @@ pub enum NameKind {
     Groups,
     Topics,
     TransactionalIds,
+    Users,
 }
 
 pub(crate) fn topics() -> ArgValueCompleter {
@@ -75,6 +76,10 @@ pub(crate) fn groups() -> ArgValueCompleter {
 
 pub(crate) fn transactional_ids() -> ArgValueCompleter {
     ArgValueCompleter::new(|start: &OsStr| candidates(NameKind::TransactionalIds, start))
+}
+
+pub(crate) fn users() -> ArgValueCompleter {
+    ArgValueCompleter::new(|start: &OsStr| candidates(NameKind::Users, start))
 }
 
 /// Returns the names that begin with `start`. Any error yields none, since a shell cannot show errors during
@@ -124,6 +129,11 @@ pub async fn live(env: Env, bootstrap: &str, names: NameKind) -> Vec<String> {
             NameKind::Groups => groups::names(&session).await?,
             NameKind::Topics => topics::list(&session, false).await?.into_iter().map(|listing| listing.topic).collect(),
             NameKind::TransactionalIds => transactions::ids(&session).await?,
+            NameKind::Users => {
+                let mut names: Vec<String> = users::list(&session).await?.into_iter().map(|it| it.user).collect();
+                names.dedup();
+                names
+            }
         })
     });
     tokio::select! {

@@ -17,7 +17,9 @@ mod log;
 mod offset_syntax;
 mod operation;
 mod partition;
+mod plan;
 mod produce;
+mod quota;
 mod record_format;
 mod security;
 mod standard_streams;
@@ -25,6 +27,7 @@ mod table_output;
 mod text_encoding;
 mod topic;
 mod transaction;
+mod user;
 
 use clap::Subcommand;
 use env::Env;
@@ -41,11 +44,14 @@ pub use doctor::Doctor;
 pub use group::GroupCommand;
 pub use log::LogCommand;
 pub use partition::PartitionCommand;
+pub use plan::{ApplyCommand, ExportCommand, PlanCommand};
 pub use produce::Produce;
+pub use quota::QuotaCommand;
 pub use security::SecurityCommand;
 pub use standard_streams::Console;
 pub use topic::TopicCommand;
 pub use transaction::TransactionCommand;
+pub use user::UserCommand;
 
 /// The client commands and offline tools of `ottla`.
 #[derive(Debug, Subcommand)]
@@ -53,6 +59,8 @@ pub enum Command {
     /// List, add and remove ACLs
     #[command(subcommand)]
     Acl(Box<AclCommand>),
+    /// Change topics, configs, ACLs and quotas to match a YAML file; shows the plan, and asks for confirmation
+    Apply(ApplyCommand),
     /// Measure a cluster's produce and consume throughput and latency
     #[command(subcommand)]
     Bench(BenchCommand),
@@ -71,6 +79,8 @@ pub enum Command {
     Consume(Consume),
     /// Follow a connection step by step, and name what is wrong with it
     Doctor(Doctor),
+    /// Print the topics, configs, ACLs and quotas as a YAML file for `ottla plan`
+    Export(ExportCommand),
     /// Show groups, reset their offsets and delete them
     #[command(subcommand)]
     Group(GroupCommand),
@@ -80,8 +90,13 @@ pub enum Command {
     /// List and move partitions, and elect their leaders
     #[command(subcommand)]
     Partition(PartitionCommand),
+    /// Show what `ottla apply` would change
+    Plan(PlanCommand),
     /// Produce records from stdin
     Produce(Produce),
+    /// List, set and remove the quotas of users, client ids and IP addresses
+    #[command(subcommand)]
+    Quota(QuotaCommand),
     /// Create certificates and settings for a secured cluster
     #[command(subcommand)]
     Security(SecurityCommand),
@@ -91,12 +106,16 @@ pub enum Command {
     /// Show transactions, and abort hanging ones
     #[command(subcommand)]
     Transaction(TransactionCommand),
+    /// List, create and delete SCRAM users, and change their passwords
+    #[command(subcommand)]
+    User(UserCommand),
 }
 
 /// Runs a command to its end. Returns the exit code.
 pub async fn run(command: Command, env: Env, mut console: Console) -> u8 {
     let done = match command {
         Command::Acl(command) => acl::run(*command, env, &mut console).await,
+        Command::Apply(apply) => Box::pin(apply.run(env, &mut console)).await,
         Command::Bench(command) => bench::run(command, env, &mut console).await,
         Command::Broker(command) => Box::pin(broker::run(command, env, &mut console)).await,
         Command::Cluster(command) => Box::pin(cluster::run(command, env, &mut console)).await,
@@ -104,13 +123,17 @@ pub async fn run(command: Command, env: Env, mut console: Console) -> u8 {
         Command::Config(command) => config::run(command, env, &mut console).await,
         Command::Consume(consume) => consume::run(consume, env, &mut console).await,
         Command::Doctor(doctor) => Box::pin(doctor.run(env, &mut console)).await,
+        Command::Export(export) => Box::pin(export.run(env, &mut console)).await,
         Command::Group(command) => group::run(command, env, &mut console).await,
         Command::Log(command) => log::run(command, env, &mut console).await,
         Command::Partition(command) => Box::pin(partition::run(command, env, &mut console)).await,
+        Command::Plan(plan) => Box::pin(plan.run(env, &mut console)).await,
         Command::Produce(produce) => produce::run(produce, env, &mut console).await,
+        Command::Quota(command) => Box::pin(quota::run(command, env, &mut console)).await,
         Command::Security(command) => security::run(command, &env, &mut console),
         Command::Topic(command) => topic::run(command, env, &mut console).await,
         Command::Transaction(command) => transaction::run(command, env, &mut console).await,
+        Command::User(command) => Box::pin(user::run(command, env, &mut console)).await,
     };
     finish(done, console)
 }

@@ -8,6 +8,7 @@ use env::{BoxFuture, Env, Next, Worker};
 use tokio::sync::mpsc;
 
 use crate::command_error::Failure;
+use crate::table_output::printable;
 
 pub struct Console {
     input: Option<Box<dyn Read + Send>>,
@@ -132,12 +133,17 @@ impl Console {
         if yes || !self.input_is_terminal {
             return Ok(());
         }
-        let _ = write!(self.errors, "{question} [y/N] ");
-        let _ = self.errors.flush();
+        self.prompt(&format!("{question} [y/N] "));
         match self.line(env).await?.trim() {
             "y" | "Y" | "yes" => Ok(()),
             _ => Err(Failure::new(refused)),
         }
+    }
+
+    /// Writes a question to stderr, and leaves the cursor behind it.
+    pub fn prompt(&mut self, question: &str) {
+        let _ = write!(self.errors, "{}", printable(question));
+        let _ = self.errors.flush();
     }
 
     pub fn write(&mut self, bytes: &[u8]) -> Result<(), Failure> {
@@ -172,8 +178,9 @@ impl Console {
     }
 
     /// Writes a message to stderr.
-    pub fn say(&mut self, line: &str) {
-        let _ = writeln!(self.errors, "{line}");
+    pub fn say(&mut self, message: &str) {
+        let lines: Vec<String> = message.split('\n').map(printable).collect();
+        let _ = writeln!(self.errors, "{}", lines.join("\n"));
     }
 
     /// Writes a warning to stderr, unless this command has written it already.

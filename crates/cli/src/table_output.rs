@@ -2,6 +2,7 @@
 use std::time::Duration;
 
 use clap::ValueEnum;
+use client::shell_words::is_invisible;
 use serde::Serialize;
 use serde_json::{Map, Value};
 
@@ -110,10 +111,22 @@ pub fn to_json(result: impl Serialize) -> Value {
 fn cell(value: &Value) -> String {
     match value {
         Value::Null => "-".to_owned(),
-        Value::String(text) => text.clone(),
+        Value::String(text) => printable(text),
         Value::Array(values) => values.iter().map(cell).collect::<Vec<_>>().join(","),
         other => other.to_string(),
     }
+}
+
+/// Escapes the characters that a terminal would obey instead of showing, since anybody may have chosen a name.
+pub fn printable(text: &str) -> String {
+    let mut printable = String::with_capacity(text.len());
+    for letter in text.chars() {
+        match is_invisible(letter) {
+            true => printable.extend(letter.escape_default()),
+            false => printable.push(letter),
+        }
+    }
+    printable
 }
 
 /// Formats a count with its noun, as in "1 record" or "2 records".

@@ -14,8 +14,11 @@ pub fn decode(bytes: &[u8], what: &str) -> Result<String, Failure> {
         [0xff, 0xfe, text @ ..] => utf_16(text, u16::from_le_bytes),
         [0xfe, 0xff, text @ ..] => utf_16(text, u16::from_be_bytes),
         _ => {
-            let text = str::from_utf8(bytes.strip_prefix(MARK).unwrap_or(bytes));
-            text.map(str::to_owned).map_err(|_| not_utf_8(format!("{what} is not UTF-8")))
+            let bytes = bytes.strip_prefix(MARK).unwrap_or(bytes);
+            str::from_utf8(bytes).map(str::to_owned).map_err(|error| {
+                let line = bytes[..error.valid_up_to()].split(|byte| *byte == b'\n').count();
+                not_utf_8(format!("{what} is not UTF-8, in line {line}"))
+            })
         }
     }
 }
@@ -35,8 +38,8 @@ mod tests {
         for bytes in saved {
             assert_eq!(decode(bytes, "offsets.csv").unwrap(), "\u{e9}a", "{bytes:x?}");
         }
-        let failure = decode(b"\xe9a", "offsets.csv").unwrap_err();
-        assert_eq!(failure.what, "offsets.csv is not UTF-8");
+        let failure = decode(b"a\n\xe9a", "offsets.csv").unwrap_err();
+        assert_eq!(failure.what, "offsets.csv is not UTF-8, in line 2");
         assert!(decode(b"\xff\xfe\0\xd8", "offsets.csv").is_err());
     }
 }

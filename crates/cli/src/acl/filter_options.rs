@@ -1,6 +1,6 @@
 //! The options of `acl add`, `acl list` and `acl remove` that select ACLs by principal, operation, resource and host.
 use clap::{Args, ValueEnum};
-use client::admin::acls::{AclBinding, operation_name};
+use client::admin::acls::{AclBinding, operation_codes, operation_name};
 use metadata::{ANY_NAME, AclFilter, CLUSTER_NAME, Operation, PatternType, Permission, ResourceType};
 
 use crate::command_error::Failure;
@@ -36,6 +36,14 @@ pub struct AclSelection {
     #[arg(long, value_name = "PRINCIPAL")]
     user: Vec<String>,
 
+    /// Id of a delegation token
+    #[arg(long, value_name = "ID")]
+    delegation_token: Vec<String>,
+
+    /// Take a star at the end of a name as part of that name, not as the sign of a prefix
+    #[arg(long)]
+    literal: bool,
+
     /// Select the cluster resource
     #[arg(long)]
     cluster: bool,
@@ -66,40 +74,13 @@ enum OperationArg {
 }
 
 impl OperationArg {
-    /// Expands this option to ACL operations. `produce` and `consume` match `kafka-acls --producer` and `--consumer`.
+    fn name(self) -> String {
+        self.to_possible_value().expect("no operation is hidden").get_name().to_owned()
+    }
+
+    /// Expands this option to the operations that it stands for on a resource type.
     fn operations(self, on: ResourceType) -> Vec<Operation> {
-        use Operation::{Create, Describe, Read, Write};
-        let one = match self {
-            OperationArg::Produce => {
-                return match on {
-                    ResourceType::Topic => vec![Write, Create, Describe],
-                    ResourceType::TransactionalId => vec![Write, Describe],
-                    _ => Vec::new(),
-                };
-            }
-            OperationArg::Consume => {
-                return match on {
-                    ResourceType::Topic => vec![Read, Describe],
-                    ResourceType::Group => vec![Read],
-                    _ => Vec::new(),
-                };
-            }
-            OperationArg::All => Operation::All,
-            OperationArg::Read => Read,
-            OperationArg::Write => Write,
-            OperationArg::Create => Create,
-            OperationArg::Delete => Operation::Delete,
-            OperationArg::Alter => Operation::Alter,
-            OperationArg::Describe => Describe,
-            OperationArg::ClusterAction => Operation::ClusterAction,
-            OperationArg::DescribeConfigs => Operation::DescribeConfigs,
-            OperationArg::AlterConfigs => Operation::AlterConfigs,
-            OperationArg::IdempotentWrite => Operation::IdempotentWrite,
-            OperationArg::CreateTokens => Operation::CreateTokens,
-            OperationArg::DescribeTokens => Operation::DescribeTokens,
-            OperationArg::TwoPhaseCommit => Operation::TwoPhaseCommit,
-        };
-        vec![one]
+        operation_codes(&self.name(), on.code()).into_iter().filter_map(Operation::of).collect()
     }
 }
 
@@ -114,7 +95,7 @@ fn principal(text: &str) -> Result<String, String> {
 }
 
 /// Parses a resource pattern: `orders*` is prefixed, and every other name, including `*` alone, is literal.
-fn pattern(name: &str) -> (PatternType, &str) {
+pub fn pattern(name: &str) -> (PatternType, &str) {
     match name.strip_suffix('*') {
         Some(beginning) if !beginning.is_empty() => (PatternType::Prefixed, beginning),
         _ => (PatternType::Literal, name),
@@ -124,6 +105,10 @@ fn pattern(name: &str) -> (PatternType, &str) {
 impl AclSelection {
     pub fn is_empty(&self) -> bool {
         self.principals().is_empty() && self.operation.is_empty() && self.resources().is_empty() && self.host.is_empty()
+    }
+
+    fn pattern<'n>(&self, name: &'n str) -> (PatternType, &'n str) {
+        if self.literal { (PatternType::Literal, name) } else { pattern(name) }
     }
 
     fn principals(&self) -> Vec<(Permission, &str)> {
@@ -136,6 +121,7 @@ impl AclSelection {
             (ResourceType::Topic, &self.topic),
             (ResourceType::Group, &self.group),
             (ResourceType::TransactionalId, &self.transactional_id),
+            (ResourceType::DelegationToken, &self.delegation_token),
             (ResourceType::User, &self.user),
         ];
         let named = named.into_iter().flat_map(|(kind, names)| names.iter().map(move |name| (kind, name.as_str())));
@@ -162,7 +148,7 @@ impl AclSelection {
                 let suits =
                     |operation: &Operation| *operation == Operation::All || resource.operations().contains(operation);
                 if of_act.is_empty() || !of_act.iter().all(suits) {
-                    let act = act.to_possible_value().expect("no operation is hidden").get_name().to_owned();
+                    let act = act.name();
                     let possible: Vec<String> =
                         resource.operations().iter().map(|it| operation_name(it.code())).collect();
                     return Err(Failure::usage(format!("the operation {act} does not apply to {name}"))
@@ -170,7 +156,7 @@ impl AclSelection {
                 }
                 operations.extend(of_act);
             }
-            let (pattern, name) = pattern(name);
+            let (pattern, name) = self.pattern(name);
             for (permission, principal) in &principals {
                 for (operation, host) in operations.iter().flat_map(|one| hosts.iter().map(move |host| (one, host))) {
                     entries.push(AclBinding {
@@ -214,7 +200,7 @@ impl AclSelection {
             .resources()
             .into_iter()
             .map(|(resource, name)| {
-                let (pattern, name) = pattern(name);
+                let (pattern, name) = self.pattern(name);
                 let (resource_type, pattern_type) = (resource.code(), pattern_code(pattern));
                 AclFilter { resource_type, pattern_type, resource_name: Some(name), ..any }
             })
@@ -289,6 +275,9 @@ mod tests {
         let orders = selection("--topic orders");
         assert_eq!(entries.iter().filter(|entry| orders.applies_to(entry)).count(), 3);
         assert_eq!(entries.iter().filter(|entry| orders.names(entry)).count(), 1);
+        let starred = selection("--allow alice --operation read --topic ord* --literal");
+        assert_eq!(starred.entries().unwrap()[0].resource_name, "ord*");
+        assert_eq!(entries.iter().filter(|entry| starred.names(entry)).count(), 0);
         let beginning = selection("--topic ord* --deny alice");
         assert_eq!(entries.iter().filter(|entry| beginning.names(entry)).count(), 0);
     }

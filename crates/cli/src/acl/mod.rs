@@ -1,5 +1,5 @@
 //! `ottla acl` lists, adds and removes ACLs.
-mod filter_options;
+pub(crate) mod filter_options;
 
 use clap::{Args, Subcommand};
 use client::admin::acls::{self, AclBinding, AclDescription};
@@ -92,6 +92,7 @@ impl List {
 impl Add {
     async fn run(self, env: Env, console: &mut Console) -> Result<(), Failure> {
         let entries = self.selection.entries()?;
+        entries.iter().filter_map(acls::warning).for_each(|warning| console.warn_once(warning));
         let session = self.connect.session(&env, console)?;
         let (added, failures) = acls::create(&session, entries).await?;
         table(&added).print(self.output, console)?;

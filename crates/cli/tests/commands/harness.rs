@@ -1,6 +1,6 @@
 //! The test harness: it starts one shared broker, and runs commands in this process with captured stdin, stdout and
 //! stderr.
-use std::io::{self, Cursor, Write};
+use std::io::{self, Cursor, Read, Write};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, Instant};
 
@@ -127,6 +127,12 @@ impl RunningCommand {
         RunningCommand::with_words(std::iter::once("ottla").chain(line.split(' ')), "")
     }
 
+    /// Starts a command whose stdin counts as a terminal, so that it asks for confirmation.
+    pub fn start_at_terminal(line: &str, keyboard: impl Read + Send + 'static) -> RunningCommand {
+        let words = std::iter::once("ottla").chain(line.split(' ')).chain(["-b", bootstrap()]);
+        RunningCommand::with_stdin(words, Box::new(keyboard), true, |env| env)
+    }
+
     fn with_words<'a>(words: impl Iterator<Item = &'a str>, stdin: impl Into<Vec<u8>>) -> RunningCommand {
         RunningCommand::in_env(words, stdin, |env| env)
     }
@@ -136,8 +142,17 @@ impl RunningCommand {
         stdin: impl Into<Vec<u8>>,
         change: fn(env::Env) -> env::Env,
     ) -> RunningCommand {
+        RunningCommand::with_stdin(words, Box::new(Cursor::new(stdin.into())), false, change)
+    }
+
+    fn with_stdin<'a>(
+        words: impl Iterator<Item = &'a str>,
+        stdin: Box<dyn Read + Send>,
+        is_terminal: bool,
+        change: fn(env::Env) -> env::Env,
+    ) -> RunningCommand {
         let command = Arguments::try_parse_from(words).unwrap_or_else(|error| panic!("{error}")).command;
-        let (out, err, stdin) = (CapturedOutput::default(), CapturedOutput::default(), stdin.into());
+        let (out, err) = (CapturedOutput::default(), CapturedOutput::default());
         let (interrupt, interrupted) = oneshot::channel();
         let streams = (out.clone(), err.clone());
         let thread = std::thread::spawn(move || {
@@ -149,7 +164,8 @@ impl RunningCommand {
                     }
                 });
                 let (out, err) = streams;
-                let console = Console::new(Box::new(Cursor::new(stdin)), Box::new(out), Box::new(err), interrupted);
+                let mut console = Console::new(stdin, Box::new(out), Box::new(err), interrupted);
+                console.input_is_terminal = is_terminal;
                 cli::run(command, change(env::real::env()), console).await
             })
         });

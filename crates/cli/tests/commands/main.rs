@@ -6,9 +6,11 @@ mod administration;
 mod harness;
 mod partitions;
 mod search;
+mod plans;
 mod simulated;
 mod transactional_producer;
 mod transactions;
+mod users_and_quotas;
 
 use std::io;
 use std::time::{Duration, Instant};

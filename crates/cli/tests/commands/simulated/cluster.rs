@@ -33,6 +33,8 @@ pub struct Cluster {
     pub env: Env,
     /// The one broker that the commands are given.
     pub bootstrap: Cell<i32>,
+    /// Further configs for the nodes that start from now on.
+    pub overrides: RefCell<Vec<String>>,
     racks: &'static [&'static str],
     nodes: RefCell<BTreeMap<i32, Node>>,
 }
@@ -57,7 +59,15 @@ pub fn with_brokers(count: i32, racks: &'static [&'static str], test: impl Async
         TEST.set(Some(Box::pin(async move {
             let hosts = (1..=4).map(|id| (id, world.host(&format!("node-{id}")))).collect();
             let (env, bootstrap) = (world.env(), Cell::new(1));
-            let cluster = Cluster { world, hosts, env, bootstrap, racks, nodes: RefCell::default() };
+            let cluster = Cluster {
+                world,
+                hosts,
+                env,
+                bootstrap,
+                overrides: RefCell::default(),
+                racks,
+                nodes: RefCell::default(),
+            };
             cluster.start(1..=count).await;
             test(cluster).await;
         })));
@@ -189,6 +199,7 @@ impl Cluster {
             "replica.fetch.max.bytes=32768".to_owned(),
         ];
         overrides.extend(self.racks.get(id as usize - 1).map(|rack| format!("broker.rack={rack}")));
+        overrides.extend(self.overrides.borrow().iter().cloned());
         let sources = Sources {
             profile: Profile::Server,
             file: None,

@@ -5,3 +5,4 @@ mod groups;
 mod partitions;
 mod search;
 pub mod unknown_tag_net;
+mod plans;

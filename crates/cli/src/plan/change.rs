@@ -1,0 +1,116 @@
+//! One change of a plan: the request that makes it, and how it is shown.
+use std::fmt;
+
+use client::admin::configs::{self, Resource};
+use client::admin::quotas::{Entity, LimitChange};
+use client::admin::topics::{PartitionIncrease, TopicSettings};
+use protocol::Uuid;
+use serde::Serialize;
+use serde_json::{Value, json};
+
+use super::desired_state::{Acl, Place};
+
+pub struct Change {
+    pub operation: Operation,
+    pub settings: Vec<Setting>,
+    /// The entry that asks for it. There is none for what is pruned.
+    pub place: Option<Place>,
+}
+
+pub enum Operation {
+    CreateTopic(String, TopicSettings),
+    AddPartitions(PartitionIncrease),
+    AlterConfigs(Resource, Vec<configs::Change>),
+    SetReplicas(String, i16),
+    /// The action says whether the entity gets its first limit, or loses its last.
+    AlterQuota(Action, Entity, Vec<LimitChange>),
+    DeleteTopic(String, Uuid),
+    AddAcl(Acl),
+    RemoveAcl(Acl),
+}
+
+#[derive(Clone, Copy, Eq, PartialEq, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Action {
+    Create,
+    Change,
+    Delete,
+}
+
+/// A count, a config or a limit, with its current and its new value. `None` means that it is not set.
+#[derive(Serialize)]
+pub struct Setting {
+    pub key: String,
+    pub old: Option<String>,
+    pub new: Option<String>,
+}
+
+impl Setting {
+    pub fn new(key: &str, old: Option<impl ToString>, new: Option<impl ToString>) -> Setting {
+        Setting { key: key.to_owned(), old: old.map(|it| it.to_string()), new: new.map(|it| it.to_string()) }
+    }
+}
+
+impl Change {
+    pub fn action(&self) -> Action {
+        match self.operation {
+            Operation::CreateTopic(..) | Operation::AddAcl(_) => Action::Create,
+            Operation::AddPartitions(_) | Operation::AlterConfigs(..) | Operation::SetReplicas(..) => Action::Change,
+            Operation::AlterQuota(action, ..) => action,
+            Operation::DeleteTopic(..) | Operation::RemoveAcl(_) => Action::Delete,
+        }
+    }
+
+    /// The type and the name of what changes.
+    pub fn subject(&self) -> (&'static str, String) {
+        match &self.operation {
+            Operation::CreateTopic(name, _) | Operation::SetReplicas(name, _) | Operation::DeleteTopic(name, _) => {
+                ("topic", name.clone())
+            }
+            Operation::AddPartitions(increase) => ("topic", increase.topic.clone()),
+            Operation::AlterConfigs(resource, _) => (resource.kind.name(), resource.display_name().to_owned()),
+            Operation::AlterQuota(_, entity, _) => ("quota", entity.to_string()),
+            Operation::AddAcl(acl) | Operation::RemoveAcl(acl) => ("acl", acl.description().to_string()),
+        }
+    }
+
+    /// The position in which the change is applied. ACLs come last, since they may lock the caller out of the rest.
+    pub fn rank(&self) -> u8 {
+        match &self.operation {
+            // A new topic takes its defaults from the brokers.
+            Operation::AlterConfigs(resource, _) if resource.kind == configs::ResourceKind::Broker => 0,
+            Operation::CreateTopic(..) => 1,
+            Operation::AddPartitions(_) => 2,
+            Operation::AlterConfigs(..) => 3,
+            Operation::SetReplicas(..) => 4,
+            Operation::AlterQuota(..) => 5,
+            Operation::DeleteTopic(..) => 6,
+            Operation::AddAcl(_) => 7,
+            Operation::RemoveAcl(_) => 8,
+        }
+    }
+
+    pub fn json(&self) -> Value {
+        let (kind, name) = self.subject();
+        let mut json = json!({ "action": self.action(), "type": kind, "name": name, "settings": self.settings });
+        match &self.operation {
+            Operation::AlterQuota(_, entity, _) => json["entity"] = json!(entity),
+            Operation::AddAcl(acl) | Operation::RemoveAcl(acl) => json["acl"] = json!(acl.description()),
+            _ => {}
+        }
+        json
+    }
+}
+
+/// Formats a change as in `change topic orders (partitions)`.
+impl fmt::Display for Change {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (kind, name) = self.subject();
+        let keys: Vec<&str> = self.settings.iter().map(|setting| setting.key.as_str()).collect();
+        match self.action() {
+            Action::Create => write!(f, "create {kind} {name}"),
+            Action::Change => write!(f, "change {kind} {name} ({})", keys.join(", ")),
+            Action::Delete => write!(f, "delete {kind} {name}"),
+        }
+    }
+}

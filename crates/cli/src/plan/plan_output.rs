@@ -1,0 +1,59 @@
+//! Shows a plan as a diff, or as JSON.
+use serde_json::{Value, json};
+
+use super::change::{Action, Change, Operation, Setting};
+use super::desired_state::Prune;
+use super::execution::Status;
+use super::planner::Plan;
+use crate::table_output::{counted, printable};
+
+/// Returns the lines of the diff, in which all changes of one topic are together.
+pub fn diff(plan: &Plan) -> Vec<String> {
+    let mut changes: Vec<((&str, String), &Change)> = plan.changes.iter().map(|it| (it.subject(), it)).collect();
+    let order =
+        |kind: &str| ["broker", "topic", "group", "client-metrics", "quota", "acl"].iter().position(|it| *it == kind);
+    changes.sort_by(|((kind, name), _), ((other_kind, other), _)| (order(kind), name).cmp(&(order(other_kind), other)));
+    let (mut lines, mut counts) = (Vec::new(), [0; 3]);
+    for together in changes.chunk_by(|one, next| one.0 == next.0 && one.0.0 == "topic") {
+        let ((kind, name), first) = &together[0];
+        let action = first.action();
+        counts[action as usize] += 1;
+        let loss = if matches!(first.operation, Operation::DeleteTopic(..)) { ", with all its records" } else { "" };
+        lines.push(format!("{} {kind} {name}{loss}", ['+', '~', '-'][action as usize]));
+        for Setting { key, old, new } in together.iter().flat_map(|(_, change)| &change.settings) {
+            let shown = |value: &Option<String>| match value.as_deref() {
+                Some("") => "\"\"".to_owned(),
+                value => value.unwrap_or("(not set)").to_owned(),
+            };
+            lines.push(match action {
+                Action::Create => format!("    {key}: {}", shown(new)),
+                Action::Change => format!("    {key}: {} -> {}", shown(old), shown(new)),
+                Action::Delete => format!("    {key}: {}", shown(old)),
+            });
+        }
+    }
+    let [created, changed, deleted] = counts;
+    match lines.is_empty() {
+        true if plan.refusals.is_empty() => lines.push("no changes".to_owned()),
+        true => {}
+        false => lines.push(format!("{created} to create, {changed} to change, {deleted} to delete")),
+    }
+    lines.iter().map(|line| printable(line)).collect()
+}
+
+/// Says what the files lack but stays, if there is anything.
+pub fn kept(plan: &Plan) -> Option<String> {
+    let noun = |kind: Prune| ["topic", "config", "ACL", "quota limit"][kind as usize];
+    let counts: Vec<String> = plan.kept.iter().map(|(kind, count)| counted(*count, noun(*kind))).collect();
+    let flags: Vec<&str> = plan.kept.keys().map(|kind| kind.name()).collect();
+    (!counts.is_empty())
+        .then(|| format!("not in the file, and kept without --prune {}: {}", flags.join(","), counts.join(", ")))
+}
+
+/// `statuses` are those of the changes after `ottla apply`, and empty for `ottla plan`.
+pub fn json(plan: &Plan, statuses: &[Status]) -> String {
+    let mut changes: Vec<Value> = plan.changes.iter().map(Change::json).collect();
+    changes.iter_mut().zip(statuses).for_each(|(change, status)| change["status"] = json!(status));
+    let refusals: Vec<&str> = plan.refusals.iter().map(|refusal| refusal.what.as_str()).collect();
+    json!({ "changes": changes, "kept": plan.kept, "refusals": refusals, "warnings": plan.warnings }).to_string()
+}

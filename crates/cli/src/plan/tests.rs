@@ -1,0 +1,178 @@
+//! Tests that files are read as people write them or refused with line and cause, and that an export is read back.
+use std::collections::{BTreeMap, BTreeSet};
+
+use client::admin::configs::{Resource, ResourceKind};
+use client::admin::quotas::Entity;
+use client::admin::topic_layouts::TopicLayout;
+
+use super::cluster_state::ClusterState;
+use super::desired_state::{Acl, Prune, Section};
+use super::*;
+
+const EVERYTHING: [Prune; 4] = [Prune::Topics, Prune::Configs, Prune::Acls, Prune::Quotas];
+
+/// Plans a file for a cluster that has only its brokers. Returns the diff, or the first error.
+fn planned(text: &str) -> Result<String, String> {
+    let desired =
+        file_reader::read(&[Source { name: "f".to_owned(), text: text.to_owned() }]).map_err(|it| it.to_string())?;
+    let existing = desired.configs.keys().filter(|resource| resource.kind != ResourceKind::Topic);
+    let state =
+        ClusterState { configs: existing.map(|it| (it.clone(), BTreeMap::new())).collect(), ..ClusterState::default() };
+    let plan = planner::plan(&desired, &state, &[]);
+    match plan.refusals.first() {
+        Some(refusal) => Err(refusal.to_string()),
+        None => Ok([plan_output::diff(&plan), plan.warnings].concat().join("\n")),
+    }
+}
+
+#[test]
+fn every_way_to_write_the_same_file_gives_the_same_plan() {
+    let plain = "topics:\n  - name: a\n    partitions: 3\n    configs:\n      retention.ms: 1000\n  - name: b\n    partitions: 3\n";
+    let expected = planned(plain).unwrap();
+    assert!(expected.starts_with("+ topic a\n    partitions: 3\n    retention.ms: 1000\n+ topic b\n"), "{expected}");
+    for text in [
+        &*plain.replace('\n', "\r\n"),
+        &plain.replace('\n', "\r"),
+        &plain.replace('\n', " \t # a comment with “quotes”\n"),
+        &plain.replace("1000", "'1s'"),
+        &plain.replace("3", "!!str 3"),
+        &format!("%YAML 1.2\n---\n{plain}...\n---\n# nothing\n"),
+        &plain.replace("  - name: b", "---\ntopics:\n  - name: b"),
+        "{\n\t\"topics\": [{\"name\": \"a\", \"partitions\": 3, \"configs\": {\"retention.ms\": 1000}}, {\"name\": \"b\", \"partitions\": 3}]}",
+        "x-base: &base {partitions: 3, name: b}\ntopics:\n- {<<: *base, name: a, configs: {retention.ms: 1000}}\n- *base",
+        "x-1: &one {partitions: 3}\nx-2: &two {partitions: 4, name: b}\ntopics:\n- {name: a, <<: [*one, *two], configs: {retention.ms: 1s}}\n- <<: [*one, *two]\n  configs:",
+    ] {
+        assert_eq!(planned(text).as_ref(), Ok(&expected), "{text}");
+    }
+}
+
+#[test]
+fn a_name_is_text_whatever_yaml_would_make_of_it() {
+    for name in ["no", "1e3", "010", "0x1F", "1.10", "2026-01-01", "1_000", "true", ".inf"] {
+        assert!(planned(&format!("topics: [{{name: {name}}}]")).unwrap().starts_with(&format!("+ topic {name}\n")));
+    }
+}
+
+#[test]
+fn a_mistake_is_refused_with_its_line_and_cause() {
+    let topic = |line: &str| format!("topics:\n  - name: a\n    {line}\n");
+    let acl = |line: &str| format!("acls:\n  - allow: alice\n    {line}\n    topic: a\n    operations: [read]\n");
+    let bomb: String = (1..30).map(|it| format!("x-{it}: &a{it} [{}]\n", format!("*a{},", it - 1).repeat(9))).collect();
+    let names: Vec<String> = (0..200).map(|index| format!("n{index}")).collect();
+    let long = "x".repeat(30_000);
+    for (text, line, cause) in [
+        (String::new(), 1, "is empty"),
+        ("# only this\n---\ntopics:\n".to_owned(), 1, "is empty"),
+        ("t\0o\0p\0".to_owned(), 1, "UTF-16"),
+        ("- name: a".to_owned(), 1, "`key: value`"),
+        ("\ntopic: []".to_owned(), 2, "did you mean topics?"),
+        ("topics:\n  a: {}".to_owned(), 1, "must be a list"),
+        ("topics:\n\t- name: a".to_owned(), 2, "tab"),
+        ("topics:\n  - name: a\n\tpartitions: 1".to_owned(), 3, "tab"),
+        ("topics:\n\u{a0}\u{a0}- name: a".to_owned(), 2, "U+00A0"),
+        ("topics:\n  - name: “a”".to_owned(), 2, "typographic quotes"),
+        ("topics:\n  - name: a b".to_owned(), 2, "Topic name is invalid"),
+        ("topics:\n  - name: null".to_owned(), 2, "needs quotes"),
+        ("topics:\n  - partitions: 1".to_owned(), 2, "has no name"),
+        ("topics:\n  - name: __consumer_offsets".to_owned(), 2, "internal"),
+        ("topics:\n  - name: a.b\n  - name: a_b".to_owned(), 3, "collides with a.b"),
+        ("topics: [{name: a}]\n---\ntopics: [{name: a}]".to_owned(), 3, "the first is in f, line 1"),
+        (topic("name: b"), 3, "on line 2 already"),
+        (topic("partitons: 1"), 3, "did you mean partitions?"),
+        (topic("partitions: 1e3"), 3, "whole number"),
+        (topic("partitions: 010"), 3, "octal"),
+        (topic("partitions:"), 3, "has no value"),
+        (topic("replicas: 40000"), 3, "from 1 to 32767"),
+        (topic("partitions: !env COUNT"), 3, "!env is not supported"),
+        (topic("<<: 3"), 3, "only maps"),
+        (topic("configs: {preallocate: no}"), 3, "true or false"),
+        (topic("configs: {retention.ms: 1e3}"), 3, "10000 or 10s"),
+        (topic("configs: {retention.ms: }"), 3, "has no value"),
+        (topic("configs: {cleanup.policy: compacted}"), 3, "did you mean compact?"),
+        ("brokers:\n  - id: 1\n    configs: {max.conections: 1}".to_owned(), 3, "did you mean max.connections?"),
+        ("brokers:\n  - id: 1\n    configs: {listener.name.a.ssl.key.password: sesame}".to_owned(), 3, "is a secret"),
+        (acl("host: *"), 3, "in quotes"),
+        (acl("host: 10.0.0.0/33"), 3, "not a range"),
+        (acl("host: []"), 2, "has no host"),
+        (acl("deny: bob\u{200b}"), 3, "U+200B"),
+        (acl("cluster: no"), 3, "can only be true"),
+        (acl("group: g").replace("read", "produce"), 5, "no operation on a group"),
+        ("acls:\n  - allow: a\n    topic: t".to_owned(), 2, "has no operations"),
+        ("quotas:\n  - producer_byte_rate: 1".to_owned(), 2, "needs a user"),
+        ("quotas:\n  - user: a".to_owned(), 2, "has no limit"),
+        (
+            "quotas:\n  - {user: a, default-user: true, request_percentage: 1}".to_owned(),
+            2,
+            "both a name and the default",
+        ),
+        ("quotas:\n  - user: a\n    producer_byte_rate: 1,000".to_owned(), 3, "1MiB"),
+        ("x-a: &a [*a]".to_owned(), 1, "its own anchor"),
+        (format!("x-0: &a0 a\n{bomb}"), 8, "aliases expanded"),
+        (format!("x-a: {}{}", "[".repeat(100), "]".repeat(100)), 1, "nested"),
+        (format!("acls: [{{allow: {long}, operations: all, topic: &n {names:?}, host: *n}}]"), 1, "combinations"),
+    ] {
+        let error = planned(&text).expect_err(&text);
+        let is_expected = error.starts_with(&format!("ottla: f, line {line}: ")) && error.contains(cause);
+        assert!(is_expected && !error.contains("sesame"), "{text:.300}\n{error}");
+    }
+}
+
+#[test]
+fn an_acl_that_would_match_nothing_gets_a_warning() {
+    for (fields, warning) in [
+        ("allow: 'user:a', operations: READ", "is written `User`"),
+        ("allow: a, operations: DescribeConfigs, host: db.example", "compared with IP addresses"),
+        ("allow: a, operations: read, host: '::1'", "is written 0:0:0:0:0:0:0:1"),
+        ("allow: a, operations: CLUSTER_ACTION", "no request needs"),
+    ] {
+        let plan = planned(&format!("acls: [{{topic: t, {fields}}}]")).unwrap();
+        assert!(plan.starts_with("+ acl allow ") && plan.contains(warning), "{plan}");
+    }
+}
+
+/// Texts that mean something to YAML or to this file format: each piece, and each pair of pieces.
+fn awkward_texts() -> Vec<String> {
+    let pieces = "a|no|null|~|010|1e3|1.50|-0|-| |*|<<|: | #|'|\"|\\|,|[|{|&|!|%|?|---|default|“|\n|\r|\t|\0|\u{7f}|\u{85}|\u{a0}|\u{feff}|\u{2028}|ü|😀|";
+    let pairs = pieces.split('|').flat_map(|first| pieces.split('|').map(move |second| format!("{first}{second}")));
+    pairs.filter(|text| !text.is_empty()).chain(["x".repeat(2000), "x".repeat(32_767)]).collect()
+}
+
+#[test]
+fn an_export_shows_no_change_whatever_the_names_and_values() {
+    let mut state = ClusterState::default();
+    for (index, name) in ["no", "null", "010", "1e3", "-", "...", "_", "1.10"].into_iter().enumerate() {
+        let (replicas, id) = (Some(index as i16).filter(|count| *count > 0), protocol::Uuid::ZERO);
+        state
+            .topics
+            .insert(name.to_owned(), TopicLayout { id, is_internal: false, partitions: 1, replicas, is_moving: false });
+        let configs = [("cleanup.policy".to_owned(), Some(String::new())), ("secret".to_owned(), None)];
+        state.configs.insert(Resource { kind: ResourceKind::Topic, name: name.to_owned() }, configs.into());
+    }
+    for (index, text) in awkward_texts().into_iter().enumerate() {
+        let configs =
+            [(text.clone(), Some(text.clone())), ("consumer.session.timeout.ms".to_owned(), Some(text.clone()))];
+        state.configs.insert(Resource { kind: ResourceKind::Group, name: text.clone() }, configs.into());
+        let resource_type = 2 + (index % 6) as i8;
+        state.acls.extend([3, 4].map(|pattern_type| Acl {
+            principal: format!("{text:.100}:{text:.100}"),
+            permission_type: 2 + (index % 2) as i8,
+            resource_type,
+            resource_name: if resource_type == 4 { "kafka-cluster".to_owned() } else { text.clone() },
+            pattern_type,
+            host: text.clone(),
+            operation: 2 + (index % 14) as i8,
+        }));
+        let entity = Entity { user: Some(text), default_client_id: index % 2 == 0, ..Entity::default() };
+        let (whole, fraction) = ([1.0, 5.000_000_1, i64::MAX as f64][index % 3], [0.125, 1e-300, 1e300][index % 3]);
+        state.quotas.insert(
+            entity,
+            [("producer_byte_rate".to_owned(), whole), ("request_percentage".to_owned(), fraction)].into(),
+        );
+    }
+    let text = export::lines(&state, &BTreeSet::from(Section::ALL)).join("\n");
+    assert!(!text.contains(|letter| letter != '\n' && client::shell_words::is_invisible(letter)));
+    let desired = desired_state(&[Source { name: "f".to_owned(), text }], &EVERYTHING).unwrap();
+    let plan = planner::plan(&desired, &state, &EVERYTHING);
+    assert_eq!((plan_output::diff(&plan), plan.refusals), (vec!["no changes".to_owned()], Vec::new()));
+    assert_eq!((desired.topics.len(), desired.acls.len()), (8, state.acls.len()));
+}
