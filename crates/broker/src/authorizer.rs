@@ -15,6 +15,7 @@ use protocol::access_control_entry_record::AccessControlEntryRecord;
 use protocol::{ApiKey, ErrorCode};
 use security::Principal;
 
+use crate::recent_denials::RecentDenials;
 use crate::required_acl_permissions::{self, On, RequiredPermission};
 
 /// The logger name that Kafka also uses: denied operations are logged at INFO, allowed ones at DEBUG.
@@ -28,6 +29,7 @@ pub struct Authorizer {
     pub allows_without_acls: bool,
     pub counts: DecisionCounts,
     pub audit: Option<Arc<dyn Audit>>,
+    pub denials: Option<RecentDenials>,
 }
 
 /// The number of authorization decisions since the node started.
@@ -223,6 +225,9 @@ impl AuthorizationContext<'_> {
                     let refused = Event::Refused { api, operation, resource, name };
                     let audit = self.authorizer.audit.iter();
                     audit.for_each(|audit| audit.record(self.who.principal, self.who.host.address(), &refused));
+                    if let Some(denials) = &self.authorizer.denials {
+                        denials.record(self.who.principal, self.who.host.address(), api, operation, (resource, name));
+                    }
                 }
                 false => tracing::trace!(target: LOGGER, "{told}"),
             }

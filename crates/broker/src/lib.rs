@@ -16,6 +16,7 @@ pub mod group_lag;
 pub mod logging_rate_limit;
 pub mod producer_ids;
 pub mod record_search;
+pub mod recent_denials;
 pub mod request_sender;
 pub mod required_acl_permissions;
 pub mod runtime_log_levels;

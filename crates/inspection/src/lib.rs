@@ -1,5 +1,6 @@
 //! What a broker knows beyond Kafka's protocol, as queries and their results. The commands and the HTTP API both use
 //! them. A broker checks the caller's ACLs for each query, as for a Kafka request.
+pub mod access;
 pub mod clients;
 pub mod groups;
 pub mod history;

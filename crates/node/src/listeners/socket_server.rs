@@ -81,7 +81,7 @@ impl SocketServer {
             authorizer: config
                 .access
                 .clone()
-                .map(|access| Arc::new(component_settings::authorizer(access, audit.clone()))),
+                .map(|access| Arc::new(component_settings::authorizer(access, audit.clone(), env))),
             audit,
             connection_limits: DynamicConnectionLimits::new(env.clone(), configs.clone(), counts.clone()),
             counts,

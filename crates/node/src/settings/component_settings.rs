@@ -5,6 +5,7 @@ use std::time::Duration;
 use broker::authorizer::Authorizer;
 use broker::auto_topic_creation::InternalTopics;
 use broker::features::FEATURES;
+use broker::recent_denials::RecentDenials;
 use broker::share::partitions::{Bounded, DeadLetterSettings, ShareGroupSettings};
 use controller::{
     CheckBroker, ControllerOptions, ControllerTimeouts, Placement, SnapshotPolicy, TokenOptions, TopicDefaults,
@@ -63,9 +64,10 @@ pub(crate) fn broker_configs(config: &Config) -> BrokerConfigs {
     set.chain(of_listeners).chain([("node.id", &*id), ("broker.id", &*id)]).collect()
 }
 
-pub(crate) fn authorizer(access: AuthorizerConfig, audit: Option<Arc<dyn Audit>>) -> Authorizer {
+pub(crate) fn authorizer(access: AuthorizerConfig, audit: Option<Arc<dyn Audit>>, env: &env::Env) -> Authorizer {
     let AuthorizerConfig { allows_without_acls, super_users } = access;
-    Authorizer { super_users, allows_without_acls, audit, ..Authorizer::default() }
+    let denials = Some(RecentDenials::new(env.clock.clone()));
+    Authorizer { super_users, allows_without_acls, audit, denials, ..Authorizer::default() }
 }
 
 pub(crate) fn topic_defaults(config: &Config) -> TopicDefaults {

@@ -1,4 +1,5 @@
 //! Finds the handler of a query of the crate `inspection`. Each handler checks the caller's ACLs itself.
+mod access;
 mod activity;
 mod groups;
 mod search;
@@ -24,6 +25,8 @@ macro_rules! handlers {
 }
 
 handlers! {
+    access::check,
+    access::denials,
     activity::clients,
     activity::history,
     activity::traffic,
