@@ -1,4 +1,5 @@
 //! All routes below `/api/v1`, in one module for each subject.
+mod access;
 mod brokers;
 mod clients;
 mod groups;
@@ -11,6 +12,7 @@ use crate::Routes;
 
 pub fn routes() -> Routes {
     let mut api = Routes::default();
+    access::routes(&mut api);
     brokers::routes(&mut api);
     clients::routes(&mut api);
     groups::routes(&mut api);
