@@ -19,7 +19,7 @@ use tokio::sync::{Semaphore, oneshot};
 use crate::command_error::{Exit, Failure};
 use crate::connection_args::ConnectionArgs;
 use crate::standard_streams::Console;
-use crate::table_output::{Output, counted, to_json};
+use crate::table_output::{Output, counted, printable, to_json};
 use connection_steps::ConnectionSteps;
 use finding::{Finding, Problem, Step};
 
@@ -178,10 +178,4 @@ where
         receiver
     };
     checks.map(start).collect()
-}
-
-/// Escapes control characters, since host names and error messages come from the server.
-fn printable(text: &str) -> String {
-    let escape = |letter: char| if letter.is_control() { letter.escape_default().to_string() } else { letter.into() };
-    text.chars().map(escape).collect()
 }

@@ -3,6 +3,6 @@ mod brokers;
 mod cluster;
 mod groups;
 mod partitions;
+mod plans;
 mod search;
 pub mod unknown_tag_net;
-mod plans;
