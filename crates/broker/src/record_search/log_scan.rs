@@ -40,6 +40,8 @@ pub struct LogScan {
     chunk_bytes: usize,
     /// How much more the scan has read from the disk than it has dropped from the page cache.
     cold_bytes: u64,
+    /// The file position from which on each chunk was dropped.
+    cold_start: Option<u64>,
 }
 
 impl LogScan {
@@ -57,6 +59,7 @@ impl LogScan {
             running: None,
             chunk_bytes: CHUNK_BYTES_MIN,
             cold_bytes: 0,
+            cold_start: None,
         })
     }
 
@@ -131,11 +134,16 @@ impl LogScan {
         let bytes = slice.read_checked()?;
         // Read-ahead makes later chunks look cached, so as much is dropped as was read.
         self.cold_bytes += env.disk.bytes_read().saturating_sub(read_before);
-        if self.cold_bytes > 0 {
-            let start = slice.position - slice.position % FOLIO_BYTES_MAX;
-            let _ = slice.file.evict_cached(start..slice.position + slice.size_bytes as u64);
-            self.cold_bytes = self.cold_bytes.saturating_sub(slice.size_bytes as u64);
+        let (position, size_bytes) = (slice.position, slice.size_bytes as u64);
+        if self.cold_bytes < size_bytes / 2 {
+            self.cold_start = None;
+            return Ok(bytes);
         }
+        // A folio that began in the last chunk could not be dropped with it.
+        let cold_start = *self.cold_start.get_or_insert(position);
+        let start = cold_start.clamp(position - position % FOLIO_BYTES_MAX, position);
+        let _ = slice.file.evict_cached(start..position + size_bytes);
+        self.cold_bytes = self.cold_bytes.saturating_sub(size_bytes);
         Ok(bytes)
     }
 }
