@@ -41,6 +41,7 @@ export default {
     assert.deepEqual(await keys(admin), descending(COUNT - 1, 100));
     await admin.see(`${COUNT} offsets. Drag`);
 
+    await admin.main.locator('.u-over').scrollIntoViewIfNeeded();
     const box = await admin.main.locator('.u-over').boundingBox();
     await admin.page.mouse.move(box.x + box.width * 0.25, box.y + 20);
     await admin.page.mouse.down();
@@ -57,7 +58,7 @@ export default {
     await open(admin, 'records-read', { order: 'oldest', header: 'tenth=3' });
     await fill(admin, 'JSON field', 'id >= 570 && id != 583');
     await admin.click('Search');
-    await admin.see(`2 records found in 100% of ${COUNT} offsets`);
+    await admin.see(`2 records found in 100 % of ${COUNT} offsets`);
     assert.deepEqual(await keys(admin), ['k573', 'k593']);
     assert.equal(await command(admin), "ottla topic search --header tenth=3 --field 'id >= 570 && id != 583' records-read");
     await admin.check('records-search');
@@ -94,7 +95,7 @@ export default {
     await admin.see('Stopped');
     await admin.page.unroute(isSearch);
     await admin.click('Search on');
-    await admin.see('1 record found in 100%');
+    await admin.see('1 record found in 100 %');
   },
 
   async 'odd records stay text, numbers stay exact, and transactions are marked'({ admin }) {

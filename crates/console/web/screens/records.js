@@ -1,6 +1,6 @@
 // The records of a topic: browse, search and tail them, select a time in a histogram, export them, and produce one.
 import {
-  ActionButton, Button, Card, Command, Dialog, Segmented, TimeChart, Problems, formatDuration, formatInteger, html, openDialog, plural,
+  ActionButton, Button, Card, Command, Dialog, Problems, Segmented, TimeChart, formatDuration, formatInteger, html, openDialog, plural,
   queryString, setParams, useApi, useMemo, useRoute,
 } from '../kit.js';
 import { Conditions } from './records/conditions.js';
@@ -12,6 +12,7 @@ import { RecordTable } from './records/record_table.js';
 
 const ORDERS = [{ value: 'newest', label: 'Newest' }, { value: 'oldest', label: 'Oldest' }, { value: 'tail', label: 'Live tail' }];
 const HISTOGRAM_INTERVAL_MS = 30_000;
+const BARS_MIN = 30;
 
 /**
  * Turns the parameters of the URL into the arguments of the routes.
@@ -32,17 +33,17 @@ function Histogram({ selection: { topic, partition, since_ms, until_ms }, isTail
   const chart = useMemo(() => {
     /** @type {number[]} */
     const values = data?.counts.map(Number) ?? [];
-    // The chart takes the width of a bar from the first two.
-    if (values.length === 1) values.push(0);
+    // Records that were written at one moment would be a single block across the chart.
+    while (values.length > 0 && values.length < BARS_MIN) values.push(0);
     const times = values.map((_, index) => Number(data.start_ms) + index * Number(data.bucket_ms));
-    return { times, series: [{ label: `Offsets in ${formatDuration(data?.bucket_ms)}`, values }], total: values.reduce((sum, value) => sum + value, 0) };
+    return { times, series: [{ label: `Offsets per ${formatDuration(data?.bucket_ms)}`, values }], total: values.reduce((sum, value) => sum + value, 0) };
   }, [data]);
   const hasRange = !!(since_ms || until_ms);
   if (!hasRange && data?.counts.length === 0) return null;
   const onSelect = (/** @type {number} */ since, /** @type {number} */ until) =>
     setParams({ since, until, offset: null, record: null, ...(isTail && { order: null }) }, { push: true });
   const reset = html`<${Button} small icon="undo" onClick=${() => setParams({ since: null, until: null, late: null }, { push: true })}>All times<//>`;
-  const subtitle = `${data ? `${plural(chart.total, 'offset')}. ` : ''}Drag over the chart, or fill in From and To, to select a time.`;
+  const subtitle = `${data ? `${plural(chart.total, 'offset')}. ` : ''}Drag over the chart to select a time, or enter one in the form above.`;
   return html`<${Card} title="Over time" subtitle=${subtitle} actions=${hasRange && reset}>
     ${error && html`<${Problems} problems=${[error]} />`}
     <${Problems} problems=${data?.problems} />
@@ -83,7 +84,7 @@ export default function Records({ topic }) {
     if (order === (params.order ?? 'newest')) return listing.reload();
     return setParams({ order: order === 'newest' ? null : order, record: null, ...(order === 'tail' && { since: null, until: null, late: null, offset: null }) });
   };
-  return html`<${Conditions} key=${queryString(selection)} params=${params} onRepeat=${listing.reload} />
+  return html`<${Conditions} params=${params} onRepeat=${listing.reload} />
     <${Histogram} selection=${selection} isTail=${mode === 'tail'} />
     <${Card} flush>
       <div class="toolbar">

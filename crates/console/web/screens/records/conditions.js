@@ -1,11 +1,11 @@
 // The form of a search. It changes the URL, from which the screen takes what it shows.
-import { Button, Card, Checkbox, TextField, formatTime, html, setParams, useForm, useState } from '../../kit.js';
+import { Button, Card, Checkbox, TextField, formatTime, html, setParams, useForm, useLayoutEffect, useState } from '../../kit.js';
 
 const TEXTS = ['text', 'field', 'key', 'header', 'partition', 'offset'];
 const TIMES = ['since', 'until'];
 const SWITCHES = ['regex', 'ignore_case', 'uncommitted', 'late'];
 const NAMES = [...TEXTS, ...TIMES, ...SWITCHES];
-/** These are behind "More conditions". */
+/** These fields are hidden until they are needed. */
 const FURTHER = ['key', 'header', 'partition', 'offset', ...TIMES];
 
 /** The text of a `datetime-local` field. */
@@ -13,8 +13,14 @@ const localTime = (/** @type {string | undefined} */ ms) => (ms ? formatTime(ms,
 
 /** @param {{ params: Record<string, string>, onRepeat: () => void }} props */
 export function Conditions({ params, onRepeat }) {
-  const { values, set, field } = useForm(Object.fromEntries(NAMES.map((name) => [name, TIMES.includes(name) ? localTime(params[name]) : (params[name] ?? '')])));
-  const [showsAll, setShowsAll] = useState(FURTHER.some((name) => params[name]));
+  const given = Object.fromEntries(NAMES.map((name) => [name, TIMES.includes(name) ? localTime(params[name]) : (params[name] ?? '')]));
+  const { values, set, field } = useForm(given);
+  const [showsAll, setShowsAll] = useState(false);
+  // The histogram, links and the Back button change the URL too.
+  useLayoutEffect(() => {
+    set(given);
+    if (FURTHER.some((name) => given[name])) setShowsAll(true);
+  }, [JSON.stringify(given)]);
 
   /** @param {Record<string, string>} next */
   const apply = (next) => {

@@ -26,7 +26,9 @@ import { ApiError, get, queryString, stream, useEffect, useMemo, useState } from
 const PATHS = { page: 'records', search: 'records/search', tail: 'records/tail' };
 /** For a tail, this is the limit for each half second. */
 const LIMITS = { page: 50, search: 100, tail: 100 };
-const ROWS_MAX = { page: 1000, search: 1000, tail: 200 };
+const ROWS_MAX = { page: 1000, search: 1000, tail: 100 };
+/** A stream may bring a line for each partition in quick succession, and the table is drawn once for all of them. */
+const DRAW_DELAY_MS = 150;
 const PROBLEMS_MAX = 20;
 /** A tail reports a problem in each of its rounds, so one that it has not reported for this long is over. Warnings stay. */
 const TAIL_PROBLEM_MS = 4000;
@@ -50,6 +52,7 @@ export class Listing {
   skippedOffsets = 0;
   #controller = new AbortController();
   #problemAt = 0;
+  #drawTimer = 0;
 
   /**
    * @param {Mode} mode
@@ -75,7 +78,11 @@ export class Listing {
     const add = (/** @type {Line[]} */ lines) => {
       for (const line of lines) this.#add(line, scannedBytes);
       this.#sort(this.found - found);
-      this.changed();
+      if (this.#drawTimer) return;
+      this.#drawTimer = setTimeout(() => {
+        this.#drawTimer = 0;
+        this.changed();
+      }, DRAW_DELAY_MS);
     };
     Object.assign(this, { isRunning: true, error: undefined, last: this.last && { ...this.last, is_last: false } });
     this.changed();

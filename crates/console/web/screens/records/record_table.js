@@ -1,6 +1,6 @@
 // The list of records, with the progress of a search above it. A row opens to show its whole record.
 import {
-  Button, Command, Empty, ErrorNotice, ErrorState, Loading, Meter, Notice, Problems, Table, Text, Time, Badge, formatBytes, formatInteger,
+  Badge, Button, Command, Empty, ErrorNotice, ErrorState, Loading, Meter, Notice, Problems, Table, Text, Time, formatBytes, formatInteger,
   formatPercent, html, plural, useParam,
 } from '../../kit.js';
 import { PayloadPreview } from './payload.js';
@@ -18,7 +18,7 @@ function SearchProgress({ listing: { last, found, offsets, scannedBytes, isRunni
   return html`<div class="records-status">
     <${Badge} dot tone=${isRunning ? 'info' : state === 'Done' ? 'good' : undefined}><span role="status">${state}</span><//>
     <${Meter} label="Progress of the search" value=${share} />
-    <span>${plural(found, 'record')} found in ${formatPercent(share)} of ${plural(offsets, 'offset')}, ${formatBytes(scannedBytes)} read</span>
+    <span>${plural(found, 'record')} found in ${formatPercent(Math.floor(share * 100) / 100)} of ${plural(offsets, 'offset')}, ${formatBytes(scannedBytes)} read</span>
     ${isRunning && html`<${Button} small icon="stop" onClick=${cancel}>Cancel<//>`}
   </div>`;
 }
