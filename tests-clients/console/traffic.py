@@ -19,7 +19,7 @@ from confluent_kafka import (
     ShareConsumer,
     TopicPartition,
 )
-from confluent_kafka.admin import NewTopic
+from confluent_kafka.admin import NewTopic, OffsetSpec
 from nodes import CLIENT_PORT, TIMEOUT_SECONDS, expect, wait_until
 
 TOPICS = {
@@ -62,6 +62,9 @@ class Traffic:
             created.result(TIMEOUT_SECONDS)
         producer = self.producer("flight-ingest", {"compression.type": "lz4"})
         self.write_history(producer)
+        ends = admin.list_offsets({TopicPartition("flights", index): OffsetSpec.latest() for index in range(12)})
+        self.commit("warehouse-export", {place.partition: end.result(TIMEOUT_SECONDS).offset - 5 for place, end in ends.items()})
+        self.commit("nightly-report", dict.fromkeys(range(12), 100))
         self.spawn(self.write_live, producer)
         for number in (1, 2):
             self.spawn(self.consume, "flight-dashboard", f"dashboard-{number}", ["flights", "airports"], "consumer")
@@ -71,15 +74,17 @@ class Traffic:
         self.spawn(self.consume_shared, "rebooking-workers", "flights.delayed")
         self.spawn(self.join_streams_group, "route-statistics", "flights")
         self.write_transactions()
-        stopped = Consumer(self.cluster.config_of("analytics") | {"group.id": "nightly-report"})
-        stopped.commit(offsets=[TopicPartition("flights", index, 100) for index in range(12)], asynchronous=False)
-        stopped.close()
 
         def groups_are_there():
             expect(not self.errors, f"a client has failed: {self.errors}")
             return len(json.loads(self.cluster.ottla("group", "list", "-o", "json").stdout or "[]")) == 7
 
         wait_until(groups_are_there, "all groups exist")
+
+    def commit(self, group, offsets):
+        consumer = Consumer(self.cluster.config_of("analytics") | {"group.id": group})
+        consumer.commit(offsets=[TopicPartition("flights", *offset) for offset in offsets.items()], asynchronous=False)
+        consumer.close()
 
     def spawn(self, client, *arguments):
         def run():
@@ -142,7 +147,7 @@ class Traffic:
         consumer = Consumer(self.cluster.config_of("analytics") | own)
         consumer.subscribe(topics)
         while True:
-            consumer.consume(10 if pause_seconds else 5000, 0.5)
+            consumer.consume(40 if pause_seconds else 5000, 0.5)
             time.sleep(pause_seconds)
 
     def consume_shared(self, group, topic):

@@ -80,7 +80,7 @@ export default {
     await until(async () => (await retention()) === '3600000', 'the config is set');
     await admin.click('Reset retention.ms');
     assert.equal(await admin.preview(), 'ottla topic alter --delete retention.ms topics-changed');
-    await admin.see('604800000');
+    await admin.see("If the broker's default is lower");
     await admin.confirm();
     await until(async () => (await retention()) === undefined, 'the config is reset');
 
@@ -149,7 +149,7 @@ export default {
       ['alter', { topic: 'flights' }, 400, /changes nothing/],
       ['create', { topic: 'flights' }, 409, /TOPIC_ALREADY_EXISTS/],
       ['create', { topic: 'a', partitions: -1 }, 400, /less than 1/],
-      ['create', { topic: 'a'.repeat(40_000) }, 400, /./],
+      ['create', { topic: 'a'.repeat(40_000) }, 409, /too long/],
     ];
     for (const [action, body, status, message] of refusals) {
       const response = await admin.api(`topic/${action}?dry_run=true`, body);

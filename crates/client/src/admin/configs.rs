@@ -102,7 +102,7 @@ pub struct ConfigEntry {
     sensitive: bool,
     /// All values that are set for this key, including the effective one, in order of precedence.
     synonyms: Vec<Synonym>,
-    documentation: Option<String>,
+    pub documentation: Option<String>,
 }
 
 #[derive(Serialize)]

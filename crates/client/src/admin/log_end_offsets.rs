@@ -10,7 +10,7 @@ use crate::offset_lookup::{LATEST, request_topics};
 use crate::{Connection, Session, Topic};
 
 /// With this replica id, followers also respond to ListOffsets, and return their log end offset.
-const DEBUGGING_REPLICA_ID: i32 = -2;
+pub(super) const DEBUGGING_REPLICA_ID: i32 = -2;
 
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
 

@@ -35,6 +35,7 @@ pub mod reassignments;
 mod share_groups;
 mod streams_groups;
 pub mod topic_layouts;
+pub mod topic_status;
 pub mod topics;
 pub mod traffic;
 pub mod transactions;

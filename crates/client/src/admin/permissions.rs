@@ -1,4 +1,5 @@
-//! Checks the caller's authorized operations (KIP-430), for dry runs of requests that have no `validate_only`.
+//! Checks the caller's authorized operations (KIP-430), for dry runs of requests that have no `validate_only`, and to
+//! leave out optional requests that would be denied.
 use std::collections::BTreeSet;
 
 use protocol::ErrorCode;
@@ -10,7 +11,9 @@ use crate::{CallError, Error, Session};
 // The bits of Kafka's `AclOperation` codes.
 const DELETE: i32 = 1 << 6;
 const ALTER: i32 = 1 << 7;
+const DESCRIBE: i32 = 1 << 8;
 const CLUSTER_ACTION: i32 = 1 << 9;
+const DESCRIBE_CONFIGS: i32 = 1 << 10;
 /// The value of a bit field that the broker has not filled in.
 const OMITTED: i32 = i32::MIN;
 
@@ -39,6 +42,22 @@ pub async fn undeletable_topics(session: &Session, names: &[String]) -> Result<V
     if on_cluster(session).await? & (ALTER | CLUSTER_ACTION) == ALTER | CLUSTER_ACTION {
         return Ok(Vec::new());
     }
+    let denied = topics_without(session, names, DELETE).await?;
+    let (code, message) = (ErrorCode::TopicAuthorizationFailed.code(), Some("this needs the operation DELETE"));
+    Ok(denied.into_iter().map(|name| (name.clone(), Error::from_code(&name, code, message))).collect())
+}
+
+pub(super) async fn may_describe_cluster(session: &Session) -> Result<bool, Error> {
+    Ok(on_cluster(session).await? & DESCRIBE != 0)
+}
+
+pub(super) async fn topics_with_readable_configs(session: &Session, names: &[String]) -> Result<Vec<String>, Error> {
+    let denied = topics_without(session, names, DESCRIBE_CONFIGS).await?;
+    Ok(names.iter().filter(|name| !denied.contains(*name)).cloned().collect())
+}
+
+/// Returns those of the topics on which the caller lacks an operation.
+async fn topics_without(session: &Session, names: &[String], operation: i32) -> Result<BTreeSet<String>, Error> {
     let topic = |name: &String| MetadataRequestTopic { name: Some(name.clone()), ..Default::default() };
     let request = MetadataRequest {
         topics: Some(names.iter().map(topic).collect()),
@@ -47,9 +66,7 @@ pub async fn undeletable_topics(session: &Session, names: &[String]) -> Result<V
         ..Default::default()
     };
     let topics = session.call_any(&request, 8..=12).await?.topics.into_iter();
-    let denied =
-        topics.filter(|it| it.topic_authorized_operations != OMITTED && it.topic_authorized_operations & DELETE == 0);
-    let denied: BTreeSet<String> = denied.filter_map(|topic| topic.name).collect();
-    let (code, message) = (ErrorCode::TopicAuthorizationFailed.code(), Some("this needs the operation DELETE"));
-    Ok(denied.into_iter().map(|name| (name.clone(), Error::from_code(&name, code, message))).collect())
+    let denied = topics
+        .filter(|it| it.topic_authorized_operations != OMITTED && it.topic_authorized_operations & operation == 0);
+    Ok(denied.filter_map(|topic| topic.name).collect())
 }

@@ -6,6 +6,7 @@ mod groups;
 mod history;
 mod overview;
 mod records;
+mod topics;
 mod transactions;
 
 use crate::Routes;
@@ -18,6 +19,7 @@ pub fn routes() -> Routes {
     groups::routes(&mut api);
     history::routes(&mut api);
     overview::routes(&mut api);
+    topics::routes(&mut api);
     transactions::routes(&mut api);
     records::routes(&mut api);
     api

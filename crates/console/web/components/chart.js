@@ -42,6 +42,16 @@ function tickOf(time, stepMs, spanMs) {
 }
 
 /**
+ * The least pixels between ticks. Labels with a date, seconds or milliseconds are wider than those with hours and minutes.
+ * @type {(spanMs: number, width: number) => number}
+ */
+function tickSpaceOf(spanMs, width) {
+  const msPerPixel = spanMs / width;
+  if (spanMs > DAY_MS || msPerPixel < 10) return 90;
+  return msPerPixel * 44 > 30_000 ? 44 : 64;
+}
+
+/**
  * @param {{ current: ChartProps }} latest
  * @param {HTMLElement} element
  * @param {(index: number | null) => void} onCursor
@@ -87,8 +97,7 @@ function optionsOf(latest, element, onCursor) {
       {
         ...axis,
         size: 24,
-        // Labels with seconds or with a date are wider than those with hours and minutes.
-        space: (_plot, _axis, min, max, width) => (max - min <= DAY_MS && ((max - min) / width) * 44 > 30_000 ? 44 : 90),
+        space: (_plot, _axis, min, max, width) => tickSpaceOf(max - min, width),
         grid: { show: false },
         values: ({ scales: { x } }, ticks, _axis, _space, step) => ticks.map((time) => tickOf(time, step, Number(x.max) - Number(x.min))),
       },

@@ -67,10 +67,10 @@ function FirstSteps() {
     ['Produce a record', 'Any Kafka client can write to it, and so can this command.', 'echo hello | ottla produce greetings'],
     ['Consume it', 'A group remembers how far it has read, and the console shows its lag.', 'ottla consume greetings --group readers'],
   ];
-  return html`<${Card} title="This cluster has no topics yet" subtitle="Three steps bring it to life. On another address than localhost:9092, add -b HOST:PORT."
+  return html`<${Card} title="This cluster has no topics yet" subtitle="Try these commands. If the broker is not at localhost:9092, add -b HOST:PORT to each."
     actions=${html`<${ActionButton} kind="primary" icon="plus" dialog=${CreateTopic}>Create topic<//>`}>
     <ol class="steps">
-      ${steps.map(([title, text, command]) => html`<li><h3>${title}</h3><p class="muted">${text}</p><${Command} text=${command} /></li>`)}
+      ${steps.map(([title, text, command]) => html`<li><div><h3>${title}</h3><p class="muted">${text}</p></div><${Command} text=${command} /></li>`)}
     </ol>
   <//>`;
 }
@@ -116,8 +116,8 @@ function BusiestTopics({ topics }) {
 const GROUP_COLUMNS = [
   { key: 'group', label: 'Group', cell: (row) => html`<${GroupLink} name=${row.group} />` },
   { key: 'trend', label: 'Trend', optional: true, cell: (row) => html`<${Sparkline} values=${row.sparkline} color=${3} />` },
-  { key: 'lag', label: 'Records', numeric: true, cell: (row) => formatInteger(row.lag) },
-  { key: 'lag_seconds', label: 'Lag', numeric: true, cell: (row) => formatSeconds(row.lag_seconds) },
+  { key: 'lag', label: 'Lag', numeric: true, cell: (row) => formatInteger(row.lag) },
+  { key: 'lag_seconds', label: 'Behind by', numeric: true, cell: (row) => formatSeconds(row.lag_seconds) },
 ];
 
 /** @param {{ groups: import('../lib/api.js').Resource<{ items: Group[] }> }} props */

@@ -30,7 +30,7 @@ const COLUMNS = [
   { key: 'groups', label: 'Groups', sort: true, numeric: true, optional: true, cell: (row) => row.groups || MISSING },
   {
     key: 'lag_seconds',
-    label: 'Lag',
+    label: 'Behind by',
     sort: true,
     numeric: true,
     cell: (row) => html`<span title=${row.lag && `The highest lag of a group is ${plural(row.lag, 'record')}.`}>${formatSeconds(row.lag_seconds)}</span>`,
