@@ -33,7 +33,7 @@ use crate::shared_server::SharedServer;
 #[derive(Default)]
 pub struct Tuning {
     pub storage: Option<storage::Settings>,
-    /// Sampling would add events to every simulated second, and decides nothing that a simulation checks.
+    /// Sampling adds events to every simulated second, so most simulations do without it.
     pub without_history: bool,
     #[cfg(feature = "mutants")]
     pub watermark_over_received: bool,

@@ -34,6 +34,7 @@ pub struct Nodes {
     controllers: usize,
     /// The randomly chosen timeouts of all nodes, as `KEY=VALUE`.
     times: Arc<[String]>,
+    has_history: bool,
     state: Arc<Mutex<NodesState>>,
 }
 
@@ -64,7 +65,7 @@ impl Nodes {
             ("group.share.record.lock.duration.ms", *chance.pick(&[1_000, 3_000])),
         ];
         let times = times.iter().map(|(key, ms)| format!("{key}={ms}")).collect();
-        Self { settings, controllers, times, state: Arc::default() }
+        Self { settings, controllers, times, has_history: false, state: Arc::default() }
     }
 
     /// Gives each broker a rack of its own, and lets consumers read from followers.
@@ -72,6 +73,11 @@ impl Nodes {
         let selector = format!("replica.selector.class={}", node_config::RACK_AWARE_SELECTOR);
         self.times = self.times.iter().cloned().chain([selector, "broker.rack={rack}".to_owned()]).collect();
         self
+    }
+
+    /// Runs the samplers of traffic and lag, so that they meet the faults too.
+    pub fn with_history(self) -> Self {
+        Self { has_history: true, ..self }
     }
 
     /// Leaves `replica.lag.time.max.ms` at its default, so that the stall timeout comes first.
@@ -193,8 +199,11 @@ impl Nodes {
         env.clone().spawn.task(
             "node",
             Box::pin(async move {
-                let tuning =
-                    Tuning { storage: Some(nodes.settings.clone()), without_history: true, ..Tuning::default() };
+                let tuning = Tuning {
+                    storage: Some(nodes.settings.clone()),
+                    without_history: !nodes.has_history,
+                    ..Tuning::default()
+                };
                 let node = match Node::start_tuned(env, &config, RESOURCES, tuning).await {
                     Ok(node) => node,
                     // The power failed during startup. The simulator takes the host down as soon as this task yields.

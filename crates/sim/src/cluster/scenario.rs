@@ -116,6 +116,7 @@ pub async fn run(world: World, plan: ClusterPlan) -> ClusterSummary {
     let nodes = Nodes::new(controllers, plan.failovers, &mut SeededRng::new(plan.seed ^ 0x5eed_0004));
     let has_racks = plan.seed.is_multiple_of(3) && !plan.failovers;
     let nodes = if has_racks { nodes.with_racks() } else { nodes };
+    let nodes = if plan.extra_clients.transactions { nodes.with_history() } else { nodes };
     let nodes = if plan.extra_clients.idle_partitions { nodes.with_default_lag_time() } else { nodes };
     let nodes = if is_large { nodes.with_rare_checks() } else { nodes };
     let cluster = Cluster::start(&world, plan.brokers + usize::from(plan.failovers), nodes.clone());
