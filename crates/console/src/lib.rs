@@ -1,6 +1,5 @@
 //! The HTTP API and the web console. Its handlers are Kafka clients under the caller's principal, so authentication,
 //! ACLs, quotas and the audit log are the broker's own.
-#![allow(dead_code, unused_imports)]
 pub mod api;
 mod api_error;
 mod caller;
