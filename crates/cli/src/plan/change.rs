@@ -1,7 +1,7 @@
 //! One change of a plan: the request that makes it, and how it is shown.
 use std::fmt;
 
-use client::admin::configs::{self, Resource};
+use client::admin::configs::{self, Resource, ResourceKind};
 use client::admin::quotas::{Entity, LimitChange};
 use client::admin::topics::{PartitionIncrease, TopicSettings};
 use protocol::Uuid;
@@ -15,6 +15,8 @@ pub struct Change {
     pub settings: Vec<Setting>,
     /// The entry that asks for it. There is none for what is pruned.
     pub place: Option<Place>,
+    /// Whether these configs have to change before the defaults that they override.
+    pub precedes_defaults: bool,
 }
 
 pub enum Operation {
@@ -77,16 +79,21 @@ impl Change {
     /// The position in which the change is applied. ACLs come last, since they may lock the caller out of the rest.
     pub fn rank(&self) -> u8 {
         match &self.operation {
-            // A new topic takes its defaults from the brokers.
-            Operation::AlterConfigs(resource, _) if resource.kind == configs::ResourceKind::Broker => 0,
-            Operation::CreateTopic(..) => 1,
-            Operation::AddPartitions(_) => 2,
-            Operation::AlterConfigs(..) => 3,
-            Operation::SetReplicas(..) => 4,
-            Operation::AlterQuota(..) => 5,
-            Operation::DeleteTopic(..) => 6,
-            Operation::AddAcl(_) => 7,
-            Operation::RemoveAcl(_) => 8,
+            // The brokers come before new topics, which take their defaults from them.
+            Operation::AlterConfigs(resource, _) => match (resource.kind, self.precedes_defaults) {
+                (ResourceKind::Topic, true) => 0,
+                (ResourceKind::Broker, true) => 1,
+                (ResourceKind::Broker, false) if resource.name.is_empty() => 2,
+                (ResourceKind::Broker, false) => 3,
+                _ => 6,
+            },
+            Operation::CreateTopic(..) => 4,
+            Operation::AddPartitions(_) => 5,
+            Operation::SetReplicas(..) => 7,
+            Operation::AlterQuota(..) => 8,
+            Operation::DeleteTopic(..) => 9,
+            Operation::AddAcl(_) => 10,
+            Operation::RemoveAcl(_) => 11,
         }
     }
 

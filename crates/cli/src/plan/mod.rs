@@ -8,6 +8,7 @@ mod export;
 mod file_reader;
 mod plan_output;
 mod planner;
+mod retention;
 mod saved_plan;
 #[cfg(test)]
 mod tests;

@@ -44,13 +44,14 @@ pub fn plan(desired: &DesiredState, state: &ClusterState, prune: &[Prune]) -> Pl
     planner.configs();
     planner.acls();
     planner.quotas();
+    super::retention::order_and_warn(&mut planner.plan, state);
     planner.plan.changes.sort_by_key(Change::rank);
     planner.plan
 }
 
 impl Planner<'_> {
     fn add(&mut self, operation: Operation, settings: Vec<Setting>, place: Option<&Place>) {
-        self.plan.changes.push(Change { operation, settings, place: place.cloned() });
+        self.plan.changes.push(Change { operation, settings, place: place.cloned(), precedes_defaults: false });
     }
 
     /// Decides whether to delete something that the files lack, and counts it if not.

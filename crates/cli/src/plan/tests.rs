@@ -176,3 +176,44 @@ fn an_export_shows_no_change_whatever_the_names_and_values() {
     assert_eq!((plan_output::diff(&plan), plan.refusals), (vec!["no changes".to_owned()], Vec::new()));
     assert_eq!((desired.topics.len(), desired.acls.len()), (8, state.acls.len()));
 }
+
+/// Plans, with --prune configs, from one state of the brokers' defaults and of a topic to another.
+fn retention_plan(old: [&[(&str, &str)]; 2], [default, topic]: [&str; 2]) -> Plan {
+    let layout = TopicLayout {
+        id: protocol::Uuid::ZERO,
+        is_internal: false,
+        partitions: 1,
+        replicas: Some(1),
+        is_moving: false,
+    };
+    let resources = [(ResourceKind::Broker, ""), (ResourceKind::Topic, "t")]
+        .map(|(kind, name)| Resource { kind, name: name.to_owned() });
+    let old =
+        old.map(|configs| configs.iter().map(|(key, value)| (key.to_string(), Some(value.to_string()))).collect());
+    let state = ClusterState {
+        topics: [("t".to_owned(), layout)].into(),
+        configs: resources.into_iter().zip(old).collect(),
+        ..ClusterState::default()
+    };
+    let text =
+        format!("brokers: [{{id: default, configs: {{{default}}}}}]\ntopics: [{{name: t, configs: {{{topic}}}}}]");
+    planner::plan(&desired_state(&[Source { name: "f".to_owned(), text }], &[]).unwrap(), &state, &[Prune::Configs])
+}
+
+#[test]
+fn no_step_deletes_records_that_the_old_and_the_new_state_keep() {
+    let order = |plan: &Plan| plan.changes.iter().map(|change| change.subject().0).collect::<Vec<_>>();
+    let opting_out = retention_plan([&[("log.retention.ms", "-1")], &[]], ["log.retention.ms: 1d", "retention.ms: -1"]);
+    assert_eq!((order(&opting_out), opting_out.refusals.len()), (vec!["topic", "broker"], 0));
+    assert_eq!(opting_out.warnings, ["records may be deleted once log.retention.ms of broker default has changed"]);
+
+    let opting_in =
+        retention_plan([&[("log.retention.ms", "1")], &[("retention.ms", "-1")]], ["log.retention.ms: -1", ""]);
+    assert_eq!((order(&opting_in), opting_in.refusals.len()), (vec!["broker", "topic"], 0));
+    assert_eq!(opting_in.warnings, ["records may be deleted once retention.ms of topic t has changed"]);
+
+    // With the topic first, it would delete by the old default of 1 ms. The opposite change would do so with the brokers first.
+    let old: [&[_]; 2] = [&[("log.retention.ms", "1")], &[("cleanup.policy", "compact")]];
+    let entangled = retention_plan(old, ["log.retention.ms: -1", "cleanup.policy: delete"]);
+    assert!(entangled.refusals[0].what.starts_with("f, line 2: the retention of topic t"), "{:?}", entangled.refusals);
+}
