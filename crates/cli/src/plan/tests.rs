@@ -64,6 +64,7 @@ fn a_mistake_is_refused_with_its_line_and_cause() {
         (String::new(), 1, "is empty"),
         ("# only this\n---\ntopics:\n".to_owned(), 1, "is empty"),
         ("t\0o\0p\0".to_owned(), 1, "UTF-16"),
+        ("```yaml\ntopics: []\n```".to_owned(), 1, "Markdown"),
         ("- name: a".to_owned(), 1, "`key: value`"),
         ("\ntopic: []".to_owned(), 2, "did you mean topics?"),
         ("topics:\n  a: {}".to_owned(), 1, "must be a list"),

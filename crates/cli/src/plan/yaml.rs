@@ -206,6 +206,9 @@ fn syntax_problem(error: &ScanError, text: &str) -> Problem {
     let problem = Problem::new(line, format!("this is not valid YAML: {}", error.info()));
     let has = |letters: &[char]| near.iter().any(|(_, content)| content.contains(letters));
     match () {
+        () if near.iter().any(|(_, content)| content.starts_with("```")) => {
+            problem.remedy("remove the ``` of Markdown")
+        }
         () if has(&TYPOGRAPHIC_QUOTES) => problem.remedy("replace the typographic quotes with straight ones"),
         () if has(&['*']) => problem.remedy("* begins an alias; for all names write \"*\" in quotes"),
         () => problem.remedy("check the indentation, the quotes, and the space after each : and -, here and above"),

@@ -38,7 +38,7 @@ fn nothing_is_deleted_unless_asked_and_an_export_restores_it() {
 
         let brokers = "brokers: [{id: default, configs: {min.insync.replicas: 1}}]";
         save(&cluster, &format!("topics: [{{name: kept}}]\n{brokers}\ngroups: []\nacls: []\nquotas: []"));
-        cluster.expect("apply /cluster.yaml", 0, "1 topic, 2 configs, 1 ACL, 1 quota limit").await;
+        cluster.expect("apply /cluster.yaml", 0, "1 topic, 3 configs, 1 ACL, 1 quota limit").await;
         assert_eq!(cluster.run("export").await.out, exported);
         cluster.expect(&format!("apply {everything}"), 0, "- topic gone, with all its records").await;
         cluster.sleep(1).await;
