@@ -1,7 +1,5 @@
 //! Derives `openapi.json` from the route table. It runs only as a test, and the binary embeds the committed file.
 //! OTTLA_UPDATE=1 regenerates that file.
-use std::path::Path;
-
 use axum::http::Method;
 use schemars::generate::SchemaSettings;
 use schemars::{JsonSchema, Schema, SchemaGenerator};
@@ -103,27 +101,34 @@ fn parameters(object: &Schema) -> Vec<Value> {
     fields.into_iter().map(parameter).collect()
 }
 
-#[test]
-fn openapi_page_says_what_the_routes_say() {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("openapi.json");
-    let page = format!("{:#}\n", document());
-    if std::env::var_os("OTTLA_UPDATE").is_some() {
-        std::fs::write(&path, &page).unwrap();
-    }
-    let written = std::fs::read_to_string(&path).unwrap_or_default();
-    assert!(written == page, "openapi.json is stale; OTTLA_UPDATE=1 cargo test -p console openapi");
-}
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
 
-#[test]
-fn every_route_refuses_arguments_that_it_does_not_know() {
-    let mut generator = SchemaSettings::draft2020_12().into_generator();
-    for route in crate::api::routes().0 {
-        let arguments = (route.types.arguments)(&mut generator);
-        assert_eq!(
-            arguments.get("additionalProperties"),
-            Some(&json!(false)),
-            "{} lacks deny_unknown_fields",
-            route.path
-        );
+    use super::*;
+
+    #[test]
+    fn openapi_page_says_what_the_routes_say() {
+        let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("openapi.json");
+        let page = format!("{:#}\n", document());
+        if std::env::var_os("OTTLA_UPDATE").is_some() {
+            std::fs::write(&path, &page).unwrap();
+        }
+        let written = std::fs::read_to_string(&path).unwrap_or_default();
+        assert!(written == page, "openapi.json is stale; OTTLA_UPDATE=1 cargo test -p console openapi");
+    }
+
+    #[test]
+    fn every_route_refuses_arguments_that_it_does_not_know() {
+        let mut generator = SchemaSettings::draft2020_12().into_generator();
+        for route in crate::api::routes().0 {
+            let arguments = (route.types.arguments)(&mut generator);
+            assert_eq!(
+                arguments.get("additionalProperties"),
+                Some(&json!(false)),
+                "{} lacks deny_unknown_fields",
+                route.path
+            );
+        }
     }
 }

@@ -6,7 +6,7 @@ use metadata::{Operation, ResourceType};
 use protocol::{ApiKey, ErrorCode};
 use security::Principal;
 
-use super::Refusal;
+use super::refusal::Refusal;
 use crate::broker_apis::request_context::Call;
 
 pub(super) async fn check(call: &Call, query: CheckAccess) -> Result<Vec<AccessDecision>, Refusal> {

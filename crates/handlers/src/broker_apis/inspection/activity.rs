@@ -13,7 +13,7 @@ use metadata::Topic;
 use protocol::{ApiKey, ErrorCode};
 use replication::Partition;
 
-use super::Refusal;
+use super::refusal::Refusal;
 use crate::broker_apis::request_context::Call;
 
 /// A query lets the other tasks of its thread run after this many topics, replicas or clients.

@@ -9,7 +9,7 @@ use inspection::groups::{
 use inspection::rebalances::{ListRebalances, Rebalances};
 use protocol::ApiKey;
 
-use super::Refusal;
+use super::refusal::Refusal;
 use crate::broker_apis::request_context::Call;
 
 /// The most groups that get a series of their own in one query. It is the size of the API's largest page.

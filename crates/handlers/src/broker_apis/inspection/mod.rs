@@ -2,13 +2,15 @@
 mod access;
 mod activity;
 mod groups;
+mod refusal;
 mod search;
 
-use inspection::{Query, QueryError, REQUEST_BYTES_MAX, Request, TAG};
+use inspection::{Query, REQUEST_BYTES_MAX, Request, TAG};
 use network::connection::Handled;
 use protocol::describe_cluster_response::DescribeClusterResponse;
 use protocol::{ErrorCode, TaggedField};
 
+use self::refusal::Refusal;
 use super::request_context::{Call, RequestResult};
 
 /// Each handler is an `async fn(&Call, Q) -> Result<Q::Result, Refusal>` for a query `Q`.
@@ -38,24 +40,6 @@ handlers! {
     groups::log_bounds,
     groups::rebalances,
     groups::record_times,
-}
-
-pub(super) struct Refusal(QueryError);
-
-impl Refusal {
-    pub(super) fn new(code: ErrorCode, message: impl Into<String>) -> Refusal {
-        Refusal(QueryError { code: code.code(), message: message.into() })
-    }
-
-    pub(super) fn invalid(message: impl Into<String>) -> Refusal {
-        Refusal::new(ErrorCode::InvalidRequest, message)
-    }
-}
-
-impl From<ErrorCode> for Refusal {
-    fn from(code: ErrorCode) -> Refusal {
-        Refusal::new(code, "")
-    }
 }
 
 /// Responds to a DescribeCluster request that carries this query.

@@ -6,7 +6,7 @@ use broker::required_acl_permissions::On;
 use inspection::search::{ScanRecords, Scanned};
 use protocol::ApiKey;
 
-use super::Refusal;
+use super::refusal::Refusal;
 use crate::broker_apis::request_context::Call;
 
 /// One scan reads at most this part of what the client's quota allows at once, so that throttle times stay short.
