@@ -123,6 +123,22 @@ export default {
     assert.equal(await tab.page.getByText('does not respond').count(), 0);
   },
 
+  async 'the checks of these tests notice what they are meant to'({ admin }) {
+    await admin.open('none');
+    await admin.page.evaluate(() => {
+      const faulty = document.querySelector('main').appendChild(document.createElement('p'));
+      Object.assign(faulty, { id: 'faulty', textContent: 'NaN' }).style.cssText = 'width: 600px; color: light-dark(black, #222)';
+      faulty.append(document.createElement('button'));
+      setTimeout(() => (faulty.innerHTML = '<b>markup</b>'));
+    });
+    await admin.check('faulty');
+    await admin.page.evaluate(() => document.querySelector('#faulty').remove());
+    const errors = admin.errors.splice(0).join('\n');
+    for (const finding of [/light: button-name/, /dark: color-contrast/, /narrow: the page scrolls sideways/, /has the text.*NaN/, /TrustedHTML/]) {
+      assert.match(errors, finding);
+    }
+  },
+
   async 'numbers keep every digit, and sizes, durations and times have their units'({ admin }) {
     await admin.open('none');
     const cases = [

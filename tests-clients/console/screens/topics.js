@@ -56,6 +56,8 @@ export default {
     await admin.see('INVALID_REPLICATION_FACTOR');
     const command = await admin.preview({ Partitions: '60', 'Replication factor': '1', Retention: '1 day' });
     assert.equal(command, 'ottla topic create --partitions 60 --replicas 1 --config retention.ms=86400000 --config segment.ms=60000 topics-new');
+    // The second half of a double click on Preview must not run the request.
+    await admin.dialog.locator('[type=submit]').dispatchEvent('click', { detail: 2 });
     await admin.click('Copy the command');
     assert.equal(await admin.page.evaluate(() => navigator.clipboard.readText()), command);
     await admin.check('topic-create');

@@ -113,9 +113,14 @@ export function ActionDialog({ title, verb, path, body, children, invalid, dange
     event.preventDefault();
     if (!isBlocked && !isDone) void send(outcome);
   };
+  // Preview turns into the button that runs the request, so a double click or a held Enter key would skip the dry run.
+  const ignoreRepeat = (/** @type {MouseEvent & KeyboardEvent} */ event) => {
+    const isRepeat = event.detail > 1 || (event.repeat && ['Enter', ' '].includes(event.key));
+    if (isRepeat && outcome) event.preventDefault();
+  };
   const submit = outcome || (!children && !error) ? verb : children ? 'Preview' : 'Try again';
   return html`<${Dialog} title=${title} wide=${wide}>
-    <form onSubmit=${onSubmit} aria-busy=${isBusy}>
+    <form onSubmit=${onSubmit} onKeyDown=${ignoreRepeat} aria-busy=${isBusy}>
       <div class="dialog-body stack">
         ${!isDone && children}
         ${!children && !outcome && !error && html`<${Loading} />`}
@@ -129,7 +134,8 @@ export function ActionDialog({ title, verb, path, body, children, invalid, dange
         ${isDone && outcome
           ? html`${after?.(outcome)}<${Button} kind="primary" onClick=${closeDialog}>Close<//>`
           : html`<${Button} onClick=${closeDialog}>Cancel<//>
-              <${Button} type="submit" kind=${danger && submit === verb ? 'danger' : 'primary'} aria-disabled=${isBlocked}>${submit}<//>`}
+              <${Button} type="submit" kind=${danger && submit === verb ? 'danger' : 'primary'} aria-disabled=${isBlocked}
+                onClick=${ignoreRepeat}>${submit}<//>`}
       </div>
     </form>
   <//>`;

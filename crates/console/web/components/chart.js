@@ -96,14 +96,15 @@ function optionsOf(latest, element, onCursor) {
     axes: [
       {
         ...axis,
-        size: 24,
+        size: 26,
+        gap: 9,
         space: (_plot, _axis, min, max, width) => tickSpaceOf(max - min, width),
         grid: { show: false },
         values: ({ scales: { x } }, ticks, _axis, _space, step) => ticks.map((time) => tickOf(time, step, Number(x.max) - Number(x.min))),
       },
       {
         ...axis,
-        space: 34,
+        space: 28,
         size: (_plot, labels) => 14 + 6.4 * Math.max(4, ...(labels ?? []).map((text) => text.length)),
         grid: { stroke: colorOf('--border'), width: 1 },
         values: (_plot, ticks) => ticks.map((value) => (value === 0 ? '0' : format(value))),
