@@ -36,7 +36,12 @@ def high_watermarks(api, topic):
 
 
 def other_brokers_apply_the_callers_acls_and_quotas(cluster):
-    cluster.keys = AUTHORIZER | plain("secured", "alice", "bob") | {"super.users": "User:ANONYMOUS", "auto.create.topics.enable": "false"}
+    cluster.keys = AUTHORIZER | plain("secured", "node", "alice", "bob") | {
+        "inter.broker.listener.name": "SECURED",
+        "sasl.mechanism.inter.broker.protocol": "PLAIN",
+        "ottla.console.security.listener.name": "SECURED",
+        "super.users": "User:node;User:ANONYMOUS",
+    }
     controller, via = (start(cluster[node_id], protocol="SASL_PLAINTEXT") for node_id in (1, 2))
     leader, home = start(cluster[3], protocol="SASL_PLAINTEXT"), cluster.host(9)
     cluster.create_topic("letters", [[3]])
@@ -61,7 +66,7 @@ def other_brokers_apply_the_callers_acls_and_quotas(cluster):
     refusal = {"event": "refused", "principal": "User:alice", "host": cluster.host(10), "name": "letters", "api": "Produce"}
     wait_until(lambda: audited(leader, **refusal), "the leader has audited the refusal")
     forwarded = audited(leader, event="login", principal="User:alice", host=home)
-    expect(forwarded and forwarded[0]["mechanism"].startswith("forwarded by User:ANONYMOUS at 127."), f"the logins are {forwarded}")
+    expect(forwarded and forwarded[0]["mechanism"].startswith("forwarded by User:node at 127."), f"the logins are {forwarded}")
 
     alice.post("topic/create", {"topic": "own"}).expect(200)
     away.post("topic/create", {"topic": "own-too"}).expect(403)
