@@ -47,6 +47,7 @@ def other_brokers_apply_the_callers_acls_and_quotas(cluster):
     cluster.create_topic("letters", [[3]])
     cluster.create_topic("secrets", [[3]])
     allow(cluster, "alice", "--operation", "describe", "--topic", "letters")
+    allow(cluster, "alice", "--operation", "idempotent-write", "--cluster")
     allow(cluster, "alice", "--operation", "read,write", "--topic", "letters", "--host", home)
     allow(cluster, "alice", "--operation", "create", "--topic", "own*", "--host", home)
     alice, away, bob = Api(via, basic("alice"), source=home), Api(via, basic("alice"), source=cluster.host(10)), Api(via, basic("bob"))

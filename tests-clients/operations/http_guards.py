@@ -12,8 +12,8 @@ from nodes import CONSOLE_PORT, HTTP_PORT, ROOT, expect, expect_equal, run, wait
 MIB = 1 << 20
 
 
-def head_of_post(length):
-    return f"POST /api/v1/topic/create HTTP/1.1\r\nContent-Type: application/json\r\nContent-Length: {length}\r\n\r\n".encode()
+def head_of_post(length, path="topic/create"):
+    return f"POST /api/v1/{path} HTTP/1.1\r\nContent-Type: application/json\r\nContent-Length: {length}\r\n\r\n".encode()
 
 
 def topics(api):
@@ -129,6 +129,24 @@ def silent_connections_make_room(cluster):
         expect(b" 404 " in silent[1].recv(4096), "more connections were closed than needed")
         for opened in silent:
             opened.close()
+    api, login = Api(node), head_of_post(10, "session/login").replace(b"\r\n", b"\r\nExpect: 100-continue\r\n", 1)
+    for _ in range(256):
+        expect(b" 100 " in api.socket(login).recv(4096), "the body of a login is not asked for")
+    api.get("/").expect(200)
+
+
+def an_unread_response_takes_only_the_memory_of_the_api(cluster):
+    api = Api(start(cluster[1], {"ottla.memory.bytes": 32 * MIB}))
+    cluster.create_topic("large", [[1]], {"max.message.bytes": str(20 * MIB)})
+    cluster.produce("large", 1, size=12 * MIB, config={"message.max.bytes": 20 * MIB})
+    cluster.create_topic("letters", [[1]])
+    unread = api.socket(b"GET /api/v1/records/payload?topic=large&partition=0&offset=0&part=value HTTP/1.1\r\n\r\n")
+    expect(b" 200 " in unread.recv(20), "the download does not begin")
+    wait_until(lambda: api.get("topics").status == 503, "the memory of the API is taken")
+    written = cluster.produce("letters", 10)
+    expect_equal(cluster.consume("letters"), written, "the records of a consumer meanwhile")
+    unread.close()
+    wait_until(lambda: api.get("topics").status == 200, "the memory is free again")
 
 
 def streams_and_hanging_requests_are_limited_and_block_nothing(cluster):
@@ -204,6 +222,7 @@ if __name__ == "__main__":
         a_read_only_console_and_the_metrics_port_change_nothing,
         large_heads_and_bodies_are_refused,
         silent_connections_make_room,
+        an_unread_response_takes_only_the_memory_of_the_api,
         streams_and_hanging_requests_are_limited_and_block_nothing,
         wrong_keys_are_named_and_port_0_is_any,
     )

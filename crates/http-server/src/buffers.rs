@@ -37,7 +37,12 @@ impl Buffers {
 
     /// Charges the room for a request body, unless that would exceed the limit.
     pub fn reserve(self: &Arc<Self>, bytes: usize) -> Option<Charge> {
-        Some(self.charge(bytes)).filter(|_| self.bytes.load(Ordering::Relaxed) <= self.bytes_max)
+        Some(self.charge(bytes)).filter(|_| !self.is_over_limit())
+    }
+
+    /// While this is true, no further response or chunk should be made.
+    pub fn is_over_limit(&self) -> bool {
+        self.bytes.load(Ordering::Relaxed) > self.bytes_max
     }
 
     /// Charges each chunk until the socket has taken it. That may exceed the limit, since the work is done already.
@@ -52,8 +57,9 @@ impl Buffers {
     }
 
     fn charge(self: &Arc<Self>, bytes: usize) -> Charge {
-        self.bytes.fetch_add(bytes, Ordering::Relaxed);
-        Charge { buffers: self.clone(), bytes, _of_node: (self.charge)(bytes) }
+        // What exceeds the limit is not charged to the node, where it would hold up Fetch responses.
+        let left = self.bytes_max.saturating_sub(self.bytes.fetch_add(bytes, Ordering::Relaxed));
+        Charge { buffers: self.clone(), bytes, _of_node: (self.charge)(bytes.min(left)) }
     }
 }
 
@@ -77,12 +83,12 @@ mod tests {
     async fn an_unsent_response_keeps_out_requests_until_it_is_gone() {
         let charges = Arc::new(());
         let held = charges.clone();
-        let buffers = Buffers::new(100, Box::new(move |_| Box::new(held.clone())));
+        let buffers = Buffers::new(100, Box::new(move |bytes| Box::new(vec![held.clone(); bytes])));
         let mut response = buffers.charge_response(Response::new(Body::from(vec![0; 150])));
         assert_eq!(response.headers()[header::CONTENT_LENGTH], "150");
         let chunk = response.body_mut().frame().await;
         assert!(buffers.reserve(0).is_none());
-        assert_eq!(Arc::strong_count(&charges), 3, "the chunk is charged to the node");
+        assert_eq!(Arc::strong_count(&charges), 2 + 100, "the node is charged up to the limit");
         drop(chunk);
         assert!(buffers.reserve(100).is_some() && buffers.reserve(101).is_none());
         assert_eq!(Arc::strong_count(&charges), 2);

@@ -17,6 +17,8 @@ const HEAD_TIME_MAX: Duration = Duration::from_secs(10);
 const IDLE_MAX: Duration = Duration::from_secs(120);
 /// How long a client may leave a response unread.
 const UNREAD_MAX: Duration = Duration::from_secs(30);
+/// How long a client may take to read a response that is complete, and so is all in memory.
+const SEND_TIME_MAX: Duration = Duration::from_secs(60);
 
 pub struct ConnectionState {
     clock: Arc<dyn Clock>,
@@ -36,6 +38,7 @@ struct Progress {
 enum Phase {
     Idle { since: Instant },
     Head { since: Instant },
+    Body { since: Instant },
     Serving,
 }
 
@@ -48,9 +51,16 @@ impl ConnectionState {
     /// Since when the connection has waited for its client, and how long it may. `None` while it waits for the server.
     pub fn wait(&self) -> Option<(Instant, Duration)> {
         match *self.progress.lock() {
+            Progress { blocked_since: Some(blocked), phase: Phase::Idle { since } }
+                if since + SEND_TIME_MAX < blocked + UNREAD_MAX =>
+            {
+                Some((since, SEND_TIME_MAX))
+            }
             Progress { blocked_since: Some(since), .. } => Some((since, UNREAD_MAX)),
             Progress { phase: Phase::Idle { since }, .. } => Some((since, IDLE_MAX)),
             Progress { phase: Phase::Head { since }, .. } => Some((since, HEAD_TIME_MAX)),
+            // The reader of a body has its own timeout, after which it responds.
+            Progress { phase: Phase::Body { since }, .. } => Some((since, Duration::MAX)),
             Progress { phase: Phase::Serving, .. } => None,
         }
     }
@@ -69,9 +79,9 @@ impl ConnectionState {
         .await;
     }
 
-    pub fn begin_request(self: &Arc<Self>) -> RequestInProgress {
-        self.progress.lock().phase = Phase::Serving;
-        RequestInProgress(self.clone())
+    pub fn begin_request(self: &Arc<Self>, has_body: bool) -> (RequestInProgress, BodyInProgress) {
+        self.progress.lock().phase = if has_body { Phase::Body { since: self.clock.now() } } else { Phase::Serving };
+        (RequestInProgress(self.clone()), BodyInProgress(self.clone()))
     }
 
     fn note_write<T>(&self, written: Poll<T>) -> Poll<T> {
@@ -87,6 +97,18 @@ pub struct RequestInProgress(Arc<ConnectionState>);
 impl Drop for RequestInProgress {
     fn drop(&mut self) {
         self.0.progress.lock().phase = Phase::Idle { since: self.0.clock.now() };
+    }
+}
+
+/// The connection no longer waits for the request's body when this is dropped.
+pub struct BodyInProgress(Arc<ConnectionState>);
+
+impl Drop for BodyInProgress {
+    fn drop(&mut self) {
+        let phase = &mut self.0.progress.lock().phase;
+        if matches!(phase, Phase::Body { .. }) {
+            *phase = Phase::Serving;
+        }
     }
 }
 

@@ -4,7 +4,7 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::body::Body;
+use axum::body::{Body, HttpBody};
 use axum::extract::Request;
 use axum::response::Response;
 use env::{BoxFuture, Clock, Connection, Env, Listener};
@@ -67,7 +67,8 @@ async fn serve_connection(
     let socket = TokioIo::new(ObservedSocket { connection, state: state.clone() });
     let state = state.clone();
     let service = hyper::service::service_fn(move |request: Request<Incoming>| -> BoxFuture<Result<_, Infallible>> {
-        let (in_progress, response) = (state.begin_request(), handler(request.map(Body::new)));
+        let (in_progress, body_in_progress) = state.begin_request(!request.body().is_end_stream());
+        let response = handler(request.map(|body| holding(Body::new(body), body_in_progress)));
         Box::pin(async move { Ok(response.await.map(|body| holding(body, in_progress))) })
     });
     let mut http = hyper::server::conn::http1::Builder::new();
@@ -90,7 +91,7 @@ async fn linger(mut connection: Connection) {
     while connection.receiver.read(&mut discarded).await.is_ok_and(|bytes| bytes > 0) {}
 }
 
-/// Returns a body that keeps `guard` until it has been sent or given up.
+/// Returns a body that keeps `guard` for as long as it exists.
 fn holding(body: Body, guard: impl Send + 'static) -> Body {
     Body::new(body.map_err(move |error| {
         let _captured = &guard;

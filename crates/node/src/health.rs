@@ -119,7 +119,8 @@ pub(crate) async fn begin(
         limit_notice,
     });
     let Some(wanted) = &config.http else { return Ok(HttpEndpoints { address: None, status }) };
-    let Some(listener) = listen_for_http(env, wanted, "ottla.http.listener", "neither /metrics nor /health").await?
+    let Some(listener) =
+        listen_for_http(env, wanted, "ottla.http.listener", "neither /metrics nor /health", false).await?
     else {
         return Ok(HttpEndpoints { address: None, status });
     };

@@ -128,7 +128,7 @@ impl Console {
             return Err(error.remedy("make the change with an `ottla` command"));
         }
         let permit = if route.is_stream { &self.streams } else { &self.requests }.acquire(&login.principal)?;
-        self.buffers.reserve(0).ok_or_else(request_body::out_of_memory)?;
+        self.check_memory()?;
         let query = request.uri.query().unwrap_or_default().to_owned();
         let (body, charge) = match is_write {
             true => request_body::read(request, body, BODY_BYTES_MAX, Some(&self.buffers), &*self.env.clock).await?,
@@ -145,7 +145,7 @@ impl Console {
         // The session of a stream or of an abandoned request may have a request in flight, so it is not used again.
         if route.is_stream {
             let response = route.call(caller, &query, body).await;
-            return Ok(stream_body::until_login_ends(response, login, permit, self.env.clock.clone()));
+            return Ok(stream_body::guarded(response, login, permit, self.buffers.clone(), self.env.clock.clone()));
         }
         let (this, method, path) = (self.clone(), request.method.clone(), route.path);
         let handling = async move {
@@ -155,13 +155,18 @@ impl Console {
             Ok(response)
         };
         if !is_write {
-            return handling.await;
+            // Several requests may have passed the first check together.
+            return handling.await.and_then(|response| self.check_memory().map(|()| response));
         }
         // A write of several steps must not stop halfway because its client has gone.
         let (sender, response) = oneshot::channel();
         self.env.spawn.connection(Box::pin(async move { drop(sender.send(handling.await)) }));
         let failed = || ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, "the write has failed; see the node's log");
         response.await.map_err(|_| failed())?
+    }
+
+    fn check_memory(&self) -> Result<(), ApiError> {
+        if self.buffers.is_over_limit() { Err(request_body::out_of_memory()) } else { Ok(()) }
     }
 }
 

@@ -1,4 +1,4 @@
-//! The body of a stream or a download, which ends when its caller's login does.
+//! The body of a stream or a download, which ends when its caller's login does, and waits while the API's memory is taken.
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -10,21 +10,39 @@ use axum::response::Response;
 use bytes::Bytes;
 use env::{BoxFuture, Clock};
 use futures_core::Stream;
+use http_server::Buffers;
 
 use super::backend::Login;
 use super::concurrency_limit::Permit;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
+const MEMORY_BACKOFF: Duration = Duration::from_millis(20);
 
-pub fn until_login_ends(response: Response, login: Login, permit: Permit, clock: Arc<dyn Clock>) -> Response {
+pub fn guarded(
+    response: Response,
+    login: Login,
+    permit: Permit,
+    buffers: Arc<Buffers>,
+    clock: Arc<dyn Clock>,
+) -> Response {
     let is_download = response.headers().get(header::CONTENT_TYPE).is_none_or(|name| name != "application/x-ndjson");
+    let timer = clock.clone();
     let login_ended = Box::pin(async move {
         while (login.is_valid)() {
-            clock.sleep_until(clock.now() + CHECK_INTERVAL).await;
+            timer.sleep_until(timer.now() + CHECK_INTERVAL).await;
         }
     });
     response.map(|body| {
-        Body::from_stream(StreamBody { chunks: body.into_data_stream(), login_ended, is_download, _permit: permit })
+        let chunks = body.into_data_stream();
+        Body::from_stream(StreamBody {
+            chunks,
+            login_ended,
+            is_download,
+            buffers,
+            clock,
+            backoff: None,
+            _permit: permit,
+        })
     })
 }
 
@@ -32,6 +50,9 @@ struct StreamBody {
     chunks: BodyDataStream,
     login_ended: BoxFuture<()>,
     is_download: bool,
+    buffers: Arc<Buffers>,
+    clock: Arc<dyn Clock>,
+    backoff: Option<BoxFuture<()>>,
     _permit: Permit,
 }
 
@@ -40,6 +61,12 @@ impl Stream for StreamBody {
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         if self.login_ended.as_mut().poll(context).is_pending() {
+            let StreamBody { buffers, clock, backoff, .. } = &mut *self;
+            while buffers.is_over_limit() {
+                let sleep = backoff.get_or_insert_with(|| clock.sleep_until(clock.now() + MEMORY_BACKOFF));
+                std::task::ready!(sleep.as_mut().poll(context));
+                *backoff = None;
+            }
             return Pin::new(&mut self.chunks).poll_next(context);
         }
         self.login_ended = Box::pin(std::future::ready(()));

@@ -1,5 +1,6 @@
 //! Gives the console the security of one Kafka listener, and Kafka clients for its users.
 use std::net::{IpAddr, SocketAddr};
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
 use client::{Address, ConnectionOptions, Session};
@@ -44,8 +45,10 @@ impl Backend for NodeBackend {
     fn log_in(self: Arc<Self>, credentials: Credentials, address: IpAddr) -> BoxFuture<Option<Login>> {
         Box::pin(async move {
             let sasl = self.authenticator.sasl.clone()?;
-            let verifying = on_worker(&self.access.env, "login", move || Ok(credentials::verify(&sasl, credentials)));
-            let Verdict { mechanism, user, login } = verifying.await.ok()?;
+            // A panic on a worker would end the process, and anybody can send credentials.
+            let verify = AssertUnwindSafe(move || credentials::verify(&sasl, credentials));
+            let verifying = on_worker(&self.access.env, "login", move || Ok(catch_unwind(verify).ok()));
+            let Verdict { mechanism, user, login } = verifying.await.ok()??;
             let outcome = login.as_ref().map(|login| &login.principal).map_err(String::as_str);
             self.record(address, mechanism, user.as_deref(), outcome);
             login.ok()

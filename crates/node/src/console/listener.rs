@@ -15,8 +15,10 @@ use super::backend::NodeBackend;
 use super::broker_probes::BrokerProbes;
 use super::caller_network::BrokerAccess;
 use crate::listeners::socket_server::SocketServer;
-use crate::listeners::sockets::listen_for_http;
+use crate::listeners::sockets::{listen_for_http, warn_about_taken_default};
 use crate::start_error::StartError;
+
+const KEY: &str = "ottla.console.listener";
 
 /// The bound socket of the console.
 pub struct ConsoleListener {
@@ -36,14 +38,19 @@ impl ConsoleListener {
     /// The console's tasks will run in `env`, which should not have the threads that serve Produce and Fetch.
     pub async fn bind(env: Env, config: &Config) -> Result<Option<ConsoleListener>, StartError> {
         let Some(console) = config.console.clone() else { return Ok(None) };
-        let socket = listen_for_http(&env, &console.listener, "ottla.console.listener", "no console").await?;
+        // The default port is claimed last, so that a node which has had another listener there still starts.
+        let socket = listen_for_http(&env, &console.listener, KEY, "no console", console.listener.is_default).await?;
         Ok(socket.map(|socket| ConsoleListener { env, config: config.clone(), console, socket }))
     }
 
     /// Serves the console until the broker stops, and returns its URL.
     pub(crate) fn serve(self, broker: &Arc<Broker>, server: &SocketServer, context: &ConsoleContext) -> Option<String> {
         let (hosts, name) = (self.hosts(), self.console.security_listener.clone()?);
-        let ConsoleListener { env: own, config, console, socket } = self;
+        let ConsoleListener { env: own, config, console, mut socket } = self;
+        socket
+            .open()
+            .map_err(|error| warn_about_taken_default(socket.local_address(), &error, KEY, "no console"))
+            .ok()?;
         let env = Env { spawn: own.spawn, ..context.to_brokers.clone() };
         let (security, address) = (config.security.get(&name)?, socket.local_address());
         let mechanisms = security.sasl.as_ref().map_or(&[][..], |sasl| &sasl.mechanisms);

@@ -78,6 +78,7 @@ pub async fn listen_for_http(
     wanted: &HttpListener,
     key: &str,
     nothing: &str,
+    is_deferred: bool,
 ) -> Result<Option<Box<dyn Listener>>, StartError> {
     let failed = |error: std::io::Error| {
         let place = format!("{}:{}", wanted.host, wanted.port);
@@ -85,13 +86,17 @@ pub async fn listen_for_http(
     };
     let addresses = env.net.resolve(&wanted.host, wanted.port).await.map_err(failed)?;
     let address = addresses.first().ok_or_else(|| StartError(format!("{} has no address", wanted.host)))?;
-    match env.net.listen(*address, ListenOptions::with_backlog(256)) {
+    match env.net.listen(*address, ListenOptions { is_deferred, ..ListenOptions::with_backlog(256) }) {
         Err(error) if wanted.is_default => {
-            tracing::warn!(%address, %error, "the default address for HTTP is taken, so this node serves {nothing}; set {key}");
+            warn_about_taken_default(*address, &error, key, nothing);
             Ok(None)
         }
         listener => listener.map(Some).map_err(failed),
     }
+}
+
+pub fn warn_about_taken_default(address: SocketAddr, error: &std::io::Error, key: &str, nothing: &str) {
+    tracing::warn!(%address, %error, "the default address for HTTP is taken, so this node serves {nothing}; set {key}");
 }
 
 /// The addresses of `localhost`, including IPv6 if the host has it: Node.js tries [::1] first, other clients 127.0.0.1.
