@@ -74,6 +74,26 @@ class Guides(NamespaceOperations, ToolOperations):
     """Needs namespaces, and Kafka's tools for the commands that the guides name."""
 
 
+class Schemathesis(Operations):
+    client, version = "Schemathesis", "4.32.5"
+    waits_mostly = False
+    seconds_max = 1800
+
+    def prepare(self, cache):
+        super().prepare(cache)
+        home = cache.root / "schemathesis"
+
+        def install():
+            shutil.rmtree(home, ignore_errors=True)
+            run([runtime("python3", "python3-venv"), "-m", "venv", home])
+            run([home / "bin/pip", "install", "-q", "--disable-pip-version-check", f"schemathesis=={self.version}"])
+
+        cache.once(home.name, [self.version], install)
+
+    def command(self, run):
+        return ["env", f"SCHEMATHESIS={run.cache.root / 'schemathesis/bin/schemathesis'}", *super().command(run)]
+
+
 class Upgrade(Operations):
     """Upgrades from `release`. Its binary is built from the repository's history once, unless the variable OTTLA_OLD names one."""
 

@@ -14,7 +14,7 @@ from .containers import CONTAINER_SUITES
 from .engines import Connect, ConnectExactlyOnce, ConnectExactlyOnceOverCluster, Flink, Spark, Streams, StreamsOverCluster
 from .handover import Handover, HandoverToKafka
 from .levels import NewLevels, NewLevelsOfFormatted
-from .operations import Guides, NamespaceOperations, Operations, RawOperations, ToolOperations, Upgrade
+from .operations import Guides, NamespaceOperations, Operations, RawOperations, Schemathesis, ToolOperations, Upgrade
 from .packages import PACKAGE_SUITES
 from .racks import FollowerReads, FollowerReadsBesideKafka, FollowerReadsFromKafka, FollowerReadsKilled
 from .results import FAILED, NOT_APPLICABLE, Check
@@ -847,6 +847,7 @@ SUITES += [
     Operations("http_logins", "passwords, tokens, certificates and cookies at the console"),
     RawOperations("http_callers", "ACLs, quotas and the audit log for the console's users on other brokers; a frozen broker"),
     NamespaceOperations("http_exposure", "the console's default port, and what other hosts may do there"),
+    Schemathesis("http_schema", "generated requests to every route of the HTTP API, and its responses against openapi.json"),
     Operations("oauth", "claims of OAuth tokens, EdDSA, assertions, a provider behind a proxy"),
     Operations("quorum", "restored and lost disks of controllers, new addresses, changes of voters, `ottla quorum recover`"),
     Operations("tls", "the keys `ssl.*`, keystores and truststores that are replaced at runtime, certificates that expire"),

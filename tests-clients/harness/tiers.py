@@ -27,6 +27,8 @@ LONG = {
     "ottla-commands",
     # These compile Ottla again, or install a Debian system.
     "packages-cargo", "packages-debian", "packages-portable",
+    # This sends thousands of generated requests.
+    "operations-http_schema",
     # These are upgrades and migrations.
     "handover", "handover-to-kafka", "new-levels", "new-levels-formatted", "operations-upgrade",
 }

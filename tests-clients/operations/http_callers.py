@@ -49,7 +49,7 @@ def other_brokers_apply_the_callers_acls_and_quotas(cluster):
     allow(cluster, "alice", "--operation", "describe", "--topic", "letters")
     allow(cluster, "alice", "--operation", "idempotent-write", "--cluster")
     allow(cluster, "alice", "--operation", "read,write", "--topic", "letters", "--host", home)
-    allow(cluster, "alice", "--operation", "create", "--topic", "own*", "--host", home)
+    allow(cluster, "alice", "--operation", "create,describe", "--topic", "own*", "--host", home)
     alice, away, bob = Api(via, basic("alice"), source=home), Api(via, basic("alice"), source=cluster.host(10)), Api(via, basic("bob"))
 
     def produce(api, size=1):
@@ -71,7 +71,7 @@ def other_brokers_apply_the_callers_acls_and_quotas(cluster):
 
     alice.post("topic/create", {"topic": "own"}).expect(200)
     away.post("topic/create", {"topic": "own-too"}).expect(403)
-    wait_until(lambda: audited(via, event="change", api="CreateTopics", principal="User:alice", host=home), "the change is audited")
+    wait_until(lambda: audited(controller, event="change", api="CreateTopics", principal="User:alice", host=home), "the change is audited")
     wait_until(lambda: audited(controller, event="refused", principal="User:alice", host=cluster.host(10)), "the controller has refused")
 
     entity = [{"entityType": "user", "entityName": "alice"}]

@@ -2,7 +2,6 @@
 
 import gzip
 import re
-import select
 import socket
 import time
 
@@ -14,6 +13,13 @@ MIB = 1 << 20
 
 def head_of_post(length, path="topic/create"):
     return f"POST /api/v1/{path} HTTP/1.1\r\nContent-Type: application/json\r\nContent-Length: {length}\r\n\r\n".encode()
+
+
+def begin_post(api, length, path="topic/create"):
+    """Returns a socket once the server waits for the body."""
+    opened = api.socket(head_of_post(length, path).replace(b"\r\n", b"\r\nExpect: 100-continue\r\n", 1))
+    expect(b" 100 " in opened.recv(4096), "the body is not asked for")
+    return opened
 
 
 def topics(api):
@@ -109,8 +115,8 @@ def large_heads_and_bodies_are_refused(cluster):
     expect_equal(topics(api), [], "the topics")
 
     # With this little memory, one body takes all that the API has.
-    unfinished = api.socket(head_of_post(2 * MIB))
-    wait_until(lambda: api.post("topic/create?dry_run=true", {"topic": "a"}).status == 503, "the memory of the API is taken")
+    unfinished = begin_post(api, 2 * MIB)
+    api.post("topic/create?dry_run=true", {"topic": "a"}).expect(503, "ottla.memory.bytes")
     unfinished.close()
     wait_until(lambda: api.post("topic/create?dry_run=true", {"topic": "a"}).status == 200, "the memory is free again")
 
@@ -129,9 +135,9 @@ def silent_connections_make_room(cluster):
         expect(b" 404 " in silent[1].recv(4096), "more connections were closed than needed")
         for opened in silent:
             opened.close()
-    api, login = Api(node), head_of_post(10, "session/login").replace(b"\r\n", b"\r\nExpect: 100-continue\r\n", 1)
+    api = Api(node)
     for _ in range(256):
-        expect(b" 100 " in api.socket(login).recv(4096), "the body of a login is not asked for")
+        begin_post(api, 10, "session/login")
     api.get("/").expect(200)
 
 
@@ -154,10 +160,10 @@ def streams_and_hanging_requests_are_limited_and_block_nothing(cluster):
     cluster.create_topic("letters", [[1]])
     streams = [api.tail("letters") for _ in range(16)]
     api.get(TAIL + "letters").expect(429, "16 streams")
-    hanging = [api.socket(head_of_post(10)) for _ in range(31)]
+    hanging = [begin_post(api, 10) for _ in range(31)]
     expect_equal(topics(api), ["letters"], "the topics")
-    hanging.append(api.socket(head_of_post(10)))
-    wait_until(lambda: api.get("topics").status == 429 or select.select(hanging, [], [], 0)[0], "there are too many requests")
+    hanging.append(begin_post(api, 10))
+    api.get("topics").expect(429, "32 requests")
     for opened in (*hanging, streams[0]):
         opened.close()
 
