@@ -184,6 +184,9 @@ impl Model {
                 assert!(fitting > 0, "{request:?} found something");
                 assert_eq!((range.position, range.base_offset), (visible[0].position, visible[0].base_offset));
                 assert_eq!(range.position + range.size_bytes, visible[fitting - 1].end().position, "{request:?}");
+                if let Some(next) = visible.get(fitting) {
+                    assert!(range.end <= next.base_offset, "{request:?} ends before {next:?}");
+                }
             }
         }
     }
