@@ -11,6 +11,8 @@ pub struct HealthProblem {
     pub count: usize,
     pub title: &'static str,
     pub which: String,
+    /// The problem as a sentence.
+    pub sentence: String,
     /// Advice for the operator. It may end with a command, which is indented on a line of its own.
     pub remedy: Option<String>,
     /// Whether clients cannot do something now, or records are at risk.
@@ -18,11 +20,23 @@ pub struct HealthProblem {
 }
 
 impl HealthProblem {
-    /// Builds a problem from the list of affected brokers, disks or partitions.
-    fn list(title: &'static str, items: &[impl ToString], remedy: Option<&str>) -> HealthProblem {
-        let more = if items.len() > NAMED_MAX { " …" } else { "" };
-        let which = items.iter().take(NAMED_MAX).map(ToString::to_string).collect::<Vec<_>>().join(" ") + more;
-        HealthProblem { count: items.len(), title, which, remedy: remedy.map(str::to_owned), is_outage: false }
+    /// Builds a problem from the list of affected brokers, disks or partitions. `sentences` are for one and for several
+    /// of them, with `{}` in place of their names.
+    fn list(title: &'static str, sentences: [&str; 2], items: &[impl ToString], remedy: Option<&str>) -> HealthProblem {
+        let names: Vec<String> = items.iter().take(NAMED_MAX).map(ToString::to_string).collect();
+        let (which, named) = match items.len() - names.len() {
+            0 => (names.join(" "), names.join(", ")),
+            more => (names.join(" ") + " …", format!("{} and {more} more", names.join(", "))),
+        };
+        let sentence = sentences[usize::from(items.len() > 1)].replace("{}", &named);
+        HealthProblem {
+            count: items.len(),
+            title,
+            which,
+            sentence,
+            remedy: remedy.map(str::to_owned),
+            is_outage: false,
+        }
     }
 
     fn outage(self) -> HealthProblem {
@@ -41,19 +55,59 @@ pub fn list(report: &HealthReport) -> Vec<HealthProblem> {
     let mut problems = Vec::new();
     problems.extend(report.majority_missing.then(|| missing_majority(report.voters.as_deref().unwrap_or_default())));
     problems.extend([
-        HealthProblem::list("brokers away", &report.brokers_away, None),
-        HealthProblem::list("controllers away", &report.controllers_away, None),
-        HealthProblem::list("failing disks", &disks, Some(disks_remedy)).outage(),
-        HealthProblem::list("partitions without a leader", &report.partitions_leaderless, None).outage(),
-        HealthProblem::list("partitions with a replica out of sync", &report.partitions_out_of_sync, None),
-        HealthProblem::list("brokers with records set aside", set_aside, Some(&notices.collect::<Vec<_>>().join("\n"))),
-        HealthProblem::list("replicas that cannot be elected", &report.replicas_unelectable, Some(unelectable_remedy)),
+        HealthProblem::list(
+            "brokers away",
+            ["Broker {} is down or fenced.", "Brokers {} are down or fenced."],
+            &report.brokers_away,
+            None,
+        ),
+        HealthProblem::list(
+            "controllers away",
+            ["Controller {} does not respond.", "Controllers {} do not respond."],
+            &report.controllers_away,
+            None,
+        ),
+        HealthProblem::list(
+            "failing disks",
+            ["The disk {} is failing.", "The disks {} are failing."],
+            &disks,
+            Some(disks_remedy),
+        )
+        .outage(),
+        HealthProblem::list(
+            "partitions without a leader",
+            ["The partition {} has no leader.", "The partitions {} have no leader."],
+            &report.partitions_leaderless,
+            None,
+        )
+        .outage(),
+        HealthProblem::list(
+            "partitions with a replica out of sync",
+            ["The partition {} is under-replicated.", "The partitions {} are under-replicated."],
+            &report.partitions_out_of_sync,
+            None,
+        ),
+        HealthProblem::list(
+            "brokers with records set aside",
+            ["Broker {} has set records aside.", "Brokers {} have set records aside."],
+            set_aside,
+            Some(&notices.collect::<Vec<_>>().join("\n")),
+        ),
+        HealthProblem::list(
+            "replicas that cannot be elected",
+            ["The replica {} cannot be elected.", "The replicas {} cannot be elected."],
+            &report.replicas_unelectable,
+            Some(unelectable_remedy),
+        ),
     ]);
     problems.extend(report.elections_waiting.as_ref().map(waiting_elections));
     let stalled = || report.moves.iter().flat_map(MoveHealth::stalled);
     let count = stalled().map(|it| it.partitions.max(1) as usize).sum();
     let brokers: Vec<String> = stalled().filter_map(|it| Some(format!("broker:{}", it.broker?))).collect();
-    problems.push(HealthProblem { count, ..HealthProblem::list("moves that make no progress", &brokers, None) });
+    problems.push(HealthProblem {
+        count,
+        ..HealthProblem::list("moves that make no progress", ["Moves make no progress."; 2], &brokers, None)
+    });
     problems.retain(|problem| problem.count > 0);
     problems
 }
@@ -70,7 +124,13 @@ fn missing_majority(voters: &[i32]) -> HealthProblem {
     );
     HealthProblem {
         count: voters.len().max(1),
-        ..HealthProblem::list("controllers without a majority", voters, Some(&remedy)).outage()
+        ..HealthProblem::list(
+            "controllers without a majority",
+            ["The controllers have no majority."; 2],
+            voters,
+            Some(&remedy),
+        )
+        .outage()
     }
 }
 
@@ -86,7 +146,8 @@ fn waiting_elections(waiting: &WaitingElections) -> HealthProblem {
         ),
     };
     let title = "elections that wait for brokers";
-    HealthProblem { count: waiting.partitions, title, which: brokers, remedy: Some(remedy), is_outage: true }
+    let sentence = "The election of leaders is waiting.".to_owned();
+    HealthProblem { count: waiting.partitions, title, which: brokers, sentence, remedy: Some(remedy), is_outage: true }
 }
 
 pub fn elect_command(WaitingElections { partitions, first, .. }: &WaitingElections) -> String {

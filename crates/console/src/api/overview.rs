@@ -43,8 +43,8 @@ struct Finding {
     severity: Severity,
     /// What is wrong, and what to do about it.
     text: String,
-    /// A command that shows more.
-    command: Option<&'static str>,
+    /// A command that shows more, or that the text proposes.
+    command: Option<String>,
 }
 
 /// An error means that clients cannot do something now, or that records are at risk.
@@ -70,7 +70,7 @@ async fn describe(caller: Caller, _: NoArguments) -> Result<Overview, ApiError> 
     let mut findings: Vec<Finding> = health_problems::list(&health).into_iter().map(finding).collect();
     let healthy = (health_failure.is_none() || !findings.is_empty()).then_some(health.healthy);
     if let Some(moves) = &health.moves {
-        let info = |text, command| Finding { severity: Severity::Info, text, command: Some(command) };
+        let info = |text, command: &str| Finding { severity: Severity::Info, text, command: Some(command.to_owned()) };
         if moves.moving > 0 {
             findings
                 .push(info(format!("Partitions that are moving: {}.", moves.moving), "ottla partition list --moving"));
@@ -101,21 +101,12 @@ async fn describe(caller: Caller, _: NoArguments) -> Result<Overview, ApiError> 
     })
 }
 
-fn finding(problem: HealthProblem) -> Finding {
-    let HealthProblem { count, title, which, remedy, is_outage } = problem;
-    let mut text = format!("{}{} ({count})", title[..1].to_uppercase(), &title[1..]);
-    if !which.is_empty() {
-        text = format!("{text}: {}", which.replace(", ", " ").replace(' ', ", "));
+fn finding(HealthProblem { sentence, remedy, is_outage, .. }: HealthProblem) -> Finding {
+    let remedy = remedy.unwrap_or_default();
+    let (advice, command) = remedy.split_once("\n  ").map_or((&*remedy, None), |(text, command)| (text, Some(command)));
+    Finding {
+        severity: if is_outage { Severity::Error } else { Severity::Warning },
+        text: format!("{sentence} {}", advice.replace('\n', " ")).trim_end().to_owned(),
+        command: command.map(str::to_owned),
     }
-    if !text.ends_with('…') {
-        text.push('.');
-    }
-    if let Some(remedy) = remedy {
-        // A remedy may end with a command on a line of its own.
-        text = match remedy.split_once("\n  ") {
-            Some((sentences, command)) => format!("{text} {sentences} `{command}`"),
-            None => format!("{text} {}", remedy.replace('\n', " ")),
-        };
-    }
-    Finding { severity: if is_outage { Severity::Error } else { Severity::Warning }, text, command: None }
 }
