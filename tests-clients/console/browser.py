@@ -23,6 +23,7 @@ from harness.cache import Cache, runtime
 CACHE = Cache(ROOT / "target/cache")
 CACHE.go_on_in_python()
 
+from confluent_kafka import Producer
 from confluent_kafka.admin import (
     ScramCredentialInfo,
     ScramMechanism,
@@ -91,7 +92,15 @@ class SecuredCluster(Cluster):
             "sasl.password": PASSWORD,
         }
 
-    # `Control` calls these two. The browser uses the console of node 1.
+    # `Control` calls these. The browser uses the console of node 1.
+
+    def open_transaction(self):
+        """Leaves a transaction open on the topic `clients-held`."""
+        producer = Producer(self.client_config() | {"transactional.id": "clients-stuck", "transaction.timeout.ms": 900_000})
+        producer.init_transactions(TIMEOUT_SECONDS)
+        producer.begin_transaction()
+        producer.produce("clients-held", "uncommitted")
+        expect(producer.flush(TIMEOUT_SECONDS) == 0, "the record of the transaction was not acknowledged")
 
     def kill_victim(self):
         self.kill(3)

@@ -11,6 +11,7 @@ from threading import Thread
 CALLS = {
     "/kill": "kill_victim",
     "/kill-and-restart": "kill_and_restart",
+    "/open-transaction": "open_transaction",
     "/start": "start_victim",
     "/stop-and-restart": "stop_and_restart",
     "/victim": "victim",
