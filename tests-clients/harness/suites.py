@@ -837,6 +837,7 @@ SUITES += [
     RawOperations("keys_groups", "the effect of each configuration key of groups and offsets"),
     RawOperations("keys_share_groups", "the effect of each configuration key of deliveries, dead letters and the share coordinator"),
     RawOperations("keys_transactions", "the effect of each configuration key of transactions, producers and internal topics"),
+    Operations("top", "the live view of `ottla top` on a terminal"),
     Operations("commands", "`cluster info` and `topic describe` while replicas lag; `group seek` with a share group"),
     RawOperations("controllers", "requests of tools to a controller, with ACLs; automatic topics with controllers that run apart"),
     Operations("logs", "the limit on repeated log lines; starts and stops that log nothing misleading"),

@@ -25,6 +25,7 @@ mod security;
 mod standard_streams;
 mod table_output;
 mod text_encoding;
+mod top;
 mod topic;
 mod transaction;
 mod user;
@@ -49,6 +50,7 @@ pub use produce::Produce;
 pub use quota::QuotaCommand;
 pub use security::SecurityCommand;
 pub use standard_streams::Console;
+pub use top::Top;
 pub use topic::TopicCommand;
 pub use transaction::TransactionCommand;
 pub use user::UserCommand;
@@ -100,6 +102,8 @@ pub enum Command {
     /// Create certificates and settings for a secured cluster
     #[command(subcommand)]
     Security(SecurityCommand),
+    /// Show brokers, topics, groups and clients by rate and lag, live
+    Top(Top),
     /// Create, list, describe, change, trim and delete topics
     #[command(subcommand)]
     Topic(TopicCommand),
@@ -131,6 +135,7 @@ pub async fn run(command: Command, env: Env, mut console: Console) -> u8 {
         Command::Produce(produce) => produce::run(produce, env, &mut console).await,
         Command::Quota(command) => Box::pin(quota::run(command, env, &mut console)).await,
         Command::Security(command) => security::run(command, &env, &mut console),
+        Command::Top(top) => Box::pin(top.run(env, &mut console)).await,
         Command::Topic(command) => topic::run(command, env, &mut console).await,
         Command::Transaction(command) => transaction::run(command, env, &mut console).await,
         Command::User(command) => Box::pin(user::run(command, env, &mut console)).await,

@@ -68,7 +68,7 @@ impl Table {
     }
 
     /// Formats the table's lines. Each column is as wide as its widest cell, and numbers are right-aligned.
-    fn lines(&self) -> Vec<String> {
+    pub fn lines(&self) -> Vec<String> {
         let head: Vec<String> = self.columns.iter().map(|column| heading_and_key(column).0.to_owned()).collect();
         let is_size: Vec<bool> =
             self.columns.iter().map(|it| self.has_sizes && heading_and_key(it).1.contains("bytes")).collect();

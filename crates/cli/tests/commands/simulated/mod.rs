@@ -1,4 +1,5 @@
 //! Runs the commands that need several brokers against a simulated cluster. OTTLA_TEST_BOOTSTRAP has no effect here.
+mod activity;
 mod brokers;
 mod cluster;
 mod groups;
