@@ -3,6 +3,7 @@ use std::collections::BTreeMap;
 
 pub use inspection::traffic::{BrokerLoad, Throughput, TopicLoad};
 use inspection::traffic::{DescribeTraffic, Topics};
+use protocol::ErrorCode;
 
 use super::PartialResult;
 use crate::{Error, ErrorKind, Session, inspect};
@@ -51,7 +52,7 @@ pub async fn current(session: &Session, topics: Topics) -> Result<ClusterTraffic
     Ok(traffic)
 }
 
-/// Separates the brokers' results from their errors. If there is no result, the first error is that of the operation.
+/// Separates the brokers' results from their errors. If there is no result, the operation fails.
 pub(super) fn some_results<T>(responses: BTreeMap<i32, Result<T, Error>>) -> PartialResult<(i32, T)> {
     let (mut results, mut errors) = (Vec::new(), Vec::new());
     for (id, response) in responses {
@@ -60,10 +61,11 @@ pub(super) fn some_results<T>(responses: BTreeMap<i32, Result<T, Error>>) -> Par
             Err(error) => errors.push(error),
         }
     }
-    if results.is_empty() && !errors.is_empty() {
-        // A broker's refusal says more than the silence of another.
-        let refusal = errors.iter().position(|error| error.kind != ErrorKind::Unreachable);
-        return Err(errors.swap_remove(refusal.unwrap_or(0)));
+    // A refusal says more than a broker that does not know the query, and that says more than silence.
+    let rank =
+        |error: &&Error| (error.kind == ErrorKind::Unreachable, error.code == Some(ErrorCode::UnsupportedVersion));
+    if let Some(error) = errors.iter().min_by_key(rank).filter(|_| results.is_empty()) {
+        return Err(error.clone());
     }
     Ok((results, errors))
 }
