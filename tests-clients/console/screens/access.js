@@ -49,7 +49,7 @@ export default {
     assert.equal(await read(), 403);
     await admin.open('access', { tab: 'denials', filter: topic });
     await admin.row(/User:guest.*describe Topic access-orders/).getByRole('link', { name: 'Why?' }).click();
-    await admin.row(/^describeDenied.*The resource has no ACL/).waitFor();
+    await admin.row(/^describeDenied.*No ACL allows it/).waitFor();
     await admin.click('Allow describe');
     assert.equal(await admin.preview({ consume: true }), `ottla acl add --allow User:guest --operation read,describe --topic ${topic}`);
     await admin.check('access-add-acl');

@@ -38,6 +38,7 @@ export default {
     await tab.check('overview-empty');
     const [create, produce, consume] = await tab.main.locator('.steps code').allTextContents();
     for (const screen of ['topics', 'groups', 'brokers', 'clients', 'access']) await tab.open(screen);
+    await tab.see('This cluster has no authorizer');
 
     const script = `ottla() { "$OTTLA" "$@"; }; ${create} && ${produce} && ${consume} -n 1`;
     const env = { OTTLA: given.binary, KAFKA_BOOTSTRAP_SERVERS: `${given.spareHost}:21092` };

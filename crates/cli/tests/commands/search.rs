@@ -121,8 +121,9 @@ fn a_search_needs_read_and_valid_conditions_and_names_what_it_skips() {
         ran(&format!("topic search {topic} -E \\b[a-z]{{4,40}}\\b")).expect(12, "offset 0 was skipped, because");
     assert_eq!(skipping.out, "ü word\n");
 
-    ok(&format!("acl add --allow ANONYMOUS --operation describe --topic {topic}"));
-    crate::acls::until(&format!("acl list --topic {topic} -o json"), 1);
+    // A concurrent test exports the configs of all topics.
+    ok(&format!("acl add --allow ANONYMOUS --operation describe,describe-configs --topic {topic}"));
+    crate::acls::until(&format!("acl list --topic {topic} -o json"), 2);
     // The ACL is checked even if there is nothing to read.
     ran(&format!("topic search {topic} -o end")).expect(4, "TOPIC_AUTHORIZATION_FAILED");
     ok(&format!("acl remove --topic {topic} -y"));

@@ -2,6 +2,7 @@
 use client::admin::acls::{self, AclBinding, AclDescription, operation_codes, operation_name};
 use client::admin::{STRING_BYTES_MAX, permissions};
 use metadata::{ANY_NAME, CLUSTER_NAME, Operation, PatternType, Permission, ResourceType, check_range, is_range};
+use protocol::ErrorCode;
 use serde::{Deserialize, Serialize};
 
 use crate::{ApiError, Caller, Change, Command, NoArguments, Order, Outcome, Page, Paging};
@@ -125,7 +126,13 @@ fn no_such_operation(name: &str, resource: ResourceType) -> ApiError {
 }
 
 pub async fn list(caller: Caller, _: NoArguments, paging: Paging) -> Result<Page<AclEntry>, ApiError> {
-    let mut acls: Vec<AclBinding> = acls::describe(&caller.session).await?;
+    let mut acls = match acls::describe(&caller.session).await {
+        // A cluster without an authorizer is an ordinary one, so its list is empty, and says why.
+        Err(error) if error.code == Some(ErrorCode::SecurityDisabled) => {
+            return Ok(paging.page(Vec::new(), ORDERS)?.problems([error]));
+        }
+        described => described?,
+    };
     acls.retain(|acl| paging.matches(&acl.principal) || paging.matches(&acl.resource_name));
     // They come sorted by operation before host.
     acls.sort_by(|a, b| entry_key(a).cmp(&entry_key(b)));

@@ -1,6 +1,6 @@
 // The list of ACLs, and the dialogs that add and remove them.
 import {
-  ActionButton, ActionDialog, Badge, Card, Checkbox, Empty, PagedTable, Select, Text, TextField, html, useApi, useForm,
+  ActionButton, ActionDialog, Badge, Card, Checkbox, Empty, Loading, PagedTable, Select, Text, TextField, html, useApi, useForm,
 } from '../../kit.js';
 
 /** @typedef {{ principal: string, resource: string, name: string, pattern: string, permission: string, host: string, operations: string[] }} Acl */
@@ -31,7 +31,9 @@ export function Resource({ resource, name, pattern }) {
   const label = RESOURCES[resource]?.label ?? resource;
   if (resource === 'cluster') return html`<span>${label}</span>`;
   if (name === '*' && pattern === 'literal') return html`<span>Every ${label.toLowerCase()}</span>`;
-  return html`<span><span class="muted">${label}</span> <${Text} mono value=${name} max=${300} />${pattern === 'prefixed' && html` <${Badge}>prefix<//>`}</span>`;
+  // A literal name that ends in a star is mostly a prefix that has gone wrong.
+  const badge = pattern === 'prefixed' ? html` <${Badge}>prefix<//>` : pattern && name.endsWith('*') && html` <${Badge} tone="warn">literal<//>`;
+  return html`<span><span class="muted">${label}</span> <${Text} mono value=${name} max=${300} />${badge}</span>`;
 }
 
 /** @param {{ acl: Acl }} props */
@@ -80,10 +82,17 @@ function RemoveAcl({ acl }) {
   return html`<${ActionDialog} danger title="Remove ACLs" verb="Remove" path="acls/delete" body=${acl} />`;
 }
 
+const resourceOf = (/** @type {Acl} */ acl) => html`<${Resource} resource=${acl.resource} name=${acl.name} pattern=${acl.pattern} />`;
+
 /** @type {import('../../components/table.js').Column<Acl>[]} */
 const COLUMNS = [
-  { key: 'principal', label: 'Principal', sort: true, cell: (acl) => html`<${Text} value=${acl.principal} max=${300} /><${FromHost} acl=${acl} />` },
-  { key: 'resource', label: 'Resource', sort: true, cell: (acl) => html`<${Resource} resource=${acl.resource} name=${acl.name} pattern=${acl.pattern} />` },
+  {
+    key: 'principal',
+    label: 'Principal',
+    sort: true,
+    cell: (acl) => html`<${Text} value=${acl.principal} max=${300} /><${FromHost} acl=${acl} /><div class="acl-resource">${resourceOf(acl)}</div>`,
+  },
+  { key: 'resource', label: 'Resource', sort: true, optional: true, cell: resourceOf },
   { key: 'permission', label: 'Operations', sort: true, cell: (acl) => html`<${Grant} acl=${acl} />` },
   {
     key: 'actions',
@@ -96,7 +105,9 @@ const COLUMNS = [
 
 /** Shows its children unless the cluster has no authorizer, and then says how to get one. @param {{ children: import('../../lib/html.js').Children }} props */
 export function WithAuthorizer({ children }) {
-  if (useApi('acls', { limit: 0 }, { every: 0 }).error?.code !== 'SECURITY_DISABLED') return children;
+  const { data, error } = useApi('acls', { limit: 0 }, { every: 0 });
+  if (!data && !error) return html`<${Loading} />`;
+  if (data?.problems[0]?.error !== 'SECURITY_DISABLED') return children;
   return html`<${Card}><${Empty} icon="access" title="Everybody may do everything">
     <p>This cluster has no authorizer. To use ACLs, set these keys on every node, and restart it:</p>
     <p><code>authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer</code></p>

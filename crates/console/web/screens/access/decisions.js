@@ -1,7 +1,7 @@
 // What the brokers' authorizer would decide and by which ACL, and what it has denied lately.
 import {
   ActionButton, Badge, Button, Card, Empty, Loaded, Notice, PagedTable, Select, Table, Text, TextField, Time, formatInteger, href, html, refresh,
-  setParams, useApi, useForm, useRoute,
+  setParams, useApi, useForm, useLayoutEffect, useRoute,
 } from '../../kit.js';
 import { AddAcl, FromHost, Grant, RESOURCE_OPTIONS, Resource, WithAuthorizer } from './acls.js';
 
@@ -54,7 +54,8 @@ function Decisions({ question }) {
 
 /** @param {{ question: Question }} props */
 function QuestionForm({ question }) {
-  const { values, field } = useForm(question);
+  const { values, set, field } = useForm(question);
+  useLayoutEffect(() => set(question), [JSON.stringify(question)]);
   const isCluster = values.resource === 'cluster';
   const onSubmit = (/** @type {Event} */ event) => {
     event.preventDefault();
@@ -77,7 +78,7 @@ export function Check() {
   const question = { principal, resource, name, host };
   const key = JSON.stringify(question);
   return html`<${Card} title="May this user do that?" subtitle="The broker's own authorizer answers, and names the ACL that decides. Nothing is tried or changed.">
-      <${QuestionForm} key=${key} question=${question} />
+      <${QuestionForm} question=${question} />
     <//>
     ${principal && html`<${Decisions} key=${key} question=${question} />`}`;
 }
@@ -99,7 +100,7 @@ const COLUMNS = [
 ];
 
 export function Denials() {
-  const empty = html`<${Empty} icon="good" title="No denials">No request has been denied since the brokers started.<//>`;
+  const empty = html`<${Empty} icon="good" title="No denials">No broker has denied a request since it started.<//>`;
   const rowKey = (/** @type {Denial} */ row) => JSON.stringify([row.principal, row.host, row.operation, row.resource, row.name]);
   return html`<${WithAuthorizer}>
     <${Card} flush><${PagedTable} label="Denials" path="access/denials" columns=${COLUMNS} sort="age" rowKey=${rowKey} empty=${empty} /><//>
