@@ -158,7 +158,8 @@ def time_route(api: Api, path: str, parameters: list[Any]) -> Timing:
 
 def time_routes(api: Api) -> list[Timing]:
     """Times every GET route that responds with one JSON document. Streams and downloads are no lists."""
-    paths = api.get("/openapi.json", {})[0]["paths"]
+    if not (paths := api.get("/openapi.json", {})[0].get("paths")):
+        raise RuntimeError("the binary's OpenAPI document has no routes; run OTTLA_UPDATE=1 cargo test -p console openapi, and build again")
     reads = {path: methods["get"] for path, methods in paths.items() if "get" in methods}
     return [time_route(api, path, read["parameters"]) for path, read in reads.items() if "application/json" in read["responses"]["200"]["content"]]
 

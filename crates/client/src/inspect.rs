@@ -6,7 +6,7 @@ use bytes::Bytes;
 use inspection::{Query, QueryError, Request, TAG};
 use protocol::describe_cluster_request::DescribeClusterRequest;
 use protocol::describe_cluster_response::DescribeClusterResponse;
-use protocol::{ErrorCode, TaggedField};
+use protocol::{ApiKey, ErrorCode, TaggedField};
 
 use crate::{Connection, Error, ErrorKind, Hint, Purpose, Session, Topics};
 
@@ -52,6 +52,9 @@ async fn exchange_with_all(session: &Session, json: Bytes) -> Result<Vec<(i32, R
 }
 
 async fn exchange(connection: &Connection, broker: i32, json: Bytes, timeout: Duration) -> Result<Bytes, Error> {
+    if connection.version_of(ApiKey::DescribeCluster, 0..=2).is_err() {
+        return unwrap(broker, DescribeClusterResponse::default()); // Kafka before 2.8 lacks even the API.
+    }
     unwrap(broker, connection.call_within(&wrap(json), 0..=2, timeout).await?)
 }
 

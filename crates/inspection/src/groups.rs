@@ -219,6 +219,8 @@ impl Query for ReadLogBounds {
 pub struct ReadRecordTimes {
     /// The topic, partition and offset of each record, the most important one first.
     pub records: Vec<(String, i32, i64)>,
+    /// Whether the leader should stop early if the reads are slow, because the coordinator has a deadline.
+    pub is_urgent: bool,
 }
 
 impl Query for ReadRecordTimes {

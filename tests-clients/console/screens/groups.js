@@ -99,6 +99,14 @@ export default {
     assert.equal(await admin.row(OWN).count(), 0);
   },
 
+  async 'a transaction marker is no record that a group waits for'({ admin, ottla, defer }) {
+    // The partition has a committed record, its marker, an aborted record, and its marker.
+    await ottla(['group', 'seek', 'groups-marker', '--to', '3', '--topic', 'bookings', '--partition', '1', '--yes']);
+    defer(() => ottla(['group', 'delete', 'groups-marker', '--yes']));
+    const { json } = await admin.api('group?group=groups-marker');
+    assert.deepEqual([json.lag, json.lag_seconds, json.oldest_record], ['1', 0, null]);
+  },
+
   async 'members block a reset and a deletion, and bad requests are refused'({ admin }) {
     const reset = { group: 'delay-alerts', to: 'earliest' };
     const { json: dryRun } = await admin.api('group/reset?dry_run=true', reset);
@@ -131,6 +139,10 @@ export default {
     await until(async () => (await admin.api('groups?filter=groups-hidden')).json.total, 'the group is listed');
     assert.deepEqual([await seenBy(admin), await seenBy(viewer)], [['12', 2, 12], [null, 0, null]]);
     assert.ok((await viewer.api('groups')).json.items.every(({ group }) => group.startsWith('flight')));
+    // This group also reads `airports`, so Kafka would not describe its members to the viewer.
+    await until(async () => (await admin.api('group?group=flight-dashboard')).json.topics === 2, 'the group has committed in both topics');
+    const { json: { items: rebalances } } = await viewer.api('group/rebalances?group=flight-dashboard');
+    assert.equal(rebalances.at(-1).causes[0].text, 'a member joined');
     const move = { topic: 'flights', partition: 0, old: null, new: '1' };
     assert.equal((await viewer.api('group/reset', { group: 'flight-groups-hidden', offsets: [move] })).status, 403);
     await viewer.open('group', { name: 'flight-groups-hidden' });

@@ -3,6 +3,7 @@ use inspection::groups::{GroupLag, LagSeries, LagTrend};
 use inspection::history::{LagHistory, Range};
 
 use super::LagSnapshot;
+use super::measurement::Turn;
 use crate::Broker;
 
 /// A sample also stands for the steps after it for this long, because the lag is sampled less often than the finest
@@ -13,14 +14,16 @@ const TREND_AGE_MS: std::ops::RangeInclusive<u64> = 10_000..=65_000;
 /// Consumers commit every five seconds by default, so their lag goes up and down by that much.
 const TREND_SECONDS_MIN: f64 = 6.0;
 
-pub(super) fn record(broker: &Broker, before: &LagSnapshot, snapshot: &LagSnapshot) {
+pub(super) async fn record(broker: &Broker, before: &LagSnapshot, snapshot: &LagSnapshot) {
     for gone in before.groups.iter().filter(|group| snapshot.find(&group.group).is_none()) {
         broker.activity.forget_group(&gone.group);
     }
     // A sum that lacks the partitions of a broker which is down would look like progress.
-    let is_complete = |group: &&GroupLag| group.topics.iter().all(|topic| topic.partitions_unknown == 0);
-    for group in snapshot.groups.iter().filter(is_complete) {
-        if let Some(lag) = group.lag {
+    let is_complete = |group: &GroupLag| group.topics.iter().all(|topic| topic.partitions_unknown == 0);
+    let mut turn = Turn::default();
+    for group in &snapshot.groups {
+        turn.spend(1).await;
+        if let Some(lag) = group.lag.filter(|_| is_complete(group)) {
             broker.activity.record_lag(&group.group, lag, group.lag_ms.map(|lag_ms| lag_ms as f64 / 1000.0));
         }
     }

@@ -3,8 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use inspection::groups::{ReadLogBounds, ReadRecordTimes, RecordTime};
-use record::{BatchView, Batches, Offset, TimestampType};
+use record::{BatchView, Batches, HEADER_BYTES, Offset, TimestampType};
 use replication::Partition;
 use replication::partition::{Fetch, Visibility};
 use storage::Slice;
@@ -14,11 +15,13 @@ use crate::future_combinators::yield_now;
 
 /// The most timestamps that one query reads.
 pub(super) const READS_MAX: usize = 1000;
-/// After `READS_MIN` reads, a query ends once it has taken this long, since batches may be large or on a slow disk.
+/// After `READS_MIN` reads, an urgent query ends once it has taken this long, since batches may be on a slow disk.
 const READ_TIME_MAX: Duration = Duration::from_millis(50);
 const READS_MIN: usize = 32;
 /// How many consecutive transaction markers are skipped in search of a record.
 const MARKERS_MAX: usize = 8;
+/// The field of a batch that counts the bytes after it.
+const LENGTH_FIELD: std::ops::Range<usize> = 8..12;
 
 pub fn log_bounds(broker: &Broker, query: &ReadLogBounds) -> Vec<Option<(i64, i64)>> {
     let bounds = |topic: &str, index: i32| {
@@ -32,7 +35,7 @@ pub async fn record_times(broker: &Broker, query: &ReadRecordTimes) -> Vec<Optio
     let deadline = broker.env.clock.now() + READ_TIME_MAX;
     let mut times = Vec::new();
     for (topic, index, offset) in query.records.iter().take(READS_MAX) {
-        if times.len() >= READS_MIN && broker.env.clock.now() >= deadline {
+        if query.is_urgent && times.len() >= READS_MIN && broker.env.clock.now() >= deadline {
             break;
         }
         times.push(match broker.replicas.partition(topic, *index) {
@@ -51,7 +54,7 @@ async fn record_time(partition: &Arc<Partition>, offset: Offset) -> Option<Recor
     // If retention has deleted the committed offset, the group continues at the log start offset.
     let (mut from, mut markers) = (offset.max(ends.log_start), 0);
     while from < ends.high_watermark {
-        let bytes = read_batch(partition, from).await?;
+        let bytes = read_header(partition, from).await?;
         let batch = Batches::new(&bytes).next()?.ok()?;
         if !batch.is_control() || markers == MARKERS_MAX {
             return timestamp_ms(&batch, from).map(RecordTime::TimestampMs);
@@ -61,7 +64,9 @@ async fn record_time(partition: &Arc<Partition>, offset: Offset) -> Option<Recor
     Some(RecordTime::NoRecordBefore(ends.high_watermark.0))
 }
 
-async fn read_batch(partition: &Arc<Partition>, from: Offset) -> Option<bytes::Bytes> {
+/// Returns at least the header of the batch that contains `from`. The whole batch is read and verified only if its header
+/// is not in the page cache, since a damaged header could do no more than falsify a lag.
+async fn read_header(partition: &Arc<Partition>, from: Offset) -> Option<Bytes> {
     let fetch = Fetch {
         from,
         bytes_max: 1,
@@ -72,10 +77,15 @@ async fn read_batch(partition: &Arc<Partition>, from: Offset) -> Option<bytes::B
     };
     match partition.read(&fetch).await.ok()?.slices.into_iter().next()? {
         Slice::Memory(bytes) => Some(bytes),
-        Slice::File(slice) => match slice.read_cached() {
-            Ok(Some(bytes)) => Some(bytes),
-            _ => partition.read_cold(slice).await.ok(),
-        },
+        Slice::File(slice) => {
+            let mut header = vec![0; HEADER_BYTES];
+            if !matches!(slice.file.read_cached_at(&mut header, slice.position), Ok(Some(HEADER_BYTES))) {
+                return partition.read_cold(slice).await.ok();
+            }
+            // With this length the header parses as a batch without a body.
+            header[LENGTH_FIELD].copy_from_slice(&((HEADER_BYTES - LENGTH_FIELD.end) as i32).to_be_bytes());
+            Some(header.into())
+        }
     }
 }
 
@@ -83,8 +93,9 @@ async fn read_batch(partition: &Arc<Partition>, from: Offset) -> Option<bytes::B
 fn timestamp_ms(batch: &BatchView<'_>, offset: Offset) -> Option<i64> {
     let last = batch.max_timestamp().0;
     let first = match batch.timestamp_type() {
-        TimestampType::CreateTime => batch.base_timestamp().0,
-        TimestampType::LogAppendTime => last,
+        // Compaction may have replaced the first timestamp by the delete horizon (KIP-534).
+        TimestampType::CreateTime if batch.delete_horizon().is_none() => batch.base_timestamp().0,
+        TimestampType::CreateTime | TimestampType::LogAppendTime => last,
     };
     let records = i128::from(batch.last_offset_delta()).max(1);
     let before = i128::from((offset.0 - batch.base_offset().0).max(0)).min(records);

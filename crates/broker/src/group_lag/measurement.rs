@@ -33,6 +33,24 @@ pub(super) struct MeasuredOffset {
     lag_ms: Option<u64>,
 }
 
+/// Lets the other tasks of the thread run during a pass over many groups or offsets.
+#[derive(Default)]
+pub(super) struct Turn {
+    entries: usize,
+}
+
+impl Turn {
+    const ENTRIES_MAX: usize = 512;
+
+    pub async fn spend(&mut self, entries: usize) {
+        self.entries += entries;
+        if self.entries >= Turn::ENTRIES_MAX {
+            self.entries = 0;
+            yield_now().await;
+        }
+    }
+}
+
 /// Measures groups. Also returns the records that they wait at, which are the timestamps worth keeping in `times`.
 pub(super) async fn measure(
     broker: &Broker,
@@ -40,14 +58,14 @@ pub(super) async fn measure(
     times: &RecordTimes,
 ) -> (Vec<MeasuredGroup>, Vec<WaitingRecord>) {
     let image = broker.image();
-    let mut groups = Vec::with_capacity(summaries.len());
+    let (mut groups, mut turn) = (Vec::with_capacity(summaries.len()), Turn::default());
     for mut summary in summaries {
+        turn.spend(1 + summary.committed.len()).await;
         let offsets = std::mem::take(&mut summary.committed).into_iter().filter_map(|committed| {
             let topic = image.topics.by_name(&committed.topic)?;
             Some(MeasuredOffset::new(topic, committed.partition, committed.offset, 0))
         });
         groups.push(MeasuredGroup { offsets: offsets.collect(), summary });
-        yield_now().await;
     }
     let shares = groups.iter_mut().filter(|group| !group.summary.share_partitions.is_empty());
     let reads = shares.map(|group| -> BoxedFuture<'_, ()> { Box::pin(group.read_share_offsets(broker, &image)) });
@@ -59,10 +77,14 @@ pub(super) async fn measure(
 
 async fn find_bounds(broker: &Broker, groups: &mut [MeasuredGroup]) {
     let mut by_leader: BTreeMap<BrokerId, BTreeMap<&str, (TopicId, BTreeSet<i32>)>> = BTreeMap::new();
-    for MeasuredOffset { topic, partition, .. } in groups.iter().flat_map(|group| &group.offsets) {
-        if let Some(leader) = topic.partitions.find(*partition).and_then(|partition| partition.leader) {
-            let topics = by_leader.entry(leader).or_default();
-            topics.entry(&topic.name).or_insert_with(|| (topic.id, BTreeSet::new())).1.insert(*partition);
+    let mut turn = Turn::default();
+    for group in groups.iter() {
+        turn.spend(group.offsets.len()).await;
+        for MeasuredOffset { topic, partition, .. } in &group.offsets {
+            if let Some(leader) = topic.partitions.find(*partition).and_then(|partition| partition.leader) {
+                let topics = by_leader.entry(leader).or_default();
+                topics.entry(&topic.name).or_insert_with(|| (topic.id, BTreeSet::new())).1.insert(*partition);
+            }
         }
     }
     let reads = by_leader.iter().map(|(&leader, topics)| -> BoxedFuture<'_, _> {
@@ -76,16 +98,20 @@ async fn find_bounds(broker: &Broker, groups: &mut [MeasuredGroup]) {
             topics.values().flat_map(|(topic_id, indexes)| indexes.iter().map(|&index| (*topic_id, index)));
         known.extend(partitions.zip(bounds));
     }
-    for offset in groups.iter_mut().flat_map(|group| &mut group.offsets) {
-        offset.bounds = known.get(&(offset.topic.id, offset.partition)).copied().flatten();
+    for group in groups {
+        turn.spend(group.offsets.len()).await;
+        for offset in &mut group.offsets {
+            offset.bounds = known.get(&(offset.topic.id, offset.partition)).copied().flatten();
+        }
     }
 }
 
 /// Leaders read a limited number of timestamps. So each group's partition with the most lag comes first, then each
 /// group's second one, and so on.
 async fn find_times(broker: &Broker, groups: &mut [MeasuredGroup], times: &RecordTimes) -> Vec<WaitingRecord> {
-    let mut ranked = Vec::new();
+    let (mut ranked, mut turn) = (Vec::new(), Turn::default());
     for group in groups {
+        turn.spend(group.offsets.len()).await;
         let mut offsets: Vec<&mut MeasuredOffset> = group.offsets.iter_mut().collect();
         offsets.sort_by_key(|offset| Reverse(offset.lag()));
         for (rank, offset) in offsets.into_iter().enumerate() {

@@ -22,7 +22,7 @@ pub use record_times::{RecordTimes, WaitingRecord};
 use crate::Broker;
 use crate::channels::broker_channel::BrokerChannel;
 use crate::future_combinators::yield_now;
-use measurement::measure;
+use measurement::{Turn, measure};
 
 pub struct LagMonitor {
     broker_channel: Arc<BrokerChannel>,
@@ -57,7 +57,7 @@ const IDLE_SAMPLE_INTERVAL: Duration = Duration::from_secs(30);
 
 impl LagMonitor {
     pub fn new(broker_channel: Arc<BrokerChannel>) -> LagMonitor {
-        LagMonitor { broker_channel, record_times: RecordTimes::default(), latest: Mutex::default() }
+        LagMonitor { broker_channel, record_times: RecordTimes::urgent(), latest: Mutex::default() }
     }
 }
 
@@ -68,7 +68,7 @@ pub async fn snapshot(broker: &Broker) -> Arc<LagSnapshot> {
     let reuse = (REUSE_PER_OFFSET * latest.offsets).min(REUSE_MAX);
     if latest.ended_at.is_none_or(|ended_at| asked_at >= ended_at + reuse) {
         let next = measure_all(broker).await;
-        history::record(broker, &latest, &next);
+        history::record(broker, &latest, &next).await;
         *latest = Arc::new(next);
     }
     latest.clone()
@@ -125,13 +125,14 @@ async fn measure_all(broker: &Broker) -> LagSnapshot {
     summaries.sort_by(|left, right| left.group_id.cmp(&right.group_id));
     let (groups, waiting) = measure(broker, summaries, &broker.group_lag.record_times).await;
     broker.group_lag.record_times.retain(&waiting);
-    let mut hasher = FxHasher::default();
-    groups
-        .iter()
-        .flat_map(|group| &group.offsets)
-        .for_each(|offset| (offset.committed, offset.bounds).hash(&mut hasher));
+    let (mut hasher, mut totals, mut turn) = (FxHasher::default(), Vec::with_capacity(groups.len()), Turn::default());
+    for group in &groups {
+        group.offsets.iter().for_each(|offset| (offset.committed, offset.bounds).hash(&mut hasher));
+        totals.push(group.totals(broker.node_id));
+        turn.spend(1 + group.offsets.len()).await;
+    }
     LagSnapshot {
-        groups: groups.iter().map(|group| group.totals(broker.node_id)).collect(),
+        groups: totals,
         ended_at: Some(broker.env.clock.now()),
         offsets: offsets as u32,
         fingerprint: hasher.finish(),

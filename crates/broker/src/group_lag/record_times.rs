@@ -32,11 +32,17 @@ impl WaitingRecord {
 #[derive(Debug, Default)]
 pub struct RecordTimes {
     known: Mutex<FxHashMap<Key, RecordTime>>,
+    /// Whether slow reads are left to a later call. By default a call reads all that its limit allows.
+    is_urgent: bool,
 }
 
 const CACHED_MAX: usize = 200_000;
 
 impl RecordTimes {
+    pub(super) fn urgent() -> RecordTimes {
+        RecordTimes { is_urgent: true, ..Default::default() }
+    }
+
     /// Returns the age of each record in milliseconds. Each leader reads only so many timestamps in one call, in the
     /// order of `records`. The others are `None`, and later calls read them.
     pub async fn ages_ms(&self, broker: &Broker, records: &[WaitingRecord]) -> Vec<Option<u64>> {
@@ -69,6 +75,7 @@ impl RecordTimes {
             let Some(leader) = topic.partitions.find(record.partition).and_then(|it| it.leader) else { continue };
             let (keys, query) = queries.entry(leader).or_default();
             if keys.len() < READS_MAX && asked.insert(record.key()) {
+                query.is_urgent = self.is_urgent;
                 keys.push(record.key());
                 query.records.push((topic.name.to_string(), record.partition, record.offset));
             }

@@ -103,8 +103,8 @@ impl Describe {
         let (mut described, mut failures) = (Vec::new(), Vec::new());
         for (index, name) in self.groups.iter().enumerate() {
             match (groups::describe(&session, name).await, self.output) {
-                (Ok(group), Output::Json) => described.push(progress(&session, group).await?),
-                (Ok(group), Output::Table) => print(&progress(&session, group).await?, index == 0, console)?,
+                (Ok(group), Output::Json) => described.push(progress(&session, group, console).await?),
+                (Ok(group), Output::Table) => print(&progress(&session, group, console).await?, index == 0, console)?,
                 (Err(error), _) => failures.push(error),
             }
         }
@@ -115,9 +115,11 @@ impl Describe {
     }
 }
 
-async fn progress(session: &Session, group: Group) -> Result<GroupProgress, client::Error> {
+async fn progress(session: &Session, group: Group, console: &mut Console) -> Result<GroupProgress, client::Error> {
     let mut progress = groups::progress(session, group).await?;
-    groups::add_lag_seconds(session, &mut progress).await?;
+    if let Err(error) = groups::add_lag_seconds(&session.for_optional_request(), &mut progress).await {
+        console.say(&format!("the lag in seconds is unknown: {error}"));
+    }
     Ok(progress)
 }
 

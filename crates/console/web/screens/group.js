@@ -18,6 +18,7 @@ import { RecordAt } from './records/record_view.js';
 const TRENDS = { falling: 'Falling: it is catching up', rising: 'Rising in the last minute', steady: 'Steady in the last minute' };
 /** Consumers commit every five seconds by default, so a record that is younger than this holds nobody up. */
 const STUCK_SECONDS_MIN = 10;
+const TOPICS_NAMED_MAX = 3;
 
 /** @param {{ group: string }} props */
 function Charts({ group }) {
@@ -50,10 +51,10 @@ function Details({ data, topics }) {
     { id: 'rebalances', label: 'Rebalances', render: () => html`<${Rebalances} group=${group} coordinator=${data.coordinator} sinceMs=${data.coordinator_since_ms} />` },
   ];
   return html`<div class="stats">
-      <${Stat} label="Lag" value=${formatInteger(data.lag)} hint="Records not committed" />
-      <${Stat} label="Behind by" value=${formatSeconds(data.lag_seconds)} tone=${toneOf(data)} hint=${data.trend ? TRENDS[data.trend] : 'Age of the oldest one'} />
+      <${Stat} label="Lag" value=${formatInteger(data.lag)} hint=${`Records, in ${plural(partitions, 'partition')} with an offset`} />
+      <${Stat} label="Behind by" value=${formatSeconds(data.lag_seconds)} tone=${toneOf(data)} hint=${data.trend ? TRENDS[data.trend] : 'Age of the oldest waiting record'} />
       <${Stat} label="Members" value=${formatInteger(data.members)} hint=${`Broker ${data.coordinator} coordinates`} />
-      <${Stat} label="Topics" value=${formatInteger(data.topics)} hint=${plural(partitions, 'partition')} />
+      <${Stat} label="Topics" value=${formatInteger(data.topics)} hint=${html`<span class="topic-names">${topics.slice(0, TOPICS_NAMED_MAX).join(', ')}${topics.length > TOPICS_NAMED_MAX && ', …'}</span>`} />
     </div>
     <${Charts} group=${group} />
     <${Tabs} tabs=${tabs} keep=${['name', 'range']} />

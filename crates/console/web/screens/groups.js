@@ -43,7 +43,7 @@ export default function Groups() {
         <p>A group appears when a consumer joins it or commits an offset. You see the groups on which you have Describe.</p>
         <${Command} text="ottla consume TOPIC --group my-group" />
       <//>`;
-  return html`<${PageHeader} title="Groups" subtitle="Lag counts the records that a group has not committed. It is behind by the age of the oldest one." />
+  return html`<${PageHeader} title="Groups" subtitle="The lag of each group: how many records it has not committed, and how old the oldest of them is." />
     <${Card} flush>
       <${PagedTable} label="Groups" path="groups" args=${{ kind, state }} columns=${[...COLUMNS, SPARKLINE]} sort="-lag_seconds" rowKey=${rowKey} empty=${empty}
         toolbar=${html`<${Segmented} label="Kind" options=${KINDS} value=${kind} onChange=${setKind} />

@@ -70,5 +70,9 @@ fn rebalances_have_their_causes_until_the_coordinator_moves() {
             cluster.sleep(20).await;
         }
         assert_eq!(cluster.json("group rebalances readers").await, json!([]));
+        // After the restarts the timestamps come from the segment files.
+        cluster.expect("group seek readers --to start --yes", 0, "").await;
+        let seconds = readers(&cluster).await["lag_seconds"].as_f64().unwrap();
+        assert!((120.0..200.0).contains(&seconds), "{seconds}");
     });
 }

@@ -1,6 +1,6 @@
 // The tabs of one group: its offsets, its members, and the timeline of its rebalances.
 import {
-  ActionButton, Badge, Card, Empty, PagedTable, Text, Time, TopicLink, formatAgo, formatDuration, formatInteger, formatSeconds, formatTime, href, html, plural,
+  ActionButton, Badge, Card, Empty, PagedTable, Text, Time, TopicLink, formatDuration, formatInteger, formatSeconds, formatTime, href, html, plural,
 } from '../../kit.js';
 import { Reset } from './actions.js';
 
@@ -30,7 +30,7 @@ function ranges(numbers) {
 
 /** @param {Offset} row */
 function committedOf({ topic, partition, committed, is_out_of_range: isOutOfRange }) {
-  if (committed === null) return formatInteger(null);
+  if (committed === null) return html`<span class="muted" title="The lag leaves this partition out until the group commits.">None yet</span>`;
   if (isOutOfRange) return html`<${Badge} tone="warn" title="The consumer will apply its auto.offset.reset.">Out of range<//> ${formatInteger(committed)}`;
   const records = href('topic', { name: topic, tab: 'records', partition, order: 'oldest', offset: committed });
   return html`<a href=${records} title="Show the records from here">${formatInteger(committed)}</a>`;
@@ -117,5 +117,5 @@ export function Rebalances({ group, coordinator, sinceMs }) {
           empty=${html`<${Empty} icon="clock" title="No rebalances are recorded" />`} />
       </div>
     <//>
-    ${sinceMs !== null && html`<p class="hint">Broker ${coordinator} became the coordinator ${formatAgo(sinceMs)}. It keeps the recent rebalances in memory, and knows of none before that.</p>`}`;
+    ${sinceMs !== null && html`<p class="hint">Broker ${coordinator} became the coordinator at ${formatTime(sinceMs)}. It keeps the recent rebalances in memory, and knows of none before that.</p>`}`;
 }

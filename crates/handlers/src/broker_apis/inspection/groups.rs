@@ -1,19 +1,26 @@
 //! Answers the queries about groups: their lag, its history and their rebalances. As for OffsetFetch, the caller needs
 //! Describe on a group, and sees only the topics on which it has Describe.
+use std::collections::BTreeSet;
+
+use broker::future_combinators::yield_now;
 use broker::group_lag::{self, local_logs};
 use broker::required_acl_permissions::On;
+use coordinator::group::GroupSummary;
 use inspection::groups::{
-    CoordinatedGroups, DescribeGroupLag, GroupLag, GroupLagDetail, LagHistories, ListGroupLag, ReadLagHistory,
-    ReadLogBounds, ReadRecordTimes, RecordTime,
+    CoordinatedGroups, DescribeGroupLag, GroupKind, GroupLag, GroupLagDetail, LagHistories, ListGroupLag,
+    ReadLagHistory, ReadLogBounds, ReadRecordTimes, RecordTime,
 };
 use inspection::rebalances::{ListRebalances, Rebalances};
 use protocol::ApiKey;
+use record::TopicId;
 
 use super::refusal::Refusal;
 use crate::broker_apis::request_context::Call;
 
 /// The most groups that get a series of their own in one query. It is the size of the API's largest page.
 const SERIES_MAX: usize = 1000;
+/// A query lets the other tasks of its thread run after this many groups.
+const GROUPS_PER_TURN: usize = 64;
 
 fn may_describe(call: &Call, on: On<'_>) -> bool {
     call.may_as(ApiKey::OffsetFetch, on)
@@ -23,9 +30,13 @@ pub(super) async fn list(call: &Call, query: ListGroupLag) -> Result<Coordinated
     let is_loading = call.broker.groups.is_loading();
     let snapshot = group_lag::snapshot(&call.broker).await;
     let is_wanted = |topic: &str| query.topic.as_deref().is_none_or(|wanted| wanted == topic);
-    let visible = snapshot.groups.iter().filter(|group| may_describe(call, On::Group(&group.group)));
-    let groups = visible.cloned().map(|group| restrict(call, group, &is_wanted));
-    let groups = groups.filter(|group| query.topic.is_none() || !group.topics.is_empty()).collect();
+    let mut groups = Vec::new();
+    for chunk in snapshot.groups.chunks(GROUPS_PER_TURN) {
+        let visible = chunk.iter().filter(|group| may_describe(call, On::Group(&group.group)));
+        let restricted = visible.cloned().map(|group| restrict(call, group, &is_wanted));
+        groups.extend(restricted.filter(|group| query.topic.is_none() || !group.topics.is_empty()));
+        yield_now().await;
+    }
     Ok(CoordinatedGroups { groups, is_loading })
 }
 
@@ -59,8 +70,13 @@ pub(super) async fn history(call: &Call, query: ReadLagHistory) -> Result<LagHis
         false => query.groups.iter().filter_map(|group| snapshot.find(group)).collect(),
     };
     let mut histories = LagHistories::default();
-    for group in groups.into_iter().filter(|group| may_describe(call, On::Group(&group.group))) {
-        if !group.topics.iter().all(|topic| may_describe(call, On::Topic(&topic.topic))) {
+    for (index, group) in groups.into_iter().enumerate() {
+        if index % GROUPS_PER_TURN == 0 {
+            yield_now().await;
+        }
+        let is_visible = may_describe(call, On::Group(&group.group))
+            && group.topics.iter().all(|topic| may_describe(call, On::Topic(&topic.topic)));
+        if !is_visible {
             continue;
         }
         let history = call.broker.activity.lag_history(&group.group, query.range);
@@ -77,10 +93,23 @@ pub(super) async fn history(call: &Call, query: ReadLagHistory) -> Result<LagHis
 pub(super) async fn rebalances(call: &Call, query: ListRebalances) -> Result<Rebalances, Refusal> {
     call.check_as(ApiKey::DescribeGroups, On::Group(&query.group))?;
     let mut listed = call.broker.groups.rebalances(&query.group, call.broker.env.clock.now())?;
+    let hides_members = call.has_authorizer() && hides_members(call, &call.broker.groups.summary(&query.group)?);
     for cause in listed.rebalances.iter_mut().flat_map(|rebalance| &mut rebalance.causes) {
         cause.topic.take_if(|topic| !may_describe(call, On::Topic(topic)));
+        if cause.member.take_if(|_| hides_members).is_some() {
+            cause.reason = None;
+        }
     }
     Ok(listed)
+}
+
+/// Kafka describes the members of a group that is not classic only to a caller who may describe all its topics.
+fn hides_members(call: &Call, group: &GroupSummary) -> bool {
+    let image = call.broker.image();
+    let shared = group.share_partitions.keys().filter_map(|id| Some(&*image.topics.by_id(TopicId(id.0))?.name));
+    let committed = group.committed.iter().map(|offset| &*offset.topic);
+    let topics: BTreeSet<&str> = committed.chain(shared).collect();
+    group.kind != GroupKind::Classic && !topics.into_iter().all(|topic| may_describe(call, On::Topic(topic)))
 }
 
 /// Like a follower's Fetch, the queries of a coordinator need ClusterAction.
