@@ -23,7 +23,7 @@ use crate::channels::controller_channel::ControllerChannel;
 use crate::client_telemetry::Telemetry;
 use crate::fetch_session::FetchSessions;
 use crate::group_coordinator::GroupCoordinators;
-use crate::group_lag::LagMonitor;
+use crate::group_lag::state::LagMonitor;
 use crate::producer_ids::ProducerIds;
 use crate::record_search::SearchQueue;
 use crate::request_sender::Peer;

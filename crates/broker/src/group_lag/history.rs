@@ -2,9 +2,9 @@
 use inspection::groups::{GroupLag, LagSeries, LagTrend};
 use inspection::history::{LagHistory, Range};
 
-use super::LagSnapshot;
 use super::measurement::Turn;
-use crate::Broker;
+use super::state::LagSnapshot;
+use crate::broker::Broker;
 
 /// A sample also stands for the steps after it for this long, because the lag is sampled less often than the finest
 /// steps. A longer pause is a gap.

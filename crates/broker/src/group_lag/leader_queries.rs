@@ -8,7 +8,7 @@ use protocol::ErrorCode;
 use record::BrokerId;
 
 use super::local_logs;
-use crate::Broker;
+use crate::broker::Broker;
 use crate::channels::broker_channel::Purpose;
 use crate::future_combinators::BoxedFuture;
 

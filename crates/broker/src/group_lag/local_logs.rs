@@ -10,7 +10,7 @@ use replication::Partition;
 use replication::partition::{Fetch, Visibility};
 use storage::Slice;
 
-use crate::Broker;
+use crate::broker::Broker;
 use crate::future_combinators::yield_now;
 
 /// The most timestamps that one query reads.

@@ -11,8 +11,9 @@ use record::{BrokerId, TopicId};
 use rustc_hash::FxHashMap;
 
 use super::leader_queries::{self, within_timeout};
-use super::record_times::{RecordTimes, WaitingRecord};
-use crate::Broker;
+use super::record_times::WaitingRecord;
+use super::state::RecordTimes;
+use crate::broker::Broker;
 use crate::future_combinators::{BoxedFuture, join_all, yield_now};
 use crate::share::persister::share_key;
 

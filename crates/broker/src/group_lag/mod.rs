@@ -5,43 +5,23 @@ mod leader_queries;
 pub mod local_logs;
 mod measurement;
 mod record_times;
+pub(crate) mod state;
 
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 use std::time::Duration;
 
-use env::Instant;
-use inspection::groups::{GroupLag, GroupLagDetail};
+use inspection::groups::GroupLagDetail;
 use protocol::ErrorCode;
 use rustc_hash::FxHasher;
-use tokio::sync::Mutex;
 
 pub use history::{series, trend};
-pub use record_times::{RecordTimes, WaitingRecord};
+pub use record_times::WaitingRecord;
+pub use state::{LagMonitor, LagSnapshot, RecordTimes};
 
-use crate::Broker;
-use crate::channels::broker_channel::BrokerChannel;
+use crate::broker::Broker;
 use crate::future_combinators::yield_now;
 use measurement::{Turn, measure};
-
-pub struct LagMonitor {
-    broker_channel: Arc<BrokerChannel>,
-    record_times: RecordTimes,
-    /// It is locked during a measurement, so that concurrent queries share one.
-    latest: Mutex<Arc<LagSnapshot>>,
-}
-
-/// One measurement of all groups.
-#[derive(Default)]
-pub struct LagSnapshot {
-    /// Sorted by group id.
-    pub groups: Vec<GroupLag>,
-    ended_at: Option<Instant>,
-    /// The number of committed offsets, to which the cost of a measurement is proportional.
-    offsets: u32,
-    /// A hash of all committed offsets and log bounds.
-    fingerprint: u64,
-}
 
 /// The most offsets that one measurement covers. The lag of further groups is unknown.
 const OFFSETS_MAX: usize = 200_000;
@@ -54,12 +34,6 @@ const SAMPLE_INTERVAL_PER_OFFSET: Duration = Duration::from_micros(500);
 /// The interval doubles up to this while no offset moves. It cannot grow for ever, because a coordinator does not see
 /// what is produced to other brokers.
 const IDLE_SAMPLE_INTERVAL: Duration = Duration::from_secs(30);
-
-impl LagMonitor {
-    pub fn new(broker_channel: Arc<BrokerChannel>) -> LagMonitor {
-        LagMonitor { broker_channel, record_times: RecordTimes::urgent(), latest: Mutex::default() }
-    }
-}
 
 /// Returns a recent measurement of all groups. A new one is also added to the history.
 pub async fn snapshot(broker: &Broker) -> Arc<LagSnapshot> {
@@ -136,11 +110,5 @@ async fn measure_all(broker: &Broker) -> LagSnapshot {
         ended_at: Some(broker.env.clock.now()),
         offsets: offsets as u32,
         fingerprint: hasher.finish(),
-    }
-}
-
-impl LagSnapshot {
-    pub fn find(&self, group_id: &str) -> Option<&GroupLag> {
-        self.groups.binary_search_by(|group| group.group.as_str().cmp(group_id)).ok().map(|index| &self.groups[index])
     }
 }

@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 
 use inspection::groups::{ReadRecordTimes, RecordTime};
-use parking_lot::Mutex;
 use record::{BrokerId, TopicId};
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use super::leader_queries;
 use super::local_logs::READS_MAX;
-use crate::Broker;
+use super::state::{Key, RecordTimes};
+use crate::broker::Broker;
 use crate::future_combinators::{BoxedFuture, join_all};
 
 /// The first offset that a group has not committed. It lies between the log start offset and `high_watermark`.
@@ -21,28 +21,15 @@ pub struct WaitingRecord {
     pub high_watermark: i64,
 }
 
-type Key = (TopicId, i32, i64);
-
 impl WaitingRecord {
     fn key(&self) -> Key {
         (self.topic, self.partition, self.offset)
     }
 }
 
-#[derive(Debug, Default)]
-pub struct RecordTimes {
-    known: Mutex<FxHashMap<Key, RecordTime>>,
-    /// Whether slow reads are left to a later call. By default a call reads all that its limit allows.
-    is_urgent: bool,
-}
-
 const CACHED_MAX: usize = 200_000;
 
 impl RecordTimes {
-    pub(super) fn urgent() -> RecordTimes {
-        RecordTimes { is_urgent: true, ..Default::default() }
-    }
-
     /// Returns the age of each record in milliseconds. Each leader reads only so many timestamps in one call, in the
     /// order of `records`. The others are `None`, and later calls read them.
     pub async fn ages_ms(&self, broker: &Broker, records: &[WaitingRecord]) -> Vec<Option<u64>> {

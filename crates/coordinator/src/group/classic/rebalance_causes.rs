@@ -66,7 +66,11 @@ fn partitions_of(assignment: &[u8]) -> Option<BTreeMap<&str, BTreeSet<i32>>> {
         return Some(BTreeMap::new());
     }
     let (_, decoded) = decode_with_version::<ConsumerProtocolAssignmentView<'_>>(assignment).ok()?;
-    Some(decoded.assigned_partitions.iter().map(|topic| (topic.topic, topic.partitions.iter().collect())).collect())
+    let mut topics: BTreeMap<&str, BTreeSet<i32>> = BTreeMap::new();
+    for topic in decoded.assigned_partitions.iter() {
+        topics.entry(topic.topic).or_default().extend(topic.partitions.iter());
+    }
+    Some(topics)
 }
 
 #[cfg(test)]
