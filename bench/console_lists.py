@@ -39,7 +39,7 @@ TOPICS_PER_REQUEST = 200
 # The first topic has half of all partitions, and the first group has an offset in each of them.
 WIDE_TOPIC, WIDE_GROUP = "topic-0", "group-0"
 # The values of required arguments, by their names.
-ARGUMENTS = {"topic": WIDE_TOPIC, "group": WIDE_GROUP, "partition": "0", "offset": "0", "broker": "0"}
+ARGUMENTS = {"topic": WIDE_TOPIC, "group": WIDE_GROUP, "partition": "0", "offset": "0", "principal": "User:user-0", "resource": "cluster"}
 PROPERTIES = {
     "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
     "super.users": "User:ANONYMOUS",
