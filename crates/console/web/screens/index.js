@@ -1,14 +1,12 @@
 // The screens, by their names in the URL. One with a `label` is in the navigation, and `g` followed by its `key` opens it.
-import { html, useEffect, useState, Loading } from '../kit.js';
-
-/** @param {() => Promise<{ default: import('../components/dialog.js').Component }>} load */
-export function lazy(load) {
-  return (/** @type {object} */ props) => {
-    const [module, setModule] = useState(/** @type {Awaited<ReturnType<typeof load>> | null} */ (null));
-    useEffect(() => void load().then(setModule), []);
-    return module ? html`<${module.default} ...${props} />` : html`<${Loading} />`;
-  };
-}
+import Access from './access.js';
+import Brokers from './brokers.js';
+import Clients from './clients.js';
+import Group from './group.js';
+import Groups from './groups.js';
+import Overview from './overview.js';
+import Topic from './topic.js';
+import Topics from './topics.js';
 
 /**
  * @typedef {object} Screen
@@ -20,12 +18,12 @@ export function lazy(load) {
 
 /** @type {Map<string, Screen>} */
 export const SCREENS = new Map([
-  ['overview', { component: lazy(() => import('./overview.js')), label: 'Overview', key: 'o' }],
-  ['topics', { component: lazy(() => import('./topics.js')), label: 'Topics', key: 't' }],
-  ['topic', { component: lazy(() => import('./topic.js')), parent: 'topics' }],
-  ['groups', { component: lazy(() => import('./groups.js')), label: 'Groups', key: 'g' }],
-  ['group', { component: lazy(() => import('./group.js')), parent: 'groups' }],
-  ['brokers', { component: lazy(() => import('./brokers.js')), label: 'Brokers', key: 'b' }],
-  ['clients', { component: lazy(() => import('./clients.js')), label: 'Clients', key: 'c' }],
-  ['access', { component: lazy(() => import('./access.js')), label: 'Access', key: 'a' }],
+  ['overview', { component: Overview, label: 'Overview', key: 'o' }],
+  ['topics', { component: Topics, label: 'Topics', key: 't' }],
+  ['topic', { component: Topic, parent: 'topics' }],
+  ['groups', { component: Groups, label: 'Groups', key: 'g' }],
+  ['group', { component: Group, parent: 'groups' }],
+  ['brokers', { component: Brokers, label: 'Brokers', key: 'b' }],
+  ['clients', { component: Clients, label: 'Clients', key: 'c' }],
+  ['access', { component: Access, label: 'Access', key: 'a' }],
 ]);

@@ -3,17 +3,15 @@ import {
   ActionButton, Card, HistoryChart, HistoryNotes, Loaded, PageHeader, RangePicker, Stat, Tabs, formatByteRate, formatBytes,
   formatInteger, formatRate, html, plural, useApi, useRange,
 } from '../kit.js';
-import { lazy } from './index.js';
+import { TopicClients } from './clients.js';
+import { GroupTable } from './groups.js';
+import Records from './records.js';
 import { AddPartitions, DeleteRecords, DeleteTopic } from './topic/actions.js';
 import { Configuration } from './topic/configuration.js';
 import { TopicBadges, retentionOf } from './topic/facts.js';
 import { Partitions } from './topic/partitions.js';
 
 /** @typedef {import('./topic/facts.js').Topic} Topic */
-
-const Records = lazy(() => import('./records.js'));
-const TopicClients = lazy(() => import('./clients.js').then((module) => ({ default: module.TopicClients })));
-const GroupTable = lazy(() => import('./groups.js').then((module) => ({ default: module.GroupTable })));
 
 /** @param {{ topic: Topic }} props */
 function Activity({ topic }) {
