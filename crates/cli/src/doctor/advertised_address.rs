@@ -55,8 +55,12 @@ fn with_advertised_remedy(mut failure: Finding, id: i32, address: &Address) -> F
             _ if is_loopback => "; a loopback address is each client's own machine or container",
             _ => "",
         };
+        let condition = match failure.problem {
+            Some(Problem::NoResponse) => format!("broker {id} may be frozen, or at its max.connections; otherwise"),
+            _ => format!("if broker {id} runs,"),
+        };
         failure.remedy = Some(format!(
-            "if broker {id} runs, set its advertised.listeners to the name and the port by which this machine reaches \
+            "{condition} set its advertised.listeners to the name and the port by which this machine reaches \
              it, or add a listener for clients of this network{note}"
         ));
     }

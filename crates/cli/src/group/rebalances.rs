@@ -50,7 +50,7 @@ impl Rebalances {
         table.print(Output::Table, console)?;
         console.flush()?;
         console.say(&format!(
-            "the group's coordinator has taken over {} ago, and knows of no earlier rebalance",
+            "the group's coordinator has taken over {} ago, and keeps only the latest rebalances since then",
             ago(listed.since_ms)
         ));
         Ok(())

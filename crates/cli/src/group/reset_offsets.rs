@@ -113,16 +113,20 @@ impl Seek {
     /// Saves the old offsets before the reset, and returns the shell command that restores them.
     fn write_undo(&self, undo: &TargetOffsets, env: &Env) -> Result<String, Failure> {
         let text = offsets_csv::write(undo);
-        let group = quoted(&self.group);
+        // Only after `--` is a name that begins with a dash not read as a flag.
+        let seek = |flags: &str| match quoted(&self.group) {
+            group if self.group.starts_with('-') => format!("ottla group seek {flags} -- {group}"),
+            group => format!("ottla group seek {group} {flags}"),
+        };
         match &self.undo {
             Some(path) => {
                 env::disk::replace_file(&*env.disk, path, text.as_bytes())
                     .map_err(|error| Failure::new(format!("{}: {error}; nothing was moved", path.display())))?;
-                Ok(format!("ottla group seek {group} --from-file {}", quoted(&path.display().to_string())))
+                Ok(seek(&format!("--from-file {}", quoted(&path.display().to_string()))))
             }
             None => {
                 let lines = text.trim_end().replace('\n', "\\n");
-                Ok(format!("printf '{lines}\\n' | ottla group seek {group} --yes --from-file -"))
+                Ok(format!("printf '{lines}\\n' | {}", seek("--yes --from-file -")))
             }
         }
     }

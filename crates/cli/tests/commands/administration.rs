@@ -207,6 +207,10 @@ fn a_group_seeks_and_what_undoes_it_is_said() {
     assert_eq!((&new[0]["state"], &new[0]["partitions"][0]["committed"]), (&json!("Empty"), &json!(3)));
     let beyond = ran(&format!("group seek {group} --to 1000 --topic {other}"));
     assert!(beyond.code == 3 && beyond.err.contains("has no offset 1000"), "{}", beyond.err);
+
+    ok(&format!("group seek --to 3 --topic {other} -- -{group}"));
+    let dashed = ran(&format!("group seek --to 4 --undo {} -- -{group}", file.display()));
+    ok(dashed.err.lines().last().unwrap().trim().strip_prefix("ottla ").unwrap());
 }
 
 #[test]
