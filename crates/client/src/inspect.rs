@@ -45,8 +45,10 @@ async fn exchange_with_all(session: &Session, json: Bytes) -> Result<Vec<(i32, R
     let silent = |id| Error { kind: ErrorKind::Unreachable, ..Error::new(format!("broker {id} does not respond")) };
     let mut outcome = |id| match responses.remove(&id) {
         Some(Ok(response)) => response,
-        Some(Err(cause)) => Err(Error { message: format!("broker {id} does not respond: {cause}"), ..silent(id) }),
-        None => Err(silent(id)),
+        Some(Err(cause)) if !cause.to_string().ends_with(&silent(id).message) => {
+            Err(Error { message: format!("broker {id} does not respond: {cause}"), ..silent(id) })
+        }
+        _ => Err(silent(id)),
     };
     Ok(brokers.into_iter().map(|id| (id, outcome(id))).collect())
 }

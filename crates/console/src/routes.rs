@@ -182,7 +182,17 @@ impl Routes {
 impl Route {
     pub async fn call(&self, caller: Caller, query: &str, body: Bytes) -> Response {
         let response = async { (self.handler)(caller, query, &body)?.await };
-        response.await.unwrap_or_else(IntoResponse::into_response)
+        response.await.unwrap_or_else(|error| self.explained(error, query).into_response())
+    }
+
+    /// A write that has timed out may still wait in a broker or a controller, and succeed when the cluster recovers.
+    fn explained(&self, error: ApiError, query: &str) -> ApiError {
+        let is_write = self.method == Method::POST && arguments(query).is_ok_and(|it: WriteOptions| !it.dry_run);
+        if !is_write || error.status != StatusCode::SERVICE_UNAVAILABLE {
+            return error;
+        }
+        let further = error.remedy.clone().unwrap_or_else(|| "`ottla cluster health` shows what is down".to_owned());
+        error.remedy(format!("the change may still take effect, so check before you repeat it; {further}"))
     }
 
     /// `A` are the handler's own arguments, `Common` those of all routes of its kind, and `T` is its result.
@@ -224,5 +234,25 @@ pub(crate) fn json_response(value: &impl Serialize) -> Response {
     match serde_json::to_vec(value) {
         Ok(json) => ([(header::CONTENT_TYPE, "application/json")], json).into_response(),
         Err(error) => (StatusCode::INTERNAL_SERVER_ERROR, error.to_string()).into_response(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_write_without_a_response_may_still_take_effect() {
+        let mut routes = Routes::default();
+        routes.document::<(), ()>(Method::POST, "/write", "");
+        routes.document::<(), ()>(Method::GET, "/read", "");
+        let warns = |route: usize, query, status| {
+            let error = routes.0[route].explained(ApiError::new(status, ""), query);
+            error.remedy.is_some_and(|remedy| remedy.contains("may still take effect"))
+        };
+        assert!(warns(0, "", StatusCode::SERVICE_UNAVAILABLE));
+        assert!(!warns(0, "dry_run=true", StatusCode::SERVICE_UNAVAILABLE));
+        assert!(!warns(0, "", StatusCode::CONFLICT));
+        assert!(!warns(1, "", StatusCode::SERVICE_UNAVAILABLE));
     }
 }

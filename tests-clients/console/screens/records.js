@@ -169,6 +169,7 @@ export default {
       ['records/histogram?topic=flights&since_ms=-9223372036854775808&until_ms=9223372036854775807', 200],
     ]) assert.equal((await admin.api(path)).status, status, path);
     assert.equal((await admin.api('records/produce', { topic: 'records-absent', value: 'x' })).status, 404);
+    assert.equal((await admin.api('records/produce?dry_run=true', { topic: '__consumer_offsets', value: 'x' })).status, 400);
   },
 
   async 'reading needs Read, and producing needs Write'({ viewer, ottla, defer }) {

@@ -80,7 +80,8 @@ async fn describe(caller: Caller, _: NoArguments) -> Result<Overview, ApiError> 
                 .push(info(format!("Broker {}: {}.", broker.id, broker.operations.join(", ")), "ottla broker list"));
         }
         for blocked in &moves.blocked {
-            findings.push(info(format!("Moves are blocked: {}.", blocked.message), "ottla cluster health"));
+            let reason = blocked.message.trim_end_matches('.');
+            findings.push(info(format!("Moves are blocked: {reason}."), "ottla cluster health"));
         }
     }
     let busiest = traffic.busiest_topics().into_iter().take(BUSIEST_TOPICS);

@@ -1,11 +1,13 @@
 //! Writes one record to a topic that exists.
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
+use client::admin::topic_status;
 use client::admin::topics::select_partitions;
 use client::producer::{Producer, ProducerConfig, ProducerRecord};
 use client::shell_words::quoted;
 use serde::{Deserialize, Serialize};
 
+use crate::api::topics::refuse_internal;
 use crate::{ApiError, Caller, Command, Int64, Outcome};
 
 /// The keys are those of an export as JSON lines. Without `value` and `value_base64` the record is a tombstone.
@@ -59,6 +61,7 @@ pub async fn produce(caller: Caller, new: NewRecord) -> Result<Outcome<Option<Wr
     // The producer alone would create a topic whose name is misspelt.
     let partitions =
         select_partitions(&caller.session, std::slice::from_ref(&new.topic), new.partition.as_slice()).await?;
+    refuse_internal(&topic_status::one(&caller.session, &new.topic).await?)?;
 
     let command = Command::new("produce").flag("--format", "json");
     let command = new.partition.iter().fold(command, |command, partition| command.flag("--partition", partition));

@@ -170,7 +170,7 @@ pub(super) fn succeeded(results: TopicResults) -> Result<(), ApiError> {
 }
 
 /// Coordinators find their groups and transactions by the number of partitions, and lose them with the records.
-pub(super) fn refuse_internal(topic: &Topic) -> Result<(), ApiError> {
+pub(in crate::api) fn refuse_internal(topic: &Topic) -> Result<(), ApiError> {
     match topic.is_internal {
         true => Err(ApiError::invalid(format!("{} is an internal topic, which only the brokers change", topic.name))),
         false => Ok(()),

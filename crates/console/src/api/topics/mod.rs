@@ -6,6 +6,7 @@ mod partitions;
 
 use serde::Deserialize;
 
+pub(super) use self::changes::refuse_internal;
 use crate::Routes;
 
 pub fn routes(api: &mut Routes) {
