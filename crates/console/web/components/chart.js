@@ -52,6 +52,13 @@ function tickSpaceOf(spanMs, width) {
 }
 
 /**
+ * A line needs two samples, so one between gaps is drawn as a point.
+ * @type {(plot: import('uplot'), series: number) => number[]}
+ */
+const loneSamples = ({ data }, series) =>
+  [...data[series]].flatMap((value, index, all) => (value != null && all[index - 1] == null && all[index + 1] == null ? [index] : []));
+
+/**
  * @param {{ current: ChartProps }} latest
  * @param {HTMLElement} element
  * @param {(index: number | null) => void} onCursor
@@ -73,7 +80,7 @@ function optionsOf(latest, element, onCursor) {
       gradient.addColorStop(0.85, translucent(stroke, 0));
       return gradient;
     };
-    return { stroke, fill, width: 1.75, points: { show: false } };
+    return { stroke, fill, width: 1.75, points: { show: false, size: 5, fill: stroke, filter: loneSamples } };
   };
   /** @param {import('uplot')} plot */
   const selected = (plot) => {

@@ -118,8 +118,9 @@ export function PagedTable({ path, args, every, filter = true, quiet, ...props }
   return html`<div class="table">
     <${Toolbar} label=${props.label} view=${view} hasFilter=${filter}>${props.toolbar}<//>
     <${Loaded} resource=${resource} quiet=${quiet}>
-      ${(/** @type {{ items: any[], total: number }} */ page) =>
-        html`<${Rows} ...${props} view=${view} rows=${page.items} total=${Number(page.total)} busy=${resource.loading} />`}
+      ${(/** @type {{ items: any[], total: number, problems?: unknown[] }} */ page) =>
+        html`<${Rows} ...${props} view=${view} rows=${page.items} total=${Number(page.total)} busy=${resource.loading}
+          empty=${page.problems?.length ? html`<${Empty} title="None on the brokers that have responded" />` : props.empty} />`}
     <//>
   </div>`;
 }

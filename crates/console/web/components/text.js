@@ -33,7 +33,7 @@ export function Sentence({ text }) {
   if (!text) return null;
   // A first word before "has" or "is" is mostly the name of a topic or of an argument, and names keep their case.
   const isName = /^(?!(?:there|it|this|that|nothing|access) )\S+ (?:has|is|does) /.test(text);
-  const sentence = text.replace(/^[a-z](?=[a-z]*[ ,])/, (initial) => (isName ? initial : initial.toUpperCase())).replace(/[^.!?]$/u, '$&.');
+  const sentence = text.replace(/^[a-z](?=[a-z]*[ ,])/, (initial) => (isName ? initial : initial.toUpperCase())).replace(/[^.!?…]$/u, '$&.');
   return html`<span>${sentence.split(/`([^`]+)`/).map((part, index) => (index % 2 ? html`<code>${part}</code>` : part))}</span>`;
 }
 

@@ -124,8 +124,8 @@ const GROUP_COLUMNS = [
 function SlowestGroups({ groups }) {
   return html`<${Card} title="Groups furthest behind" actions=${html`<${Button} small kind="quiet" href=${href('groups')}>All groups<//>`} flush>
     <${Loaded} resource=${groups} quiet>
-      ${(/** @type {{ items: Group[] }} */ { items }) => html`<${Table} id="groups" label="Groups furthest behind" columns=${GROUP_COLUMNS}
-        rows=${items} empty=${html`<${Empty} icon="groups" title="No groups yet" />`} />`}
+      ${(/** @type {{ items: Group[], problems: unknown[] }} */ { items, problems }) => html`<${Table} id="groups" label="Groups furthest behind" columns=${GROUP_COLUMNS}
+        rows=${items} empty=${html`<${Empty} icon="groups" title=${problems.length ? 'None on the brokers that have responded' : 'No groups yet'} />`} />`}
     <//>
   <//>`;
 }
@@ -139,7 +139,7 @@ function Body({ cluster }) {
     ${isLimited && html`<${Notice} title="You see a part of this cluster">
       The figures count only the topics and groups that your ACLs allow. Health and traffic need Describe on the cluster.
     <//>`}
-    <${Figures} cluster=${cluster} groups=${groups.data?.total} />
+    <${Figures} cluster=${cluster} groups=${groups.data?.problems.length ? undefined : groups.data?.total} />
     ${cluster.topics === 0 && !isLimited && html`<${FirstSteps} />`}
     ${cluster.topics > 0 && html`<${Charts} cluster=${cluster} />
       <div class="columns"><${BusiestTopics} topics=${cluster.busiest_topics} /><${SlowestGroups} groups=${groups} /></div>`}`;

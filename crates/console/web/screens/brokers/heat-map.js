@@ -86,7 +86,7 @@ export function HeatMap({ balancing }) {
   /** @type {(brokers: Broker[]) => import('../../components/table.js').Column<Broker>[]} */
   const columns = (brokers) => [
     { key: 'id', label: 'Broker', sort: true, cell: ({ id, address, rack }) =>
-      html`<b>${id}</b> <span class="hint"><${Text} value=${rack} /></span><div class="hint nowrap broker-address">${address}</div>` },
+      html`<b>${id}</b> ${rack && html`<span class="hint"><${Text} value=${rack} /></span>`}<div class="hint nowrap broker-address">${address}</div>` },
     { key: 'state', label: 'State', cell: (broker) => html`<${State} broker=${broker} moves=${balancing?.brokers.find(({ id }) => id === broker.id)} />` },
     ...FIGURES.map((figure) => heatColumn(figure, brokers)),
     { key: 'actions', label: 'Actions', actions: true, cell: (broker) => html`<${DrainButton} broker=${broker} />` },
