@@ -128,7 +128,8 @@ pub struct Space {
 /// Atomically replaces a small file: writes a temporary file, syncs it, renames it and syncs the directory. A power
 /// loss leaves either the old or the new content.
 pub fn replace_file(disk: &dyn Disk, path: &Path, content: &[u8]) -> io::Result<()> {
-    let directory = path.parent().expect("a file path has a parent");
+    // The parent of a bare file name is the empty path, which cannot be opened.
+    let directory = path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
     let mut beside = path.as_os_str().to_owned();
     beside.push(".tmp");
     let beside = Path::new(&beside);

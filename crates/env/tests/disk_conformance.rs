@@ -269,3 +269,13 @@ fn modification_time_is_the_wall_clocks() {
         assert!(modified == 0 || (now - modified).abs() < 60_000, "modified at {modified}, now is {now}");
     });
 }
+
+#[test]
+fn a_file_in_the_working_directory_is_replaced() {
+    let name = format!("replaced-{}", std::process::id());
+    let replaced = env::disk::replace_file(&env::real::Disk, Path::new(&name), b"content");
+    let content = std::fs::read(&name);
+    std::fs::remove_file(&name).unwrap();
+    replaced.unwrap();
+    assert_eq!(content.unwrap(), b"content");
+}
