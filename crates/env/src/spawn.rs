@@ -17,6 +17,8 @@ pub trait Spawn: Send + Sync {
     }
     /// Runs a worker until it returns [`Next::Stop`] or the node stops. Its first step runs immediately.
     fn worker(&self, name: &'static str, worker: Box<dyn Worker>) -> WorkerHandle;
+    /// Lets threads that wait for this core run first. A worker calls it during long work that can wait.
+    fn yield_core(&self) {}
     /// The utilization of the threads that run tasks. `None` in the simulator, which has no real threads.
     fn busy(&self) -> Option<ThreadUsage> {
         None

@@ -1,5 +1,6 @@
 //! One query's scan of a log, in steps that each read and search one chunk. What it reads from the disk it drops from
 //! the page cache again, so that old records do not displace those that consumers read.
+use std::cell::Cell;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,6 +18,7 @@ use crate::error_codes;
 const SCAN_TIME_MAX: Duration = Duration::from_millis(200);
 /// Chunks grow and shrink so that searching one takes about this long. A chunk has at least one batch.
 const STEP_TIME: Duration = Duration::from_micros(400);
+const YIELD_INTERVAL: Duration = Duration::from_micros(40);
 const CHUNK_BYTES_MIN: usize = 16 << 10;
 const CHUNK_BYTES_MAX: usize = 512 << 10;
 /// The page cache drops only whole folios, which may be this large.
@@ -121,7 +123,15 @@ impl LogScan {
             });
         }
         let began = env.clock.now();
-        let is_late = || env.clock.now() >= deadline;
+        // One batch may take milliseconds, which a producer's request must not wait for. No lock is held here.
+        let yielded_at = Cell::new(began);
+        let is_late = || {
+            if env.clock.now().since(yielded_at.get()) >= YIELD_INTERVAL {
+                env.spawn.yield_core();
+                yielded_at.set(env.clock.now());
+            }
+            env.clock.now() >= deadline
+        };
         let _ = batches.iter().all(|bytes| scan.search(bytes, decompressor, &is_late));
         let growth = STEP_TIME.div_duration_f64(env.clock.now() - began).min(2.0);
         self.chunk_bytes = ((self.chunk_bytes as f64 * growth) as usize).clamp(CHUNK_BYTES_MIN, CHUNK_BYTES_MAX);

@@ -77,6 +77,10 @@ impl crate::Spawn for Spawn {
         handle
     }
 
+    fn yield_core(&self) {
+        thread::yield_now();
+    }
+
     fn busy(&self) -> Option<ThreadUsage> {
         let metrics = self.tokio.metrics();
         let threads = metrics.num_workers();

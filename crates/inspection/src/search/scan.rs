@@ -17,7 +17,7 @@ const MATCH_BYTES_MAX: usize = 1 << 20;
 /// A match with more headers is skipped, unless it is cut like that, which leaves out most of them.
 const HEADERS_MAX: usize = 20_000;
 /// Reading the clock takes about as long as testing a field, so it is read only after records of this size in all.
-const UNTIMED_BYTES_MAX: usize = 64 << 10;
+const UNTIMED_BYTES_MAX: usize = 16 << 10;
 /// A scan ends once it has skipped this many ranges.
 const SKIPPED_MAX: usize = 100;
 
