@@ -84,7 +84,11 @@ fn sorted_indexes(count: usize, order: &dyn Fn(usize, usize) -> Ordering) -> Vec
 
 impl<T> Page<T> {
     pub fn problems(mut self, problems: impl IntoIterator<Item = impl Into<ApiError>>) -> Page<T> {
-        self.problems.extend(problems.into_iter().map(Into::into));
+        for problem in problems.into_iter().map(Into::into) {
+            if !self.problems.contains(&problem) {
+                self.problems.push(problem);
+            }
+        }
         self
     }
 
