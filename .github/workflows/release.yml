@@ -1,4 +1,4 @@
-# Builds and tests all packages. For a tag such as v1.2.3, it attaches them to a draft release.
+# Builds all packages, and tests those that are not containers. For a tag such as v1.2.3, it attaches them to a draft release.
 name: Release
 
 on:

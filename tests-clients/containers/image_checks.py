@@ -156,7 +156,8 @@ def the_plaintext_example_works_with_the_usual_health_checks(cluster):
     expect_equal(len(describe(at(10004), "orders").topics["orders"].partitions), 3, "the number of partitions")
     expect("77777" in node.shell(f"{topics} --describe --topic orders"), "the topic lacks its configuration")
     expect_equal(node.shell(f"{topics} --list --exclude-internal"), "orders\n", "the topics")
-    for line in (f"{topics} --alter --topic orders", f"{topics} --create", f"{topics} --list --topic", "kafka-storage format --add-scram x"):
+    for line in (f"{topics} --alter --topic orders", f"{topics} --create", f"{topics} --list --topic",
+                 f"{topics} --list --delete --topic orders", "kafka-storage format --add-scram x"):
         refused = node.attempt("/bin/sh", "-c", line)
         expect(refused.returncode == 2 and "ottla --help" in refused.stderr, f"`{line}` gives {refused}")
 

@@ -18,7 +18,7 @@ const VIEWS = [
 ];
 
 export default {
-  async 'every screen works while a broker is killed, and the overview names it'({ admin, control, defer }) {
+  async 'every screen works while a broker is killed, and the overview names it'({ admin, control, defer, ottla }) {
     // A request for a partition or a group of the dead broker may fail until it has another leader.
     admin.allow(503);
     await control('kill');
@@ -35,6 +35,11 @@ export default {
     await admin.open('topic', { name: 'flights', tab: 'partitions' });
     await admin.see('12 under-replicated');
     assert.equal(await admin.main.getByText('3: offline').count(), 12);
+    await admin.open('topics');
+    await admin.click('Create topic');
+    await admin.preview({ Name: 'outage-created', 'Replication factor': '2' });
+    await admin.confirm();
+    defer(() => ottla(['topic', 'delete', 'outage-created', '--yes']));
     await admin.open('overview');
     await admin.see('Not healthy');
     await admin.see('2 of 3');
@@ -47,11 +52,11 @@ export default {
     await admin.see(/^Healthy$/);
   },
 
-  async 'the broker that has returned gets its leaderships back by an election'({ admin, guest }) {
+  async 'the broker that has returned gets its leaderships back by an election'({ admin, viewer }) {
     const due = async () => (await admin.api('leaders/elect?dry_run=true', {})).json.change_count;
     const before = await due();
     assert.ok(before > 0, 'no election is due');
-    await guest.api('leaders/elect', {});
+    assert.equal((await viewer.api('leaders/elect', {})).status, 403);
     assert.equal(await due(), before, 'a user without ACLs has elected leaders');
     await admin.open('brokers');
     await admin.click('Elect preferred leaders');

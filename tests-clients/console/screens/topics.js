@@ -113,6 +113,14 @@ export default {
     await ottla(['produce', 'topics-trimmed'], 'd\n');
     await admin.confirm('topics-trimmed');
     assert.equal(await records(), 'd');
+
+    const trim = { topic: 'topics-trimmed', to: 'end' };
+    const { details } = (await admin.api('topic/trim?dry_run=true', trim)).json;
+    await ottla(['topic', 'delete', 'topics-trimmed', '--yes']);
+    await ottla(['topic', 'create', 'topics-trimmed', '-p', '1']);
+    await ottla(['produce', 'topics-trimmed'], 'e\n');
+    assert.equal((await admin.api('topic/trim', { ...trim, ...details })).status, 409);
+    assert.equal(await records(), 'e');
   },
 
   async 'a topic is deleted once its name is typed, but not a newer one of that name'(context) {

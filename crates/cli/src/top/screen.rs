@@ -123,7 +123,7 @@ fn table_lines(sample: &Sample, table: View, rows: usize, name_chars_max: usize)
                 let behind = it.lag_ms.map(|ms| time_span(Duration::from_millis(ms)));
                 vec![json!(it.lag), json!(behind), json!(it.trend), json!(it.members), json!(it.state), json!(it.group)]
             });
-            (&["LAG", "BEHIND", "TREND", "MEMBERS", "STATE", "GROUP"], rows.collect())
+            (&["LAG", "LAG_TIME", "TREND", "MEMBERS", "STATE", "GROUP"], rows.collect())
         }
         View::Clients => {
             let rows = sample.clients.iter().take(rows).map(|it| {

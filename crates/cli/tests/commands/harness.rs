@@ -113,7 +113,10 @@ pub struct RunningCommand {
 
 impl RunningCommand {
     pub fn start(line: &str, stdin: impl Into<Vec<u8>>) -> RunningCommand {
-        RunningCommand::with_words(std::iter::once("ottla").chain(line.split(' ')).chain(["-b", bootstrap()]), stdin)
+        let mut words: Vec<&str> = std::iter::once("ottla").chain(line.split(' ')).collect();
+        let flags_end = words.iter().position(|word| *word == "--").unwrap_or(words.len());
+        words.splice(flags_end..flags_end, ["-b", bootstrap()]);
+        RunningCommand::with_words(words.into_iter(), stdin)
     }
 
     /// Starts a command whose queries the broker skips, as one of Kafka does.

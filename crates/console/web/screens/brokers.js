@@ -57,7 +57,8 @@ const VOTER_COLUMNS = [
   { key: 'lag', label: 'Lag', numeric: true, cell: (row) => formatInteger(row.lag) },
 ];
 
-const Balance = () => html`<${ActionDialog} wide title="Balance the cluster" verb="Balance" path="balancing/start" body=${{}} />`;
+const Balance = () => html`<${ActionDialog} wide title="Balance the cluster" verb="Balance" path="balancing/start" body=${{}}
+  finalBody=${(/** @type {import('../components/action.js').Outcome} */ dryRun) => ({ bytes_max: dryRun.details.bytes_max })} />`;
 const StopBalancing = () => html`<${ActionDialog} title="Stop balancing" verb="Stop" path="balancing/cancel" body=${{}} />`;
 const Elect = () => html`<${ActionDialog} wide title="Elect preferred leaders" verb="Elect" path="leaders/elect" body=${{}} />`;
 

@@ -13,7 +13,7 @@ use crate::{ApiError, Caller, Int64, NoArguments, Order, Page, Paging};
 #[derive(Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
-pub struct AccessQuestion {
+pub struct AccessRequest {
     /// Such as `User:alice`. A name without a type is that of a user.
     principal: String,
     /// `topic`, `group`, `cluster`, `transactional-id`, `delegation-token` or `user`.
@@ -27,7 +27,7 @@ pub struct AccessQuestion {
 
 #[derive(Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-pub struct AccessAnswer {
+pub struct AccessResponse {
     /// The broker whose authorizer has decided.
     broker: i32,
     /// One for each operation that the resource has.
@@ -77,7 +77,7 @@ const ORDERS: &[Order<DeniedRequests>] = &[
 /// No client has this address, so no ACL for a host or a network matches it.
 const NO_HOST: IpAddr = IpAddr::V4(std::net::Ipv4Addr::BROADCAST);
 
-pub async fn check(caller: Caller, question: AccessQuestion) -> Result<AccessAnswer, ApiError> {
+pub async fn check(caller: Caller, question: AccessRequest) -> Result<AccessResponse, ApiError> {
     let resource = resource_type(&question.resource)?;
     let address =
         |host: &str| host.parse().map_err(|_| ApiError::invalid(format!("the host {host:?} is not an IP address")));
@@ -111,7 +111,12 @@ pub async fn check(caller: Caller, question: AccessQuestion) -> Result<AccessAns
         reason,
         acl: acl.map(entry),
     };
-    Ok(AccessAnswer { broker, decisions: decisions.into_iter().map(decision).collect(), disagreeing_brokers, problems })
+    Ok(AccessResponse {
+        broker,
+        decisions: decisions.into_iter().map(decision).collect(),
+        disagreeing_brokers,
+        problems,
+    })
 }
 
 pub async fn denials(caller: Caller, _: NoArguments, paging: Paging) -> Result<Page<DeniedRequests>, ApiError> {

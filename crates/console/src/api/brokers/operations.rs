@@ -28,16 +28,27 @@ pub struct Drain {
 pub struct Plan {
     /// The bytes that the planned moves copy.
     bytes: Int64,
+    /// The most that a balancing job with this plan may copy.
+    bytes_max: Int64,
 }
 
-pub async fn balance(caller: Caller, _: NoArguments) -> Result<Outcome<Plan>, ApiError> {
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(deny_unknown_fields)]
+pub struct Balance {
+    /// With the value from a dry run, the job copies no more than that has allowed, even if its plan has grown since.
+    bytes_max: Option<Int64>,
+}
+
+pub async fn balance(caller: Caller, Balance { bytes_max }: Balance) -> Result<Outcome<Plan>, ApiError> {
     let preview = accepted(balancing::preview(&caller.session, &Operation::Balance { bytes_max: None }).await?)?;
     let summary = match preview.move_count {
         0 => "No move would improve the balance.",
         _ => "Balance the cluster. The controller plans again as it goes, so later targets may differ.",
     };
     if !caller.is_dry_run && preview.move_count > 0 {
-        let operation = Operation::Balance { bytes_max: Some(balancing::bytes_allowed(&preview)) };
+        let agreed = bytes_max.map_or(u64::MAX, |Int64(bytes)| bytes.max(0) as u64);
+        let operation = Operation::Balance { bytes_max: Some(balancing::bytes_allowed(&preview).min(agreed)) };
         accepted(balancing::run(&caller.session, &operation).await?)?;
     }
     Ok(outcome(&caller, summary, Command::new("cluster balance"), preview))
@@ -83,6 +94,7 @@ fn accepted(verdict: Result<Preview, Refusal>) -> Result<Preview, ApiError> {
 }
 
 fn outcome(caller: &Caller, summary: &str, command: Command, preview: Preview) -> Outcome<Plan> {
+    let plan = Plan { bytes: preview.bytes.into(), bytes_max: balancing::bytes_allowed(&preview).into() };
     let listed = |replicas: &[i32]| Some(replicas.iter().map(i32::to_string).collect::<Vec<_>>().join(", "));
     let changes = preview.moves.iter().map(|it| Change {
         subject: format!("replicas of {}-{}", it.topic, it.partition),
@@ -92,7 +104,7 @@ fn outcome(caller: &Caller, summary: &str, command: Command, preview: Preview) -
     let warnings = preview.warnings.into_iter().chain(preview.blocked.into_iter().map(|it| it.message));
     let outcome = Outcome::new(caller, summary, command).changes(changes).warnings(warnings);
     // The preview lists only the first moves.
-    Outcome { change_count: preview.move_count as usize, ..outcome }.details(Plan { bytes: preview.bytes.into() })
+    Outcome { change_count: preview.move_count as usize, ..outcome }.details(plan)
 }
 
 pub async fn elect_preferred(caller: Caller, _: NoArguments) -> Result<Outcome, ApiError> {

@@ -38,7 +38,7 @@ struct PayloadView {
     text: Option<String>,
     /// The size before it was cut.
     size_bytes: usize,
-    is_cut: bool,
+    is_truncated: bool,
 }
 
 impl RecordView {
@@ -61,12 +61,17 @@ impl RecordView {
 
 impl From<Payload> for PayloadView {
     fn from(Payload { bytes, size_bytes }: Payload) -> PayloadView {
-        let is_cut = bytes.len() < size_bytes;
+        let is_truncated = bytes.len() < size_bytes;
         let text = match str::from_utf8(&bytes) {
             // The cut has split the last character.
-            Err(error) if is_cut && error.error_len().is_none() => str::from_utf8(&bytes[..error.valid_up_to()]),
+            Err(error) if is_truncated && error.error_len().is_none() => str::from_utf8(&bytes[..error.valid_up_to()]),
             text => text,
         };
-        PayloadView { base64: BASE64_STANDARD.encode(&bytes), text: text.ok().map(str::to_owned), size_bytes, is_cut }
+        PayloadView {
+            base64: BASE64_STANDARD.encode(&bytes),
+            text: text.ok().map(str::to_owned),
+            size_bytes,
+            is_truncated,
+        }
     }
 }

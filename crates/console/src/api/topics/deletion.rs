@@ -24,8 +24,18 @@ pub struct Trim {
     #[serde(default)]
     partitions: Vec<i32>,
     to: TrimPoint,
-    /// The `details` of a dry run. With them, no record is deleted that the dry run has not counted.
+    /// With the id from a dry run, a newer topic of the same name loses no record.
+    topic_id: Option<String>,
+    /// With the offsets from a dry run, no record is deleted that it has not counted.
     at_most: Option<Vec<LogStart>>,
+}
+
+/// The arguments that bind a deletion of records to its dry run.
+#[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub struct TrimBounds {
+    topic_id: String,
+    at_most: Vec<LogStart>,
 }
 
 /// The new log start offset: `"end"`, `{"offset": "42"}` or `{"timestamp_ms": "1790000000000"}`.
@@ -55,7 +65,7 @@ pub struct TopicDeletion {
     topic_id: Option<String>,
 }
 
-pub async fn trim(caller: Caller, trim: Trim) -> Result<Outcome<Vec<LogStart>>, ApiError> {
+pub async fn trim(caller: Caller, trim: Trim) -> Result<Outcome<TrimBounds>, ApiError> {
     let (session, names) = (&caller.session, slice::from_ref(&trim.topic));
     let (point, word) = match trim.to {
         TrimPoint::End => (OffsetSpec::End, "end".to_owned()),
@@ -64,7 +74,7 @@ pub async fn trim(caller: Caller, trim: Trim) -> Result<Outcome<Vec<LogStart>>, 
         TrimPoint::TimestampMs(Int64(ms @ 0..)) => (OffsetSpec::Time(ms), format!("@{ms:011}")),
         _ => return Err(ApiError::invalid("the offset or time is negative")),
     };
-    deletable(&caller, &trim.topic).await?;
+    let topic_id = deletable(&caller, &trim.topic, trim.topic_id.as_deref()).await?.id.to_string();
     let policy = topic_status::policies(session, names).await?.remove(&trim.topic).and_then(|it| it.cleanup_policy);
     if policy.is_some_and(|policy| policy.contains("compact") && !policy.contains("delete")) {
         let error =
@@ -104,9 +114,9 @@ pub async fn trim(caller: Caller, trim: Trim) -> Result<Outcome<Vec<LogStart>>, 
         after: Some(deletion.new_start.to_string()),
     });
     let warning = "The records cannot be restored, and groups that have not read them never will.";
-    let starts = plan.iter().map(|it| LogStart { partition: it.partition, offset: Int64(it.new_start) }).collect();
+    let at_most = plan.iter().map(|it| LogStart { partition: it.partition, offset: Int64(it.new_start) }).collect();
     let outcome = Outcome::new(&caller, summary, command.arguments(names)).changes(changes);
-    Ok(outcome.warnings((!plan.is_empty()).then(|| warning.to_owned())).details(starts))
+    Ok(outcome.warnings((!plan.is_empty()).then(|| warning.to_owned())).details(TrimBounds { topic_id, at_most }))
 }
 
 /// A partition without a limit keeps all its records.
@@ -121,13 +131,8 @@ fn limit(plan: &mut [RecordDeletion], limits: &[LogStart]) {
 
 pub async fn delete(caller: Caller, asked: TopicDeletion) -> Result<Outcome<TopicDeletion>, ApiError> {
     let (session, name) = (&caller.session, asked.topic);
-    let topic = deletable(&caller, &name).await?;
+    let topic = deletable(&caller, &name, asked.topic_id.as_deref()).await?;
     let topic_id = topic.id.to_string();
-    if asked.topic_id.is_some_and(|id| id != topic_id) {
-        let error =
-            ApiError::conflict(format!("the topic {name} has been deleted and created again since the dry run"));
-        return Err(error.remedy("repeat the dry run"));
-    }
     // The warning about groups is a courtesy, and its failure must not block the deletion.
     let groups = group_lag::list(session, &ListGroupLag { topic: Some(name.clone()) }).await;
     let groups: Vec<String> = groups.into_iter().flat_map(|lags| lags.groups).map(|lag| lag.group).collect();
@@ -151,9 +156,14 @@ pub async fn delete(caller: Caller, asked: TopicDeletion) -> Result<Outcome<Topi
 }
 
 /// The broker itself authorizes the write, and logs a denial. Only the dry run has to ask.
-async fn deletable(caller: &Caller, name: &String) -> Result<Topic, ApiError> {
+async fn deletable(caller: &Caller, name: &String, topic_id: Option<&str>) -> Result<Topic, ApiError> {
     let topic = topic_status::one(&caller.session, name).await?;
     refuse_internal(&topic)?;
+    if topic_id.is_some_and(|id| id != topic.id.to_string()) {
+        let error =
+            ApiError::conflict(format!("the topic {name} has been deleted and created again since the dry run"));
+        return Err(error.remedy("repeat the dry run"));
+    }
     if caller.is_dry_run
         && let Some((_, denial)) = permissions::undeletable_topics(&caller.session, slice::from_ref(name)).await?.pop()
     {

@@ -2,7 +2,7 @@
 // number keeps the digits that its producer wrote.
 import { Button, CopyButton, Segmented, Text, formatBytes, html, useMemo, useState } from '../../kit.js';
 
-/** @typedef {{ base64: string, text: string | null, size_bytes: number, is_cut: boolean }} Payload */
+/** @typedef {{ base64: string, text: string | null, size_bytes: number, is_truncated: boolean }} Payload */
 /** @typedef {{ kind?: 'key' | 'string' | 'number', text: string }} Token Punctuation and white space have no kind. */
 
 const PREVIEW_LENGTH = 180;
@@ -85,17 +85,17 @@ export function PayloadPreview({ payload, missing = 'null', length = PREVIEW_LEN
     if (payload.text === null) {
       return html`<code class="muted">${hexOf(bytesOf(payload, PREVIEW_HEX_BYTES))}${payload.size_bytes > PREVIEW_HEX_BYTES && ' …'}</code>`;
     }
-    const isCut = payload.is_cut || payload.text.length > length;
+    const isCut = payload.is_truncated || payload.text.length > length;
     const tokens = tokensOf(payload.text.slice(0, length), isCut);
     if (tokens) return html`<code>${coloured(tokens, false)}${isCut && '…'}</code>`;
-    return html`<${Text} mono value=${payload.is_cut ? `${payload.text}…` : payload.text} max=${length} />`;
+    return html`<${Text} mono value=${payload.is_truncated ? `${payload.text}…` : payload.text} max=${length} />`;
   }, [payload]);
 }
 
 /** @param {{ label: string, payload: Payload, download: string }} props */
 export function PayloadView({ label, payload, download }) {
   const text = payload.text?.slice(0, TEXT_LENGTH_MAX);
-  const isTextCut = payload.is_cut || text !== (payload.text ?? undefined);
+  const isTextCut = payload.is_truncated || text !== (payload.text ?? undefined);
   const json = useMemo(() => {
     const tokens = text === undefined ? null : tokensOf(text, isTextCut);
     return tokens && coloured(tokens, true);
@@ -110,7 +110,7 @@ export function PayloadView({ label, payload, download }) {
       <b>${label}</b><span class="hint">${formatBytes(payload.size_bytes)}</span>
       <div class="row push">
         ${views.length > 1 && html`<${Segmented} label=${`View of the ${noun}`} options=${views} value=${view} onChange=${choose} />`}
-        ${!payload.is_cut && html`<${CopyButton} text=${payload.text ?? payload.base64} label=${`Copy the ${noun}${payload.text === null ? ' as base64' : ''}`} />`}
+        ${!payload.is_truncated && html`<${CopyButton} text=${payload.text ?? payload.base64} label=${`Copy the ${noun}${payload.text === null ? ' as base64' : ''}`} />`}
         <${Button} small kind="quiet" icon="download" label=${`Download the ${noun}`} href=${download} download />
       </div>
     </div>

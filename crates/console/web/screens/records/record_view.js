@@ -32,7 +32,7 @@ export const isMarker = (/** @type {KafkaRecord} */ record) => !!record.transact
 
 /** @param {KafkaRecord} record */
 export function isCut({ key, value, headers, header_count: count }) {
-  return headers.length < count || [key, value, ...headers.flatMap((header) => [header.name, header.value])].some((payload) => payload?.is_cut);
+  return headers.length < count || [key, value, ...headers.flatMap((header) => [header.name, header.value])].some((payload) => payload?.is_truncated);
 }
 
 /** @param {{ record: KafkaRecord }} props */

@@ -70,7 +70,7 @@ export function DeleteRecords({ topic: { topic } }) {
   const to = { time: { timestamp_ms: String(new Date(values.time).getTime()) }, offset: { offset: values.offset }, end: 'end' }[values.point];
   const body = { topic, to, partitions: values.partitions.match(/\d+/g)?.map(Number) };
   return html`<${ActionDialog} title="Delete records" verb="Delete records" danger confirm=${topic} path="topic/trim" body=${body}
-    finalBody=${(/** @type {Outcome} */ dryRun) => ({ ...body, at_most: dryRun.details })}>
+    finalBody=${(/** @type {Outcome} */ dryRun) => ({ ...body, ...dryRun.details })}>
     <div class="fields">
       <${Select} label="What to delete" options=${TRIM_POINTS} ...${field('point')} />
       ${values.point === 'time' && html`<${TextField} label="Time" type="datetime-local" step="1" required ...${field('time')} />`}
