@@ -37,6 +37,8 @@ export default {
     for (const path of ['transactions', 'transactions/open']) assert.deepEqual((await viewer.api(path)).json.items, [], path);
     await viewer.open('clients');
     await viewer.see(/Describe on the cluster/);
+    await viewer.open('clients', { tab: 'transactions' });
+    await viewer.see('No transactional ids');
   },
 
   async 'the transaction that holds readers back is aborted after its dry run'({ admin, ottla, defer, control, newTab }) {

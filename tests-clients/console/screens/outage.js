@@ -14,6 +14,7 @@ const VIEWS = [
   ['group', { name: 'nightly-report' }, 'flights'],
   ['brokers', {}, 'zone-a'],
   ['clients', {}, 'flight-ingest'],
+  ['clients', { tab: 'transactions' }, 'booking-service-1'],
   ['access', {}, 'viewer'],
 ];
 
