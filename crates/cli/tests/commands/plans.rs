@@ -121,7 +121,7 @@ fn what_cannot_be_done_is_refused_before_anything_is_changed() {
 
 #[test]
 fn a_saved_plan_is_applied_only_to_the_state_that_it_was_made_for() {
-    let name = topic("saved", "-c retention.ms=1000");
+    let name = topic("saved", "-p 1 -c retention.ms=1000");
     let (yaml, plan) =
         (file("saved.yaml", &format!("topics: [{{name: {name}, partitions: 2}}]")), file("saved.plan", ""));
     let (save, apply) = (format!("plan {yaml} --save {plan}"), format!("apply --plan {plan}"));
@@ -136,7 +136,7 @@ fn a_saved_plan_is_applied_only_to_the_state_that_it_was_made_for() {
 
     ok(&save);
     ok(&format!("topic delete {name}"));
-    ok(&format!("topic create {name} -c retention.ms=2000"));
+    ok(&format!("topic create {name} -p 1 -c retention.ms=2000"));
     ran(&apply).expect(1, &format!("topic {name} was id "));
 
     ok(&save);
@@ -145,6 +145,7 @@ fn a_saved_plan_is_applied_only_to_the_state_that_it_was_made_for() {
     fed("apply --plan -", saved.replace("partitions: 2", "partitions: 5")).expect(1, "it was edited");
     std::fs::remove_file(&yaml).unwrap();
     ran(&apply).expect(0, "partitions: 1 -> 2");
+    until(&format!("partition list {name} -o json"), "\"partition\":1");
     ran(&apply).expect(1, "the cluster has changed");
     std::fs::remove_file(&plan).unwrap();
 }
