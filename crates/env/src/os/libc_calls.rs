@@ -13,10 +13,11 @@ pub fn monotonic_nanos() -> u64 {
     }
 }
 
+/// The page size comes from the C library too, since rustix reads it in a way that crashes under valgrind.
 pub fn physical_memory_bytes() -> u64 {
     // SAFETY: the call gets a number and returns one.
-    let pages = unsafe { libc::sysconf(libc::_SC_PHYS_PAGES) };
-    u64::try_from(pages).expect("the system reports its memory").saturating_mul(rustix::param::page_size() as u64)
+    let setting = |name| u64::try_from(unsafe { libc::sysconf(name) }).expect("the system reports its memory");
+    setting(libc::_SC_PHYS_PAGES).saturating_mul(setting(libc::_SC_PAGESIZE))
 }
 
 pub fn is_signal_ignored(signal: i32) -> bool {
