@@ -223,7 +223,9 @@ public final class ShareGroup {
             for (int death = 0; death < DEATHS; death++) {
                 Thread.sleep(1500 + random.nextInt(1500));
                 int victim = random.nextInt(PROCESSES);
-                processes.get(victim).destroyForcibly().waitFor();
+                // Process.destroyForcibly would close the pipe too, and drop the lines that the reader has not reached yet.
+                processes.get(victim).toHandle().destroyForcibly();
+                processes.get(victim).waitFor();
                 processes.set(victim, start(group, topic));
                 if (brokersToo && death % 2 == 0) {
                     Checks.killAndRestartBroker();
