@@ -36,11 +36,12 @@ export default {
   },
 
   async 'a group shows its offsets, its members, its rebalances and the record that it is stuck on'({ admin }) {
-    await admin.open('group', { name: 'warehouse-export' });
+    await admin.open('group', { name: 'nightly-report' });
     await admin.see('The record that has waited longest');
     await admin.see('"origin"');
-    assert.equal(await admin.row('exporter').count(), 12);
     await admin.check('group');
+    await admin.open('group', { name: 'warehouse-export' });
+    assert.equal(await admin.row('exporter').count(), 12);
     await admin.open('group', { name: 'flight-dashboard', tab: 'members' });
     assert.match(await admin.row('dashboard-2').innerText(), /flights \d/);
     await admin.open('group', { name: 'delay-alerts', tab: 'rebalances' });
