@@ -56,8 +56,8 @@ class ToolOperations(Operations):
         return ["env", f"KAFKA_TOOLS={run.cache.jars('tools')}", *super().command(run)]
 
 
-class Guides(ToolOperations):
-    """Needs namespaces, and Kafka's tools for the commands that the guides name."""
+class NamespaceOperations(Operations):
+    """Runs in namespaces of its own."""
 
     def prepare(self, cache):
         super().prepare(cache)
@@ -68,6 +68,30 @@ class Guides(ToolOperations):
         probe = [runtime("unshare", "util-linux"), *as_root, "--net", "--uts", "--mount", "true"]
         if subprocess.run(probe, capture_output=True, check=False).returncode != 0:
             raise NotHere("this user may not create namespaces: allow user namespaces, or run the tests as root")
+
+
+class Guides(NamespaceOperations, ToolOperations):
+    """Needs namespaces, and Kafka's tools for the commands that the guides name."""
+
+
+class Schemathesis(Operations):
+    client, version = "Schemathesis", "4.32.5"
+    waits_mostly = False
+    seconds_max = 1800
+
+    def prepare(self, cache):
+        super().prepare(cache)
+        home = cache.root / "schemathesis"
+
+        def install():
+            shutil.rmtree(home, ignore_errors=True)
+            run([runtime("python3", "python3-venv"), "-m", "venv", home])
+            run([home / "bin/pip", "install", "-q", "--disable-pip-version-check", f"schemathesis=={self.version}"])
+
+        cache.once(home.name, [self.version], install)
+
+    def command(self, run):
+        return ["env", f"SCHEMATHESIS={run.cache.root / 'schemathesis/bin/schemathesis'}", *super().command(run)]
 
 
 class Upgrade(Operations):

@@ -9,10 +9,13 @@ from . import librdkafka, results
 from .broker import LOGIN_KEYS, PROVIDER, free_port, port_is_free, with_listeners
 from .cache import HERE, LIBRDKAFKA, RDKAFKA, RSKAFKA, NotHere, runtime
 from .canaries import KEY_PASSWORD, NODE_PASSWORD, PASSWORD, TOKEN_KEY
+from .console import Console
+from .containers import CONTAINER_SUITES
 from .engines import Connect, ConnectExactlyOnce, ConnectExactlyOnceOverCluster, Flink, Spark, Streams, StreamsOverCluster
 from .handover import Handover, HandoverToKafka
 from .levels import NewLevels, NewLevelsOfFormatted
-from .operations import Guides, Operations, RawOperations, ToolOperations, Upgrade
+from .operations import Guides, NamespaceOperations, Operations, RawOperations, Schemathesis, ToolOperations, Upgrade
+from .packages import PACKAGE_SUITES
 from .racks import FollowerReads, FollowerReadsBesideKafka, FollowerReadsFromKafka, FollowerReadsKilled
 from .results import FAILED, NOT_APPLICABLE, Check
 from .suite import OurProgram, Suite
@@ -340,8 +343,8 @@ class OttlaCommands(Suite):
     client = "Ottla's own commands"
     version = "this checkout"
     language = "Rust"
-    exercises = ("`ottla topic`, `produce`, `consume`, `group`, `transaction`, `config`, `acl` and `cluster`, which speak "
-                 "to any Kafka")
+    exercises = ("`ottla topic`, `produce`, `consume`, `group`, `transaction`, `config`, `acl`, `user`, `quota`, "
+                 "`plan`, `apply`, `export` and `cluster`, which speak to any Kafka")
     seconds_max = 900  # The tests may have to be compiled first.
     # Access control entries need an authorizer; this one refuses nobody.
     properties = {"allow.everyone.if.no.acl.found": "true",
@@ -821,24 +824,31 @@ SUITES = [suite() for suite in (Kcat, JavaClient, ShareGroups, ShareGroupsOverCl
                                 ConnectExactlyOnce, ConnectExactlyOnceOverCluster,
                                 RollingRestart,
                                 Streams, StreamsOverCluster, Flink, Spark,
-                                OttlaCommands, Prometheus, Alerts, Transactions, Logins, TokensBesideKafka, Tls,
+                                OttlaCommands, Console, Prometheus, Alerts, Transactions, Logins, TokensBesideKafka, Tls,
                                 LibrdkafkaOwn, WireLimits, WireAccess, Wire, WireSequences, WireMembers, WireTransactions, WireShareStates,
                                 WireShares, WireStreams,
                                 WireDirs, WireRestarts, WireGenerated, Churn, Hostile, Flights,
                                 FlightsOverCluster, FlightsSecured, FlightsBesideKafka, TransactionsOverCluster, Events, Growth,
                                 FollowerReads, FollowerReadsKilled, FollowerReadsBesideKafka, FollowerReadsFromKafka,
                                 NewLevels, NewLevelsOfFormatted, Handover, HandoverToKafka)]
+SUITES += CONTAINER_SUITES
 SUITES += [
     Operations("clocks", "retention, health and metrics while the clock of one node is ahead or behind"),
     RawOperations("keys_groups", "the effect of each configuration key of groups and offsets"),
     RawOperations("keys_share_groups", "the effect of each configuration key of deliveries, dead letters and the share coordinator"),
     RawOperations("keys_transactions", "the effect of each configuration key of transactions, producers and internal topics"),
+    Operations("top", "the live view of `ottla top` on a terminal"),
     Operations("commands", "`cluster info` and `topic describe` while replicas lag; `group seek` with a share group"),
     RawOperations("controllers", "requests of tools to a controller, with ACLs; automatic topics with controllers that run apart"),
     Operations("logs", "the limit on repeated log lines; starts and stops that log nothing misleading"),
     Operations("configuration", "config providers, JAAS files, variables, Java classes and librdkafka's names, in nodes and commands"),
     Operations("elections", "elections after outages, with restored snapshots, replaced disks and brokers that stay away"),
     Operations("keys_network", "listeners that are added, moved and removed at runtime; the keys of sockets and metrics"),
+    Operations("http_guards", "the guards and limits of both HTTP ports, and the console's files and keys"),
+    Operations("http_logins", "passwords, tokens, certificates and cookies at the console"),
+    RawOperations("http_callers", "ACLs, quotas and the audit log for the console's users on other brokers; a frozen broker"),
+    NamespaceOperations("http_exposure", "the console's default port, and what other hosts may do there"),
+    Schemathesis("http_schema", "generated requests to every route of the HTTP API, and its responses against openapi.json"),
     Operations("oauth", "claims of OAuth tokens, EdDSA, assertions, a provider behind a proxy"),
     Operations("quorum", "restored and lost disks of controllers, new addresses, changes of voters, `ottla quorum recover`"),
     Operations("tls", "the keys `ssl.*`, keystores and truststores that are replaced at runtime, certificates that expire"),
@@ -852,6 +862,7 @@ SUITES += [
     Operations("set_aside", "records that a replica must keep when its leader lacks them; topics deleted while a broker is away"),
     Upgrade("upgrade", "a cluster of an earlier release is upgraded node by node, and all at once, under producers, a group and transactions"),
 ]
+SUITES += PACKAGE_SUITES
 
 
 def port_for(suite):

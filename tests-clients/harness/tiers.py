@@ -15,6 +15,8 @@ LONG = {
     "kafka-python-own", "librdkafka-own", "rdkafka-own", "rskafka-own",
     # These fetch hundreds of megabytes.
     "flink", "spark",
+    # These fetch helm and docker-compose, and restart whole clusters.
+    "containers-chart", "containers-compose",
     # These measure memory or need a fast broker.
     "churn", "events", "flights", "flights-cluster", "flights-secured", "growth", "hostile",
     # These are variants of suites that `ci` runs.
@@ -23,6 +25,10 @@ LONG = {
     "follower-reads-beside-kafka", "follower-reads-from-kafka", "follower-reads-killed",
     # The step `unit` runs the same tests against a broker in their own process.
     "ottla-commands",
+    # These compile Ottla again, or install a Debian system.
+    "packages-cargo", "packages-debian", "packages-portable",
+    # This sends thousands of generated requests.
+    "operations-http_schema",
     # These are upgrades and migrations.
     "handover", "handover-to-kafka", "new-levels", "new-levels-formatted", "operations-upgrade",
 }

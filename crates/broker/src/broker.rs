@@ -16,13 +16,16 @@ use quorum::kraft::Quorum;
 use record::BrokerId;
 use replication::{Partition, Replicas};
 
+use crate::activity::Activity;
 use crate::authorizer::Authorizer;
 use crate::auto_topic_creation::{AutoCreation, InternalTopics};
 use crate::channels::controller_channel::ControllerChannel;
 use crate::client_telemetry::Telemetry;
 use crate::fetch_session::FetchSessions;
 use crate::group_coordinator::GroupCoordinators;
+use crate::group_lag::state::LagMonitor;
 use crate::producer_ids::ProducerIds;
+use crate::record_search::SearchQueue;
 use crate::request_sender::Peer;
 use crate::runtime_log_levels::Loggers;
 use crate::share::coordinator::ShareCoordinators;
@@ -46,6 +49,7 @@ pub struct Broker {
     pub authorizer: Option<Arc<Authorizer>>,
     pub audit: Option<Arc<dyn Audit>>,
     pub groups: GroupCoordinators,
+    pub group_lag: LagMonitor,
     pub transactions: TransactionCoordinators,
     pub marker_writer: Arc<MarkerWriter>,
     pub share_partitions: SharePartitions,
@@ -55,6 +59,7 @@ pub struct Broker {
     pub latest_offsets: LatestOffsets,
     pub loggers: Arc<Loggers>,
     pub fetch_sessions: FetchSessions,
+    pub searches: SearchQueue,
     pub response_memory: Arc<ResponseMemory>,
     pub producer_ids: Arc<ProducerIds>,
     pub quotas: Arc<Quotas>,
@@ -65,6 +70,7 @@ pub struct Broker {
     pub request_times: RequestTimes,
     /// Error codes in responses, indexed by the position of the API in the table of served APIs.
     pub error_counts: ErrorCounts,
+    pub activity: Activity,
     pub settings: Settings,
 }
 

@@ -1,5 +1,6 @@
 //! The running parts of a broker that request handlers use: the group, transaction and share coordinators, share
 //! partitions, fetch sessions, the authorizer, and the channels to the controller and to other brokers.
+pub mod activity;
 pub mod authorizer;
 pub mod auto_topic_creation;
 mod broker;
@@ -11,8 +12,11 @@ pub mod features;
 pub mod fetch_session;
 pub mod future_combinators;
 pub mod group_coordinator;
+pub mod group_lag;
 pub mod logging_rate_limit;
 pub mod producer_ids;
+pub mod recent_denials;
+pub mod record_search;
 pub mod request_sender;
 pub mod required_acl_permissions;
 pub mod runtime_log_levels;

@@ -11,13 +11,17 @@ mod connector;
 pub mod consumer;
 mod error;
 mod happy_eyeballs;
+pub mod inspect;
 mod metadata_cache;
 pub mod node_error_messages;
 mod node_link_health;
 pub mod offset_lookup;
 pub mod producer;
+pub mod record_text;
 mod request_queue;
 mod request_routing;
+pub mod search;
+pub mod shell_words;
 mod socket;
 mod tls_sasl;
 pub mod voters_tagged_field;
@@ -32,7 +36,7 @@ pub use metadata_cache::{Broker, Client, Cluster, Partition, Purpose, Topic, Top
 pub use node_link_health::{Attempt, LASTING_AFTER, Links, SetupTimeout};
 pub use request_routing::{Session, partition_name};
 pub use socket::ConnectionOptions;
-pub use tls_sasl::{Credentials, SecuritySettings, TokenSupplier};
+pub use tls_sasl::{Credentials, SecuritySettings, TokenSupplier, call_during_setup};
 
 #[cfg(test)]
 mod connection_setup_tests;

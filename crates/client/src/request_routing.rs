@@ -18,6 +18,8 @@ pub struct Session {
     pub(crate) env: Env,
     /// The timeout of each request, and of the retries of each operation.
     pub(crate) timeout: Duration,
+    /// The retries of an operation end after this time, if that is before `timeout`.
+    pub(crate) retry_time_max: Duration,
 }
 
 /// The longest wait for a topic's creation or deletion to appear in the brokers' metadata.
@@ -31,7 +33,22 @@ const OPTIONAL_RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Session {
     pub fn new(env: Env, bootstrap: Vec<Address>, options: ConnectionOptions) -> Session {
-        Session { timeout: options.request_timeout, client: Client::new(env.clone(), bootstrap, options), env }
+        Session::of(Client::new(env, bootstrap, options))
+    }
+
+    /// Creates a session that runs inside `broker`, and sends it every request that any broker can answer.
+    pub fn inside_broker(env: Env, broker: Address, options: ConnectionOptions) -> Session {
+        Session::of(Client::inside_broker(env, broker, options))
+    }
+
+    fn of(client: Client) -> Session {
+        let timeout = client.options().request_timeout;
+        Session { env: client.env().clone(), timeout, retry_time_max: timeout, client }
+    }
+
+    /// Returns a session on the same connections that gives up sooner while a broker is down.
+    pub fn with_retry_time_max(&self, retry_time_max: Duration) -> Session {
+        Session { retry_time_max, ..self.clone() }
     }
 
     /// The timeout of each request, and of the retries of each operation.
@@ -39,13 +56,13 @@ impl Session {
         self.timeout
     }
 
-    pub(crate) fn with_timeout_max(&self, timeout_max: Duration) -> Session {
+    pub fn with_timeout_max(&self, timeout_max: Duration) -> Session {
         Session { timeout: self.timeout.min(timeout_max), ..self.clone() }
     }
 
     /// Returns a session for a request to the controller that the caller can do without. It gives up soon, and has its
     /// own connections, because a request without a response blocks those behind it.
-    pub(crate) fn for_optional_request(&self) -> Session {
+    pub fn for_optional_request(&self) -> Session {
         Session { client: self.client.detached(), ..self.with_timeout_max(OPTIONAL_RESPONSE_TIMEOUT) }
     }
 
@@ -67,7 +84,12 @@ impl Session {
     }
 
     pub(crate) fn deadline(&self) -> Instant {
-        self.env.clock.now() + self.timeout
+        self.env.clock.now() + self.timeout.min(self.retry_time_max)
+    }
+
+    /// The end of a wait for a change to appear in the brokers' metadata.
+    pub fn propagation_deadline(&self) -> Instant {
+        self.env.clock.now() + METADATA_PROPAGATION_MAX.min(self.timeout)
     }
 
     pub(crate) fn timeout_ms(&self) -> i32 {
@@ -75,7 +97,7 @@ impl Session {
     }
 
     /// Sleeps for the retry backoff. Returns false at once if the backoff would end after `deadline`.
-    pub(crate) async fn backoff(&self, deadline: Instant) -> bool {
+    pub async fn backoff(&self, deadline: Instant) -> bool {
         let then = self.env.clock.now() + RETRY_BACKOFF;
         if then > deadline {
             return false;
@@ -122,14 +144,25 @@ impl Session {
         brokers: impl IntoIterator<Item = (i32, impl FnOnce(Connection) -> F + Send + 'static)>,
         timeout: Duration,
     ) -> BTreeMap<i32, T> {
+        let outcomes = self.try_call_each(brokers, timeout).await;
+        outcomes.into_iter().filter_map(|(id, outcome)| Some((id, outcome.ok()?))).collect()
+    }
+
+    /// Like `call_each`, and also returns why a broker could not be connected to.
+    pub(crate) async fn try_call_each<T: Send + 'static, F: Future<Output = Option<T>> + Send + 'static>(
+        &self,
+        brokers: impl IntoIterator<Item = (i32, impl FnOnce(Connection) -> F + Send + 'static)>,
+        timeout: Duration,
+    ) -> BTreeMap<i32, Result<T, CallError>> {
         let deadline = self.env.clock.now() + timeout;
         let mut pending = Vec::new();
         for (id, call) in brokers {
             let (client, clock) = (self.client.clone(), self.env.clock.clone());
             let (sender, receiver) = oneshot::channel();
             let task = async move {
+                let calling = async { Ok(call(client.broker(id, Purpose::General).await?).await) };
                 let _ = sender.send(tokio::select! { biased;
-                    result = async { call(client.broker(id, Purpose::General).await.ok()?).await } => result,
+                    result = calling => result.transpose(),
                     () = clock.sleep_until(deadline) => None,
                 });
             };

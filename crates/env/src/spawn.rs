@@ -17,6 +17,8 @@ pub trait Spawn: Send + Sync {
     }
     /// Runs a worker until it returns [`Next::Stop`] or the node stops. Its first step runs immediately.
     fn worker(&self, name: &'static str, worker: Box<dyn Worker>) -> WorkerHandle;
+    /// Lets threads that wait for this core run first. A worker calls it during long work that can wait.
+    fn yield_core(&self) {}
     /// The utilization of the threads that run tasks. `None` in the simulator, which has no real threads.
     fn busy(&self) -> Option<ThreadUsage> {
         None
@@ -35,6 +37,11 @@ pub trait Worker: Send {
     /// How long it is worth keeping a core busy for the next wake-up, instead of sleeping at once. This is only a hint.
     fn busy_wait(&self) -> Duration {
         Duration::ZERO
+    }
+    /// Whether its thread should get only the CPU time that others leave. It must then hold no lock that they need for
+    /// long. This is only a hint.
+    fn is_background(&self) -> bool {
+        false
     }
 }
 

@@ -1,11 +1,13 @@
 //! Constructs the components of a broker and wires them together into the [`Broker`] that request handlers use.
 use std::sync::Arc;
 
+use broker::activity::Activity;
 use broker::auto_topic_creation::AutoCreation;
 use broker::channels::broker_channel::BrokerChannel;
 use broker::client_telemetry::Telemetry;
 use broker::fetch_session::FetchSessions;
 use broker::group_coordinator::GroupCoordinators;
+use broker::group_lag::LagMonitor;
 use broker::producer_ids::ProducerIds;
 use broker::share::coordinator::ShareCoordinators;
 use broker::share::latest_offsets::LatestOffsets;
@@ -31,11 +33,12 @@ use crate::shared_server::SharedServer;
 #[derive(Default)]
 pub struct Tuning {
     pub storage: Option<storage::Settings>,
+    /// Sampling adds events to every simulated second, so most simulations do without it.
+    pub without_history: bool,
     #[cfg(feature = "mutants")]
     pub watermark_over_received: bool,
 }
 
-#[cfg_attr(not(feature = "mutants"), allow(unused_variables))]
 pub(crate) fn build_broker(shared: &SharedServer, cluster_id: String, logs: &LogDirs, tuning: &Tuning) -> Arc<Broker> {
     let SharedServer { env, memory, to_brokers: to_others, socket_server, to_controller, .. } = shared;
     let ClusterMetadata { quorum, controller, doubts, links, .. } = &shared.metadata;
@@ -118,6 +121,7 @@ pub(crate) fn build_broker(shared: &SharedServer, cluster_id: String, logs: &Log
         quorum: quorum.clone(),
         authorizer: socket_server.authorizer.clone(),
         audit: socket_server.audit.clone(),
+        group_lag: LagMonitor::new(to_brokers.clone()),
         latest_offsets: LatestOffsets {
             node_id,
             controller: controller.clone(),
@@ -133,6 +137,7 @@ pub(crate) fn build_broker(shared: &SharedServer, cluster_id: String, logs: &Log
         share_persister,
         transactions,
         fetch_sessions: FetchSessions::new(config.fetch.session_slots, memory.session_partitions_max),
+        searches: broker::record_search::SearchQueue::default(),
         response_memory: ResponseMemory::new(memory.responses_bytes),
         loggers: socket_server.loggers.clone(),
         quotas: socket_server.quotas.clone(),
@@ -141,6 +146,7 @@ pub(crate) fn build_broker(shared: &SharedServer, cluster_id: String, logs: &Log
         suspected_brokers: doubts.clone(),
         request_times: RequestTimes::new(FETCH_FOLLOWER + 1),
         error_counts: ErrorCounts::new(SERVED.len()),
+        activity: Activity::new(env.clock.clone(), if tuning.without_history { 0 } else { memory.history_bytes }),
         producer_ids,
         settings: Settings {
             auto_create_topics: config.topics.auto_create,

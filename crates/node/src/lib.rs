@@ -1,9 +1,11 @@
 //! Assembles a node from the lower crates, starts it and stops it. Start reading at `node.rs` and `services.rs`.
+mod activity_sampler;
 mod auth;
 mod blocking_disk_tasks;
 mod broker_builder;
 mod cluster;
 mod cluster_time;
+mod console;
 mod controller_only_node;
 mod disks;
 mod health;
@@ -17,6 +19,7 @@ mod settings;
 mod shared_server;
 mod start_error;
 
+pub use self::console::listener::ConsoleListener;
 pub use broker_builder::Tuning;
 pub use controller_only_node::ControllerOnlyNode;
 pub use node::{Node, Resources};

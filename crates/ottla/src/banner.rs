@@ -2,11 +2,17 @@
 use std::io::Write;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
+use client::shell_words::quoted;
 use node::Node;
 use node_config::{Config, Profile};
 
 pub fn print(node: &Node, config: &Config) {
+    node.console().inspect(|url| tracing::info!("console on {url}"));
     log_addresses(node.addresses(), node.http());
+    // The container image sets this to the words that Testcontainers waits for, which no log level may hide.
+    if let Some((_, message)) = env::process::variables().iter().find(|(name, _)| name == "OTTLA_READY_MESSAGE") {
+        let _ = writeln!(std::io::stderr(), "{message}");
+    }
     if config.profile != Profile::Dev {
         return;
     }
@@ -17,6 +23,7 @@ pub fn print(node: &Node, config: &Config) {
     let program = program();
     let data = config.log_dirs.iter().map(|path| path.display().to_string()).collect::<Vec<_>>().join(", ");
     let kept = if config.ephemeral { "removed at the end" } else { "kept" };
+    let console = node.console().map(|url| format!("See it in a browser: {url}\n")).unwrap_or_default();
     let text = format!(
         "
 Ottla is ready on {client_address}. Data: {data} ({kept}). Ctrl-C stops it.
@@ -25,7 +32,7 @@ Ottla is ready on {client_address}. Data: {data} ({kept}). Ctrl-C stops it.
   {program} consume letters --offset start{bootstrap}
 
 Any Kafka client works too: bootstrap.servers={client_address}
-
+{console}
 "
     );
     // A write error is ignored, since stderr may be closed.
@@ -56,24 +63,9 @@ pub fn program() -> String {
     quoted(&name.and_then(|name| name.into_string().ok()).unwrap_or_else(|| "ottla".to_owned()))
 }
 
-/// The word, quoted for a shell if that is needed.
-fn quoted(word: &str) -> String {
-    let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "/._-+:@%".contains(letter);
-    match word.chars().all(is_plain) {
-        true => word.to_owned(),
-        false => format!("'{}'", word.replace('\'', "'\\''")),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn only_what_a_shell_would_misread_is_quoted() {
-        assert_eq!(quoted("./target/release/ottla"), "./target/release/ottla");
-        assert_eq!(quoted("/my disk/it's/ottla"), "'/my disk/it'\\''s/ottla'");
-    }
 
     #[test]
     fn localhost_is_called_so() {

@@ -5,9 +5,12 @@ mod acls;
 mod administration;
 mod harness;
 mod partitions;
+mod plans;
+mod search;
 mod simulated;
 mod transactional_producer;
 mod transactions;
+mod users_and_quotas;
 
 use std::io;
 use std::time::{Duration, Instant};

@@ -77,6 +77,10 @@ impl crate::Spawn for Spawn {
         handle
     }
 
+    fn yield_core(&self) {
+        thread::yield_now();
+    }
+
     fn busy(&self) -> Option<ThreadUsage> {
         let metrics = self.tokio.metrics();
         let threads = metrics.num_workers();
@@ -85,6 +89,9 @@ impl crate::Spawn for Spawn {
 }
 
 fn run(mut worker: Box<dyn Worker>, signal: &WakeSignal) {
+    if worker.is_background() {
+        crate::os::lower_thread_priority();
+    }
     let mut busy_wait = BusyWait::new(super::cores());
     loop {
         // The signal is cleared before the step, so that a wake-up during the step causes another step.

@@ -114,12 +114,17 @@ impl Call {
         if throttle.is_zero() {
             return self.reply_at(response, self.version);
         }
+        self.count_throttle(throttle);
         let mut told = response.clone();
         told.set_throttle_time_ms(i32::try_from(throttle.as_millis()).unwrap_or(i32::MAX));
         match self.reply_at(&told, self.version)? {
             Handled::Reply(reply) => Ok(Handled::Throttled { reply: Some(reply), throttle }),
             handled => Ok(handled),
         }
+    }
+
+    pub(super) fn count_throttle(&self, throttle: Duration) {
+        self.broker.activity.count(&self.peer, |counts| counts.throttled(throttle));
     }
 
     /// Charges the request's thread time to the request quota, and returns the throttle time.
@@ -150,6 +155,16 @@ impl Call {
             broker.quotas.unrecord(&image.quotas, Flow::Fetch, quota_usage.client(), bytes, now);
         }
         throttle
+    }
+
+    /// Charges the bytes that a search has read and its worker's time to the client's quotas, and returns the throttle
+    /// time.
+    pub(super) fn search_throttle(&self, bytes: u64, spent: Duration) -> Duration {
+        let Some(quota_usage) = &self.quota_usage else { return Duration::ZERO };
+        let (quotas, client) = (&self.broker.quotas, quota_usage.client());
+        let (image, now) = (self.broker.image(), self.broker.env.clock.now());
+        let of_bytes = quotas.record(&image.quotas, Flow::Fetch, client, bytes as f64, now);
+        of_bytes.max(quotas.record_request(&image.quotas, client, spent, now))
     }
 
     /// Returns the largest Fetch response that the client's quota allows at once.

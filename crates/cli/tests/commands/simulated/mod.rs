@@ -1,5 +1,9 @@
 //! Runs the commands that need several brokers against a simulated cluster. OTTLA_TEST_BOOTSTRAP has no effect here.
+mod activity;
 mod brokers;
 mod cluster;
+mod groups;
 mod partitions;
-mod unknown_tag_net;
+mod plans;
+mod search;
+pub mod unknown_tag_net;

@@ -1,0 +1,158 @@
+//! The problems that a health check has found, each with its remedy, for the command and for the console.
+use super::health::{HealthReport, WaitingElections};
+use super::move_health::MoveHealth;
+
+/// A problem names at most this many brokers or partitions, but counts all of them.
+const NAMED_MAX: usize = 5;
+
+/// One kind of problem, with the brokers, disks or partitions that have it.
+#[derive(serde::Serialize)]
+pub struct HealthProblem {
+    pub count: usize,
+    pub title: &'static str,
+    pub which: String,
+    /// The problem as a sentence.
+    pub sentence: String,
+    /// Advice for the operator. It may end with a command, which is indented on a line of its own.
+    pub remedy: Option<String>,
+    /// Whether clients cannot do something now, or records are at risk.
+    pub is_outage: bool,
+}
+
+impl HealthProblem {
+    /// Builds a problem from the list of affected brokers, disks or partitions. `sentences` are for one and for several
+    /// of them, with `{}` in place of their names.
+    fn list(title: &'static str, sentences: [&str; 2], items: &[impl ToString], remedy: Option<&str>) -> HealthProblem {
+        let names: Vec<String> = items.iter().take(NAMED_MAX).map(ToString::to_string).collect();
+        let (which, named) = match items.len() - names.len() {
+            0 => (names.join(" "), names.join(", ")),
+            more => (names.join(" ") + " …", format!("{} and {more} more", names.join(", "))),
+        };
+        let sentence = sentences[usize::from(items.len() > 1)].replace("{}", &named);
+        HealthProblem {
+            count: items.len(),
+            title,
+            which,
+            sentence,
+            remedy: remedy.map(str::to_owned),
+            is_outage: false,
+        }
+    }
+
+    fn outage(self) -> HealthProblem {
+        HealthProblem { is_outage: true, ..self }
+    }
+}
+
+pub fn list(report: &HealthReport) -> Vec<HealthProblem> {
+    let disks: Vec<_> =
+        report.disks_failing.iter().map(|it| format!("{}:{}({})", it.broker, it.directory, it.problem)).collect();
+    let disks_remedy = "The log and /health/ready of that broker say what to do about its disk.";
+    let set_aside = &report.brokers_with_records_set_aside;
+    let notices = set_aside.iter().zip(&report.set_aside_notices).map(|(id, it)| format!("On broker {id}, {it}."));
+    let unelectable_remedy = "A replica (PARTITION@BROKER) cannot be elected while it may lack acknowledged records, or while its log \
+         directory is offline or being refilled. It becomes electable when it has caught up with a leader.";
+    let mut problems = Vec::new();
+    problems.extend(report.majority_missing.then(|| missing_majority(report.voters.as_deref().unwrap_or_default())));
+    problems.extend([
+        HealthProblem::list(
+            "brokers away",
+            ["Broker {} is down or fenced.", "Brokers {} are down or fenced."],
+            &report.brokers_away,
+            None,
+        ),
+        HealthProblem::list(
+            "controllers away",
+            ["Controller {} does not respond.", "Controllers {} do not respond."],
+            &report.controllers_away,
+            None,
+        ),
+        HealthProblem::list(
+            "failing disks",
+            ["The disk {} is failing.", "The disks {} are failing."],
+            &disks,
+            Some(disks_remedy),
+        )
+        .outage(),
+        HealthProblem::list(
+            "partitions without a leader",
+            ["The partition {} has no leader.", "The partitions {} have no leader."],
+            &report.partitions_leaderless,
+            None,
+        )
+        .outage(),
+        HealthProblem::list(
+            "partitions with a replica out of sync",
+            ["The partition {} is under-replicated.", "The partitions {} are under-replicated."],
+            &report.partitions_out_of_sync,
+            None,
+        ),
+        HealthProblem::list(
+            "brokers with records set aside",
+            ["Broker {} has set records aside.", "Brokers {} have set records aside."],
+            set_aside,
+            Some(&notices.collect::<Vec<_>>().join("\n")),
+        ),
+        HealthProblem::list(
+            "replicas that cannot be elected",
+            ["The replica {} cannot be elected.", "The replicas {} cannot be elected."],
+            &report.replicas_unelectable,
+            Some(unelectable_remedy),
+        ),
+    ]);
+    problems.extend(report.elections_waiting.as_ref().map(waiting_elections));
+    let stalled = || report.moves.iter().flat_map(MoveHealth::stalled);
+    let count = stalled().map(|it| it.partitions.max(1) as usize).sum();
+    let brokers: Vec<String> = stalled().filter_map(|it| Some(format!("broker:{}", it.broker?))).collect();
+    problems.push(HealthProblem {
+        count,
+        ..HealthProblem::list("moves that make no progress", ["Moves make no progress."; 2], &brokers, None)
+    });
+    problems.retain(|problem| problem.count > 0);
+    problems
+}
+
+fn missing_majority(voters: &[i32]) -> HealthProblem {
+    let needed = match voters.len() {
+        0 => "a majority".to_owned(),
+        count => format!("{} of {count}", count / 2 + 1),
+    };
+    let remedy = format!(
+        "No controller is active, so no leader is elected and nothing can be changed. Start the controllers that are \
+         down: {needed} must run, and reach each other and the brokers. If a majority is lost for good, see \
+         `ottla quorum recover --help`."
+    );
+    HealthProblem {
+        count: voters.len().max(1),
+        ..HealthProblem::list(
+            "controllers without a majority",
+            ["The controllers have no majority."; 2],
+            voters,
+            Some(&remedy),
+        )
+        .outage()
+    }
+}
+
+fn waiting_elections(waiting: &WaitingElections) -> HealthProblem {
+    let command = elect_command(waiting);
+    let brokers = waiting.brokers.iter().map(i32::to_string).collect::<Vec<_>>().join(", ");
+    let remedy = match brokers.is_empty() {
+        true => format!("If no leader is elected within seconds:\n  {command}"),
+        false => format!(
+            "The election waits for the replicas on broker {brokers}. A running replica that has every acknowledged \
+             record is elected after ottla.leader.election.wait.ms (15 s). If there is none, bring those replicas \
+             back, or give up the records that only they have:\n  {command}"
+        ),
+    };
+    let title = "elections that wait for brokers";
+    let sentence = "The election of leaders is waiting.".to_owned();
+    HealthProblem { count: waiting.partitions, title, which: brokers, sentence, remedy: Some(remedy), is_outage: true }
+}
+
+pub fn elect_command(WaitingElections { partitions, first, .. }: &WaitingElections) -> String {
+    match partitions {
+        1 => format!("ottla partition elect {} --partition {} --unclean", first.topic, first.partition),
+        _ => "ottla partition elect --all --unclean".to_owned(),
+    }
+}

@@ -1,0 +1,26 @@
+//! All routes below `/api/v1`, in one module for each subject.
+mod access;
+mod brokers;
+mod clients;
+mod groups;
+mod history;
+mod overview;
+mod records;
+mod topics;
+mod transactions;
+
+use crate::Routes;
+
+pub fn routes() -> Routes {
+    let mut api = Routes::default();
+    access::routes(&mut api);
+    brokers::routes(&mut api);
+    clients::routes(&mut api);
+    groups::routes(&mut api);
+    history::routes(&mut api);
+    overview::routes(&mut api);
+    topics::routes(&mut api);
+    transactions::routes(&mut api);
+    records::routes(&mut api);
+    api
+}

@@ -1,0 +1,29 @@
+// The screens, by their names in the URL. One with a `label` is in the navigation, and `g` followed by its `key` opens it.
+import Access from './access.js';
+import Brokers from './brokers.js';
+import Clients from './clients.js';
+import Group from './group.js';
+import Groups from './groups.js';
+import Overview from './overview.js';
+import Topic from './topic.js';
+import Topics from './topics.js';
+
+/**
+ * @typedef {object} Screen
+ * @property {import('../components/dialog.js').Component} component It gets the URL's parameter `name` as a prop.
+ * @property {string} [label]
+ * @property {string} [key]
+ * @property {string} [parent] The entry of the navigation that this screen belongs to.
+ */
+
+/** @type {Map<string, Screen>} */
+export const SCREENS = new Map([
+  ['overview', { component: Overview, label: 'Overview', key: 'o' }],
+  ['topics', { component: Topics, label: 'Topics', key: 't' }],
+  ['topic', { component: Topic, parent: 'topics' }],
+  ['groups', { component: Groups, label: 'Groups', key: 'g' }],
+  ['group', { component: Group, parent: 'groups' }],
+  ['brokers', { component: Brokers, label: 'Brokers', key: 'b' }],
+  ['clients', { component: Clients, label: 'Clients', key: 'c' }],
+  ['access', { component: Access, label: 'Access', key: 'a' }],
+]);

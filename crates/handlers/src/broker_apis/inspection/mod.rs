@@ -1,0 +1,85 @@
+//! Finds the handler of a query of the crate `inspection`. Each handler checks the caller's ACLs itself.
+mod access;
+mod activity;
+mod groups;
+mod refusal;
+mod search;
+
+use inspection::{Query, REQUEST_BYTES_MAX, Request, TAG};
+use network::connection::Handled;
+use protocol::describe_cluster_response::DescribeClusterResponse;
+use protocol::{ErrorCode, TaggedField};
+
+use self::refusal::Refusal;
+use super::request_context::{Call, RequestResult};
+
+/// Each handler is an `async fn(&Call, Q) -> Result<Q::Result, Refusal>` for a query `Q`.
+macro_rules! handlers {
+    ($($handler:path,)*) => {
+        async fn answer(call: &Call, request: Request) -> Result<Vec<u8>, Refusal> {
+            $(if let Some(json) = run(&request, |query| $handler(call, query)).await? {
+                return Ok(json);
+            })*
+            let message = format!("this broker's release does not know the query {:?}", request.query);
+            Err(Refusal::new(ErrorCode::UnsupportedVersion, message))
+        }
+    };
+}
+
+handlers! {
+    access::check,
+    access::denials,
+    activity::clients,
+    activity::history,
+    activity::traffic,
+    activity::unstable_partitions,
+    search::scan_records,
+    groups::describe,
+    groups::history,
+    groups::list,
+    groups::log_bounds,
+    groups::rebalances,
+    groups::record_times,
+}
+
+/// Responds to a DescribeCluster request that carries this query.
+pub(super) async fn handle(call: &Call, json: &[u8]) -> RequestResult {
+    let answered = async { answer(call, parse(json)?).await }.await;
+    let json = answered.unwrap_or_else(|Refusal(error)| serde_json::to_vec(&Err::<(), _>(error)).unwrap_or_default());
+    let mut reservation = call.broker.response_memory.reserve();
+    reservation.add(json.len());
+    let mut handled = call.reply(&DescribeClusterResponse {
+        unknown_tagged_fields: vec![TaggedField { tag: TAG, value: json.into() }],
+        cluster_id: call.broker.cluster_id.clone(),
+        ..Default::default()
+    })?;
+    if let Handled::Reply(reply) | Handled::Throttled { reply: Some(reply), .. } = &mut handled {
+        reply.hold(reservation);
+    }
+    Ok(handled)
+}
+
+fn parse(json: &[u8]) -> Result<Request, Refusal> {
+    if json.len() > REQUEST_BYTES_MAX {
+        return Err(Refusal::invalid(format!("the query has {} bytes; the limit is {REQUEST_BYTES_MAX}", json.len())));
+    }
+    serde_json::from_slice(json).map_err(unreadable)
+}
+
+/// Returns `None` if the request is not for this handler.
+async fn run<Q: Query, F: Future<Output = Result<Q::Result, Refusal>>>(
+    request: &Request,
+    handler: impl FnOnce(Q) -> F,
+) -> Result<Option<Vec<u8>>, Refusal> {
+    if request.query != Q::NAME {
+        return Ok(None);
+    }
+    let query = serde_json::from_str(request.arguments.get()).map_err(unreadable)?;
+    let result = Box::pin(handler(query)).await?;
+    let json = serde_json::to_vec(&Ok::<_, ()>(result));
+    json.map(Some).map_err(|error| Refusal::new(ErrorCode::UnknownServerError, error.to_string()))
+}
+
+fn unreadable(error: serde_json::Error) -> Refusal {
+    Refusal::invalid(format!("the query cannot be read: {error}"))
+}
