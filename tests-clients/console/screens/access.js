@@ -51,7 +51,8 @@ export default {
     await admin.row(/User:guest.*describe Topic access-orders/).getByRole('link', { name: 'Why?' }).click();
     await admin.row(/^describeDenied.*No ACL allows it/).waitFor();
     await admin.click('Allow describe');
-    assert.equal(await admin.preview({ consume: true }), `ottla acl add --allow User:guest --operation read,describe --topic ${topic}`);
+    const acl = `--allow User:guest --operation read,describe --topic ${topic} --host 127.0.0.1`;
+    assert.equal(await admin.preview({ consume: true }), `ottla acl add ${acl}`, 'only the host that was checked is allowed');
     await admin.check('access-add-acl');
     await admin.confirm();
     await admin.row(/^readAllowed.*allow read.*User:guest/).waitFor();
@@ -68,7 +69,7 @@ export default {
 
     await admin.open('access', { filter: topic });
     await admin.click(`Remove the ACLs of User:guest on topic ${topic}`);
-    assert.equal(await admin.preview(), `ottla acl remove --allow User:guest --operation read,describe --topic ${topic} --host '*'`);
+    assert.equal(await admin.preview(), `ottla acl remove ${acl}`);
     await admin.confirm();
     await admin.see('Nothing matches the filter');
   },
