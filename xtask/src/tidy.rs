@@ -15,7 +15,7 @@ const LAYERS: &[&[&str]] = &[
     &["quorum", "oauth"],
     &["metadata"],
     &["replication", "coordinator", "controller", "legacy-metadata", "node-config"],
-    &["network", "http-server"],
+    &["network", "http-server", "takeover"],
     &["broker", "console"],
     &["handlers"],
     &["metrics"],

@@ -223,6 +223,21 @@ fn the_simulated_disk_caches_pages_until_they_are_dropped() {
 }
 
 #[test]
+#[cfg(all(target_os = "linux", not(feature = "portable")))]
+fn a_lock_and_the_record_lock_of_java_exclude_each_other() {
+    use rustix::fs::{FlockOperation, fcntl_lock};
+    let dir = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(format!("disk-{}-java", std::process::id()));
+    std::fs::create_dir_all(&dir).unwrap();
+    let held = env::real::Disk.lock(&dir, ".lock").unwrap();
+    let of_java = std::fs::OpenOptions::new().write(true).open(dir.join(".lock")).unwrap();
+    assert_eq!(fcntl_lock(&of_java, FlockOperation::NonBlockingLockExclusive), Err(rustix::io::Errno::AGAIN));
+    drop(held);
+    fcntl_lock(&of_java, FlockOperation::NonBlockingLockExclusive).unwrap();
+    assert_eq!(kind(env::real::Disk.lock_existing(&dir, ".lock").map(drop)), ErrorKind::WouldBlock);
+    std::fs::remove_dir_all(&dir).unwrap();
+}
+
+#[test]
 fn a_lock_is_held_once() {
     on_both("lock", |disk, dir| {
         let held = disk.lock(dir, ".lock").unwrap();

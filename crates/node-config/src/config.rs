@@ -53,6 +53,8 @@ pub struct Config {
     /// `None` if no authorizer is configured, so that all requests are allowed.
     pub access: Option<AuthorizerConfig>,
     pub audit_log: Option<PathBuf>,
+    /// The value of `ottla.takeover`.
+    pub is_takeover: bool,
     pub replication: ReplicationConfig,
     pub http: Option<HttpListener>,
     pub console: Option<ConsoleConfig>,
@@ -119,6 +121,8 @@ pub struct TopicDefaults {
 pub struct LogConfig {
     pub retention_check_interval: Duration,
     pub producer_expiration_check_interval: Duration,
+    /// The value of `ottla.disk.warning.free.bytes`.
+    pub warning_free_bytes: u64,
     pub cleaner: CleanerConfig,
 }
 
@@ -212,6 +216,7 @@ pub(crate) fn config(sources: &Sources<'_>, settings: Settings) -> Result<Config
         cluster,
         access,
         audit_log: set.some_text("ottla.audit.log").map(PathBuf::from),
+        is_takeover: set.boolean("ottla.takeover"),
         replication: ReplicationConfig {
             backoff_max: ms("replica.fetch.backoff.ms"),
             fetch_bytes_min: number("replica.fetch.min.bytes") as i32,
@@ -245,6 +250,7 @@ pub(crate) fn config(sources: &Sources<'_>, settings: Settings) -> Result<Config
         log: LogConfig {
             retention_check_interval: ms("log.retention.check.interval.ms"),
             producer_expiration_check_interval: ms("producer.id.expiration.check.interval.ms"),
+            warning_free_bytes: settings.number("ottla.disk.warning.free.bytes") as u64,
             cleaner: CleanerConfig {
                 is_enabled: settings.boolean("log.cleaner.enable"),
                 backoff: ms("log.cleaner.backoff.ms"),

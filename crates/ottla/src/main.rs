@@ -10,6 +10,7 @@ mod ready_line;
 mod server_command;
 mod service_manager;
 mod signals;
+mod takeover_command;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -39,6 +40,9 @@ enum Command {
     /// Repair the metadata log of a stopped node
     #[command(subcommand)]
     Quorum(quorum_command::QuorumCommand),
+    /// Replace the nodes of a running Apache Kafka cluster one by one, or give them back
+    #[command(subcommand)]
+    Takeover(takeover_command::TakeoverCommand),
     #[command(flatten)]
     Client(cli::Command),
 }
@@ -115,6 +119,9 @@ fn main() -> ExitCode {
         }
         Command::Quorum(command) => run_command(async |env, mut console| {
             cli::finish(quorum_command::run(command, env, &mut console).await, console)
+        }),
+        Command::Takeover(command) => run_command(async |env, mut console| {
+            cli::finish(takeover_command::run(command, env, &mut console).await, console)
         }),
         Command::Client(command) => run_command(async |env, console| cli::run(command, env, console).await),
     }

@@ -11,8 +11,6 @@ use crate::log_dir_shared_state::LogDirContext;
 
 /// A disk is nearly full when less than a tenth of it is free.
 const LOW_SHARE: u64 = 10;
-/// A disk with this much free space is not nearly full, however large it is.
-const LOW_BYTES_MAX: u64 = 20 << 30;
 
 /// A sample of journal activity. The disk has stalled if two samples both have `has_work` and the same `commits`.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -64,13 +62,13 @@ impl LogDirContext {
     pub fn note_space(&self, space: Space, due_at: Instant) {
         *self.observed.space.lock() = Some((space, due_at));
         let mut low_space = self.observed.low_space.lock();
-        *low_space = is_low(space, low_space.is_some()).then_some(space);
+        *low_space = is_low(space, self.settings.warning_free_bytes, low_space.is_some()).then_some(space);
     }
 }
 
 /// Whether the disk is nearly full. If it was before, the limit is 25% higher, so that the warning does not flap.
-fn is_low(space: Space, was_low: bool) -> bool {
-    let limit = (space.total_bytes / LOW_SHARE).min(LOW_BYTES_MAX);
+fn is_low(space: Space, limit_bytes_max: u64, was_low: bool) -> bool {
+    let limit = (space.total_bytes / LOW_SHARE).min(limit_bytes_max);
     space.free_bytes < limit + if was_low { limit / 4 } else { 0 }
 }
 
@@ -83,6 +81,7 @@ mod tests {
         let is_low = |free_gib: u64, total_gib: u64, was_low| {
             is_low(
                 Space { free_bytes: free_gib << 30, total_bytes: total_gib << 30, used_bytes: 0, file_system_id: 1 },
+                20 << 30,
                 was_low,
             )
         };

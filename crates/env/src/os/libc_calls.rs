@@ -64,6 +64,18 @@ pub mod linux {
         usage.ru_inblock as u64 * BLOCK_BYTES
     }
 
+    /// Takes a POSIX record lock of the whole file, which belongs to this open file and not to the process.
+    pub fn lock_open_file(file: BorrowedFd<'_>, is_exclusive: bool) -> std::io::Result<()> {
+        // SAFETY: a struct of numbers may be all zeroes, which here means from the file's start to its end.
+        let mut lock: libc::flock = unsafe { std::mem::zeroed() };
+        lock.l_type = if is_exclusive { libc::F_WRLCK } else { libc::F_RDLCK } as libc::c_short;
+        // SAFETY: the call reads `lock`, which outlives it, and the descriptor stays open while it is borrowed.
+        match unsafe { libc::fcntl(file.as_raw_fd(), libc::F_OFD_SETLK, &lock) } {
+            0 => Ok(()),
+            _ => Err(std::io::Error::last_os_error()),
+        }
+    }
+
     /// The descriptor of a file, if it has one.
     pub fn descriptor(file: &dyn File) -> Option<BorrowedFd<'_>> {
         // SAFETY: `raw_fd` returns a descriptor that the file owns and closes only when it is dropped, and the result

@@ -11,7 +11,7 @@ use rustix::process::Signal;
 use rustix::rand::{GetRandomFlags, getrandom};
 
 pub use super::libc_calls::linux::disk_bytes_read;
-use super::libc_calls::linux::{descriptor, sync_file_range};
+use super::libc_calls::linux::{descriptor, lock_open_file, sync_file_range};
 use super::syncfs;
 use crate::disk::{File, FileSystem};
 
@@ -97,4 +97,14 @@ pub fn end_with_parent() -> io::Result<()> {
 /// Reads a file of `/proc` or `/sys`.
 pub fn read_kernel_file(path: &str) -> io::Result<String> {
     fs::read_to_string(path)
+}
+
+/// Takes the kind of lock that Java takes (`fcntl`), which `flock` does not exclude on Linux. It is held until the file
+/// is closed. The error is `WouldBlock` if another process has it.
+pub fn lock_against_java(file: &fs::File) -> io::Result<()> {
+    match lock_open_file(file.as_fd(), true) {
+        // A file that is open only for reading can have only a shared lock, which excludes Java's too.
+        Err(error) if error.raw_os_error() == Some(libc::EBADF) => lock_open_file(file.as_fd(), false),
+        locked => locked,
+    }
 }

@@ -74,3 +74,8 @@ pub fn end_with_parent() -> io::Result<()> {
 pub fn read_kernel_file(_: &str) -> io::Result<String> {
     Err(io::ErrorKind::Unsupported.into())
 }
+
+/// On macOS and the BSDs, `flock` already excludes the kind of lock that Java takes.
+pub fn lock_against_java(_: &fs::File) -> io::Result<()> {
+    Ok(())
+}

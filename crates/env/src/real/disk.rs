@@ -122,9 +122,10 @@ impl crate::disk::Disk for Disk {
     }
 }
 
+/// Takes both kinds of lock: Ottla's releases exclude each other by `flock`, and Kafka uses `fcntl`.
 fn hold(file: fs::File) -> io::Result<Box<dyn Lock>> {
     match file.try_lock() {
-        Ok(()) => Ok(Box::new(HeldLock { _file: file })),
+        Ok(()) => os::lock_against_java(&file).map(|()| Box::new(HeldLock { _file: file }) as Box<dyn Lock>),
         Err(TryLockError::WouldBlock) => Err(io::ErrorKind::WouldBlock.into()),
         Err(TryLockError::Error(error)) => Err(error),
     }

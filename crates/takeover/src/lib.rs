@@ -1,0 +1,2 @@
+//! Replaces a node of Apache Kafka: checks what would block that, adopts its directories in place, and gives them back
+//! (docs/migration.md).
