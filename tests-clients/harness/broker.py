@@ -231,7 +231,8 @@ class Ottla(Broker):
 
     def __init__(self, binary: Path, home: Path, properties=None, port=None):
         self.http = f"127.0.0.1:{free_port()}"
-        super().__init__(home, {"ottla.http.listener": self.http, "ottla.console.listener": "127.0.0.1:0"} | (properties or {}), port)
+        own = {"ottla.http.listener": self.http, "ottla.console.listener": "127.0.0.1:0", "ottla.disk.warning.free.bytes": "0"}
+        super().__init__(home, own | (properties or {}), port)
         self.binary = binary
 
     def command(self):

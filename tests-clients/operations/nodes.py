@@ -113,6 +113,9 @@ class Node:
             "min.insync.replicas": 2,
             "ottla.http.listener": f"{self.host}:{HTTP_PORT}",
             "ottla.console.listener": f"{self.host}:{CONSOLE_PORT}",
+            # Health and warnings must not depend on how full this machine's disk is.
+            "ottla.disk.warning.free.bytes": 0,
+            "ottla.balance.disk.percent.max": 100,
         }
         if self.id not in self.cluster.voters:
             keys |= {"process.roles": "broker", "listeners": f"PLAINTEXT://{self.address}"}

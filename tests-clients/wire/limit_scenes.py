@@ -13,6 +13,17 @@ from connection import Closed, Connection
 from scenes import NO_ID, coordinator_ready, create, fetch, join, produce
 
 
+def first_member(connection, version, asked):
+    """Joins a new group, and returns both responses. Like Kafka, this broker deletes the empty groups each second, and
+    their pending member ids with them. Then the member begins again, as clients do."""
+    for _ in range(5):
+        named = connection.ask("JoinGroup", version, asked)
+        joined = connection.ask("JoinGroup", version, asked | {"memberId": named["memberId"]})
+        if joined["errorCode"] != 25:
+            break
+    return named, joined
+
+
 def group_sizes(scene):
     coordinator_ready(scene)
     for version in range(10):
@@ -23,6 +34,12 @@ def group_sizes(scene):
         for place in range(4):
             connection = scene.connect()
             member = ""
+            if version >= 4 and place == 0:
+                named, joined = first_member(connection, version, asked())
+                scene.note(f"v{version}, member 0 asks for an id", named)
+                scene.note(f"v{version}, member 0 joins", {"errorCode": joined["errorCode"]})
+                waiting.append(connection)
+                continue
             if version >= 4:
                 answer = connection.ask("JoinGroup", version, asked())
                 scene.note(f"v{version}, member {place} asks for an id", answer)
@@ -318,8 +335,8 @@ def only_member(scene, group):
         subscribed = bytes.fromhex("0000" "00000001" "0008") + b"expiring" + bytes.fromhex("ffffffff")
         asked = join(group) | {"sessionTimeoutMs": 20_000, "protocolType": "connect" if group == "stays-connect" else "consumer",
                                "protocols": [{"name": "range", "metadata": b"?" if group == "stays-strange" else subscribed}]}
-        member = connection.ask("JoinGroup", 5, asked)["memberId"]
-        generation = connection.ask("JoinGroup", 5, asked | {"memberId": member})["generationId"]
+        joined = first_member(connection, 5, asked)[1]
+        member, generation = joined["memberId"], joined["generationId"]
         known = {"groupId": group, "generationId": generation, "memberId": member}
         synced = connection.ask("SyncGroup", 3, known | {"assignments": [{"memberId": member, "assignment": b""}]})
         assert synced["errorCode"] == 0, synced

@@ -6,6 +6,7 @@ mod clients;
 mod cluster;
 mod controllers;
 mod directory_moves;
+mod disk_warning;
 mod failover;
 mod follower_reads;
 mod idle_partitions;
