@@ -26,10 +26,12 @@ class Operations(OurProgram):
     def prepare(self, cache):
         cache.with_python()
 
+    def program(self):
+        return HERE / "operations" / f"{self.kind}.py"
+
     def command(self, run):
-        program = HERE / "operations" / f"{self.kind}.py"
         full = ["--full"] if run.full else []
-        return [run.cache.with_python(), program, "--ottla-binary", run.ottla, "--home", run.home, *full]
+        return [run.cache.with_python(), self.program(), "--ottla-binary", run.ottla, "--home", run.home, *full]
 
     def checks(self, run):
         if run.broker.name != "ottla":

@@ -19,6 +19,7 @@ from .packages import PACKAGE_SUITES
 from .racks import FollowerReads, FollowerReadsBesideKafka, FollowerReadsFromKafka, FollowerReadsKilled
 from .results import FAILED, NOT_APPLICABLE, Check
 from .suite import OurProgram, Suite
+from .takeover import TAKEOVER_SUITES
 
 BEHAVIOUR = ("acks 0, 1 and all; every codec; keys, headers, timestamps, nulls; 900 KiB and empty values; groups with "
              "members that join and leave; committed offsets across SIGKILL; seek by time; errors")
@@ -863,6 +864,7 @@ SUITES += [
     Upgrade("upgrade", "a cluster of an earlier release is upgraded node by node, and all at once, under producers, a group and transactions"),
 ]
 SUITES += PACKAGE_SUITES
+SUITES += TAKEOVER_SUITES
 
 
 def port_for(suite):

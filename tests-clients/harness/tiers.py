@@ -3,6 +3,7 @@
 import re
 
 from .cache import HERE
+from .operations import Operations
 from .suite import Suite
 
 TIERS = ("test", "ci", "long")
@@ -78,7 +79,8 @@ def problems(suites):
         yield f"harness/tiers.py names the suite {name}, which does not exist"
     for name in sorted({kind.name for kind in subclasses(Suite) if kind.name} - set(names)):
         yield f"the suite {name} is in no tier; add it to SUITES in harness/suites.py"
-    for script in sorted((HERE / "operations").glob("*.py")):
+    programs = {suite.program() for suite in suites if isinstance(suite, Operations)}
+    for script in sorted([*HERE.glob("operations/*.py"), *HERE.glob("takeover/*.py")]):
         has_scenarios = re.search(r'^if __name__ == "__main__":$.*^ +(nodes\.)?run\(', script.read_text(), re.MULTILINE | re.DOTALL)
-        if has_scenarios and f"operations-{script.stem}" not in names:
-            yield f"operations/{script.name} is in no tier; add a suite for it to harness/suites.py"
+        if has_scenarios and script not in programs:
+            yield f"{script.relative_to(HERE)} is in no tier; add a suite for it to harness/suites.py or harness/takeover.py"

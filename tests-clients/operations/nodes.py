@@ -122,6 +122,9 @@ class Node:
         keys |= self.cluster.keys | self.keys
         self.config.write_text("".join(f"{key}={value}\n" for key, value in keys.items() if value is not None))
 
+    def command(self):
+        return [self.binary, "server", "--config", self.config]
+
     def start(self, keys=None, environment=None):
         """Starts the process and does not wait for it. The keys and variables also hold for later starts."""
         expect(not self.is_running(), f"node {self.id} is started twice")
@@ -131,8 +134,7 @@ class Node:
         with self.cluster.lock, open(self._log_file, "ab") as log:
             expect(not self.cluster.is_closed, "the test was interrupted")
             self._log_start = log.tell()
-            self.process = subprocess.Popen([self.binary, "server", "--config", self.config], env=self.environment,
-                                            stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+            self.process = subprocess.Popen(self.command(), env=self.environment, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
         return self
 
     def is_running(self):
@@ -218,6 +220,8 @@ class Cluster:
     Methods that take `via` connect to those nodes, and by default to all that are running.
     """
 
+    node_type = Node
+
     def __init__(self, binary, home, full=False):
         self.binary, self.home = binary, home
         # Whether the longer variant of a scenario is wanted.
@@ -232,7 +236,7 @@ class Cluster:
 
     def __getitem__(self, node_id):
         if node_id not in self.nodes:
-            self.nodes[node_id] = Node(self, node_id)
+            self.nodes[node_id] = self.node_type(self, node_id)
         return self.nodes[node_id]
 
     def host(self, number):
@@ -387,7 +391,7 @@ def reserve_network():
     raise Failed(f"port {RESERVATION_PORT} is not free on any loopback address that was tried")
 
 
-def run(*scenarios, side_by_side=3):
+def run(*scenarios, side_by_side=3, cluster_type=Cluster):
     """Runs the scenarios, prints `ok - NAME` or `not ok - NAME: reason` for each, and exits."""
     parser = argparse.ArgumentParser(description=sys.modules["__main__"].__doc__)
     parser.add_argument("--ottla-binary", type=Path, default=os.environ.get("OTTLA", ROOT / "target/debug/ottla"))
@@ -403,7 +407,7 @@ def run(*scenarios, side_by_side=3):
     def passes(scenario):
         name, started = scenario.__name__.replace("_", " "), time.monotonic()
         home = Path(tempfile.mkdtemp(prefix=f"{scenario.__name__[:40]}-", dir=given.home)).resolve()
-        cluster = Cluster(given.ottla_binary.resolve(), home, given.full)
+        cluster = cluster_type(given.ottla_binary.resolve(), home, given.full)
         clusters.append(cluster)
         try:
             scenario(cluster)

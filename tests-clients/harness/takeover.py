@@ -1,0 +1,31 @@
+"""The suites of `takeover/`, in which Ottla replaces the nodes of a cluster of Apache Kafka."""
+
+from .cache import HERE
+from .kafka_releases import java_of
+from .operations import Operations
+
+
+class Takeover(Operations):
+    """Runs `takeover/SCRIPT.py`: the scenarios whose names contain one of `words`, or all. Only `releases` of Kafka are fetched."""
+
+    waits_mostly = False
+    seconds_max = 1800
+    words = ()
+
+    def __init__(self, script, releases, exercises, **attributes):
+        super().__init__(script, exercises, **{"name": f"takeover-{script}", "releases": releases} | attributes)
+
+    def prepare(self, cache):
+        super().prepare(cache)
+        for release in self.releases:
+            java_of(cache, release)
+
+    def program(self):
+        return HERE / "takeover" / f"{self.kind}.py"
+
+    def command(self, run):
+        return [*super().command(run), *self.words]
+
+
+TAKEOVER_SUITES = [
+]
