@@ -37,6 +37,7 @@ pub mod replica_log_comparison;
 mod scram;
 mod snapshot;
 mod tagged_fields;
+pub mod takeover;
 mod topic_name;
 mod topics;
 
