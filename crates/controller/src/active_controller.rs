@@ -178,6 +178,10 @@ impl ActiveController {
     }
 
     fn execute(&mut self, draft: ImageDraft, note: Option<SoftStateUpdate>) -> Result<(), DecisionError> {
+        if draft.raises_kraft_version {
+            self.log.upgrade_kraft_version(self.epoch).map_err(|_| DecisionError::Code(ErrorCode::NotController))?;
+            return Err(DecisionError::Moved);
+        }
         if !draft.records().is_empty() {
             self.propose(draft)?;
         }

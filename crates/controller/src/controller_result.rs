@@ -36,6 +36,8 @@ pub struct ImageDraft {
     /// How many of the records count against the limit of a request.
     counted: usize,
     fault: Option<ReplayError>,
+    /// Whether the quorum must first raise `kraft.version`. The operation is then decided again, with the new level.
+    pub raises_kraft_version: bool,
 }
 
 impl ImageDraft {

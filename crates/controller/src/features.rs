@@ -6,6 +6,7 @@ use metadata::{MetadataVersion, Resource};
 use protocol::ErrorCode;
 use protocol::config_record::ConfigRecord;
 use protocol::feature_level_record::FeatureLevelRecord;
+use protocol::no_op_record::NoOpRecord;
 use protocol::update_features_request::{FeatureUpdateKey, UpdateFeaturesRequest};
 use protocol::update_features_response::{UpdatableFeatureResult, UpdateFeaturesResponse};
 
@@ -38,6 +39,9 @@ pub fn update(
     let mut draft = ImageDraft::of(&state.image);
     for update in &request.feature_updates {
         match check(state, request, update, version) {
+            // The response waits for this record, and so for the commit of the control records before it.
+            Ok(false) if update.feature == KRAFT_VERSION => draft.push(NoOpRecord::default()),
+            Ok(true) if update.feature == KRAFT_VERSION => draft.raises_kraft_version = true,
             Ok(false) => {}
             Ok(true) => {
                 let level = update.max_version_level;
@@ -137,7 +141,14 @@ fn check(
     }
     match name {
         MetadataVersion::FEATURE if level < present => check_downgrade(present, level, change).map(|()| true),
-        KRAFT_VERSION => invalid("The quorum is at its level from its first record on.".into()),
+        KRAFT_VERSION if level < present => invalid("Can't downgrade the version of this feature.".into()),
+        KRAFT_VERSION if let Some(voter) = state.quorum.blocking_upgrade.first() => {
+            let text = format!(
+                "Invalid upgrade of {name} to {level} because not all of the voters support it: voter {voter} has not \
+                 reported to the active controller. It must run Ottla or Kafka 4.1 or later, and have caught up."
+            );
+            Err(ApiError::new(ErrorCode::InvalidUpdateVersion, text))
+        }
         ELIGIBLE_LEADER_REPLICAS if level > 0 => {
             // The metadata records for the ELR (KIP-966) exist from `metadata.version` 4.0-IV1 on, which is level 23.
             let named = request.feature_updates.iter().find(|update| update.feature == MetadataVersion::FEATURE);

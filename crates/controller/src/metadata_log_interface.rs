@@ -17,6 +17,8 @@ pub trait MetadataLog: Send + Sync {
     /// Appends one batch atomically if this node leads in `epoch` and the log ends at `expected`. An [`Event`] later
     /// reports either the committed batch or the loss of leadership.
     fn propose(&self, epoch: LeaderEpoch, expected: Offset, records: Vec<Bytes>) -> Result<(), ProposeError>;
+    /// Appends the control records that raise `kraft.version` to 1, unless a voter blocks that by now.
+    fn upgrade_kraft_version(&self, epoch: LeaderEpoch) -> Result<(), ProposeError>;
     /// Writes a snapshot of all records below `at` in the background. While one is being written, further calls do nothing.
     fn take_snapshot(&self, at: OffsetAndEpoch, batches: Batches);
     /// Rejects further proposals, and waits until the log has finished its pending work.
@@ -33,6 +35,8 @@ pub struct Quorum {
     /// When each of the other voters last had the whole log, as far as this node knows as their leader.
     pub caught_up_at: Vec<(BrokerId, Instant)>,
     pub kraft_version: i16,
+    /// The static voters that have not told their leader that they support kraft.version 1.
+    pub blocking_upgrade: Vec<BrokerId>,
 }
 
 /// Why a batch was not appended.

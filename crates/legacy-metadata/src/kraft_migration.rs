@@ -186,8 +186,12 @@ impl Migration {
         }
         let OldLog { image, end } = old;
         let removed = image.removed.to_lines();
-        let beginning =
-            InitialSnapshot { node_id: BrokerId(self.identity.node_id), cluster_id: cluster_id.to_owned(), end };
+        let beginning = InitialSnapshot {
+            node_id: BrokerId(self.identity.node_id),
+            cluster_id: cluster_id.to_owned(),
+            end,
+            is_static: false,
+        };
         let pieces = Box::new(metadata::batches(image).flatten());
         beginning.write(&self.env, &next, pieces).map_err(|error| MigrationError::Other(error.to_string()))?;
         replace_file(disk, &next.join(RemovedTopics::FILE), removed.as_bytes()).map_err(io)

@@ -44,6 +44,8 @@ pub struct Recovery {
     pub partitions: usize,
     /// Descriptions of the unreadable parts of the log. The log is used up to the first gap.
     pub damage: Vec<String>,
+    /// Whether the quorum is static and becomes dynamic. It stays static if `controller.quorum.voters` has only this node.
+    pub raises_kraft_version: bool,
     /// Where this node's former metadata log is kept. `None` after a dry run, or if the node had none.
     pub old_log: Option<PathBuf>,
 }
@@ -60,7 +62,8 @@ pub async fn recover(env: &Env, config: &Config, from: Option<&Path>, dry_run: b
     }
     let node = StoppedNode::find(env, config).await?;
     let source = from.map_or_else(|| node.log(), Path::to_owned);
-    on_worker(env, "quorum recovery", move || node.recover(&source, dry_run)).await
+    let is_only_listed = matches!(&config.cluster.voters[..], [only] if only.id == config.node_id);
+    on_worker(env, "quorum recovery", move || node.recover(&source, is_only_listed, dry_run)).await
 }
 
 /// Renames the metadata log, if there is one, so that the next startup fetches it again. Returns its new path.
@@ -108,7 +111,7 @@ impl StoppedNode {
         Ok((directory, log.map_err(|error| in_use(&error))?))
     }
 
-    fn recover(&self, source: &Path, dry_run: bool) -> Result<Recovery, StartError> {
+    fn recover(&self, source: &Path, is_only_listed: bool, dry_run: bool) -> Result<Recovery, StartError> {
         let no_metadata = || {
             StartError(format!(
                 "{} has no metadata of a cluster. Run this on a controller that has its disk, or name a copy of another \
@@ -145,11 +148,17 @@ impl StoppedNode {
             topics: image.topics.len(),
             partitions: image.topics.partitions_count(),
             damage: found.damage,
+            raises_kraft_version: found.is_static && !is_only_listed,
             old_log: None,
         };
         if !dry_run {
             let image = DeletedTopicsFile::open(&self.env.disk, source).complete(&image);
-            let beginning = InitialSnapshot { node_id: BrokerId(self.identity.node_id), cluster_id, end };
+            let beginning = InitialSnapshot {
+                node_id: BrokerId(self.identity.node_id),
+                cluster_id,
+                end,
+                is_static: found.is_static && is_only_listed,
+            };
             recovery.old_log = self.replace_log(&beginning, image).map_err(|error| failed(&self.directory, &error))?;
         }
         Ok(recovery)

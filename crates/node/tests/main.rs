@@ -23,4 +23,5 @@ mod sasl_authentication;
 mod sasl_settings;
 mod scram_unknown_users;
 mod slow_disk;
+mod static_quorum;
 mod stray_logs;

@@ -89,15 +89,20 @@ const NEXT_STEPS: &str = "\
 4. Drains and balancing have ended, and healing is off. Once all brokers are back, delete or set ottla.heal.after.ms and
    ottla.balance.after.ms, which are now -1 in the default configuration of all brokers.";
 
+const UPGRADE_NOTICE: &str = "\
+The quorum is static, and the recovery raises kraft.version to 1, which cannot be undone. To keep it static with a
+single voter, first leave only this node in controller.quorum.voters, on all nodes.\n";
+
 fn describe(found: &Recovery, now_ms: i64) -> String {
     let Recovery { cluster_id, last, topics, partitions, .. } = found;
     let age = found.last_written.map(|time| format!(", written {} s ago", now_ms.saturating_sub(time.0).max(0) / 1000));
     let brokers: Vec<String> = found.brokers.iter().map(ToString::to_string).collect();
     let damage: String = found.damage.iter().map(|damage| format!("Damage: {damage}.\n")).collect();
+    let upgrade = if found.raises_kraft_version { UPGRADE_NOTICE } else { "" };
     format!(
         "The metadata log of cluster {cluster_id} ends at epoch {}, offset {}{}.\n\
          It has {topics} topics with {partitions} partitions, and the brokers {}.\n\
-         {damage}\
+         {damage}{upgrade}\
          Recover from the surviving log with the highest epoch, and among those the highest offset.\n\
          What may be lost:\n\
          - Every later change of topics, partitions, replicas, configurations, ACLs, users and quotas. Deleted topics and\n  \

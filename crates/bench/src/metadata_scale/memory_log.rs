@@ -50,7 +50,17 @@ impl MetadataLog for MemoryLog {
     }
 
     fn quorum(&self) -> Quorum {
-        Quorum { cluster_id: CLUSTER_ID.into(), voters: vec![VOTER], caught_up_at: Vec::new(), kraft_version: 0 }
+        Quorum {
+            cluster_id: CLUSTER_ID.into(),
+            voters: vec![VOTER],
+            caught_up_at: Vec::new(),
+            kraft_version: 0,
+            blocking_upgrade: vec![VOTER],
+        }
+    }
+
+    fn upgrade_kraft_version(&self, _: LeaderEpoch) -> Result<(), ProposeError> {
+        Ok(())
     }
 
     fn propose(&self, epoch: LeaderEpoch, base: Offset, records: Vec<Bytes>) -> Result<(), ProposeError> {

@@ -56,6 +56,7 @@ pub fn state(image: Image) -> ControllerState {
             voters: vec![BrokerId(1)],
             caught_up_at: Vec::new(),
             kraft_version: 1,
+            blocking_upgrade: Vec::new(),
         },
         now: Instant(0),
         wall_ms: 0,

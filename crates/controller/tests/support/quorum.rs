@@ -158,7 +158,12 @@ impl MetadataLog for Node {
             voters: self.quorum.state().listeners.keys().copied().collect(),
             caught_up_at: Vec::new(),
             kraft_version: 1,
+            blocking_upgrade: Vec::new(),
         }
+    }
+
+    fn upgrade_kraft_version(&self, _: LeaderEpoch) -> Result<(), ProposeError> {
+        Ok(())
     }
 
     fn propose(&self, epoch: LeaderEpoch, expected: Offset, records: Vec<Bytes>) -> Result<(), ProposeError> {

@@ -8,7 +8,7 @@ use client::{Address, Links, SetupTimeout};
 use controller::{ControllerHandle, ControllerOptions};
 use env::Env;
 use metadata::Update;
-use node_config::{ClusterConfig, Config, Voter};
+use node_config::{ClusterConfig, Config};
 use quorum::kraft::{
     BlockerReason, FormationBlocker, InitialVoter, Members, OpenError, Quorum, ReplicaKey, Settings, SocketNetwork,
     Standalone, Timing,
@@ -169,7 +169,9 @@ fn settings(config: &Config, directory: &MetadataDir, endpoints: Vec<metadata::E
         is_controller: cluster.is_controller,
         // A node that is listed in `controller.quorum.voters` rejoins the quorum even if its disk was replaced.
         joins: cluster.quorum.joins || cluster.voters.iter().any(|voter| voter.id == config.node_id),
+        replaces_voter: config.is_takeover,
         members: members(config, directory),
+        static_voters: listed_voters(cluster),
         cluster_id: directory.cluster_id().map(str::to_owned),
         timing: Timing {
             election_timeout: cluster.quorum.election_timeout,
@@ -182,28 +184,30 @@ fn settings(config: &Config, directory: &MetadataDir, endpoints: Vec<metadata::E
     }
 }
 
+fn listed_voters(cluster: &ClusterConfig) -> Vec<InitialVoter> {
+    cluster.voters.iter().map(|voter| InitialVoter { id: BrokerId(voter.id), address: voter.address.clone() }).collect()
+}
+
 fn members(config: &Config, directory: &MetadataDir) -> Members {
-    let ClusterConfig { voters, bootstrap_servers, .. } = &config.cluster;
-    let founder = |voter: &Voter| InitialVoter { id: BrokerId(voter.id), address: voter.address.clone() };
-    if config.cluster.is_alone(config.node_id) {
+    let cluster = &config.cluster;
+    // A node that replaces one of Kafka belongs to an existing cluster, whatever its disk says.
+    let may_form = cluster.is_controller && !config.is_takeover;
+    if cluster.is_alone(config.node_id) {
         // A leader contacts an idle voter twice per fetch timeout, and followers request votes when that expires.
-        let calls_within = (config.cluster.quorum.fetch_timeout * 3 / 2).min(LISTEN_MAX);
+        let calls_within = (cluster.quorum.fetch_timeout * 3 / 2).min(LISTEN_MAX);
         let listen_for = if may_have_peers(config) { calls_within } else { Duration::ZERO };
-        return Members::Standalone(Standalone { listen_for, has_configured_cluster_id: config.cluster_id.is_some() });
+        let has_configured_cluster_id = config.cluster_id.is_some();
+        return Members::Standalone(Standalone { listen_for, has_configured_cluster_id, may_form });
     }
-    let prepared = &directory.prepared.founders;
-    match voters.is_empty() {
-        true if prepared.iter().any(|founder| founder.id.0 == config.node_id) => {
+    let (listed, prepared) = (listed_voters(cluster), &directory.prepared.founders);
+    match listed.is_empty() {
+        true if may_form && prepared.iter().any(|founder| founder.id.0 == config.node_id) => {
             Members::InitialVoters(prepared.clone())
         }
-        true => Members::BootstrapServers(bootstrap_servers.clone()),
-        false if !config.cluster.is_controller => Members::Static(voters.iter().map(founder).collect()),
-        // This node has lost its metadata log. The other voters may still have it, so it must not bootstrap a new
-        // cluster.
-        false if directory.has_lost_its_log() => {
-            Members::BootstrapServers(voters.iter().map(|voter| voter.address.clone()).collect())
-        }
-        false => Members::InitialVoters(voters.iter().map(founder).collect()),
+        true => Members::BootstrapServers(cluster.bootstrap_servers.clone()),
+        // A node that has lost its metadata log forms no cluster either, since the other voters may still have it.
+        false if may_form && !directory.has_lost_its_log() => Members::InitialVoters(listed),
+        false => Members::BootstrapServers(listed.into_iter().map(|voter| voter.address).collect()),
     }
 }
 

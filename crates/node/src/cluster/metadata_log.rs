@@ -89,7 +89,12 @@ impl MetadataLog for QuorumLog {
         let voters: Vec<BrokerId> = self.quorum.voters().iter().map(|voter| voter.key.id).collect();
         let cluster_id = self.quorum.cluster_id().unwrap_or_default();
         let (caught_up_at, kraft_version) = (self.quorum.voters_caught_up_at(), self.quorum.kraft_version());
-        metadata_log_interface::Quorum { cluster_id, voters, caught_up_at, kraft_version }
+        let blocking_upgrade = self.quorum.voters_blocking_upgrade();
+        metadata_log_interface::Quorum { cluster_id, voters, caught_up_at, kraft_version, blocking_upgrade }
+    }
+
+    fn upgrade_kraft_version(&self, epoch: LeaderEpoch) -> Result<(), metadata_log_interface::ProposeError> {
+        self.quorum.upgrade_kraft_version(epoch).map(drop).map_err(propose_error)
     }
 
     fn propose(
@@ -98,20 +103,8 @@ impl MetadataLog for QuorumLog {
         expected: Offset,
         records: Vec<Bytes>,
     ) -> Result<(), metadata_log_interface::ProposeError> {
-        let refused = match self.quorum.propose(epoch, expected, records) {
-            Ok(_) => return Ok(()), // A later event reports whether the records were committed.
-            Err(refused) => refused,
-        };
-        Err(match refused {
-            ProposeError::BadRecord { index, reason } => {
-                tracing::error!(index, reason, "the controller has proposed a record that cannot be decoded");
-                metadata_log_interface::ProposeError::NotLeader
-            }
-            ProposeError::Empty | ProposeError::NotLeader { .. } => metadata_log_interface::ProposeError::NotLeader,
-            ProposeError::Moved { .. } => metadata_log_interface::ProposeError::Moved,
-            ProposeError::Offline => metadata_log_interface::ProposeError::Closed,
-            ProposeError::TooLarge { .. } => metadata_log_interface::ProposeError::TooLarge,
-        })
+        // A later event reports whether the records were committed.
+        self.quorum.propose(epoch, expected, records).map(drop).map_err(propose_error)
     }
 
     fn take_snapshot(&self, at: OffsetAndEpoch, batches: Batches) {
@@ -126,5 +119,18 @@ impl MetadataLog for QuorumLog {
     fn close(&self) -> BoxFuture<()> {
         let quorum = self.quorum.clone();
         Box::pin(async move { quorum.close().await })
+    }
+}
+
+fn propose_error(refused: ProposeError) -> metadata_log_interface::ProposeError {
+    match refused {
+        ProposeError::BadRecord { index, reason } => {
+            tracing::error!(index, reason, "the controller has proposed a record that cannot be decoded");
+            metadata_log_interface::ProposeError::NotLeader
+        }
+        ProposeError::Empty | ProposeError::NotLeader { .. } => metadata_log_interface::ProposeError::NotLeader,
+        ProposeError::Moved { .. } => metadata_log_interface::ProposeError::Moved,
+        ProposeError::Offline => metadata_log_interface::ProposeError::Closed,
+        ProposeError::TooLarge { .. } => metadata_log_interface::ProposeError::TooLarge,
     }
 }

@@ -140,7 +140,7 @@ impl Cluster {
         panic!("no node accepts {:?}", R::KEY);
     }
 
-    fn config(&self, id: i32) -> Config {
+    pub fn config(&self, id: i32) -> Config {
         let voters: Vec<String> =
             (1..=self.voters).map(|id| format!("{id}@{}:9093", self.machines[&id].ip())).collect();
         let ip = self.machines[&id].ip();

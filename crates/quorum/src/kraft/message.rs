@@ -64,6 +64,13 @@ pub struct Fetch {
     pub wait_ms_max: i32,
 }
 
+impl Fetch {
+    /// The follower's high watermark, if its version of Fetch has that field.
+    pub fn known_high_watermark(&self) -> Option<Offset> {
+        Some(self.high_watermark).filter(|known| known.0 != i64::MAX)
+    }
+}
+
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct FetchSnapshot {
     pub id: OffsetAndEpoch,

@@ -80,11 +80,6 @@ impl VoterSet {
         self.contains(voter.key).then(|| self.replaced(voter))
     }
 
-    /// Like [`Self::updated`], but matches by node id alone, for kraft.version 0.
-    pub fn updated_by_id(&self, voter: Voter) -> Option<VoterSet> {
-        self.get(voter.key.id).is_some().then(|| self.replaced(voter))
-    }
-
     fn replaced(&self, voter: Voter) -> VoterSet {
         let mut voters = (*self.voters).clone();
         voters.insert(voter.key.id, voter);
@@ -116,6 +111,10 @@ impl VoterHistory {
         Self { configured, ..Self::default() }
     }
 
+    pub fn set_static(&mut self, configured: VoterSet) {
+        self.configured = configured;
+    }
+
     pub fn note(&mut self, offset: Offset, change: &VoterChange) {
         match change {
             VoterChange::KRaftVersion(version) => put(&mut self.versions, offset, *version),
@@ -132,8 +131,8 @@ impl VoterHistory {
     pub fn may_lead(&self, replica: ReplicaKey, committed: Offset) -> bool {
         let mut sets = self.sets.iter().rev();
         let is_committed = sets.next().is_none_or(|(offset, _)| *offset < committed);
-        let before = sets.next().map_or(&self.configured, |(_, voters)| voters);
-        self.latest().contains(replica) || !is_committed && before.contains(replica)
+        // The static voters do not count as an earlier set, since the upgrade of a static quorum removes nobody.
+        self.latest().contains(replica) || !is_committed && sets.next().is_some_and(|(_, set)| set.contains(replica))
     }
 
     /// Whether `replica`, and not another directory, was the last committed voter of its node. `None` if no known set

@@ -122,7 +122,7 @@ fn the_only_voter_refuses_to_start_without_its_snapshot_and_deletes_nothing() {
         let mut nodes = nodes(&world, 1);
         let members = initial_voters(&nodes);
         let end = OffsetAndEpoch { epoch: LeaderEpoch(3), offset: Offset(70) };
-        let initial = InitialSnapshot { node_id: BrokerId(1), cluster_id: "one".to_owned(), end };
+        let initial = InitialSnapshot { node_id: BrokerId(1), cluster_id: "one".to_owned(), end, is_static: false };
         let directory = std::path::Path::new("/data/metadata");
         let pieces = Box::new(["a", "b"].map(record).into_iter());
         initial.write(&nodes[0].host.env(), directory, pieces).expect("there is nothing yet");

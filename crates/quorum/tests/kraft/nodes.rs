@@ -67,6 +67,8 @@ impl Node {
             listener: LISTENER.to_owned(),
             is_controller: true,
             joins: true,
+            replaces_voter: false,
+            static_voters: Vec::new(),
             members,
             cluster_id: None,
             timing: Timing::default(),

@@ -21,6 +21,8 @@ fn a_controller_opens_follows_decides_takes_a_snapshot_and_closes() {
             listener: LISTENER.to_owned(),
             is_controller: true,
             joins: true,
+            replaces_voter: false,
+            static_voters: Vec::new(),
             members: Members::InitialVoters(vec![InitialVoter { id: BrokerId(1), address }]),
             cluster_id: None,
             timing: Timing::default(),

@@ -293,6 +293,7 @@ impl Driver {
             Effect::Anomaly(
                 anomaly @ (Anomaly::Displaced { .. }
                 | Anomaly::LeaderLacksCommitted { .. }
+                | Anomaly::NoClusterToJoin
                 | Anomaly::Recovered
                 | Anomaly::SecondCluster { .. }),
             ) => self.fail_later(anomaly.to_string()),

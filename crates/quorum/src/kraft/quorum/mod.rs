@@ -43,7 +43,11 @@ pub struct Settings {
     pub is_controller: bool,
     /// Whether this node adds itself to the voter set (`controller.quorum.auto.join.enable`).
     pub joins: bool,
+    /// Whether this node takes the place of a voter that has its node id and another directory, also at another address.
+    pub replaces_voter: bool,
     pub members: Members,
+    /// The nodes of `controller.quorum.voters`. They are the voters while the log names none (kraft.version 0).
+    pub static_voters: Vec<InitialVoter>,
     /// The configured cluster id (`ottla.cluster.id`). If it is set, this node joins no other cluster.
     pub cluster_id: Option<String>,
     pub timing: Timing,
@@ -58,9 +62,6 @@ pub enum Members {
     InitialVoters(Vec<InitialVoter>),
     /// The addresses through which an existing cluster is found (`controller.quorum.bootstrap.servers`).
     BootstrapServers(Vec<Address>),
-    /// The static voter set of an existing Kafka cluster with kraft.version 0. Ottla can join such a cluster, but never
-    /// forms one.
-    Static(Vec<InitialVoter>),
 }
 
 /// A handle to this node's KRaft replica. Clones are cheap and refer to the same replica.
@@ -119,8 +120,8 @@ pub struct Proposal {
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct OutcomeUnknown;
 
-/// How long a leader that shuts down waits for the voters to acknowledge its EndQuorumEpoch requests.
-const CLOSE_WITHIN: Duration = Duration::from_millis(500);
+/// How long a leader that shuts down waits for the election of its successor.
+const CLOSE_WITHIN: Duration = Duration::from_secs(1);
 
 impl Quorum {
     /// Opens or creates the metadata directory, recovers votes, snapshots and log, and starts the replica.
@@ -137,7 +138,7 @@ impl Quorum {
         network: Arc<dyn Network>,
     ) -> Result<(Quorum, Events), OpenError> {
         let others = match &settings.members {
-            Members::InitialVoters(initial_voters) | Members::Static(initial_voters) => initial_voters.len() > 1,
+            Members::InitialVoters(initial_voters) => initial_voters.len() > 1,
             Members::BootstrapServers(_) => true,
             Members::Standalone(_) => false,
         };
@@ -167,11 +168,7 @@ impl Quorum {
             return Err(ProposeError::Offline);
         }
         let payload = EventPayload { proposed: bytes, ..EventPayload::default() };
-        let taken = self.driver.event(payload, |machine, now| machine.propose(epoch, expected, records.len(), now));
-        let base = taken.map_err(|error| match error {
-            AppendError::Moved { next } => ProposeError::Moved { next },
-            AppendError::NotLeader { epoch } => ProposeError::NotLeader { epoch },
-        })?;
+        let base = self.driver.event(payload, |machine, now| machine.propose(epoch, expected, records.len(), now))?;
         let end = OffsetAndEpoch { epoch, offset: base + records.len() as i64 };
         Ok(Proposal { driver: self.driver.clone(), base, end })
     }
@@ -224,6 +221,20 @@ impl Quorum {
 
     pub fn kraft_version(&self) -> i16 {
         self.driver.state.lock().machine.kraft_version()
+    }
+
+    /// The voters that keep this leader from raising `kraft.version` to 1.
+    pub fn voters_blocking_upgrade(&self) -> Vec<BrokerId> {
+        self.driver.state.lock().machine.voters_blocking_upgrade()
+    }
+
+    /// Appends the control records that make a static quorum dynamic, if this node is the leader of `epoch` and no voter
+    /// blocks that. Returns whether the log has kraft.version 1 now.
+    pub fn upgrade_kraft_version(&self, epoch: LeaderEpoch) -> Result<bool, ProposeError> {
+        if !self.driver.is_running() {
+            return Err(ProposeError::Offline);
+        }
+        Ok(self.driver.event(EventPayload::default(), |machine, now| machine.upgrade_kraft_version(epoch, now))?)
     }
 
     pub fn voters(&self) -> VoterSet {
@@ -384,28 +395,24 @@ impl Proposal {
 
 impl Settings {
     fn config(self, directory_id: Uuid, seed: u64) -> Config {
-        let Settings { node_id, endpoints, listener, is_controller, joins, members, cluster_id, timing } = self;
+        let Settings { node_id, endpoints, listener, is_controller, members, cluster_id, timing, .. } = self;
         let key = ReplicaKey::new(node_id, directory_id);
-        let standalone = if let Members::Standalone(standalone) = members { Some(standalone) } else { None };
-        let (initial_voters, bootstrap, static_voters) = match members {
-            Members::Standalone(_) => Default::default(),
-            Members::InitialVoters(initial_voters) => (initial_voters, Vec::new(), VoterSet::default()),
-            Members::BootstrapServers(bootstrap) => (Vec::new(), bootstrap, VoterSet::default()),
-            Members::Static(voters) => {
-                let bootstrap = voters.iter().map(|voter| voter.address.clone()).collect();
-                let voter = |voter: InitialVoter| Voter {
-                    key: ReplicaKey::new(voter.id, Uuid::ZERO),
-                    endpoints: Endpoints::new([(listener.clone(), voter.address)]),
-                    kraft_versions: 0..=0,
-                };
-                (Vec::new(), bootstrap, VoterSet::new(voters.into_iter().map(voter)))
-            }
+        let (standalone, initial_voters, bootstrap) = match members {
+            Members::Standalone(standalone) => (Some(standalone), Vec::new(), Vec::new()),
+            Members::InitialVoters(initial_voters) => (None, initial_voters, Vec::new()),
+            Members::BootstrapServers(bootstrap) => (None, Vec::new(), bootstrap),
         };
+        let static_voters = VoterSet::new(self.static_voters.into_iter().map(|voter| Voter {
+            key: ReplicaKey::new(voter.id, Uuid::ZERO),
+            endpoints: Endpoints::new([(listener.clone(), voter.address)]),
+            kraft_versions: 0..=0,
+        }));
         Config {
             own: Voter { key, endpoints: Endpoints::new(endpoints), kraft_versions: 0..=1 },
             listener: listener.into(),
             may_become_voter: is_controller,
-            joins: joins && is_controller,
+            joins: self.joins && is_controller,
+            replaces_voter: self.replaces_voter && is_controller,
             bootstrap,
             initial_voters,
             standalone,
@@ -432,6 +439,15 @@ impl Worker for OpenWorker {
             let _ = response.send(store::open(&self.env, &self.directory, self.node_id, self.others));
         }
         Next::Stop
+    }
+}
+
+impl From<AppendError> for ProposeError {
+    fn from(error: AppendError) -> Self {
+        match error {
+            AppendError::Moved { next } => ProposeError::Moved { next },
+            AppendError::NotLeader { epoch } => ProposeError::NotLeader { epoch },
+        }
     }
 }
 

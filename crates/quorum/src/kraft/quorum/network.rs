@@ -41,6 +41,8 @@ const IDLE_MAX: usize = 2;
 
 /// The versions of Fetch that Kafka's controllers use among themselves.
 const FETCH: RangeInclusive<i16> = 12..=18;
+/// The versions of Vote that have a pre-vote (KIP-996).
+const PRE_VOTE: RangeInclusive<i16> = 2..=2;
 
 /// How long a request waits for a new connection, since an election must not wait for a dead address. After that the
 /// connection setup continues in the background, for a later request.
@@ -144,7 +146,7 @@ async fn note_outcome(
         },
         Ok(_) => attempt.succeeded(),
         // A Kafka 3.9 voter does not support pre-vote. That is no failure, since a standard vote follows.
-        Err(CallError::Encode { .. }) if matches!(request.body, RequestBody::Vote { is_pre_vote: true, .. }) => {}
+        Err(CallError::Unsupported { .. }) if matches!(request.body, RequestBody::Vote { is_pre_vote: true, .. }) => {}
         Err(error) => attempt.failed(error),
     }
 }
@@ -235,7 +237,8 @@ impl ConnectionPool {
         let response = match &request.body {
             RequestBody::Vote { voter, last, is_pre_vote } => {
                 let wire = outbound::vote(request, *voter, *last, *is_pre_vote);
-                outbound::vote_response(call(connection, &wire, within).await?, listener)
+                let versions = if *is_pre_vote { PRE_VOTE } else { ApiKey::Vote.versions() };
+                outbound::vote_response(connection.call_within(&wire, versions, within).await?, listener)
             }
             RequestBody::BeginEpoch { voter, endpoints } => {
                 let wire = outbound::begin_epoch(request, *voter, endpoints);

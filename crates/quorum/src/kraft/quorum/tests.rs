@@ -121,6 +121,8 @@ async fn open(
         listener: LISTENER.to_owned(),
         is_controller: true,
         joins: false,
+        replaces_voter: false,
+        static_voters: Vec::new(),
         members,
         cluster_id: Some("ours".to_owned()),
         timing: Timing::default(),
@@ -323,7 +325,7 @@ fn a_damaged_snapshot_that_is_needed_is_refused_until_there_is_another() {
     let logged = logged(|world| async move {
         let host = world.host("n1");
         let end = OffsetAndEpoch { epoch: LeaderEpoch(3), offset: Offset(70) };
-        let initial = InitialSnapshot { node_id: BrokerId(1), cluster_id: "ours".to_owned(), end };
+        let initial = InitialSnapshot { node_id: BrokerId(1), cluster_id: "ours".to_owned(), end, is_static: false };
         initial.write(&host.env(), Path::new(DIRECTORY), snapshot_records()).expect("there is nothing yet");
         let (quorum, _events, _) = open(&host, standalone(), nobody).await;
         world.sleep(Duration::from_secs(1)).await;

@@ -160,13 +160,11 @@ impl RaftStateMachine {
     pub(super) fn begin_cluster(&mut self, now: Instant) {
         if !self.is_log_empty() {
             // The cluster id is saved after the first batch. After a crash between the two, it is derived again.
-            let derive = |voters: &VoterSet| cluster_id_of(&voters.iter().map(|voter| voter.key).collect::<Vec<_>>());
-            let given = self.config.cluster_id.clone();
-            self.cluster_id = self.cluster_id.take().or(given).or_else(|| Some(derive(self.voters.latest())));
+            self.cluster_id = self.cluster_id.take().or_else(|| Some(self.derived_cluster_id()));
             return;
         }
         let own = self.config.own.key;
-        if let Some(standalone) = self.config.standalone.filter(|standalone| !standalone.listen_for.is_zero()) {
+        if let Some(standalone) = self.config.standalone.filter(|it| !it.listen_for.is_zero() || !it.may_form) {
             self.listens_until = Some(now + standalone.listen_for);
         } else if self.config.standalone.is_some()
             || matches!(&self.config.initial_voters[..], [only] if self.is_own(only.id))
@@ -174,6 +172,20 @@ impl RaftStateMachine {
             self.adopt_initial_voters(vec![own], now);
         } else if self.config.initial_voters.is_empty() {
             self.cluster_id = self.cluster_id.take().or(self.config.cluster_id.clone());
+        }
+    }
+
+    /// The cluster id that a restart assumes if none is saved.
+    fn derived_cluster_id(&self) -> Arc<str> {
+        let voters: Vec<ReplicaKey> = self.voters.latest().iter().map(|voter| voter.key).collect();
+        self.config.cluster_id.clone().unwrap_or_else(|| cluster_id_of(&voters))
+    }
+
+    /// Saves the cluster id ahead of the first records if they do not imply it, as in a cluster that Kafka has formed.
+    pub(super) fn save_underivable_cluster_id(&mut self) {
+        if self.cluster_id != Some(self.derived_cluster_id()) && self.saved.cluster_id != self.cluster_id {
+            self.saved.cluster_id = self.cluster_id.clone();
+            self.emit_save();
         }
     }
 
@@ -274,7 +286,8 @@ impl RaftStateMachine {
     /// Abandons the attempt to form a cluster, so that the initial voters discover each other again.
     pub(super) fn forget_cluster(&mut self) {
         self.cluster_id = None;
-        self.voters = VoterHistory::new(self.config.static_voters.clone());
+        self.voters = VoterHistory::default();
+        self.apply_static_voters();
         self.discovery.targets.iter_mut().for_each(|target| target.identity = None);
     }
 
@@ -289,8 +302,7 @@ impl RaftStateMachine {
         self.effects.push(Effect::Reset { to: None });
     }
 
-    /// Saves the cluster id only once the log has a durable record, so a saved id beside an empty log implies data
-    /// loss.
+    /// Saves the cluster id once the log has a durable record. Until then a new cluster may form again with another id.
     pub(super) fn note_cluster(&mut self) {
         let has_log = self.log.durable_end > Offset::ZERO && (self.is_voter() || self.committed > Offset::ZERO);
         if has_log && self.saved.cluster_id != self.cluster_id {
@@ -300,13 +312,15 @@ impl RaftStateMachine {
     }
 
     /// Whether this node adds itself to the voter set. It replaces a voter with its id at another address, which may
-    /// still be running, only if a cluster id is configured.
+    /// still be running, only if the configuration says so or has a cluster id.
     pub(super) fn joins(&self) -> bool {
         let (own, listener) = (&self.config.own, &self.config.listener);
-        let is_free = self.voters.latest().get(own.key.id).is_none_or(|known| {
+        let known = self.voters.latest().get(own.key.id);
+        let replaces = self.config.replaces_voter && (known.is_some() || self.saved.replaces_voter);
+        let is_free = known.is_none_or(|known| {
             known.endpoints.of(listener) == own.endpoints.of(listener) || self.config.cluster_id.is_some()
         });
-        self.config.joins && self.config.may_become_voter && is_free
+        self.config.may_become_voter && (replaces || self.config.joins && is_free)
     }
 
     /// Warns if the configured voters differ from those in the log. The log takes precedence, but an operator who lists

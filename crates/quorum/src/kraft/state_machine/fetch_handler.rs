@@ -38,6 +38,10 @@ impl RaftStateMachine {
         if fetch.wait_ms_max < 0 || fetch.offset.is_none() || fetch.last_epoch.is_none() || fetch.last_epoch > epoch {
             return self.respond(token, self.response_for(from, ErrorCode::InvalidRequest, ResponseBody::Nothing));
         }
+        if from.id.is_none() && (self.is_log_empty() || self.recovers_epoch()) {
+            // The sender may be recovering its epoch, and this replica cannot vouch for its own.
+            return self.respond_with_error(token, ErrorCode::BrokerNotAvailable);
+        }
         let error = self.check_leads(epoch);
         if error != ErrorCode::None {
             return self.respond(token, self.response_for(from, error, ResponseBody::Nothing));
@@ -45,7 +49,10 @@ impl RaftStateMachine {
         let response = self.serve(from, fetch, now);
         let EpochState::Leader(leading) = &mut self.state else { unreachable!("a fetch does not end a leadership") };
         let has_records = fetch.offset < self.log.end;
-        let has_news = leading.high_watermark.is_some_and(|known| fetch.high_watermark < known);
+        let has_news = match fetch.known_high_watermark() {
+            Some(known) => leading.high_watermark > Some(known),
+            None => leading.has_advanced_for(from),
+        };
         let is_valid = matches!(
             &response,
             QuorumResponse::Partition { body: ResponseBody::Fetched { found: FetchOutcome::Records { .. }, .. }, .. }
@@ -70,8 +77,7 @@ impl RaftStateMachine {
             FetchValidation::Diverges(end) => FetchOutcome::Diverges(end),
             FetchValidation::NeedsSnapshot(id) => FetchOutcome::Snapshot(id),
         };
-        // Up to version 17, Fetch has no high watermark field, and it reads as the maximum offset.
-        let knows = Some(fetch.high_watermark).filter(|known| known.0 != i64::MAX).unwrap_or(Offset::ZERO);
+        let knows = fetch.known_high_watermark().unwrap_or(Offset::ZERO);
         let keeps = match found {
             FetchOutcome::Records { .. } => fetch.offset,
             FetchOutcome::Diverges(end) => end.offset,

@@ -10,7 +10,7 @@ use super::voter_changes::PendingVoterChange;
 use super::{Timing, Token};
 use crate::kraft::message::Fetch;
 use crate::kraft::replica::ReplicaKey;
-use crate::kraft::voters::VoterSet;
+use crate::kraft::voters::{Voter, VoterSet};
 
 #[derive(Clone, Debug)]
 pub struct LeaderState {
@@ -30,7 +30,7 @@ pub struct LeaderState {
     pub delayed: Vec<DelayedFetch>,
     pub change: Option<PendingVoterChange>,
     /// With kraft.version 0, the directory ids and endpoints from UpdateRaftVoter, which the log cannot store.
-    pub reported: Option<VoterSet>,
+    pub reported: BTreeMap<BrokerId, Voter>,
     pub is_resigning: bool,
 }
 
@@ -44,6 +44,8 @@ pub struct ReplicaProgress {
     pub caught_up_at: Option<Instant>,
     /// The leader's log end offset when the replica last fetched.
     leader_end: Offset,
+    /// The high watermark when the replica last fetched.
+    high_watermark: Option<Offset>,
 }
 
 /// A fetch that waits for new records, or for a higher high watermark.
@@ -80,7 +82,7 @@ impl LeaderState {
             begin_at: now,
             delayed: Vec::new(),
             change: None,
-            reported: None,
+            reported: BTreeMap::new(),
             is_resigning: false,
         }
     }
@@ -126,10 +128,21 @@ impl LeaderState {
         is_voter && self.advance()
     }
 
+    /// Whether the high watermark has advanced since the last time that this was asked for the replica.
+    pub fn has_advanced_for(&mut self, from: ReplicaKey) -> bool {
+        let voter = self.voters.get_mut(&from.id).filter(|voter| voter.key.matches(from));
+        let Some(progress) = voter.or_else(|| self.observers.get_mut(&from)) else { return false };
+        std::mem::replace(&mut progress.high_watermark, self.high_watermark) < self.high_watermark
+    }
+
     /// Records contact with a voter. Once a majority has been in contact, the check-quorum deadline is extended.
     pub fn heard_from(&mut self, from: ReplicaKey, now: Instant) {
         if self.voters.get(&from.id).is_some_and(|voter| voter.key.matches(from)) {
             self.fetched.insert(from.id);
+        }
+        // A static voter may have a new disk by now, and an upgrade must not make the old one a voter.
+        if self.reported.get(&from.id).is_some_and(|voter| voter.key != from) {
+            self.reported.remove(&from.id);
         }
         let majority = self.voters.len() / 2 + 1 - usize::from(self.counts_itself());
         if self.fetched.len() >= majority {

@@ -8,6 +8,7 @@ mod cluster_formation;
 mod describe_quorum;
 mod duplicate_node_detection;
 mod epoch_election;
+mod epoch_recovery;
 mod fetch_handler;
 mod leader_state;
 mod no_leader_reason;
@@ -20,6 +21,7 @@ mod responses;
 mod snapshots;
 mod standalone_controller_startup;
 mod startup_log_check;
+mod static_quorum;
 mod stuck_disk;
 mod succession;
 #[cfg(test)]
@@ -40,6 +42,7 @@ pub use self::cluster_formation::{BlockerReason, FormationBlocker, InitialVoter}
 pub use self::describe_quorum::{QuorumDescription, ReplicaDescription};
 use self::duplicate_node_detection::DuplicateCheck;
 use self::epoch_election::EpochElection;
+use self::epoch_recovery::EpochRecovery;
 use self::leader_state::LeaderState;
 pub use self::output_actions::{
     Anomaly, Append, AppendError, ControlRecord, DIVERGED_REMEDY, Effect, ElectionState, Token,
@@ -70,6 +73,8 @@ pub struct Config {
     pub may_become_voter: bool,
     /// Whether an observer adds itself to the voter set (`controller.quorum.auto.join.enable`).
     pub joins: bool,
+    /// Whether an observer takes the place of a voter that has its node id and another directory.
+    pub replaces_voter: bool,
     /// The bootstrap servers, through which the leader is discovered.
     pub bootstrap: Vec<Address>,
     /// The nodes that form the cluster together if it does not exist yet.
@@ -147,6 +152,7 @@ pub struct RaftStateMachine {
     /// The comparison of voters' logs after a start. `None` once this replica has caught up or given up waiting.
     start_check: Option<StartupLogCheck>,
     succession: Option<Succession>,
+    epoch_recovery: EpochRecovery,
     epoch: LeaderEpoch,
     leader: Option<Leader>,
     voted: Option<ReplicaKey>,
@@ -163,6 +169,8 @@ pub struct RaftStateMachine {
     effects: Vec<Effect>,
     wake_at: Instant,
     is_stopping: bool,
+    /// Whether this replica was the leader when its shutdown began.
+    hands_over: bool,
     is_disk_stuck: bool,
     bug: Option<Bug>,
 }
@@ -197,6 +205,8 @@ enum EpochState {
 struct FollowerState {
     until: Instant,
     has_fetched: bool,
+    /// Whether the leader has sent EndQuorumEpoch. Its earlier Fetch responses may arrive after that.
+    has_leader_resigned: bool,
     /// When to check next whether this replica must update or add its entry in the voter set.
     update_at: Instant,
     /// With kraft.version 0, whether the leader has acknowledged this replica's UpdateRaftVoter request.
@@ -224,7 +234,7 @@ impl RaftStateMachine {
             let others = config.initial_voters.iter().filter(|voter| voter.id != config.own.key.id);
             config.bootstrap = others.map(|voter| voter.address.clone()).collect();
         }
-        let mut voters = VoterHistory::new(config.static_voters.clone());
+        let mut voters = VoterHistory::default();
         start.changes.iter().for_each(|(offset, change)| voters.note(*offset, change));
         let committed = start.log.snapshots.last().map_or(Offset::ZERO, |newest| newest.offset);
         let ElectionState { epoch, leader, voted, is_suspect, cluster_id, .. } = start.election.clone();
@@ -237,6 +247,7 @@ impl RaftStateMachine {
             probes: None,
             start_check: None,
             succession: None,
+            epoch_recovery: EpochRecovery::new(now),
             log: start.log,
             truncations: 0,
             voters,
@@ -252,10 +263,12 @@ impl RaftStateMachine {
             effects: Vec::new(),
             wake_at: now,
             is_stopping: false,
+            hands_over: false,
             is_disk_stuck: false,
             bug,
             config,
         };
+        machine.apply_static_voters();
         machine.begin(leader, now);
         machine
     }
@@ -324,13 +337,17 @@ impl RaftStateMachine {
     /// Begins a graceful shutdown: a leader resigns, and no new elections or fetches are started.
     pub fn stop(&mut self, now: Instant) {
         self.is_stopping = true;
+        self.hands_over |= matches!(&self.state, EpochState::Leader(leading) if !leading.is_alone());
         self.poll(now);
     }
 
-    /// Whether the shutdown can complete. A former leader waits until all voters have acknowledged EndQuorumEpoch.
+    /// Whether the shutdown can complete. As in Kafka, a leader waits until it knows its successor, which may need
+    /// its vote: Kafka's other voters reject a pre-vote even after EndQuorumEpoch.
     pub fn may_end(&self) -> bool {
         let has_told = match &self.state {
             EpochState::Leader(_) => false,
+            EpochState::Follower(_) => true,
+            _ if self.hands_over => false,
             EpochState::Resigned { notified, .. } => {
                 self.voters.latest().iter().all(|voter| self.is_own(voter.key.id) || notified.contains(&voter.key.id))
             }
@@ -403,6 +420,12 @@ impl RaftStateMachine {
 
     pub fn cluster_id(&self) -> Option<&Arc<str>> {
         self.cluster_id.as_ref()
+    }
+
+    /// Whether this replica is a follower that has all records which its leader has reported as committed.
+    fn is_caught_up(&self) -> bool {
+        let EpochState::Follower(follower) = &self.state else { return false };
+        follower.leader_committed.is_some_and(|committed| committed <= self.log.end)
     }
 
     fn is_own(&self, id: BrokerId) -> bool {

@@ -22,9 +22,15 @@ pub enum NoLeaderReason {
     AwaitsLeader {
         cluster_id: Arc<str>,
     },
+    /// This static voter has lost its log, and needs the epochs of more voters.
+    AwaitsEpochs {
+        voters: Vec<BrokerId>,
+    },
     ListensForFormerPeers {
         wait: Duration,
     },
+    /// The quorum is static, and this controller's configuration does not list its voters.
+    NoStaticVoters,
     NoMajority {
         voters: Vec<BrokerId>,
         silent: Vec<BrokerId>,
@@ -35,7 +41,7 @@ pub enum NoLeaderReason {
 
 impl RaftStateMachine {
     pub fn notice(&self, now: Instant) -> Option<NoLeaderReason> {
-        if let Some(standalone) = self.config.standalone.filter(|_| self.listens_until.is_some()) {
+        if let Some(standalone) = self.config.standalone.filter(|it| it.may_form && self.listens_until.is_some()) {
             return Some(NoLeaderReason::ListensForFormerPeers { wait: standalone.listen_for });
         }
         if self.is_log_empty() {
@@ -45,6 +51,13 @@ impl RaftStateMachine {
                 .clone()
                 .filter(|_| is_looking)
                 .map(|cluster_id| NoLeaderReason::AwaitsLeader { cluster_id });
+        }
+        if self.lacks_static_voters() {
+            return Some(NoLeaderReason::NoStaticVoters);
+        }
+        let voters = self.voters_awaited_for_epoch(now);
+        if !voters.is_empty() {
+            return Some(NoLeaderReason::AwaitsEpochs { voters });
         }
         // A period without a leader that is shorter than the fetch timeout is normal, and is not reported.
         let probes = self.active_probes().filter(|probes| now >= probes.began_at + self.config.timing.fetch_timeout)?;
@@ -93,6 +106,17 @@ impl fmt::Display for NoLeaderReason {
                 "this node has no metadata yet, and waits for an active controller of cluster {cluster_id}. A new \
                  cluster needs all nodes of controller.quorum.voters, and an existing one a majority of its voters; if \
                  their disks are lost for good, see `ottla quorum recover --help`"
+            ),
+            NoLeaderReason::AwaitsEpochs { voters } => write!(
+                f,
+                "this voter of a static quorum has lost its metadata log, and does not count until more voters have \
+                 told it their epochs. Start these with their disks, and check their addresses in \
+                 controller.quorum.voters: {}",
+                names(voters)
+            ),
+            NoLeaderReason::NoStaticVoters => f.write_str(
+                "this controller cannot be elected: the quorum is static (kraft.version 0), and controller.quorum.voters \
+                 is not set. Set it as on the other nodes, and restart this one",
             ),
             NoLeaderReason::ListensForFormerPeers { wait } => write!(
                 f,

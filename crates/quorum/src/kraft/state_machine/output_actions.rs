@@ -21,6 +21,8 @@ pub struct ElectionState {
     pub is_suspect: bool,
     /// Whether this directory has ever been a voter. If it is not one now, it was removed, and must not auto-join.
     pub was_voter: bool,
+    /// Whether this directory is to take the place of an earlier voter of its node, which may be removed already.
+    pub replaces_voter: bool,
     /// The cluster id, which is saved once the log has a record of that cluster.
     pub cluster_id: Option<Arc<str>>,
 }
@@ -132,6 +134,8 @@ pub enum Anomaly {
     InvalidRequest {
         at: Address,
     },
+    /// This node is to replace a controller, but has no metadata and knows no other node. This process leaves the quorum.
+    NoClusterToJoin,
     /// A peer names this replica as the leader of an epoch that it has no record of leading.
     NotLeading {
         epoch: LeaderEpoch,
@@ -222,6 +226,12 @@ impl fmt::Display for Anomaly {
             Anomaly::InvalidRequest { at } => {
                 write!(f, "the controller at {at} refuses a request of this node's metadata quorum as invalid")
             }
+            Anomaly::NoClusterToJoin => f.write_str(
+                "this controller has no metadata log and its configuration names no other controller, but with \
+                 ottla.takeover=true it forms no new cluster. Point log.dirs and metadata.log.dir at the directories of \
+                 the Kafka node, or list the other controllers in controller.quorum.bootstrap.servers. For a new \
+                 cluster, remove ottla.takeover",
+            ),
             Anomaly::NotLeading { epoch } => {
                 write!(
                     f,

@@ -4,6 +4,10 @@
 pub enum Bug {
     /// A replica does not check whether another process is running with its node id.
     SkipDuplicateCheck,
+    /// A static voter with a new disk counts towards commits before it has asked the other voters for their epochs.
+    SkipEpochRecovery,
+    /// A static voter with a new disk votes before it has caught up.
+    TrustNewStaticVoter,
     /// The high watermark moves before a record of the leader's own epoch is committed (Raft, 5.4.2).
     CommitOldEpochs,
     /// A follower sends its next fetch before it has synced the previous records.

@@ -42,7 +42,8 @@ impl RaftStateMachine {
                 EpochState::Follower(_) => self.poll_follower(now),
             };
             if let PollResult::At(at) = next {
-                self.wake_at = at.min(due_at).min(self.discover_and_probe(now)).min(self.peers.next_at(now));
+                let at = at.min(due_at).min(self.query_epochs(now));
+                self.wake_at = at.min(self.discover_and_probe(now)).min(self.peers.next_at(now));
                 return;
             }
         }
@@ -200,7 +201,10 @@ impl RaftStateMachine {
             let change = self.wanted_change();
             let leader = self.leader.as_ref().expect("a follower has a leader").id;
             let is_sent = match change {
-                Some((kind, body)) => self.send_to_peer(Peer::Replica(leader), kind, now, || body),
+                Some((kind, body)) => {
+                    self.note_replacement(kind);
+                    self.send_to_peer(Peer::VoterChange(leader), kind, now, || body)
+                }
                 None => {
                     self.compare_voters();
                     true
@@ -251,7 +255,7 @@ impl RaftStateMachine {
         is_synced || !(self.config.may_become_voter || self.is_voter())
     }
 
-    fn next_fetch(&self) -> Fetch {
+    pub(super) fn next_fetch(&self) -> Fetch {
         Fetch {
             offset: self.log.end,
             last_epoch: self.log.last_epoch(),
@@ -307,7 +311,7 @@ impl RaftStateMachine {
             return false;
         }
         let Some(address) = self.address_of(peer) else {
-            if let Peer::Replica(id) = peer {
+            if let Peer::Replica(id) | Peer::EpochQuery(id) | Peer::VoterChange(id) = peer {
                 self.report_anomaly(Anomaly::UnreachableVoter { id });
                 self.peers.delay(peer, now + Duration::from_secs(1));
             }
@@ -323,7 +327,7 @@ impl RaftStateMachine {
             Peer::Duplicate => self.duplicate_check.pending().cloned(),
             Peer::Discovery(index) => self.discovery.address(index).cloned(),
             Peer::Probe(index) => self.probe_address(index).cloned(),
-            Peer::Replica(id) => {
+            Peer::Replica(id) | Peer::EpochQuery(id) | Peer::VoterChange(id) => {
                 let leader = self.leader.as_ref().filter(|leader| leader.id == id);
                 let listener = &self.config.listener;
                 let of_leader = leader.and_then(|leader| leader.endpoints.of(listener)).cloned();

@@ -18,6 +18,10 @@ pub enum Peer {
     Discovery(usize),
     /// An address that is probed while there is no leader, by its index.
     Probe(usize),
+    /// A voter that is asked for its epoch.
+    EpochQuery(BrokerId),
+    /// The leader, when it is asked to change the voters. Fetches go on meanwhile, since the change may wait for them.
+    VoterChange(BrokerId),
 }
 
 /// The API of an outbound request, which its response must match.
@@ -27,6 +31,7 @@ pub enum RequestKind {
     ApiVersions,
     BeginEpoch,
     EndEpoch,
+    EpochQuery,
     Fetch,
     FetchSnapshot,
     Identify,
@@ -69,11 +74,10 @@ impl RequestTracker {
         self.states.get(&peer).is_none_or(|state| state.in_flight.is_none() && state.backoff_until <= now)
     }
 
-    /// Whether any request other than `Identify` is in flight.
+    /// Whether a request is in flight that a fetch must wait for.
     pub fn is_busy(&self) -> bool {
-        self.states
-            .values()
-            .any(|state| state.in_flight.is_some_and(|in_flight| in_flight.kind != RequestKind::Identify))
+        let may_be_leader = |peer: &Peer| matches!(peer, Peer::Replica(_) | Peer::Bootstrap(_));
+        self.states.iter().any(|(peer, state)| may_be_leader(peer) && state.in_flight.is_some())
     }
 
     pub fn has_request_in_flight(&self, peer: Peer) -> bool {
@@ -131,10 +135,10 @@ impl RequestTracker {
         !expired.is_empty()
     }
 
-    /// Abandons the in-flight requests, so that their responses are ignored. Probes and duplicate checks are kept,
-    /// since they do not depend on the epoch.
+    /// Abandons the in-flight requests, so that their responses are ignored. Probes, epoch queries and duplicate
+    /// checks are kept, since they do not depend on this replica's epoch.
     pub fn forget_requests(&mut self) {
-        self.states.retain(|peer, _| matches!(peer, Peer::Duplicate | Peer::Probe(_)));
+        self.states.retain(|peer, _| matches!(peer, Peer::Duplicate | Peer::Probe(_) | Peer::EpochQuery(_)));
     }
 
     pub fn forget_probes(&mut self) {

@@ -136,7 +136,10 @@ impl RaftStateMachine {
         }
         let is_fresh = last >= self.log.last() || self.has(Bug::VoteForAnyLog);
         self.note_candidate(now);
+        // A candidate that names no directory means whichever disk this node had, and an empty one knows of no record.
+        let is_static = voter.is_none_or(|voter| voter.directory_id.is_zero());
         let is_granted = self.grants(from, is_fresh, is_pre_vote)
+            && !(is_static && self.is_log_empty() && !self.has(Bug::TrustNewStaticVoter))
             && !self.withholds_vote(last)
             && !(is_pre_vote && self.precedes(from.id, last, now));
         if is_granted && is_pre_vote {
@@ -218,7 +221,8 @@ impl RaftStateMachine {
         if let EpochState::Follower(follower) = &mut self.state
             && self.leader.as_ref().is_some_and(|leader| leader.id == from.id)
         {
-            follower.until = now + wait;
+            // From now on this follower grants pre-votes, so that the first successor need not wait for a timeout.
+            (follower.until, follower.has_fetched, follower.has_leader_resigned) = (now + wait, false, true);
         }
         self.response_for(from, ErrorCode::None, ResponseBody::Nothing)
     }

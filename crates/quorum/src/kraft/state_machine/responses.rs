@@ -70,13 +70,10 @@ impl RaftStateMachine {
                 self.handle_new_voter_versions(Ok(versions), now)
             }
             (Ok(QuorumResponse::VoterChanged { error, .. }), RequestKind::AddVoter | RequestKind::RemoveVoter) => {
-                match error {
-                    ErrorCode::None
-                    | ErrorCode::RequestTimedOut
-                    | ErrorCode::DuplicateVoter
-                    | ErrorCode::VoterNotFound => NextRequest::Now,
-                    _ => NextRequest::AfterBackoff,
-                }
+                self.handle_voter_change_response(error, now)
+            }
+            (Ok(QuorumResponse::Partition { epoch, leader, .. }), _) if let Peer::EpochQuery(voter) = peer => {
+                self.learn_epoch(voter, epoch, leader, now)
             }
             (Ok(QuorumResponse::Partition { error, epoch, leader, body }), _) => {
                 match self.handle_common_response(peer, kind, error, epoch, leader, now) {
@@ -224,7 +221,9 @@ impl RaftStateMachine {
 
     pub(super) fn reset_fetch_timeout(&mut self, now: Instant) {
         let until = now + self.config.timing.fetch_timeout;
-        if let EpochState::Follower(follower) = &mut self.state {
+        if let EpochState::Follower(follower) = &mut self.state
+            && !follower.has_leader_resigned
+        {
             follower.until = until;
             follower.has_fetched = true;
             self.succession = None;
@@ -257,6 +256,7 @@ impl RaftStateMachine {
     /// Appends the fetched batches, and returns false if one does not continue the log. Batches from a later epoch than
     /// this replica's are skipped (KAFKA-18723), and fetched again once it has reached that epoch.
     fn append_fetched(&mut self, batches: &[Batch]) -> bool {
+        let was_empty = self.is_log_empty();
         let mut count = 0;
         let mut is_good = true;
         for batch in batches {
@@ -275,9 +275,21 @@ impl RaftStateMachine {
             count += 1;
         }
         if count > 0 {
+            if was_empty {
+                self.begin_log();
+            }
             self.effects.push(Effect::Append(Append::Fetched { batches: count }));
         }
         is_good
+    }
+
+    /// Saves what a restart must know about a log that is about to get its first records.
+    pub(super) fn begin_log(&mut self) {
+        self.apply_static_voters();
+        if self.may_be_static() {
+            self.distrust_new_log();
+        }
+        self.save_underivable_cluster_id();
     }
 
     fn learn_from_leader(&mut self, high_watermark: Option<Offset>) {
@@ -294,7 +306,7 @@ impl RaftStateMachine {
 
     /// Lets a replica that may have lost records vote again, once it has synced up to the leader's high watermark.
     pub(super) fn maybe_trust(&mut self) {
-        if !self.is_suspect {
+        if !self.is_suspect || self.recovers_epoch() {
             return;
         }
         if let EpochState::Follower(FollowerState { leader_committed: Some(committed), .. }) = &self.state
@@ -318,6 +330,7 @@ impl RaftStateMachine {
         self.log.truncate(to);
         self.truncations += 1;
         self.voters.truncate(to);
+        self.apply_static_voters();
         self.effects.push(Effect::Truncate { to });
         true
     }

@@ -101,6 +101,9 @@ impl RaftStateMachine {
             self.report_anomaly(Anomaly::TruncationBelowCommitted { to: id.offset, committed: self.committed });
             return false;
         }
+        if self.is_log_empty() {
+            self.begin_log();
+        }
         if self.log.snapshots.contains(&id) && self.damaged_snapshot != Some(id) {
             // This replica already has the snapshot, so it only resets its log.
             self.log.reset(id);
@@ -166,6 +169,7 @@ impl RaftStateMachine {
                 self.damaged_snapshot = None;
                 self.truncations += 1;
                 self.voters.reset(id.offset - 1, &changes);
+                self.apply_static_voters();
                 self.effects.push(Effect::Reset { to: Some(id) });
                 self.learn_committed(id.offset);
                 self.reset_fetch_timeout(now);

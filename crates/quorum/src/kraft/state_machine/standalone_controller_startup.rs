@@ -16,13 +16,20 @@ pub struct Standalone {
     pub listen_for: Duration,
     /// Whether the operator has configured a cluster id. Requests from other clusters are then ignored.
     pub has_configured_cluster_id: bool,
+    /// Whether the controller forms a new cluster if no former one contacts it. Otherwise it stops.
+    pub may_form: bool,
 }
 
 impl RaftStateMachine {
     /// Forms a single-node cluster once the wait for former peers is over. Returns when to call this again.
     pub(super) fn listen_for_former_peers(&mut self, now: Instant) -> Instant {
         if self.listens_until.take_if(|until| *until <= now).is_some() {
-            self.adopt_initial_voters(vec![self.config.own.key], now);
+            if self.config.standalone.is_some_and(|standalone| standalone.may_form) {
+                self.adopt_initial_voters(vec![self.config.own.key], now);
+            } else {
+                self.duplicate_check.displace();
+                self.report_anomaly(Anomaly::NoClusterToJoin);
+            }
         }
         self.listens_until.unwrap_or(Instant::NEVER)
     }
@@ -37,7 +44,9 @@ impl RaftStateMachine {
         let own = self.config.own.key;
         let (names_old_disk, has_log) = match &request.body {
             RequestBody::Vote { voter, .. } | RequestBody::BeginEpoch { voter, .. } => {
-                (voter.is_some_and(|voter| voter.id == own.id && !voter.matches(own)), false)
+                let voter = voter.filter(|voter| voter.id == own.id);
+                // A static quorum names no directory, but only an existing cluster is static.
+                (voter.is_some_and(|it| !it.matches(own)), voter.is_some_and(|it| it.directory_id.is_zero()))
             }
             RequestBody::Fetch(fetch) => (false, fetch.offset > Offset::ZERO),
             _ => (false, false),

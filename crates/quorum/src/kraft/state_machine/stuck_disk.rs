@@ -27,9 +27,10 @@ impl RaftStateMachine {
         self.is_disk_stuck && self.log.end - self.log.durable_end < UNSYNCED_RECORDS_MAX
     }
 
-    /// The replica key to send in a request. A fetch from an unsynced log is anonymous, so it does not count.
+    /// The replica key to send in a request. A fetch that the leader must not count is anonymous.
     pub(super) fn sender_of(&self, request: RequestKind) -> ReplicaKey {
-        match request == RequestKind::Fetch && !self.may_fetch() {
+        let must_not_count = request == RequestKind::Fetch && (!self.may_fetch() || self.recovers_epoch());
+        match must_not_count || request == RequestKind::EpochQuery {
             true => ReplicaKey::new(BrokerId::NONE, Uuid::ZERO),
             false => self.config.own.key,
         }

@@ -159,6 +159,7 @@ impl RaftStateMachine {
         FollowerState {
             until: now + self.config.timing.fetch_timeout,
             has_fetched: false,
+            has_leader_resigned: false,
             update_at: now + self.config.timing.fetch_timeout,
             has_updated: false,
             download: None,
@@ -212,7 +213,7 @@ impl RaftStateMachine {
         let start = self.log.end;
         let voters = self.voters.latest().clone();
         let mut leading = LeaderState::new(own.key, &voters, start, &self.config.timing, now);
-        leading.reported = (self.kraft_version() == 0).then(|| voters.updated_by_id(own.clone())).flatten();
+        leading.reported.insert(own.key.id, own.clone());
         let leader = Leader { id: own.key.id, endpoints: own.endpoints.clone() };
         self.voted = None;
         let epoch = self.epoch;
@@ -263,6 +264,8 @@ impl RaftStateMachine {
         if epoch < self.epoch {
             return true;
         }
+        // A static voter with a new disk is told of epochs that its node has led with the old one.
+        let leader = leader.filter(|named| !(self.is_own(named.id) && self.recovers_epoch()));
         if let Some(named) = &leader {
             if self.is_own(named.id) {
                 return self.handle_own_leadership_claim(epoch, now);

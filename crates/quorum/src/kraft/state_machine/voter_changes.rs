@@ -258,14 +258,11 @@ impl RaftStateMachine {
 
     fn note_report(&mut self, voter: &Voter) -> ErrorCode {
         let EpochState::Leader(leading) = &mut self.state else { unreachable!("checked before") };
-        let updated = leading.reported.as_ref().and_then(|voters| voters.updated_by_id(voter.clone()));
-        match updated {
-            Some(voters) => {
-                leading.reported = Some(voters);
-                ErrorCode::None
-            }
-            None => ErrorCode::VoterNotFound,
+        if !leading.voters.contains_key(&voter.key.id) {
+            return ErrorCode::VoterNotFound;
         }
+        leading.reported.insert(voter.key.id, voter.clone());
+        ErrorCode::None
     }
 
     /// Completes the pending voter change once it is committed. A leader that is no longer a voter resigns.
@@ -306,11 +303,17 @@ impl RaftStateMachine {
         let voters = self.voters.latest();
         let has_reported = matches!(&self.state, EpochState::Follower(follower) if follower.has_updated);
         if self.is_voter() {
-            let is_wanted = if self.kraft_version() > 0 { voters.is_outdated(own) } else { !has_reported };
+            // A static voter reports its directory only if it may vote, since an upgrade makes that directory a voter.
+            let is_wanted =
+                if self.kraft_version() > 0 { voters.is_outdated(own) } else { !has_reported && !self.is_suspect };
             return is_wanted.then(|| (RequestKind::UpdateVoter, RequestBody::UpdateVoter { voter: own.clone() }));
         }
         // A voter that was removed stays removed until an operator adds it again.
         if self.kraft_version() < 1 || !self.joins() || self.saved.was_voter {
+            return None;
+        }
+        // The voter sets of a log that lags may be long obsolete.
+        if !self.is_caught_up() {
             return None;
         }
         // If the voter set has this node with a former directory id, that entry must be removed first.
@@ -318,5 +321,26 @@ impl RaftStateMachine {
             Some(old) => (RequestKind::RemoveVoter, RequestBody::RemoveVoter { voter: old.key }),
             None => (RequestKind::AddVoter, RequestBody::AddVoter { voter: own.clone(), waits_for_commit: false }),
         })
+    }
+
+    /// Saves, before the old voter of this node is removed, that this directory is to take its place.
+    pub(super) fn note_replacement(&mut self, request: RequestKind) {
+        if request == RequestKind::RemoveVoter && self.config.replaces_voter && !self.saved.replaces_voter {
+            self.saved.replaces_voter = true;
+            self.emit_save();
+        }
+    }
+
+    pub(super) fn handle_voter_change_response(&mut self, error: ErrorCode, now: Instant) -> NextRequest {
+        if let (ErrorCode::None, EpochState::Follower(follower)) = (error, &mut self.state) {
+            // After a removal the quorum is one voter short, so the addition follows once a fetch has shown the removal.
+            follower.update_at = follower.update_at.min(now + self.config.timing.fetch_wait);
+        }
+        match error {
+            ErrorCode::None | ErrorCode::RequestTimedOut | ErrorCode::DuplicateVoter | ErrorCode::VoterNotFound => {
+                NextRequest::Now
+            }
+            _ => NextRequest::AfterBackoff,
+        }
     }
 }

@@ -21,13 +21,15 @@ pub struct InitialSnapshot {
     pub cluster_id: String,
     /// The snapshot's end offset and epoch. The log's first record gets this offset, and a later epoch.
     pub end: OffsetAndEpoch,
+    /// Whether the quorum is static: the log then has no voter set, and `controller.quorum.voters` applies.
+    pub is_static: bool,
 }
 
 impl InitialSnapshot {
     /// Creates and syncs `directory`, which must not exist, for a later [`crate::kraft::Quorum::open`]. `records` are
     /// the snapshot's serialized metadata records. This blocks, so it must run on a worker thread.
     pub fn write(&self, env: &Env, directory: &Path, records: SnapshotRecords) -> Result<(), OpenError> {
-        let Self { node_id, cluster_id, end } = self;
+        let Self { node_id, cluster_id, end, is_static } = self;
         let identity = Identity { cluster_id: Some(String::new()), node_id: node_id.0 };
         let facts = LogDir::format(env, directory, &identity, &settings()).map_err(OpenError::Storage)?;
         let key = ReplicaKey::new(*node_id, Uuid(facts.directory_id.0));
@@ -38,7 +40,8 @@ impl InitialSnapshot {
         };
         // The voter adds its endpoints to the voter set when it becomes the leader.
         let own = Voter { key, endpoints: Endpoints::default(), kraft_versions: 0..=1 };
-        let voters = SnapshotVoters { kraft_version: 1, voters: Some(VoterSet::new([own])) };
+        let voters = (!is_static).then(|| VoterSet::new([own]));
+        let voters = SnapshotVoters { kraft_version: voters.is_some().into(), voters };
         let written = || -> io::Result<()> {
             VoteFiles::create(&*env.disk, directory)?.save_now(&election)?;
             let now = Timestamp(env.clock.wall_ms());

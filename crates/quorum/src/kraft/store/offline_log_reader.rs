@@ -11,6 +11,7 @@ use super::recovery::OpenError;
 use super::snapshots::SnapshotFiles;
 use super::vote_files::VoteFiles;
 use crate::kraft::records::{Content, Control, content};
+use crate::kraft::voters::VoterChange;
 
 #[derive(Debug)]
 pub struct InspectedLog {
@@ -21,6 +22,8 @@ pub struct InspectedLog {
     pub snapshot: Option<(OffsetAndEpoch, Vec<BatchContent>)>,
     /// The batches after the snapshot. The last ones may be uncommitted.
     pub batches: Vec<InspectedBatch>,
+    /// Whether no readable record has a voter set, as in a static quorum (kraft.version 0).
+    pub is_static: bool,
     /// A description of each part of the log or its snapshots that cannot be read.
     pub damage: Vec<String>,
 }
@@ -47,7 +50,11 @@ pub enum BatchContent {
 }
 
 impl BatchContent {
-    fn of(content: Content) -> Self {
+    /// Classifies a batch, and clears `is_static` if it has a voter set.
+    fn of(content: Content, is_static: &mut bool) -> Self {
+        if let Content::Control(records) = &content {
+            *is_static &= !records.iter().any(|record| matches!(record, Control::Voters(VoterChange::Voters(_))));
+        }
         match content {
             Content::Records(records) => BatchContent::Records(records),
             Content::Control(records) if records.contains(&Control::Other) => BatchContent::EpochBegan,
@@ -70,9 +77,9 @@ pub fn inspect(disk: &Arc<dyn Disk>, directory: &Path) -> Result<InspectedLog, O
     let (epoch, cluster_id) = election.map_or((None, None), |election| (Some(election.epoch), election.cluster_id));
     let mut damage = Vec::new();
     let files = SnapshotFiles::new(disk, directory);
-    let mut snapshot = None;
+    let (mut snapshot, mut is_static) = (None, true);
     for id in files.list_whole().map_err(io)?.into_iter().rev() {
-        match read_snapshot(&files, id) {
+        match read_snapshot(&files, id, &mut is_static) {
             Ok(content) => {
                 snapshot = Some((id, content));
                 break;
@@ -89,7 +96,7 @@ pub fn inspect(disk: &Arc<dyn Disk>, directory: &Path) -> Result<InspectedLog, O
                 if batch.base_offset() < next || batch.next_offset() > end {
                     return Ok(None);
                 }
-                let content = BatchContent::of(content(&batch, &bytes).map_err(|bad| bad.reason)?);
+                let content = BatchContent::of(content(&batch, &bytes).map_err(|bad| bad.reason)?, &mut is_static);
                 Ok(Some(InspectedBatch {
                     base: batch.base_offset(),
                     end: batch.next_offset(),
@@ -116,14 +123,18 @@ pub fn inspect(disk: &Arc<dyn Disk>, directory: &Path) -> Result<InspectedLog, O
         }
     };
     read_log(disk, directory, TopicId::METADATA, &held, &mut take).map_err(OpenError::Storage)?;
-    Ok(InspectedLog { epoch, cluster_id, snapshot, batches, damage })
+    Ok(InspectedLog { epoch, cluster_id, snapshot, batches, is_static, damage })
 }
 
-fn read_snapshot(files: &SnapshotFiles, id: OffsetAndEpoch) -> std::io::Result<Vec<BatchContent>> {
+fn read_snapshot(
+    files: &SnapshotFiles,
+    id: OffsetAndEpoch,
+    is_static: &mut bool,
+) -> std::io::Result<Vec<BatchContent>> {
     let mut reader = files.reader(id)?;
     let mut batches = Vec::new();
     while let Some(content) = reader.read_batch()? {
-        batches.push(BatchContent::of(content));
+        batches.push(BatchContent::of(content, is_static));
     }
     Ok(batches)
 }

@@ -21,6 +21,7 @@ const FILE_BYTES: usize = 512;
 const CLUSTER_ID_BYTES_MAX: usize = 255;
 const IS_SUSPECT: u16 = 1;
 const WAS_VOTER: u16 = 2;
+const REPLACES_VOTER: u16 = 4;
 
 pub struct VoteFiles {
     files: [Arc<dyn File>; 2],
@@ -137,7 +138,10 @@ fn encode(sequence: u64, election: &ElectionState) -> Vec<u8> {
     bytes.extend(MAGIC);
     bytes.extend(VERSION.to_be_bytes());
     let flag = |is_set: bool, flag: u16| if is_set { flag } else { 0 };
-    bytes.extend((flag(election.is_suspect, IS_SUSPECT) | flag(election.was_voter, WAS_VOTER)).to_be_bytes());
+    let flags = flag(election.is_suspect, IS_SUSPECT)
+        | flag(election.was_voter, WAS_VOTER)
+        | flag(election.replaces_voter, REPLACES_VOTER);
+    bytes.extend(flags.to_be_bytes());
     bytes.extend(sequence.to_be_bytes());
     bytes.extend(election.epoch.0.to_be_bytes());
     bytes.extend(election.leader.unwrap_or(BrokerId::NONE).0.to_be_bytes());
@@ -181,6 +185,7 @@ fn decode(bytes: &[u8]) -> Option<(u64, ElectionState)> {
         voted: (!voted.is_none()).then_some(ReplicaKey::new(voted, directory_id)),
         is_suspect: flags & IS_SUSPECT != 0,
         was_voter: flags & WAS_VOTER != 0,
+        replaces_voter: flags & REPLACES_VOTER != 0,
         cluster_id: (!cluster_id.is_empty()).then(|| cluster_id.into()),
     };
     Some((sequence, election))
@@ -199,6 +204,7 @@ mod tests {
             voted: Some(ReplicaKey::new(BrokerId(7), Uuid([9; 16]))),
             is_suspect: epoch % 2 == 0,
             was_voter: epoch % 3 == 0,
+            replaces_voter: epoch % 4 == 0,
             cluster_id: Some("Some-cluster".into()),
         }
     }

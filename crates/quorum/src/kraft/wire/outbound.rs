@@ -38,6 +38,9 @@ use crate::kraft::voters::Voter;
 const KRAFT_VERSION: &str = "kraft.version";
 /// The DescribeCluster endpoint type that selects controllers.
 const CONTROLLERS: i8 = 2;
+/// How long a Fetch before version 18 waits while the follower has uncommitted records. The leader cannot tell that the
+/// follower's high watermark is behind, and would report a commit only after the whole wait.
+const COMMIT_WAIT_MS: i32 = 20;
 
 fn cluster_id(request: &QuorumRequest) -> Option<String> {
     request.cluster_id.as_ref().map(|id| id.to_string())
@@ -203,9 +206,10 @@ pub fn fetch(request: &QuorumRequest, fetch: &Fetch, bytes_max: i32, version: i1
         partitions: vec![partition],
         ..Default::default()
     };
+    let awaits_commit = version < 18 && fetch.high_watermark < fetch.offset;
     let mut wire = FetchRequest {
         cluster_id: cluster_id(request),
-        max_wait_ms: fetch.wait_ms_max,
+        max_wait_ms: if awaits_commit { fetch.wait_ms_max.min(COMMIT_WAIT_MS) } else { fetch.wait_ms_max },
         max_bytes: bytes_max,
         topics: vec![topic],
         ..Default::default()

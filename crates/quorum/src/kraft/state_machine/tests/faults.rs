@@ -24,6 +24,8 @@ pub struct Faults {
     pub wipe: f64,
     /// The probability that a voter is removed from the voter set. It is added again later.
     pub remove: f64,
+    /// The probability that a node is asked to raise `kraft.version`.
+    pub upgrade: f64,
 }
 
 pub const DEFAULT_FAULTS: Faults = Faults {
@@ -35,6 +37,7 @@ pub const DEFAULT_FAULTS: Faults = Faults {
     damage: 0.0,
     wipe: 0.0,
     remove: 0.0,
+    upgrade: 0.0,
 };
 
 impl World {
@@ -65,6 +68,9 @@ impl World {
             if faults.remove > 0.0 && self.nodes[node].disk.election.was_voter {
                 self.add_voter(node, other);
             }
+            if faults.upgrade > 0.0 && self.rng.happens(faults.upgrade) {
+                self.upgrade(other);
+            }
             if node != other && self.rng.happens(faults.partition) {
                 self.partitions.push((node, other));
             }
@@ -88,8 +94,9 @@ impl World {
     /// of the disks may have lost data at any time.
     fn has_all_disks(&self) -> bool {
         let Some(leader) = self.leader().and_then(|leader| self.nodes[leader].machine.as_ref()) else { return false };
-        let is_whole =
-            |node: &super::node::Node| !node.disk.election.is_suspect && leader.voters().contains(node.key());
+        let is_whole = |node: &super::node::Node| {
+            node.disk.end().0 > 0 && !node.disk.election.is_suspect && leader.voters().contains(node.key())
+        };
         let is_agreed = leader.voters().len() == self.nodes.len() && leader.committed() == leader.log().end;
         self.nodes.len() > 2 && is_agreed && self.nodes.iter().all(is_whole)
     }

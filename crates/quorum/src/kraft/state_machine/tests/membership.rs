@@ -54,11 +54,46 @@ fn a_removed_voter_stays_removed_until_it_is_added() {
     }
 }
 
+#[test]
+fn a_replacement_takes_the_place_of_its_voter_without_auto_join() {
+    for seed in seeds(50) {
+        let (mut world, all) = three(seed, None);
+        (world.joins, world.replaces_voter) = (false, true);
+        let (replaced, stranger) = (all[seed as usize % 3], world.add_node(4));
+        world.wipe(replaced);
+        world.nodes[replaced].address = Address::new("new", 1);
+        [replaced, stranger].into_iter().for_each(|node| world.start(node));
+        // The replacement crashes between the removal of the old voter and its own addition.
+        while world.leader().is_none_or(|leader| world.machine(leader).voters().len() == 3) {
+            assert!(world.now().0 < 10_000_000_000, "seed {seed}: the old voter is not removed");
+            world.run_ms(1);
+        }
+        world.crash(replaced);
+        world.assert_converges();
+        let voters = VoterSet::new(all.map(|node| world.voter(node)));
+        assert_eq!(*world.machine(stranger).voters(), voters, "seed {seed}");
+    }
+}
+
+#[test]
+fn a_replacement_that_knows_no_other_node_forms_no_cluster() {
+    for listen_for in [Duration::ZERO, LISTEN_FOR] {
+        let mut world = World::new(1);
+        let node = world.add_node(1);
+        world.nodes[node].standalone =
+            Some(Standalone { listen_for, has_configured_cluster_id: false, may_form: false });
+        world.start(node);
+        world.run_ms(2_000);
+        assert_eq!(world.anomalies, [(BrokerId(1), Anomaly::NoClusterToJoin)]);
+        assert_eq!(world.nodes[node].disk.end(), Offset::ZERO);
+    }
+}
+
 /// Wipes the first node of a cluster that has grown to three. That node is still configured as standalone.
 fn first_node_without_its_disk(seed: u64, has_configured_cluster_id: bool) -> World {
     let (mut world, _) = three(seed, None);
     world.wipe(0);
-    world.nodes[0].standalone = Some(Standalone { listen_for: LISTEN_FOR, has_configured_cluster_id });
+    world.nodes[0].standalone = Some(Standalone { listen_for: LISTEN_FOR, has_configured_cluster_id, may_form: true });
     world.configured_cluster_id = has_configured_cluster_id.then(|| "x".into());
     world
 }
@@ -110,8 +145,11 @@ fn voters_from_before_a_recovery_stop_and_form_no_second_quorum() {
         disk.reset(Some(id));
         (disk.election.epoch, disk.election.cluster_id) = (id.epoch, Some("x".into()));
         world.invariants.skip_to(id);
-        world.nodes[0].standalone =
-            (seed % 2 == 0).then_some(Standalone { listen_for: LISTEN_FOR, has_configured_cluster_id: false });
+        world.nodes[0].standalone = (seed % 2 == 0).then_some(Standalone {
+            listen_for: LISTEN_FOR,
+            has_configured_cluster_id: false,
+            may_form: true,
+        });
         (0..3).for_each(|node| world.start(node));
         world.run_ms(3_000);
         world.anomalies.sort_by_key(|(id, _)| *id);

@@ -12,5 +12,6 @@ mod planted_bugs;
 mod restored_disks;
 mod scenarios;
 mod simulation;
+mod static_quorums;
 
 pub use super::planted_bugs::Bug;

@@ -8,6 +8,7 @@ use super::faults::{DEFAULT_FAULTS, Faults};
 use super::restored_disks::{Restored, the_complete_voter_returns_in_time};
 use super::scenarios::run_scenario;
 use super::simulation::World;
+use super::static_quorums::{a_replaced_voter_meets_a_deposed_leader, a_voter_is_replaced_between_two_votes};
 
 fn assert_found(seeds: u64, scenario: impl Fn(u64)) {
     let found = (0..seeds).find(|seed| catch_unwind(AssertUnwindSafe(|| scenario(*seed))).is_err());
@@ -63,6 +64,16 @@ fn the_vote_of_who_has_lost_something_is_found() {
 #[test]
 fn the_vote_of_a_new_disk_in_the_old_one_s_name_is_found() {
     assert_found_in(Faults { wipe: 0.05, ..DEFAULT_FAULTS }, Bug::VoteAsAnother);
+}
+
+#[test]
+fn the_second_vote_of_a_static_voter_is_found() {
+    assert_found(10, |seed| a_voter_is_replaced_between_two_votes(seed, Some(Bug::TrustNewStaticVoter)));
+}
+
+#[test]
+fn a_static_voter_that_counts_for_a_deposed_leader_is_found() {
+    assert_found(50, |seed| a_replaced_voter_meets_a_deposed_leader(seed, Some(Bug::SkipEpochRecovery)));
 }
 
 /// Figure 8 of the Raft paper: records of an old epoch are not committed just because a majority holds them. A log with

@@ -112,3 +112,22 @@ fn voters_that_notice_a_crash_at_different_times_need_no_election_timeout() {
     let slowest = slowest_succession_ms(0.7);
     assert!(slowest < 500, "{slowest} ms: a voter has waited for a timeout");
 }
+
+#[test]
+fn a_leader_that_stops_has_a_successor_before_it_exits() {
+    for seed in seeds(200) {
+        let mut world = World::new(seed);
+        world.timing = Timing::default();
+        let all = world.start_cluster(if seed % 2 == 0 { 3 } else { 5 });
+        world.run_ms(10_000);
+        let leader = world.leader().expect("a leader is elected without faults");
+        world.without_pre_vote = all.iter().copied().find(|node| seed % 3 == 0 && *node != leader);
+        world.act(leader, |machine, now| machine.stop(now));
+        let took_ms = (1..1_000).find(|_| {
+            world.run_ms(1);
+            world.machine(leader).may_end()
+        });
+        world.crash(leader);
+        assert!(took_ms.is_some_and(|ms| ms < 200) && world.leader().is_some(), "seed {seed}: {took_ms:?} ms");
+    }
+}

@@ -14,7 +14,7 @@ use super::Bug;
 use super::disk::{Disk, Snapshot, StoredBatch};
 use super::invariants::InvariantChecker;
 use super::node::{EventPayload, Node, QueuedEffect, Requester};
-use crate::kraft::message::{Batch, FetchOutcome, QuorumRequest, QuorumResponse, ResponseBody};
+use crate::kraft::message::{Batch, FetchOutcome, QuorumRequest, QuorumResponse, RequestBody, ResponseBody};
 use crate::kraft::replica::Endpoints;
 use crate::kraft::state_machine::{
     Anomaly, Config, Effect, InitialVoter, RaftStateMachine, RequestFailure, Timing, Token,
@@ -74,6 +74,10 @@ pub struct World {
     pub initial_voters: Vec<BrokerId>,
     /// Whether nodes that are started from now on add themselves to the voter set.
     pub joins: bool,
+    /// Whether nodes that are started from now on take the place of a voter with their id.
+    pub replaces_voter: bool,
+    /// The node that, like Kafka 3.9, does not support pre-votes.
+    pub without_pre_vote: Option<usize>,
     /// The cluster id to configure on nodes that are started from now on.
     pub configured_cluster_id: Option<Arc<str>>,
     /// How many times any node has written its election state to disk.
@@ -140,6 +144,8 @@ impl World {
             anomalies: Vec::new(),
             initial_voters: Vec::new(),
             joins: true,
+            replaces_voter: false,
+            without_pre_vote: None,
             configured_cluster_id: None,
             saves: 0,
             static_voters: VoterSet::default(),
@@ -227,6 +233,7 @@ impl World {
             listener: LISTENER.into(),
             may_become_voter: true,
             joins: self.joins,
+            replaces_voter: self.replaces_voter,
             bootstrap: self.nodes.iter().map(|node| node.address.clone()).collect(),
             initial_voters,
             standalone: self.nodes[node].standalone,
@@ -335,6 +342,13 @@ impl World {
                     self.schedule(after, Event::Response { to: from, response, batches: Vec::new(), snapshot: None });
                     return;
                 };
+                if self.without_pre_vote == Some(to)
+                    && matches!(request.body, RequestBody::Vote { is_pre_vote: true, .. })
+                {
+                    let response = Err(RequestFailure::Unsupported);
+                    self.schedule(0, Event::Response { to: from, response, batches: Vec::new(), snapshot: None });
+                    return;
+                }
                 let token = it.next_token;
                 it.next_token += 1;
                 it.tokens.insert(token, from);
@@ -576,6 +590,20 @@ impl World {
         let is_taken = machine.propose(epoch, end, records, now).is_ok();
         self.run_effects(node, EventPayload { proposed: Some((records, content)), ..EventPayload::default() });
         is_taken
+    }
+
+    /// Calls a running node's state machine, and executes the effects.
+    pub fn act<T>(&mut self, node: usize, call: impl FnOnce(&mut RaftStateMachine, Instant) -> T) -> T {
+        let now = self.now();
+        let outcome = call(self.nodes[node].machine.as_mut().expect("it runs"), now);
+        self.run_effects(node, EventPayload::default());
+        outcome
+    }
+
+    /// Asks a node to raise `kraft.version`. Returns whether it is the leader, and its log has level 1 now.
+    pub fn upgrade(&mut self, node: usize) -> bool {
+        self.nodes[node].machine.is_some()
+            && self.act(node, |machine, now| machine.upgrade_kraft_version(machine.epoch(), now)) == Ok(true)
     }
 
     /// Makes a snapshot of what is committed, if there is anything new.
