@@ -36,6 +36,7 @@ mod replica_counts;
 pub mod replica_log_comparison;
 mod scram;
 mod snapshot;
+pub mod supported_features;
 mod tagged_fields;
 pub mod takeover;
 mod topic_name;
