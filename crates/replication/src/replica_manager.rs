@@ -261,6 +261,11 @@ impl Replicas {
         self.limits.notices().chain(self.moves.notice())
     }
 
+    /// The health notice about followers that have met the message format v0 or v1.
+    pub fn old_format_notice(&self) -> Option<String> {
+        self.fetchers.old_format_notice()
+    }
+
     /// Counts the replicas on this broker that a catch-up fetcher has.
     pub fn catching_up_count(&self) -> usize {
         self.fetchers.catching_up_count()

@@ -7,6 +7,7 @@ mod fetch_loop;
 mod lag;
 mod lane_partitions;
 mod lanes;
+mod old_formats;
 mod plan;
 mod response;
 mod session;
@@ -29,6 +30,7 @@ use self::catch_up_writes::CatchUpWrites;
 use self::lane_partitions::LanePartitions;
 pub(crate) use self::lanes::Standing;
 use self::lanes::{Lane, Lanes};
+use self::old_formats::OldFormats;
 use crate::catch_up::ReplicationLimits;
 use crate::live_brokers::LiveBrokers;
 use crate::{Partition, ReplicationSettings};
@@ -82,6 +84,7 @@ struct FetcherContext {
     directories: LogDirs,
     limits: Arc<ReplicationLimits>,
     catch_up_writes: CatchUpWrites,
+    old_formats: OldFormats,
 }
 
 /// The part of the cluster metadata that replica fetchers need.
@@ -126,6 +129,7 @@ impl Fetchers {
             directories,
             limits,
             catch_up_writes: CatchUpWrites::default(),
+            old_formats: OldFormats::default(),
         };
         Self { common: Arc::new(common), by_leader: Mutex::default() }
     }
@@ -163,6 +167,10 @@ impl Fetchers {
     /// Stops fetching the partition.
     pub fn forget(&self, partition: &Partition) {
         partition.relink(Weak::new());
+    }
+
+    pub fn old_format_notice(&self) -> Option<String> {
+        self.common.old_formats.notice()
     }
 
     pub fn catching_up_count(&self) -> usize {

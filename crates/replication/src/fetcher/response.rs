@@ -161,6 +161,10 @@ impl Fetcher {
             | FollowerError::Truncate(storage::TruncateError::Offline) => {
                 self.delay(key, asked.leader_epoch);
             }
+            FollowerError::OldMessageFormat { magic } => {
+                self.common.old_formats.note(partition, asked.from, *magic);
+                self.delay(key, asked.leader_epoch);
+            }
             error => {
                 tracing::error!(
                     partition = %partition.name(), leader = self.leader.0, leader_epoch = asked.leader_epoch.0, %error,

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use record::{Batches, LeaderEpoch, Offset, Timestamp};
+use record::{BatchError, Batches, LeaderEpoch, Offset, Timestamp};
 use storage::{Log, Ticket, TruncateError};
 
 use super::{AppendError, Follower, Partition, Role};
@@ -24,6 +24,10 @@ pub(crate) enum FollowerError {
     Append(storage::AppendError),
     /// The response has a batch of this leader epoch, which is above that of the request.
     LaterEpoch(LeaderEpoch),
+    /// The response has a message of the format v0 or v1, which no log of Ottla can hold.
+    OldMessageFormat {
+        magic: i8,
+    },
     /// The metadata or the log has changed since the request was sent, so the response is ignored.
     StaleResponse,
     OutOfSpace,
@@ -85,7 +89,14 @@ impl Partition {
         if let Some(later) = epochs.max().filter(|epoch| *epoch > asked.leader_epoch) {
             return Err(FollowerError::LaterEpoch(later));
         }
-        let appended = location.log.append_as_follower(batches, now).map_err(FollowerError::Append)?;
+        let appended = location.log.append_as_follower(batches, now).map_err(|error| {
+            match Batches::new(batches).find_map(Result::err) {
+                Some(BatchError::UnsupportedMagic { magic: magic @ (0 | 1) }) => {
+                    FollowerError::OldMessageFormat { magic }
+                }
+                _ => FollowerError::Append(error),
+            }
+        })?;
         self.count_fetched_from_leader(batches.len() as u64);
         Ok(appended.end)
     }
@@ -259,6 +270,7 @@ impl std::fmt::Display for FollowerError {
         match self {
             Self::Append(error) => error.fmt(f),
             Self::LaterEpoch(epoch) => write!(f, "a fetched batch has the later leader epoch {epoch}"),
+            Self::OldMessageFormat { magic } => write!(f, "a fetched message has the format v{magic}"),
             Self::StaleResponse => f.write_str("the fetch response is stale"),
             Self::OutOfSpace => f.write_str("the file system is full"),
             Self::Truncate(error) => error.fmt(f),
