@@ -41,6 +41,12 @@ impl ConnectionArgs {
         Ok(self.session_and_rack(env, console)?.0)
     }
 
+    /// Whether the user has said which cluster to contact, or how.
+    pub fn names_cluster(&self, console: &Console) -> bool {
+        let has_variable = console.variables.iter().any(|(name, _)| name == "KAFKA_BOOTSTRAP_SERVERS");
+        self.bootstrap_server.is_some() || self.command_config.is_some() || has_variable
+    }
+
     /// Also returns the `client.rack` of the command config.
     pub fn session_and_rack(&self, env: &Env, console: &mut Console) -> Result<(Session, Option<String>), Failure> {
         let ConnectionSettings { bootstrap, options, security, rack } = self.settings(env, console)?;

@@ -288,7 +288,7 @@ pub(crate) fn config(sources: &Sources<'_>, settings: Settings) -> Result<Config
 }
 
 /// How clients authenticate on each listener, and how this node authenticates to other nodes.
-struct SecurityConfigs {
+pub(crate) struct SecurityConfigs {
     security: BTreeMap<String, ListenerSecurity>,
     to_brokers_security: OutboundSecurity,
     to_controllers_security: OutboundSecurity,
@@ -297,7 +297,7 @@ struct SecurityConfigs {
 impl SecurityConfigs {
     /// Reads the security settings. A single node needs no credentials of its own. If it has a controller listener,
     /// brokers may join later, so it uses its inter-broker credentials, but an error in them does not stop the startup.
-    fn of(settings: &Settings, listeners: &Listeners, is_alone: bool) -> Result<Self, Vec<Problem>> {
+    pub fn of(settings: &Settings, listeners: &Listeners, is_alone: bool) -> Result<Self, Vec<Problem>> {
         let mut problems = Vec::new();
         let mut security = BTreeMap::new();
         for listener in listeners.listeners.iter().chain(&listeners.controllers) {

@@ -20,6 +20,7 @@ mod listeners;
 mod loader;
 mod per_ip_overrides;
 mod raw_config_values;
+mod review;
 mod roles_and_quorum;
 mod validation;
 mod voters;
@@ -41,6 +42,7 @@ pub use listener_security::{ListenerSecurity, OutboundCredentials, OutboundSecur
 pub use listeners::{Endpoint, Listener, SecurityProtocol};
 pub use per_ip_overrides::per_ip_overrides;
 pub use raw_config_values::{Setting, Settings, Source};
+pub use review::{ProblemKind, Review};
 pub use roles_and_quorum::{ClusterConfig, QuorumConfig};
 pub use validation::{RACK_AWARE_SELECTOR, SHARE_GROUP_BOUNDS};
 pub use voters::Voter;
