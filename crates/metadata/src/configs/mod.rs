@@ -10,5 +10,5 @@ mod topic;
 pub use client_metrics::{MetricsSubscription, check_client_metrics, subscribed};
 pub use describe_configs::{ConfigSelection, create_topic_configs, describe};
 pub use group::{OffsetReset, check_group};
-pub use precedence::{BrokerConfigs, Layers};
+pub use precedence::{BrokerConfigs, Layers, Source};
 pub use topic::{Cleanup, CompressionSetting, Durability, TopicConfig, check_topic};
