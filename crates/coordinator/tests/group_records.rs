@@ -160,6 +160,21 @@ fn records_of_later_kafkas_are_skipped() {
 }
 
 #[test]
+fn the_partition_metadata_that_kafka_4_0_wrote_is_deleted_with_its_group() {
+    // These are the keys of ConsumerGroupPartitionMetadata and ConsumerGroupMetadata for the group `g`.
+    let (topics_key, group_key) = (bytes("0004000167"), bytes("0003000167"));
+    let mut shard = shard();
+    shard.replay(record::Offset(0), Some(&topics_key), Some(&bytes("00000100"))).expect("it can be read");
+    shard.replay(record::Offset(1), Some(&group_key), Some(&bytes("00000000000500"))).expect("it can be read");
+    let mut log = support::MemoryLog::default();
+    let now = coordinator_runtime::Now { at: env::Instant(0), wall_ms: 2000, expiry_ms: 2000 };
+    shard.loaded(&mut log, record::Offset(0), record::Offset(0), now);
+    shard.request(&mut log, &support::caller(2), GroupRequest::DeleteGroups(vec!["g".into()]), "d".to_owned(), now);
+    let written: Vec<_> = log.appended.iter().map(|record| (record.key(), record.value())).collect();
+    assert!(written.ends_with(&[(topics_key, None), (group_key, None)]), "{:?}", log.appended);
+}
+
+#[test]
 fn a_topic_that_is_deleted_during_the_load_takes_its_offsets_along() {
     let mut shard = shard();
     shard.replay(record::Offset(0), Some(&bytes(OFFSET_KEY)), Some(&bytes(OFFSET_VALUES[4]))).expect("it can be read");

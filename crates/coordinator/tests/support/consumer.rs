@@ -170,6 +170,8 @@ pub fn change(group_id: &str, change: &ConsumerChange) -> String {
             format!("member {member_id}{instance}{speaks} topics=[{topics}]{}", pattern.unwrap_or_default())
         }
         ConsumerChange::Member { member_id, value: None } => format!("member {member_id} deleted"),
+        ConsumerChange::PartitionMetadata(Some(_)) => "partition metadata".to_owned(),
+        ConsumerChange::PartitionMetadata(None) => "partition metadata deleted".to_owned(),
         ConsumerChange::Pattern { pattern, value: Some(value) } => format!("pattern {pattern} = {:?}", value.topics),
         ConsumerChange::Pattern { pattern, value: None } => format!("pattern {pattern} deleted"),
         ConsumerChange::Progress { member_id, value: Some(value) } => {

@@ -22,7 +22,14 @@ impl ConsumerGroup {
         let members = of_members(|member_id| ConsumerChange::Member { member_id, value: None });
         let patterns = patterns.map(|pattern| ConsumerChange::Pattern { pattern, value: None });
         let targets = targets.chain([ConsumerChange::TargetEpoch(None)]);
-        current.chain(targets).chain(members).chain(patterns).chain([ConsumerChange::Group(None)]).collect()
+        let topics = self.has_partition_metadata.then_some(ConsumerChange::PartitionMetadata(None));
+        current
+            .chain(targets)
+            .chain(members)
+            .chain(patterns)
+            .chain(topics)
+            .chain([ConsumerChange::Group(None)])
+            .collect()
     }
 }
 

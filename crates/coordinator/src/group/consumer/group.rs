@@ -17,6 +17,9 @@ pub(crate) struct ConsumerGroup {
     pub epoch: i32,
     /// The metadata hash of the subscribed topics at `epoch`, or 0 if none of them exists.
     pub metadata_hash: u64,
+    /// Whether the log has a record of Kafka 4.0 with the subscribed topics. If that outlived the group's other records,
+    /// Kafka would load it as a consumer group.
+    pub(super) has_partition_metadata: bool,
     pub members: Members<Member>,
     pub(super) counts: MemberCounts,
     /// The group epoch that the target assignment was computed for: `assignment_epoch <= epoch`.
@@ -57,6 +60,7 @@ impl Default for ConsumerGroup {
         ConsumerGroup {
             epoch: 1, // The first member therefore gets epoch 2 (KAFKA-20268).
             metadata_hash: 0,
+            has_partition_metadata: false,
             members: Members::default(),
             counts: MemberCounts::default(),
             assignment_epoch: 0,
@@ -130,6 +134,7 @@ impl ConsumerGroup {
                 }
                 self.members.remove(member_id);
             }
+            ConsumerChange::PartitionMetadata(value) => self.has_partition_metadata = value.is_some(),
             ConsumerChange::Pattern { pattern, value: Some(value) } => {
                 let topics = value.topics.iter().map(|topic| topic.as_str().into()).collect();
                 let resolved = ResolvedPattern { topics };

@@ -6,6 +6,8 @@ use protocol::consumer_group_member_metadata_key::ConsumerGroupMemberMetadataKey
 use protocol::consumer_group_member_metadata_value::ConsumerGroupMemberMetadataValue;
 use protocol::consumer_group_metadata_key::ConsumerGroupMetadataKey;
 use protocol::consumer_group_metadata_value::ConsumerGroupMetadataValue;
+use protocol::consumer_group_partition_metadata_key::ConsumerGroupPartitionMetadataKey;
+use protocol::consumer_group_partition_metadata_value::ConsumerGroupPartitionMetadataValue;
 use protocol::consumer_group_regular_expression_key::ConsumerGroupRegularExpressionKey;
 use protocol::consumer_group_regular_expression_value::ConsumerGroupRegularExpressionValue;
 use protocol::consumer_group_target_assignment_member_key::ConsumerGroupTargetAssignmentMemberKey;
@@ -17,6 +19,7 @@ use protocol::{EncodeError, Message, encode_with_version};
 use crate::group::record::{ReplayError, key, read_value};
 
 const GROUP: i16 = 3;
+const PARTITION_METADATA: i16 = 4;
 const MEMBER: i16 = 5;
 const TARGET_EPOCH: i16 = 6;
 const TARGET: i16 = 7;
@@ -35,6 +38,8 @@ pub enum ConsumerChange {
         member_id: String,
         value: Option<ConsumerGroupMemberMetadataValue>,
     },
+    /// The subscribed topics as Kafka 4.0 stored them, before the metadata hash replaced that. Ottla only deletes it.
+    PartitionMetadata(Option<ConsumerGroupPartitionMetadataValue>),
     /// The topics that match a subscription regex of the group.
     Pattern {
         pattern: String,
@@ -57,6 +62,7 @@ impl ConsumerChange {
         match self {
             ConsumerChange::Group(value) => value.is_none(),
             ConsumerChange::Member { value, .. } => value.is_none(),
+            ConsumerChange::PartitionMetadata(value) => value.is_none(),
             ConsumerChange::Pattern { value, .. } => value.is_none(),
             ConsumerChange::Progress { value, .. } => value.is_none(),
             ConsumerChange::Target { value, .. } => value.is_none(),
@@ -71,6 +77,9 @@ impl ConsumerChange {
             ConsumerChange::Member { member_id, .. } => {
                 let member_id = member_id.clone();
                 key(MEMBER, &ConsumerGroupMemberMetadataKey { group_id, member_id, ..Default::default() })
+            }
+            ConsumerChange::PartitionMetadata(_) => {
+                key(PARTITION_METADATA, &ConsumerGroupPartitionMetadataKey { group_id, ..Default::default() })
             }
             ConsumerChange::Pattern { pattern, .. } => {
                 let regular_expression = pattern.clone();
@@ -97,6 +106,7 @@ impl ConsumerChange {
         Some(match self {
             ConsumerChange::Group(value) => encode_with_version(value.as_ref()?, VERSION),
             ConsumerChange::Member { value, .. } => encode_with_version(value.as_ref()?, VERSION),
+            ConsumerChange::PartitionMetadata(value) => encode_with_version(value.as_ref()?, VERSION),
             ConsumerChange::Pattern { value, .. } => encode_with_version(value.as_ref()?, VERSION),
             ConsumerChange::Progress { value, .. } => encode_with_version(value.as_ref()?, VERSION),
             ConsumerChange::Target { value, .. } => encode_with_version(value.as_ref()?, VERSION),
@@ -114,6 +124,10 @@ impl ConsumerChange {
             GROUP => {
                 let key = ConsumerGroupMetadataKey::decode(0, key).map_err(ReplayError::BadKey)?;
                 (key.group_id, ConsumerChange::Group(read_value(kind, value)?))
+            }
+            PARTITION_METADATA => {
+                let key = ConsumerGroupPartitionMetadataKey::decode(0, key).map_err(ReplayError::BadKey)?;
+                (key.group_id, ConsumerChange::PartitionMetadata(read_value(kind, value)?))
             }
             MEMBER => {
                 let key = ConsumerGroupMemberMetadataKey::decode(0, key).map_err(ReplayError::BadKey)?;

@@ -34,6 +34,9 @@ impl GroupDraft<'_> {
             metadata_hash,
             ..Default::default()
         })));
+        if self.has_partition_metadata {
+            self.write(ConsumerChange::PartitionMetadata(None));
+        }
     }
 
     pub fn write_current_assignment(&mut self, member_id: &str, current: &CurrentAssignment) {
