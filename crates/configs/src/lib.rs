@@ -3,6 +3,7 @@
 mod key;
 mod key_definition_parser;
 mod lenient_value_parser;
+mod older_releases;
 pub mod properties;
 mod spelling_suggestions;
 mod unlisted_key_names;
@@ -13,6 +14,7 @@ pub use key_definition_parser::{
     KeySection, broker_key, broker_keys, broker_sections, client_metrics_keys, group_keys, topic_key, topic_keys,
 };
 pub use lenient_value_parser::{InvalidValue, with_suffix};
+pub use older_releases::KafkaRelease;
 pub use spelling_suggestions::nearest;
 pub use unlisted_key_names::{UnsupportedKey, listener_override_key, split_listener_key, unsupported_key};
 pub use value::Value;

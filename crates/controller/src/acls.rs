@@ -16,6 +16,7 @@ use protocol::{ErrorCode, Uuid};
 use crate::api_error::ApiError;
 use crate::controller_result::{Decision, ImageDraft, RECORDS_MAX, too_many_records};
 use crate::controller_state::ControllerState;
+use crate::kafka_compatibility;
 
 pub fn create_refused(request: &CreateAclsRequest, code: ErrorCode) -> CreateAclsResponse {
     all_created(request, |_| Err(refusal(code)))
@@ -138,6 +139,7 @@ fn check(image: &Image, wanted: &AclCreation) -> Result<(), ApiError> {
             wanted.principal
         )));
     }
+    Operation::of(wanted.operation).map_or(Ok(()), |known| kafka_compatibility::check_acl_operation(image, known))?;
     check_host(image, &wanted.host)
 }
 

@@ -23,6 +23,7 @@ mod delegation_tokens;
 mod disk_health;
 mod event_loop;
 mod features;
+mod kafka_compatibility;
 mod maintenance;
 mod metadata_loader;
 pub mod metadata_log_interface;

@@ -8,11 +8,16 @@ use protocol::ErrorCode;
 use crate::api_error::ApiError;
 use crate::controller_result::ImageDraft;
 use crate::controller_state::ControllerState;
+use crate::kafka_compatibility;
 
-/// Adds a record with a new secret if the image has SCRAM credentials but no secret.
+/// Adds a record with a new secret if the image has SCRAM credentials but no secret. A cluster that may go back to Kafka
+/// gets none: `kafka-configs.sh` of Kafka 3.9 cannot alter the brokers' defaults once they have a key that it does not know.
 pub fn add_if_missing(state: &ControllerState, draft: &mut ImageDraft) {
     let scram = &draft.image().scram;
-    if scram.decoy_secret().is_none() && scram.iter().next().is_some() {
+    if scram.decoy_secret().is_none()
+        && scram.iter().next().is_some()
+        && !kafka_compatibility::is_required(draft.image())
+    {
         let mut bytes = [0; 32];
         state.rng.fill(&mut bytes);
         let secret = bytes.map(|byte| format!("{byte:02x}")).concat();

@@ -27,6 +27,9 @@ pub struct Image {
     pub delegation_tokens: DelegationTokens,
     /// The first id of the next block of producer ids.
     pub next_producer_id: ProducerId,
+    /// Kafka's `ZkMigrationState`: 0 if the cluster never used ZooKeeper, and 3 once it has migrated. Ottla only keeps
+    /// it, for a controller of Kafka 3.9 that loads Ottla's snapshot.
+    pub zk_migration_state: i8,
     /// The image holds every record below this position.
     pub position: OffsetAndEpoch,
 }

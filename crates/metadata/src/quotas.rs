@@ -57,7 +57,7 @@ impl From<Option<&str>> for QuotaEntityPart {
     }
 }
 
-/// The value of a quota. It is finite and positive, and never NaN, so it can implement `Eq`.
+/// The value of a quota. It is never NaN, so it can implement `Eq`.
 #[derive(Clone, Copy, Debug, PartialEq, PartialOrd)]
 pub struct Limit(f64);
 
@@ -66,6 +66,12 @@ impl Eq for Limit {}
 impl Limit {
     pub fn new(value: f64) -> Option<Self> {
         (value.is_finite() && value > 0.0).then_some(Self(value))
+    }
+
+    /// Kafka's log may hold values that [`Limit::new`] refuses: a migration from ZooKeeper copies a quota of 0, and its
+    /// controller accepts infinity and NaN. Nothing exceeds NaN, so that is no limit.
+    pub(crate) fn of_record(value: f64) -> Option<Self> {
+        (!value.is_nan()).then_some(Self(value))
     }
 
     pub fn value(self) -> f64 {

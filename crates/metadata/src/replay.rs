@@ -96,7 +96,8 @@ impl Image {
             }
             MetadataRecord::DelegationToken(record) => self.delegation_tokens.insert(record),
             MetadataRecord::RemoveDelegationToken(record) => self.delegation_tokens.remove(&record.token_id),
-            MetadataRecord::NoOp(_) | MetadataRecord::ZkMigrationState(_) => {}
+            MetadataRecord::ZkMigrationState(record) => self.zk_migration_state = record.zk_migration_state,
+            MetadataRecord::NoOp(_) => {}
             // `Loader` handles the markers of metadata transactions, so they never reach an image.
             MetadataRecord::BeginTransaction(_)
             | MetadataRecord::EndTransaction(_)
@@ -246,13 +247,7 @@ impl Image {
             let unknown = || ReplayError::Contradiction(format!("there is no quota of the kind {kind}"));
             *entity.part_mut(kind).ok_or_else(unknown)? = QuotaEntityPart::from(part.entity_name.as_deref());
         }
-        let limit = match record.remove {
-            true => None,
-            false => Some(
-                Limit::new(record.value)
-                    .ok_or_else(|| ReplayError::Contradiction(format!("a client quota cannot be {}", record.value)))?,
-            ),
-        };
+        let limit = Limit::of_record(record.value).filter(|_| !record.remove);
         self.quotas.set(entity, record.key, limit);
         Ok(())
     }

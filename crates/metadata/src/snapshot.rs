@@ -9,6 +9,7 @@ use protocol::feature_level_record::FeatureLevelRecord;
 use protocol::producer_ids_record::ProducerIdsRecord;
 use protocol::topic_record::TopicRecord;
 use protocol::user_scram_credential_record::UserScramCredentialRecord;
+use protocol::zk_migration_state_record::ZkMigrationStateRecord;
 
 use crate::ottla_configs::config_record;
 use crate::{
@@ -82,6 +83,10 @@ impl SnapshotCursor {
                 });
                 for (name, level) in image.features.iter().filter(|(name, _)| *name != MetadataVersion::FEATURE) {
                     batch.push(feature(name.to_owned(), level));
+                }
+                if image.zk_migration_state != 0 {
+                    let zk_migration_state = image.zk_migration_state;
+                    batch.push(ZkMigrationStateRecord { zk_migration_state, ..Default::default() });
                 }
                 for broker in image.brokers.iter() {
                     batch.push(broker.to_record(version));

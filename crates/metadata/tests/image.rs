@@ -17,6 +17,7 @@ use protocol::remove_topic_record::RemoveTopicRecord;
 use protocol::remove_user_scram_credential_record::RemoveUserScramCredentialRecord;
 use protocol::topic_record::TopicRecord;
 use protocol::unregister_broker_record::UnregisterBrokerRecord;
+use protocol::zk_migration_state_record::ZkMigrationStateRecord;
 use protocol::{MetadataRecord, Uuid};
 use record::{BrokerId, LeaderEpoch, TopicId};
 
@@ -267,4 +268,16 @@ fn a_snapshot_proves_the_deletions_that_it_names_and_no_others() {
     assert!(update.image.removed.iter().eq([topic_id(1)]));
     assert_eq!(update.delta.topics_deleted.len(), 2);
     assert_eq!(update.delta.topics_missing, [topic_id(2)].into());
+}
+
+#[test]
+fn what_a_migration_from_zookeeper_has_left_is_replayed_and_kept_in_snapshots() {
+    let migrated = ZkMigrationStateRecord { zk_migration_state: 3, ..Default::default() };
+    let entity = QuotaEntity { ip: QuotaEntityPart::Named("10.0.0.1".into()), ..Default::default() };
+    let blocked = metadata::quota_record(&entity, "connection_creation_rate", Some(0.0));
+    for record in [MetadataRecord::from(migrated), blocked.into()] {
+        let mut image = Image::default();
+        image.apply(record.clone(), &mut Delta::default()).expect("Kafka replays it");
+        assert_eq!(snapshot(&image).last(), Some(record));
+    }
 }

@@ -26,8 +26,8 @@ use crate::balancing::CLUSTER_WIDE_KEYS;
 use crate::controller_result::{Decision, ImageDraft};
 use crate::controller_state::ControllerState;
 use crate::features::MIN_ISR;
-use crate::scram_decoy_secret;
 use crate::topics::check_topic_name;
+use crate::{kafka_compatibility, scram_decoy_secret};
 
 /// The maximum length of a config value: Java's `Short.MAX_VALUE`, counted in UTF-16 code units.
 const VALUE_LENGTH_MAX: usize = 32_767;
@@ -203,6 +203,17 @@ fn check_config_name(name: &str) -> Result<(), ApiError> {
     scram_decoy_secret::check_config_name(name)
 }
 
+/// Whether a stored config has a key or value that only another release of Kafka accepts. It stays as it is, and must
+/// not fail the changes of other keys.
+fn is_left_by_kafka(resource: &Resource, name: &str, value: &str) -> bool {
+    let key = match resource {
+        Resource::Topic(_) => configs::topic_key(name),
+        Resource::Group(_) => configs::group_keys().iter().find(|key| key.name == name),
+        Resource::Broker(_) | Resource::BrokerDefault | Resource::ClientMetrics(_) => return false,
+    };
+    key.is_none_or(|key| key.parse(value).is_err())
+}
+
 struct ConfigUpdater<'m> {
     state: &'m ControllerState,
     draft: ImageDraft,
@@ -220,8 +231,11 @@ impl ConfigUpdater<'_> {
         let all = || all().chain(dropped.iter().map(|name| (&**name, None)));
         all().try_for_each(|(name, value)| self.check_one(resource, &present, name, value))?;
         let unchanged = present.iter().filter(|(name, _)| !all().any(|(changed, _)| changed == *name));
+        let unchanged = unchanged.filter(|(name, value)| !is_left_by_kafka(resource, name, value));
         let resulting: Overrides = unchanged.chain(all().filter_map(|(name, value)| Some((name, value?)))).collect();
         self.check(resource, &resulting)?;
+        let mut set = all().filter(|(_, value)| value.is_some());
+        set.try_for_each(|(name, _)| kafka_compatibility::check_config(&self.state.image, resource, name))?;
         // Clear the ELR even if the feature is disabled, since partitions may still have one from before.
         let has_eligible = self.state.image.metadata_version().has_eligible_leader_replicas();
         let clears = has_eligible && all().any(|(name, _)| name == MIN_ISR);

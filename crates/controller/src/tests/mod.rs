@@ -7,6 +7,7 @@ mod invariants;
 mod jars;
 mod kafka_differences;
 mod kafka_process;
+mod older_kafka;
 pub mod operated_cluster;
 mod random_scenarios;
 mod reserved_state;

@@ -15,6 +15,7 @@ use super::{assigned, check_assignment, check_topic_name, new_partition};
 use crate::api_error::ApiError;
 use crate::controller_result::{Decision, ImageDraft, RECORDS_MAX, too_many_records};
 use crate::controller_state::ControllerState;
+use crate::kafka_compatibility;
 use crate::mutation_quota::MutationQuota;
 use crate::{partition_limits, pinned_partitions, replica_placement};
 
@@ -123,6 +124,8 @@ fn checked_configs(state: &ControllerState, topic: &CreatableTopic) -> Result<Ov
     if !configs.is_empty() {
         let checked = check_topic(&configs, &state.options.broker_configs);
         checked.map_err(|error| ApiError::new(ErrorCode::InvalidConfig, error))?;
+        let resource = metadata::Resource::topic(&topic.name);
+        configs.iter().try_for_each(|(name, _)| kafka_compatibility::check_config(image, &resource, name))?;
     }
     Ok(configs)
 }

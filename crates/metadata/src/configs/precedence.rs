@@ -77,7 +77,7 @@ impl<'a> Layers<'a> {
 
     /// The topic's own override of this config, if it has a valid one.
     pub fn set(&self, key: &ConfigKey) -> Option<Value> {
-        self.topic.and_then(|topic| topic.value(key.name)).and_then(|text| key.parse(text).ok())
+        self.topic.and_then(|topic| topic.value(key.name)).and_then(|text| key.parse_stored(text))
     }
 
     /// The effective value of a topic config, and its source. Values that cannot be parsed are skipped.
@@ -115,7 +115,7 @@ fn of_synonym(key: &ConfigKey, synonym: &str, text: &str) -> Option<Value> {
     let factor: i64 = match broker_key(synonym)?.unit() {
         Unit::Hours => 60 * 60 * 1000,
         Unit::Minutes => 60 * 1000,
-        _ => return key.parse(text).ok(),
+        _ => return key.parse_stored(text),
     };
     let number: i64 = text.trim().parse().ok()?;
     // A negative value means unlimited in any unit, so it is not converted.

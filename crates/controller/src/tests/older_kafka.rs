@@ -1,0 +1,133 @@
+//! Tests that the controller writes nothing that an older release of Kafka cannot read while the cluster may go back to
+//! it, and that it works with the configs that such a release has left.
+
+use metadata::ottla_configs::config_record;
+use metadata::{Image, MetadataVersion, Operation, OperationState, Resource, ottla_version, takeover};
+use protocol::create_acls_request::{AclCreation, CreateAclsRequest};
+use protocol::create_topics_request::{CreatableTopic, CreatableTopicConfig, CreateTopicsRequest};
+use protocol::feature_level_record::FeatureLevelRecord;
+use protocol::incremental_alter_configs_request::{
+    AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
+};
+use protocol::register_broker_record::{BrokerFeature, RegisterBrokerRecord};
+use protocol::topic_record::TopicRecord;
+use protocol::user_scram_credential_record::UserScramCredentialRecord;
+use protocol::{ErrorCode, MetadataRecord, Uuid};
+
+use crate::bootstrap::activation_records;
+use crate::configs::{self, RequestOrigin};
+use crate::controller_result::ImageDraft;
+use crate::controller_state::ControllerState;
+use crate::controller_state::tests::state;
+use crate::mutation_quota::MutationQuota;
+use crate::{acls, topics};
+
+const KAFKA: &[&str] = &[];
+const TAKING_OVER: &[&str] = &[ottla_version::FEATURE, takeover::FEATURE];
+const OTTLA: &[&str] = &[ottla_version::FEATURE];
+
+/// A cluster with the topic `t`, and one broker that has registered these features.
+fn cluster(feature_level: i16, features: &[&str], more: Vec<MetadataRecord>) -> ControllerState {
+    let mut draft = ImageDraft::of(&Image::default());
+    draft.push(FeatureLevelRecord { name: MetadataVersion::FEATURE.into(), feature_level, ..Default::default() });
+    let features = features.iter().map(|name| BrokerFeature { name: (*name).into(), ..Default::default() }).collect();
+    draft.push(RegisterBrokerRecord { features, fenced: false, ..Default::default() });
+    draft.push(TopicRecord { name: "t".into(), topic_id: Uuid([1; 16]), ..Default::default() });
+    more.into_iter().for_each(|record| draft.push(record));
+    state(draft.image().clone())
+}
+
+/// Sets a config, or deletes it if it has no value. Returns the error message.
+fn alter(state: &ControllerState, resource: &Resource, name: &str, value: Option<&str>) -> Option<String> {
+    let (name, config_operation, value) = (name.into(), value.is_none().into(), value.map(str::to_owned));
+    let resources = vec![AlterConfigsResource {
+        resource_type: resource.type_code(),
+        resource_name: resource.name(),
+        configs: vec![AlterableConfig { name, config_operation, value, ..Default::default() }],
+        ..Default::default()
+    }];
+    let request = IncrementalAlterConfigsRequest { resources, ..Default::default() };
+    let decision = configs::alter_incrementally(state, &request, RequestOrigin::Broker);
+    let error = decision.response.responses[0].error_message.clone();
+    assert_eq!(decision.draft.records().is_empty(), error.is_some(), "{error:?}");
+    error
+}
+
+#[test]
+fn a_config_is_refused_while_a_release_without_it_may_read_the_metadata() {
+    let (topic, group) = (Resource::topic("t"), Resource::Group("g".into()));
+    for (resource, name, value, release, last_level_without) in [
+        (&group, "consumer.session.timeout.ms", "50000", "4.0", 21),
+        (&group, "share.isolation.level", "read_committed", "4.1", 25),
+        (&group, "streams.initial.rebalance.delay.ms", "0", "4.2", 27),
+        (&group, "share.delivery.count.limit", "3", "4.3", 29),
+        (&topic, "max.decompressed.message.bytes", "1000", "4.4", 30),
+    ] {
+        let set = |level, features, more| alter(&cluster(level, features, more), resource, name, Some(value));
+        for features in [KAFKA, TAKING_OVER] {
+            let error = set(last_level_without, features, vec![]).expect("it is refused");
+            assert!(error.starts_with(&format!("{name} needs Kafka {release} or later")), "{error}");
+            assert_eq!(set(last_level_without + 1, features, vec![]), None);
+        }
+        assert_eq!(set(21, OTTLA, vec![]), None);
+        assert_eq!(set(21, TAKING_OVER, vec![OperationState::takeover_finished_record().into()]), None);
+    }
+}
+
+#[test]
+fn new_topics_and_acls_are_held_to_the_oldest_release_too() {
+    let (name, value) = ("errors.deadletterqueue.group.enable".into(), Some("true".into()));
+    let configs = vec![CreatableTopicConfig { name, value, ..Default::default() }];
+    let topic =
+        CreatableTopic { name: "new".into(), num_partitions: 1, replication_factor: 1, configs, ..Default::default() };
+    let new_topic = CreateTopicsRequest { topics: vec![topic], ..Default::default() };
+    let acl = AclCreation {
+        resource_type: 5,
+        resource_name: "payments".into(),
+        resource_pattern_type: 3,
+        principal: "User:a".into(),
+        host: "*".into(),
+        operation: Operation::TwoPhaseCommit as i8,
+        permission_type: 3,
+        ..Default::default()
+    };
+    let new_acl = CreateAclsRequest { creations: vec![acl], ..Default::default() };
+    let errors = |level| {
+        let state = cluster(level, TAKING_OVER, vec![]);
+        let of_topic = topics::create(&state, &new_topic, &MutationQuota::default()).response.topics[0].error_code;
+        [of_topic, acls::create(&state, &new_acl).response.results[0].error_code]
+    };
+    assert_eq!(errors(25), [ErrorCode::InvalidConfig.code(), ErrorCode::InvalidRequest.code()]);
+    assert_eq!(errors(33), [0, 0]);
+}
+
+#[test]
+fn configs_that_only_another_release_accepts_stay_and_let_other_keys_change() {
+    let (topic, group) = (Resource::topic("t"), Resource::Group("g".into()));
+    let left = [
+        (&topic, "message.downconversion.enable", "false"),
+        (&topic, "message.format.version", "3.0-IV1"),
+        (&topic, "segment.bytes", "2000"),
+        (&group, "consumer.assignor.offload.enable", "false"),
+    ];
+    let records = left.map(|(resource, name, value)| config_record(resource, None, name, Some(value)).into());
+    let state = cluster(30, TAKING_OVER, records.into());
+    assert_eq!(alter(&state, &topic, "retention.ms", Some("1000")), None);
+    assert_eq!(alter(&state, &group, "consumer.session.timeout.ms", Some("50000")), None);
+    for (resource, name, _) in left {
+        assert!(alter(&state, resource, name, Some("1000")).is_some(), "{name} cannot be set");
+        assert_eq!(alter(&state, resource, name, None), None, "{name} can be deleted");
+    }
+    assert_eq!(state.image.topic_config("t", record::BrokerId(0), &Default::default()).segment_bytes, 2000);
+}
+
+#[test]
+fn a_controller_that_becomes_active_beside_kafka_writes_nothing() {
+    let user = UserScramCredentialRecord { name: "alice".into(), mechanism: 1, ..Default::default() };
+    for level in 21..=MetadataVersion::NEWEST.level() {
+        for features in [KAFKA, TAKING_OVER] {
+            let draft = activation_records(&cluster(level, features, vec![user.clone().into()]), false);
+            assert_eq!(draft.records(), [], "at metadata.version {level}");
+        }
+    }
+}
