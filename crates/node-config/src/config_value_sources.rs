@@ -5,6 +5,7 @@ use providers::{Host, Providers};
 
 use crate::default_value_overrides::Profile;
 use crate::errors::Problem;
+use crate::older_kafka_values::{self, OLD_TOKEN_SECRET, ONLY_IN_TAKEOVER, TAKEOVER, TOKEN_SECRET};
 use crate::raw_config_values::{Settings, Source};
 use crate::{class_name_configs, env_vars};
 
@@ -30,6 +31,7 @@ pub(crate) struct SourceFindings {
     pub problems: Vec<Problem>,
     pub notes: Vec<String>,
     without_effect: Vec<(&'static str, &'static str)>,
+    is_takeover: bool,
 }
 
 /// One key and value as written in a source, with placeholders not yet resolved.
@@ -54,6 +56,15 @@ impl SourceFindings {
             let (name, text) = written.split_once('=')?;
             Some(Entry { name: name.trim().to_owned(), text: text.to_owned(), source: Source::Override })
         }));
+        let takeover = entries.iter().rfind(|entry| entry.name == TAKEOVER);
+        given.is_takeover = takeover.is_some_and(|entry| entry.text.trim().eq_ignore_ascii_case("true"));
+        if given.is_takeover && entries.iter().all(|entry| entry.name != TOKEN_SECRET) {
+            for entry in entries.iter_mut().filter(|entry| entry.name == OLD_TOKEN_SECRET) {
+                let place = settings.place(&entry.source);
+                given.notes.push(format!("{place}: {OLD_TOKEN_SECRET}: {ONLY_IN_TAKEOVER}; write {TOKEN_SECRET}"));
+                TOKEN_SECRET.clone_into(&mut entry.name);
+            }
+        }
         let providers = Providers::new(host, entries.iter().map(|entry| (entry.name.as_str(), entry.text.as_str())));
         for (index, entry) in entries.iter().enumerate() {
             let is_overridden = || entries[index + 1..].iter().any(|later| later.name == entry.name);
@@ -72,6 +83,9 @@ impl SourceFindings {
                 remedy: format!("write --override {written}=VALUE"),
             }
         }));
+        if given.is_takeover {
+            given.notes.extend(older_kafka_values::raise_record_locks_max(settings));
+        }
         given.note_keys_without_effect(settings);
         given
     }
@@ -126,7 +140,15 @@ impl SourceFindings {
         }
         let value = providers.resolve(text, key.is_sensitive()).and_then(|resolved| {
             self.notes.extend(resolved.warning.map(|warning| format!("{place}: {name} {warning}")));
-            key.read(&resolved.text).map_err(|wrong| with_default(key, wrong))
+            key.read(&resolved.text).or_else(|wrong| {
+                let wrong = with_default(key, wrong);
+                let Some(value) = older_kafka_values::read(key, &resolved.text) else { return Err(wrong) };
+                if !self.is_takeover {
+                    return Err(InvalidValue { rule: format!("{} ({ONLY_IN_TAKEOVER})", wrong.rule), ..wrong });
+                }
+                self.notes.push(format!("{place}: {name} {} ({ONLY_IN_TAKEOVER}); {}", wrong.rule, wrong.remedy));
+                Ok(value)
+            })
         });
         match value {
             Ok(value) if name != key.name => settings.set_of_listener(name, value, source.clone()),

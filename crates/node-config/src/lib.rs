@@ -18,6 +18,7 @@ mod listener_security;
 pub mod listener_warnings;
 mod listeners;
 mod loader;
+mod older_kafka_values;
 mod per_ip_overrides;
 mod raw_config_values;
 mod review;

@@ -133,7 +133,8 @@ fn check(
     cluster_wide: bool,
 ) -> Result<(), Refused> {
     let invalid = |text: String| Err((ErrorCode::InvalidRequest, text));
-    let check_in_sync = || match name == "min.insync.replicas" && !cluster_wide {
+    let has_elr = image.features.level("eligible.leader.replicas.version").is_some();
+    let check_in_sync = || match name == "min.insync.replicas" && !cluster_wide && has_elr {
         true => {
             let text = "Broker-level min.insync.replicas cannot be altered while ELR is enabled.";
             Err((ErrorCode::InvalidConfig, text.to_owned()))

@@ -1,12 +1,13 @@
-//! Handles configured Java authentication classes, which Ottla cannot load. A new node refuses to start. A node that
-//! has data starts without them, so that upgrading from a release that ignored them does not stop a cluster.
+//! Handles configured Java authentication classes, which Ottla cannot load. A new node refuses to start, and so does
+//! one that takes over from Kafka, where the classes decided who gets in. Any other node that has data starts without them,
+//! so that upgrading from a release that ignored them does not stop a cluster.
 use node_config::Config;
 
 use crate::start_error::StartError;
 
 pub(crate) fn check(config: &Config, is_new_node: bool) -> Result<(), StartError> {
     let problems = &config.unsupported_classes;
-    if is_new_node && !problems.is_empty() {
+    if (is_new_node || config.is_takeover) && !problems.is_empty() {
         return Err(StartError(problems.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n")));
     }
     for problem in problems {

@@ -9,8 +9,10 @@ use env::sim::{Host, Settings, World};
 use metadata::Image;
 use node::{Node, Resources, StartError};
 use node_config::{Config, Profile, Sources};
+use protocol::MetadataRecord;
 use protocol::create_topics_request::{CreatableReplicaAssignment, CreatableTopic, CreateTopicsRequest};
 use protocol::describe_quorum_request::{self, DescribeQuorumRequest};
+use protocol::feature_level_record::FeatureLevelRecord;
 use protocol::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
 };
@@ -71,6 +73,22 @@ impl Cluster {
             self.running.insert(id, node.await.expect("its host is up")?);
         }
         Ok(())
+    }
+
+    /// Chooses the feature levels of a new cluster on one of its controllers, as Kafka's format tool does.
+    pub fn format(&self, id: i32, levels: &[(&str, i16)]) {
+        let mut batch = record::BatchBuilder::default();
+        for &(name, feature_level) in levels {
+            let level = FeatureLevelRecord { name: name.to_owned(), feature_level, ..Default::default() };
+            batch.append(record::Timestamp(0), None, Some(&MetadataRecord::from(level).encode(0).expect("it fits")));
+        }
+        let (disk, directory) = (self.machines[&id].env().disk, Path::new("/data"));
+        env::disk::create_dir_all(&*disk, directory).expect("the disk works");
+        let (cluster_id, directory_id) = (protocol::Uuid([9; 16]), protocol::Uuid([id as u8; 16]));
+        let properties = format!("version=1\ncluster.id={cluster_id}\nnode.id={id}\ndirectory.id={directory_id}\n");
+        for (name, content) in [("meta.properties", properties.into_bytes()), ("bootstrap.checkpoint", batch.build())] {
+            env::disk::replace_file(&*disk, &directory.join(name), &content).expect("the disk works");
+        }
     }
 
     pub async fn kill(&mut self, id: i32) {
@@ -164,8 +182,12 @@ impl Cluster {
 
     /// Creates [`TOPIC`] with one partition on these brokers, and lets them begin to replicate it.
     pub async fn create(&self, replicas: &[i32]) {
+        self.create_named(TOPIC, replicas).await;
+    }
+
+    pub async fn create_named(&self, name: &str, replicas: &[i32]) {
         let assignments = vec![CreatableReplicaAssignment { broker_ids: replicas.to_vec(), ..Default::default() }];
-        let name = TOPIC.to_owned();
+        let name = name.to_owned();
         let topic =
             CreatableTopic { name, num_partitions: -1, replication_factor: -1, assignments, ..Default::default() };
         let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: 10_000, ..Default::default() };

@@ -30,8 +30,12 @@ pub struct Sent {
 }
 
 impl Sent {
+    pub fn frame(&self) -> RequestFrame<'_> {
+        RequestFrame::parse(&self.frame).expect("a request")
+    }
+
     pub fn decode<R: Request>(&self) -> R {
-        let frame = RequestFrame::parse(&self.frame).expect("a request");
+        let frame = self.frame();
         R::decode(frame.api_version, frame.body).expect("a valid request")
     }
 }
