@@ -152,6 +152,13 @@ pub struct Identity {
     pub log: Option<LogReport>,
 }
 
+impl Identity {
+    /// Whether this is from a Kafka controller that is not the leader, which tells nothing but its cluster id.
+    pub fn is_kafka_follower(&self) -> bool {
+        self.cluster_id.is_some() && self.own.is_none() && self.log.is_none()
+    }
+}
+
 /// The end of a replica's metadata log, and its readiness for an election.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct LogReport {

@@ -23,6 +23,8 @@ pub fn free_port() -> u16 {
 /// A `java` command with options for a small heap and a fast start.
 fn java(jars: &Path) -> Command {
     let mut java = Command::new("java");
+    // The client suites leave a class archive beside the jars. The JVM ignores one that is missing or does not fit.
+    java.arg(format!("-XX:SharedArchiveFile={}.jsa", jars.display()));
     java.args(["-Xmx400m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-cp"]).arg(jars.join("*"));
     java
 }
@@ -63,6 +65,10 @@ impl Kafka {
                        </Console></Appenders><Loggers><Root level=\"INFO\"><AppenderRef ref=\"out\"/></Root></Loggers>\
                        </Configuration>";
         fs::write(directory.join("log4j2.xml"), logging).unwrap();
+        // Kafka 3.9 has the older Log4j.
+        let logging = "log4j.rootLogger=INFO, out\nlog4j.appender.out=org.apache.log4j.ConsoleAppender\n\
+                       log4j.appender.out.layout=org.apache.log4j.SimpleLayout\n";
+        fs::write(directory.join("log4j.properties"), logging).unwrap();
         let kafka = Kafka { id, jars: jars.to_owned(), directory, process: None };
         run(kafka
             .java("kafka.tools.StorageTool")
@@ -74,6 +80,7 @@ impl Kafka {
 
     fn java(&self, class: &str) -> Command {
         let mut java = java(&self.jars);
+        java.arg(format!("-Dlog4j.configuration=file:{}", self.file("log4j.properties").display()));
         java.arg(format!("-Dlog4j2.configurationFile={}", self.file("log4j2.xml").display())).arg(class);
         java
     }
@@ -115,13 +122,17 @@ impl Kafka {
             std::thread::sleep(Duration::from_millis(20));
         }
     }
+
+    pub fn kill(&mut self) {
+        if let Some(mut process) = self.process.take() {
+            let _ = process.kill();
+            let _ = process.wait();
+        }
+    }
 }
 
 impl Drop for Kafka {
     fn drop(&mut self) {
-        if let Some(process) = &mut self.process {
-            let _ = process.kill();
-            let _ = process.wait();
-        }
+        self.kill();
     }
 }

@@ -1,4 +1,4 @@
-//! Interoperability with Kafka 4.4: its controllers and brokers follow, vote for and lead an Ottla node. Kafka exits on
+//! Interoperability with Kafka: its controllers and brokers follow, vote for and lead an Ottla node. Kafka exits on
 //! any KRaft protocol violation, so the test also checks that its processes keep running.
 //!
 //! Needs a JDK, and Maven where Kafka's jars are not in `target/cache` yet. Without them the tests print `not run:
@@ -9,6 +9,7 @@
 mod java;
 mod jvm;
 mod node;
+mod replacement;
 
 use java::Directory;
 use jvm::{Kafka, free_port};

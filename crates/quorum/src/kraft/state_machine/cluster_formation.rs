@@ -312,7 +312,7 @@ impl RaftStateMachine {
     }
 
     /// Whether this node adds itself to the voter set. It replaces a voter with its id at another address, which may
-    /// still be running, only if the configuration says so or has a cluster id.
+    /// still be running, only if the configuration says so or has a cluster id, and no Kafka controller responds there.
     pub(super) fn joins(&self) -> bool {
         let (own, listener) = (&self.config.own, &self.config.listener);
         let known = self.voters.latest().get(own.key.id);
@@ -320,7 +320,9 @@ impl RaftStateMachine {
         let is_free = known.is_none_or(|known| {
             known.endpoints.of(listener) == own.endpoints.of(listener) || self.config.cluster_id.is_some()
         });
-        self.config.may_become_voter && (replaces || self.config.joins && is_free)
+        self.config.may_become_voter
+            && !self.duplicate_check.is_voter_address_occupied()
+            && (replaces || self.config.joins && is_free)
     }
 
     /// Warns if the configured voters differ from those in the log. The log takes precedence, but an operator who lists

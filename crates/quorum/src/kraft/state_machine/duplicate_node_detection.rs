@@ -18,13 +18,16 @@ pub(super) struct DuplicateCheck {
     pending: Option<Address>,
     /// The addresses that have been checked without finding a duplicate of this node.
     cleared: Vec<Address>,
+    /// The address of this node's voter, if a Kafka controller of this cluster responds there. That one does not say
+    /// which node it is, so this process keeps running, but does not replace the voter.
+    occupied: Option<Address>,
     is_displaced: bool,
 }
 
 impl DuplicateCheck {
     pub fn new(config: &Config) -> Self {
         let process = (config.seed >> 1) as i64; // Non-negative, since -1 means "no process id" on the wire.
-        Self { process, pending: None, cleared: Vec::new(), is_displaced: false }
+        Self { process, pending: None, cleared: Vec::new(), occupied: None, is_displaced: false }
     }
 
     pub fn process(&self) -> i64 {
@@ -34,6 +37,17 @@ impl DuplicateCheck {
     /// Permanently excludes this process from the quorum.
     pub fn displace(&mut self) {
         self.is_displaced = true;
+    }
+
+    pub fn is_voter_address_occupied(&self) -> bool {
+        self.occupied.is_some()
+    }
+
+    /// Has an occupied address checked again, since its Kafka controller may have stopped.
+    pub fn repeat_if_occupied(&mut self) {
+        if let Some(occupied) = self.occupied.take() {
+            self.cleared.retain(|address| *address != occupied);
+        }
     }
 
     pub fn pending(&self) -> Option<&Address> {
@@ -81,6 +95,11 @@ impl RaftStateMachine {
 
     pub(super) fn duplicate_identified(&mut self, identity: Option<Identity>) {
         let Some(at) = self.duplicate_check.pending.take() else { return };
+        let is_of_kafka =
+            identity.as_ref().is_some_and(|it| it.is_kafka_follower() && it.cluster_id == self.cluster_id);
+        if is_of_kafka && !self.is_voter() && self.config.own.endpoints.of(&self.config.listener) != Some(&at) {
+            self.duplicate_check.occupied = Some(at.clone());
+        }
         match identity.and_then(|identity| self.duplicate(&identity)) {
             Some(by) if !matches!(self.state, EpochState::Leader(_)) => {
                 self.duplicate_check.is_displaced = true;

@@ -207,6 +207,7 @@ impl RaftStateMachine {
                 }
                 None => {
                     self.compare_voters();
+                    self.duplicate_check.repeat_if_occupied();
                     true
                 }
             };

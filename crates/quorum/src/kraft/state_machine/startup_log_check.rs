@@ -71,8 +71,7 @@ impl RaftStateMachine {
     fn unheard_voters(&self) -> Vec<BrokerId> {
         let Some(probes) = self.active_probes() else { return Vec::new() };
         // Kafka's voters neither report their logs nor wait, so beside them a wait would only prolong the outage.
-        let is_kafka = |it: &Identity| it.cluster_id.is_some() && it.own.is_none() && it.log.is_none();
-        if self.responses().any(is_kafka) {
+        if self.responses().any(Identity::is_kafka_follower) {
             return Vec::new();
         }
         let others = self.voters.latest().iter().map(|voter| voter.key.id).filter(|id| !self.is_own(*id));

@@ -76,6 +76,21 @@ fn a_replacement_takes_the_place_of_its_voter_without_auto_join() {
 }
 
 #[test]
+fn a_replacement_waits_until_the_kafka_controller_with_its_id_has_stopped() {
+    let (mut world, [leader, kafka, _]) = three(1, None);
+    (world.joins, world.replaces_voter, world.kafka) = (false, true, Some(kafka));
+    let replacement = world.copy(kafka);
+    world.wipe(replacement);
+    world.start(replacement);
+    world.run_ms(2_000);
+    assert!(world.machine(leader).voters().contains(world.nodes[kafka].key()));
+    assert!(world.anomalies.iter().any(|(_, anomaly)| matches!(anomaly, Anomaly::VoterHasOtherDisk { .. })));
+    world.crash(kafka);
+    world.run_ms(2_000);
+    assert!(world.machine(leader).voters().contains(world.nodes[replacement].key()));
+}
+
+#[test]
 fn a_replacement_that_knows_no_other_node_forms_no_cluster() {
     for listen_for in [Duration::ZERO, LISTEN_FOR] {
         let mut world = World::new(1);

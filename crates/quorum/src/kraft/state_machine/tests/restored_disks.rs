@@ -136,6 +136,18 @@ fn a_restarted_voter_that_has_caught_up_does_not_delay_a_failover() {
 }
 
 #[test]
+fn a_voter_that_starts_beside_one_of_kafka_does_not_wait_for_the_absent_leader() {
+    for seed in seeds(50) {
+        let (mut world, [leader, starting, kafka]) = three(seed, None);
+        world.kafka = Some(kafka);
+        [leader, starting].into_iter().for_each(|node| world.crash(node));
+        world.start(starting);
+        world.run_ms(WAIT_MS * 9 / 10);
+        assert!(world.leader().is_some(), "seed {seed}");
+    }
+}
+
+#[test]
 fn the_survivor_names_the_voters_that_its_majority_lacks() {
     let (mut world, [survivor, dead, wiped]) = three(1, None);
     world.crash(dead);

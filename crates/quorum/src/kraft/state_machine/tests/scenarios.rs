@@ -121,7 +121,7 @@ fn a_leader_that_stops_has_a_successor_before_it_exits() {
         let all = world.start_cluster(if seed % 2 == 0 { 3 } else { 5 });
         world.run_ms(10_000);
         let leader = world.leader().expect("a leader is elected without faults");
-        world.without_pre_vote = all.iter().copied().find(|node| seed % 3 == 0 && *node != leader);
+        world.kafka = all.iter().copied().find(|node| seed % 3 == 0 && *node != leader);
         world.act(leader, |machine, now| machine.stop(now));
         let took_ms = (1..1_000).find(|_| {
             world.run_ms(1);

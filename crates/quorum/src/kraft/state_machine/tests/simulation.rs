@@ -14,7 +14,7 @@ use super::Bug;
 use super::disk::{Disk, Snapshot, StoredBatch};
 use super::invariants::InvariantChecker;
 use super::node::{EventPayload, Node, QueuedEffect, Requester};
-use crate::kraft::message::{Batch, FetchOutcome, QuorumRequest, QuorumResponse, RequestBody, ResponseBody};
+use crate::kraft::message::{Batch, FetchOutcome, Identity, QuorumRequest, QuorumResponse, RequestBody, ResponseBody};
 use crate::kraft::replica::Endpoints;
 use crate::kraft::state_machine::{
     Anomaly, Config, Effect, InitialVoter, RaftStateMachine, RequestFailure, Timing, Token,
@@ -76,8 +76,8 @@ pub struct World {
     pub joins: bool,
     /// Whether nodes that are started from now on take the place of a voter with their id.
     pub replaces_voter: bool,
-    /// The node that, like Kafka 3.9, does not support pre-votes.
-    pub without_pre_vote: Option<usize>,
+    /// The node that, like Kafka 3.9, supports no pre-vote, and does not identify itself unless it leads.
+    pub kafka: Option<usize>,
     /// The cluster id to configure on nodes that are started from now on.
     pub configured_cluster_id: Option<Arc<str>>,
     /// How many times any node has written its election state to disk.
@@ -145,7 +145,7 @@ impl World {
             initial_voters: Vec::new(),
             joins: true,
             replaces_voter: false,
-            without_pre_vote: None,
+            kafka: None,
             configured_cluster_id: None,
             saves: 0,
             static_voters: VoterSet::default(),
@@ -342,9 +342,7 @@ impl World {
                     self.schedule(after, Event::Response { to: from, response, batches: Vec::new(), snapshot: None });
                     return;
                 };
-                if self.without_pre_vote == Some(to)
-                    && matches!(request.body, RequestBody::Vote { is_pre_vote: true, .. })
-                {
+                if self.kafka == Some(to) && matches!(request.body, RequestBody::Vote { is_pre_vote: true, .. }) {
                     let response = Err(RequestFailure::Unsupported);
                     self.schedule(0, Event::Response { to: from, response, batches: Vec::new(), snapshot: None });
                     return;
@@ -537,6 +535,12 @@ impl World {
         let batches_max = 1 + self.rng.in_range(0..BATCHES_MAX) as usize;
         let it = &mut self.nodes[node];
         let Some(from) = it.tokens.remove(&token) else { panic!("a request got two responses") };
+        if let QuorumResponse::Identity(identity) = &mut response
+            && self.kafka == Some(node)
+            && it.machine.as_ref().is_some_and(|machine| machine.leads_from().is_none())
+        {
+            *identity = Identity { cluster_id: identity.cluster_id.take(), ..Identity::default() };
+        }
         let (mut batches, mut snapshot) = (Vec::new(), None);
         if let QuorumResponse::Partition { error: ErrorCode::None, epoch, body, .. } = &mut response {
             match body {

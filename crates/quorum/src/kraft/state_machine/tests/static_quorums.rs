@@ -40,7 +40,7 @@ fn static_quorum(seed: u64, count: i32, bug: Option<Bug>) -> (World, Vec<usize>)
 fn run_scenario(seed: u64, faults: Faults) -> World {
     let (mut world, all) = static_quorum(seed, 1 + (seed / 2 % 5) as i32, None);
     if seed.is_multiple_of(3) {
-        world.without_pre_vote = all.last().copied();
+        world.kafka = all.last().copied();
     }
     world.run_with_faults(faults, Duration::from_secs(2));
     world.assert_converges();
