@@ -195,6 +195,7 @@ struct QuorumMembers {
 }
 
 impl QuorumMembers {
+    /// Fails for a static quorum, whose voters no request can change.
     async fn describe(session: &Session) -> Result<QuorumMembers, Error> {
         let deadline = session.deadline();
         loop {
@@ -202,6 +203,10 @@ impl QuorumMembers {
             let quorum = response.topics.into_iter().flat_map(|topic| topic.partitions).next();
             let code = quorum.as_ref().map_or(response.error_code, |quorum| quorum.error_code);
             if let Some(quorum) = quorum.filter(|_| code == ErrorCode::None.code()) {
+                if quorum.current_voters.iter().any(|voter| voter.replica_directory_id.is_zero()) {
+                    let error = Error::new("the quorum is static: its voters are those of controller.quorum.voters");
+                    return Err(error.hint("raise kraft.version to 1 first, as `ottla takeover finish` does"));
+                }
                 let addresses = response.nodes.iter().flat_map(|node| {
                     node.listeners.iter().map(|listener| (node.node_id, Address::new(&listener.host, listener.port)))
                 });
