@@ -36,6 +36,11 @@ pub trait Disk: Send + Sync {
     fn lock(&self, path: &Path, name: &str) -> io::Result<Box<dyn Lock>>;
     /// Like `lock`, but does not create the lock file. Returns `None` if the file is missing.
     fn lock_existing(&self, path: &Path, name: &str) -> io::Result<Option<Box<dyn Lock>>>;
+    /// Lets the user of a directory write to `path` in it, as far as this process can arrange that: root hands it to the
+    /// directory's owner, and a directory that its group may write to passes that on. Links are left alone.
+    fn inherit_owner(&self, _path: &Path) -> io::Result<()> {
+        Ok(())
+    }
 }
 
 pub trait File: Send + Sync {
@@ -58,6 +63,9 @@ pub trait File: Send + Sync {
     fn modified_ms(&self) -> io::Result<i64>;
     /// The descriptor for `sendfile`. A simulated file has none.
     fn raw_fd(&self) -> Option<RawFd>;
+
+    /// Asks the kernel to start reading this range, so that reads of many files wait for the disk together.
+    fn prefetch(&self, _range: Range<u64>) {}
 
     fn is_empty(&self) -> io::Result<bool> {
         Ok(self.len()? == 0)

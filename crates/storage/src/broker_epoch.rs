@@ -2,7 +2,9 @@
 //! controller that this is the disk it last ran on, and not an older copy. Kafka's `.kafka_cleanshutdown` serves the
 //! same purpose, but is written only at a clean shutdown; here a crash loses nothing.
 use std::io;
+use std::path::Path;
 
+use env::Disk;
 use env::disk::{read_file, replace_file};
 
 use crate::log_dir_shared_state::Ticket;
@@ -19,6 +21,17 @@ pub struct BrokerEpoch {
 }
 
 impl BrokerEpoch {
+    /// Returns `None` if the file of this log directory is missing or unreadable.
+    pub(crate) fn read(disk: &dyn Disk, directory: &Path) -> Option<BrokerEpoch> {
+        let bytes = read_file(disk, &directory.join(log_dir_layout::BROKER_EPOCH), FILE_BYTES_MAX).ok()?;
+        BrokerEpoch::parse(str::from_utf8(&bytes).ok()?)
+    }
+
+    pub(crate) fn write(self, disk: &dyn Disk, directory: &Path) -> io::Result<()> {
+        let text = format!("epoch={}\nrelaxed={}\n", self.epoch, self.has_relaxed_logs);
+        replace_file(disk, &directory.join(log_dir_layout::BROKER_EPOCH), text.as_bytes())
+    }
+
     fn parse(text: &str) -> Option<BrokerEpoch> {
         let value = |key: &str| text.lines().find_map(|line| line.strip_prefix(key));
         Some(BrokerEpoch { epoch: value("epoch=")?.parse().ok()?, has_relaxed_logs: value("relaxed=")?.parse().ok()? })
@@ -28,17 +41,13 @@ impl BrokerEpoch {
 impl LogDir {
     /// Reads the `broker-epoch` file (blocking). Returns `None` if it is missing or unreadable.
     pub fn read_broker_epoch(&self) -> Option<BrokerEpoch> {
-        let bytes =
-            read_file(&*self.shared().env.disk, &self.path().join(log_dir_layout::BROKER_EPOCH), FILE_BYTES_MAX)
-                .ok()?;
-        BrokerEpoch::parse(str::from_utf8(&bytes).ok()?)
+        BrokerEpoch::read(&*self.shared().env.disk, self.path())
     }
 
     /// Replaces the `broker-epoch` file on the disk reader thread. Calls take effect in order.
-    pub fn write_broker_epoch(&self, BrokerEpoch { epoch, has_relaxed_logs }: BrokerEpoch) -> Ticket<io::Result<()>> {
-        let (disk, path) = (self.shared().env.disk.clone(), self.path().join(log_dir_layout::BROKER_EPOCH));
-        let text = format!("epoch={epoch}\nrelaxed={has_relaxed_logs}\n");
-        self.shared().read_later(move || replace_file(&*disk, &path, text.as_bytes()))
+    pub fn write_broker_epoch(&self, epoch: BrokerEpoch) -> Ticket<io::Result<()>> {
+        let (disk, path) = (self.shared().env.disk.clone(), self.shared().path.clone());
+        self.shared().read_later(move || epoch.write(&*disk, &path))
     }
 
     /// The number of the next group commit to the journal (write-ahead log). All earlier commits are durable, so this

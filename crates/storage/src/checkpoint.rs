@@ -75,6 +75,7 @@ pub(crate) enum CheckpointError {
 }
 
 /// Encodes a checkpoint, one log entry at a time.
+#[derive(Clone)]
 pub(crate) struct CheckpointBuilder {
     bytes: Vec<u8>,
     entries: u32,
@@ -83,6 +84,10 @@ pub(crate) struct CheckpointBuilder {
 impl CheckpointBuilder {
     pub fn new() -> Self {
         Self { bytes: vec![0; HEADER_BYTES], entries: 0 }
+    }
+
+    pub fn size_bytes(&self) -> u64 {
+        self.bytes.len() as u64
     }
 
     pub fn push(&mut self, entry: &CheckpointEntryView<'_>) {

@@ -41,6 +41,7 @@ mod group_commit_thread;
 mod in_memory_log_tail;
 mod journal;
 mod journal_bypass;
+pub mod kafka_logs;
 mod kept_strays;
 pub mod leader_epochs;
 mod log;

@@ -546,8 +546,18 @@ impl Worker for OpenWorker {
 /// Creates and syncs two checkpoints and the first journal file, replacing leftovers of an interrupted attempt. The
 /// caller then writes `meta.properties`, which marks the formatting as complete.
 fn format(env: &Env, path: &Path, settings: &Settings) -> Result<(), OpenError> {
-    let disk = &*env.disk;
-    meta_properties::check_not_used(disk, path)?;
+    meta_properties::check_not_used(&*env.disk, path)?;
+    format_with_logs(&*env.disk, path, settings, &CheckpointBuilder::new(), 1)
+}
+
+/// Like `format`, with the entries of logs whose segments exist already. Their ids are below `next_log_id`.
+pub(crate) fn format_with_logs(
+    disk: &dyn env::Disk,
+    path: &Path,
+    settings: &Settings,
+    logs: &CheckpointBuilder,
+    next_log_id: u64,
+) -> Result<(), OpenError> {
     let journal = path.join(log_dir_layout::JOURNAL);
     match disk.create_dir(&journal) {
         Err(error) if error.kind() != ErrorKind::AlreadyExists => return Err(io_error(&journal, &error)),
@@ -570,9 +580,9 @@ fn format(env: &Env, path: &Path, settings: &Settings) -> Result<(), OpenError> 
             previous_crc: 0,
             place: JournalPosition { file_number: 0, at: 0 },
         };
-        let bytes = CheckpointBuilder::new().finish(&CheckpointHeader {
+        let bytes = logs.clone().finish(&CheckpointHeader {
             sequence: index as u64 + 1,
-            next_log_id: 1,
+            next_log_id,
             journal_start: start,
             durable_commit: 0,
             journal_file_bytes: settings.journal_file_bytes,

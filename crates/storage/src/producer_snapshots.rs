@@ -1,6 +1,6 @@
 //! Producer snapshot files (`<end offset>.snapshot`), which let truncation and recovery rebuild producer state without
 //! reading the whole log. They can be derived from the log, so a corrupt snapshot, or one from a diverged history, is
-//! ignored.
+//! ignored. A log that was adopted from Kafka also has snapshots in Kafka's format.
 use std::io::{self, ErrorKind, IoSlice};
 use std::path::{Path, PathBuf};
 
@@ -39,7 +39,40 @@ pub(crate) fn list(disk: &dyn Disk, directory: &Path) -> io::Result<Vec<Offset>>
     Ok(ends)
 }
 
-/// Returns the newest valid snapshot of this log whose end offset is in `from..=up_to`.
+/// The content of a valid snapshot file.
+pub(crate) enum StoredSnapshot {
+    /// Kafka's format lacks the transactions that have ended.
+    Kafka(ProducerState),
+    Ottla(ProducerState),
+}
+
+impl StoredSnapshot {
+    pub fn into_state(self) -> ProducerState {
+        let (StoredSnapshot::Kafka(state) | StoredSnapshot::Ottla(state)) = self;
+        state
+    }
+}
+
+/// Reads the snapshot of this log at `end`. Returns `None` if there is no valid one.
+pub(crate) fn read(
+    disk: &dyn Disk,
+    directory: &Path,
+    log_id: u64,
+    epochs: &LeaderEpochs,
+    end: Offset,
+) -> Option<StoredSnapshot> {
+    let bytes = env::disk::read_file(disk, &path_of(directory, end), FILE_BYTES_MAX).ok()?;
+    let Ok(Snapshot { info, state }) = Snapshot::decode(&bytes) else {
+        // Kafka's format names no epoch. Such a file can outlive its records only when the log restarts at or above it.
+        let state = ProducerState::from_kafka_snapshot(&bytes, end)?;
+        return (!last_epoch(epochs, end).is_none()).then_some(StoredSnapshot::Kafka(state));
+    };
+    let is_ours = info.log_id == log_id && info.last_leader_epoch == last_epoch(epochs, end);
+    (is_ours && state.end() == end).then_some(StoredSnapshot::Ottla(state))
+}
+
+/// Returns the newest valid snapshot of this log whose end offset is in `from..=up_to`. The caller must complete it
+/// with [`ProducerState::keep_below`].
 pub(crate) fn newest(
     disk: &dyn Disk,
     directory: &Path,
@@ -47,14 +80,8 @@ pub(crate) fn newest(
     epochs: &LeaderEpochs,
     (from, up_to): (Offset, Offset),
 ) -> io::Result<Option<ProducerState>> {
-    let ends = list(disk, directory)?;
-    let read = |end: &Offset| {
-        let bytes = env::disk::read_file(disk, &path_of(directory, *end), FILE_BYTES_MAX).ok()?;
-        let Snapshot { info, state } = Snapshot::decode(&bytes).ok()?;
-        let is_ours = info.log_id == log_id && info.last_leader_epoch == last_epoch(epochs, *end);
-        (is_ours && state.end() == *end).then_some(state)
-    };
-    Ok(ends.iter().rev().filter(|end| (from..=up_to).contains(*end)).find_map(read))
+    let mut ends = list(disk, directory)?.into_iter().rev().filter(|end| (from..=up_to).contains(end));
+    Ok(ends.find_map(|end| read(disk, directory, log_id, epochs, end)).map(StoredSnapshot::into_state))
 }
 
 /// Writes a snapshot without syncing it. If a power loss tears it, its checksum will fail.

@@ -55,6 +55,12 @@ pub fn evict_cached(file: &fs::File, range: Range<u64>) {
     }
 }
 
+pub fn prefetch(file: &fs::File, range: Range<u64>) {
+    if let Some(len) = NonZeroU64::new(range.end.saturating_sub(range.start)) {
+        let _ = rustix::fs::fadvise(file, range.start, Some(len), rustix::fs::Advice::WillNeed);
+    }
+}
+
 pub fn file_system(path: &Path) -> Option<Box<dyn FileSystem>> {
     Some(Box::new(syncfs::FileSystem::of(path)?))
 }

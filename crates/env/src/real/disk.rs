@@ -4,7 +4,7 @@ use std::fs::{self, TryLockError};
 use std::io::{self, IoSlice};
 use std::ops::Range;
 use std::os::fd::{AsRawFd, RawFd};
-use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
+use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt, PermissionsExt, lchown};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::UNIX_EPOCH;
@@ -120,6 +120,25 @@ impl crate::disk::Disk for Disk {
             Err(error) => Err(error),
         }
     }
+
+    fn inherit_owner(&self, path: &Path) -> io::Result<()> {
+        const GROUP_WRITE: u32 = 0o020;
+        let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
+        let (found, parent) = (fs::symlink_metadata(path)?, fs::metadata(parent)?);
+        let user = rustix::process::geteuid();
+        let (is_ours, is_foreign) = (found.uid() == user.as_raw(), found.uid() != parent.uid());
+        if found.is_symlink() || !(is_foreign || is_ours && user.is_root()) {
+            return Ok(());
+        }
+        let mode = found.mode() | parent.mode() & if found.is_dir() { 0o070 } else { 0o060 };
+        if is_ours && parent.mode() & GROUP_WRITE != 0 && mode != found.mode() {
+            fs::set_permissions(path, fs::Permissions::from_mode(mode))?;
+        }
+        if user.is_root() && (is_foreign || found.gid() != parent.gid()) {
+            lchown(path, Some(parent.uid()), Some(parent.gid()))?;
+        }
+        Ok(())
+    }
 }
 
 /// Takes both kinds of lock: Ottla's releases exclude each other by `flock`, and Kafka uses `fcntl`.
@@ -228,6 +247,10 @@ impl File for OpenFile {
     fn evict_cached(&self, range: Range<u64>) -> io::Result<()> {
         os::evict_cached(&self.file, range);
         Ok(())
+    }
+
+    fn prefetch(&self, range: Range<u64>) {
+        os::prefetch(&self.file, range);
     }
 
     fn modified_ms(&self) -> io::Result<i64> {

@@ -11,7 +11,7 @@ use super::internal_file_dump;
 use crate::OpenError;
 use crate::journal::writer::parse_journal_file_name;
 use crate::log_dir_layout;
-use crate::producer_state::Snapshot;
+use crate::producer_state::{ProducerState, Snapshot};
 use crate::recovery::io_error;
 use crate::segment::{FileKind, entries_of_offsets, entries_of_times, parse_file_name};
 
@@ -55,8 +55,10 @@ pub fn dump(
                 entries.iter().map(line).all(out);
             }
             FileKind::ProducerSnapshot => {
-                match Snapshot::decode(&read_all(&*file).map_err(io)?) {
-                    Ok(snapshot) => internal_file_dump::producers(&snapshot, false).into_iter().all(out),
+                let bytes = read_all(&*file).map_err(io)?;
+                let own = || Snapshot::decode(&bytes).map(|snapshot| snapshot.state);
+                match ProducerState::from_kafka_snapshot(&bytes, base).map_or_else(own, Ok) {
+                    Ok(state) => internal_file_dump::producer_lines(&state, false).into_iter().all(out),
                     Err(error) => out(Line::new().text("damaged", error)),
                 };
             }

@@ -10,7 +10,7 @@ use crate::journal::BLOCK;
 use crate::journal::header::{CommitBatchHeader, JournalPosition, SECTOR};
 use crate::journal::record::{Body, JournalRecord, SegmentPosition};
 use crate::leader_epochs::EpochStart;
-use crate::producer_state::{BatchMetadata, ProducerEntry, ProducerState, Snapshot};
+use crate::producer_state::{BatchMetadata, ProducerEntry, ProducerState};
 use crate::segment::{FileKind, SegmentSummary, file_name};
 
 /// Prints every valid group commit in a journal file, including stale ones from before the file was reused.
@@ -175,12 +175,8 @@ fn entry_lines(entry: &CheckpointEntry) -> Vec<Line> {
     lines
 }
 
-pub(super) fn producers(snapshot: &Snapshot, is_inner: bool) -> Vec<Line> {
-    producer_lines(&snapshot.state, is_inner)
-}
-
 /// Formats producers as Kafka's dump of a producer snapshot does.
-fn producer_lines(state: &ProducerState, is_inner: bool) -> Vec<Line> {
+pub(super) fn producer_lines(state: &ProducerState, is_inner: bool) -> Vec<Line> {
     let batch = |line: Line, first: &BatchMetadata, last: &BatchMetadata| {
         line.number("firstSequence", first.first_sequence().0)
             .number("lastSequence", last.last_sequence.0)

@@ -16,7 +16,7 @@ use crate::journal::scan::{JournalScan, JournalScanner, ScannedBody};
 use crate::leader_epochs::LeaderEpochs;
 use crate::log::state::LogPosition;
 use crate::log_dir_layout;
-use crate::producer_state::Snapshot;
+use crate::producer_state::{ProducerState, Snapshot};
 use crate::recovery::io_error;
 use crate::recovery::plan::{RangeSource, RecoveryPlan, RecoveryPlans};
 use crate::segment::{
@@ -380,9 +380,11 @@ impl InspectedLog<'_> {
         for entry in entries {
             let path = self.directory.join(&entry.name);
             match parse_file_name(&entry.name) {
-                Some((_, _, FileKind::ProducerSnapshot)) => {
+                Some((end, _, FileKind::ProducerSnapshot)) => {
                     let bytes = self.read(&path)?.unwrap_or_default();
-                    if let Err(error) = Snapshot::decode(&bytes) {
+                    if let Err(error) = Snapshot::decode(&bytes)
+                        && ProducerState::from_kafka_snapshot(&bytes, end).is_none()
+                    {
                         findings.push(Finding::of(path, error, Remedy::Rebuilt));
                     }
                 }

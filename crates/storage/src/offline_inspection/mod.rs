@@ -153,7 +153,7 @@ pub fn read_log(
     newest.map_or(Ok(()), |plan| log_check::read(disk, path, plan, &mut scanner, out))
 }
 
-fn newest_checkpoint(
+pub(crate) fn newest_checkpoint(
     disk: &dyn Disk,
     path: &Path,
     findings: &mut Vec<Finding>,

@@ -4,6 +4,7 @@
 
 mod append_validation;
 mod entry;
+mod kafka_snapshot;
 mod snapshot;
 #[cfg(test)]
 mod tests;
@@ -200,6 +201,11 @@ impl ProducerState {
     /// All aborted transactions of the log, in the order of their markers.
     pub fn aborted(&self) -> &[AbortedTransaction] {
         &self.transactions.aborted
+    }
+
+    /// Replaces the aborted transactions, which Kafka keeps apart from its snapshots. They must be in marker order.
+    pub(crate) fn set_aborted(&mut self, aborted: Vec<AbortedTransaction>) {
+        self.transactions.aborted = aborted;
     }
 
     /// Removes aborted transactions whose records compaction has deleted. `gone` must be in marker order.

@@ -1,12 +1,14 @@
 //! Scans the batch headers of a segment file without reading the bodies. Known damage is skipped, and a batch whose
 //! offsets do not follow the previous batch's is reported as a fault.
 
+use std::ops::{ControlFlow, Range};
+
 use env::File;
 use record::{BatchError, BatchHeader, HEADER_BYTES, LeaderEpoch, Offset};
 
 use super::damage_scan::Damage;
 use super::error::Fault;
-use super::{Access, BatchPosition, FilePosition, Segment};
+use super::{Access, BatchPosition, FilePosition, Segment, SegmentError};
 
 /// An iterator over the batch headers below a limit. It reads ahead, so that small batches share one read.
 pub(super) struct HeaderScan<'a> {
@@ -40,7 +42,7 @@ pub(super) enum HeaderStep {
 /// The read size for an offset lookup, which needs only a few batch headers.
 pub(super) const LOOKUP_STEP_BYTES: usize = 8 << 10;
 /// The read size for an index rebuild, which needs all batch headers.
-pub(super) const REBUILD_STEP_BYTES: usize = 256 << 10;
+pub(crate) const REBUILD_STEP_BYTES: usize = 256 << 10;
 
 impl Segment {
     /// Starts a header scan at the batch at `position`.
@@ -69,6 +71,29 @@ impl Segment {
             start,
             step_bytes,
             epoch,
+        }
+    }
+
+    /// Visits the headers of the batches at these byte positions. Their offsets must fit into the indexes.
+    pub(crate) fn visit_headers(
+        &self,
+        file: &dyn File,
+        positions: Range<u32>,
+        step_bytes: usize,
+        visit: &mut dyn FnMut(&BatchPosition, LeaderEpoch) -> ControlFlow<()>,
+    ) -> Result<(), SegmentError> {
+        let mut headers = self.scan_headers(file, Access::Blocking, positions.start, positions.end, step_bytes);
+        loop {
+            let (position, expected_min) = (headers.position, headers.expected);
+            match headers.next() {
+                HeaderStep::Batch(place) if place.last_offset - self.base_offset > i32::MAX.into() => {
+                    let (base, last) = (place.base_offset, place.last_offset);
+                    return Err(self.error_at(position, Fault::Offsets { expected_min, base, last }));
+                }
+                HeaderStep::Batch(place) if visit(&place, headers.epoch).is_continue() => {}
+                HeaderStep::Batch(_) | HeaderStep::End | HeaderStep::Cold => return Ok(()),
+                HeaderStep::Fault(fault) => return Err(self.error_at(position, fault)),
+            }
         }
     }
 

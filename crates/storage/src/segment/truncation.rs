@@ -104,7 +104,8 @@ impl Segment {
         self.truncate_index_files()
     }
 
-    /// Truncates the index files. Stale entries would otherwise be mistaken for those of later batches.
+    /// Truncates the index files. Stale entries would otherwise be mistaken for those of later batches. The change is
+    /// synced because Kafka, to which the log may be given back, does not verify an entry when it uses it.
     fn truncate_index_files(&self) -> Result<(), SegmentError> {
         self.load(self.summary().end())?;
         let (offsets, times) = {
@@ -114,7 +115,7 @@ impl Segment {
         for (kind, file) in [(FileKind::OffsetIndex, offsets), (FileKind::TimeIndex, times)] {
             let Some((file, size_bytes)) = file else { continue };
             if file.len().map_err(|error| self.error(kind, error))? > size_bytes {
-                file.set_len(size_bytes).map_err(|error| self.error(kind, error))?;
+                file.set_len(size_bytes).and_then(|()| file.sync_data()).map_err(|error| self.error(kind, error))?;
             }
         }
         Ok(())

@@ -400,6 +400,7 @@ impl LogState {
     pub fn roll(&mut self, segment: Arc<Segment>) {
         let active = self.files.active().base_offset();
         assert!(active < segment.base_offset(), "no two segments of a log begin at the same offset");
+        self.snapshot_before_roll();
         if self.tail.is_empty() {
             // All data has been written, so the next write goes to the start of the new segment.
             self.ends.written.place = SegmentPosition { segment: segment.base_offset(), position: 0 };

@@ -1,4 +1,5 @@
-//! Decides when a producer state snapshot is due: each time that `interval_bytes` have been appended to the log.
+//! Decides when a producer state snapshot is due: each time that `interval_bytes` have been appended to the log, and
+//! when a large segment is closed.
 use record::{LeaderEpoch, Offset};
 
 use crate::producer_snapshots::last_epoch;
@@ -50,6 +51,16 @@ impl SnapshotSchedule {
 }
 
 impl LogState {
+    /// Copies the producer state before the active segment is closed. Kafka keeps only the snapshots at which a segment
+    /// begins, so without this one, giving the log back would have to read the whole segment.
+    pub(super) fn snapshot_before_roll(&mut self) {
+        if u64::from(self.files.active().summary().size_bytes) >= LOG_BYTES_MIN {
+            let last_leader_epoch = last_epoch(&self.epochs, self.producers.end());
+            let producers = self.producers.clone();
+            self.snapshots.taken = Some(Box::new(PendingSnapshot { producers, last_leader_epoch }));
+        }
+    }
+
     /// Whether the flusher should copy the producer state, or write a copy that has become ready.
     pub fn has_snapshot_due(&self) -> bool {
         match &self.snapshots.taken {

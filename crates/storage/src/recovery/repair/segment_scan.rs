@@ -10,7 +10,7 @@ use crate::checkpoint::CheckpointEntry;
 use crate::journal::record::SegmentPosition;
 use crate::leader_epochs::LeaderEpochs;
 use crate::log::state::LogPosition;
-use crate::producer_snapshots;
+use crate::producer_snapshots::{self, StoredSnapshot};
 use crate::producer_state::ProducerState;
 use crate::recovery::plan::RecoveryPlan;
 use crate::segment::{FilePosition, Segment, SegmentSummary};
@@ -96,10 +96,12 @@ impl LogRepair {
         let mut epochs = entry.epochs.clone();
         epochs.truncate_from_end(cut);
         let producers = match entry.producers.is_empty() {
-            true => Some(ProducerState::new(cut)),
-            false => self.newest_snapshot(&epochs, cut, cut)?,
+            true => ProducerState::new(cut),
+            false => match producer_snapshots::read(&*self.env.disk, &self.directory, self.log_id, &epochs, cut) {
+                Some(StoredSnapshot::Ottla(producers)) => producers,
+                Some(StoredSnapshot::Kafka(_)) | None => return Ok(None),
+            },
         };
-        let Some(producers) = producers else { return Ok(None) };
         let before = entry.segments.iter().filter(|summary| summary.base_offset < left.base_offset);
         let segments = before.chain([&left]).map(|summary| self.segment(*summary)).collect();
         if plan.synced.offset == cut {

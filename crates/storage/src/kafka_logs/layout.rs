@@ -1,0 +1,94 @@
+//! The names of the files and folders in a log directory of Kafka.
+use record::{TopicId, TopicPartition};
+
+pub(super) const CLEAN_SHUTDOWN: &str = ".kafka_cleanshutdown";
+pub(super) const LOG_STARTS: &str = "log-start-offset-checkpoint";
+pub(super) const HIGH_WATERMARKS: &str = "replication-offset-checkpoint";
+pub(super) const RECOVERY_POINTS: &str = "recovery-point-offset-checkpoint";
+pub(super) const CLEANER_OFFSETS: &str = "cleaner-offset-checkpoint";
+pub(super) const OFFSET_CHECKPOINTS: [&str; 4] = [LOG_STARTS, HIGH_WATERMARKS, RECOVERY_POINTS, CLEANER_OFFSETS];
+pub(super) const PARTITION_METADATA: &str = "partition.metadata";
+pub(super) const LEADER_EPOCHS: &str = "leader-epoch-checkpoint";
+/// A file of tiered storage in a partition's folder.
+pub(super) const REMOTE_LOG_SNAPSHOT: &str = "remote_log_snapshot";
+/// The suffix of a compacted segment that is complete, but not in place yet.
+pub(super) const SWAP: &str = ".swap";
+/// The suffixes of files that Kafka would delete or overwrite without reading them.
+pub(super) const LEFTOVERS: [&str; 3] = [".deleted", ".cleaned", ".tmp"];
+/// The suffix of a file that is written for Kafka while the directory is still Ottla's.
+pub(super) const STAGED: &str = ".staged";
+pub(super) const NAME_BYTES_MAX: usize = 255;
+
+/// What a folder in a log directory is to Kafka (`LocalLog.parseTopicPartitionName`).
+#[derive(Clone, Debug, Eq, PartialEq)]
+pub(super) enum Folder {
+    Deleted,
+    Future,
+    /// The metadata log of either program, which the caller converts.
+    Metadata,
+    Partition(TopicPartition),
+    RemoteIndexCache,
+    Stray,
+    Unknown,
+}
+
+impl Folder {
+    pub fn of(name: &str) -> Folder {
+        let marked = |suffix| {
+            let (front, _unique_id) = name.strip_suffix(suffix)?.rsplit_once('.')?;
+            parse_partition(front)
+        };
+        let stem = name.split('.').next();
+        match parse_partition(name) {
+            _ if stem == Some("__cluster_metadata-0") && !name.rsplit('.').next().is_some_and(has_dash) => {
+                Folder::Metadata
+            }
+            Some(partition) if &*partition.topic == "__cluster_metadata" => Folder::Metadata,
+            Some(partition) => Folder::Partition(partition),
+            None if marked("-delete").is_some() => Folder::Deleted,
+            None if marked("-future").is_some() => Folder::Future,
+            None if marked("-stray").is_some() => Folder::Stray,
+            None if name == "remote-log-index-cache" => Folder::RemoteIndexCache,
+            None if stem == Some("metadata") && !has_dash(name) => Folder::Metadata,
+            None => Folder::Unknown,
+        }
+    }
+}
+
+fn has_dash(name: &str) -> bool {
+    name.contains('-')
+}
+
+fn parse_partition(name: &str) -> Option<TopicPartition> {
+    let (topic, number) = name.rsplit_once('-')?;
+    let partition = number.parse::<i32>().ok().filter(|partition| partition.to_string() == number)?;
+    let is_legal = topic.bytes().all(|letter| letter.is_ascii_alphanumeric() || b"._-".contains(&letter));
+    (is_legal && !topic.is_empty()).then(|| TopicPartition::new(topic, partition))
+}
+
+/// The name under which Kafka keeps a log without serving it. As in Kafka, a long topic name is shortened.
+pub(super) fn stray_folder(name: &TopicPartition, topic_id: TopicId, log_id: u64) -> String {
+    let unique_id = u128::from_be_bytes(topic_id.0) ^ u128::from(log_id);
+    let suffix = format!("-{}.{unique_id:032x}-stray", name.partition);
+    format!("{}{suffix}", &name.topic[..name.topic.floor_char_boundary(NAME_BYTES_MAX - suffix.len())])
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_topic_may_be_named_like_any_special_folder() {
+        for topic in ["metadata", "metadata.old", "lane", "a-delete", "a-0.b-future", "__cluster_metadata-0.next"] {
+            assert_eq!(Folder::of(&format!("{topic}-7")), Folder::Partition(TopicPartition::new(topic, 7)));
+        }
+        for name in ["metadata", "metadata.next", "__cluster_metadata-0", "__cluster_metadata-0.next"] {
+            assert_eq!(Folder::of(name), Folder::Metadata, "{name}");
+        }
+        for name in ["lost+found", "a-07", "a-+7", "-7", "a b-7", "a-7.1f", "a-delete", "set-aside"] {
+            assert_eq!(Folder::of(name), Folder::Unknown, "{name}");
+        }
+        let stray = stray_folder(&TopicPartition::new("x".repeat(249), 12), TopicId([9; 16]), 3);
+        assert_eq!((stray.len(), Folder::of(&stray)), (NAME_BYTES_MAX, Folder::Stray));
+    }
+}

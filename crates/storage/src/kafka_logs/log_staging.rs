@@ -1,0 +1,215 @@
+//! Prepares the folder of one recovered log for Kafka. Segments and indexes are completed in place, where Ottla can
+//! still use them. Every other file is staged, and a plan says which files to rename and which to remove.
+use std::collections::BTreeSet;
+use std::io::IoSlice;
+use std::path::Path;
+use std::sync::Arc;
+
+use env::disk::read_file;
+use env::{File, OpenOptions};
+use record::Offset;
+
+use super::file_writer::{FileWriter, unless_missing};
+use super::give_back_plan::Phase;
+use super::give_back_survey::short_segment;
+use super::layout::{self, STAGED};
+use super::log_survey::SMALL_FILE_BYTES_MAX;
+use super::{ConversionError, producer_replay, text_files, transaction_index};
+use crate::Log;
+use crate::leader_epochs::LeaderEpochs;
+use crate::producer_snapshots::{self, StoredSnapshot};
+use crate::producer_state::ProducerState;
+use crate::segment::{FileKind, Segment, file_name, parse_file_name};
+
+struct LogStaging<'a, 'w> {
+    writer: &'a mut FileWriter<'w>,
+    plan: &'a mut Phase,
+    log: &'a Log,
+    /// The name of the log's folder.
+    folder: &'a str,
+    directory: Arc<Path>,
+    /// The files that are renamed, replaced or kept. All others that are named after an offset are removed.
+    used: BTreeSet<String>,
+}
+
+const INDEXES: [FileKind; 2] = [FileKind::OffsetIndex, FileKind::TimeIndex];
+
+pub(super) fn stage_log(
+    writer: &mut FileWriter<'_>,
+    log: &Log,
+    folder: &str,
+    plan: &mut Phase,
+) -> Result<(), ConversionError> {
+    let (directory, ends) = (log.directory(), log.ends());
+    let (segments, mut epochs, producers) = {
+        let state = log.state();
+        (Vec::from(state.files().segments.clone()), state.epochs.clone(), state.producers.clone())
+    };
+    // Ottla creates a log's folder only for its first record.
+    writer.create_folder(&directory)?;
+    let entries = writer.list(&directory)?;
+    let mut staging = LogStaging { writer, plan, log, folder, directory, used: BTreeSet::new() };
+
+    let mut end = ends.log_end;
+    let mut aborted = producers.aborted();
+    aborted = &aborted[aborted.partition_point(|it| it.last_offset < ends.log_start)..];
+    for (index, segment) in segments.iter().enumerate() {
+        end = staging.segment(segment)?;
+        let next = segments.get(index + 1).map_or(ends.log_end, |next| next.base_offset());
+        let (here, later) = aborted.split_at(aborted.partition_point(|it| it.last_offset < next));
+        aborted = later;
+        if !here.is_empty() {
+            let name = file_name(segment.base_offset(), 0, FileKind::TransactionIndex);
+            staging.stage(name, &transaction_index::encode(here))?;
+        }
+    }
+    // Kafka takes the log end offset from the last segment. After a truncation into a gap, its last batch ends earlier.
+    if end < ends.log_end {
+        staging.empty_segment(ends.log_end)?;
+    }
+    let snapshots = entries.iter().filter_map(|entry| match parse_file_name(&entry.name) {
+        Some((end, 0, FileKind::ProducerSnapshot)) => Some(end),
+        _ => None,
+    });
+    staging.snapshots(&segments, &snapshots.collect(), &epochs, &producers)?;
+    epochs.truncate_from_start(ends.log_start);
+    staging.stage(layout::LEADER_EPOCHS.to_owned(), text_files::format_epochs(&epochs).as_bytes())?;
+    staging.stage(layout::PARTITION_METADATA.to_owned(), text_files::format_topic_id(log.topic_id()).as_bytes())?;
+
+    // Kafka would load every segment that it finds, also one that was compacted, truncated or deleted.
+    for entry in entries.iter().filter(|entry| !entry.is_dir && parse_file_name(&entry.name).is_some()) {
+        if !staging.used.contains(&entry.name) {
+            staging.plan.remove(&format!("{folder}/{}", entry.name));
+        }
+    }
+    Ok(())
+}
+
+impl LogStaging<'_, '_> {
+    fn stage(&mut self, name: String, content: &[u8]) -> Result<(), ConversionError> {
+        let staged = format!("{name}{STAGED}");
+        self.writer.create(&self.directory.join(&staged), content)?;
+        self.keep(staged, name);
+        Ok(())
+    }
+
+    /// Plans that the file `name` will be called `kafka_name`.
+    fn keep(&mut self, name: String, kafka_name: String) {
+        if name != kafka_name {
+            self.plan.rename(&format!("{}/{name}", self.folder), &format!("{}/{kafka_name}", self.folder));
+        }
+        self.used.extend([name, kafka_name]);
+    }
+
+    fn empty_segment(&mut self, base: Offset) -> Result<(), ConversionError> {
+        [FileKind::Log].into_iter().chain(INDEXES).try_for_each(|kind| self.stage(file_name(base, 0, kind), &[]))
+    }
+
+    /// Completes a segment and its indexes. Returns the offset after its last batch.
+    fn segment(&mut self, segment: &Segment) -> Result<Offset, ConversionError> {
+        let (base, size_bytes) = (segment.base_offset(), u64::from(segment.summary().size_bytes));
+        if size_bytes == 0 {
+            return self.empty_segment(base).map(|()| base);
+        }
+        let (disk, path) = (self.writer.disk, segment.path(FileKind::Log));
+        let file = unless_missing(disk.open(&path, OpenOptions::WRITE)).map_err(ConversionError::at(&path))?;
+        let file = file.ok_or_else(|| short_segment(&path))?;
+        match file.len().map_err(ConversionError::at(&path))? {
+            len if len < size_bytes => return Err(short_segment(&path).into()),
+            len if len > size_bytes => file.set_len(size_bytes).map_err(ConversionError::at(&path))?,
+            _ => {}
+        }
+        self.writer.hand_over(&path, &*file)?;
+        let [offsets, times] = INDEXES.map(|kind| {
+            let path = segment.path(kind);
+            unless_missing(read_file(disk, &path, SMALL_FILE_BYTES_MAX)).map_err(ConversionError::at(&path))
+        });
+        let (offsets, times) = (offsets?, times?);
+        let complete = segment.complete_indexes(
+            &*file,
+            offsets.as_deref().unwrap_or_default(),
+            times.as_deref().unwrap_or_default(),
+        )?;
+        self.update(&segment.path(FileKind::OffsetIndex), offsets, &complete.offsets)?;
+        self.update(&segment.path(FileKind::TimeIndex), times, &complete.times)?;
+        for kind in [FileKind::Log].into_iter().chain(INDEXES) {
+            self.keep(file_name(base, segment.generation(), kind), file_name(base, 0, kind));
+        }
+        Ok(complete.end)
+    }
+
+    /// Writes the part of an index file that differs from its `old` content.
+    fn update(&mut self, path: &Path, old: Option<Vec<u8>>, new: &[u8]) -> Result<(), ConversionError> {
+        let Some(old) = old else { return self.writer.create(path, new) };
+        let same_bytes = if old == new { new.len() } else { old.iter().zip(new).take_while(|(a, b)| a == b).count() };
+        let write = |file: &dyn File| {
+            if same_bytes < old.len() {
+                // If a power loss undid this, new entries could be followed by wrong ones.
+                file.set_len(same_bytes as u64)?;
+                file.sync_data()?;
+            }
+            match &new[same_bytes..] {
+                [] => Ok(()),
+                rest => file.write_all_at(&[IoSlice::new(rest)], same_bytes as u64),
+            }
+        };
+        let file = self.writer.disk.open(path, OpenOptions::WRITE).map_err(ConversionError::at(path))?;
+        write(&*file).map_err(ConversionError::at(path))?;
+        self.writer.hand_over(path, &*file)
+    }
+
+    /// Provides the snapshots that Kafka keeps: at the log's end, and where a segment begins. Kafka rebuilds its
+    /// producers from the latter after a truncation or a crash. So they are computed, if they are missing, for all
+    /// segments that may still be truncated, and for the active one.
+    fn snapshots(
+        &mut self,
+        segments: &[Arc<Segment>],
+        stored: &BTreeSet<Offset>,
+        epochs: &LeaderEpochs,
+        producers: &ProducerState,
+    ) -> Result<(), ConversionError> {
+        let (disk, directory, log_id, ends) =
+            (self.writer.disk, self.directory.clone(), self.log.log_id(), self.log.ends());
+        let read = |end: &Offset| producer_snapshots::read(disk, &directory, log_id, epochs, *end);
+        let name = |end| file_name(end, 0, FileKind::ProducerSnapshot);
+        let needed_from = self.log.state().files().index_of(self.log.high_watermark_learned());
+        let first = segments.first().map_or(ends.log_start, |first| first.base_offset());
+        // The state at the last base offset for which there is a snapshot.
+        let mut known: Option<ProducerState> = None;
+        for (index, base) in segments.iter().map(|segment| segment.base_offset()).enumerate() {
+            // Kafka deletes a snapshot that is not above the log start offset.
+            if base <= ends.log_start || base >= ends.log_end {
+                continue;
+            }
+            let state = match stored.get(&base).and_then(read) {
+                Some(StoredSnapshot::Kafka(state)) => {
+                    let path = directory.join(name(base));
+                    disk.inherit_owner(&path).map_err(ConversionError::at(&path))?;
+                    self.keep(name(base), name(base));
+                    known = Some(state);
+                    continue;
+                }
+                Some(StoredSnapshot::Ottla(state)) => state,
+                None if index < needed_from => continue,
+                None if producers.is_empty() => ProducerState::new(base),
+                None => {
+                    let from = known.as_ref().map_or(first, |known| known.end().next()).min(base);
+                    let start = stored.range(from..base).rev().find_map(read).map(StoredSnapshot::into_state).or(known);
+                    let is_from_start = start.is_none();
+                    let mut state = start.unwrap_or_else(|| ProducerState::new(first));
+                    producer_replay::replay(disk, &mut state, &segments[..index], base)?;
+                    if is_from_start {
+                        state.keep_below(base, producers);
+                    }
+                    state
+                }
+            };
+            self.stage(name(base), &state.to_kafka_snapshot())?;
+            known = Some(state);
+        }
+        if ends.log_end > ends.log_start {
+            self.stage(name(ends.log_end), &producers.to_kafka_snapshot())?;
+        }
+        Ok(())
+    }
+}
