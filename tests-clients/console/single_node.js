@@ -5,11 +5,11 @@ import { mkdtempSync, openSync } from 'node:fs';
 import { join } from 'node:path';
 import { given, until } from './tab.js';
 
-/** Starts the node, and ends it with the test. Returns its console's `url`, and functions that kill it and start it again. */
+/** Starts the node, and ends it with the test. Returns its console's `url`, and functions that kill it and start it again, with more keys. */
 export async function startNode({ defer }, keys = {}) {
   const [host, home] = [given.spareHost, mkdtempSync(join(given.home, 'single-'))];
   const url = `http://${host}:21680/`;
-  const overrides = Object.entries({
+  const overrides = (more) => Object.entries({
     'node.id': 1,
     'process.roles': 'broker,controller',
     'listeners': `PLAINTEXT://${host}:21092,CONTROLLER://${host}:21093`,
@@ -19,11 +19,12 @@ export async function startNode({ defer }, keys = {}) {
     'ottla.http.listener': `${host}:21644`,
     'ottla.console.listener': `${host}:21680`,
     ...keys,
+    ...more,
   }).flatMap(([key, value]) => ['--override', `${key}=${value}`]);
   let node;
-  const start = async () => {
+  const start = async (more = {}) => {
     const log = openSync(join(home, 'node.log'), 'a');
-    node = spawn(given.binary, ['server', ...overrides], { env: {}, stdio: ['ignore', log, log] });
+    node = spawn(given.binary, ['server', ...overrides(more)], { env: {}, stdio: ['ignore', log, log] });
     await until(() => fetch(`${url}api/v1/topics`).then(({ ok }) => ok, () => false), 'the single node serves its console');
   };
   const kill = async () => node.kill('SIGKILL') && (await once(node, 'exit'));

@@ -28,4 +28,5 @@ class Takeover(Operations):
 
 
 TAKEOVER_SUITES = [
+    Takeover("beside_kafka", ["3.9"], "`ottla takeover status`, `wait` and `finish`, other commands and the console beside Kafka 3.9"),
 ]

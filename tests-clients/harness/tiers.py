@@ -31,6 +31,7 @@ LONG = {
     # This sends thousands of generated requests.
     "operations-http_schema",
     # These are upgrades and migrations.
+    "takeover-beside_kafka",
     "handover", "handover-to-kafka", "new-levels", "new-levels-formatted", "operations-upgrade",
 }
 

@@ -63,6 +63,13 @@ pub enum Operation {
     EndMaintenance {
         broker: i32,
     },
+    /// Ends the way back to Kafka, so that feature levels may rise. If the accepted run has [`Preview::warnings`], a node
+    /// has not confirmed that, and they must not rise yet. `unregister` names nodes that are gone for good, and
+    /// `min_insync_replicas` becomes the cluster's default unless it has one.
+    FinishTakeover {
+        unregister: Vec<i32>,
+        min_insync_replicas: Option<i32>,
+    },
 }
 
 #[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]

@@ -24,6 +24,7 @@ mod record_format;
 mod security;
 mod standard_streams;
 mod table_output;
+mod takeover;
 mod text_encoding;
 mod top;
 mod topic;
@@ -33,6 +34,7 @@ mod user;
 use clap::Subcommand;
 use env::Env;
 
+pub use self::takeover::TakeoverProgressCommand;
 pub use acl::AclCommand;
 pub use bench::BenchCommand;
 pub use broker::BrokerCommand;

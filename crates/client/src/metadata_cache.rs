@@ -130,6 +130,10 @@ impl Client {
         Client::with_state(env.clone(), bootstrap.clone(), options.clone(), *is_inside_broker)
     }
 
+    pub(crate) fn is_inside_broker(&self) -> bool {
+        self.shared.is_inside_broker
+    }
+
     pub fn env(&self) -> &Env {
         &self.shared.env
     }

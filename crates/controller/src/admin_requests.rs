@@ -1,7 +1,7 @@
 //! Dispatches the private requests of the `ottla` commands (`balancer::admin_messages`). The caller has decoded and
 //! authorized them. A preview is decided like the operation itself, and its records are dropped.
 
-use std::sync::OnceLock;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use balancer::admin_messages::{Operation, Preview, Request, Response};
@@ -13,9 +13,9 @@ use record::BrokerId;
 use crate::controller_handle::ControllerHandle;
 use crate::controller_result::Decision;
 use crate::controller_state::ControllerState;
-use crate::{balancing, maintenance, planner_thread, requested_moves};
+use crate::{balancing, maintenance, planner_thread, requested_moves, takeover};
 
-/// How often a request for the maintenance lease checks whether the other nodes have shown that they are alive.
+/// How often a request checks whether the other nodes have shown that they are alive.
 const CONTACT_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 /// The longest that it waits for that. Brokers send a heartbeat at least twice in a session.
 const CONTACT_WAIT_MAX: Duration = Duration::from_secs(10);
@@ -32,6 +32,11 @@ impl ControllerHandle {
     /// Handles a request of an `ottla` command. The error is NOT_CONTROLLER, or another reason that it was not decided.
     pub async fn administer(&self, request: Request) -> Result<Response, ErrorCode> {
         self.refusal.map_or(Ok(()), Err)?;
+        if let Request::Preview(operation) | Request::Run(operation) = &request
+            && let Operation::FinishTakeover { unregister, min_insync_replicas } = operation.clone()
+        {
+            return self.finish_takeover(unregister, min_insync_replicas, matches!(request, Request::Run(_))).await;
+        }
         let mut alive_since = None;
         if let Request::Preview(operation) | Request::Run(operation) = &request
             && let Operation::BeginMaintenance { broker, .. } = *operation
@@ -44,7 +49,9 @@ impl ControllerHandle {
             if matches!(first, Response::Refused { .. }) {
                 return Ok(first);
             }
-            self.wait_for_contact(BrokerId(broker), arrived_at).await?;
+            let has_contact =
+                move |state: &ControllerState| maintenance::has_contact(state, BrokerId(broker), arrived_at);
+            self.wait_until(self.sessions.max / 2, has_contact).await?;
             alive_since = Some(arrived_at);
         }
         let asked = request.clone();
@@ -82,11 +89,48 @@ impl ControllerHandle {
         self.send(Instant::NEVER, again).await
     }
 
-    async fn wait_for_contact(&self, stopping: BrokerId, since: Instant) -> Result<(), ErrorCode> {
-        let deadline = since + (self.sessions.max / 2).min(CONTACT_WAIT_MAX);
-        let has_contact =
-            move |state: &ControllerState| Decision::nothing(maintenance::has_contact(state, stopping, since));
-        while !self.send(Instant::NEVER, has_contact).await? && self.clock.now() < deadline {
+    /// Writes the marker once every node has shown that it is alive, and then waits until every node has replayed it.
+    async fn finish_takeover(
+        &self,
+        unregister: Vec<i32>,
+        min_isr: Option<i32>,
+        runs: bool,
+    ) -> Result<Response, ErrorCode> {
+        let unregister: Arc<[i32]> = unregister.into();
+        let finish = |alive_since| {
+            let unregister = unregister.clone();
+            move |state: &ControllerState| takeover::finish(state, &unregister, min_isr, alive_since)
+        };
+        let (arrived_at, judge) = (self.clock.now(), finish(None));
+        let first = self.send(Instant::NEVER, move |state| Decision::nothing(judge(state).response)).await?;
+        if !runs || matches!(first, Response::Refused { .. }) {
+            return Ok(first);
+        }
+        let judge = finish(Some(arrived_at));
+        self.wait_until(self.sessions.max / 2, move |state| matches!(judge(state).response, Response::Accepted(_)))
+            .await?;
+        if let refusal @ Response::Refused { .. } = self.send(Instant::NEVER, finish(Some(arrived_at))).await? {
+            return Ok(refusal);
+        }
+        let log_end = |state: &ControllerState| Decision::nothing((state.next_offset.value() - 1, state.now));
+        let (offset, committed_at) = self.send(Instant::NEVER, log_end).await?;
+        let unconfirmed =
+            move |state: &ControllerState| takeover::unconfirmed(state, &unregister, offset, committed_at);
+        let still_unconfirmed = unconfirmed.clone();
+        self.wait_until(self.sessions.max, move |state| still_unconfirmed(state).is_empty()).await?;
+        let warnings = self.send(Instant::NEVER, move |state| Decision::nothing(unconfirmed(state))).await?;
+        Ok(Response::Accepted(Preview { warnings, ..Preview::default() }))
+    }
+
+    /// Returns once the condition holds, or else after `timeout` or [`CONTACT_WAIT_MAX`].
+    async fn wait_until(
+        &self,
+        timeout: Duration,
+        holds: impl Fn(&ControllerState) -> bool + Clone + Send + 'static,
+    ) -> Result<(), ErrorCode> {
+        let deadline = self.clock.now() + timeout.min(CONTACT_WAIT_MAX);
+        let check = move |state: &ControllerState| Decision::nothing(holds(state));
+        while !self.send(Instant::NEVER, check.clone()).await? && self.clock.now() < deadline {
             self.clock.sleep_until(self.clock.now() + CONTACT_CHECK_INTERVAL).await;
         }
         Ok(())
@@ -132,6 +176,9 @@ pub fn decide(
             }
         }
         Operation::EndMaintenance { broker } => maintenance::end(state, BrokerId(*broker)),
+        Operation::FinishTakeover { unregister, min_insync_replicas } => {
+            takeover::finish(state, unregister, *min_insync_replicas, alive_since)
+        }
     };
     if is_preview { Decision::nothing(decision.response) } else { decision }
 }

@@ -1,7 +1,7 @@
 //! The records that a controller writes on activation (`ActivationRecordsGenerator`). They bootstrap the feature levels
 //! of an empty log, and abort a metadata transaction that an earlier controller left open.
 
-use metadata::{MetadataVersion, OperationState, Resource};
+use metadata::{Features, MetadataVersion, OperationState, Resource};
 use protocol::MetadataRecord;
 use protocol::abort_transaction_record::AbortTransactionRecord;
 use protocol::begin_transaction_record::BeginTransactionRecord;
@@ -14,16 +14,6 @@ use crate::controller_state::{ControllerState, ELIGIBLE_LEADER_REPLICAS};
 use crate::features::MIN_ISR;
 use crate::planted_bugs::{Mutant, has};
 use crate::{pinned_partitions, scram_decoy_secret};
-
-/// The feature levels that a new cluster finalizes if the administrator has chosen none.
-const FEATURES: [(&str, i16); 6] = [
-    (MetadataVersion::FEATURE, MetadataVersion::NEWEST.level()),
-    (ELIGIBLE_LEADER_REPLICAS, 1),
-    ("group.version", 1),
-    ("share.version", 2),
-    ("streams.version", 1),
-    ("transaction.version", 2),
-];
 
 pub fn activation_records(state: &ControllerState, has_open_transaction: bool) -> ImageDraft {
     let mut draft = ImageDraft::of(&state.image);
@@ -48,7 +38,7 @@ pub fn activation_records(state: &ControllerState, has_open_transaction: bool) -
             feature_level,
             ..Default::default()
         };
-        first = FEATURES.into_iter().map(|feature| level(feature).into()).collect();
+        first = Features::OF_NEW_CLUSTER.into_iter().map(|feature| level(feature).into()).collect();
     }
     let is_whole = has_transactions(&first);
     if is_whole {

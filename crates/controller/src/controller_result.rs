@@ -1,7 +1,7 @@
 //! The result of a controller operation, like Kafka's `ControllerResult`: the records to write, the image with them
 //! applied, and the response. Computing it has no side effects.
 
-use metadata::{Delta, Image, ReplayError, operation_state};
+use metadata::{Delta, Image, ReplayError, operation_state, takeover};
 use protocol::MetadataRecord;
 use record::BrokerId;
 
@@ -56,6 +56,9 @@ impl ImageDraft {
 
     pub fn push(&mut self, record: impl Into<MetadataRecord>) {
         let record = record.into();
+        if self.is_held_by_takeover(&record) {
+            return;
+        }
         // Discard the delta, since no component acts on uncommitted changes.
         let applied = match &record {
             MetadataRecord::AbortTransaction(_)
@@ -68,6 +71,16 @@ impl ImageDraft {
         }
         self.counted += usize::from(is_counted(&record));
         self.records.push(record);
+    }
+
+    /// A cluster that goes back to Kafka must be as it was, so an open takeover stores no operation state. Operations
+    /// that need theirs are refused before they get here, and the others, such as pinning, do without.
+    fn is_held_by_takeover(&self, record: &MetadataRecord) -> bool {
+        let MetadataRecord::Config(config) = record else { return false };
+        config.name.starts_with(operation_state::PREFIX)
+            && config.value.is_some()
+            && config.name != takeover::MARKER_NAME
+            && self.image.is_takeover_open()
     }
 
     /// Whether one request may write this many more records (`BoundedList`).

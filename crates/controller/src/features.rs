@@ -13,6 +13,7 @@ use protocol::update_features_response::{UpdatableFeatureResult, UpdateFeaturesR
 use crate::api_error::ApiError;
 use crate::controller_result::{Decision, ImageDraft};
 use crate::controller_state::{ControllerState, ELIGIBLE_LEADER_REPLICAS};
+use crate::takeover;
 
 pub const MIN_ISR: &str = "min.insync.replicas";
 /// The feature of the Raft layer. Clients see it like the others, but its level is stored in Raft control records.
@@ -136,6 +137,9 @@ fn check(
     if level > present && change != UpgradeType::Upgrade {
         return invalid("Can't downgrade to a newer version.".into());
     }
+    if level > present && state.image.is_takeover_open() {
+        return invalid(takeover::LEVELS_ARE_HELD.into());
+    }
     if level == present {
         return Ok(false);
     }
@@ -199,7 +203,7 @@ fn unsupported(state: &ControllerState, name: &str, level: i16) -> Option<String
         .or_else(|| state.image.brokers.iter().find_map(|broker| of_broker(broker)))
         .or_else(|| {
             let controllers = &state.image.controllers;
-            let others = controllers.iter().filter(|(id, _)| *id != node);
+            let others = controllers.iter().filter(|(id, it)| *id != node && !takeover::is_left_behind(state, it));
             let mut refused = others.filter_map(|(id, controller)| {
                 let feature = controller.features.iter().find(|feature| feature.name == name);
                 let levels = feature.map_or(0..=0, |known| known.min_supported_version..=known.max_supported_version);

@@ -43,6 +43,7 @@ mod requested_moves;
 mod scram;
 mod scram_decoy_secret;
 mod startup_config;
+mod takeover;
 #[cfg(test)]
 mod tests;
 mod topics;

@@ -1,9 +1,11 @@
 //! Keeps healing, balancing and their commands off while a node runs Kafka or an older release. Such a broker reports no
-//! load, and such a controller would ignore drains and the maintenance lease once it is elected.
+//! load, and such a controller would ignore drains and the maintenance lease once it is elected. They also
+//! stay off until a takeover from Kafka is finished, because they need stored state.
 
 use record::BrokerId;
 
 use crate::controller_state::ControllerState;
+use crate::takeover;
 
 /// The brokers, fenced or not, and the voters that run Kafka or an older release, ordered by id.
 pub fn older_nodes(state: &ControllerState) -> Vec<BrokerId> {
@@ -12,9 +14,12 @@ pub fn older_nodes(state: &ControllerState) -> Vec<BrokerId> {
     state.image.nodes_without_balancing(other_voters)
 }
 
-/// Returns the reason, with the remedy, if a node runs Kafka or an older release. Brokers that are being drained do not
-/// count, nor do those in `leaving`, since that is how an operator gets rid of them.
+/// Returns the reason, with the remedy, if a takeover is open or a node runs Kafka or an older release. Brokers that are
+/// being drained do not count, nor do those in `leaving`, since that is how an operator gets rid of them.
 pub fn check(state: &ControllerState, leaving: &[BrokerId]) -> Result<(), String> {
+    if state.image.is_takeover_open() {
+        return Err(takeover::OPERATIONS_ARE_HELD.to_owned());
+    }
     let mut nodes = older_nodes(state);
     nodes.retain(|id| !leaving.contains(id) && state.image.operations.drain_of(*id).is_none());
     let ids: Vec<String> = nodes.iter().map(BrokerId::to_string).collect();

@@ -1,13 +1,13 @@
 //! Nodes compare their wall clocks through a private tagged field of ApiVersions, which brokers and controllers both
 //! serve. Kafka nodes ignore the field. Clients never see it, because only a request with the field gets it back.
 use bytes::{Buf, BufMut};
+use client::CLOCK_REPORT_TAG as TAG;
 use env::{Clock, ClusterTime};
 use protocol::TaggedField;
 use protocol::api_versions_request::{ApiVersionsRequest, ApiVersionsRequestView};
 use protocol::api_versions_response::ApiVersionsResponse;
 use record::BrokerId;
 
-const TAG: u32 = 0x0774_6c69;
 /// The wire value for a node that has no confirmed cluster time (the wall-clock time that the nodes agree on).
 const NONE: i64 = i64::MIN;
 

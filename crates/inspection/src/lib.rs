@@ -8,6 +8,7 @@ mod int64;
 mod query;
 pub mod rebalances;
 pub mod search;
+pub mod takeover;
 pub mod traffic;
 pub mod unstable_partitions;
 

@@ -2,10 +2,22 @@
 
 use std::collections::BTreeMap;
 
+use crate::MetadataVersion;
+
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct Features(BTreeMap<String, i16>);
 
 impl Features {
+    /// The levels that a new cluster finalizes if the administrator has chosen none.
+    pub const OF_NEW_CLUSTER: [(&str, i16); 6] = [
+        (MetadataVersion::FEATURE, MetadataVersion::NEWEST.level()),
+        ("eligible.leader.replicas.version", 1),
+        ("group.version", 1),
+        ("share.version", 2),
+        ("streams.version", 1),
+        ("transaction.version", 2),
+    ];
+
     pub fn level(&self, name: &str) -> Option<i16> {
         self.0.get(name).copied()
     }

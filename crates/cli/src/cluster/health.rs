@@ -3,6 +3,7 @@ use clap::Args;
 use client::admin::health::{self, HealthReport};
 use client::admin::health_problems::{self, elect_command};
 use client::admin::move_health::MoveHealth;
+use client::admin::takeover;
 use env::Env;
 use replication::health_decoders::DECODERS;
 use serde_json::json;
@@ -44,6 +45,9 @@ impl Health {
         }
         if let Some(moves) = report.moves.as_ref().filter(|_| self.output == Output::Table) {
             print_moves(moves, console)?;
+        }
+        if let Some(state) = report.takeover.filter(|_| self.output == Output::Table) {
+            console.print(&format!("\n{} See `ottla takeover status`.", takeover::sentence(state)))?;
         }
         console.flush()?;
         // The failure is silent because the output has already named the problems.

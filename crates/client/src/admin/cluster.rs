@@ -156,7 +156,7 @@ impl PartitionCounts {
 }
 
 /// Returns `min.insync.replicas` of those topics whose configs the client may describe.
-async fn min_isrs(session: &Session, topics: &[&Topic]) -> Option<BTreeMap<String, usize>> {
+pub(super) async fn min_isrs(session: &Session, topics: &[&Topic]) -> Option<BTreeMap<String, usize>> {
     if topics.is_empty() {
         return None;
     }

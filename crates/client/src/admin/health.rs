@@ -12,6 +12,7 @@ use record::TopicPartition;
 use serde::Serialize;
 
 use super::move_health::{self, MoveHealth};
+use super::takeover::{self, TakeoverState};
 use super::{cluster, quorum};
 use crate::{Cluster, Connection, Error, ErrorKind, Partition, Session, Topics, voters_tagged_field};
 
@@ -33,6 +34,8 @@ pub struct HealthReport {
     pub elections_waiting: Option<WaitingElections>,
     /// What moves, and why something does not. It is `None` if no controller tells.
     pub moves: Option<MoveHealth>,
+    /// The state of a takeover from Kafka that is open or finishing, which is no problem.
+    pub takeover: Option<TakeoverState>,
     /// The message of each broker in `brokers_with_records_set_aside` about the records that it saved when it truncated
     /// a log.
     #[serde(skip)]
@@ -98,6 +101,7 @@ pub async fn check(session: &Session, decoders: TaggedFieldDecoders) -> Result<H
     report.partitions_out_of_sync = out_of_sync.iter().map(|(id, _)| id.to_string()).collect();
     check_elections(session, &cluster, &mut report).await;
     report.disks_failing = (decoders.failing_disks)(&tagged_fields(session, Vec::new()).await?);
+    report.takeover = takeover::unfinished(session).await;
     let notices = set_aside_notices(session, &running, decoders.set_aside).await;
     (report.brokers_with_records_set_aside, report.set_aside_notices) = notices.into_iter().unzip();
     let nodes = [&report.brokers_away, &report.controllers_away, &report.brokers_with_records_set_aside];

@@ -34,6 +34,7 @@ pub mod quotas;
 pub mod reassignments;
 mod share_groups;
 mod streams_groups;
+pub mod takeover;
 pub mod topic_layouts;
 pub mod topic_status;
 pub mod topics;

@@ -9,7 +9,7 @@ use serde::Serialize;
 use crate::{Address, Error, ErrorKind, Hint, Session, Topics};
 
 /// A voter counts as away if it has not fetched from the leader for this long.
-const VOTER_AWAY_AFTER_MS: i64 = 5_000;
+pub(super) const VOTER_AWAY_AFTER_MS: i64 = 5_000;
 
 #[derive(Serialize)]
 pub struct Quorum {
@@ -32,7 +32,7 @@ pub struct VoterState {
     pub lag: Option<i64>,
 }
 
-fn describe_request() -> DescribeQuorumRequest {
+pub(super) fn describe_request() -> DescribeQuorumRequest {
     let (topic_name, partitions) = ("__cluster_metadata".to_owned(), vec![PartitionData::default()]);
     DescribeQuorumRequest {
         topics: vec![TopicData { topic_name, partitions, ..Default::default() }],

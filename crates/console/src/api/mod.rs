@@ -6,6 +6,7 @@ mod groups;
 mod history;
 mod overview;
 mod records;
+mod takeover;
 mod topics;
 mod transactions;
 
@@ -19,6 +20,7 @@ pub fn routes() -> Routes {
     groups::routes(&mut api);
     history::routes(&mut api);
     overview::routes(&mut api);
+    takeover::routes(&mut api);
     topics::routes(&mut api);
     transactions::routes(&mut api);
     records::routes(&mut api);

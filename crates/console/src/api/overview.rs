@@ -1,6 +1,7 @@
 //! The route of the overview: what is wrong now, the size of the cluster, and its current rates.
 use client::admin::health_problems::{self, HealthProblem};
 use client::admin::overview;
+use inspection::takeover::TakeoverState;
 use inspection::traffic::Throughput;
 use replication::health_decoders::DECODERS;
 use serde::Serialize;
@@ -22,6 +23,8 @@ struct Overview {
     healthy: Option<bool>,
     /// What `ottla cluster health` would print.
     findings: Vec<Finding>,
+    /// It is null unless a takeover from Kafka is open or finishing, which the route `/takeover` then describes.
+    takeover: Option<TakeoverState>,
     brokers: usize,
     brokers_up: usize,
     /// The number of topics, without internal ones.
@@ -89,6 +92,7 @@ async fn describe(caller: Caller, _: NoArguments) -> Result<Overview, ApiError> 
         cluster_id,
         healthy,
         findings,
+        takeover: health.takeover,
         brokers: health.broker_count,
         brokers_up: health.broker_count - health.brokers_away.len(),
         topics: topic_count,

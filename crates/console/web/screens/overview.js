@@ -4,6 +4,7 @@ import {
   RangePicker, Sentence, Sparkline, Stat, Table, TimeChart, TopicLink, formatByteRate, formatInteger, formatRate, formatSeconds, href,
   html, plural, useApi, useRange,
 } from '../kit.js';
+import { Takeover } from './overview/takeover.js';
 import { CreateTopic } from './topic/actions.js';
 
 /** @typedef {import('./topic/facts.js').Throughput} Throughput */
@@ -14,6 +15,7 @@ import { CreateTopic } from './topic/actions.js';
  * @typedef {object} Cluster
  * @property {boolean | null} healthy
  * @property {Finding[]} findings
+ * @property {string | null} takeover
  * @property {number} brokers
  * @property {number} brokers_up
  * @property {number} topics
@@ -136,6 +138,7 @@ function Body({ cluster }) {
   // Whoever may not describe the cluster sees only the topics of their ACLs, so no topics does not mean an empty cluster.
   const isLimited = cluster.healthy === null && !cluster.rates;
   return html`<${Findings} findings=${cluster.findings} />
+    ${cluster.takeover && html`<${Takeover} />`}
     ${isLimited && html`<${Notice} title="You see a part of this cluster">
       The figures count only the topics and groups that your ACLs allow. Health and traffic need Describe on the cluster.
     <//>`}

@@ -49,9 +49,11 @@ pub fn judge(state: &ControllerState, node: BrokerId, force: bool, alive_since: 
         return refused(reason);
     }
     if let Err(reason) = release_gate::check(state, &[]) {
-        return refused(format!(
-            "{reason} Until then, restart one node at a time, and wait for its /health/ready?in-sync before the next."
-        ));
+        let advice = match state.image.is_takeover_open() {
+            true => format!("`ottla takeover wait --node {node}` returns when the node may be stopped"),
+            false => "restart one node at a time, and wait for its /health/ready?in-sync before the next".to_owned(),
+        };
+        return refused(format!("{reason} Until then, {advice}."));
     }
     let later = |reason: String| Response::Refused { reasons: vec![reason], is_retriable: true };
     let lease = state.image.operations.maintenance();

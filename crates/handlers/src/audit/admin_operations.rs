@@ -33,5 +33,10 @@ pub(super) fn subjects(json: &[u8]) -> Option<Subjects> {
             Subjects::one(format!("begin maintenance of node {broker}{}", forced(force)))
         }
         Operation::EndMaintenance { broker } => Subjects::one(format!("end maintenance of node {broker}")),
+        Operation::FinishTakeover { unregister, min_insync_replicas } => {
+            let min_isr = min_insync_replicas.map(|count| format!("set default min.insync.replicas to {count}"));
+            let unregistered = unregister.iter().map(|id| format!("unregister node {id}"));
+            ["finish takeover".to_owned()].into_iter().chain(min_isr).chain(unregistered).collect()
+        }
     })
 }

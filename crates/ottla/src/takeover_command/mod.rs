@@ -4,8 +4,13 @@ use cli::{Console, Failure};
 use env::Env;
 
 #[derive(Debug, Subcommand)]
-pub enum TakeoverCommand {}
+pub enum TakeoverCommand {
+    #[command(flatten)]
+    Progress(cli::TakeoverProgressCommand),
+}
 
-pub async fn run(command: TakeoverCommand, _env: Env, _console: &mut Console) -> Result<(), Failure> {
-    match command {}
+pub async fn run(command: TakeoverCommand, env: Env, console: &mut Console) -> Result<(), Failure> {
+    match command {
+        TakeoverCommand::Progress(command) => command.run(env, console).await,
+    }
 }

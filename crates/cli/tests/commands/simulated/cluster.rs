@@ -16,7 +16,7 @@ use node_config::{Config, Profile, Sources};
 use serde_json::Value;
 use tokio::sync::oneshot;
 
-use crate::harness::{Arguments, CapturedOutput, CommandOutput, RESOURCES, row};
+use crate::harness::{CapturedOutput, CommandOutput, RESOURCES, row};
 
 /// A test fails if a command or a wait takes this long in simulated time.
 const TIME_MAX: Duration = Duration::from_secs(900);
@@ -24,6 +24,15 @@ const TIME_MAX: Duration = Duration::from_secs(900);
 thread_local! {
     /// The running test. Its future is not `Send`, as a task must be, but a simulation never leaves its thread.
     static TEST: Cell<Option<Pin<Box<dyn Future<Output = ()>>>>> = const { Cell::new(None) };
+}
+
+/// The binary adds `ottla takeover` to the client commands itself.
+#[derive(Parser)]
+enum AnyCommand {
+    #[command(subcommand)]
+    Takeover(Box<cli::TakeoverProgressCommand>),
+    #[command(flatten)]
+    Client(Box<cli::Command>),
 }
 
 pub struct Cluster {
@@ -123,14 +132,19 @@ impl Cluster {
 
     pub async fn run_as(&self, user: &User, line: &str) -> CommandOutput {
         let line = format!("ottla {line} -b {}:9092", self.hosts[&self.bootstrap.get()].ip());
-        let command = Arguments::try_parse_from(line.split(' ')).unwrap_or_else(|error| panic!("{error}")).command;
+        let command = AnyCommand::try_parse_from(line.split(' ')).unwrap_or_else(|error| panic!("{error}"));
         let (out, (interrupt, interrupted)) = (CapturedOutput::default(), oneshot::channel());
         user.interrupt.set(Some(interrupt));
         let interrupted = Box::pin(async { interrupted.await.expect("the user stays") });
         let mut console =
             Console::new(Box::new(io::empty()), Box::new(out.clone()), Box::new(user.err.clone()), interrupted);
         (console.errors_are_terminal, console.input_is_terminal) = (user.has_terminal, user.has_terminal);
-        let running: BoxFuture<u8> = Box::pin(cli::run(command, self.env.clone(), console));
+        let running: BoxFuture<u8> = match (command, self.env.clone()) {
+            (AnyCommand::Client(command), env) => Box::pin(cli::run(*command, env, console)),
+            (AnyCommand::Takeover(command), env) => {
+                Box::pin(async move { cli::finish(command.run(env, &mut console).await, console) })
+            }
+        };
         let code = tokio::select! { biased;
             code = running => code,
             () = self.world.sleep(TIME_MAX) => panic!("{line} does not end: {}{}", out.text(), user.err.text()),

@@ -4,6 +4,7 @@ mod activity;
 mod groups;
 mod refusal;
 mod search;
+mod takeover;
 
 use inspection::{Query, REQUEST_BYTES_MAX, Request, TAG};
 use network::connection::Handled;
@@ -40,6 +41,7 @@ handlers! {
     groups::log_bounds,
     groups::rebalances,
     groups::record_times,
+    takeover::describe,
 }
 
 /// Responds to a DescribeCluster request that carries this query.
