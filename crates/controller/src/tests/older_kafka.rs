@@ -1,6 +1,7 @@
 //! Tests that the controller writes nothing that an older release of Kafka cannot read while the cluster may go back to
 //! it, and that it works with the configs that such a release has left.
 
+use bytes::Bytes;
 use metadata::ottla_configs::config_record;
 use metadata::{Image, MetadataVersion, Operation, OperationState, Resource, ottla_version, takeover};
 use protocol::create_acls_request::{AclCreation, CreateAclsRequest};
@@ -14,6 +15,8 @@ use protocol::topic_record::TopicRecord;
 use protocol::user_scram_credential_record::UserScramCredentialRecord;
 use protocol::{ErrorCode, MetadataRecord, Uuid};
 
+use super::random_scenarios;
+use super::test_controller::TestController;
 use crate::bootstrap::activation_records;
 use crate::configs::{self, RequestOrigin};
 use crate::controller_result::ImageDraft;
@@ -128,6 +131,36 @@ fn a_controller_that_becomes_active_beside_kafka_writes_nothing() {
         for features in [KAFKA, TAKING_OVER] {
             let draft = activation_records(&cluster(level, features, vec![user.clone().into()]), false);
             assert_eq!(draft.records(), [], "at metadata.version {level}");
+        }
+    }
+}
+
+/// Asserts that the oldest release of Kafka for the image's `metadata.version` reads these records at that level.
+pub fn check_record_versions(image: &Image, values: &[Bytes]) {
+    let level = image.metadata_version().level();
+    for value in values {
+        let record = MetadataRecord::decode(value).expect("it was just written");
+        // A record begins with three varints: the version of the frame, the type, and the record's version.
+        let since = match (&record, value[2]) {
+            (MetadataRecord::UnregisterController(_), _) => 33,
+            (MetadataRecord::RegisterBroker(_), 4..) | (MetadataRecord::BrokerRegistrationChange(_), 3..) => 30,
+            (MetadataRecord::ClearElr(_), _) => 23,
+            (MetadataRecord::Partition(_) | MetadataRecord::PartitionChange(_), 2..) => 23,
+            _ => 21,
+        };
+        assert!(level >= since, "version {} at metadata.version {level}: {record:?}", value[2]);
+    }
+}
+
+#[test]
+fn the_log_and_the_snapshot_have_only_the_records_of_their_metadata_version() {
+    for feature_level in 21..=MetadataVersion::NEWEST.level() {
+        let level = FeatureLevelRecord { name: MetadataVersion::FEATURE.into(), feature_level, ..Default::default() };
+        for seed in 0..10 {
+            let world = TestController::formatted(vec![level.clone().into()]);
+            let image = random_scenarios::run_in(world, seed, None).state.image;
+            check_record_versions(&image, &metadata::batches(image.clone()).flatten().collect::<Vec<_>>());
+            assert_eq!(image.metadata_version().level(), feature_level);
         }
     }
 }

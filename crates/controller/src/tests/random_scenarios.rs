@@ -21,7 +21,7 @@ use record::BrokerId;
 
 use super::kafka_process::{Kafka, OurDecision};
 use super::test_controller::{TestController, directories, heartbeat, registration};
-use super::{invariants, kafka_process};
+use super::{invariants, kafka_process, older_kafka};
 use crate::brokers::{self, OldProcess};
 use crate::configs::{RequestOrigin, alter_incrementally};
 use crate::controller_result::Decision;
@@ -79,6 +79,7 @@ impl Scenario<'_> {
             kafka.replay(&self.world.written);
         }
         invariants::check(&self.world.state, &before);
+        older_kafka::check_record_versions(&self.world.state.image, &self.world.written);
         response
     }
 
@@ -342,6 +343,9 @@ impl Scenario<'_> {
     }
 
     fn update_features(&mut self) {
+        if !self.world.state.image.metadata_version().has_eligible_leader_replicas() {
+            return;
+        }
         let present = self.world.state.is_elr_enabled();
         let update = FeatureUpdateKey {
             feature: crate::controller_state::ELIGIBLE_LEADER_REPLICAS.into(),
@@ -366,7 +370,11 @@ impl Scenario<'_> {
 }
 
 fn run(seed: u64, kafka: Option<&mut Kafka>) -> TestController {
-    let mut scenario = Scenario { world: TestController::new(), rng: SeededRng(seed.into()), incarnations: 0, kafka };
+    run_in(TestController::new(), seed, kafka)
+}
+
+pub fn run_in(world: TestController, seed: u64, kafka: Option<&mut Kafka>) -> TestController {
+    let mut scenario = Scenario { world, rng: SeededRng(seed.into()), incarnations: 0, kafka };
     let first = scenario.world.written.clone();
     if let Some(kafka) = &mut scenario.kafka {
         kafka.begin(&scenario.world.state, &first);

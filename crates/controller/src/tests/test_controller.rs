@@ -1,5 +1,6 @@
 //! A test controller whose records are committed at once, after a check that they can be encoded and replayed.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -24,7 +25,13 @@ pub struct TestController {
 impl TestController {
     /// Creates a cluster that has only its bootstrap records.
     pub fn new() -> Self {
+        Self::formatted(Vec::new())
+    }
+
+    /// Like [`Self::new`], with the records that Kafka's format tool has written.
+    pub fn formatted(records: Vec<MetadataRecord>) -> Self {
         let mut world = Self { state: state(Image::default()), loader: Loader::default(), written: Vec::new() };
+        Arc::get_mut(&mut world.state.options).expect("nothing shares them").bootstrap_records = records;
         let draft = activation_records(&world.state, false);
         world.execute(Decision { draft, response: (), note: None });
         world
