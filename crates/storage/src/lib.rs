@@ -32,6 +32,7 @@ mod checkpoint;
 mod cleaner;
 mod compaction;
 mod coverage_counters;
+pub mod directory_state;
 mod disk_health_readings;
 mod disk_reader;
 mod flusher;
@@ -39,6 +40,7 @@ mod fsync_pool;
 mod future_logs;
 mod group_commit_thread;
 mod in_memory_log_tail;
+mod initial_log;
 mod journal;
 mod journal_bypass;
 pub mod kafka_logs;
@@ -68,11 +70,12 @@ pub use broker_epoch::BrokerEpoch;
 #[cfg(feature = "mutants")]
 pub use coverage_counters::{RareState, RareStateCounts};
 pub use disk_health_readings::DiskActivity;
+pub use initial_log::InitialLog;
 pub use log::{
     AppendError, AppendedBatch, FileSlice, Log, LogListener, LogOffsets, LogStartError, Read, ReadError, Slice,
     TruncateError, VerificationGuard,
 };
-pub use log_dir::{CreateError, LockedLogDir, LogDir, claim_without_logs};
+pub use log_dir::{CreateError, LockedLogDir, LogDir, claim_without_logs, format_for_takeover};
 pub use log_dir_shared_state::{CommitTimes, Counters, Offline, Ticket};
 pub use log_dirs::{ConfiguredDir, LogDirs};
 pub use meta_properties::{MetaError, MetaProperties};

@@ -506,11 +506,42 @@ pub fn claim_without_logs(
     claim(env, path, identity, || Ok(()))
 }
 
+/// Formats a new directory of a node that replaces one of Kafka's, and leaves any other directory as it is. Without
+/// `settings` it is for no topic logs. `directory_id` takes the place of a random or prepared id.
+pub fn format_for_takeover(
+    env: &Env,
+    path: &Path,
+    identity: &Identity,
+    settings: Option<&Settings>,
+    directory_id: Option<TopicId>,
+) -> Result<(), OpenError> {
+    if LogDir::identify(env, path, identity)?.is_some_and(|properties| !properties.is_prepared()) {
+        return Ok(());
+    }
+    let mark = |new: MetaProperties| MetaProperties {
+        is_takeover: true,
+        directory_id: directory_id.unwrap_or(new.directory_id),
+        ..new
+    };
+    claim_as(env, path, identity, || settings.map_or(Ok(()), |settings| format(env, path, settings)), mark).map(drop)
+}
+
 fn claim(
     env: &Env,
     path: &Path,
     identity: &Identity,
     format: impl FnOnce() -> Result<(), OpenError>,
+) -> Result<(MetaProperties, Box<dyn Lock>), OpenError> {
+    claim_as(env, path, identity, format, |new| new)
+}
+
+/// Locks the directory, and formats it if it is new. `adjust` has the last word on the properties of a new one.
+fn claim_as(
+    env: &Env,
+    path: &Path,
+    identity: &Identity,
+    format: impl FnOnce() -> Result<(), OpenError>,
+    adjust: impl FnOnce(MetaProperties) -> MetaProperties,
 ) -> Result<(MetaProperties, Box<dyn Lock>), OpenError> {
     env::disk::create_dir_all(&*env.disk, path).map_err(|error| io_error(path, &error))?;
     let lock = lock(env, path)?;
@@ -518,7 +549,9 @@ fn claim(
         Some(properties) if !properties.is_prepared() => properties,
         prepared => {
             format()?;
-            meta_properties::write(env, path, identity, prepared.as_ref())?
+            let properties = adjust(meta_properties::new(env, identity, prepared.as_ref()));
+            meta_properties::replace(&*env.disk, path, &properties)?;
+            properties
         }
     };
     Ok((properties, lock))

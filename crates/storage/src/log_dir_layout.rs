@@ -3,8 +3,8 @@ use std::path::{Path, PathBuf};
 
 use record::TopicPartition;
 
-pub(crate) const LOCK: &str = ".lock";
-pub(crate) const META: &str = "meta.properties";
+pub const LOCK: &str = ".lock";
+pub const META: &str = "meta.properties";
 pub(crate) const CHECKPOINTS: [&str; 2] = ["checkpoint-0", "checkpoint-1"];
 /// The file with the broker epoch under which the directory was last used.
 pub(crate) const BROKER_EPOCH: &str = "broker-epoch";
@@ -20,6 +20,10 @@ pub(crate) const JOURNAL: &str = "lane";
 pub(crate) const COPY: &str = "copy";
 /// The subdirectory for orphaned logs and for committed records removed by truncation. Only operators read it.
 pub(crate) const SET_ASIDE: &str = "set-aside";
+/// The directory of Kafka's metadata log. In a directory of Ottla's it is a regular file, which stops Kafka's start.
+pub const KAFKA_METADATA: &str = "__cluster_metadata-0";
+/// What Kafka had under that name: the snapshot of `kafka-storage.sh format`, or its log during an adoption.
+pub const KAFKA_METADATA_MOVED: &str = "__cluster_metadata-0.kafka";
 
 /// Topic names in directory names are cut to this length: a file name has at most 255 bytes, a topic name up to 249.
 const TOPIC_BYTES_MAX: usize = 200;

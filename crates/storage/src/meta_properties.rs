@@ -1,5 +1,5 @@
 //! The `meta.properties` file, which says which cluster and node own a log directory. Formatting writes it last, so a
-//! directory that has it is complete. The keys are Kafka's, except for `ottla.format` and `checksum`.
+//! directory that has it is complete. The keys are Kafka's, except for `ottla.*` and `checksum`.
 use std::fmt;
 use std::path::Path;
 
@@ -7,7 +7,8 @@ use env::disk::{read_file, replace_file};
 use env::{Disk, Env};
 use record::TopicId;
 
-use crate::log_dir_layout;
+use crate::directory_state::ConversionStage;
+use crate::log_dir_layout::{self, KAFKA_METADATA};
 use crate::segment::parse_file_name;
 use crate::settings::Identity;
 
@@ -16,7 +17,7 @@ use crate::settings::Identity;
 pub(crate) const FORMAT: u32 = 2;
 const OLDEST_FORMAT: u32 = 1;
 /// The pseudo format of a directory that only `kafka-storage.sh format` has written to.
-const PREPARED: u32 = 0;
+pub(crate) const PREPARED: u32 = 0;
 const FILE_BYTES_MAX: u64 = 64 << 10;
 
 /// The contents of `meta.properties`.
@@ -30,6 +31,8 @@ pub struct MetaProperties {
     pub directory_id: TopicId,
     /// Whether the last shutdown was clean.
     pub was_clean: bool,
+    /// Whether the directory was adopted from Kafka, or formatted with `ottla.takeover=true`.
+    pub is_takeover: bool,
 }
 
 impl MetaProperties {
@@ -41,10 +44,25 @@ impl MetaProperties {
     pub fn is_prepared(&self) -> bool {
         self.format == PREPARED
     }
+
+    /// The content of the file in the current format.
+    pub fn to_text(&self) -> String {
+        let takeover = if self.is_takeover { "ottla.takeover=true\n" } else { "" };
+        let ids = self.id_lines();
+        with_checksum(format!(
+            "# Written by Ottla; one directory, one node.\nversion=1\nottla.format={FORMAT}\n{ids}{takeover}"
+        ))
+    }
+
+    pub(crate) fn id_lines(&self) -> String {
+        format!("cluster.id={}\nnode.id={}\ndirectory.id={}\n", self.cluster_id, self.node_id, self.directory_id)
+    }
 }
 
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum MetaError {
+    /// A conversion from or to Kafka's files has begun and not ended.
+    Converting { path: String, stage: ConversionStage },
     /// The file's checksum does not match its content.
     Damaged { path: String },
     /// The directory belongs to another cluster or node.
@@ -68,64 +86,98 @@ pub(crate) fn read(
     directory: &Path,
     identity: Option<&Identity>,
 ) -> Result<Option<MetaProperties>, MetaError> {
-    let path = directory.join(log_dir_layout::META);
-    let shown = path.display().to_string();
-    let bytes = match read_file(disk, &path, FILE_BYTES_MAX) {
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
-        other => other.map_err(|error| MetaError::Io { path: shown.clone(), error: error.to_string() })?,
-    };
-    let text = String::from_utf8_lossy(&bytes);
-    let mut pairs = Vec::new();
-    for (index, line) in text.lines().enumerate() {
-        let line = line.trim();
-        if line.is_empty() || line.starts_with('#') {
-            continue;
-        }
-        let pair = line.split_once('=').ok_or(MetaError::Line { path: shown.clone(), line: index + 1 })?;
-        pairs.push((pair.0.trim(), pair.1.trim()));
-    }
-    let find = |key: &'static str| {
-        let found = pairs.iter().find(|(name, _)| *name == key).map(|(_, value)| (*value).to_owned());
-        found.ok_or(MetaError::Missing { path: shown.clone(), key })
-    };
+    let Some(file) = PropertiesFile::read(disk, directory)? else { return Ok(None) };
+    let path = file.path.clone();
     // The format version is checked first, since other keys may have other meanings in another format.
-    let format = match find("ottla.format") {
+    let format = match file.find("ottla.format") {
+        Ok(text) if let Some(stage) = ConversionStage::parse(text) => {
+            return Err(MetaError::Converting { path, stage });
+        }
         Ok(text) => (OLDEST_FORMAT..=FORMAT)
             .find(|format| format.to_string() == text)
-            .ok_or_else(|| MetaError::Format { path: shown.clone(), found: text })?,
+            .ok_or_else(|| MetaError::Format { path, found: text.to_owned() })?,
         Err(_) if is_unused_by_kafka(disk, directory)? => PREPARED,
         Err(missing) => return Err(missing),
     };
-    if !is_as_written(&bytes) {
-        return Err(MetaError::Damaged { path: shown });
-    }
-    let (cluster_id, node_id, directory_id) = (find("cluster.id")?, find("node.id")?, find("directory.id")?);
-    let foreign = |key, found: &str, expected: String| MetaError::Foreign {
-        path: shown.clone(),
-        key,
-        found: found.to_owned(),
-        expected,
-    };
-    if let Some(expected) = identity.and_then(|identity| identity.cluster_id.as_ref()).filter(|id| **id != cluster_id) {
-        return Err(foreign("cluster.id", &cluster_id, expected.clone()));
-    }
-    let found_id = node_id.parse().ok().filter(|id: &i32| id.to_string() == node_id);
-    let node_id = match (found_id, identity) {
-        (Some(found), Some(identity)) if found == identity.node_id => found,
-        (Some(found), None) => found,
-        (_, Some(identity)) => return Err(foreign("node.id", &node_id, identity.node_id.to_string())),
-        (None, None) => return Err(MetaError::Missing { path: shown.clone(), key: "node.id" }),
-    };
-    let directory_id =
-        directory_id.parse().map_err(|_| MetaError::Missing { path: shown.clone(), key: "directory.id" })?;
-    Ok(Some(MetaProperties { format, cluster_id, node_id, directory_id, was_clean: false }))
+    file.properties(format, identity).map(Some)
 }
 
-/// The directory of Kafka's metadata log. `kafka-storage.sh format` may leave a snapshot there, but no segment.
-const KAFKA_METADATA: &str = "__cluster_metadata-0";
+/// The lines of a `meta.properties`, whoever has written it.
+pub(crate) struct PropertiesFile {
+    pub path: String,
+    pairs: Vec<(String, String)>,
+    is_as_written: bool,
+}
+
+impl PropertiesFile {
+    pub fn read(disk: &dyn Disk, directory: &Path) -> Result<Option<PropertiesFile>, MetaError> {
+        let path = directory.join(log_dir_layout::META);
+        let shown = path.display().to_string();
+        let bytes = match read_file(disk, &path, FILE_BYTES_MAX) {
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
+            other => other.map_err(|error| MetaError::Io { path: shown.clone(), error: error.to_string() })?,
+        };
+        let mut pairs = Vec::new();
+        for (index, line) in String::from_utf8_lossy(&bytes).lines().enumerate() {
+            let line = line.trim();
+            if line.is_empty() || line.starts_with('#') {
+                continue;
+            }
+            let (key, value) = line.split_once('=').ok_or(MetaError::Line { path: shown.clone(), line: index + 1 })?;
+            // Java escapes these characters, and Kafka accepts any text as a cluster id.
+            let unescape = |text: String, sign: &str| text.replace(&format!("\\{sign}"), sign);
+            pairs.push((key.trim().to_owned(), ["=", ":", "#", "!"].into_iter().fold(value.trim().into(), unescape)));
+        }
+        Ok(Some(PropertiesFile { path: shown, pairs, is_as_written: is_as_written(&bytes) }))
+    }
+
+    pub fn find(&self, key: &'static str) -> Result<&str, MetaError> {
+        let found = self.pairs.iter().find(|(name, _)| name == key).map(|(_, value)| value.as_str());
+        found.ok_or_else(|| self.missing(key))
+    }
+
+    pub fn missing(&self, key: &'static str) -> MetaError {
+        MetaError::Missing { path: self.path.clone(), key }
+    }
+
+    /// Parses the ids, and compares them with those of `identity`.
+    pub fn properties(&self, format: u32, identity: Option<&Identity>) -> Result<MetaProperties, MetaError> {
+        if !self.is_as_written {
+            return Err(MetaError::Damaged { path: self.path.clone() });
+        }
+        let (cluster_id, node_id) = (self.find("cluster.id")?, self.find("node.id")?);
+        let directory_id = self.find("directory.id")?;
+        let foreign = |key, found: &str, expected: String| MetaError::Foreign {
+            path: self.path.clone(),
+            key,
+            found: found.to_owned(),
+            expected,
+        };
+        let expected_cluster = identity.and_then(|identity| identity.cluster_id.as_ref());
+        if let Some(expected) = expected_cluster.filter(|id| *id != cluster_id) {
+            return Err(foreign("cluster.id", cluster_id, expected.clone()));
+        }
+        let found_id = node_id.parse().ok().filter(|id: &i32| id.to_string() == node_id);
+        let node_id = match (found_id, identity) {
+            (Some(found), Some(identity)) if found == identity.node_id => found,
+            (Some(found), None) => found,
+            (_, Some(identity)) => return Err(foreign("node.id", node_id, identity.node_id.to_string())),
+            (None, None) => return Err(self.missing("node.id")),
+        };
+        Ok(MetaProperties {
+            format,
+            cluster_id: cluster_id.to_owned(),
+            node_id,
+            directory_id: directory_id.parse().map_err(|_| self.missing("directory.id"))?,
+            was_clean: false,
+            is_takeover: self.find("ottla.takeover") == Ok("true"),
+        })
+    }
+}
 
 /// Whether a directory formatted by Kafka has no logs yet. Kafka names them `<topic>-<partition>`, plus a suffix.
-fn is_unused_by_kafka(disk: &dyn Disk, directory: &Path) -> Result<bool, MetaError> {
+/// `kafka-storage.sh format` may leave a snapshot in the metadata log, but no segment.
+pub(crate) fn is_unused_by_kafka(disk: &dyn Disk, directory: &Path) -> Result<bool, MetaError> {
     let io = |error: std::io::Error| MetaError::Io { path: directory.display().to_string(), error: error.to_string() };
     for entry in disk.read_dir(directory).map_err(io)? {
         let is_log = entry.is_dir && entry.name != log_dir_layout::SET_ASIDE && entry.name.contains('-');
@@ -156,20 +208,14 @@ pub(crate) fn check_not_used(disk: &dyn Disk, directory: &Path) -> Result<(), Me
     }
 }
 
-/// Writes a new `meta.properties`. `prepared` has the ids that `kafka-storage.sh format` wrote, if any.
-pub(crate) fn write(
-    env: &Env,
-    directory: &Path,
-    identity: &Identity,
-    prepared: Option<&MetaProperties>,
-) -> Result<MetaProperties, MetaError> {
+/// The properties of a directory that is being formatted. `prepared` has the ids that `kafka-storage.sh format` wrote,
+/// if any.
+pub(crate) fn new(env: &Env, identity: &Identity, prepared: Option<&MetaProperties>) -> MetaProperties {
     let cluster_id = identity.cluster_id.clone().or_else(|| prepared.map(|properties| properties.cluster_id.clone()));
     let cluster_id = cluster_id.unwrap_or_else(|| random_id(env).to_string());
     let node_id = identity.node_id;
     let directory_id = prepared.map_or_else(|| random_id(env), |properties| properties.directory_id);
-    let properties = MetaProperties { format: FORMAT, cluster_id, node_id, directory_id, was_clean: true };
-    replace(&*env.disk, directory, &properties)?;
-    Ok(properties)
+    MetaProperties { format: FORMAT, cluster_id, node_id, directory_id, was_clean: true, is_takeover: false }
 }
 
 /// Rewrites `meta.properties` with the current format version, if the directory has an older one.
@@ -177,21 +223,19 @@ pub(crate) fn upgrade_format(disk: &dyn Disk, directory: &Path, properties: &Met
     if properties.has_old_format() { replace(disk, directory, properties) } else { Ok(()) }
 }
 
-fn replace(disk: &dyn Disk, directory: &Path, properties: &MetaProperties) -> Result<(), MetaError> {
+pub(crate) fn replace(disk: &dyn Disk, directory: &Path, properties: &MetaProperties) -> Result<(), MetaError> {
     let path = directory.join(log_dir_layout::META);
-    let mut text = format!(
-        "# Written by Ottla; one directory, one node.\nversion=1\nottla.format={FORMAT}\ncluster.id={}\nnode.id={}\n\
-         directory.id={}\n",
-        properties.cluster_id, properties.node_id, properties.directory_id
-    );
-    text += &format!("{CHECKSUM}{:08x}\n", record::crc32c(text.as_bytes()));
-    replace_file(disk, &path, text.as_bytes())
+    replace_file(disk, &path, properties.to_text().as_bytes())
         .map_err(|error| MetaError::Io { path: path.display().to_string(), error: error.to_string() })
 }
 
 /// The key of the checksum over all preceding lines, which detects a corrupted id. After editing the file by hand,
 /// remove that line.
 const CHECKSUM: &str = "checksum=";
+
+pub(crate) fn with_checksum(text: String) -> String {
+    format!("{text}{CHECKSUM}{:08x}\n", record::crc32c(text.as_bytes()))
+}
 
 fn is_as_written(bytes: &[u8]) -> bool {
     let Some(at) = bytes.windows(CHECKSUM.len()).rposition(|part| part == CHECKSUM.as_bytes()) else { return true };
@@ -212,6 +256,7 @@ pub(crate) fn random_id(env: &Env) -> TopicId {
 impl fmt::Display for MetaError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
+            MetaError::Converting { path, stage } => write!(f, "{path}: {}; {}", stage.problem(), stage.remedy()),
             MetaError::Damaged { path } => {
                 write!(f, "{path} was changed or is damaged; correct it, and take out its line checksum=")
             }
@@ -228,14 +273,14 @@ impl fmt::Display for MetaError {
             }
             MetaError::Missing { path, key: "ottla.format" } => write!(
                 f,
-                "{path}: this is a data directory of Apache Kafka, or of something else, and not of Ottla; choose another \
-                 log.dirs, and copy the topics while Kafka runs, with MirrorMaker for example"
+                "{path}: this is a data directory of Apache Kafka, or of something else, and not of Ottla; to adopt \
+                 it in place, stop Kafka cleanly and set ottla.takeover=true; otherwise choose another log.dirs"
             ),
             MetaError::Missing { path, key } => write!(f, "{path}: {key} is missing or not valid"),
             MetaError::OnlyLogs { directory, log } => write!(
                 f,
                 "{directory} has logs, such as {log}, and no {}: put that back, or, if this is a data directory of Apache Kafka, \
-                 choose another log.dirs, and copy the topics while Kafka runs, with MirrorMaker for example",
+                 choose another log.dirs; ottla.takeover=true adopts only a directory that has that file",
                 log_dir_layout::META
             ),
         }

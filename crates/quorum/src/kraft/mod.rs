@@ -20,8 +20,8 @@ pub use state_machine::{
     BlockerReason, FormationBlocker, InitialVoter, RECOVERY_EPOCH_GAP, RequestFailure, Standalone, Timing,
 };
 pub use store::{
-    BatchContent, BootstrapCheckpoint, InitialSnapshot, InspectedBatch, InspectedLog, OpenError, SnapshotRecords,
-    inspect, is_quorum,
+    BatchContent, BootstrapCheckpoint, InitialSnapshot, InspectedBatch, InspectedLog, LogCopy, OpenError, SavedVote,
+    SnapshotRecords, inspect, is_quorum,
 };
 pub use voters::{Voter, VoterSet};
 pub use wire::inbound::RequestContext;

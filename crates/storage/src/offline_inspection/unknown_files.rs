@@ -11,8 +11,10 @@ use crate::recovery::io_error;
 use crate::recovery::plan::RecoveryPlans;
 
 /// File names that are expected in a log directory or in the metadata log's directory.
-const KNOWN: [&str; 17] = [
+const KNOWN: [&str; 19] = [
     log_dir_layout::BROKER_EPOCH,
+    log_dir_layout::KAFKA_METADATA_MOVED,
+    log_dir_layout::KAFKA_METADATA,
     log_dir_layout::LOCK,
     log_dir_layout::META,
     log_dir_layout::CHECKPOINTS[0],

@@ -13,8 +13,12 @@ use crate::kraft::records::{Content, Control, content};
 use crate::kraft::voters::{VoterChange, VoterSet};
 
 /// The checkpoint files of the format step. Since Kafka 4.4 the first has both voters and records. Before that, the
-/// records were in the second.
-const FILES: [&str; 2] = ["__cluster_metadata-0/00000000000000000000-0000000000.checkpoint", "bootstrap.checkpoint"];
+/// records were in the last. The node's first start gives the first the name of the second.
+const FILES: [&str; 3] = [
+    "__cluster_metadata-0/00000000000000000000-0000000000.checkpoint",
+    "__cluster_metadata-0.kafka/00000000000000000000-0000000000.checkpoint",
+    "bootstrap.checkpoint",
+];
 const FILE_BYTES_MAX: u64 = 16 << 20;
 
 #[derive(Debug, Default)]
@@ -35,7 +39,7 @@ impl BootstrapCheckpoint {
         let mut checkpoint = BootstrapCheckpoint::default();
         for path in FILES.map(|name| directory.join(name)) {
             let bytes = match read_file(disk, &path, FILE_BYTES_MAX) {
-                Err(error) if error.kind() == ErrorKind::NotFound => continue,
+                Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => continue,
                 read => read?,
             };
             checkpoint

@@ -2,6 +2,7 @@
 mod bootstrap_checkpoint;
 mod initial_snapshot;
 mod io_thread;
+mod log_copy;
 mod offline_log_reader;
 mod recovery;
 mod snapshots;
@@ -19,6 +20,7 @@ use storage::{AppendError, Log, LogConfig, LogDir, LogListener, Offline, Read, R
 pub use self::bootstrap_checkpoint::BootstrapCheckpoint;
 pub use self::initial_snapshot::InitialSnapshot;
 pub use self::io_thread::IoThread;
+pub use self::log_copy::{LogCopy, SavedVote};
 pub use self::offline_log_reader::{BatchContent, InspectedBatch, InspectedLog, inspect, is_quorum};
 pub use self::recovery::{OpenError, OpenedStore, open};
 pub use self::snapshots::{
