@@ -13,7 +13,8 @@ use storage::Identity;
 
 use crate::cluster_time::clock::ClusterClock;
 use crate::console::listener::ConsoleListener;
-use crate::disks::log_dirs::{self, MetadataDir};
+use crate::disks::adoption;
+use crate::disks::log_dirs::MetadataDir;
 use crate::health::ControllerStatus;
 use crate::listeners::socket_server::SocketServer;
 use crate::node::Resources;
@@ -40,6 +41,7 @@ impl ControllerOnlyNode {
         let (env, clock) = ClusterClock::install(env);
         let memory = MemoryBudget::of(config, resources.memory_bytes);
         let config = &memory.fit(config);
+        adoption::adopt(&env, config, &storage::Settings::default()).await?;
         let place = MetadataDir::find(&env, config).await?;
         let shared = SharedServer::start(&env, clock, config, &place, &memory).await?;
         let metadata = &shared.metadata;
@@ -47,8 +49,7 @@ impl ControllerOnlyNode {
         let claimed = async {
             let cluster_id = metadata.cluster_id(&env).await?;
             let identity = Identity { cluster_id: Some(cluster_id.clone()), node_id: config.node_id };
-            let claimed = storage::claim_without_logs(&env, place.path(), &identity);
-            Ok((cluster_id, claimed.map_err(|error| log_dirs::refused(&error))?.1))
+            Ok((cluster_id, place.claim_without_logs(&env, &identity)?))
         };
         let (cluster_id, _lock) = match claimed.await {
             Ok(claimed) => claimed,

@@ -18,6 +18,7 @@ use crate::cluster::registration;
 use crate::cluster::replica_log_reports::LogReports;
 use crate::cluster_time::clock::ClusterClock;
 use crate::console::listener::{ConsoleContext, ConsoleListener};
+use crate::disks::adoption;
 use crate::disks::failure_handler::FatalFailure;
 use crate::disks::log_dirs::{self, MetadataDir, OpenedLogDirs};
 use crate::health::BrokerStatus;
@@ -84,6 +85,7 @@ impl Node {
             settings.on_volume(log_dirs::smallest_volume_bytes(&env, config))
         };
         let settings = tuning.storage.take().unwrap_or_else(settings);
+        adoption::adopt(&env, config, &settings).await?;
         let place = MetadataDir::find(&env, config).await?;
         if place.has_lost_its_log() && config.cluster.is_alone(config.node_id) {
             log_dirs::check_without_metadata(&env, config, &place, settings.clone()).await?;

@@ -23,7 +23,7 @@ use crate::disks::log_dirs::MetadataDir;
 use crate::health::{self, HttpEndpoints, Monitors};
 use crate::listeners::client_listeners::ListenerStatus;
 use crate::listeners::socket_server::SocketServer;
-use crate::listeners::sockets::{addresses, advertised, listen};
+use crate::listeners::sockets::{addresses, advertised, listen, listen_for_http};
 use crate::settings::broker_configs::NodeConfigs;
 use crate::settings::component_settings;
 use crate::settings::memory_budget::MemoryBudget;
@@ -112,6 +112,22 @@ impl SharedServer {
             disks: Arc::default(),
             addresses,
         })
+    }
+
+    /// Does what may fail in a start for other reasons than the directories, and keeps nothing: it loads the keys and
+    /// the credentials, opens the audit log, and binds every port.
+    pub async fn rehearse(env: &Env, config: &Config) -> Result<(), StartError> {
+        crate::settings::unsupported_classes::check(config, true)?;
+        let configs = NodeConfigs::new(config);
+        ListenerSecurities::open(env, config, &configs.certificates).await?;
+        OutboundEnvs::open(env, config, &configs.certificates).await?;
+        audit_log(env, config)?;
+        let _of_controller = listen(env, config, &config.controller_listeners).await?;
+        let _of_broker = listen(env, config, &config.listeners).await?;
+        if let Some(wanted) = config.http.as_ref().filter(|wanted| !wanted.is_default) {
+            listen_for_http(env, wanted, "ottla.http.listener", "nothing", false).await?;
+        }
+        Ok(())
     }
 
     pub fn config(&self) -> &Config {

@@ -36,7 +36,7 @@ pub struct Recover {
     yes: bool,
 }
 
-#[derive(Args, Debug)]
+#[derive(Args, Clone, Debug)]
 pub struct NodeConfig {
     /// The node's server.properties; the KAFKA_* variables count as they do for `ottla server`
     #[arg(long, value_name = "FILE")]
@@ -116,6 +116,14 @@ fn describe(found: &Recovery, now_ms: i64) -> String {
 }
 
 impl NodeConfig {
+    /// Also accepts the values that a node loads only with `ottla.takeover=true`, which it may have had as an override.
+    pub fn load_of_takeover(mut self) -> Result<Config, Failure> {
+        self.clone().load().or_else(|_| {
+            self.overrides.push("ottla.takeover=true".to_owned());
+            Ok(Config { is_takeover: false, ..self.load()? })
+        })
+    }
+
     fn load(self) -> Result<Config, Failure> {
         let NodeConfig { config: file, overrides } = self;
         let (strict, ephemeral, supervision) = (false, false, Default::default());

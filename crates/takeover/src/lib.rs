@@ -1,2 +1,3 @@
 //! Replaces a node of Apache Kafka: checks what would block that, adopts its directories in place, and gives them back
 //! (docs/migration.md).
+pub mod conversion;

@@ -17,6 +17,7 @@ use protocol::controller_registration_request::{ControllerRegistrationRequest, F
 use protocol::{ErrorCode, Uuid};
 use record::BrokerId;
 use storage::LogDirs;
+use takeover::conversion::is_taking_over;
 
 use crate::disks::log_dirs;
 use crate::settings::partition_limits::PartitionLimits;
@@ -49,7 +50,7 @@ pub(crate) fn controller_request(
         controller_id: config.node_id,
         incarnation_id: Uuid(random_id(env)),
         listeners: endpoints.into_iter().map(listener).collect(),
-        features: features([limits.of_controller()]).chain([release]).map(feature).collect(),
+        features: features(env, config, [limits.of_controller()]).chain([release]).map(feature).collect(),
         ..Default::default()
     }
 }
@@ -116,17 +117,23 @@ pub(crate) fn broker_request(
         cluster_id: cluster_id.to_owned(),
         incarnation_id: Uuid(random_id(env)),
         listeners: endpoints.into_iter().map(listener).collect(),
-        features: features(limits.of_broker()).map(feature).collect(),
+        features: features(env, config, limits.of_broker()).map(feature).collect(),
         rack: config.rack.clone(),
         log_dirs,
         ..Default::default()
     }
 }
 
-/// The features that this node supports, and those that state its limits.
-fn features(limits: impl IntoIterator<Item = String>) -> impl Iterator<Item = (String, RangeInclusive<i16>)> {
+/// The features that this node supports, those that state its limits, and the one that says that it takes over.
+fn features(
+    env: &Env,
+    config: &Config,
+    limits: impl IntoIterator<Item = String>,
+) -> impl Iterator<Item = (String, RangeInclusive<i16>)> {
+    let takeover =
+        is_taking_over(env, config).then(|| (metadata::takeover::FEATURE.to_owned(), metadata::takeover::LEVELS));
     let supported = FEATURES.iter().map(|feature| (feature.name.to_owned(), feature.versions.clone()));
-    supported.chain(limits.into_iter().map(|name| (name, partition_limits::LEVELS)))
+    supported.chain(limits.into_iter().map(|name| (name, partition_limits::LEVELS))).chain(takeover)
 }
 
 fn random_id(env: &Env) -> [u8; 16] {

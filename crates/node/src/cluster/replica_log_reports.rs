@@ -42,10 +42,17 @@ impl LogReports {
         let found: Vec<_> = directories.online().map(LogDir::read_broker_epoch).collect();
         let noted = found.first().copied().flatten().filter(|first| found.iter().all(|other| *other == Some(*first)));
         let is_whole = directories.offline_count() == 0 && !directories.online().any(may_have_lost_an_end);
+        // An adoption begins a new journal. The metadata may still have the positions of one that was given back.
+        let mut found_positions = positions(&replicas, LogDir::recovered_journal_position);
+        for directory in
+            directories.online().filter(|it| it.properties().is_takeover && it.recovered_journal_position() <= 1)
+        {
+            found_positions.0.remove(&Uuid(directory.id().0));
+        }
         let last_run = LastRun {
             broker_epoch: noted.filter(|_| is_whole).map_or(-1, |noted| noted.epoch),
             has_crashed: !directories.online().all(|directory| directory.properties().was_clean),
-            positions: positions(&replicas, LogDir::recovered_journal_position),
+            positions: found_positions,
         };
         // Kafka's `previous_broker_epoch` claims that no log lost data, which a crash with unsynced logs rules out.
         if !(last_run.has_crashed && noted.is_some_and(|noted| noted.has_relaxed_logs)) {

@@ -14,6 +14,7 @@ use storage::{ConfiguredDir, Identity, LogDir, LogDirs, MetaError, OpenError};
 
 use crate::blocking_disk_tasks::on_worker;
 use crate::cluster::bootstrap_metadata::BootstrapMetadata;
+use crate::disks::adoption;
 use crate::settings::component_settings;
 use crate::start_error::StartError;
 
@@ -31,6 +32,8 @@ pub(crate) struct MetadataDir {
     has_lost_its_log: bool,
     /// Whether no node has run in any of the directories yet.
     pub is_new: bool,
+    /// Whether this node replaces one of Kafka's.
+    pub is_taking_over: bool,
     pub prepared: BootstrapMetadata,
 }
 
@@ -61,7 +64,16 @@ impl MetadataDir {
         migrate(env, config, path).await?;
         let has_lost_its_log = is_formatted && !is_there(path);
         let prepared = BootstrapMetadata::read(env, config, path)?;
-        Ok(MetadataDir { path: path.clone(), cluster_id, has_lost_its_log, is_new: !is_formatted, prepared })
+        let (is_new, is_taking_over) = (!is_formatted, takeover::conversion::is_taking_over(env, config));
+        Ok(MetadataDir { path: path.clone(), cluster_id, has_lost_its_log, is_new, is_taking_over, prepared })
+    }
+
+    /// Locks this directory where it is for no topic logs, and formats it if it is new (blocking).
+    pub fn claim_without_logs(&self, env: &Env, identity: &Identity) -> Result<Box<dyn Lock>, StartError> {
+        adoption::format_if_new(env, self, &self.path, identity, None);
+        let (_, lock) = storage::claim_without_logs(env, &self.path, identity).map_err(|error| refused(&error))?;
+        adoption::keep_kafka_out(env, &self.path);
+        Ok(lock)
     }
 
     pub fn path(&self) -> &Path {
@@ -118,8 +130,9 @@ pub(crate) async fn open(
     settings: storage::Settings,
 ) -> Result<OpenedLogDirs, StartError> {
     let directories = open_without_migration(env, config, metadata, cluster_id, settings).await?;
-    // A directory still has format 1 if it was offline during the migration, or there was no metadata log to migrate.
     for directory in directories.logs.online() {
+        adoption::keep_kafka_out(env, directory.path());
+        // A directory still has format 1 if it was offline during the migration, or there was no metadata log to migrate.
         if let Err(error) = directory.upgrade_format() {
             tracing::warn!(%error, "the log directory keeps its old format until the next start");
         }
@@ -137,10 +150,13 @@ async fn open_without_migration(
     let identity = Identity { cluster_id: Some(cluster_id.to_owned()), node_id: config.node_id };
     let path = &metadata.path;
     let lock = match config.log_dirs.contains(path) {
-        false => Some(storage::claim_without_logs(env, path, &identity).map_err(|error| refused(&error))?.1),
+        false => Some(metadata.claim_without_logs(env, &identity)?),
         true => None,
     };
     settings.memory_bytes_max /= config.log_dirs.len();
+    for directory in &config.log_dirs {
+        adoption::format_if_new(env, metadata, directory, &identity, Some(&settings));
+    }
     let logs = open_all(env, config, path, &identity, &settings).await?;
     Ok(OpenedLogDirs { logs, _lock: lock })
 }
@@ -196,7 +212,7 @@ fn cluster_of(env: &Env, config: &Config, metadata: &PathBuf) -> Result<(Option<
 }
 
 fn is_foreign(error: &MetaError) -> bool {
-    matches!(error, MetaError::Foreign { .. } | MetaError::Format { .. })
+    matches!(error, MetaError::Converting { .. } | MetaError::Foreign { .. } | MetaError::Format { .. })
 }
 
 async fn open_all(

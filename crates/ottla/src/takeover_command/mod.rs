@@ -1,4 +1,6 @@
 //! `ottla takeover`. It lives here and not among the client commands, because some of it reads a node's configuration.
+mod give_back;
+
 use clap::Subcommand;
 use cli::{Console, Failure};
 use env::Env;
@@ -7,10 +9,16 @@ use env::Env;
 pub enum TakeoverCommand {
     #[command(flatten)]
     Progress(cli::TakeoverProgressCommand),
+    /// Make the directories of this stopped node Kafka's again, with all that was written since
+    ///
+    /// Start Kafka on them afterwards. The command also undoes an interrupted adoption, and may be repeated. The way
+    /// back is open until `ottla takeover finish`.
+    GiveBack(give_back::GiveBack),
 }
 
 pub async fn run(command: TakeoverCommand, env: Env, console: &mut Console) -> Result<(), Failure> {
     match command {
         TakeoverCommand::Progress(command) => command.run(env, console).await,
+        TakeoverCommand::GiveBack(give_back) => give_back.run(&env, console),
     }
 }
