@@ -6,9 +6,11 @@ mod corruption_harness;
 mod crash_model;
 mod harness;
 mod java;
+mod kafka_directory;
 mod transaction_model;
 
 // The test modules.
+mod adoption;
 mod checkpoints;
 mod compacted_transactions;
 mod compaction;
@@ -19,6 +21,7 @@ mod dump_log_segments;
 mod engine_black_box;
 mod follower;
 mod fuzz;
+mod give_back;
 mod kafka_append;
 mod kafka_cleaner;
 mod many_logs;

@@ -85,8 +85,11 @@ pub fn finish_adoption(env: &Env, path: &Path) -> Result<(), ConversionError> {
         }
         // The removals above have freed the space for this folder.
         let set_aside = path.join(log_dir_layout::SET_ASIDE);
-        for name in strays {
+        if !strays.is_empty() {
             writer.create_folder(&set_aside)?;
+            writer.sync()?;
+        }
+        for name in strays {
             writer.rename(&path.join(&name), &set_aside.join(&name))?;
         }
         writer.sync()?;

@@ -70,7 +70,8 @@ impl Segment {
             ControlFlow::Continue(())
         })?;
         push(&mut times, indexer.time_entry());
-        let has_max = times.last().map_or(Timestamp::NONE, |entry| entry.timestamp) == summary.max_timestamp;
+        let max = TimeEntry { timestamp: summary.max_timestamp, offset: summary.max_timestamp_offset };
+        let has_max = times.last().map_or(max.timestamp.is_none(), |last| *last == max);
         let indexes = CompleteIndexes { offsets: self.encode(&offsets), times: self.encode(&times), end };
         Ok((indexes, has_max && unconfirmed_offset.is_none() && unconfirmed_time.is_none()))
     }

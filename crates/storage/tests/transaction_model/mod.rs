@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use env::sim::SeededRng;
+use env::sim::{Disk, SeededRng};
 use record::{Batches, Offset};
 use storage::batch_validation::Origin;
 use storage::producer_state::TransactionVersion;
@@ -42,6 +42,8 @@ struct ExpectedState {
 
 pub struct Model {
     pub test: Harness,
+    /// What happens to the disk between a crash and the restart.
+    pub while_down: fn(Disk) -> Disk,
     settings: Settings,
     config: LogConfig,
     version: TransactionVersion,
@@ -108,6 +110,7 @@ impl Model {
         test.create_with("t", config.clone());
         Model {
             test,
+            while_down: |disk| disk,
             settings,
             config,
             version,
@@ -213,7 +216,7 @@ impl Model {
         let disk = if chance.happens(0.5) { self.test.disk.kill() } else { self.test.disk.power_loss(chance) };
         self.test.process.end();
         let had_copy = self.copy.take().is_some();
-        self.test = Harness::on(disk, self.settings.clone()).unwrap();
+        self.test = Harness::on((self.while_down)(disk), self.settings.clone()).unwrap();
         self.test.process.set_wall_ms(self.wall_ms);
         let log = self.log();
         log.configure(self.config.clone());
