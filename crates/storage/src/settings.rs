@@ -47,8 +47,6 @@ pub struct Settings {
     pub compaction: CompactionSettings,
     /// Produce requests are rejected if less disk space than this would be free after flushing.
     pub free_bytes_min: u64,
-    /// `ottla.disk.warning.free.bytes`: a disk with this much free space is not nearly full, however large it is.
-    pub warning_free_bytes: u64,
     /// A deliberately planted bug, which the tests must detect.
     #[cfg(feature = "mutants")]
     pub mutant: Option<Mutant>,
@@ -78,7 +76,6 @@ impl Default for Settings {
             producer_expiration_check: Duration::from_secs(600),
             compaction: CompactionSettings::default(),
             free_bytes_min: 64 << 20,
-            warning_free_bytes: 20 << 30,
             #[cfg(feature = "mutants")]
             mutant: None,
             #[cfg(feature = "mutants")]

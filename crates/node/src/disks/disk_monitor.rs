@@ -57,6 +57,8 @@ struct DiskMonitor {
     broker: Option<MonitoredBroker>,
     /// The value of `ottla.replica.stall.timeout.ms`, or `None` if it is disabled.
     stall_timeout: Option<Duration>,
+    /// The value of `ottla.disk.warning.free.bytes`.
+    warning_free_bytes: u64,
     disks: Vec<Disk>,
     window_ends_at: Instant,
 }
@@ -69,6 +71,7 @@ struct Disk {
     /// The metadata log, if it is here. It is written twice a second, so it also probes the disk of an idle broker.
     metadata: Option<Journal>,
     windows: CommitWindows,
+    is_nearly_full: bool,
     /// The problem that was last logged, and when.
     logged: Option<(&'static str, Instant)>,
 }
@@ -104,6 +107,7 @@ pub(crate) fn start(
         quorum: quorum.clone(),
         broker,
         stall_timeout: config.replication.stall_timeout,
+        warning_free_bytes: config.log.warning_free_bytes,
         disks,
         window_ends_at: env.clock.now() + WINDOW,
     };
@@ -171,7 +175,7 @@ impl DiskMonitor {
                 path: report.path.clone(),
                 state: if is_slow { report.state.max(DiskState::Slow) } else { report.state },
                 is_demoted: verdict.is_some_and(|verdict| verdict.is_demoted),
-                low_space: disk.data.iter().chain(&disk.metadata).find_map(|log| log.directory.low_space()),
+                low_space: disk.low_space(self.warning_free_bytes),
             };
             disk.log(&status, now);
             status
@@ -183,7 +187,7 @@ impl DiskMonitor {
 impl Disk {
     fn new(path: &Path, directory: Option<&LogDir>) -> Self {
         let (path, data) = (path.to_owned(), directory.map(Journal::new));
-        Self { path, data, metadata: None, windows: CommitWindows::default(), logged: None }
+        Self { path, data, metadata: None, windows: CommitWindows::default(), is_nearly_full: false, logged: None }
     }
 
     fn has_work(&self) -> bool {
@@ -203,6 +207,14 @@ impl Disk {
             commit_ms_low: self.windows.low_ms(),
             commit_ms_high: self.windows.high_ms(),
         }
+    }
+
+    /// The disk's space, if it was nearly full when it was last written to.
+    fn low_space(&mut self, limit_bytes_max: u64) -> Option<Space> {
+        let mut readings = self.data.iter().chain(&self.metadata).filter_map(|log| log.directory.space());
+        let low = readings.find(|space| is_low(*space, limit_bytes_max, self.is_nearly_full));
+        self.is_nearly_full = low.is_some();
+        low
     }
 
     /// Ends a measurement window: records the mean commit time of the topic logs or, if idle, of the metadata log.
@@ -235,6 +247,13 @@ impl Journal {
     fn new(directory: &LogDir) -> Self {
         Self { directory: directory.clone(), gauge: StallGauge::default(), commits: commits(directory) }
     }
+}
+
+/// Whether less than a tenth of the disk, and less than `limit_bytes_max`, is free. If that was so before, the limit is
+/// 25% higher, so that the warning does not flap.
+fn is_low(space: Space, limit_bytes_max: u64, was_low: bool) -> bool {
+    let limit = (space.total_bytes / 10).min(limit_bytes_max);
+    space.free_bytes < limit + if was_low { limit / 4 } else { 0 }
 }
 
 fn commits(directory: &LogDir) -> Commits {
@@ -288,5 +307,22 @@ impl DiskHealth {
         let meant = statuses.iter().filter(|status| status.takes_no_writes() == takes_no_writes);
         let texts: Vec<String> = meant.filter_map(DiskStatus::problem).map(|(_, text)| text).collect();
         (!texts.is_empty()).then(|| texts.join("; "))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_disk_is_nearly_full_below_a_tenth_and_until_it_has_clearly_more() {
+        let is_low = |free_gib: u64, total_gib: u64, was_low| {
+            let (free_bytes, total_bytes) = (free_gib << 30, total_gib << 30);
+            is_low(Space { free_bytes, total_bytes, used_bytes: 0, file_system_id: 1 }, 20 << 30, was_low)
+        };
+        assert!(is_low(9, 100, false) && !is_low(11, 100, false));
+        assert!(is_low(11, 100, true) && !is_low(13, 100, true));
+        assert!(is_low(19, 4000, false) && !is_low(21, 4000, false));
+        assert!(!is_low(0, 0, false), "a tmpfs without a size says 0 of 0");
     }
 }

@@ -44,7 +44,6 @@ pub(crate) fn settings(config: &Config, memory: &MemoryBudget, open_files_max: u
         segment_files_max: of_one_directory.clamp(SEGMENT_FILES_MIN, SEGMENT_FILES_MAX) as usize,
         retention_check: config.log.retention_check_interval,
         producer_expiration_check: config.log.producer_expiration_check_interval,
-        warning_free_bytes: config.log.warning_free_bytes,
         compaction: storage::CompactionSettings {
             is_enabled: config.log.cleaner.is_enabled,
             backoff: config.log.cleaner.backoff.max(CLEANER_BACKOFF_MIN),

@@ -1,4 +1,6 @@
 //! Tests the limit below which a disk is reported as nearly full.
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
 use super::cluster::with_nodes;
 use super::seconds;
 
@@ -12,12 +14,17 @@ fn a_disk_is_nearly_full_below_the_configured_limit() {
         (&["ottla.disk.warning.free.bytes=0"], false),
     ];
     for (keys, is_nearly_full) in cases {
-        with_nodes(1, keys, move |cluster| async move {
+        with_nodes(1, &[keys, &["ottla.http.listener={ip}:9644"]].concat(), move |cluster| async move {
             cluster.fill_disk(1, 95);
             cluster.create(&[1]).await;
             cluster.world.sleep(seconds(60.0)).await;
-            let directory = cluster.running[&1].directories().online().next().cloned().unwrap();
-            assert_eq!(directory.low_space().is_some(), is_nearly_full, "{keys:?}");
+            let mut http = cluster.client.env().net.connect(cluster.running[&1].http().unwrap()).await.unwrap();
+            let request = b"GET /health/ready HTTP/1.1\r\nHost: ottla\r\nConnection: close\r\n\r\n";
+            http.sender.write_all(request).await.unwrap();
+            let mut health = String::new();
+            http.receiver.read_to_string(&mut health).await.unwrap();
+            assert!(health.starts_with("HTTP/1.1 200"), "{health}");
+            assert_eq!(health.contains("nearly full"), is_nearly_full, "{keys:?}: {health}");
         });
     }
 }
