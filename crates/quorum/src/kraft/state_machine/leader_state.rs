@@ -210,3 +210,25 @@ impl LeaderState {
         voters.into_iter().map(|voter| voter.key).collect()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use protocol::Uuid;
+
+    use super::*;
+    use crate::kraft::replica::Endpoints;
+
+    /// Before Fetch version 18 a follower does not say which high watermark it knows.
+    #[test]
+    fn a_follower_is_told_of_each_high_watermark_once() {
+        let [own, observer] = [1, 2].map(|id| ReplicaKey::new(BrokerId(id), Uuid([1; 16])));
+        let voters = VoterSet::new([Voter { key: own, endpoints: Endpoints::default(), kraft_versions: 0..=1 }]);
+        let mut leading = LeaderState::new(own, &voters, Offset::ZERO, &Timing::default(), Instant::default());
+        leading.fetched(observer, Offset(9), Offset(9), Instant::default());
+        assert!(!leading.has_advanced_for(observer));
+        for end in [5, 9] {
+            leading.own_end(Offset(end));
+            assert!(leading.has_advanced_for(observer) && !leading.has_advanced_for(observer));
+        }
+    }
+}

@@ -439,3 +439,21 @@ pub fn identity(cluster: DescribeClusterResponse, quorum: Option<DescribeQuorumR
     }
     QuorumResponse::Identity(identity)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::kraft::message::RequestBody;
+
+    #[test]
+    fn a_fetch_waits_only_briefly_for_a_commit_that_an_old_leader_would_not_report() {
+        let wait_ms = |high_watermark, version| {
+            let (offset, last_epoch) = (Offset(9), LeaderEpoch(1));
+            let body = Fetch { offset, last_epoch, high_watermark: Offset(high_watermark), wait_ms_max: 500 };
+            let (from, epoch) = (ReplicaKey::default(), last_epoch);
+            fetch(&QuorumRequest { from, cluster_id: None, epoch, body: RequestBody::Fetch(body) }, &body, 1, version)
+                .max_wait_ms
+        };
+        assert_eq!([wait_ms(8, 17), wait_ms(9, 17), wait_ms(8, 18)], [COMMIT_WAIT_MS, 500, 500]);
+    }
+}
