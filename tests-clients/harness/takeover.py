@@ -28,6 +28,7 @@ class Takeover(Operations):
 
 
 TAKEOVER_SUITES = [
+    Takeover("check", ["3.9"], "`ottla takeover check` and the check at a start, against clean, misconfigured and secured clusters"),
     Takeover("beside_kafka", ["3.9"], "`ottla takeover status`, `wait` and `finish`, other commands and the console beside Kafka 3.9"),
     Takeover("refusals", ["3.9"], "one node: each program beside the other, killed, and on the other's or half-converted directories",
              words=["neither_program"]),

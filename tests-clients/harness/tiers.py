@@ -12,6 +12,8 @@ TIERS = ("test", "ci", "long")
 TEST = {"confluent-kafka", "confluent-kafka-cluster"}
 
 LONG = {
+    # This starts Kafka seven times.
+    "takeover-check",
     # This starts Kafka ten times.
     "takeover-single-nodes",
     # The clients' own tests are long, and most must be compiled first.

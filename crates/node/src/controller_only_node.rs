@@ -41,6 +41,7 @@ impl ControllerOnlyNode {
         let (env, clock) = ClusterClock::install(env);
         let memory = MemoryBudget::of(config, resources.memory_bytes);
         let config = &memory.fit(config);
+        Box::pin(crate::takeover_check::before_start(&env, config)).await?;
         adoption::adopt(&env, config, &storage::Settings::default()).await?;
         let place = MetadataDir::find(&env, config).await?;
         let shared = SharedServer::start(&env, clock, config, &place, &memory).await?;

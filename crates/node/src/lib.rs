@@ -18,6 +18,7 @@ mod service_lifecycle;
 mod settings;
 mod shared_server;
 mod start_error;
+pub mod takeover_check;
 
 pub use self::console::listener::ConsoleListener;
 pub use broker_builder::Tuning;

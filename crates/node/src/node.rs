@@ -80,6 +80,7 @@ impl Node {
         let (env, clock) = ClusterClock::install(env);
         let memory = MemoryBudget::of(config, resources.memory_bytes);
         let config = &memory.fit(config);
+        Box::pin(crate::takeover_check::before_start(&env, config)).await?;
         let settings = || {
             let settings = component_settings::settings(config, &memory, resources.open_files_max);
             settings.on_volume(log_dirs::smallest_volume_bytes(&env, config))

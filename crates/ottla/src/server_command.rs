@@ -38,7 +38,7 @@ pub struct Supervision {
 /// The limit on open files that is assumed if the system does not report one.
 const OPEN_FILES_AT_LEAST: u64 = 1024;
 /// A larger configuration file is refused.
-const FILE_BYTES_MAX: u64 = 16 << 20;
+pub const FILE_BYTES_MAX: u64 = 16 << 20;
 /// The process exits after this time even if its shutdown is unfinished. The next start then recovers the log.
 const STOP_MAX: Duration = Duration::from_millis(1900);
 /// How often removing the temporary directory is attempted, since worker threads may still create files in it.
@@ -172,7 +172,7 @@ pub fn load(start: ServerOptions, ephemeral: Option<&Path>) -> Result<Config, St
 }
 
 /// The memory and the open files that this process may use.
-fn resources() -> Resources {
+pub fn resources() -> Resources {
     let open_files_max = env::process::raise_open_files_limit().unwrap_or_else(|error| {
         tracing::warn!(%error, "the limit on open files could not be raised");
         Some(OPEN_FILES_AT_LEAST)

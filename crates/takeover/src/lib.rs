@@ -1,3 +1,4 @@
 //! Replaces a node of Apache Kafka: checks what would block that, adopts its directories in place, and gives them back
 //! (docs/migration.md).
+pub mod check;
 pub mod conversion;

@@ -19,8 +19,8 @@ const PARTITION_BYTES: u64 = 2 << 10;
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(crate) struct PartitionLimits {
-    replicas_max: usize,
-    cluster_partitions_max: usize,
+    pub replicas_max: usize,
+    pub cluster_partitions_max: usize,
 }
 
 impl PartitionLimits {

@@ -1,4 +1,5 @@
 //! `ottla takeover`. It lives here and not among the client commands, because some of it reads a node's configuration.
+mod check;
 mod give_back;
 
 use clap::Subcommand;
@@ -7,6 +8,10 @@ use env::Env;
 
 #[derive(Debug, Subcommand)]
 pub enum TakeoverCommand {
+    /// Show what blocks a takeover, what will differ, and what cannot be seen; changes nothing
+    ///
+    /// The exit code is 10 if something blocks. Run it once for the cluster, and with --config on each node.
+    Check(check::Check),
     #[command(flatten)]
     Progress(cli::TakeoverProgressCommand),
     /// Make the directories of this stopped node Kafka's again, with all that was written since
@@ -18,6 +23,7 @@ pub enum TakeoverCommand {
 
 pub async fn run(command: TakeoverCommand, env: Env, console: &mut Console) -> Result<(), Failure> {
     match command {
+        TakeoverCommand::Check(check) => Box::pin(check.run(env, console)).await,
         TakeoverCommand::Progress(command) => command.run(env, console).await,
         TakeoverCommand::GiveBack(give_back) => give_back.run(&env, console),
     }

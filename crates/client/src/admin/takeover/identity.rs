@@ -28,6 +28,8 @@ pub struct Identity {
     pub metadata_offset: i64,
     /// The finalized feature levels at that offset.
     pub levels: BTreeMap<String, i16>,
+    /// Whether this is a controller of a migration from ZooKeeper.
+    pub is_migrating: bool,
 }
 
 pub async fn identify(connection: &Connection, timeout: Duration) -> Result<Identity, Error> {
@@ -45,12 +47,13 @@ pub async fn identify(connection: &Connection, timeout: Duration) -> Result<Iden
         kind: if is_ottla { NodeKind::Ottla } else { NodeKind::Kafka },
         metadata_version_max: metadata_version.map(|feature| feature.max_version),
         metadata_offset: response.finalized_features_epoch,
+        is_migrating: response.zk_migration_ready,
         levels: response.finalized_features.into_iter().map(|it| (it.name, it.max_version_level)).collect(),
     })
 }
 
 /// The release of Kafka whose newest `metadata.version` this is. Patch releases add no level, so they look alike.
-pub(super) fn kafka_release(metadata_version_max: i16) -> &'static str {
+pub fn kafka_release(metadata_version_max: i16) -> &'static str {
     match metadata_version_max {
         ..=7 => "3.3",
         8 => "3.4",

@@ -16,7 +16,7 @@ use protocol::ErrorCode;
 use schemars::JsonSchema;
 use serde::Serialize;
 
-pub use self::identity::{Identity, NodeKind, identify};
+pub use self::identity::{Identity, NodeKind, identify, kafka_release};
 pub use self::nodes::{ControllerRole, NodeState, TakeoverNode};
 pub use self::obstacles::{Obstacle, ObstacleCause};
 use self::survey::Survey;

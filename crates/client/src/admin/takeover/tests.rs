@@ -43,6 +43,7 @@ fn kafka(brokers: &[i32], voters: &[i32]) -> Survey {
     let levels = BTreeMap::from([(METADATA_VERSION.to_owned(), 21)]);
     let report = || BrokerReport {
         identity: Identity {
+            is_migrating: false,
             kind: NodeKind::Kafka,
             metadata_version_max: Some(21),
             metadata_offset: HIGH_WATERMARK - 1,

@@ -1,0 +1,156 @@
+//! Checks whether Ottla can replace the nodes of a cluster, and changes nothing. `survey` describes the cluster, and pure
+//! rules turn that into findings: what blocks, what will differ, and what could not be seen.
+mod config_rules;
+mod description;
+mod findings;
+mod gap_rules;
+mod local_node;
+mod ottla_differences;
+mod release_rules;
+mod replica_rules;
+mod requests;
+mod survey;
+#[cfg(test)]
+mod tests;
+
+use std::time::Duration;
+
+use client::{CallError, ConnectionOptions};
+use env::Env;
+use node_config::{Config, ProblemKind};
+use serde::Serialize;
+
+use description::{Description, Subject};
+use findings::Findings;
+pub use findings::{Finding, Grade, node_list};
+pub use local_node::{HostFacts, LocalNode};
+pub use survey::Access;
+use survey::Survey;
+
+/// How long a starting node waits for one controller. Its partitions wait as long.
+const START_REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long a starting node waits for all controllers together.
+const START_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The result of a check. It serializes to the JSON that the command prints.
+#[derive(Debug, Serialize)]
+pub struct Report {
+    /// Whether nothing blocks.
+    pub ok: bool,
+    pub cluster_id: Option<String>,
+    pub metadata_version: Option<i16>,
+    pub nodes: Vec<NodeSummary>,
+    pub topics: usize,
+    pub partitions: usize,
+    pub directories: Option<DirectorySummary>,
+    pub findings: Vec<Finding>,
+}
+
+#[derive(Debug, Serialize)]
+pub struct NodeSummary {
+    pub id: i32,
+    pub roles: Vec<&'static str>,
+    /// Such as "Kafka 3.9" or "Ottla". `None` if the node has not responded.
+    pub software: Option<String>,
+}
+
+/// The directories of the node whose file was given.
+#[derive(Debug, Serialize)]
+pub struct DirectorySummary {
+    pub node: i32,
+    /// One of `kafka-running`, `kafka-stopped`, `half-converted`, `empty` and `ottla`.
+    pub state: &'static str,
+    pub partitions: u64,
+    pub segments: u64,
+    pub size_bytes: u64,
+}
+
+/// Checks the cluster, and the node on this host if there is one. Fails only if there is neither. The survey of the
+/// directories blocks the calling thread.
+pub async fn run(env: &Env, access: Access, local: Option<&LocalNode>) -> Result<Report, CallError> {
+    let mut survey = Survey::new(access);
+    match Box::pin(survey.ask_cluster(local.and_then(|local| local.config.as_ref()))).await {
+        Err(error) if local.is_none() => return Err(error),
+        Err(error) => survey.description.gap(Subject::Cluster, None, error),
+        Ok(()) => {}
+    }
+    let (cluster, mut findings) = (&survey.description, Findings::default());
+    let directories = local.and_then(|local| local.judge_directories(env, cluster, &mut findings));
+    Ok(Report { directories, ..judge(cluster, local, findings) })
+}
+
+fn judge(cluster: &Description, local: Option<&LocalNode>, mut findings: Findings) -> Report {
+    let file = local.map(LocalNode::file);
+    let checked = file.map(|file| file.id);
+    release_rules::judge(cluster, &mut findings);
+    local.into_iter().for_each(|local| local.judge_config(cluster, &mut findings));
+    // Nothing else matters, or could be judged by the rules of KRaft, until such a cluster is migrated.
+    if cluster.versions().all(|(_, versions)| !versions.uses_zookeeper) {
+        config_rules::judge_nodes(cluster, file, &mut findings);
+    }
+    config_rules::judge_min_isr(cluster, &mut findings);
+    config_rules::judge_topics(cluster, &mut findings);
+    let stopped = checked.filter(|id| cluster.nodes.get(id).is_some_and(|node| node.versions.is_none()));
+    replica_rules::judge(cluster, stopped, &mut findings);
+    if file.is_some() || cluster.kafka_nodes().next().is_some() {
+        ottla_differences::report(cluster, file, &mut findings);
+    }
+    gap_rules::report(cluster, checked, &mut findings);
+
+    let nodes = cluster.nodes.iter().map(|(id, node)| {
+        let roles = [("broker", node.is_broker), ("controller", node.is_controller)];
+        let software = node.versions.as_ref().map(release_rules::release);
+        NodeSummary {
+            id: *id,
+            roles: roles.into_iter().filter_map(|(role, has)| has.then_some(role)).collect(),
+            software,
+        }
+    });
+    let findings = findings.into_sorted();
+    Report {
+        ok: findings.iter().all(|finding| finding.grade != Grade::Blocks),
+        cluster_id: cluster.cluster_id.clone(),
+        metadata_version: cluster.metadata_version(),
+        nodes: nodes.collect(),
+        topics: cluster.topics.len(),
+        partitions: cluster.topics.iter().map(|topic| topic.partitions.len()).sum(),
+        directories: None,
+        findings,
+    }
+}
+
+/// Returns what must keep a node from replacing Kafka. It asks only the controllers: they know the feature levels, which
+/// vouch for every broker's release. A cluster that is down or degraded is no reason, since it may be waiting for this
+/// very node.
+pub async fn obstacles_at_start(env: &Env, to_controllers: Env, config: &Config) -> Vec<Finding> {
+    let options = ConnectionOptions {
+        connect_timeout: START_REQUEST_TIMEOUT,
+        request_timeout: START_REQUEST_TIMEOUT,
+        ..ConnectionOptions::default()
+    };
+    let (plaintext, to_brokers, to_controllers) = (env.clone(), env.clone(), Some(to_controllers));
+    let mut survey = Survey::new(Access { plaintext, to_brokers, to_controllers, brokers: Vec::new(), options });
+    if !config.cluster.is_alone(config.node_id) {
+        tokio::select! { biased;
+            () = Box::pin(survey.ask_configured_controllers(config)) => {}
+            () = env.clock.sleep_until(env.clock.now() + START_TIMEOUT) => {}
+        }
+        if survey.description.versions().next().is_none() {
+            tracing::warn!("no controller responds, so this node takes over without a check of the cluster's release");
+        }
+    }
+    judge_start(&survey.description, config)
+}
+
+fn judge_start(cluster: &Description, config: &Config) -> Vec<Finding> {
+    let (mut own, mut of_others) = (Findings::default(), Findings::default());
+    release_rules::judge(cluster, &mut own);
+    local_node::judge_mode(config, &mut own);
+    for problem in &config.unsupported_classes {
+        config_rules::report_problem(&mut own, config.node_id, ProblemKind::AuthenticationClass, problem);
+    }
+    // What else is wrong in another node's file can be corrected when it is that node's turn.
+    config_rules::judge_nodes(cluster, None, &mut of_others);
+    let of_others = of_others.into_sorted().into_iter().filter(|it| config_rules::CLUSTER_WIDE.contains(&it.code));
+    own.into_sorted().into_iter().chain(of_others).filter(|finding| finding.grade == Grade::Blocks).collect()
+}
