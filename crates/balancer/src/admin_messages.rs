@@ -122,7 +122,7 @@ pub struct Status {
     pub is_balancing: bool,
     /// How the last such job has ended, if none runs.
     pub last_balance: Option<BalanceEnd>,
-    /// Whether operations are refused because a node runs Kafka or an older release.
+    /// Whether operations are refused because a node runs Kafka or an older release, or a takeover is open.
     pub is_mixed_cluster: bool,
     /// Why something does not move.
     pub blocked: Vec<Blocked>,

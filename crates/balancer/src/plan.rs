@@ -93,7 +93,7 @@ pub enum Cause {
     Waiting,
     /// A config switches healing or balancing off.
     Disabled,
-    /// A node runs Kafka or an older release.
+    /// A node runs Kafka or an older release, or a takeover from Kafka is open.
     MixedCluster,
     /// The controller is newly elected, or lacks the reports of some brokers.
     NoReports,

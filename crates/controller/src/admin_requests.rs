@@ -112,6 +112,7 @@ impl ControllerHandle {
         if let refusal @ Response::Refused { .. } = self.send(Instant::NEVER, finish(Some(arrived_at))).await? {
             return Ok(refusal);
         }
+        tracing::info!("the takeover from Kafka is finished, and no node can be given back any more");
         let log_end = |state: &ControllerState| Decision::nothing((state.next_offset.value() - 1, state.now));
         let (offset, committed_at) = self.send(Instant::NEVER, log_end).await?;
         let unconfirmed =

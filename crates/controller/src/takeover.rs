@@ -11,6 +11,7 @@ use metadata::{Broker, OperationState, Resource, ottla_version};
 use protocol::register_controller_record::RegisterControllerRecord;
 use record::BrokerId;
 
+use crate::admin_requests::refused;
 use crate::controller_result::{Decision, ImageDraft};
 use crate::controller_state::ControllerState;
 use crate::features::MIN_ISR;
@@ -21,6 +22,9 @@ pub const LEVELS_ARE_HELD: &str = "No feature level rises during a takeover from
 pub const OPERATIONS_ARE_HELD: &str = "A takeover from Kafka is open, and Ottla stores no state of its own in the \
                                        metadata until `ottla takeover finish` has ended it.";
 
+/// The most nodes that one request may name as gone.
+const UNREGISTER_MAX: usize = 1_000;
+
 /// Decides `Operation::FinishTakeover`. Only nodes that were heard from at `alive_since` or later count as alive.
 pub fn finish(
     state: &ControllerState,
@@ -28,6 +32,9 @@ pub fn finish(
     min_isr: Option<i32>,
     alive_since: Option<Instant>,
 ) -> Decision<Response> {
+    if unregister.len() > UNREGISTER_MAX {
+        return Decision::nothing(refused(format!("At most {UNREGISTER_MAX} nodes can be unregistered at once.")));
+    }
     let Obstacles { mut lasting, waits } = Obstacles::of(state, unregister, alive_since);
     if let Some(min_isr @ ..1) = min_isr {
         lasting.push(format!("{MIN_ISR} must be at least 1, not {min_isr}."));

@@ -3,11 +3,11 @@ use std::time::Duration;
 
 use inspection::traffic::Topics as TopicDetail;
 
-use super::cluster;
 use super::health::{self, HealthReport, TaggedFieldDecoders};
 use super::traffic::{self, ClusterTraffic};
+use super::{cluster, takeover};
 use crate::inspect::BROKER_TIMEOUT;
-use crate::{Error, Session, Topics};
+use crate::{Error, ErrorKind, Session, Topics};
 
 /// The health check waits this long for the controller, and then as long for the brokers.
 const HEALTH_STEP_TIMEOUT: Duration = Duration::from_millis(1500);
@@ -44,6 +44,9 @@ pub async fn describe(session: &Session, decoders: TaggedFieldDecoders) -> Resul
                 } else if partition.isr.len() < partition.replicas.len() {
                     report.partitions_out_of_sync.push(format!("{}-{}", topic.name, partition.index));
                 }
+            }
+            if error.kind != ErrorKind::NotAuthorized {
+                report.takeover = takeover::unfinished(session).await;
             }
             (report, Some(error))
         }

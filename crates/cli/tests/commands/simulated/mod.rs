@@ -6,4 +6,5 @@ mod groups;
 mod partitions;
 mod plans;
 mod search;
+mod takeover;
 pub mod unknown_tag_net;
