@@ -14,7 +14,7 @@ ROUTES = ["overview", "brokers", "brokers/log-dirs", "quorum", "balancing", "rea
 
 
 def output(cluster, *words, code=0):
-    done = cluster.ottla(*words, seconds=120)
+    done = cluster.ottla(*words, seconds=60)
     print(f"# $ ottla {' '.join(map(str, words))}", *(done.stderr + done.stdout).splitlines(), sep="\n# ")
     expect_equal(done.returncode, code, f"the exit code of {words}")
     return done.stdout if "json" in words else done.stdout + done.stderr

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::Query;
 
-/// It needs Describe on the cluster, as DescribeQuorum does.
+/// It needs Describe on the cluster, as DescribeLogDirs does.
 #[derive(Deserialize, Serialize)]
 pub struct DescribeTakeover {}
 

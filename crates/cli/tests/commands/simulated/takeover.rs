@@ -168,11 +168,17 @@ fn hidden_topics_fail_the_wait_and_the_finish_needs_alter_and_is_audited() {
     with_brokers(4, &[], async |cluster| {
         cluster.expect("topic create secret -r 3", 0, "").await;
         let overrides = [
+            "ottla.takeover=true",
             "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
             "allow.everyone.if.no.acl.found=true",
             "ottla.audit.log=/audit.json",
         ];
-        open_takeover(&cluster, &overrides).await;
+        // The nodes are no super users, so they can elect a controller only once they have loaded the ACLs.
+        cluster.overrides.borrow_mut().extend(overrides.map(str::to_owned));
+        for id in 1..=4 {
+            cluster.kill(id).await;
+            cluster.start([id]).await;
+        }
         cluster.expect("acl add --allow User:other --operation describe --topic secret", 0, "").await;
         cluster.expect("takeover wait", 4, "may not describe them: secret").await;
         assert_eq!(cluster.json("takeover status").await["ready"], false);

@@ -12,7 +12,7 @@ const MIN_ISR: &str = "min.insync.replicas";
 const KRAFT_VERSION: (&str, i16) = ("kraft.version", 1);
 
 pub(super) async fn describe(call: &Call, _: DescribeTakeover) -> Result<TakeoverMetadata, Refusal> {
-    call.check_as(ApiKey::DescribeQuorum, On::Cluster)?;
+    call.check_as(ApiKey::DescribeLogDirs, On::Cluster)?;
     let (broker, image) = (&call.broker, call.broker.image());
     let brokers = image.brokers.iter().map(|it| Registration {
         id: it.id.value(),
