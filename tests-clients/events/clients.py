@@ -56,10 +56,10 @@ class Log:
             return len(self.at) == places and min(self.at.values()) > since
 
 
-def write_with_librdkafka(bootstrap, topic, partitions, log, stop, pause_seconds=PAUSE_SECONDS):
+def write_with_librdkafka(bootstrap, topic, partitions, log, stop, pause_seconds=PAUSE_SECONDS, **settings):
     from confluent_kafka import Producer
     # Java's producer is idempotent by default, and librdkafka's is not. Without idempotence both may write records twice.
-    producer = Producer({"bootstrap.servers": bootstrap, "enable.idempotence": True})
+    producer = Producer({"bootstrap.servers": bootstrap, "enable.idempotence": True} | settings)
     number = 0
 
     def answered(sent):
@@ -121,11 +121,11 @@ class Java:
             self.log.failed("java", f"exit {code}")
 
 
-def read_all(bootstrap, topic, partitions):
+def read_all(bootstrap, topic, partitions, **settings):
     """All records by partition, read by a new client."""
     from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, TopicPartition
     consumer = Consumer({"bootstrap.servers": bootstrap, "group.id": "afterwards", "enable.auto.commit": False,
-                         "enable.partition.eof": True})
+                         "enable.partition.eof": True} | settings)
     consumer.assign([TopicPartition(topic, partition, OFFSET_BEGINNING) for partition in range(partitions)])
     log, unread = {partition: [] for partition in range(partitions)}, set(range(partitions))
     heard_at = time.monotonic()

@@ -83,15 +83,19 @@ class Cache:
         """Our application of Kafka Streams, compiled against the client of its release."""
         return self.compiled("streams", sorted((HERE / "streams").glob("*.java")))
 
+    def with_takeover_program(self):
+        """The Java clients that run during a takeover, with that application."""
+        return self.compiled("takeover", [HERE / "streams/ClicksByRegion.java", HERE / "takeover/Applications.java"], jars="streams")
+
     def with_flink_program(self):
         return self.compiled("flink", [HERE / "engines" / "FlinkExactlyOnce.java"])
 
     def with_spark_program(self):
         return self.compiled("spark", [HERE / "engines" / "SparkReadsCommitted.java"])
 
-    def compiled(self, what, sources):
+    def compiled(self, what, sources, jars=None):
         """Compiles sources, and returns a class path with them and the jars that they need."""
-        jars = self.with_jars(what)
+        jars = self.with_jars(jars or what)
         javac = runtime("javac", "openjdk-17-jdk-headless")
         sources = [HERE / "java" / "Checks.java", *sources]
         classes = self.root / f"{what}-classes"

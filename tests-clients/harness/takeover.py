@@ -27,7 +27,43 @@ class Takeover(Operations):
         return [*super().command(run), *self.words]
 
 
+class Replacement(Takeover):
+    """Runs the scenario of `takeover/replacement.py` whose name contains `word`."""
+
+    client = "kafka-clients, Kafka Streams, confluent-kafka and Ottla's commands"
+    version = "4.3.1 and 2.16.1"
+    language = "Java, Python (librdkafka), Rust"
+
+    def __init__(self, variant, release, word, exercises):
+        super().__init__("replacement", [release], exercises, name=f"takeover-{variant}", words=[word])
+
+    def prepare(self, cache):
+        super().prepare(cache)
+        cache.with_jars("clients")
+        cache.with_takeover_program()
+
+
+class MirrorMaker(Takeover):
+    client, version, language = "MirrorMaker 2", "4.3.1", "Java"
+
+    def prepare(self, cache):
+        super().prepare(cache)
+        cache.with_jars("mirror")
+
+
 TAKEOVER_SUITES = [
+    Replacement("3.9", "3.9", "kafka_3_9", "three nodes of Kafka 3.9 with a static quorum are replaced in place and given back, under "
+                "producers, transactions, compaction, groups and Kafka Streams"),
+    Replacement("4.0", "4.0", "kafka_4_0", "the same with Kafka 4.0, and with both protocols of consumer groups"),
+    Replacement("4.1", "4.1", "kafka_4_1", "the same with Kafka 4.1, a dynamic quorum and a share group"),
+    Replacement("4.4", "4.4", "kafka_4_4", "the same with Kafka 4.4, and with groups of all four kinds"),
+    Replacement("secured", "3.9", "secured", "the same with three separate controllers, TLS, SCRAM, ACLs and delegation tokens"),
+    Replacement("killed", "3.9", "killed", "the same while the active controller is killed at each step"),
+    Replacement("empty-static", "3.9", "join_a_static", "the same with empty directories"),
+    Replacement("empty-dynamic", "3.9", "join_a_dynamic", "the same with empty directories in a dynamic quorum, whose voters nobody changes"),
+    Replacement("finish", "3.9", "finish", "`ottla takeover finish` under load, after which new kinds of group work and give-back refuses"),
+    Replacement("baseline", "4.4", "kafka_alone", "a rolling restart of Kafka alone passes the checks of those suites"),
+    MirrorMaker("mirror_maker", ["3.9"], "topics, their configs and the offsets of groups are copied from Kafka 3.9 to a cluster of Ottla"),
     Takeover("check", ["3.9"], "`ottla takeover check` and the check at a start, against clean, misconfigured and secured clusters"),
     Takeover("beside_kafka", ["3.9"], "`ottla takeover status`, `wait` and `finish`, other commands and the console beside Kafka 3.9"),
     Takeover("refusals", ["3.9"], "one node: each program beside the other, killed, and on the other's or half-converted directories",

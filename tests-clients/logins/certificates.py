@@ -8,7 +8,7 @@ DAYS = "30"
 SUBJECTS = {"broker": "/CN=broker", "renewed": "/CN=broker", "stranger": "/CN=stranger", "client": "/O=Ottla/CN=alice"}
 
 
-def make_certificates(folder: Path, key_password=None):
+def make_certificates(folder: Path, key_password=None, addresses=("127.0.0.1",)):
     """Writes `authority.pem`, which all trust, and for each subject a file with its key and certificates. With a password, all keys but
     the client's are encrypted."""
     folder.mkdir(parents=True, exist_ok=True)
@@ -17,7 +17,7 @@ def make_certificates(folder: Path, key_password=None):
         subprocess.run(["openssl", *map(str, arguments)], check=True, capture_output=True, cwd=folder)
     new = ("-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes")
     openssl("req", "-x509", *new, "-keyout", "authority.key", "-out", "authority.pem", "-days", DAYS, "-subj", "/CN=authority")
-    (folder / "names").write_text("subjectAltName=DNS:localhost,IP:127.0.0.1\n")
+    (folder / "names").write_text("subjectAltName=DNS:localhost" + "".join(f",IP:{address}" for address in addresses) + "\n")
     for name, subject in SUBJECTS.items():
         openssl("req", *new, "-keyout", f"{name}.key", "-out", f"{name}.csr", "-subj", subject)
         openssl("x509", "-req", "-in", f"{name}.csr", "-CA", "authority.pem", "-CAkey", "authority.key", "-CAcreateserial",

@@ -42,6 +42,7 @@ final class ClicksByRegion implements AutoCloseable {
     final String clicks;
     final String users;
     final String counts;
+    private final Map<String, Object> connection;
     private final Properties settings;
     private final Map<Integer, KafkaStreams> instances = new TreeMap<>();
     private final Map<String, Long> expected = new HashMap<>();
@@ -49,15 +50,25 @@ final class ClicksByRegion implements AutoCloseable {
     private int fed;
 
     ClicksByRegion(String id, Map<String, String> settings) {
+        this(id, Map.of(ProducerConfig.BOOTSTRAP_SERVERS_CONFIG, Checks.BOOTSTRAP), settings);
+    }
+
+    /** All clients get {@code connection}, and only Kafka Streams gets {@code settings}. */
+    ClicksByRegion(String id, Map<String, Object> connection, Map<String, String> settings) {
         this.id = id;
+        this.connection = connection;
         clicks = id + "-clicks";
         users = id + "-users";
         counts = id + "-counts";
         this.settings = new Properties();
         this.settings.putAll(settings);
-        producer = new KafkaProducer<>(Map.of(
-            ProducerConfig.BOOTSTRAP_SERVERS_CONFIG, Checks.BOOTSTRAP,
-            ProducerConfig.LINGER_MS_CONFIG, 5), new StringSerializer(), new StringSerializer());
+        producer = new KafkaProducer<>(connected(Map.of(ProducerConfig.LINGER_MS_CONFIG, 5)), new StringSerializer(), new StringSerializer());
+    }
+
+    private Map<String, Object> connected(Map<String, Object> config) {
+        Map<String, Object> all = new HashMap<>(connection);
+        all.putAll(config);
+        return all;
     }
 
     private KafkaStreams application(int instance) {
@@ -71,9 +82,9 @@ final class ClicksByRegion implements AutoCloseable {
             .map((window, count) -> KeyValue.pair(window.key() + "@" + window.window().start(), count.toString()))
             .to(counts);
         Properties own = new Properties();
+        own.putAll(connection);
         own.putAll(Map.of(
             StreamsConfig.APPLICATION_ID_CONFIG, id,
-            StreamsConfig.BOOTSTRAP_SERVERS_CONFIG, Checks.BOOTSTRAP,
             StreamsConfig.APPLICATION_SERVER_CONFIG, host(instance) + ":" + 7000,
             StreamsConfig.STATE_DIR_CONFIG, Path.of(System.getenv("HOME_DIR"), "state-" + instance).toString(),
             StreamsConfig.DEFAULT_KEY_SERDE_CLASS_CONFIG, Serdes.StringSerde.class,
@@ -128,10 +139,9 @@ final class ClicksByRegion implements AutoCloseable {
     /** Waits until all clicks are counted. Each count must be one more than the last one of its region and minute. */
     void check(Duration patience) throws Exception {
         Map<String, Long> seen = new HashMap<>();
-        try (KafkaConsumer<String, String> consumer = new KafkaConsumer<>(Map.of(
-                ConsumerConfig.BOOTSTRAP_SERVERS_CONFIG, Checks.BOOTSTRAP,
+        try (KafkaConsumer<String, String> consumer = new KafkaConsumer<>(connected(Map.of(
                 ConsumerConfig.AUTO_OFFSET_RESET_CONFIG, "earliest",
-                ConsumerConfig.ISOLATION_LEVEL_CONFIG, "read_committed"), new StringDeserializer(), new StringDeserializer())) {
+                ConsumerConfig.ISOLATION_LEVEL_CONFIG, "read_committed")), new StringDeserializer(), new StringDeserializer())) {
             List<TopicPartition> partitions = new ArrayList<>();
             for (int partition = 0; partition < PARTITIONS; partition++) {
                 partitions.add(new TopicPartition(counts, partition));

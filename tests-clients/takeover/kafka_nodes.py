@@ -18,9 +18,10 @@ import shutil
 import signal
 import subprocess
 import sys
+import time
 from pathlib import Path
 
-sys.path[1:1] = [str(Path(__file__).resolve().parents[1] / folder) for folder in (".", "operations")]
+sys.path[1:1] = [str(Path(__file__).resolve().parents[1] / folder) for folder in (".", "events", "logins", "operations", "wire")]
 
 import nodes
 from harness.broker import new_cluster_id
@@ -28,12 +29,24 @@ from harness.cache import Cache
 from harness.kafka_releases import java_of
 from nodes import CONSOLE_PORT, HTTP_PORT, Failed, expect, expect_equal, wait_until
 
-__all__ = ["CACHE", "KAFKA", "OTTLA", "Failed", "KafkaCluster", "KafkaNode", "expect", "expect_equal", "run", "wait_until"]
+__all__ = ["CACHE", "KAFKA", "OTTLA", "Failed", "KafkaCluster", "KafkaNode", "eventually", "expect", "expect_equal", "run", "wait_until"]
 
 CACHE = Cache(nodes.ROOT / "target/cache")
 KAFKA, OTTLA = "kafka", "ottla"
 # A JVM that shares a busy machine with others starts slowly.
 START_SECONDS_MAX = 240
+
+
+def eventually(check, *arguments):
+    """Calls `check` until it no longer fails, and returns its result. At the timeout it fails with its own message."""
+    deadline = time.monotonic() + nodes.TIMEOUT_SECONDS
+    while True:
+        try:
+            return check(*arguments)
+        except Failed:
+            if time.monotonic() > deadline:
+                raise
+            time.sleep(nodes.POLL_SECONDS)
 
 
 class KafkaNode(nodes.Node):

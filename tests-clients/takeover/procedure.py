@@ -1,0 +1,199 @@
+"""The steps of docs/migration.md on a cluster under load, each followed by every check."""
+
+import json
+import time
+
+import node_logs
+from administration import Administration
+from applications import Applications
+from broker_client import BrokerClient
+from kafka_nodes import KAFKA, OTTLA, expect, expect_equal, wait_until
+from replicas import expect_equal_replicas
+from security import ADMIN, Plaintext, write_properties
+
+# The kinds of group of each release. Share groups are a preview in 4.1, which the cluster turns on.
+GROUP_KINDS = {"3.9": ("classic",), "4.0": ("classic", "consumer"), "4.1": ("classic", "consumer", "share"),
+               "4.4": ("classic", "consumer", "share", "streams")}
+KEYS = {
+    # Within a minute the logs are compacted, the internal ones too, and the metadata log has snapshots and several segments.
+    "log.cleaner.backoff.ms": 5000,
+    "log.roll.ms": 15_000,
+    "metadata.log.max.record.bytes.between.snapshots": 8192,
+    "metadata.log.segment.ms": 10_000,
+    "metadata.max.retention.ms": 20_000,
+    # The default session of 9 s may end while a JVM on a busy machine loads its logs.
+    "broker.session.timeout.ms": 18_000,
+}
+SHARE_KEYS = {"share.coordinator.state.topic.num.partitions": 3}
+WAIT_SECONDS_MAX = 180
+
+
+class Procedure:
+    """Starts Kafka and the applications. `shape` has the further arguments of `KafkaCluster.configure`."""
+
+    def __init__(self, cluster, release, security=Plaintext, keys=None, **shape):
+        self.cluster, self.began = cluster, time.monotonic()
+        kinds = GROUP_KINDS[release]
+        cluster.configure(release, directory_count=2, keys=KEYS | (SHARE_KEYS if "share" in kinds else {}) | (keys or {}), **shape)
+        self.security = security(cluster)
+        cluster.keys |= self.security.keys
+        cluster.format(*self.security.format_arguments, *(["--feature", "share.version=1"] if release == "4.1" else []))
+        cluster.start_kafka()
+        self.command_config = write_properties(cluster.home / "admin.properties", self.security.java(ADMIN))
+        # The pairs of the broker's and the active controller's program through which the metadata was changed.
+        self.changed_through = set()
+        # The nodes whose present process has followed a SIGKILL.
+        self.recovering = set()
+        self.administration = Administration(cluster, self.security)
+        self.applications = Applications(cluster, self.security, self.administration.admit_applications())
+        self.applications.start_groups(*kinds)
+        self.applications.wait_for_progress()
+        with self.client() as client:
+            self.levels = client.levels()
+        self.change_metadata()
+        self.remark(f"Kafka {release} runs at {self.levels}")
+
+    def remark(self, text):
+        print(f"# {time.monotonic() - self.began:5.1f} s: {text}", flush=True)
+
+    def client(self, broker=None):
+        running = (node for node in self.cluster.running() if node.is_broker)
+        return BrokerClient(self.cluster[broker] if broker else next(running), self.security)
+
+    def command(self, *words, seconds=WAIT_SECONDS_MAX):
+        """Runs `ottla takeover WORDS`, which must succeed, and returns its JSON."""
+        done = self.cluster.ottla("takeover", *words, "--command-config", self.command_config, "-o", "json", via=self.cluster.brokers,
+                                  seconds=seconds)
+        for node in self.cluster.all_nodes():
+            node.expect_running()
+        expect(done.returncode == 0, f"`takeover {words[0]}` has exited with {done.returncode}: {done.stderr[-900:]} {done.stdout[:1500]}")
+        return json.loads(done.stdout)
+
+    def active_controller(self):
+        def ask():
+            with self.client() as client:
+                return client.quorum()
+
+        return self.cluster[wait_until(ask, "there is an active controller")["leaderId"]]
+
+    def take_over(self, is_empty=False, disturb=None):
+        """Replaces the nodes in the order that `status` gives: in place, or with empty directories."""
+        def replace(node):
+            if is_empty:
+                node.wipe_data()
+            node.start_ottla()
+
+        self.command("check")
+        for _ in self.cluster.all_nodes():
+            node = self.cluster[self.command("status")["next"]]
+            expect_equal(node.program, KAFKA, f"the program of node {node.id}, which `status` names as the next")
+            self.command("check", "--config", node.config)
+            self.step(node, replace, disturb)
+        status = self.command("status")
+        expect_equal((status["state"], status["next"], status["way_back_open"]), ("open", None, True), "the status after the last node")
+        expect_equal_replicas(self.cluster, self.security, is_quiet=False)
+
+    def give_back(self, disturb=None):
+        def replace(node):
+            node.give_back()
+            node.start_kafka()
+
+        self.each_node(replace, disturb)
+        expect_equal(self.command("status")["state"], "not-started", "the state after the way back")
+        programs = (KAFKA, OTTLA)
+        expect_equal(self.changed_through, {(broker, controller) for broker in programs for controller in programs},
+                     "the pairs of a broker and a controller through which the metadata was changed")
+
+    def each_node(self, replace, disturb=None):
+        """Goes through the brokers, and then through the controllers, the active one last."""
+        left = self.cluster.all_nodes()
+        while left:
+            active = self.active_controller()
+            left.sort(key=lambda node: (node is active, node.is_controller))
+            self.step(left.pop(0), replace, disturb)
+
+    def step(self, node, replace, disturb=None):
+        """Stops a node, and lets `replace` start it. `disturb` is called once it runs."""
+        old_program = node.program
+        self.applications.before_step()
+        self.command("wait", "--node", node.id)
+        self.stop(node)
+        replace(node)
+        if disturb:
+            node.wait_until_ready()
+            disturb(self)
+        self.settle()
+        self.applications.after_step()
+        self.change_metadata()
+        # The first broker of the other program must have met an active controller of the old one, whoever has won the elections.
+        while (node.program, old_program) not in self.changed_through and node.is_broker:
+            active = self.active_controller()
+            if active.program != old_program:
+                self.stop(active)
+                wait_until(lambda stopped=active: self.active_controller() is not stopped, "another controller is active")
+                active.start()
+                self.settle()
+            self.change_metadata()
+        self.expect_levels()
+        self.expect_clean_logs(*self.cluster.all_nodes())
+        self.remark(f"node {node.id} has gone from {old_program} to {node.program}; the active controller is {self.active_controller().id}")
+
+    def stop(self, node):
+        node.stop_cleanly()
+        self.expect_clean_logs(node)
+        self.recovering.discard(node.id)
+
+    def settle(self):
+        """Checks that the cluster is whole when `wait` returns, and that each broker leads its partitions."""
+        self.command("wait", "--elect")
+        for broker in self.cluster.brokers:
+            with self.client(broker) as client:
+                for place, partition in client.partitions().items():
+                    replicas = partition["replicaNodes"]
+                    expect_equal((partition["leaderId"], sorted(partition["isrNodes"]), partition["offlineReplicas"]),
+                                 (replicas[0], sorted(replicas), []), f"the leader, the ISR and the offline replicas of {place} on {client.name}")
+        with self.client() as client:
+            voters = wait_until(client.quorum, "there is an active controller")["currentVoters"]
+        expect_equal(sorted(voter["replicaId"] for voter in voters), self.cluster.voters, "the voters")
+        kinds = {node["id"]: node["kind"] for node in self.command("status")["nodes"]}
+        expect_equal(kinds, {node.id: node.program for node in self.cluster.all_nodes()}, "the kinds of node that `status` shows")
+
+    def change_metadata(self):
+        """Changes the metadata through a broker of each program that runs."""
+        for program, broker in {self.cluster[broker].program: broker for broker in self.cluster.brokers}.items():
+            active = self.active_controller()
+            self.administration.change_through(broker)
+            if self.active_controller() is active:
+                self.changed_through.add((program, active.program))
+
+    def expect_levels(self):
+        for broker in self.cluster.brokers:
+            with self.client(broker) as client:
+                expect_equal(client.levels(), self.levels, f"the feature levels on {client.name}")
+
+    def expect_clean_logs(self, *nodes):
+        for node in nodes:
+            expect_equal(node_logs.errors(node)[:3], [], f"the errors of {node.program} on node {node.id}")
+            if node.program == KAFKA and node.id not in self.recovering:
+                expect_equal(node_logs.recoveries(node)[:3], [], f"what Kafka has recovered on node {node.id}")
+
+    def kill_active_controller(self):
+        """The applications must go on without it. Then it runs the same program again."""
+        node = self.active_controller()
+        node.kill()
+        self.expect_clean_logs(node)
+        self.remark(f"{node.program} on node {node.id}, the active controller, is killed")
+        self.applications.wait_for_progress()
+        if node.program == KAFKA:
+            expect(node.start_ottla().wait_for_exit() != 0, "Ottla has started on the directories of a killed Kafka")
+            expect("clean" in node.log(), f"Ottla does not say that Kafka must be stopped cleanly: {node.log()[-400:]}")
+            self.recovering.add(node.id)
+            node.start_kafka().wait_until_ready()
+            expect(node_logs.recoveries(node), "the check of Kafka's log does not find its recovery after a SIGKILL")
+        else:
+            node.start()
+
+    def end(self):
+        self.remark(self.applications.finish())
+        self.administration.expect_last_round()
+        self.expect_clean_logs(*self.cluster.all_nodes())
