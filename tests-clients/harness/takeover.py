@@ -68,6 +68,6 @@ TAKEOVER_SUITES = [
     Takeover("beside_kafka", ["3.9"], "`ottla takeover status`, `wait` and `finish`, other commands and the console beside Kafka 3.9"),
     Takeover("refusals", ["3.9"], "one node: each program beside the other, killed, and on the other's or half-converted directories",
              words=["neither_program"]),
-    Takeover("refusals", ["3.9", "4.4"], "one node at a time: snapshots of the metadata both ways, separate roles, an empty directory",
-             name="takeover-single-nodes", words=["the_snapshots", "separate_nodes"]),
+    Takeover("refusals", ["3.9", "4.4"], "one node at a time: snapshots of the metadata both ways, separate roles, an empty directory, the ELR",
+             name="takeover-single-nodes", words=["the_snapshots", "separate_nodes", "an_adopted_broker"]),
 ]

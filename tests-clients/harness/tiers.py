@@ -14,7 +14,7 @@ TEST = {"confluent-kafka", "confluent-kafka-cluster"}
 LONG = {
     # This starts Kafka seven times.
     "takeover-check",
-    # This starts Kafka ten times.
+    # This starts Kafka more than ten times.
     "takeover-single-nodes",
     # The clients' own tests are long, and most must be compiled first.
     "kafka-python-own", "librdkafka-own", "rdkafka-own", "rskafka-own",

@@ -8,6 +8,7 @@ import subprocess
 
 from kafka_nodes import expect, expect_equal, run, wait_until
 
+UNCLEAN_ELECTION = "using an unclean election"
 GIVE_BACK = "ottla takeover give-back --config FILE"
 # A broker that was killed registers again only when its session has expired.
 SHORT_SESSIONS = {"broker.session.timeout.ms": 3000, "broker.heartbeat.interval.ms": 300}
@@ -164,6 +165,24 @@ def separate_nodes_go_back_also_after_beginning_empty(cluster):
     expect_records_and_add_more(cluster, written)
 
 
+def an_adopted_broker_counts_as_cleanly_stopped(cluster):
+    """The only replica of a stopped broker is in the ELR. After an unclean stop Kafka can elect it only uncleanly."""
+    cluster.start_kafka("4.4", voters=[1], brokers=[2])
+    controller, broker = cluster[1], cluster[2]
+    cluster.create_topic("letters", [[2]])
+    written = [cluster.produce("letters", 50)]
+    for start in (broker.start_ottla, broker.start_kafka):
+        broker.stop_cleanly()
+        broker.give_back()
+        start().wait_until_ready()
+        expect_records_and_add_more(cluster, written)
+        expect(UNCLEAN_ELECTION not in controller.log(), f"the start of {broker.program} has counted as unclean")
+    broker.stop_cleanly()
+    (broker.directories[0] / ".kafka_cleanshutdown").write_text('{"version":0,"brokerEpoch":1}')
+    broker.start_ottla().wait_until_ready()
+    wait_until(lambda: UNCLEAN_ELECTION in controller.log(), "a wrong broker epoch leads to an unclean election")
+
+
 if __name__ == "__main__":
     run(neither_program_touches_the_directories_of_the_other, the_snapshots_of_each_program_are_read_by_the_other,
-        separate_nodes_go_back_also_after_beginning_empty)
+        separate_nodes_go_back_also_after_beginning_empty, an_adopted_broker_counts_as_cleanly_stopped)

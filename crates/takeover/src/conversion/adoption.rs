@@ -108,6 +108,7 @@ pub(super) fn undo(directories: &mut NodeDirectories) -> Result<(), Refusal> {
         let path = &directory.path;
         if directory.is_kafkas() {
             directories.remove_staged(path, "")?;
+            directories.env.disk.sync_dir(path).at(path)?;
             continue;
         }
         if directory.has_partitions {

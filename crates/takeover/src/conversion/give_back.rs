@@ -219,9 +219,11 @@ fn survey_logs(
     let (mut refusals, mut size, mut places) = (Vec::new(), Size::default(), PartitionPlaces::default());
     let (mut needed_bytes, mut kept) = (vec![0; directories.all.len()], Vec::new());
     needed_bytes[0] = metadata_bytes;
+    let remedy =
+        "let Ottla run until it has one; if the other is a stray log, first create a file drop-strays beside it";
     for (directory, needed) in directories.all.iter().zip(&mut needed_bytes).filter(|(it, _)| it.has_partitions) {
         let found = kafka_logs::survey_ottla(&directories.env, &directory.path);
-        refusals.extend(places.add(&directory.path, &found.partitions, CATCH_UP));
+        refusals.extend(places.add(&directory.path, &found.partitions, remedy));
         size.add(found.partitions.len(), found.segments, found.size_bytes);
         *needed += found.needed_bytes;
         for finding in found.findings {

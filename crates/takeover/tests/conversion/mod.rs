@@ -1,0 +1,6 @@
+//! The conversion of a whole node, on a simulated disk.
+mod crash_enumeration;
+mod kafka_files;
+mod refusals;
+mod round_trip;
+mod test_node;
