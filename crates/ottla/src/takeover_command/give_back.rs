@@ -37,7 +37,7 @@ impl GiveBack {
                     console.print(&json!({"outcome": "refused", "refusals": refusals.0}).to_string())?;
                 }
                 refusals.to_string().lines().for_each(|line| console.say(line));
-                Err(Failure::new("the directories were not given back"))
+                Err(Failure::new("the give-back is not done"))
             }
         }
     }

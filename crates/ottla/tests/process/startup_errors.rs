@@ -119,7 +119,7 @@ fn a_directory_of_kafkas_is_left_alone() {
     std::fs::create_dir_all(home.data().join("letters-0")).unwrap();
     let meta = "#\nversion=1\ncluster.id=MkU3OEVBNTcwNTJENDM2Qg\nnode.id=1\ndirectory.id=dYX4nmfPQ9CnNFLtbTKK0g\n";
     std::fs::write(home.data().join("meta.properties"), meta).unwrap();
-    says(&refused(&home, &[]), &["ottla-data/meta.properties", "Apache Kafka", "log.dirs"]);
+    says(&refused(&home, &[]), &["ottla-data/meta.properties", "Apache Kafka", "ottla.takeover=true", "log.dirs"]);
     assert_eq!(std::fs::read_to_string(home.data().join("meta.properties")).unwrap(), meta);
     // The directory is refused even if only the logs are left.
     std::fs::remove_file(home.data().join("meta.properties")).unwrap();

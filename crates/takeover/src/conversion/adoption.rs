@@ -114,8 +114,10 @@ pub(super) fn undo(directories: &mut NodeDirectories) -> Result<(), Refusal> {
         if directory.has_partitions {
             kafka_logs::undo_adoption(&directories.env, path)?;
         }
-        directories.remove(path, quorum::DIRECTORY)?;
-        directories.restore_kafka_metadata(path, KAFKA_METADATA_MOVED)?;
+        if *path == directories.metadata().path {
+            directories.remove(path, quorum::DIRECTORY)?;
+            directories.restore_kafka_metadata(path, KAFKA_METADATA_MOVED)?;
+        }
         directories.remove_staged(path, KAFKA_PROPERTIES)?;
         directories.switch_to(path, KAFKA_PROPERTIES)?;
     }

@@ -221,6 +221,13 @@ fn survey_logs(
     needed_bytes[0] = metadata_bytes;
     let remedy =
         "let Ottla run until it has one; if the other is a stray log, first create a file drop-strays beside it";
+    for other in directories.all[1..].iter().map(|directory| directory.path.join(quorum::DIRECTORY)) {
+        if directories.env.disk.read_dir(&other).is_ok() {
+            let problem = "this is not the node's metadata log, and Kafka does not start with such a folder";
+            let remedy = "move it out of the log directory";
+            refusals.push(Refusal::new(FindingKind::UnknownFolder.name(), &other, problem, remedy));
+        }
+    }
     for (directory, needed) in directories.all.iter().zip(&mut needed_bytes).filter(|(it, _)| it.has_partitions) {
         let found = kafka_logs::survey_ottla(&directories.env, &directory.path);
         refusals.extend(places.add(&directory.path, &found.partitions, remedy));
@@ -287,19 +294,18 @@ fn unstage(directories: &NodeDirectories) -> Result<(), Refusal> {
 /// Puts Kafka's files in the place of Ottla's after the commit point, by renames and removals alone.
 fn finish(directories: &mut NodeDirectories) -> Result<(), Refusal> {
     directories.sync()?;
-    let disk = &*directories.env.disk;
     for directory in directories.all.iter().filter(|directory| directory.owner() == Owner::Ottla) {
         directories.switch_to(&directory.path, NEXT_PROPERTIES)?;
     }
     for directory in directories.all.iter().rev().filter(|directory| !directory.is_kafkas()) {
         let path = &directory.path;
-        for entry in disk.read_dir(path).at(path)? {
-            let name = entry.name.as_str();
-            if [quorum::DIRECTORY, KAFKA_METADATA_MOVED].contains(&name) || name == KAFKA_METADATA && !entry.is_dir {
-                directories.remove(path, name)?;
-            }
+        directories.remove(path, KAFKA_METADATA_MOVED)?;
+        if *path == directories.metadata().path {
+            directories.remove(path, quorum::DIRECTORY)?;
+            directories.restore_kafka_metadata(path, NEXT_METADATA)?;
+        } else {
+            directories.remove(path, KAFKA_METADATA)?;
         }
-        directories.restore_kafka_metadata(path, NEXT_METADATA)?;
         if directory.has_partitions {
             kafka_logs::finish_give_back(&directories.env, path)?;
         }

@@ -153,7 +153,8 @@ impl KafkaNode {
 /// Whether Kafka has appended to this log without closing it since. A controller has no `.kafka_cleanshutdown`, and a
 /// combined node runs its quorum before it takes `.lock` and after it has released it.
 fn is_open(disk: &dyn Disk, log: &Path, end: Offset) -> io::Result<bool> {
-    // Kafka takes a producer snapshot when it closes a log. All releases but 4.4 also trim the preallocated index.
+    // Kafka takes a producer snapshot when it closes a log. Most releases also trim the preallocated index, but
+    // 4.4.0 does not.
     if disk.open(&log.join(file_name(end, 0, FileKind::ProducerSnapshot)), OpenOptions::READ).is_ok() {
         return Ok(false);
     }

@@ -265,6 +265,17 @@ fn a_node_that_may_have_lost_metadata_or_a_directory_is_not_given_back() {
         node.write("/a/metadata/vote-0", b"");
         node.write("/a/metadata/vote-1", b"");
         assert_refused(&node, TestNode::give_back, "damaged", "start Ottla");
+        // The flag of a voter that must catch up before it votes is bit 0 of the twelfth byte.
+        let (node, mut vote) = (adopted.fork(), adopted.disk.visible("/a/metadata/vote-0").unwrap());
+        vote[11] |= 1;
+        let (covered, rest) = vote.split_at_mut(50 + CLUSTER_ID.len());
+        rest[..4].copy_from_slice(&record::crc32c(covered).to_be_bytes());
+        node.write("/a/metadata/vote-0", &vote);
+        node.write("/a/metadata/vote-1", &vote);
+        assert_refused(&node, TestNode::give_back, "no-metadata", "start Ottla");
+        let node = adopted.fork();
+        node.write("/b/metadata/vote-0", b"a copy");
+        assert_refused(&node, TestNode::give_back, "unknown-folder", "move it out");
         let node = adopted.fork();
         env::disk::remove_dir_all(&node.disk, Path::new("/b")).unwrap();
         assert_refused(&node, TestNode::give_back, "offline-directory", "log.dirs");

@@ -4,8 +4,11 @@ use std::path::Path;
 use bytes::Bytes;
 use env::Disk;
 use env::sim::{self, World};
-use protocol::MetadataRecord;
-use record::{Offset, TopicId};
+use protocol::kraft_version_record::KRaftVersionRecord;
+use protocol::voters_record::{Voter, VotersRecord};
+use protocol::{Message, MetadataRecord, Uuid};
+use record::control_records::ControlKind;
+use record::{LeaderEpoch, Offset, TopicId};
 use storage::{Identity, LogDir};
 use takeover::conversion::{self, GiveBackOptions, GiveBackOutcome, Owner};
 
@@ -164,5 +167,30 @@ fn the_metadata_log_of_a_node_that_never_joined_is_removed() {
         LogDir::format(&node.env(), Path::new("/m/metadata"), &identity, &settings()).unwrap();
         assert_eq!(node.give_back().unwrap().outcome, GiveBackOutcome::AdoptionUndone);
         assert_eq!(node.files(), files);
+    });
+}
+
+/// After `ottla quorum rejoin` the metadata log has another id than its directory.
+#[test]
+fn a_directory_without_partitions_gets_the_id_of_its_voter() {
+    with_world(|world| {
+        let voter = Voter { voter_id: 1, voter_directory_id: Uuid(id_of("voter").0), ..Default::default() };
+        let (mut version, mut voters) = (Vec::new(), Vec::new());
+        KRaftVersionRecord { kraft_version: 1, ..Default::default() }.encode(0, &mut version).unwrap();
+        VotersRecord { voters: vec![voter], ..Default::default() }.encode(0, &mut voters).unwrap();
+        let records = [(ControlKind::KRaftVersion, version), (ControlKind::KRaftVoters, voters)];
+        for (layout, id, stale) in [(CONTROLLER, "voter", None), (COMBINED, "/a", Some(id_of("voter").to_string()))] {
+            let (mut files, directory) = (layout.kafka_files(&[]), layout.metadata);
+            let segment = files.get_mut(&format!("{directory}/__cluster_metadata-0/00000000000000000005.log")).unwrap();
+            segment.extend(record::builder::control_batch(Offset(6), LeaderEpoch(5), NOW, &records));
+            let node = TestNode::with_files(world, layout, &files);
+            node.adopt().unwrap();
+            let properties = format!("ottla.format=2\ncluster.id=\nnode.id=1\ndirectory.id={}\n", id_of("voter"));
+            node.write(&format!("{directory}/metadata/meta.properties"), properties.as_bytes());
+            assert_eq!(node.give_back().unwrap().stale_voter_directory_id, stale);
+            let text = |name: &str| String::from_utf8(node.files()[&format!("{directory}/{name}")].clone()).unwrap();
+            assert!(text("meta.properties").contains(&format!("directory.id={}\n", id_of(id))));
+            assert!(text("__cluster_metadata-0/quorum-state").contains(r#""data_version":1"#));
+        }
     });
 }
