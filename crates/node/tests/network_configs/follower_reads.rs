@@ -5,6 +5,7 @@ use protocol::alter_partition_reassignments_request::{
     AlterPartitionReassignmentsRequest, ReassignablePartition, ReassignableTopic,
 };
 use protocol::delete_records_request::{DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic};
+use protocol::elect_leaders_request::ElectLeadersRequest;
 use protocol::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
 use protocol::fetch_response::PartitionData;
 use protocol::produce_request::ProduceRequest;
@@ -18,6 +19,8 @@ use crate::test_client::records::{batch_of, code, fetched, produce_request};
 const LEADER: i32 = 2;
 const FOLLOWER: i32 = 3;
 const RACKS: &str = "broker.rack={ip}";
+/// Without a rack a follower gets no more high watermarks than a leader of Kafka would send it.
+const NO_RACKS: &str = "broker.rack=";
 const SELECTOR: &str = "replica.selector.class=org.apache.kafka.common.replica.RackAwareReplicaSelector";
 const NO_STALL_TIMEOUT: &str = "ottla.replica.stall.timeout.ms=0";
 /// The error and the preferred read replica with which a follower sends a consumer back.
@@ -45,7 +48,7 @@ impl Cluster {
 
     /// The Fetch of a consumer in the rack of this node, which does not wait.
     fn fetch_in_rack_of(&self, node: i32, fetch_offset: i64) -> FetchRequest {
-        let rack_id = self.image().brokers.find(BrokerId(node)).unwrap().rack.clone().unwrap();
+        let rack_id = self.image().brokers.find(BrokerId(node)).unwrap().rack.clone().unwrap_or("any".to_owned());
         let current_leader_epoch = self.partition().leader_epoch.0;
         let partition =
             FetchPartition { fetch_offset, current_leader_epoch, partition_max_bytes: 1 << 20, ..Default::default() };
@@ -263,5 +266,33 @@ fn no_consumer_reads_from_a_follower_that_is_draining_in_maintenance_or_shutting
         }
         cluster.stop(FOLLOWER).await;
         assert_eq!(offsets(&cluster.read_on(LEADER, 0).await), [0, 1]);
+    });
+}
+
+#[test]
+fn the_follower_of_an_idle_partition_serves_again_after_it_has_led_without_a_record() {
+    with_records(&[NO_RACKS], |mut cluster| async move {
+        cluster.stop(LEADER).await;
+        cluster.start([LEADER]).await.expect("it starts again");
+        cluster.until(|cluster| cluster.partition().isr.len() == 3).await;
+        assert_eq!(cluster.partition().leader, Some(BrokerId(FOLLOWER)));
+        let preferred = ElectLeadersRequest { topic_partitions: None, ..Default::default() };
+        cluster.connect(1).await.ask(&preferred, 2).await;
+        cluster.world.sleep(seconds(2.0)).await;
+        assert_eq!(cluster.partition().leader, Some(BrokerId(LEADER)));
+        assert_eq!(offsets(&cluster.read_on(FOLLOWER, 0).await), [0, 1]);
+    });
+}
+
+#[test]
+fn the_follower_of_an_idle_partition_serves_in_a_new_epoch_of_the_same_leader() {
+    with_records(&[NO_RACKS], |cluster| async move {
+        let before = cluster.partition().leader_epoch;
+        let partitions = vec![ReassignablePartition { replicas: Some(vec![LEADER, FOLLOWER]), ..Default::default() }];
+        let topics = vec![ReassignableTopic { name: TOPIC.to_owned(), partitions, ..Default::default() }];
+        cluster.connect(1).await.ask(&AlterPartitionReassignmentsRequest { topics, ..Default::default() }, 0).await;
+        cluster.world.sleep(seconds(2.0)).await;
+        assert!(cluster.partition().leader_epoch > before);
+        assert_eq!(offsets(&cluster.read_on(FOLLOWER, 0).await), [0, 1]);
     });
 }

@@ -25,6 +25,8 @@ pub(super) struct LanePartitions {
     due: BTreeSet<(Instant, PartitionKey)>,
     /// What the next request must tell the fetch session: a partition's new position, or `None` to forget it.
     unsent: BTreeMap<PartitionKey, Option<FetchPosition>>,
+    /// The partitions that have not learned the leader's high watermark since they came to this lane or diverged.
+    unanswered: BTreeSet<PartitionKey>,
     /// The number of partitions that have a `position`.
     fetched_count: usize,
     /// The backoff of all partitions after a connection or a whole request has failed.
@@ -59,6 +61,7 @@ impl LanePartitions {
     pub fn insert(&mut self, key: PartitionKey, followed: FollowedPartition) {
         assert!(self.followed.insert(key, followed).is_none(), "a partition is removed before it is added again");
         self.changed.insert(key);
+        self.unanswered.insert(key);
     }
 
     pub fn remove(&mut self, key: PartitionKey) -> Option<FollowedPartition> {
@@ -66,6 +69,7 @@ impl LanePartitions {
         let removed = self.followed.remove(&key)?;
         self.leaving.remove(&key);
         self.changed.remove(&key);
+        self.unanswered.remove(&key);
         if self.followed.len() < self.followed.capacity() / 8 {
             self.followed.shrink_to_fit();
         }
@@ -76,6 +80,13 @@ impl LanePartitions {
         self.followed.get_mut(&key).filter(|followed| followed.epoch == epoch)
     }
 
+    /// Like [`Self::in_epoch`], for a partition that has just applied a response.
+    pub fn answered(&mut self, key: PartitionKey, epoch: LeaderEpoch) -> Option<&mut FollowedPartition> {
+        let followed = self.followed.get_mut(&key).filter(|followed| followed.epoch == epoch)?;
+        self.unanswered.remove(&key);
+        Some(followed)
+    }
+
     /// Makes the fetcher look at the partition before its next request. Returns false if the lane does not have it.
     pub fn mark_changed(&mut self, key: PartitionKey) -> bool {
         let is_followed = self.followed.contains_key(&key);
@@ -83,6 +94,12 @@ impl LanePartitions {
             self.changed.insert(key);
         }
         is_followed
+    }
+
+    pub fn mark_unanswered(&mut self, key: PartitionKey) {
+        if self.followed.contains_key(&key) {
+            self.unanswered.insert(key);
+        }
     }
 
     pub fn mark_all_changed(&mut self) {
@@ -117,6 +134,13 @@ impl LanePartitions {
         let before = std::mem::replace(&mut followed.position, position);
         self.fetched_count = self.fetched_count + usize::from(position.is_some()) - usize::from(before.is_some());
         self.unsent.insert(key, position);
+    }
+
+    /// Whether the last response has omitted a partition of the session that is still `unanswered`. The partitions that
+    /// it has named count as changed.
+    pub fn has_omitted_unanswered(&self) -> bool {
+        let is_in_session = |key| self.followed.get(key).is_some_and(|followed| followed.position.is_some());
+        self.unanswered.iter().any(|key| is_in_session(key) && !self.changed.contains(key))
     }
 
     /// Whether the fetch session has any partition from the next request on.

@@ -47,6 +47,7 @@ impl Fetcher {
                 match ErrorCode::from_code(data.error_code) {
                     Some(ErrorCode::None) if data.diverging_epoch.epoch >= 0 => {
                         let (epoch, end) = (data.diverging_epoch.epoch, data.diverging_epoch.end_offset);
+                        self.partitions().mark_unanswered(key);
                         diverging.push((asked, LeaderEpoch(epoch), Offset(end)));
                     }
                     Some(ErrorCode::None) => match self.append(&asked, &data, response, plan).await {
@@ -68,6 +69,11 @@ impl Fetcher {
         match refusal {
             Some(error) if !is_served => attempt.refused(error),
             _ => attempt.succeeded(),
+        }
+        // A session names an idle partition's high watermark only once, and may have done so with a diverging epoch or in
+        // an earlier leader epoch. Only a full Fetch gets it again, and without it the follower serves no consumer.
+        if self.partitions().has_omitted_unanswered() {
+            session.forget();
         }
         self.truncate(&diverging).await;
         self.handle_out_of_range(connection, out_of_range).await
@@ -123,7 +129,7 @@ impl Fetcher {
     /// Ends the partition's backoff, charges its records to the limits, and decides which fetcher is to have it next.
     fn note_progress(&self, key: PartitionKey, asked: &FetchPosition, end: Offset, data: &PartitionDataView<'_>) {
         let (common, mut partitions) = (&self.common, self.partitions());
-        let Some(followed) = partitions.in_epoch(key, asked.leader_epoch) else { return };
+        let Some(followed) = partitions.answered(key, asked.leader_epoch) else { return };
         followed.backoff.succeeded();
         let standing = followed.standing;
         if standing.is_in_isr && !standing.is_listed {

@@ -191,10 +191,13 @@ impl Partition {
         if has(Mutant::KeepEmptyEpochs) && to >= ends.log_end {
             return (to, None);
         }
-        tracing::info!(
-            partition = %self.name, leader_epoch = asked.leader_epoch.0, from = to.0, log_end = ends.log_end.0,
-            "truncating records that the leader does not have"
-        );
+        // At the log end offset, only leader epochs without records are removed.
+        if to < ends.log_end {
+            tracing::info!(
+                partition = %self.name, leader_epoch = asked.leader_epoch.0, from = to.0, log_end = ends.log_end.0,
+                "truncating records that the leader does not have"
+            );
+        }
         // The leader's log prevails. Records that may have been acknowledged are first saved to a separate directory.
         let truncation = match self.may_be_acknowledged(log, to, asked.leader_epoch) {
             true => log.truncate_and_set_aside(to.min(ends.log_end)),
