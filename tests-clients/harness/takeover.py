@@ -64,6 +64,7 @@ TAKEOVER_SUITES = [
     Replacement("finish", "3.9", "finish", "`ottla takeover finish` under load, after which new kinds of group work and give-back refuses"),
     Replacement("baseline", "4.4", "kafka_alone", "a rolling restart of Kafka alone passes the checks of those suites"),
     MirrorMaker("mirror_maker", ["3.9"], "topics, their configs and the offsets of groups are copied from Kafka 3.9 to a cluster of Ottla"),
+    Takeover("older_releases", ["3.9", "4.0"], "one node: configs that only Kafka 3.9 has, and a consumer group of Kafka 4.0 with a regex"),
     Takeover("check", ["3.9"], "`ottla takeover check` and the check at a start, against clean, misconfigured and secured clusters"),
     Takeover("beside_kafka", ["3.9"], "`ottla takeover status`, `wait` and `finish`, other commands and the console beside Kafka 3.9"),
     Takeover("refusals", ["3.9"], "one node: each program beside the other, killed, and on the other's or half-converted directories",

@@ -38,7 +38,7 @@ LONG = {
     "takeover-beside_kafka",
     "handover", "handover-to-kafka", "new-levels", "new-levels-formatted", "operations-upgrade",
     "takeover-4.0", "takeover-4.1", "takeover-4.4", "takeover-baseline", "takeover-empty-dynamic", "takeover-empty-static",
-    "takeover-finish", "takeover-killed", "takeover-mirror_maker", "takeover-secured",
+    "takeover-finish", "takeover-killed", "takeover-mirror_maker", "takeover-older_releases", "takeover-secured",
 }
 
 
