@@ -75,10 +75,18 @@ fn an_adopted_log_has_kafka_s_state_and_none_of_its_small_files() {
 
 #[test]
 fn files_that_kafka_tolerates_give_the_same_state() {
-    let cases: [fn(&Disk); 11] = [
+    let cases: [fn(&Disk); 12] = [
+        // Kafka before 2.8 also listed the abort of a transaction without records.
+        |disk| {
+            put(
+                disk,
+                &file("t-0", 35, "txnindex"),
+                [&[0, 0][..], &[6_i64, 36, 36, 37].map(i64::to_be_bytes).concat()].concat(),
+            )
+        },
         |disk| remove(disk, &file("t-0", 0, "index")),
         |disk| remove(disk, &file("t-0", 0, "timeindex")),
-        |disk| edit(disk, &file("t-0", 0, "timeindex"), |times| times.truncate(12)),
+        |disk| edit(disk, &file("t-0", 35, "timeindex"), |times| times.truncate(12)),
         |disk| edit(disk, &file("t-0", 0, "timeindex"), |times| times.resize(1200, 0)),
         |disk| edit(disk, &file("t-0", 35, "index"), |offsets| offsets.resize(800, 0)),
         |disk| edit(disk, &file("t-0", 35, "index"), |offsets| *offsets.last_mut().unwrap() ^= 1),
@@ -102,7 +110,7 @@ fn files_that_kafka_tolerates_give_the_same_state() {
 fn a_survey_reports_every_reason_to_refuse_and_changes_nothing() {
     use FindingKind::*;
     type Case = (FindingKind, &'static str, bool, fn(&Disk));
-    let cases: [Case; 16] = [
+    let cases: [Case; 17] = [
         (UncleanShutdown, "", false, |disk| remove(disk, ".kafka_cleanshutdown")),
         (OldMessageFormat, "20.log", true, |disk| edit(disk, &file("t-0", 20, "log"), |log| log[16] = 1)),
         (UnfinishedCompaction, ".swap", false, |disk| put(disk, &file("t-0", 0, "log.swap"), "")),
@@ -112,6 +120,7 @@ fn a_survey_reports_every_reason_to_refuse_and_changes_nothing() {
         (UnknownFolder, "backup", true, |disk| put(disk, "backup/file", "")),
         (NoSpace, "", true, |disk| disk.set_free_bytes(100_000)),
         (Damaged, "t-0", false, |disk| put(disk, "recovery-point-offset-checkpoint", "0\n1\nt 0 51\n")),
+        (Damaged, "t-0", false, |disk| edit(disk, &file("t-0", 20, "log"), |log| log[15] = 9)),
         (Damaged, "35.log", false, |disk| edit(disk, &file("t-0", 35, "log"), |log| log.truncate(log.len() - 1))),
         (Damaged, "20.log", false, |disk| edit(disk, &file("t-0", 20, "log"), |log| log.fill(0))),
         (Damaged, "50.snapshot", false, |disk| edit(disk, &file("t-0", 50, "snapshot"), |bytes| bytes[20] ^= 1)),
@@ -138,6 +147,17 @@ fn a_survey_reports_every_reason_to_refuse_and_changes_nothing() {
     let disk = kafka_directory();
     cases[1..8].iter().for_each(|(.., change)| change(&disk));
     assert_eq!(kinds(&disk, false).len(), 7);
+}
+
+#[test]
+fn a_directory_outside_log_dirs_may_have_any_folder_but_a_log() {
+    let disk = kafka_directory();
+    for name in ["backup/file", "backup-2024/file"] {
+        put(&disk, name, "");
+    }
+    let findings = survey(&disk, SurveyOptions { is_metadata_only: true, ..SurveyOptions::default() }).findings;
+    let paths: Vec<_> = findings.into_iter().map(|finding| finding.path).collect();
+    assert_eq!(paths, [root().join("t-0"), root().join(long_topic() + "-0")]);
 }
 
 #[test]
@@ -224,6 +244,17 @@ fn a_truncation_continues_from_kafka_s_snapshot_and_keeps_the_aborted_transactio
 }
 
 #[test]
+fn a_truncation_into_the_gap_at_the_end_of_a_closed_segment_ends_there() {
+    let disk = kafka_directory();
+    remove(&disk, "replication-offset-checkpoint");
+    remove(&disk, "cleaner-offset-checkpoint");
+    let test = adopted(&disk);
+    assert_eq!(test.wait(test.log("t").truncate_to(Offset(29))), Ok(Offset(29)));
+    let test = adopted(&given_back(&test.disk.kill()));
+    assert_eq!(test.log("t").ends().log_end, Offset(29));
+}
+
+#[test]
 fn retention_goes_by_the_time_index_or_else_by_the_file_s_time() {
     let disk = kafka_directory();
     put_partition(&disk, "old", "0 0\n");
@@ -249,7 +280,9 @@ fn the_adoption_and_the_first_start_read_a_few_pages_of_each_segment() {
         put_segment(&disk, "big-0", base, (base..base + 2000).map(|at| batch(BatchBuilder::default(), at, 0, at)));
     }
     // Before 3.9.1, a follower's index entry had the last offset of an append and the position of its first batch.
-    edit(&disk, &file("big-0", 0, "index"), |offsets| offsets.iter_mut().skip(3).step_by(8).for_each(|low| *low |= 2));
+    edit(&disk, &file("big-0", 4000, "index"), |offsets| {
+        offsets.iter_mut().skip(3).step_by(8).for_each(|low| *low |= 2)
+    });
     let expected: Vec<u8> =
         [0, 2000, 4000].into_iter().flat_map(|base| get(&disk, &file("big-0", base, "log"))).collect();
     let evict = |disk: &Disk| {
@@ -261,7 +294,7 @@ fn the_adoption_and_the_first_start_read_a_few_pages_of_each_segment() {
     let test = Harness::on(disk, settings()).unwrap();
     test.run_for(Duration::from_secs(400));
     let pages = test.disk.take_work().cold_reads;
-    assert!((9..=18).contains(&pages), "{pages} pages");
+    assert!((6..=12).contains(&pages), "{pages} pages");
     assert!(contents(&test.log("big")) == expected);
 }
 

@@ -131,7 +131,7 @@ impl crate::disk::Disk for Disk {
             return Ok(());
         }
         let mode = found.mode() | parent.mode() & if found.is_dir() { 0o070 } else { 0o060 };
-        if is_ours && parent.mode() & GROUP_WRITE != 0 && mode != found.mode() {
+        if (is_ours || user.is_root()) && parent.mode() & GROUP_WRITE != 0 && mode != found.mode() {
             fs::set_permissions(path, fs::Permissions::from_mode(mode))?;
         }
         if user.is_root() && (is_foreign || found.gid() != parent.gid()) {

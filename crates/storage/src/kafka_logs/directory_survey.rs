@@ -21,7 +21,7 @@ use crate::settings::{Durability, Settings};
 pub struct SurveyOptions {
     /// Kafka may be running, so whatever its shutdown will settle is not reported. Such a survey cannot be adopted.
     pub is_running: bool,
-    /// Reads every batch header, and not only those at both ends of each segment.
+    /// Reads every batch header, and not only the first of each segment and the last few of each log.
     pub is_deep: bool,
     /// The directory holds only the metadata log. Kafka marks no clean shutdown there, and Ottla needs no journal.
     pub is_metadata_only: bool,
@@ -59,13 +59,15 @@ pub fn survey_kafka(env: &Env, path: &Path, settings: &Settings, options: Survey
         checkpoint: None,
     };
     let partitions = survey.list(disk);
+    let files = OpenFiles::new(env.disk.clone(), settings.segment_files_max);
     if options.is_metadata_only {
+        // Kafka does not look at the other folders here. But records in them may mean that log.dirs is incomplete.
+        survey.findings.retain(|finding| finding.kind == FindingKind::Unreadable);
         let problem = "the directory is not in log.dirs, but it has this partition";
         let remedy = "add the directory to log.dirs, or move the folder out of it";
-        let misplaced = |name: &TopicPartition| {
-            Finding::new(FindingKind::UnknownFolder, &path.join(name.to_string()), problem, remedy)
-        };
-        survey.findings.extend(partitions.iter().map(misplaced));
+        let folders = partitions.iter().map(|name| path.join(name.to_string()));
+        let logs = folders.filter(|folder| LogSurvey::list(disk, &files, folder, Offset::ZERO).has_segments());
+        survey.findings.extend(logs.map(|folder| Finding::new(FindingKind::UnknownFolder, &folder, problem, remedy)));
         return survey;
     }
     // The files of a Kafka that was killed may be torn, and its next start repairs them.
@@ -73,7 +75,6 @@ pub fn survey_kafka(env: &Env, path: &Path, settings: &Settings, options: Survey
     survey.checkpoint = is_settled.then(CheckpointBuilder::new);
     let [log_starts, high_watermarks, recovery_points, cleaner_offsets] =
         layout::OFFSET_CHECKPOINTS.map(|name| survey.read_offsets(disk, name));
-    let files = OpenFiles::new(env.disk.clone(), settings.segment_files_max);
     for name in partitions {
         let of = |offsets: &Offsets| offsets.get(&name).copied();
         let log_start = of(&log_starts).unwrap_or(Offset::ZERO);

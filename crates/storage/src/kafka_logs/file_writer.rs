@@ -48,12 +48,12 @@ impl<'a> FileWriter<'a> {
         if !content.is_empty() {
             file.write_all_at(&[IoSlice::new(content)], 0).map_err(ConversionError::at(path))?;
         }
-        self.hand_over(path, &*file)
+        self.disk.inherit_owner(path).map_err(ConversionError::at(path))?;
+        self.include_file(path, &*file)
     }
 
-    /// Gives a file the owner of its folder, and sees to it that its content becomes durable.
-    pub fn hand_over(&mut self, path: &Path, file: &dyn File) -> Result<(), ConversionError> {
-        self.disk.inherit_owner(path).map_err(ConversionError::at(path))?;
+    /// Makes a file's content durable, now or by the next [`Self::sync`].
+    pub fn include_file(&mut self, path: &Path, file: &dyn File) -> Result<(), ConversionError> {
         if self.include_parent(path) { Ok(()) } else { file.sync_data().map_err(ConversionError::at(path)) }
     }
 

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use env::Env;
+use env::{Disk, Env};
 
 use super::file_writer::FileWriter;
 use super::finding::{ConversionError, Finding};
@@ -40,11 +40,10 @@ pub fn prepare_give_back(env: &Env, path: &Path, settings: &Settings) -> Result<
     let mut writer = FileWriter::new(disk, path);
     // Without memory for tails, recovery writes all records to their segments.
     let shared = Arc::new(LogDirContext::new(env, path.into(), Settings { memory_bytes_max: 0, ..settings.clone() }));
-    let recovered = recover(&shared).map_err(|error| ConversionError::of_log_dir(path, error))?;
-    for entry in writer.list(&path.join(log_dir_layout::JOURNAL))? {
-        let file = path.join(log_dir_layout::JOURNAL).join(entry.name);
-        disk.inherit_owner(&file).map_err(ConversionError::at(&file))?;
-    }
+    let recovered = recover(&shared);
+    // Even if the give-back fails, the node's user must be able to write what root has created in the recovery.
+    inherit_owners(disk, path)?;
+    let recovered = recovered.map_err(|error| ConversionError::of_log_dir(path, error))?;
     let logs = recovered.registry.after(None, usize::MAX);
     check(&shared, &recovered, &logs)?;
 
@@ -112,6 +111,22 @@ pub fn finish_give_back(env: &Env, path: &Path) -> Result<(), ConversionError> {
             path,
             format!("{} is missing, so the logs cannot be given back", give_back_plan::FILE),
         ));
+    }
+    Ok(())
+}
+
+/// Gives the journal, the checkpoints and the logs the owner of the log directory.
+fn inherit_owners(disk: &dyn Disk, path: &Path) -> Result<(), ConversionError> {
+    let list = |folder: &Path| disk.read_dir(folder).map_err(ConversionError::at(folder));
+    let inherit = |path: &Path| disk.inherit_owner(path).map_err(ConversionError::at(path));
+    for entry in
+        list(path)?.into_iter().filter(|it| OTTLA_FILES.contains(&&*it.name) || parse_log_dir(&it.name).is_some())
+    {
+        let own = path.join(entry.name);
+        inherit(&own)?;
+        if entry.is_dir {
+            list(&own)?.into_iter().try_for_each(|file| inherit(&own.join(file.name)))?;
+        }
     }
     Ok(())
 }

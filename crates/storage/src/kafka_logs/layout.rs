@@ -18,6 +18,9 @@ pub(super) const LEFTOVERS: [&str; 3] = [".deleted", ".cleaned", ".tmp"];
 /// The suffix of a file that is written for Kafka while the directory is still Ottla's.
 pub(super) const STAGED: &str = ".staged";
 pub(super) const NAME_BYTES_MAX: usize = 255;
+/// The folders in which Ottla and the conversion of a node keep a metadata log.
+const METADATA_FOLDERS: [&str; 5] =
+    ["metadata", "metadata.next", "metadata.recovering", "__cluster_metadata-0.kafka", "__cluster_metadata-0.next"];
 
 /// What a folder in a log directory is to Kafka (`LocalLog.parseTopicPartitionName`).
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -38,25 +41,18 @@ impl Folder {
             let (front, _unique_id) = name.strip_suffix(suffix)?.rsplit_once('.')?;
             parse_partition(front)
         };
-        let stem = name.split('.').next();
+        let is_old_metadata = name.strip_prefix("metadata.old.").is_some_and(|number| number.parse::<u64>().is_ok());
         match parse_partition(name) {
-            _ if stem == Some("__cluster_metadata-0") && !name.rsplit('.').next().is_some_and(has_dash) => {
-                Folder::Metadata
-            }
+            _ if is_old_metadata || METADATA_FOLDERS.contains(&name) => Folder::Metadata,
             Some(partition) if &*partition.topic == "__cluster_metadata" => Folder::Metadata,
             Some(partition) => Folder::Partition(partition),
             None if marked("-delete").is_some() => Folder::Deleted,
             None if marked("-future").is_some() => Folder::Future,
             None if marked("-stray").is_some() => Folder::Stray,
             None if name == "remote-log-index-cache" => Folder::RemoteIndexCache,
-            None if stem == Some("metadata") && !has_dash(name) => Folder::Metadata,
             None => Folder::Unknown,
         }
     }
-}
-
-fn has_dash(name: &str) -> bool {
-    name.contains('-')
 }
 
 fn parse_partition(name: &str) -> Option<TopicPartition> {
@@ -82,10 +78,21 @@ mod tests {
         for topic in ["metadata", "metadata.old", "lane", "a-delete", "a-0.b-future", "__cluster_metadata-0.next"] {
             assert_eq!(Folder::of(&format!("{topic}-7")), Folder::Partition(TopicPartition::new(topic, 7)));
         }
-        for name in ["metadata", "metadata.next", "__cluster_metadata-0", "__cluster_metadata-0.next"] {
+        for name in ["metadata", "metadata.old.2", "__cluster_metadata-0", "__cluster_metadata-0.next"] {
             assert_eq!(Folder::of(name), Folder::Metadata, "{name}");
         }
-        for name in ["lost+found", "a-07", "a-+7", "-7", "a b-7", "a-7.1f", "a-delete", "set-aside"] {
+        for name in [
+            "lost+found",
+            "metadata.bak",
+            "__cluster_metadata-0.bak",
+            "a-07",
+            "a-+7",
+            "-7",
+            "a b-7",
+            "a-7.1f",
+            "a-delete",
+            "set-aside",
+        ] {
             assert_eq!(Folder::of(name), Folder::Unknown, "{name}");
         }
         let stray = stray_folder(&TopicPartition::new("x".repeat(249), 12), TopicId([9; 16]), 3);

@@ -13,7 +13,7 @@ use super::file_writer::{FileWriter, unless_missing};
 use super::give_back_plan::Phase;
 use super::give_back_survey::short_segment;
 use super::layout::{self, STAGED};
-use super::log_survey::SMALL_FILE_BYTES_MAX;
+use super::log_survey::{SEGMENTS_OPEN_MAX, SMALL_FILE_BYTES_MAX};
 use super::{ConversionError, producer_replay, text_files, transaction_index};
 use crate::Log;
 use crate::leader_epochs::LeaderEpochs;
@@ -54,6 +54,9 @@ pub(super) fn stage_log(
     let mut aborted = producers.aborted();
     aborted = &aborted[aborted.partition_point(|it| it.last_offset < ends.log_start)..];
     for (index, segment) in segments.iter().enumerate() {
+        if index % SEGMENTS_OPEN_MAX == 0 {
+            segments[index..].iter().take(SEGMENTS_OPEN_MAX).for_each(|segment| staging.prefetch(segment));
+        }
         end = staging.segment(segment)?;
         let next = segments.get(index + 1).map_or(ends.log_end, |next| next.base_offset());
         let (here, later) = aborted.split_at(aborted.partition_point(|it| it.last_offset < next));
@@ -105,6 +108,15 @@ impl LogStaging<'_, '_> {
         [FileKind::Log].into_iter().chain(INDEXES).try_for_each(|kind| self.stage(file_name(base, 0, kind), &[]))
     }
 
+    /// Starts reading the small files of a segment, so that the reads of many segments overlap.
+    fn prefetch(&self, segment: &Segment) {
+        for kind in INDEXES.into_iter().chain([FileKind::ProducerSnapshot]) {
+            if let Ok(file) = self.writer.disk.open(&segment.path(kind), OpenOptions::READ) {
+                file.prefetch(0..SMALL_FILE_BYTES_MAX);
+            }
+        }
+    }
+
     /// Completes a segment and its indexes. Returns the offset after its last batch.
     fn segment(&mut self, segment: &Segment) -> Result<Offset, ConversionError> {
         let (base, size_bytes) = (segment.base_offset(), u64::from(segment.summary().size_bytes));
@@ -119,7 +131,7 @@ impl LogStaging<'_, '_> {
             len if len > size_bytes => file.set_len(size_bytes).map_err(ConversionError::at(&path))?,
             _ => {}
         }
-        self.writer.hand_over(&path, &*file)?;
+        self.writer.include_file(&path, &*file)?;
         let [offsets, times] = INDEXES.map(|kind| {
             let path = segment.path(kind);
             unless_missing(read_file(disk, &path, SMALL_FILE_BYTES_MAX)).map_err(ConversionError::at(&path))
@@ -155,7 +167,7 @@ impl LogStaging<'_, '_> {
         };
         let file = self.writer.disk.open(path, OpenOptions::WRITE).map_err(ConversionError::at(path))?;
         write(&*file).map_err(ConversionError::at(path))?;
-        self.writer.hand_over(path, &*file)
+        self.writer.include_file(path, &*file)
     }
 
     /// Provides the snapshots that Kafka keeps: at the log's end, and where a segment begins. Kafka rebuilds its
@@ -183,8 +195,6 @@ impl LogStaging<'_, '_> {
             }
             let state = match stored.get(&base).and_then(read) {
                 Some(StoredSnapshot::Kafka(state)) => {
-                    let path = directory.join(name(base));
-                    disk.inherit_owner(&path).map_err(ConversionError::at(&path))?;
                     self.keep(name(base), name(base));
                     known = Some(state);
                     continue;

@@ -41,8 +41,8 @@ pub(super) struct SurveyedLog {
     pub producers: ProducerState,
 }
 
-/// How many segments are open at a time, with three files each.
-const SEGMENTS_OPEN_MAX: usize = 64;
+/// How many segments are open at a time, so that their reads overlap.
+pub(super) const SEGMENTS_OPEN_MAX: usize = 64;
 /// The most bytes read from any file but a segment. A snapshot of five million producers fits.
 pub(super) const SMALL_FILE_BYTES_MAX: u64 = 256 << 20;
 
@@ -68,6 +68,10 @@ impl<'a> LogSurvey<'a> {
         survey.bases.drain(..survey.bases.partition_point(|base| *base <= log_start).saturating_sub(1));
         survey.log_start = log_start.max(survey.bases.first().copied().unwrap_or(Offset::ZERO));
         survey
+    }
+
+    pub fn has_segments(&self) -> bool {
+        !self.bases.is_empty()
     }
 
     fn add(&mut self, name: &str) {
@@ -154,9 +158,9 @@ impl<'a> LogSurvey<'a> {
             epochs = self.checked(self.rebuild_epochs())?;
         }
         epochs.truncate_from_end(end);
-        let aborted = self.checked(self.read_aborted(end));
+        let aborted = self.read_aborted(end);
         let mut producers = self.checked(self.read_producers(&segments, end))?;
-        producers.set_aborted(aborted?);
+        producers.set_aborted(aborted);
         let log = SurveyedLog { topic_id: topic_id??, log_start, segments, epochs, producers };
         self.findings.is_empty().then_some(log)
     }
@@ -187,15 +191,13 @@ impl<'a> LogSurvey<'a> {
             // The files are opened as Ottla will open them, so that missing permissions show before anything changes.
             let open = |base: &Offset| {
                 let mut survey = self.open(*base, OpenOptions::WRITE)?;
-                survey.open_indexes(self.disk, OpenOptions::WRITE).map(|()| survey)
+                survey.open_indexes(self.disk, OpenOptions::WRITE, all.last() == Some(base)).map(|()| survey)
             };
-            let mut opened: Vec<Result<SegmentSurvey, SegmentError>> = bases.iter().map(open).collect();
-            if !is_deep {
-                opened.iter_mut().flatten().for_each(SegmentSurvey::find_tail);
-            }
+            let opened: Vec<Result<SegmentSurvey, SegmentError>> = bases.iter().map(open).collect();
             for survey in opened {
                 let next_base = next_bases.next().copied();
-                let found = survey.and_then(|survey| survey.summarize(visit)).map_err(Finding::from);
+                let found =
+                    survey.and_then(|survey| survey.summarize(next_base, is_deep, visit)).map_err(Finding::from);
                 match found.and_then(|found| self.check_end(&found, next_base, recovery_point)) {
                     Ok(summary) => summaries.push(summary),
                     Err(finding) => self.report(finding),
@@ -231,37 +233,48 @@ impl<'a> LogSurvey<'a> {
         let (mut epochs, mut fall) = (LeaderEpochs::default(), None);
         for base in &self.bases {
             self.open(*base, OpenOptions::READ)?.read_all(&mut |place, epoch| {
+                if place.last_offset < self.log_start {
+                    return;
+                }
                 if !epoch.is_none() && epochs.latest().is_some_and(|latest| epoch < latest.epoch) {
-                    fall.get_or_insert(place.base_offset);
+                    fall = Some(place.base_offset);
                 }
                 epochs.assign(epoch, place.base_offset);
             })?;
         }
         if let Some(offset) = fall {
-            return Err(Finding::damaged(&self.folder, format!("the leader epoch falls at offset {offset}"), REFILL));
+            let remedy = format!(
+                "{REFILL}; if all replicas have this fault, delete the records below that offset with \
+                 kafka-delete-records.sh"
+            );
+            return Err(Finding::damaged(&self.folder, format!("the leader epoch falls at offset {offset}"), remedy));
         }
         epochs.truncate_from_start(self.log_start);
         Ok(epochs)
     }
 
-    fn read_aborted(&self, end: Offset) -> Result<Vec<AbortedTransaction>, Finding> {
+    /// Each damaged file gets a finding, since each needs its own repair.
+    fn read_aborted(&mut self, end: Offset) -> Vec<AbortedTransaction> {
         let mut all: Vec<AbortedTransaction> = Vec::new();
-        for base in self.transaction_indexes.iter().filter(|base| self.bases.binary_search(base).is_ok()) {
-            let path = self.folder.join(file_name(*base, 0, FileKind::TransactionIndex));
-            let next = self.bases.get(self.bases.partition_point(|other| other <= base)).copied().unwrap_or(end);
+        for base in &self.transaction_indexes {
+            let Ok(index) = self.bases.binary_search(base) else { continue };
+            let markers = *base..self.bases.get(index + 1).copied().unwrap_or(end);
             let is_valid = |found: &Vec<AbortedTransaction>| {
-                found.is_sorted_by_key(|it| it.last_offset)
-                    && found.iter().all(|it| (*base..next).contains(&it.last_offset))
+                found.is_sorted_by_key(|it| it.last_offset) && found.iter().all(|it| markers.contains(&it.last_offset))
             };
-            let Some(found) = transaction_index::decode(&read_small(self.disk, &path)?).filter(is_valid) else {
-                let remedy = "remove the segment's .index file, so that Kafka rebuilds all its indexes; then start Kafka \
-                              once, and stop it cleanly";
-                return Err(Finding::damaged(&path, "the list of aborted transactions is damaged", remedy));
-            };
-            all.extend(found.into_iter().filter(|aborted| aborted.last_offset >= self.log_start));
+            let path = self.folder.join(file_name(*base, 0, FileKind::TransactionIndex));
+            match read_small(self.disk, &path).map(|bytes| transaction_index::decode(&bytes).filter(is_valid)) {
+                Ok(Some(found)) => all.extend(found.into_iter().filter(|it| it.last_offset >= self.log_start)),
+                Ok(None) => {
+                    let remedy = "remove the segment's .index file, so that Kafka rebuilds all its indexes; then start \
+                                  Kafka once, and stop it cleanly";
+                    self.findings.push(Finding::damaged(&path, "the list of aborted transactions is damaged", remedy));
+                }
+                Err(finding) => self.findings.push(finding),
+            }
         }
         all.dedup_by_key(|aborted| aborted.last_offset);
-        Ok(all)
+        all
     }
 
     /// Follows `UnifiedLog.rebuildProducerState`. After a clean shutdown the newest snapshot is normally at the end.

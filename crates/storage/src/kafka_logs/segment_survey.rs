@@ -1,5 +1,5 @@
-//! Summarizes one of Kafka's segments from its first batch header, the last entry of each index, and the headers after
-//! the last offset index entry. If those do not agree, all its headers are read instead.
+//! Summarizes one of Kafka's segments from its first batch header and the last entry of its time index. Of the active
+//! segment it also reads the headers after the last offset index entry. If these do not agree, it reads all headers.
 use std::io::{self, ErrorKind};
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -12,16 +12,13 @@ use crate::segment::{
     entries_of_times,
 };
 
-/// The open files of a segment. Each step starts the reads of the next, so the caller takes many segments through one
-/// step before the next, and their reads overlap.
+/// The open files of a segment. Opening starts their reads, so those of many open segments overlap.
 pub(super) struct SegmentSurvey {
     segment: Arc<Segment>,
     log: Arc<dyn File>,
     size_bytes: u32,
     offsets: Option<LastEntry<8>>,
     times: Option<LastEntry<12>>,
-    /// The offset and position of the last offset index entry, once it has been read.
-    tail: Option<(Offset, u32)>,
 }
 
 pub(super) struct SurveyedSegment {
@@ -48,34 +45,30 @@ impl SegmentSurvey {
         let log = disk.open(&segment.path(FileKind::Log), options).map_err(error)?;
         let size_bytes = i32::try_from(log.len().map_err(error)?).map_err(|_| error(ErrorKind::FileTooLarge.into()))?;
         log.prefetch(0..HEADER_BYTES as u64);
-        Ok(SegmentSurvey { segment, log, size_bytes: size_bytes as u32, offsets: None, times: None, tail: None })
+        Ok(SegmentSurvey { segment, log, size_bytes: size_bytes as u32, offsets: None, times: None })
     }
 
     pub fn file_bytes(&self) -> u32 {
         self.size_bytes
     }
 
-    pub fn open_indexes(&mut self, disk: &dyn Disk, options: OpenOptions) -> Result<(), SegmentError> {
-        self.offsets = LastEntry::find(disk, &self.segment, FileKind::OffsetIndex, options)?;
+    pub fn open_indexes(&mut self, disk: &dyn Disk, options: OpenOptions, is_active: bool) -> Result<(), SegmentError> {
+        if is_active {
+            self.offsets = LastEntry::find(disk, &self.segment, FileKind::OffsetIndex, options)?;
+        }
         self.times = LastEntry::find(disk, &self.segment, FileKind::TimeIndex, options)?;
         Ok(())
     }
 
-    pub fn find_tail(&mut self) {
-        let entry = self.offsets.as_ref().and_then(LastEntry::read);
-        let entry = entry.and_then(|bytes| entries_of_offsets(self.segment.base_offset(), &bytes).pop());
-        self.tail = entry.filter(|(_, position)| (1..self.size_bytes).contains(position));
-        if let Some((_, position)) = self.tail {
-            self.log.prefetch(position.into()..u64::from(position) + TAIL_BYTES as u64);
-        }
-    }
-
-    /// Summarizes the segment, and visits the headers that it reads for that.
-    pub fn summarize(&self, visit: Visit<'_>) -> Result<SurveyedSegment, SegmentError> {
-        let mut found = match self.read_ends(visit) {
-            Some(found) => found,
-            None => self.read_all(visit)?,
-        };
+    /// Summarizes the segment, and visits the headers that it reads for that. Only the active one has no `next_base`.
+    pub fn summarize(
+        &self,
+        next_base: Option<Offset>,
+        is_deep: bool,
+        visit: Visit<'_>,
+    ) -> Result<SurveyedSegment, SegmentError> {
+        let found = if is_deep { None } else { self.read_ends(next_base, visit) };
+        let mut found = found.map_or_else(|| self.read_all(visit), Ok)?;
         // Where timestamps are missing, Kafka's retention goes by the file's modification time.
         let summary = &mut found.summary;
         summary.created = match summary.first_timestamp.is_none() {
@@ -99,25 +92,40 @@ impl SegmentSurvey {
     }
 
     /// Returns `None` if the indexes are missing or implausible, or if a read fails.
-    fn read_ends(&self, visit: Visit<'_>) -> Option<SurveyedSegment> {
-        let (indexed_offset, position) = self.tail?;
+    fn read_ends(&self, next_base: Option<Offset>, visit: Visit<'_>) -> Option<SurveyedSegment> {
         let (first, epoch) = self.first_batch().ok()??;
         visit(&first, epoch);
-        // Before 3.9.1, the entry may name a later batch of the same append (KAFKA-806).
-        let mut is_confirmed = false;
-        let tail = self.read_from(position, TAIL_BYTES, &mut |place, epoch| {
-            is_confirmed |= place.last_offset == indexed_offset;
-            visit(place, epoch);
-        });
-        let mut found = tail.ok().filter(|_| is_confirmed)?;
+        let mut found = match next_base {
+            // A closed segment stands for all offsets up to the next. Finding its last batch would double the reads.
+            Some(end_offset) if first.last_offset < end_offset => {
+                let summary = SegmentSummary { end_offset, size_bytes: self.size_bytes, ..self.segment.summary() };
+                SurveyedSegment { summary, ends_in_zeros: false }
+            }
+            _ => self.read_tail(visit)?,
+        };
         let summary = &mut found.summary;
         summary.first_timestamp = first.max_timestamp;
         let seen = summary.max_timestamp.max(first.max_timestamp);
         let Some(times) = &self.times else { return seen.is_none().then_some(found) };
         let (timestamp, offset) = entries_of_times(summary.base_offset, &times.read()?).pop()?;
         (summary.max_timestamp, summary.max_timestamp_offset) = (timestamp, offset);
-        let is_plausible = timestamp >= seen && (first.base_offset..summary.end_offset).contains(&offset);
+        // Zeros are the unused end of a preallocated index.
+        let is_plausible =
+            timestamp >= seen.max(Timestamp(1)) && (first.base_offset..summary.end_offset).contains(&offset);
         is_plausible.then_some(found)
+    }
+
+    /// Summarizes the batches from the last offset index entry on, if the log confirms that entry.
+    fn read_tail(&self, visit: Visit<'_>) -> Option<SurveyedSegment> {
+        let entry = entries_of_offsets(self.segment.base_offset(), &self.offsets.as_ref()?.read()?).pop();
+        let (indexed_offset, position) = entry.filter(|(_, position)| (1..self.size_bytes).contains(position))?;
+        // Before 3.9.1, the entry may name a later batch of the same append (KAFKA-806).
+        let mut is_confirmed = false;
+        let tail = self.read_from(position, TAIL_BYTES, &mut |place, epoch| {
+            is_confirmed |= place.last_offset == indexed_offset;
+            visit(place, epoch);
+        });
+        tail.ok().filter(|_| is_confirmed)
     }
 
     fn read_from(&self, position: u32, step_bytes: usize, visit: Visit<'_>) -> Result<SurveyedSegment, SegmentError> {

@@ -17,10 +17,13 @@ pub(super) fn decode(bytes: &[u8]) -> Option<Vec<AbortedTransaction>> {
             last_offset: fields.offset()?,
             last_stable_offset: fields.offset()?,
         };
-        if version != VERSION || !(0..aborted.last_offset.0).contains(&aborted.first_offset.0) {
+        if version != VERSION || !(0..=aborted.last_offset.0).contains(&aborted.first_offset.0) {
             return None;
         }
-        all.push(aborted);
+        // Before 2.8, Kafka also listed the markers of transactions without records in the partition.
+        if aborted.first_offset < aborted.last_offset {
+            all.push(aborted);
+        }
     }
     Some(all)
 }

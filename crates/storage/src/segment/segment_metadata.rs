@@ -18,7 +18,8 @@ pub struct SegmentSummary {
     pub base_offset: Offset,
     /// How many times compaction has rewritten the segment. The number is part of its file names.
     pub generation: u32,
-    /// The offset after the last batch, or the base offset if the segment is empty.
+    /// The offset after the last batch, or the base offset if the segment is empty. After a truncation into a gap, and in
+    /// a closed segment that was adopted from Kafka, a gap may lie between the last batch and this offset.
     pub end_offset: Offset,
     pub size_bytes: u32,
     pub created: Timestamp,

@@ -25,9 +25,12 @@ impl Segment {
             written
         } else {
             let first_gone = self.place_reaching(to, written)?;
-            // The CRC does not cover a batch's base offset, so a damaged one may be above `to`.
-            first_gone
-                .map_or(written, |place| FilePosition { position: place.position, offset: place.base_offset.min(to) })
+            // The CRC does not cover a batch's base offset, so a damaged one may be above `to`. No batch
+            // is found if `to` lies in a gap at the end of the segment.
+            first_gone.map_or(FilePosition { offset: to, ..written }, |place| FilePosition {
+                position: place.position,
+                offset: place.base_offset.min(to),
+            })
         };
         let mut left = self.keep(&before, written, kept)?;
         if to >= written.offset {
