@@ -5,7 +5,12 @@ import re
 from kafka_nodes import expect, expect_equal, run, wait_until  # isort: skip
 
 from confluent_kafka import Consumer, KafkaException
-from confluent_kafka.admin import AlterConfigOpType, ConfigEntry, ConfigResource, ConfigSource
+from confluent_kafka.admin import (
+    AlterConfigOpType,
+    ConfigEntry,
+    ConfigResource,
+    ConfigSource,
+)
 
 SECONDS_MAX = 60
 KEYS_OF_3_9 = {
