@@ -9,7 +9,7 @@ from kafka_nodes import CONSOLE_PORT, expect, expect_equal, run
 # The console cannot act for its users on a broker of Kafka once that has an authorizer.
 AUTHORIZER = {"authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users": "User:ANONYMOUS"}
 ROUTES = ["overview", "brokers", "brokers/log-dirs", "quorum", "balancing", "reassignments", "history", "clients", "topics",
-          "topic?name=letters", "topic/configs?name=letters", "topic/partitions?name=letters", "groups", "groups/history",
+          "topic?topic=letters", "topic/configs?topic=letters", "topic/partitions?topic=letters", "groups", "groups/history",
           "transactions", "transactions/open", "users", "acls", "quotas"]
 
 

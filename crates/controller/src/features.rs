@@ -137,7 +137,7 @@ fn check(
     if level > present && change != UpgradeType::Upgrade {
         return invalid("Can't downgrade to a newer version.".into());
     }
-    if level > present && state.image.is_takeover_open() {
+    if level > present && takeover::holds_level(state, name, level) {
         return invalid(takeover::LEVELS_ARE_HELD.into());
     }
     if level == present {

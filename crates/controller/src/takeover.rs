@@ -7,7 +7,7 @@
 use balancer::admin_messages::{Preview, Response};
 use env::Instant;
 use metadata::ottla_configs::config_record;
-use metadata::{Broker, OperationState, Resource, ottla_version};
+use metadata::{Broker, MetadataVersion, OperationState, Resource, ottla_version};
 use protocol::register_controller_record::RegisterControllerRecord;
 use record::BrokerId;
 
@@ -24,6 +24,13 @@ pub const OPERATIONS_ARE_HELD: &str = "A takeover from Kafka is open, and Ottla 
 
 /// The most nodes that one request may name as gone.
 const UNREGISTER_MAX: usize = 1_000;
+/// The `metadata.version` of Kafka 3.9, the oldest release that a node can be given back to.
+const METADATA_VERSION_FLOOR: i16 = 21;
+
+/// Whether an open takeover forbids raising a feature to this level.
+pub fn holds_level(state: &ControllerState, feature: &str, level: i16) -> bool {
+    state.image.is_takeover_open() && (feature != MetadataVersion::FEATURE || level > METADATA_VERSION_FLOOR)
+}
 
 /// Decides `Operation::FinishTakeover`. Only nodes that were heard from at `alive_since` or later count as alive.
 pub fn finish(
@@ -38,6 +45,12 @@ pub fn finish(
     let Obstacles { mut lasting, waits } = Obstacles::of(state, unregister, alive_since);
     if let Some(min_isr @ ..1) = min_isr {
         lasting.push(format!("{MIN_ISR} must be at least 1, not {min_isr}."));
+    }
+    if state.image.metadata_version().level() < METADATA_VERSION_FLOOR && state.image.is_takeover_open() {
+        lasting.push(format!(
+            "A takeover needs metadata.version {METADATA_VERSION_FLOOR}. Raise it with `kafka-features.sh upgrade \
+             --metadata 3.9`."
+        ));
     }
     if !lasting.is_empty() || !waits.is_empty() {
         let is_retriable = lasting.is_empty();

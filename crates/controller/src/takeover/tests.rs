@@ -90,6 +90,16 @@ fn levels_rise_only_after_the_marker_and_keep_the_min_isr_of_the_brokers() {
 }
 
 #[test]
+fn a_cluster_below_the_level_of_kafka_3_9_may_rise_to_that_and_must() {
+    let mut world = taken_over();
+    let mut draft = ImageDraft::of(&world.state.image);
+    draft.push(FeatureLevelRecord { name: MetadataVersion::FEATURE.into(), feature_level: 17, ..Default::default() });
+    world.execute(Decision { draft, response: (), note: None });
+    assert_refused(world.operate(finishing(&[])), false, "--metadata 3.9");
+    assert_eq!([21, 22].map(|level| holds_level(&world.state, MetadataVersion::FEATURE, level)), [false, true]);
+}
+
+#[test]
 fn an_open_takeover_stores_no_operation_state() {
     let mut world = taken_over();
     start_ottla(&mut world, 14);

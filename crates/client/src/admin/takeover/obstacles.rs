@@ -5,9 +5,9 @@ use schemars::JsonSchema;
 use serde::Serialize;
 
 use super::identity::NodeKind;
-use super::named;
 use super::nodes::{ControllerRole, NodeState, TakeoverNode};
 use super::survey::Survey;
+use super::{KRAFT_VERSION, named};
 use crate::Partition;
 
 #[derive(Clone, Debug, JsonSchema, Serialize)]
@@ -104,12 +104,16 @@ impl Obstacles {
             };
             self.add(ObstacleCause::VoterBehind, message);
         }
-        // A voter with a new directory leaves the quorum before it joins it again, which makes the number even.
-        let joining =
-            nodes.iter().filter(|it| it.controller == Some(ControllerRole::Observer) && it.state != NodeState::Down);
-        let joining = joining.filter(|_| quorum.current_voters.len() % 2 == 0).map(|node| node.id);
-        let sentence = "The quorum has an even number of voters, and these controllers are none: {}. If they do not join \
-                        by themselves, run `ottla cluster voter add`.";
+        // A voter with a new directory leaves the quorum before it joins it again, and may die in between. A quorum of
+        // three then has no voter to spare. Without a broker that runs Ottla, such a node has no known role.
+        let may_join = |it: &&TakeoverNode| {
+            let is_observer = it.controller == Some(ControllerRole::Observer);
+            it.roles.is_empty() || is_observer && (it.state != NodeState::Down || it.kind == NodeKind::Ottla)
+        };
+        let is_short = quorum.current_voters.len() == 2 && survey.level(KRAFT_VERSION) > 0;
+        let joining = nodes.iter().filter(|it| is_short && may_join(it)).map(|node| node.id);
+        let sentence = "The quorum has only two voters, and these controllers are not among them: {}. Start them, and if \
+                        they do not join by themselves, run `ottla cluster voter add`.";
         self.add_all(ObstacleCause::VoterBehind, sentence, joining);
         let follows = |id: &i32| survey.quorum_members().any(|it| it.replica_id == *id && is_caught_up(it));
         let brokers = nodes.iter().filter(|it| it.is_broker() && it.state == NodeState::Up && !it.is_voter());

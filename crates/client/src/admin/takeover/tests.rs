@@ -134,7 +134,7 @@ fn brokers_come_first_then_standby_controllers_and_the_active_one_last() {
 #[test]
 fn each_thing_that_makes_a_stop_unsafe_is_waited_for() {
     type Change = fn(&mut Survey);
-    let cases: [(ObstacleCause, Change); 15] = [
+    let cases: [(ObstacleCause, Change); 14] = [
         (NodeDown, |it| drop(it.brokers.insert(5, Err(Error::new("frozen"))))),
         // Kafka 3.9 does not list a fenced broker, so only its replicas show it.
         (NodeDown, |it| drop((it.cluster.brokers.remove(&5), it.brokers.remove(&5)))),
@@ -144,10 +144,6 @@ fn each_thing_that_makes_a_stop_unsafe_is_waited_for() {
         (VoterBehind, |it| it.raft().current_voters[2] = member(3, NOW_MS - 6_000)),
         (VoterBehind, |it| it.raft().current_voters[2].last_caught_up_timestamp = -1),
         (VoterBehind, |it| it.raft().observers.push(member(3, NOW_MS + 1))),
-        (VoterBehind, |it| {
-            let between_removal_and_addition = it.raft().current_voters.remove(2);
-            it.raft().observers.push(between_removal_and_addition);
-        }),
         (MetadataLag, |it| it.raft().observers.clear()),
         (NoLeader, |it| it.partition().leader = -1),
         (OutOfSync, |it| it.partition().isr.truncate(2)),
@@ -161,6 +157,18 @@ fn each_thing_that_makes_a_stop_unsafe_is_waited_for() {
         assert_eq!(survey.causes(), []);
         change(&mut survey);
         assert_eq!(survey.causes(), [cause], "case {number}");
+    }
+}
+
+#[test]
+fn a_voter_between_its_removal_and_its_addition_is_waited_for_even_if_it_has_died() {
+    for (replaced, seen_ms) in [(&[][..], NOW_MS), (&[4, 3], NOW_MS), (&[4, 3], NOW_MS - 60_000)] {
+        let mut survey = kafka(&[4], &[1, 2, 3]);
+        survey.levels.insert(KRAFT_VERSION.to_owned(), 1);
+        survey.replace(replaced);
+        survey.raft().current_voters.pop();
+        survey.raft().observers.push(member(3, seen_ms));
+        assert_eq!(survey.causes(), [VoterBehind]);
     }
 }
 

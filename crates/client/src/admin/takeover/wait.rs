@@ -15,6 +15,9 @@ use crate::{Error, ErrorKind, Session};
 
 /// A broker that is told to stop leaves its ISRs well within this time.
 const STEADY_MIN: Duration = Duration::from_secs(2);
+/// A survey lists every replica, so a large cluster is surveyed less often while there are obstacles.
+const BACKOFF_PER_REPLICA: Duration = Duration::from_micros(100);
+const BACKOFF_MAX: Duration = Duration::from_secs(4);
 
 pub struct Wait {
     /// The node to be stopped, if it is not simply the next.
@@ -63,7 +66,11 @@ impl Wait {
                 Error::not_found(format!("there is no node {id}")).hint("`ottla takeover status` lists the nodes")
             );
         }
-        let Some(present) = Steady::of(&survey, &status, session.env.clock.now()) else {
+        let clock = &session.env.clock;
+        let Some(present) = Steady::of(&survey, &status, clock.now()) else {
+            let replicas: u64 = status.nodes.iter().map(|node| node.counts.replicas).sum();
+            let backoff = BACKOFF_PER_REPLICA.saturating_mul(u32::try_from(replicas).unwrap_or(u32::MAX));
+            clock.sleep_until(clock.now() + backoff.min(BACKOFF_MAX)).await;
             return Ok(Progress::waiting(status.waits_for.into_iter().map(|it| it.message).collect()));
         };
         if self.elects_preferred_leaders && status.nodes.iter().any(|it| it.counts.preferred_leaders_missing > 0) {

@@ -2,8 +2,8 @@
 use std::collections::BTreeMap;
 
 use balancer::admin_messages::{MoveProgress, Status};
-use balancer::plan::Reason;
-use client::admin::balancing;
+use balancer::plan::{Blocked, Cause, Reason};
+use client::admin::{balancing, partitions};
 use serde::Serialize;
 
 use crate::{ApiError, Caller, Int64, NoArguments, Order, Page, Paging};
@@ -88,8 +88,19 @@ pub async fn reassignments(caller: Caller, _: NoArguments, paging: Paging) -> Re
     paging.page(moving.filter(|it| paging.matches(&it.planned.topic)).map(row).collect(), ORDERS)
 }
 
+/// A controller of Kafka or of an older release tells only which reassignments are under way.
 async fn status(caller: &Caller) -> Result<Status, ApiError> {
-    Ok(balancing::status(&caller.session.for_optional_request()).await?)
+    let session = caller.session.for_optional_request();
+    match balancing::status_if_supported(&session).await? {
+        Some(status) => Ok(status),
+        None => {
+            let message =
+                "The active controller runs Kafka or an older release of Ottla, so nothing is healed or balanced.";
+            let (reason, cause) = (Reason::Balance, Cause::MixedCluster);
+            let blocked = vec![Blocked { reason, broker: None, cause, partitions: 0, message: message.to_owned() }];
+            Ok(Status { moving: partitions::moving(&session).await?.0, blocked, ..Status::default() })
+        }
+    }
 }
 
 #[cfg(test)]
