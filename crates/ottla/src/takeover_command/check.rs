@@ -16,8 +16,8 @@ const WIDTH: usize = 100;
 
 #[derive(Args, Debug)]
 pub struct Check {
-    /// The server.properties of the node on this host; adds its secrets, keystores, memory and directories to the check.
-    /// Without connection options, the cluster is reached with this file's addresses and credentials
+    /// The server.properties of the node on this host; adds its secrets, keystores, memory and directories to the
+    /// check. Without connection options, the cluster is reached with this file's addresses and credentials
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
 
@@ -101,13 +101,18 @@ fn lines(report: &Report) -> Vec<String> {
             lines.extend([String::new(), title.to_owned()]);
         }
         findings.iter().for_each(|finding| add_finding(&mut lines, finding));
-        counts.push(findings.len() as u64);
+        counts.push(findings.len());
     }
     let verdict = match report.ok {
         true => "Nothing that was checked blocks the takeover".to_owned(),
-        false => format!("The takeover is blocked by {}", counted(counts[0], "finding")),
+        false => {
+            let blocking = report.findings.iter().filter(|finding| finding.grade == Grade::Blocks);
+            let codes: BTreeSet<&str> = blocking.map(|finding| finding.code).collect();
+            format!("The takeover is blocked by {}", Vec::from_iter(codes).join(", "))
+        }
     };
-    lines.extend([String::new(), format!("{verdict}. Will differ: {}. Not checked: {}.", counts[1], counts[2])]);
+    lines.push(String::new());
+    wrap(&mut lines, "", &format!("{verdict}. Will differ: {}. Not checked: {}.", counts[1], counts[2]));
     lines
 }
 
@@ -118,6 +123,8 @@ fn heading(report: &Report) -> Vec<String> {
         let (topics, partitions) =
             (counted(report.topics as u64, "topic"), counted(report.partitions as u64, "partition"));
         lines.push(format!("Cluster {id}: {level}{topics}, {partitions}"));
+    } else {
+        lines.push("Cluster: no broker has responded".to_owned());
     }
     let mut kinds: BTreeMap<String, BTreeSet<i32>> = BTreeMap::new();
     for node in &report.nodes {
@@ -157,9 +164,15 @@ fn add_finding(lines: &mut Vec<String>, finding: &Finding) {
 }
 
 /// Adds the words of `text` as lines. The first begins with `prefix`, and the others are indented as far.
+/// A command in backticks stays on one line, so that it can be copied.
 fn wrap(lines: &mut Vec<String>, prefix: &str, text: &str) {
     let mut line = prefix.to_owned();
-    for word in text.split(' ') {
+    let mut is_in_command = false;
+    let is_break = |letter| {
+        is_in_command ^= letter == '`';
+        letter == ' ' && !is_in_command
+    };
+    for word in text.split(is_break) {
         if line.len() > prefix.len() {
             match line.len() + 1 + word.len() > WIDTH {
                 true => lines.push(std::mem::replace(&mut line, " ".repeat(prefix.len()))),

@@ -22,8 +22,8 @@ const OF_FEATURES: [(&str, &str); 4] = [
 ];
 const MOVE_TO_FILE: &str =
     "Write the values into the node's file, and delete the dynamic configs with kafka-configs.sh.";
-const TIERED_REMEDY: &str = "Turn remote.storage.enable off for every topic and then remote.log.storage.system.enable on \
-                             every node, or copy the cluster with MirrorMaker 2 (docs/migration.md).";
+const TIERED_REMEDY: &str = "Turn remote.storage.enable off for every topic and then remote.log.storage.system.enable \
+                             on every node, or copy the cluster with MirrorMaker 2 (docs/migration.md).";
 
 /// The file that Ottla is to start with on one node.
 #[derive(Clone, Copy)]
@@ -57,9 +57,10 @@ fn classify(kind: ProblemKind, problem: &Problem) -> (&'static str, String, Stri
         ),
         ProblemKind::AuthenticationClass => (
             "authentication-class",
-            "Java classes take part in authentication, and Ottla cannot load them. Other rules would decide who gets in.",
-            "Switch every node to Kafka's built-in authentication first (docs/security.md). ssl.principal.mapping.rules \
-             may replace a principal builder.",
+            "Java classes take part in authentication, and Ottla cannot load them. Other rules would decide who gets \
+             in.",
+            "Switch every node to Kafka's built-in authentication first (docs/security.md). \
+             ssl.principal.mapping.rules may replace a principal builder.",
         ),
         ProblemKind::Security if problem.rule.contains("GSSAPI") => (
             "kerberos",
@@ -82,7 +83,7 @@ fn classify(kind: ProblemKind, problem: &Problem) -> (&'static str, String, Stri
 pub(super) fn report_notes<'a>(findings: &mut Findings, node: i32, notes: impl IntoIterator<Item = &'a String>) {
     for note in notes {
         let message = "Ottla starts with these settings, and warns about them.";
-        let remedy = "Make sure that nothing relies on a key that is ignored. Keep such keys for the way back.";
+        let remedy = "Act on each warning. Leave ignored keys in the file for the way back, if nothing relies on them.";
         findings.add(Differs, "config-warnings", message, remedy).on([node]).detail(note.replace("--override: ", ""));
     }
 }

@@ -1,5 +1,5 @@
-//! The findings of a check. Equal findings of several nodes or topics become one, so the report stays short in a cluster
-//! of any size.
+//! The findings of a check. Equal findings of several nodes or topics become one, so the report stays short in a
+//! cluster of any size.
 use std::collections::BTreeSet;
 use std::fmt;
 

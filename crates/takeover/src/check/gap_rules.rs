@@ -10,17 +10,17 @@ pub(super) fn report(cluster: &Description, checked: Option<i32>, findings: &mut
         findings.add(Unchecked, code, message, remedy).on(*node).detail(error);
     }
     for (id, _) in cluster.kafka_nodes().filter(|(id, _)| Some(*id) != checked) {
-        let message = "No request shows a node's secrets, keystores, config providers, JAAS file and memory, or whether its \
-                       logs have the message formats v0 and v1.";
-        let remedy =
-            "On each node, with the environment variables of its Kafka: ottla takeover check --config FILE --deep";
+        let message = "No request shows a node's secrets, keystores, config providers, JAAS file and memory, or \
+                       whether its logs have the message formats v0 and v1.";
+        let remedy = "On each node, run `ottla takeover check --config FILE --deep` with the environment variables of \
+                      its Kafka.";
         findings.add(Unchecked, "node-files", message, remedy).on([id]);
     }
 }
 
 fn explain(subject: Subject) -> (&'static str, &'static str, &'static str) {
-    const ACLS: &str = "If that was denied, run the check as a principal with Describe and DescribeConfigs on the cluster \
-                        and on all topics.";
+    const ACLS: &str = "If that was denied, run the check as a principal with Describe and DescribeConfigs on the \
+                        cluster and on all topics.";
     match subject {
         Subject::Broker => (
             "broker-unreachable",
@@ -35,7 +35,7 @@ fn explain(subject: Subject) -> (&'static str, &'static str, &'static str) {
         Subject::Controller => (
             "controller-unreachable",
             "Controllers have not responded, so their releases and configs are unknown.",
-            "Run the check on a node with --config FILE, which has the credentials for the controller listener.",
+            "If they are up, they need the credentials for their listener, which --config takes from a node's file.",
         ),
         Subject::LogDirs => ("log-dirs", "The log directories could not be described.", ACLS),
         Subject::NodeConfigs => ("node-configs", "The configs of nodes could not be described.", ACLS),

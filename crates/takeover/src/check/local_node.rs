@@ -103,7 +103,8 @@ impl LocalNode {
         let voters = cluster.quorum.as_ref().map(|quorum| quorum.voters.clone());
         let voters = voters.unwrap_or_else(|| config.cluster.voters.iter().map(|voter| voter.id).collect());
         if survey.owner == Owner::Nobody && voters.contains(&id) && voters.len() < 3 {
-            let message = "This voter has empty directories, and the other voters are no majority from which it could copy the metadata.";
+            let message = "This voter has empty directories, and the other voters are no majority from which it could \
+                           copy the metadata.";
             findings.add(Blocks, "empty-voter", message, "Replace it in place, on Kafka's directories.").on([id]);
         }
         let is_kafka = survey.owner == Owner::Kafka;
@@ -156,8 +157,8 @@ pub(super) fn judge_memory(config: &Config, host: &HostFacts, cluster: &Descript
         ),
     ];
     for (what, count, limit, key) in limits.into_iter().filter(|(_, count, limit, _)| count >= limit && *count > 0) {
-        let message = "The node's limits leave no room for more partitions. Ottla would serve those that exist, refuse new \
-                       ones, and might run out of memory.";
+        let message = "The node's limits leave no room for more partitions. Ottla would serve those that exist, refuse \
+                       new ones, and might run out of memory.";
         let finding =
             findings.add(Differs, "partition-limits", message, "Give the node more memory, or raise the limit.");
         finding.on([config.node_id]).detail(format!("{count} {what}, and {key} is {limit}"));

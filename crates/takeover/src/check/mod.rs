@@ -1,5 +1,5 @@
-//! Checks whether Ottla can replace the nodes of a cluster, and changes nothing. `survey` describes the cluster, and pure
-//! rules turn that into findings: what blocks, what will differ, and what could not be seen.
+//! Checks whether Ottla can replace the nodes of a cluster, and changes nothing. `survey` describes the cluster, and
+//! pure rules turn that into findings: what blocks, what will differ, and what could not be seen.
 mod config_rules;
 mod description;
 mod findings;
@@ -20,7 +20,7 @@ use env::Env;
 use node_config::{Config, ProblemKind};
 use serde::Serialize;
 
-use description::{Description, Subject};
+use description::{Description, NodeConfigs, Subject};
 use findings::Findings;
 pub use findings::{Finding, Grade, node_list};
 pub use local_node::{HostFacts, LocalNode};
@@ -65,11 +65,14 @@ pub struct DirectorySummary {
     pub size_bytes: u64,
 }
 
-/// Checks the cluster, and the node on this host if there is one. Fails only if there is neither. The survey of the
-/// directories blocks the calling thread.
+/// Checks the cluster, and the node on this host if there is one. Fails only if no broker responds and there is no such
+/// node. The survey of the directories blocks the calling thread.
 pub async fn run(env: &Env, access: Access, local: Option<&LocalNode>) -> Result<Report, CallError> {
     let mut survey = Survey::new(access);
-    match Box::pin(survey.ask_cluster(local.and_then(|local| local.config.as_ref()))).await {
+    // Without its credentials, a node's addresses are of no use.
+    let has_credentials = |local: &&LocalNode| local.host.as_ref().is_some_and(|host| host.security_errors.is_empty());
+    let config = local.filter(has_credentials).and_then(|local| local.config.as_ref());
+    match Box::pin(survey.ask_cluster(config)).await {
         Err(error) if local.is_none() => return Err(error),
         Err(error) => survey.description.gap(Subject::Cluster, None, error),
         Ok(()) => {}
@@ -84,7 +87,7 @@ fn judge(cluster: &Description, local: Option<&LocalNode>, mut findings: Finding
     let checked = file.map(|file| file.id);
     release_rules::judge(cluster, &mut findings);
     local.into_iter().for_each(|local| local.judge_config(cluster, &mut findings));
-    // Nothing else matters, or could be judged by the rules of KRaft, until such a cluster is migrated.
+    // The rules for configs are those of KRaft.
     if cluster.versions().all(|(_, versions)| !versions.uses_zookeeper) {
         config_rules::judge_nodes(cluster, file, &mut findings);
     }
@@ -119,9 +122,9 @@ fn judge(cluster: &Description, local: Option<&LocalNode>, mut findings: Finding
     }
 }
 
-/// Returns what must keep a node from replacing Kafka. It asks only the controllers: they know the feature levels, which
-/// vouch for every broker's release. A cluster that is down or degraded is no reason, since it may be waiting for this
-/// very node.
+/// Returns what must keep a node from replacing Kafka. It asks only the controllers: they know the feature levels,
+/// which vouch for every broker's release. A cluster that is down or degraded is no reason, since it may be waiting for
+/// this very node.
 pub async fn obstacles_at_start(env: &Env, to_controllers: Env, config: &Config) -> Vec<Finding> {
     let options = ConnectionOptions {
         connect_timeout: START_REQUEST_TIMEOUT,
@@ -146,6 +149,14 @@ fn judge_start(cluster: &Description, config: &Config) -> Vec<Finding> {
     let (mut own, mut of_others) = (Findings::default(), Findings::default());
     release_rules::judge(cluster, &mut own);
     local_node::judge_mode(config, &mut own);
+    // Dedicated controllers need not have the keys of groups, so the node's own file is judged too.
+    let releases = cluster.versions().filter(|(_, it)| !it.is_ottla).filter_map(|(_, it)| it.metadata_version_max);
+    if let Some(release) = releases.max() {
+        let written = config.settings.iter().filter(|setting| setting.source.is_written());
+        let in_file = written.map(|it| (it.key.name.to_owned(), it.value.map(str::to_owned))).collect();
+        let configs = NodeConfigs { in_file, ..Default::default() };
+        release_rules::judge_early_access(cluster, config.node_id, release, &configs, &mut own);
+    }
     for problem in &config.unsupported_classes {
         config_rules::report_problem(&mut own, config.node_id, ProblemKind::AuthenticationClass, problem);
     }

@@ -21,10 +21,10 @@ pub(super) fn report(cluster: &Description, file: Option<NodeFile<'_>>, findings
     };
     let default = |name| broker_key(name).and_then(|key| key.default).expect("the key has a default");
     let seconds = |name| default(name).parse::<u64>().expect("the default is a number") / 1000;
-    let as_kafka = "To behave as Kafka does:";
+    let as_kafka = "To have Kafka's behaviour, add to the configuration:";
 
-    let message = "A write with acks=all is acknowledged only once it is synced to disk. It then survives a power loss, \
-                   and takes longer on slow disks.";
+    let message = "A write with acks=all is acknowledged only once it is synced to disk. It then survives a power \
+                   loss, and takes longer on slow disks.";
     switch("durability", message, as_kafka, &[("log.durability", "relaxed")]);
 
     let message = format!(
@@ -34,11 +34,11 @@ pub(super) fn report(cluster: &Description, file: Option<NodeFile<'_>>, findings
     switch("stalled-replicas", &message, as_kafka, &[("ottla.replica.stall.timeout.ms", "0")]);
 
     let message = format!(
-        "After `ottla takeover finish`, the controller rebuilds the replicas of a broker that is down for {} minutes on \
-         other brokers. It balances replicas only if ottla.balance.after.ms is set (docs/balancing.md).",
+        "After `ottla takeover finish`, the controller rebuilds the replicas of a broker that is down for {} minutes \
+         on other brokers. It balances replicas only if ottla.balance.after.ms is set (docs/balancing.md).",
         seconds("ottla.heal.after.ms") / 60
     );
-    let remedy = "If Cruise Control or an operator is to move replicas instead:";
+    let remedy = "If Cruise Control or an operator is to move replicas instead, add:";
     switch("self-healing", &message, remedy, &[("ottla.heal.after.ms", "-1")]);
 
     let message = format!(
@@ -53,8 +53,8 @@ pub(super) fn report(cluster: &Description, file: Option<NodeFile<'_>>, findings
     let message = format!("Each log directory gets a write-ahead journal of up to {journal_gib} GiB.");
     findings.add(Differs, "journal", &message, "Leave that much room on each disk.");
 
-    let message = "There is no JMX, and no metric reporter runs, so monitoring and Cruise Control get no samples from an \
-                   Ottla node.";
+    let message = "There is no JMX, and no metric reporter runs, so monitoring and Cruise Control get no samples from \
+                   an Ottla node.";
     let remedy =
         "Scrape /metrics (docs/monitoring.md). Pause Cruise Control's self-healing, or give it a Prometheus sampler.";
     let finding = findings.add(Differs, "metrics", message, remedy);

@@ -55,10 +55,11 @@ pub(super) fn judge(cluster: &Description, findings: &mut Findings) {
                 findings.add(Blocks, "old-release", &message, &remedy).on(id);
             }
             Some(..KAFKA_4) if node.is_some_and(|node| node.is_broker) => {
-                let message = "Like Kafka 4.0, Ottla does not serve the oldest versions of requests (KIP-896). No request \
-                               tells whether a client still sends them.";
-                let remedy = "Look at the brokers' metric kafka.network:type=RequestMetrics,name=DeprecatedRequestsPerSec, \
-                              and upgrade the clients that it names.";
+                let message = "Like Kafka 4.0, Ottla does not serve the oldest versions of requests (KIP-896). No \
+                               request tells whether a client still sends them.";
+                let remedy = "Look at the brokers' metric \
+                              kafka.network:type=RequestMetrics,name=DeprecatedRequestsPerSec, and upgrade the clients \
+                              that it names.";
                 findings.add(Unchecked, "old-clients", message, remedy).on(id);
             }
             Some(level) if level > MetadataVersion::NEWEST.level() => {
@@ -81,7 +82,13 @@ pub(super) fn judge(cluster: &Description, findings: &mut Findings) {
 }
 
 /// Finds what a release has served before it was stable, or serves by a config alone. Ottla goes by the feature levels.
-fn judge_early_access(cluster: &Description, id: i32, release: i16, configs: &NodeConfigs, findings: &mut Findings) {
+pub(super) fn judge_early_access(
+    cluster: &Description,
+    id: i32,
+    release: i16,
+    configs: &NodeConfigs,
+    findings: &mut Findings,
+) {
     let is_on = |name: &str| configs.value(name).is_some_and(|value| value.trim().eq_ignore_ascii_case("true"));
     let protocols = configs.value("group.coordinator.rebalance.protocols").unwrap_or_default().to_lowercase();
     let mut block = |message: &str, remedy: &str| {
@@ -98,12 +105,13 @@ fn judge_early_access(cluster: &Description, id: i32, release: i16, configs: &No
     if release < KAFKA_4_1 && (is_on("group.share.enable") || protocols.contains("share")) {
         block(
             "The early access of share groups is on. No later release, and no Ottla, can read its records.",
-            "Copy the cluster with MirrorMaker 2 (docs/migration.md), or switch it off if no share group was ever used.",
+            "Copy the cluster with MirrorMaker 2 (docs/migration.md), or switch it off if no share group was ever \
+             used.",
         );
     } else if is_on("group.share.enable") && cluster.level(SHARE_VERSION).is_none() {
         block(
             "Share groups are on by group.share.enable alone, and Ottla would refuse their consumers.",
-            "Run kafka-features.sh upgrade --feature share.version=1.",
+            "Run `kafka-features.sh upgrade --feature share.version=1`.",
         );
     }
     if release <= KAFKA_4_1 && cluster.level(STREAMS_VERSION).is_some() {
@@ -119,8 +127,8 @@ fn judge_early_access(cluster: &Description, id: i32, release: i16, configs: &No
         );
     }
     if release < KAFKA_4_1 {
-        let message = "Once Ottla is the active controller, it refuses to set what Kafka 4.1 refuses: segment.bytes below \
-                       1 MiB, message.format.version, message.downconversion.enable and \
+        let message = "Once Ottla is the active controller, it refuses to set what Kafka 4.1 refuses: segment.bytes \
+                       below 1 MiB, message.format.version, message.downconversion.enable and \
                        message.timestamp.difference.max.ms.";
         findings.add(
             Differs,
@@ -136,7 +144,7 @@ fn judge_features(cluster: &Description, findings: &mut Findings) {
         Some(level @ ..FLOOR) => {
             let message = format!("metadata.version is {level}, and a takeover needs at least {FLOOR} (3.9-IV0).");
             let remedy = format!(
-                "Once all nodes run 3.9 or later: kafka-features.sh upgrade --feature metadata.version={FLOOR}"
+                "Once all nodes run 3.9 or later, run `kafka-features.sh upgrade --feature metadata.version={FLOOR}`."
             );
             findings.add(Blocks, "old-metadata-version", &message, &remedy);
         }
@@ -155,7 +163,7 @@ fn judge_features(cluster: &Description, findings: &mut Findings) {
         let highest = FEATURES.iter().find(|feature| feature.name == name).map_or(0, |feature| *feature.versions.end());
         if *level > highest {
             let message = "The cluster has finalized feature levels that Ottla does not support.";
-            let remedy = format!("Lower them with kafka-features.sh downgrade, use a newer Ottla, {MIRROR}");
+            let remedy = format!("Lower them with `kafka-features.sh downgrade`, use a newer Ottla, {MIRROR}");
             findings
                 .add(Blocks, "unknown-feature", message, &remedy)
                 .detail(format!("{name}={level} (at most {highest})"));

@@ -23,9 +23,9 @@ pub(super) fn judge(cluster: &Description, stopped: Option<i32>, findings: &mut 
         findings.add(Differs, "former-voters", message, remedy).on([*id]);
     }
     if quorum.voters.len() < 3 {
-        let message = "The quorum has fewer than three voters, so no leader is elected while one of them is replaced.";
-        let remedy =
-            "Replace it while all brokers are healthy, and in place: an empty directory would lose the metadata.";
+        let message =
+            "The quorum has fewer than three voters, so the metadata cannot change while one of them is replaced.";
+        let remedy = "Replace the voters in place, and only while all brokers are healthy.";
         findings.add(Differs, "few-voters", message, remedy).on(quorum.voters.iter().copied());
     }
 }
@@ -54,14 +54,15 @@ fn judge_partitions(cluster: &Description, stopped: Option<i32>, degraded: Grade
             }
             match replicas().count() {
                 1 => {
-                    let message = "Topics have one replica. They pause while their node is replaced in place, and would \
-                                   lose their records with an empty directory.";
+                    let message = "Topics have one replica. They pause while their node is replaced in place, and \
+                                   would lose their records with an empty directory.";
                     let remedy = "Replace these nodes in place, or add replicas first.";
                     findings.add(Differs, "single-replica", message, remedy).on(replicas()).detail(&topic.name);
                 }
                 count if min_isr.is_some_and(|min_isr| count <= min_isr) => {
-                    let message = "Topics have no more replicas than min.insync.replicas, so writes with acks=all pause \
-                                   while one is away: for a restart in place, or for a whole copy to an empty directory.";
+                    let message = "Topics have no more replicas than min.insync.replicas, so writes with acks=all \
+                                   pause while one is away: for a restart in place, or for a whole copy to an empty \
+                                   directory.";
                     let remedy = "Replace the nodes in place, add a replica, or lower min.insync.replicas.";
                     findings.add(Differs, "no-spare-replica", message, remedy).detail(&topic.name);
                 }

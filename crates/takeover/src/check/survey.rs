@@ -55,9 +55,12 @@ impl Survey {
         if let Some(config) = config.filter(|_| bootstrap.is_empty()) {
             self.ask_configured_controllers(config).await;
             bootstrap = self.known_brokers(config);
+            if let Some(own) = self.description.nodes.get_mut(&config.node_id) {
+                own.is_broker = config.cluster.is_broker;
+            }
         }
         if bootstrap.is_empty() {
-            self.description.gap(Subject::Cluster, None, "neither the file nor a controller names a broker");
+            self.description.gap(Subject::Cluster, None, "the file does not lead to a broker");
             return Ok(());
         }
         let client = Client::new(self.access.to_brokers.clone(), bootstrap, self.access.options.clone());
@@ -163,7 +166,8 @@ impl Survey {
                 addresses.extend(requests::voter_addresses(connection).await.unwrap_or_default());
             }
         }
-        let leader = self.description.quorum.as_ref().and_then(|quorum| addresses.get(&quorum.leader)).cloned();
+        let leader =
+            self.description.quorum.as_ref().and_then(|it| Some((it.leader, addresses.get(&it.leader)?.clone())));
         let mut unasked = BTreeMap::new();
         for id in voters {
             let node = self.description.nodes.entry(id).or_default();
@@ -178,7 +182,8 @@ impl Survey {
         let guessed = if is_plaintext { self.access.plaintext.clone() } else { env };
         let env = self.access.to_controllers.clone().unwrap_or(guessed);
         self.ask_controllers(&env, unasked).await;
-        let Some(leader) = leader else { return };
+        let has_responded = |id: &i32| self.description.nodes.get(id).is_some_and(|node| node.versions.is_some());
+        let Some((_, leader)) = leader.filter(|(id, _)| has_responded(id)) else { return };
         match async { requests::controllers(&open(&env, &leader, &self.access.options).await?).await }.await {
             Ok((_, registered)) => self.description.registered_controllers = Some(registered.into_keys().collect()),
             Err(error) => self.description.gap(Subject::Registrations, None, error),
@@ -207,7 +212,7 @@ impl Survey {
             match outcome {
                 Ok(Responses { connection, node, failures }) => {
                     *known = NodeDescription { is_controller: known.is_controller, ..node };
-                    // A combined node that has responded as a broker is known, whatever its controller listener has said.
+                    // A combined node that responds as a broker is known, even if its controller listener has failed.
                     self.description.gaps.retain(|gap| gap.node != Some(id));
                     failures.into_iter().for_each(|(subject, error)| self.description.gap(subject, Some(id), error));
                     responding.extend((!connection.is_closed()).then_some((address, connection)));

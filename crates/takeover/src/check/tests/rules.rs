@@ -5,7 +5,7 @@ use client::admin::quorum::{Quorum, VoterState};
 use client::{Partition, Topic};
 use protocol::ErrorCode;
 
-use super::super::description::{Directory, NodeConfigs, NodeDescription, NodeVersions, TopicConfigs};
+use super::super::description::{Directory, NodeDescription, NodeVersions, TopicConfigs};
 use super::Grade::{Blocks, Differs, Unchecked};
 use super::*;
 
@@ -307,6 +307,7 @@ fn a_start_is_refused_for_the_cluster_and_its_own_classes_but_not_for_health_or_
     assert_eq!(at_start(&degraded, ""), [""; 0]);
     assert_eq!(at_start(&Description::default(), ""), [""; 0]);
     assert_eq!(at_start(&Description::default(), "sasl.login.class=com.example.Login"), ["authentication-class"]);
+    assert_eq!(at_start(&degraded, "group.coordinator.rebalance.protocols=classic,consumer"), ["early-access"]);
     assert_eq!(at_start(&cluster(20, ""), ""), ["old-release", "old-metadata-version"]);
     assert_eq!(at_start(&cluster(33, "remote.log.storage.system.enable=true"), ""), ["tiered-storage"]);
 }
