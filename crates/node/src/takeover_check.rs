@@ -7,7 +7,6 @@ use takeover::conversion::{self, Owner};
 
 use crate::auth::certificates::Certificates;
 use crate::auth::connection_security::{ListenerSecurities, OutboundEnvs};
-use crate::node::Resources;
 use crate::settings::component_settings;
 use crate::settings::memory_budget::MemoryBudget;
 use crate::start_error::StartError;
@@ -19,13 +18,18 @@ pub struct NodeCredentials {
 }
 
 /// Loads what a start with this configuration would load, and opens no port and no directory.
-pub async fn inspect_host(env: &Env, config: &Config, resources: Resources) -> (HostFacts, Option<NodeCredentials>) {
+pub async fn inspect_host(
+    env: &Env,
+    config: &Config,
+    memory_bytes: u64,
+    open_files_max: u64,
+) -> (HostFacts, Option<NodeCredentials>) {
     let certificates = Certificates::new();
     let listeners = ListenerSecurities::open(env, config, &certificates).await;
     let outbound = OutboundEnvs::open(env, config, &certificates).await;
-    let memory = MemoryBudget::of(config, resources.memory_bytes);
+    let memory = MemoryBudget::of(config, memory_bytes);
     let (limits, fitting) = (memory.partition_limits(config), memory.fit(config));
-    let storage = component_settings::settings(&fitting, &memory, resources.open_files_max);
+    let storage = component_settings::settings(&fitting, &memory, open_files_max);
     let facts = HostFacts {
         storage: storage.on_volume(crate::disks::log_dirs::smallest_volume_bytes(env, config)),
         replicas_max: limits.replicas_max,

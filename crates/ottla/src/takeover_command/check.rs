@@ -54,7 +54,8 @@ impl Check {
                 access.brokers.clear();
             }
             if let Some(config) = &local.config {
-                let (facts, credentials) = Box::pin(inspect_host(&env, config, resources())).await;
+                let node::Resources { memory_bytes, open_files_max } = resources();
+                let (facts, credentials) = Box::pin(inspect_host(&env, config, memory_bytes, open_files_max)).await;
                 local.host = Some(facts);
                 if let Some(NodeCredentials { to_brokers, to_controllers }) = credentials {
                     access.to_controllers = Some(to_controllers);
