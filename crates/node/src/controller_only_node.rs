@@ -11,9 +11,9 @@ use metrics::ControllerMetrics;
 use node_config::Config;
 use storage::Identity;
 
+use crate::adoption;
 use crate::cluster_time::clock::ClusterClock;
 use crate::console::listener::ConsoleListener;
-use crate::disks::adoption;
 use crate::disks::log_dirs::MetadataDir;
 use crate::health::ControllerStatus;
 use crate::listeners::socket_server::SocketServer;

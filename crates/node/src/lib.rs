@@ -1,5 +1,6 @@
 //! Assembles a node from the lower crates, starts it and stops it. Start reading at `node.rs` and `services.rs`.
 mod activity_sampler;
+mod adoption;
 mod auth;
 mod blocking_disk_tasks;
 mod broker_builder;

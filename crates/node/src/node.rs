@@ -10,6 +10,7 @@ use metrics::{BrokerMetrics, MetricsSource};
 use node_config::Config;
 use storage::LogDirs;
 
+use crate::adoption;
 use crate::broker_builder::{Tuning, build_broker};
 use crate::cluster::broker_lifecycle::{BrokerLifecycle, LifecycleTimeouts};
 use crate::cluster::cluster_metadata::log_ended;
@@ -18,7 +19,6 @@ use crate::cluster::registration;
 use crate::cluster::replica_log_reports::LogReports;
 use crate::cluster_time::clock::ClusterClock;
 use crate::console::listener::{ConsoleContext, ConsoleListener};
-use crate::disks::adoption;
 use crate::disks::failure_handler::FatalFailure;
 use crate::disks::log_dirs::{self, MetadataDir, OpenedLogDirs};
 use crate::health::BrokerStatus;

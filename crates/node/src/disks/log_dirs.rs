@@ -10,11 +10,11 @@ use legacy_metadata::{Migration, MigrationError};
 use node_config::Config;
 use protocol::Uuid;
 use record::TopicId;
+use storage::directory_state::DirectoryState;
 use storage::{ConfiguredDir, Identity, LogDir, LogDirs, MetaError, OpenError};
 
 use crate::blocking_disk_tasks::on_worker;
 use crate::cluster::bootstrap_metadata::BootstrapMetadata;
-use crate::disks::adoption;
 use crate::settings::component_settings;
 use crate::start_error::StartError;
 
@@ -70,9 +70,9 @@ impl MetadataDir {
 
     /// Locks this directory where it is for no topic logs, and formats it if it is new (blocking).
     pub fn claim_without_logs(&self, env: &Env, identity: &Identity) -> Result<Box<dyn Lock>, StartError> {
-        adoption::format_if_new(env, self, &self.path, identity, None);
+        format_if_new(env, self, &self.path, identity, None);
         let (_, lock) = storage::claim_without_logs(env, &self.path, identity).map_err(|error| refused(&error))?;
-        adoption::keep_kafka_out(env, &self.path);
+        keep_kafka_out(env, &self.path);
         Ok(lock)
     }
 
@@ -131,7 +131,7 @@ pub(crate) async fn open(
 ) -> Result<OpenedLogDirs, StartError> {
     let directories = open_without_migration(env, config, metadata, cluster_id, settings).await?;
     for directory in directories.logs.online() {
-        adoption::keep_kafka_out(env, directory.path());
+        keep_kafka_out(env, directory.path());
         // A directory still has format 1 if it was offline during the migration, or there was no metadata log to migrate.
         if let Err(error) = directory.upgrade_format() {
             tracing::warn!(%error, "the log directory keeps its old format until the next start");
@@ -155,10 +155,36 @@ async fn open_without_migration(
     };
     settings.memory_bytes_max /= config.log_dirs.len();
     for directory in &config.log_dirs {
-        adoption::format_if_new(env, metadata, directory, &identity, Some(&settings));
+        format_if_new(env, metadata, directory, &identity, Some(&settings));
     }
     let logs = open_all(env, config, path, &identity, &settings).await?;
     Ok(OpenedLogDirs { logs, _lock: lock })
+}
+
+/// Formats `path` if it is new and this node takes over (blocking). Without `settings` it is for no topic logs.
+fn format_if_new(
+    env: &Env,
+    metadata: &MetadataDir,
+    path: &Path,
+    identity: &Identity,
+    settings: Option<&storage::Settings>,
+) {
+    if !metadata.is_taking_over {
+        return;
+    }
+    // Kafka has one id for a voter and its directory, so the node can be given back as the same voter.
+    let log = (path == metadata.path()).then(|| DirectoryState::read(&*env.disk, &metadata.log()).ok()).flatten();
+    let voter_id = log.as_ref().and_then(DirectoryState::properties).map(|properties| properties.directory_id);
+    // An error occurs again, and is reported, when the directory is opened.
+    let _ = storage::format_for_takeover(env, path, identity, settings, voter_id);
+}
+
+/// Makes Kafka refuse a directory that this node has locked (blocking).
+fn keep_kafka_out(env: &Env, directory: &Path) {
+    if let Err(error) = storage::directory_state::keep_kafka_out(&*env.disk, directory) {
+        let directory = directory.display();
+        tracing::warn!(%directory, %error, "the file that stops Kafka from starting on this directory cannot be created");
+    }
 }
 
 /// Refuses to start a single-node cluster that has topic logs but no metadata log. With empty metadata every log would
