@@ -190,8 +190,8 @@ fn listed_voters(cluster: &ClusterConfig) -> Vec<InitialVoter> {
 
 fn members(config: &Config, directory: &MetadataDir) -> Members {
     let cluster = &config.cluster;
-    // A node that replaces one of Kafka belongs to an existing cluster, whatever its disk says.
-    let may_form = cluster.is_controller && !config.is_takeover;
+    // A node that replaces one of Kafka belongs to an existing cluster, even if it has no metadata log.
+    let may_form = cluster.is_controller && !directory.is_taking_over;
     if cluster.is_alone(config.node_id) {
         // A leader contacts an idle voter twice per fetch timeout, and followers request votes when that expires.
         let calls_within = (cluster.quorum.fetch_timeout * 3 / 2).min(LISTEN_MAX);
@@ -256,5 +256,27 @@ impl std::fmt::Display for AwaitedNodes {
             }
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_controller_whose_directory_is_from_a_takeover_forms_no_cluster_without_the_key() {
+        env::sim::simulate(env::sim::Settings::seed(1), |world: env::sim::World| async move {
+            let (machine, config) = (world.host("node"), Config::for_tests_at("/data", "0.0.0.0", 9092));
+            let env = machine.env();
+            let may_form = |directory: MetadataDir| match members(&config, &directory) {
+                Members::Standalone(standalone) => standalone.may_form,
+                _ => panic!("the configuration names no other node"),
+            };
+            assert!(may_form(MetadataDir::find(&env, &config).await.expect("it is empty")));
+            let cluster_id = Some("MkU3OEVBNTcwNTJENDM2Qk".to_owned());
+            let identity = storage::Identity { cluster_id, node_id: config.node_id };
+            storage::format_for_takeover(&env, &config.log_dirs[0], &identity, None, None).expect("it is empty");
+            assert!(!may_form(MetadataDir::find(&env, &config).await.expect("it is formatted")));
+        });
     }
 }

@@ -227,10 +227,10 @@ impl fmt::Display for Anomaly {
                 write!(f, "the controller at {at} refuses a request of this node's metadata quorum as invalid")
             }
             Anomaly::NoClusterToJoin => f.write_str(
-                "this controller has no metadata log and its configuration names no other controller, but with \
-                 ottla.takeover=true it forms no new cluster. Point log.dirs and metadata.log.dir at the directories of \
-                 the Kafka node, or list the other controllers in controller.quorum.bootstrap.servers. For a new \
-                 cluster, remove ottla.takeover",
+                "this controller has no metadata log and its configuration names no other controller, but it forms \
+                 no new cluster, since ottla.takeover=true or its directories say that it replaces a Kafka node. Point \
+                 log.dirs and metadata.log.dir at that node's directories, or list the other controllers in \
+                 controller.quorum.bootstrap.servers. For a new cluster, use empty directories and remove ottla.takeover",
             ),
             Anomaly::NotLeading { epoch } => {
                 write!(
