@@ -150,13 +150,8 @@ pub struct Identity {
     pub seen: Vec<ReplicaKey>,
     /// The state of the node's log. Kafka's nodes and older Ottla releases report it only as leaders.
     pub log: Option<LogReport>,
-}
-
-impl Identity {
     /// Whether this is from a Kafka controller that is not the leader, which tells nothing but its cluster id.
-    pub fn is_kafka_follower(&self) -> bool {
-        self.cluster_id.is_some() && self.own.is_none() && self.log.is_none()
-    }
+    pub is_kafka_follower: bool,
 }
 
 /// The end of a replica's metadata log, and its readiness for an election.

@@ -14,7 +14,17 @@ const NEWEST: &str = "broker";
 struct MixedQuorum {
     node: Node,
     kafkas: Vec<Kafka>,
-    _directory: Directory,
+    ports: [u16; 3],
+    directory: Directory,
+}
+
+/// Starts an Ottla node with an empty disk. `ports` are those of the voters 1 to 3.
+fn start_replacement(directory: &Directory, id: i32, port: u16, ports: [u16; 3], is_static: bool) -> Node {
+    Node::start(&directory.0, id, port, Members::BootstrapServers(ports.map(address).into()), |settings| {
+        (settings.joins, settings.replaces_voter) = (false, true);
+        let listed = (1..).zip(ports).map(|(id, port)| InitialVoter { id: BrokerId(id), address: address(port) });
+        settings.static_voters = listed.filter(|_| is_static).collect();
+    })
 }
 
 /// Starts Kafka's voters 2 and 3 and the replacement of voter 1, and waits until that one may vote.
@@ -35,12 +45,8 @@ fn start(release: &str, is_static: bool) -> Option<MixedQuorum> {
         |voter: &(i32, u16)| Kafka::format(&jars, &directory.0, "controller", *voter, CLUSTER_ID, &keys, format);
     let mut kafkas: Vec<Kafka> = voters[1..].iter().map(format).collect();
     kafkas.iter_mut().for_each(Kafka::start);
-    let members = Members::BootstrapServers(voters.map(|(_, port)| address(port)).into());
-    let mut node = Node::start(&directory.0, 1, voters[0].1, members, |settings| {
-        (settings.joins, settings.replaces_voter) = (false, true);
-        let listed = voters.iter().map(|(id, port)| InitialVoter { id: BrokerId(*id), address: address(*port) });
-        settings.static_voters = listed.filter(|_| is_static).collect();
-    });
+    let ports = voters.map(|(_, port)| port);
+    let mut node = start_replacement(&directory, 1, ports[0], ports, is_static);
     node.until_with(&mut kafkas.iter_mut().collect::<Vec<_>>(), "it may vote", |node| {
         let (role, quorum) = (node.quorum().role(), node.quorum());
         let has_registered = |id| {
@@ -51,10 +57,19 @@ fn start(release: &str, is_static: bool) -> Option<MixedQuorum> {
         let is_settled = role.committed == role.log_end && has_registered(2) && has_registered(3);
         role.state == "follower" && !quorum.is_suspect() && is_settled
     });
-    Some(MixedQuorum { node, kafkas, _directory: directory })
+    Some(MixedQuorum { node, kafkas, ports, directory })
 }
 
 impl MixedQuorum {
+    /// Starts a replacement of Kafka's follower at another address while that one runs, and returns why it stops.
+    fn replace_running_follower(&mut self) -> String {
+        let follower = if self.node.quorum().role().leader_id == Some(BrokerId(2)) { 3 } else { 2 };
+        let mut early = start_replacement(&self.directory, follower, free_port(), self.ports, true);
+        let kafkas = &mut self.kafkas.iter_mut().collect::<Vec<_>>();
+        early.until_with(kafkas, "it stops", |node| node.quorum().failure().is_some());
+        early.quorum().failure().expect("it has stopped")
+    }
+
     /// Stops Kafka's leader, which prefers the successor with the lowest id, and returns the index of the stopped node.
     fn take_over(&mut self) -> usize {
         let stopped = self.node.quorum().role().leader_id.expect("it follows").0 as usize - 2;
@@ -79,6 +94,8 @@ impl MixedQuorum {
 #[test]
 fn a_static_quorum_of_the_oldest_release_elects_either_kind_and_stays_static() {
     let Some(mut quorum) = start(OLDEST, true) else { return };
+    let failure = quorum.replace_running_follower();
+    assert!(failure.contains("another process acts as node"), "{failure}");
     let stopped = quorum.take_over();
     let ours = quorum.node.quorum();
     assert_eq!(ours.upgrade_kraft_version(ours.role().epoch), Ok(false));

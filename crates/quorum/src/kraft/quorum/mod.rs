@@ -44,6 +44,7 @@ pub struct Settings {
     /// Whether this node adds itself to the voter set (`controller.quorum.auto.join.enable`).
     pub joins: bool,
     /// Whether this node takes the place of a voter that has its node id and another directory, also at another address.
+    /// This is set during a takeover, so the node does not wait for absent voters at startup either.
     pub replaces_voter: bool,
     pub members: Members,
     /// The nodes of `controller.quorum.voters`. They are the voters while the log names none (kraft.version 0).

@@ -3,6 +3,7 @@
 //! each of its own advertised addresses, and joins the quorum only if no other process responds as this node.
 use client::Address;
 use env::Instant;
+use protocol::Uuid;
 
 use super::planted_bugs::Bug;
 use super::request_tracker::{Peer, RequestKind};
@@ -18,8 +19,8 @@ pub(super) struct DuplicateCheck {
     pending: Option<Address>,
     /// The addresses that have been checked without finding a duplicate of this node.
     cleared: Vec<Address>,
-    /// The address of this node's voter, if a Kafka controller of this cluster responds there. That one does not say
-    /// which node it is, so this process keeps running, but does not replace the voter.
+    /// The address of this node's voter in a dynamic quorum, if a Kafka controller of this cluster responds there. That
+    /// one does not say which node it is, so this process keeps running, but does not replace the voter.
     occupied: Option<Address>,
     is_displaced: bool,
 }
@@ -95,12 +96,17 @@ impl RaftStateMachine {
 
     pub(super) fn duplicate_identified(&mut self, identity: Option<Identity>) {
         let Some(at) = self.duplicate_check.pending.take() else { return };
-        let is_of_kafka =
-            identity.as_ref().is_some_and(|it| it.is_kafka_follower() && it.cluster_id == self.cluster_id);
-        if is_of_kafka && !self.is_voter() && self.config.own.endpoints.of(&self.config.listener) != Some(&at) {
-            self.duplicate_check.occupied = Some(at.clone());
+        let mut duplicate = identity.as_ref().and_then(|identity| self.duplicate(identity));
+        if identity.is_some_and(|identity| identity.is_kafka_follower && !self.is_of_another_cluster(&identity)) {
+            let own = &self.config.own;
+            // The leader would count both processes as one static voter, or reach Kafka at this node's address.
+            if self.is_voter() && self.may_be_static() || own.endpoints.of(&self.config.listener) == Some(&at) {
+                duplicate = Some(ReplicaKey::new(own.key.id, Uuid::ZERO));
+            } else if !self.is_voter() {
+                self.duplicate_check.occupied = Some(at.clone());
+            }
         }
-        match identity.and_then(|identity| self.duplicate(&identity)) {
+        match duplicate {
             Some(by) if !matches!(self.state, EpochState::Leader(_)) => {
                 self.duplicate_check.is_displaced = true;
                 let has_our_directory = by == self.config.own.key;
@@ -115,10 +121,10 @@ impl RaftStateMachine {
     fn duplicate(&self, identity: &Identity) -> Option<ReplicaKey> {
         let by =
             identity.own.filter(|by| self.is_own(by.id) && identity.process != Some(self.duplicate_check.process))?;
-        let is_of_another_cluster = match (&identity.cluster_id, &self.cluster_id) {
-            (Some(theirs), Some(ours)) => theirs != ours,
-            _ => false,
-        };
-        (by == self.config.own.key || !is_of_another_cluster).then_some(by)
+        (by == self.config.own.key || !self.is_of_another_cluster(identity)).then_some(by)
+    }
+
+    fn is_of_another_cluster(&self, identity: &Identity) -> bool {
+        matches!((&identity.cluster_id, &self.cluster_id), (Some(theirs), Some(ours)) if theirs != ours)
     }
 }

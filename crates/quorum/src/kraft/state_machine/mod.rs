@@ -73,7 +73,8 @@ pub struct Config {
     pub may_become_voter: bool,
     /// Whether an observer adds itself to the voter set (`controller.quorum.auto.join.enable`).
     pub joins: bool,
-    /// Whether an observer takes the place of a voter that has its node id and another directory.
+    /// Whether an observer takes the place of a voter that has its node id and another directory. This is set
+    /// during a takeover, so the replica does not wait for absent voters at startup either.
     pub replaces_voter: bool,
     /// The bootstrap servers, through which the leader is discovered.
     pub bootstrap: Vec<Address>,

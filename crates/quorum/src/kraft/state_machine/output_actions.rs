@@ -230,7 +230,8 @@ impl fmt::Display for Anomaly {
                 "this controller has no metadata log and its configuration names no other controller, but it forms \
                  no new cluster, since ottla.takeover=true or its directories say that it replaces a Kafka node. Point \
                  log.dirs and metadata.log.dir at that node's directories, or list the other controllers in \
-                 controller.quorum.bootstrap.servers. For a new cluster, use empty directories and remove ottla.takeover",
+                 controller.quorum.bootstrap.servers. For a new cluster, use empty directories and remove \
+                 ottla.takeover",
             ),
             Anomaly::NotLeading { epoch } => {
                 write!(

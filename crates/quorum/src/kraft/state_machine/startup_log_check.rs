@@ -71,7 +71,8 @@ impl RaftStateMachine {
     fn unheard_voters(&self) -> Vec<BrokerId> {
         let Some(probes) = self.active_probes() else { return Vec::new() };
         // Kafka's voters neither report their logs nor wait, so beside them a wait would only prolong the outage.
-        if self.responses().any(Identity::is_kafka_follower) {
+        // During a takeover an absent voter may be one of them, which a node cannot tell once it is down.
+        if self.config.replaces_voter || self.responses().any(|identity| identity.is_kafka_follower) {
             return Vec::new();
         }
         let others = self.voters.latest().iter().map(|voter| voter.key.id).filter(|id| !self.is_own(*id));

@@ -424,7 +424,8 @@ pub fn identity(cluster: DescribeClusterResponse, quorum: Option<DescribeQuorumR
     };
     if let Some(partition) = partition {
         let voters: Vec<ReplicaKey> = partition.current_voters.iter().filter_map(key).collect();
-        match id_of(partition.leader_id) {
+        // With an error Kafka leaves the leader id at its default, which is 0 and not -1.
+        match id_of(partition.leader_id).filter(|_| partition.error_code == 0) {
             Some(leader) => {
                 identity.own = voters.into_iter().find(|voter| voter.id == leader);
                 identity.log = Some(log_state_tagged_field::of_leader(&partition));
@@ -434,6 +435,8 @@ pub fn identity(cluster: DescribeClusterResponse, quorum: Option<DescribeQuorumR
                 identity.process = own.map(|own| own.last_caught_up_timestamp).filter(|process| *process >= 0);
                 (identity.own, identity.seen) = (own.and_then(key), voters);
                 log_state_tagged_field::decode(&partition.unknown_tagged_fields, &mut identity);
+                let is_follower = error_of(partition.error_code) == ErrorCode::NotLeaderOrFollower;
+                identity.is_kafka_follower = is_follower && identity.own.is_none() && identity.log.is_none();
             }
         }
     }

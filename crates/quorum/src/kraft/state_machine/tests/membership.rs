@@ -90,6 +90,20 @@ fn a_replacement_waits_until_the_kafka_controller_with_its_id_has_stopped() {
     assert!(world.machine(leader).voters().contains(world.nodes[replacement].key()));
 }
 
+/// The host name that both advertise still leads to Kafka's machine.
+#[test]
+fn a_replacement_stops_if_kafka_responds_at_its_own_address() {
+    let (mut world, [leader, kafka, _]) = three(1, None);
+    (world.joins, world.replaces_voter, world.kafka) = (false, true, Some(kafka));
+    let replacement = world.copy(kafka);
+    world.wipe(replacement);
+    world.nodes[replacement].address = world.nodes[kafka].address.clone();
+    world.start(replacement);
+    world.run_ms(2_000);
+    assert!(world.machine(leader).voters().contains(world.nodes[kafka].key()));
+    assert!(matches!(world.anomalies[..], [(_, Anomaly::Displaced { .. })]), "{:?}", world.anomalies);
+}
+
 #[test]
 fn a_replacement_that_knows_no_other_node_forms_no_cluster() {
     for listen_for in [Duration::ZERO, LISTEN_FOR] {

@@ -6,6 +6,7 @@ mod disk;
 mod duplicate_nodes;
 mod faults;
 mod invariants;
+mod kafka_identity;
 mod membership;
 mod node;
 mod planted_bugs;

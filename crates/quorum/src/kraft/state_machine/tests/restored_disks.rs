@@ -148,6 +148,18 @@ fn a_voter_that_starts_beside_one_of_kafka_does_not_wait_for_the_absent_leader()
 }
 
 #[test]
+fn a_voter_that_starts_during_a_takeover_does_not_wait_for_the_only_voter_of_kafka() {
+    for seed in seeds(50) {
+        let (mut world, [kafka, starting, _]) = three(seed, None);
+        (world.kafka, world.replaces_voter) = (Some(kafka), true);
+        [kafka, starting].into_iter().for_each(|node| world.crash(node));
+        world.start(starting);
+        world.run_ms(WAIT_MS * 9 / 10);
+        assert!(world.leader().is_some(), "seed {seed}");
+    }
+}
+
+#[test]
 fn the_survivor_names_the_voters_that_its_majority_lacks() {
     let (mut world, [survivor, dead, wiped]) = three(1, None);
     world.crash(dead);

@@ -13,8 +13,9 @@ use record::{BrokerId, LeaderEpoch, Offset, OffsetAndEpoch};
 use super::Bug;
 use super::disk::{Disk, Snapshot, StoredBatch};
 use super::invariants::InvariantChecker;
+use super::kafka_identity;
 use super::node::{EventPayload, Node, QueuedEffect, Requester};
-use crate::kraft::message::{Batch, FetchOutcome, Identity, QuorumRequest, QuorumResponse, RequestBody, ResponseBody};
+use crate::kraft::message::{Batch, FetchOutcome, QuorumRequest, QuorumResponse, RequestBody, ResponseBody};
 use crate::kraft::replica::Endpoints;
 use crate::kraft::state_machine::{
     Anomaly, Config, Effect, InitialVoter, RaftStateMachine, RequestFailure, Timing, Token,
@@ -533,13 +534,15 @@ impl World {
 
     fn send_response(&mut self, node: usize, token: Token, mut response: QuorumResponse) {
         let batches_max = 1 + self.rng.in_range(0..BATCHES_MAX) as usize;
+        let now = self.now();
         let it = &mut self.nodes[node];
         let Some(from) = it.tokens.remove(&token) else { panic!("a request got two responses") };
-        if let QuorumResponse::Identity(identity) = &mut response
+        // Real Kafka does not look for duplicates, so the node that stands in for it must recognize itself.
+        if let (QuorumResponse::Identity(_), Some(machine)) = (&response, &mut it.machine)
             && self.kafka == Some(node)
-            && it.machine.as_ref().is_some_and(|machine| machine.leads_from().is_none())
+            && from.node != node
         {
-            *identity = Identity { cluster_id: identity.cluster_id.take(), ..Identity::default() };
+            response = kafka_identity::of(machine, it.id, now);
         }
         let (mut batches, mut snapshot) = (Vec::new(), None);
         if let QuorumResponse::Partition { error: ErrorCode::None, epoch, body, .. } = &mut response {

@@ -193,3 +193,31 @@ fn a_controller_without_the_list_of_a_static_quorum_says_so() {
     world.run_ms(500);
     assert_eq!(world.machine(all[1]).notice(world.now()), Some(NoLeaderReason::NoStaticVoters));
 }
+
+#[test]
+fn a_replacement_stops_while_the_kafka_voter_with_its_id_runs() {
+    for seed in seeds(20) {
+        let (mut world, all) = static_quorum(seed, 3, None);
+        let (leader, kafka) = (all[0], all[1]);
+        (world.replaces_voter, world.kafka) = (true, Some(kafka));
+        let replacement = world.copy(kafka);
+        world.wipe(replacement);
+        world.start(replacement);
+        world.run_ms(1_000);
+        let is_displaced = |(_, anomaly): &(BrokerId, Anomaly)| matches!(anomaly, Anomaly::Displaced { .. });
+        assert!(world.anomalies.iter().any(is_displaced), "seed {seed}");
+
+        // The leader and the replacement are no majority.
+        world.partitions = vec![(leader, kafka), (leader, all[2])];
+        let committed = world.machine(leader).committed();
+        assert!(world.propose(leader));
+        world.run_ms(100);
+        assert_eq!(world.machine(leader).committed(), committed, "seed {seed}");
+
+        world.partitions.clear();
+        [kafka, replacement].into_iter().for_each(|node| world.crash(node));
+        world.start(replacement);
+        world.run_ms(3_000);
+        assert!(!world.machine(replacement).is_suspect(), "seed {seed}");
+    }
+}
