@@ -21,9 +21,9 @@ KEYS = {
     "metadata.log.max.record.bytes.between.snapshots": 8192,
     "metadata.log.segment.ms": 10_000,
     "metadata.max.retention.ms": 20_000,
-    # The default session of 9 s may end while a JVM on a busy machine loads its logs.
-    "broker.session.timeout.ms": 18_000,
 }
+# With the defaults, JVMs on a busy machine lose their sessions, and elect one controller after another.
+LONG_TIMEOUTS = {"broker.session.timeout.ms": 18_000, "controller.quorum.fetch.timeout.ms": 6000}
 SHARE_KEYS = {"share.coordinator.state.topic.num.partitions": 3}
 WAIT_SECONDS_MAX = 180
 
@@ -31,10 +31,10 @@ WAIT_SECONDS_MAX = 180
 class Procedure:
     """Starts Kafka and the applications. `shape` has the further arguments of `KafkaCluster.configure`."""
 
-    def __init__(self, cluster, release, security=Plaintext, keys=None, **shape):
+    def __init__(self, cluster, release, security=Plaintext, timeouts=LONG_TIMEOUTS, **shape):
         self.cluster, self.began = cluster, time.monotonic()
         kinds = GROUP_KINDS[release]
-        cluster.configure(release, directory_count=2, keys=KEYS | (SHARE_KEYS if "share" in kinds else {}) | (keys or {}), **shape)
+        cluster.configure(release, directory_count=2, keys=KEYS | (SHARE_KEYS if "share" in kinds else {}) | timeouts, **shape)
         self.security = security(cluster)
         cluster.keys |= self.security.keys
         cluster.format(*self.security.format_arguments, *(["--feature", "share.version=1"] if release == "4.1" else []))

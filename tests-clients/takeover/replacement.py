@@ -7,9 +7,6 @@ from kafka_nodes import KafkaNode, expect, expect_equal, run
 from procedure import GROUP_KINDS, Procedure
 from security import Secured
 
-# The applications wait for the session of a killed broker to end, so here it has its default.
-DEFAULT_SESSION = {"broker.session.timeout.ms": None}
-
 
 def there_and_back(procedure, is_empty=False, disturb=None):
     procedure.take_over(is_empty, disturb)
@@ -44,7 +41,7 @@ def a_secured_cluster_with_separate_controllers_is_replaced_and_given_back(clust
 
 
 def the_active_controller_is_killed_at_each_step(cluster):
-    there_and_back(Procedure(cluster, "3.9", keys=DEFAULT_SESSION), disturb=Procedure.kill_active_controller)
+    there_and_back(Procedure(cluster, "3.9", timeouts={}), disturb=Procedure.kill_active_controller)
 
 
 def empty_directories_join_a_static_quorum(cluster):
