@@ -6,7 +6,7 @@ from kafka_nodes import KAFKA
 
 # The line that follows an error of Kafka names the exception.
 ERROR = re.compile(r"^\S+ +(ERROR|FATAL) .*(\n\D.*)?|^.*panicked.*", re.MULTILINE)
-# Kafka logs these errors also in a rolling restart without Ottla.
+# Kafka logs these errors whoever its peers and clients are.
 USUAL_ERRORS = (
     # A topic gets another partition.
     "to exist, but it was missing. Creating...",
@@ -15,6 +15,8 @@ USUAL_ERRORS = (
     # A request reaches a node that has been restarted, or that is no longer the active controller.
     "no such share session found",
     "errors.NotControllerException",
+    # Any ApiVersions request fails that reaches a controller while it shuts down.
+    'ControllerServer.featuresPublisher()" is null',
     # A producer's batch is refused with a retriable error, and so the one that was sent behind it is out of order.
     "errors.OutOfOrderSequenceException",
 )
@@ -23,10 +25,10 @@ RECOVERY = re.compile(r"^(?!.*__cluster_metadata).*(Recovering unflushed segment
                       r"|Could not find offset index|Failed to load producer snapshot).*", re.MULTILINE)
 
 
-def errors(node):
-    """The errors since the node's last start."""
+def errors(node, expected=()):
+    """The errors since the node's last start, except those of Kafka that are usual or contain a text of `expected`."""
     found = [line.group() for line in ERROR.finditer(node.log())]
-    return [line for line in found if not (node.program == KAFKA and any(usual in line for usual in USUAL_ERRORS))]
+    return [line for line in found if not (node.program == KAFKA and any(text in line for text in (*USUAL_ERRORS, *expected)))]
 
 
 def recoveries(node):

@@ -44,6 +44,7 @@ class Procedure:
         self.changed_through = set()
         # The nodes whose present process has followed a SIGKILL.
         self.recovering = set()
+        self.expected_errors = ()
         self.administration = Administration(cluster, self.security)
         self.applications = Applications(cluster, self.security, self.administration.admit_applications())
         self.applications.start_groups(*kinds)
@@ -156,7 +157,10 @@ class Procedure:
             voters = wait_until(client.quorum, "there is an active controller")["currentVoters"]
         expect_equal(sorted(voter["replicaId"] for voter in voters), self.cluster.voters, "the voters")
         kinds = {node["id"]: node["kind"] for node in self.command("status")["nodes"]}
-        expect_equal(kinds, {node.id: node.program for node in self.cluster.all_nodes()}, "the kinds of node that `status` shows")
+        # The command has no certificate for the controllers' listener, and only Ottla's brokers tell it what the controllers run.
+        sees_controllers = not self.security.is_secured or any(self.cluster[broker].program == OTTLA for broker in self.cluster.brokers)
+        expected = {node.id: node.program if node.is_broker or sees_controllers else "unknown" for node in self.cluster.all_nodes()}
+        expect_equal(kinds, expected, "the kinds of node that `status` shows")
 
     def change_metadata(self):
         """Changes the metadata through a broker of each program that runs."""
@@ -173,12 +177,14 @@ class Procedure:
 
     def expect_clean_logs(self, *nodes):
         for node in nodes:
-            expect_equal(node_logs.errors(node)[:3], [], f"the errors of {node.program} on node {node.id}")
+            expect_equal(node_logs.errors(node, self.expected_errors)[:3], [], f"the errors of {node.program} on node {node.id}")
             if node.program == KAFKA and node.id not in self.recovering:
                 expect_equal(node_logs.recoveries(node)[:3], [], f"what Kafka has recovered on node {node.id}")
 
     def kill_active_controller(self):
         """The applications must go on without it. Then it runs the same program again."""
+        # The node that has just started may not be in every ISR yet, so some partitions have one replica for a moment.
+        self.expected_errors = ("errors.NotEnoughReplicas",)
         node = self.active_controller()
         node.kill()
         self.expect_clean_logs(node)
