@@ -149,9 +149,9 @@ class KafkaNode(nodes.Node):
     def kill(self):
         self.stop(signal.SIGKILL)
 
-    def give_back(self):
+    def give_back(self, *arguments):
         """Runs `ottla takeover give-back` on the stopped node, and returns what it has printed. Fails unless it succeeds."""
-        done = self.cluster.run_ottla("takeover", "give-back", "--config", self.config)
+        done = self.cluster.run_ottla("takeover", "give-back", "--config", self.config, *arguments)
         expect(done.returncode == 0, f"give-back on node {self.id} has exited with {done.returncode}: {done.stdout}{done.stderr}")
         return done.stdout + done.stderr
 

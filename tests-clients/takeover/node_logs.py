@@ -20,15 +20,19 @@ USUAL_ERRORS = (
     # A producer's batch is refused with a retriable error, and so the one that was sent behind it is out of order.
     "errors.OutOfOrderSequenceException",
 )
+# If Kafka has written a snapshot of the metadata during its shutdown, Ottla cannot tell that the last elections were clean, and keeps
+# a copy of what it truncates. The checks of the records show that none of it was acknowledged.
+SET_ASIDE = "were truncated and set aside"
 # Kafka recovers its metadata log at every start.
 RECOVERY = re.compile(r"^(?!.*__cluster_metadata).*(Recovering unflushed segment|no clean shutdown file|[Cc]orrupt|[Rr]ebuilding index"
                       r"|Could not find offset index|Failed to load producer snapshot).*", re.MULTILINE)
 
 
 def errors(node, expected=()):
-    """The errors since the node's last start, except those of Kafka that are usual or contain a text of `expected`."""
-    found = [line.group() for line in ERROR.finditer(node.log())]
-    return [line for line in found if not (node.program == KAFKA and any(text in line for text in (*USUAL_ERRORS, *expected)))]
+    """The errors since the node's last start, except those that are usual or contain a text of `expected`."""
+    log = node.log()
+    usual = USUAL_ERRORS if node.program == KAFKA else [SET_ASIDE] if "adopted the directories of Kafka" in log else []
+    return [line.group() for line in ERROR.finditer(log) if not any(text in line.group() for text in (*usual, *expected))]
 
 
 def recoveries(node):

@@ -96,7 +96,7 @@ class Procedure:
 
     def give_back(self, disturb=None):
         def replace(node):
-            node.give_back()
+            node.give_back("--set-aside", node.home / "set-aside")
             node.start_kafka()
 
         self.each_node(replace, disturb)
@@ -183,8 +183,8 @@ class Procedure:
 
     def kill_active_controller(self):
         """The applications must go on without it. Then it runs the same program again."""
-        # The node that has just started may not be in every ISR yet, so some partitions have one replica for a moment.
-        self.expected_errors = ("errors.NotEnoughReplicas",)
+        # The node that has just started may not be in every ISR yet, so some partitions have one replica for a moment, or none.
+        self.expected_errors = ("errors.NotEnoughReplicas", node_logs.SET_ASIDE)
         node = self.active_controller()
         node.kill()
         self.expect_clean_logs(node)
