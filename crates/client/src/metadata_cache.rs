@@ -210,16 +210,19 @@ impl Client {
         }
     }
 
-    /// Returns a connection to the broker that the metadata names as controller.
+    /// Returns a connection to the broker that the metadata names as controller, or else to any other. Each broker
+    /// forwards to the controller, and the metadata names a dead one until it is fenced.
     pub async fn controller(&self) -> Result<Connection, CallError> {
-        let known = self.cluster();
-        if known.brokers.contains_key(&known.controller_id) {
-            return self.broker(known.controller_id, Purpose::General).await;
+        let mut cluster = self.cluster();
+        if !cluster.brokers.contains_key(&cluster.controller_id) {
+            cluster = self.metadata(Topics::None).await?;
         }
-        let cluster = self.metadata(Topics::None).await?;
-        match cluster.brokers.contains_key(&cluster.controller_id) {
-            true => self.broker(cluster.controller_id, Purpose::General).await,
-            false => self.any().await,
+        if !cluster.brokers.contains_key(&cluster.controller_id) {
+            return self.any().await;
+        }
+        match self.broker(cluster.controller_id, Purpose::General).await {
+            Err(error) if error.is_retriable() => self.any().await.map_err(|_| error),
+            outcome => outcome,
         }
     }
 

@@ -128,6 +128,29 @@ async fn versions_are_negotiated_and_the_highest_common_one_is_used() {
 }
 
 #[tokio::test]
+async fn a_request_for_the_controller_goes_to_another_broker_if_the_named_one_is_dead() {
+    fn names_a_dead_broker(request: RequestFrame<'_>, port: u16) -> Reaction {
+        if request.api_key != ApiKey::Metadata {
+            return well_behaved(request, port);
+        }
+        // Nothing can listen on port 0.
+        let brokers = [(1, 0), (7, port.into())].map(|(node_id, port)| MetadataResponseBroker {
+            node_id,
+            host: "127.0.0.1".into(),
+            port,
+            ..Default::default()
+        });
+        let response = MetadataResponse { brokers: brokers.to_vec(), controller_id: 1, ..Default::default() };
+        answer(&request, request.api_version, &response)
+    }
+    let env = env::real::env();
+    let broker = FakeBroker::start(&env, names_a_dead_broker);
+    let client = Client::new(env, vec![broker.address], options());
+    client.controller().await.unwrap().call(&ListGroupsRequest::default()).await.unwrap();
+    assert!(matches!(client.broker(1, Purpose::General).await, Err(CallError::Connect { .. })));
+}
+
+#[tokio::test]
 async fn api_versions_is_retried_in_an_older_version() {
     fn old(request: RequestFrame<'_>, _: u16) -> Reaction {
         if request.api_version > 1 {
