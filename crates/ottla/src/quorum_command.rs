@@ -116,6 +116,10 @@ fn describe(found: &Recovery, now_ms: i64) -> String {
 }
 
 impl NodeConfig {
+    pub fn has_file(&self) -> bool {
+        self.config.is_some()
+    }
+
     /// Also accepts the values that a node loads only with `ottla.takeover=true`, which it may have had as an override.
     pub fn load_of_takeover(mut self) -> Result<Config, Failure> {
         self.clone().load().or_else(|_| {

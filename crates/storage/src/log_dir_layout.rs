@@ -15,7 +15,7 @@ pub(crate) const DROP_STRAYS: &str = "drop-strays";
 /// The file with the ids of the stray logs that only the operator may delete.
 pub(crate) const KEPT_STRAYS: &str = "kept-strays";
 /// The subdirectory with the files of the journal, the write-ahead log shared by all partitions.
-pub(crate) const JOURNAL: &str = "lane";
+pub const JOURNAL: &str = "lane";
 /// The marker file of a future log, which is being copied from another log directory.
 pub(crate) const COPY: &str = "copy";
 /// The subdirectory for orphaned logs and for committed records removed by truncation. Only operators read it.

@@ -1,5 +1,6 @@
 //! The `set-aside/` subdirectory, which holds backups of possibly acknowledged records that were removed from their
 //! logs. Ottla only adds to it. Health checks and metrics report the backups until the operator removes them.
+//! The `*-stray` folders that an adoption has moved here are no backups, and are not counted.
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -8,6 +9,7 @@ use env::Disk;
 use env::disk::read_file;
 use record::{Batches, TopicPartition};
 
+use crate::kafka_logs::is_stray_folder;
 use crate::log_dir::LogDir;
 use crate::log_dir_layout;
 use crate::segment::{FileKind, parse_file_name};
@@ -44,6 +46,15 @@ impl SetAsideCount {
                 "records that may have been acknowledged are still set aside: {REMEDY}"
             );
         }
+        let entries = disk.read_dir(&path(log_dir)).unwrap_or_default();
+        let folders = entries.iter().filter(|entry| entry.is_dir && is_stray_folder(&entry.name)).count();
+        if folders > 0 {
+            tracing::info!(
+                kept_in = %path(log_dir).display(), folders,
+                "the *-stray folders are logs that Kafka no longer served, such as those of deleted topics; they may be \
+                 deleted"
+            );
+        }
     }
 
     /// Counts the backups again, since the operator may have removed some. After an error the count is unchanged.
@@ -75,7 +86,8 @@ pub fn directories(disk: &dyn Disk, log_dir: &Path) -> io::Result<Vec<PathBuf>> 
     };
     // Ignores directories that file servers and backup tools create.
     let is_of_log = |name: &str| name.rsplit_once('.').is_some_and(|(front, _)| front.contains('-'));
-    let ours = entries.into_iter().filter(|entry| entry.is_dir && is_of_log(&entry.name));
+    let ours =
+        entries.into_iter().filter(|entry| entry.is_dir && is_of_log(&entry.name) && !is_stray_folder(&entry.name));
     Ok(ours.map(|entry| path.join(entry.name)).collect())
 }
 

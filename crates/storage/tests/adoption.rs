@@ -36,7 +36,10 @@ fn check_state(test: &Harness) {
     assert_eq!((empty.name().topic.len(), empty.ends().log_start, empty.ends().log_end), (249, Offset(12), Offset(12)));
     assert_eq!(test.dir.read_broker_epoch().map(|noted| noted.epoch), Some(77));
     assert!(log.is_recorded() && test.dir.properties().was_clean);
-    assert_eq!((test.dir.logs_count(), test.dir.set_aside_count()), (2, 1));
+    // Kafka's stray log is kept, but is no backup of acknowledged records.
+    assert!(files(&test.disk).keys().any(|name| name.starts_with("set-aside/") && name.contains("-stray/")));
+    assert_eq!((test.dir.logs_count(), test.dir.set_aside_count()), (2, 0));
+    assert_eq!(storage::set_aside_backups::notice(&test.dir), None);
 }
 
 fn add_leftovers(disk: &Disk) {

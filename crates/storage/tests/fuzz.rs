@@ -147,17 +147,33 @@ fn any_bytes_as_batches_of_a_produce() {
     assert!(taken > 0 && refused > 0, "{taken} taken, {refused} refused");
 }
 
+/// Only entries of zeros at the end may be left out.
+fn check_index_dump(name: &str, bytes: &[u8], entry_bytes: usize) {
+    let left_out = &bytes[dumped(name, bytes).len() * entry_bytes..bytes.len() / entry_bytes * entry_bytes];
+    assert!(left_out.iter().all(|byte| *byte == 0));
+}
+
+#[test]
+fn the_dump_of_a_preallocated_index_ends_at_its_zeros() {
+    for (name, entry_bytes) in [("00000000000000000000.index", 8), ("00000000000000000000.timeindex", 12)] {
+        let mut bytes = vec![0; 1200];
+        assert_eq!((dumped(name, &bytes).len(), dumped(name, &bytes[..entry_bytes]).len()), (0, 1));
+        bytes[2 * entry_bytes + 3] = 1;
+        assert_eq!(dumped(name, &bytes).len(), 3);
+    }
+}
+
 #[test]
 fn any_bytes_as_an_index_of_offsets() {
     mutate::run("index", as_they_are, |bytes| {
-        assert_eq!(dumped("00000000000000000000.index", bytes).len(), bytes.len() / 8);
+        check_index_dump("00000000000000000000.index", bytes, 8);
     });
 }
 
 #[test]
 fn any_bytes_as_an_index_of_times() {
     mutate::run("index", as_they_are, |bytes| {
-        assert_eq!(dumped("00000000000000000000.timeindex", bytes).len(), bytes.len() / 12);
+        check_index_dump("00000000000000000000.timeindex", bytes, 12);
     });
 }
 

@@ -304,5 +304,22 @@ pub(crate) fn refused(error: &OpenError) -> StartError {
         OpenError::Io { .. } | OpenError::Meta(MetaError::Io { .. }) => "; see log.dirs",
         _ => "",
     };
-    StartError(format!("{error}{remedy}"))
+    match takeover::conversion::permission_remedy(&error.to_string()) {
+        Some(owner) => StartError(format!("{error}; {owner}{remedy}")),
+        None => StartError(format!("{error}{remedy}")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_permission_error_names_the_owner_and_chown() {
+        let message = |errno| {
+            let error = std::io::Error::from_raw_os_error(errno).to_string();
+            refused(&OpenError::Io { path: "data/metadata".to_owned(), error }).0
+        };
+        assert!(message(13).contains("chown -R") && !message(5).contains("chown"));
+    }
 }

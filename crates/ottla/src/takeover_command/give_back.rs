@@ -27,7 +27,13 @@ pub struct GiveBack {
 impl GiveBack {
     pub fn run(self, env: &Env, console: &mut Console) -> Result<(), Failure> {
         let options = GiveBackOptions { is_dry_run: self.dry_run, set_aside: self.set_aside };
-        match (conversion::give_back(env, &self.node.load_of_takeover()?, &options), self.output) {
+        let has_file = self.node.has_file();
+        let config = self.node.load_of_takeover()?;
+        // Variables and overrides can stand in for the file.
+        if !has_file && !config.settings.iter().any(|setting| setting.source.is_written()) {
+            return Err(Failure::new("no configuration was given; name the node's server.properties with --config"));
+        }
+        match (conversion::give_back(env, &config, &options), self.output) {
             (Ok(report), Output::Json) => console.print(&json!(report).to_string()),
             (Ok(report), Output::Table) => {
                 describe(&report).iter().try_for_each(|line| console.print(&printable(line)))

@@ -194,3 +194,10 @@ fn every_file_is_printed() {
     std::fs::write(&other, "").unwrap();
     log(&home, &["dump", "other"]).with_code(2);
 }
+
+#[test]
+fn give_back_without_a_configuration_asks_for_one() {
+    let home = TestDir::new("no-config");
+    let said = run(ottla(&home, &["takeover", "give-back", "--dry-run"])).with_code(1).err;
+    assert!(said.contains("no configuration was given") && said.contains("--config"), "{said}");
+}

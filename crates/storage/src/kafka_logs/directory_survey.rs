@@ -95,6 +95,12 @@ pub fn survey_kafka(env: &Env, path: &Path, settings: &Settings, options: Survey
     survey
 }
 
+/// The broker epoch with which Kafka last stopped in the log directory `path`, if it has noted one.
+pub fn clean_shutdown_epoch(disk: &dyn Disk, path: &Path) -> Option<i64> {
+    let bytes = read_file(disk, &path.join(layout::CLEAN_SHUTDOWN), SMALL_FILE_BYTES_MAX).ok()?;
+    text_files::parse_broker_epoch(&String::from_utf8_lossy(&bytes))
+}
+
 impl KafkaSurvey {
     /// Returns the partitions that have a folder, and reports the folders that prevent an adoption.
     fn list(&mut self, disk: &dyn Disk) -> Vec<TopicPartition> {

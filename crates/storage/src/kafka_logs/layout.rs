@@ -55,6 +55,10 @@ impl Folder {
     }
 }
 
+pub(crate) fn is_stray_folder(name: &str) -> bool {
+    Folder::of(name) == Folder::Stray
+}
+
 fn parse_partition(name: &str) -> Option<TopicPartition> {
     let (topic, number) = name.rsplit_once('-')?;
     let partition = number.parse::<i32>().ok().filter(|partition| partition.to_string() == number)?;

@@ -15,6 +15,9 @@ use crate::producer_state::{ProducerState, Snapshot};
 use crate::recovery::io_error;
 use crate::segment::{FileKind, entries_of_offsets, entries_of_times, parse_file_name};
 
+const OFFSET_ENTRY_BYTES: usize = 8;
+const TIME_ENTRY_BYTES: usize = 12;
+
 /// How much detail a dump prints.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct DumpDepth {
@@ -42,13 +45,13 @@ pub fn dump(
         match kind {
             FileKind::Log => return segment(&*file, depth, decode, out).map(|()| true).map_err(io),
             FileKind::OffsetIndex => {
-                let entries = entries_of_offsets(base, &read_all(&*file).map_err(io)?);
+                let entries = entries_of_offsets(base, &read_index(&*file, OFFSET_ENTRY_BYTES).map_err(io)?);
                 let lines =
                     entries.iter().map(|(offset, at)| Line::new().number("offset", offset.0).number("position", *at));
                 lines.into_iter().all(out);
             }
             FileKind::TimeIndex => {
-                let entries = entries_of_times(base, &read_all(&*file).map_err(io)?);
+                let entries = entries_of_times(base, &read_index(&*file, TIME_ENTRY_BYTES).map_err(io)?);
                 let line = |(time, offset): &(record::Timestamp, record::Offset)| {
                     Line::new().number("timestamp", time.0).number("offset", offset.0)
                 };
@@ -76,6 +79,16 @@ pub fn dump(
         return Ok(true);
     }
     Ok(false)
+}
+
+/// Reads an index without the zeros that Kafka preallocates. A file of one entry is whole: its timestamp may be 0.
+fn read_index(file: &dyn File, entry_bytes: usize) -> std::io::Result<Vec<u8>> {
+    let mut bytes = read_all(file)?;
+    if bytes.len() > entry_bytes {
+        let last = bytes.chunks_exact(entry_bytes).rposition(|entry| entry.iter().any(|byte| *byte != 0));
+        bytes.truncate(last.map_or(0, |last| (last + 1) * entry_bytes));
+    }
+    Ok(bytes)
 }
 
 pub(super) fn read_all(file: &dyn File) -> std::io::Result<Vec<u8>> {

@@ -9,6 +9,7 @@ mod ottla_differences;
 mod release_rules;
 mod replica_rules;
 mod requests;
+mod stale_directories;
 mod survey;
 #[cfg(test)]
 mod tests;
@@ -133,16 +134,21 @@ pub async fn obstacles_at_start(env: &Env, to_controllers: Env, config: &Config)
     };
     let (plaintext, to_brokers, to_controllers) = (env.clone(), env.clone(), Some(to_controllers));
     let mut survey = Survey::new(Access { plaintext, to_brokers, to_controllers, brokers: Vec::new(), options });
+    let mut stale = Findings::default();
     if !config.cluster.is_alone(config.node_id) {
+        let asking = async {
+            survey.ask_configured_controllers(config).await;
+            stale_directories::judge(env, &survey, config, &mut stale).await;
+        };
         tokio::select! { biased;
-            () = Box::pin(survey.ask_configured_controllers(config)) => {}
+            () = Box::pin(asking) => {}
             () = env.clock.sleep_until(env.clock.now() + START_TIMEOUT) => {}
         }
         if survey.description.versions().next().is_none() {
             tracing::warn!("no controller responds, so this node takes over without a check of the cluster's release");
         }
     }
-    judge_start(&survey.description, config)
+    judge_start(&survey.description, config).into_iter().chain(stale.into_sorted()).collect()
 }
 
 fn judge_start(cluster: &Description, config: &Config) -> Vec<Finding> {

@@ -6,6 +6,7 @@ use client::admin::configs::ResourceKind;
 use client::admin::takeover::{Identity, NodeKind, identify};
 use client::{Address, Connection};
 use metadata::configs::Source;
+use protocol::assign_replicas_to_dirs_request::AssignReplicasToDirsRequest;
 use protocol::describe_cluster_request::DescribeClusterRequest;
 use protocol::describe_configs_request::{DescribeConfigsRequest, DescribeConfigsResource};
 use protocol::describe_configs_response::DescribeConfigsResult;
@@ -125,6 +126,16 @@ pub(super) async fn controllers(connection: &Connection) -> Result<(String, BTre
     let addresses = response.brokers.into_iter();
     let addresses = addresses.filter_map(|it| Some((it.broker_id, Address::new(it.host, it.port.try_into().ok()?))));
     Ok((response.cluster_id, addresses.collect()))
+}
+
+/// Asks a controller whether a broker is registered with this epoch. No request returns the epoch, but an
+/// AssignReplicasToDirs without assignments checks it, and changes nothing. Only the active controller can tell.
+pub(super) async fn is_registered(connection: &Connection, broker_id: i32, broker_epoch: i64) -> Result<bool, String> {
+    let request = AssignReplicasToDirsRequest { broker_id, broker_epoch, ..Default::default() };
+    match call(connection, &request).await?.error_code {
+        code if code == ErrorCode::StaleBrokerEpoch.code() => Ok(false),
+        code => succeeded(code).map(|()| true),
+    }
 }
 
 async fn call<R: Request>(connection: &Connection, request: &R) -> Result<R::Response, String> {

@@ -116,6 +116,19 @@ impl Survey {
         self.ask_controllers(&env, addresses).await;
     }
 
+    /// Whether the active controller denies that the broker is registered with this epoch. It asks the controllers that
+    /// have responded.
+    pub async fn is_stale_epoch(&self, broker: i32, epoch: i64) -> bool {
+        let env = self.access.to_controllers.as_ref().unwrap_or(&self.access.plaintext);
+        let has_responded = |id: &i32| self.description.nodes.get(id).is_some_and(|node| node.versions.is_some());
+        let asked = self.controllers.iter().filter(|(id, _)| has_responded(id)).map(|(_, address)| {
+            let (env, address, options) = (env.clone(), address.clone(), self.access.options.clone());
+            async move { requests::is_registered(&open(&env, &address, &options).await?, broker, epoch).await }
+        });
+        let outcomes = side_by_side(env, asked.collect()).await;
+        outcomes.contains(&Ok(false)) && !outcomes.contains(&Ok(true))
+    }
+
     /// The inter-broker addresses of the configured node, and of those controllers that are brokers too.
     fn known_brokers(&self, config: &Config) -> Vec<Address> {
         let address =

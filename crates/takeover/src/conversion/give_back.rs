@@ -185,6 +185,7 @@ fn convert(
     report: &mut GiveBackReport,
 ) -> Result<(), Refusals> {
     let metadata = OttlaMetadata::read(directories, config)?;
+    directories.check_writable()?;
     report.note_levels(&metadata.summary);
     (report.size, report.set_aside) =
         survey_logs(directories, metadata.log.size_bytes(), options).map(|(size, moves)| (Some(size), moves))?;

@@ -235,6 +235,27 @@ impl NodeDirectories {
         by_file_system.into_values().filter(|(_, free, needed)| free < needed).map(refuse).collect()
     }
 
+    /// Checks that this user may write to Ottla's metadata log and journals. Those that another user has created can
+    /// be read, so a survey alone would pass, and the conversion would fail when it recovers or removes them.
+    pub fn check_writable(&self) -> Result<(), Refusal> {
+        let disk = &*self.env.disk;
+        let mut folders: Vec<PathBuf> =
+            self.with_partitions().map(|it| it.path.join(storage::kafka_logs::JOURNAL)).collect();
+        folders.push(self.metadata().path.join(quorum::DIRECTORY));
+        while let Some(folder) = folders.pop() {
+            // Closing a lock file may release the lock.
+            for entry in disk.read_dir(&folder).unwrap_or_default().into_iter().filter(|entry| entry.name != LOCK) {
+                let path = folder.join(entry.name);
+                if entry.is_dir {
+                    folders.push(path);
+                } else if let Err(error) = disk.open(&path, env::OpenOptions::WRITE) {
+                    return Err(Refusal::io(&path, error));
+                }
+            }
+        }
+        Ok(())
+    }
+
     /// A killed process may have left a rename unsynced. Nothing may build on it while a power loss can undo it.
     pub fn sync(&self) -> Result<(), Refusal> {
         self.all.iter().try_for_each(|directory| self.env.disk.sync_dir(&directory.path).at(&directory.path))

@@ -21,9 +21,19 @@ pub struct Refusal {
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Refusals(pub Vec<Refusal>);
 
+/// The remedy for a message that quotes EACCES. The storage engine's errors keep only the text of their cause.
+pub fn permission_remedy(message: &str) -> Option<&'static str> {
+    message.contains("(os error 13)").then_some(
+        "run as the owner of these files, or give the whole directory to this user with `chown -R`, as is needed after \
+         a run as root",
+    )
+}
+
 impl Refusal {
     pub(super) fn new(code: &'static str, path: &Path, problem: impl ToString, remedy: impl ToString) -> Refusal {
-        Refusal { code, path: path.to_owned(), problem: problem.to_string(), remedy: remedy.to_string() }
+        let problem = problem.to_string();
+        let remedy = permission_remedy(&problem).map_or_else(|| remedy.to_string(), str::to_owned);
+        Refusal { code, path: path.to_owned(), problem, remedy }
     }
 
     pub(super) fn io(path: &Path, error: impl ToString) -> Refusal {
@@ -50,7 +60,7 @@ impl<T> At<T> for std::io::Result<T> {
 
 impl From<Finding> for Refusal {
     fn from(Finding { kind, path, problem, remedy }: Finding) -> Refusal {
-        Refusal { code: kind.name(), path, problem, remedy }
+        Refusal::new(kind.name(), &path, problem, remedy)
     }
 }
 

@@ -4,6 +4,8 @@ use std::sync::Arc;
 use env::sim::World;
 use env::{ListenOptions, Listener};
 use protocol::api_versions_response::{ApiVersion, ApiVersionsResponse, FinalizedFeatureKey, SupportedFeatureKey};
+use protocol::assign_replicas_to_dirs_request::AssignReplicasToDirsRequest;
+use protocol::assign_replicas_to_dirs_response::AssignReplicasToDirsResponse;
 use protocol::describe_cluster_response::{DescribeClusterBroker, DescribeClusterResponse};
 use protocol::describe_configs_request::DescribeConfigsRequest;
 use protocol::describe_configs_response::{
@@ -20,6 +22,9 @@ use protocol::{ApiKey, ErrorCode, Message, RequestFrame, encode_response};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::file_of;
+
+/// The epoch with which every broker is registered.
+pub const BROKER_EPOCH: i64 = 40;
 
 /// The nodes 1 to 3 are the voters.
 #[derive(Clone, Default)]
@@ -121,12 +126,22 @@ impl MockCluster {
             ApiKey::ListPartitionReassignments => {
                 encode(request, &ListPartitionReassignmentsResponse { error_code, ..Default::default() })
             }
+            ApiKey::AssignReplicasToDirs => {
+                let asked = AssignReplicasToDirsRequest::decode(request.api_version, request.body).unwrap();
+                assert!(asked.directories.is_empty());
+                let error_code = match error_code {
+                    0 if id != 2 => ErrorCode::NotController.code(),
+                    0 if asked.broker_epoch != BROKER_EPOCH => ErrorCode::StaleBrokerEpoch.code(),
+                    code => code,
+                };
+                encode(request, &AssignReplicasToDirsResponse { error_code, ..Default::default() })
+            }
             other => panic!("a check has sent {other}"),
         }
     }
 
     fn versions(&self) -> ApiVersionsResponse {
-        let served = [(18, 4), (3, 12), (32, 4), (35, 4), (46, 0), (55, 2), (60, 1)];
+        let served = [(18, 4), (3, 12), (32, 4), (35, 4), (46, 0), (55, 2), (60, 1), (73, 0)];
         let served = served.into_iter().chain(self.release.is_none().then_some((4, 7)));
         let name = || "metadata.version".to_owned();
         let supported =

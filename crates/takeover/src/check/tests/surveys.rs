@@ -3,7 +3,7 @@ use client::Address;
 use env::sim::{Settings, simulate};
 
 use super::Grade::{Blocks, Unchecked};
-use super::mock_cluster::MockCluster;
+use super::mock_cluster::{BROKER_EPOCH, MockCluster};
 use super::*;
 
 fn combined() -> MockCluster {
@@ -98,4 +98,30 @@ fn a_starting_node_does_not_wait_long_for_controllers_that_are_down_or_frozen() 
     let (obstacles, took) =
         at_start(MockCluster { down: vec![1], frozen: vec![2, 3], ..combined() }, file_of(4, "broker"));
     assert!(obstacles.is_empty() && took <= START_TIMEOUT, "{obstacles:?} after {took:?}");
+}
+
+#[test]
+fn a_starting_node_refuses_directories_that_are_older_than_its_registration() {
+    let obstacles = |cluster: MockCluster, clean_shutdown: String| {
+        simulate(Settings::seed(1), move |world| async move {
+            let (env, directory) = (world.env(), std::path::Path::new("/data"));
+            cluster.start(&world);
+            env::disk::create_dir_all(&*env.disk, directory).unwrap();
+            let file = directory.join(".kafka_cleanshutdown");
+            env::disk::replace_file(&*env.disk, &file, clean_shutdown.as_bytes()).unwrap();
+            let config = local_node(&env, &file_of(4, "broker")).config.unwrap();
+            codes(&obstacles_at_start(&env, env.clone(), &config).await, Blocks)
+        })
+        .0
+    };
+    let with_epoch = |epoch: i64| format!(r#"{{"version":0,"brokerEpoch":{epoch}}}"#);
+    for cluster in [combined(), MockCluster { frozen: vec![1], ..combined() }] {
+        assert_eq!(obstacles(cluster, with_epoch(7)), ["stale-directory"]);
+    }
+    for content in [with_epoch(BROKER_EPOCH), with_epoch(-1), String::new()] {
+        assert!(obstacles(combined(), content).is_empty());
+    }
+    for cluster in [MockCluster { down: vec![2], ..combined() }, MockCluster { denies: true, ..combined() }] {
+        assert!(obstacles(cluster, with_epoch(7)).is_empty());
+    }
 }
