@@ -193,3 +193,42 @@ fn a_log_does_not_end_before_its_start() {
     assert_eq!(test.wait(log.truncate_to(Offset(6))), Err(TruncateError::ResetRequired));
     assert_eq!((log.ends().log_start, log.ends().log_end), (Offset(8), Offset(10)));
 }
+
+#[test]
+fn a_truncation_into_a_gap_survives_a_kill() {
+    for case in 0..16 {
+        let [is_written, is_one_append, has_checkpoint, goes_on] = [1, 2, 4, 8].map(|bit| case & bit != 0);
+        let test = Harness::new(settings());
+        let sent = each(&contents(&filled(&test, "leader", 9)));
+        let log = test.create("follower");
+        let take = |offsets: &[usize]| {
+            let bytes: Vec<u8> = offsets.iter().flat_map(|offset| sent[*offset].clone()).collect();
+            log.append_as_follower(&bytes.into(), NOW).unwrap();
+            test.run();
+        };
+        take(&[0]);
+        if has_checkpoint {
+            test.dir.checkpoint();
+            test.run_for(Duration::from_secs(2));
+        }
+        match is_one_append {
+            true => take(&[1, 7]),
+            false => [1, 7].iter().for_each(|offset| take(&[*offset])),
+        }
+        if is_written {
+            test.run_for(Duration::from_secs(2));
+        }
+        test.wait(log.truncate_to(Offset(5))).unwrap();
+        if goes_on {
+            take(&[5, 6]);
+        }
+        let end = log.ends().log_end;
+        let again = Harness::on(test.disk.kill(), settings()).unwrap();
+        let log = again.log("follower");
+        assert_eq!(log.ends().log_end, end, "case {case}");
+        log.append_as_follower(&sent[8].clone().into(), NOW).unwrap();
+        again.run_for(Duration::from_secs(2));
+        let kept: &[usize] = if goes_on { &[0, 1, 5, 6, 8] } else { &[0, 1, 8] };
+        assert!(each(&contents(&log)).iter().eq(kept.iter().map(|offset| &sent[*offset])), "case {case}");
+    }
+}

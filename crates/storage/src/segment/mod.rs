@@ -183,6 +183,14 @@ impl Segment {
         }
     }
 
+    /// Moves the segment's end over offsets without batches, as a truncation into a gap leaves it.
+    pub fn end_in_gap(&self, end_offset: Offset) {
+        let summary = &mut self.state.lock().summary;
+        if summary.size_bytes > 0 {
+            summary.end_offset = end_offset;
+        }
+    }
+
     /// The input for `roll::should_roll`. Entries of an index that has not been loaded are not counted.
     pub fn roll_state(&self) -> RollState {
         let state = self.state.lock();

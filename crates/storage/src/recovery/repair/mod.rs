@@ -307,6 +307,9 @@ impl LogRepair {
         let mut write_from = None;
         for batch in Batches::new(&bytes) {
             let batch = batch.map_err(|error| OpenError::Segment(format!("batches in the journal: {error}")))?;
+            if batch.base_offset() >= range.to {
+                break; // The log was truncated into the gap before this batch.
+            }
             let place = BatchPosition::of(&batch, position);
             if batch.base_offset() >= synced.offset && self.mode == RepairMode::Tail && !is_dropped {
                 let place = SegmentPosition { position, ..range.place };
@@ -324,6 +327,11 @@ impl LogRepair {
             if batch.next_offset() >= range.to {
                 break; // The journal record's remaining batches were truncated, and may already be gone from the file.
             }
+        }
+        if range.is_truncated && log.noted < range.to {
+            segment.end_in_gap(range.to);
+            log.producers.apply_nothing(range.to);
+            log.noted = range.to;
         }
         let is_doubtful = matches!(range.source, RangeSource::Journal(_)) || range.commit > self.durable_commit;
         if let Some(from) = write_from.filter(|_| is_doubtful && !is_dropped) {
