@@ -111,7 +111,7 @@ fn sort_topics(assignment: &mut Bytes) {
     *assignment = encode_with_version(&read, version).expect("it has just been read").into();
 }
 
-/// Sorts the partitions in a consumer group record, and masks the metadata hash, which differs from Kafka's.
+/// Sorts the partitions in a consumer group record, and masks the metadata hash, which has tests of its own.
 fn sort_change(change: &mut ConsumerChange) {
     match change {
         ConsumerChange::Group(Some(group)) => group.metadata_hash = 7,
