@@ -45,8 +45,14 @@ pub async fn handle(call: ControllerCall) -> ControllerResult {
     if let Err(error) = call.check(On::Cluster) {
         return call.reply(&refused(error));
     }
-    let is_forwardable =
-        RequestFrame::parse(request.request_data).is_ok_and(|inner| FORWARDABLE.contains(&inner.api_key));
+    let api_key = RequestFrame::parse(request.request_data).ok().map(|inner| inner.api_key);
+    let is_forwardable = api_key.is_some_and(|key| FORWARDABLE.contains(&key));
+    // A standby refuses DescribeQuorum with another error than the rest. A Kafka broker looks for the active controller
+    // only if the envelope itself is refused (`RequestChannel.shouldReturnNotController`).
+    let is_for_another_controller = |answered: &ControllerResponse| match api_key {
+        Some(ApiKey::DescribeQuorum) => answered.errors.contains(&ErrorCode::NotLeaderOrFollower.code()),
+        _ => answered.is_not_controller(),
+    };
     let client = (address(request.client_host_address), principal(request.request_principal));
     let response = match (is_forwardable, client) {
         (false, _) | (_, (None, _)) => refused(ErrorCode::InvalidRequest),
@@ -57,7 +63,7 @@ pub async fn handle(call: ControllerCall) -> ControllerResult {
                 Requester { principal: Arc::new(principal), is_by_token, address, listener, was_forwarded: true };
             let frame = call.frame.slice_ref(request.request_data);
             match call.node.clone().begin(frame, requester).await {
-                Ok(answered) if answered.is_not_controller() => refused(ErrorCode::NotController),
+                Ok(answered) if is_for_another_controller(&answered) => refused(ErrorCode::NotController),
                 // The embedded response has no length prefix of its own.
                 Ok(ControllerResponse { frame, .. }) => {
                     EnvelopeResponse { response_data: Some(frame[4..].to_vec().into()), ..Default::default() }
