@@ -184,9 +184,14 @@ def an_adopted_broker_counts_as_cleanly_stopped(cluster):
         expect_records_and_add_more(cluster, written)
         expect(UNCLEAN_ELECTION not in controller.log(), f"the start of {broker.program} has counted as unclean")
     broker.stop_cleanly()
-    (broker.directories[0] / ".kafka_cleanshutdown").write_text('{"version":0,"brokerEpoch":1}')
+    marker = broker.directories[0] / ".kafka_cleanshutdown"
+    marker.write_text('{"version":0,"brokerEpoch":1}')
+    checked = cluster.run_ottla("takeover", "check", "--config", broker.config)
+    expect(checked.returncode == 10 and "stale-directory" in checked.stdout, f"the check of an old copy: {checked}")
+    expect(broker.start_ottla().wait_for_exit() == 1 and "old copy" in broker.log(), f"an old copy is not refused: {broker.log()[-600:]}")
+    marker.write_text("")
     broker.start_ottla().wait_until_ready()
-    wait_until(lambda: UNCLEAN_ELECTION in controller.log(), "a wrong broker epoch leads to an unclean election")
+    wait_until(lambda: UNCLEAN_ELECTION in controller.log(), "a missing broker epoch leads to an unclean election")
 
 
 if __name__ == "__main__":

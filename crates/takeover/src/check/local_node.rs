@@ -107,6 +107,13 @@ impl LocalNode {
                            copy the metadata.";
             findings.add(Blocks, "empty-voter", message, "Replace it in place, on Kafka's directories.").on([id]);
         }
+        for topic in cluster.topics.iter().filter(|_| survey.owner == Owner::Nobody) {
+            if topic.partitions.iter().any(|partition| partition.replicas == [id]) {
+                let message = "This broker has empty directories, and the only replica of some partitions.";
+                let remedy = "Replace it in place, on Kafka's directories, or add replicas first.";
+                findings.add(Blocks, "empty-only-replica", message, remedy).on([id]).detail(&topic.name);
+            }
+        }
         let is_kafka = survey.owner == Owner::Kafka;
         if is_kafka && survey.is_running {
             let message = "Kafka runs, so its stop is not known to be clean, and its files still change.";

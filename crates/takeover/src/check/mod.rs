@@ -80,6 +80,9 @@ pub async fn run(env: &Env, access: Access, local: Option<&LocalNode>) -> Result
     }
     let (cluster, mut findings) = (&survey.description, Findings::default());
     let directories = local.and_then(|local| local.judge_directories(env, cluster, &mut findings));
+    if let Some(config) = config.filter(|_| directories.as_ref().is_some_and(|it| it.state == "kafka-stopped")) {
+        Box::pin(stale_directories::judge(env, &survey, config, &mut findings)).await;
+    }
     Ok(Report { directories, ..judge(cluster, local, findings) })
 }
 

@@ -22,8 +22,9 @@ pub(super) async fn judge(env: &Env, survey: &Survey, config: &Config, findings:
         }
         let message = "The broker has registered again since Kafka stopped in these directories, or was unregistered. \
                        They may be an old copy that lacks acknowledged records.";
-        let remedy = "Set log.dirs to the directories with which the node ran last. To use these all the same, as a \
-                      restored backup, empty the file .kafka_cleanshutdown in each (`truncate -s 0`).";
+        let remedy = "Set log.dirs to the directories with which the node ran last. If these are the ones, its last start \
+                      was interrupted: start Kafka fully, and stop it. To use an old copy as a restored backup, empty \
+                      the file .kafka_cleanshutdown in each (`truncate -s 0`).";
         for path in paths {
             let finding = findings.add(Grade::Blocks, "stale-directory", message, remedy);
             finding.on([config.node_id]).detail(format!("{} has the broker epoch {epoch}", path.display()));

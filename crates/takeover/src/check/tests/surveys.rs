@@ -68,7 +68,7 @@ fn a_cluster_in_zookeeper_mode_gets_one_reason() {
 #[test]
 fn the_file_of_a_stopped_node_leads_to_the_other_brokers() {
     let report = check(MockCluster { down: vec![1], ..combined() }, Some(file_of(1, "broker,controller"))).0.unwrap();
-    assert_eq!((report.ok, report.partitions), (true, 30));
+    assert_eq!((codes(&report.findings, Blocks), report.partitions), (vec!["empty-only-replica"], 30));
     assert_eq!(only(&report, "node-files").nodes, [2, 3].into());
     assert_eq!(report.directories.unwrap().state, "empty");
 }
