@@ -149,6 +149,23 @@ def a_controller_describes_only_what_a_user_may_see(cluster):
         expect_equal(seen_by("bob"), allowed[:count] + refused[count:], f"what a user gets with {count} ACLs")
 
 
+def a_standby_refuses_the_envelope_of_describe_quorum(cluster):
+    """Only then does a broker of Kafka look for the active controller."""
+    def errors_of_envelopes():
+        errors = []
+        for node in cluster.running():
+            with Connection(node.controller_address, SCHEMAS, timeout=TIMEOUT_SECONDS) as connection:
+                topic = {"topicName": "__cluster_metadata", "partitions": [{"partitionIndex": 0}]}
+                envelope = {"requestData": connection.frame("DescribeQuorum", 2, {"topics": [topic]})[4:],
+                            "requestPrincipal": b"\0\0\x05User\x0aANONYMOUS\0\0", "clientHostAddress": bytes([127, 0, 0, 1])}
+                errors.append(connection.ask("Envelope", 0, envelope)["errorCode"])
+        return sorted(errors)
+
+    cluster.start_all()
+    wait_until(lambda: errors_of_envelopes() == [0, 41, 41], "the two standbys respond with NOT_CONTROLLER")
+
+
 if __name__ == "__main__":
-    run(the_only_controller_lists_itself_and_has_loggers, an_automatic_topic_has_what_its_broker_sets,
+    run(a_standby_refuses_the_envelope_of_describe_quorum,
+        the_only_controller_lists_itself_and_has_loggers, an_automatic_topic_has_what_its_broker_sets,
         an_unknown_key_is_described_without_its_value, a_controller_describes_only_what_a_user_may_see, side_by_side=4)
