@@ -3,6 +3,7 @@
 import re
 
 from .cache import HERE
+from .operations import Operations
 from .suite import Suite
 
 TIERS = ("test", "ci", "long")
@@ -11,6 +12,10 @@ TIERS = ("test", "ci", "long")
 TEST = {"confluent-kafka", "confluent-kafka-cluster"}
 
 LONG = {
+    # This starts Kafka six times.
+    "takeover-check",
+    # This starts Kafka more than ten times.
+    "takeover-single-nodes",
     # The clients' own tests are long, and most must be compiled first.
     "kafka-python-own", "librdkafka-own", "rdkafka-own", "rskafka-own",
     # These fetch hundreds of megabytes.
@@ -30,7 +35,10 @@ LONG = {
     # This sends thousands of generated requests.
     "operations-http_schema",
     # These are upgrades and migrations.
+    "takeover-beside_kafka", "takeover-untouched-older",
     "handover", "handover-to-kafka", "new-levels", "new-levels-formatted", "operations-upgrade",
+    "takeover-4.0", "takeover-4.1", "takeover-4.4", "takeover-baseline", "takeover-empty-dynamic", "takeover-empty-static",
+    "takeover-finish", "takeover-killed", "takeover-mirror_maker", "takeover-older_releases", "takeover-secured",
 }
 
 
@@ -78,7 +86,8 @@ def problems(suites):
         yield f"harness/tiers.py names the suite {name}, which does not exist"
     for name in sorted({kind.name for kind in subclasses(Suite) if kind.name} - set(names)):
         yield f"the suite {name} is in no tier; add it to SUITES in harness/suites.py"
-    for script in sorted((HERE / "operations").glob("*.py")):
+    programs = {suite.program() for suite in suites if isinstance(suite, Operations)}
+    for script in sorted([*HERE.glob("operations/*.py"), *HERE.glob("takeover/*.py")]):
         has_scenarios = re.search(r'^if __name__ == "__main__":$.*^ +(nodes\.)?run\(', script.read_text(), re.MULTILINE | re.DOTALL)
-        if has_scenarios and f"operations-{script.stem}" not in names:
-            yield f"operations/{script.name} is in no tier; add a suite for it to harness/suites.py"
+        if has_scenarios and script not in programs:
+            yield f"{script.relative_to(HERE)} is in no tier; add a suite for it to harness/suites.py or harness/takeover.py"

@@ -63,6 +63,13 @@ pub enum Operation {
     EndMaintenance {
         broker: i32,
     },
+    /// Ends the way back to Kafka, so that feature levels may rise. If the accepted run has [`Preview::warnings`], a node
+    /// has not confirmed that, and they must not rise yet. `unregister` names nodes that are gone for good, and
+    /// `min_insync_replicas` becomes the cluster's default unless it has one.
+    FinishTakeover {
+        unregister: Vec<i32>,
+        min_insync_replicas: Option<i32>,
+    },
 }
 
 #[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
@@ -115,7 +122,7 @@ pub struct Status {
     pub is_balancing: bool,
     /// How the last such job has ended, if none runs.
     pub last_balance: Option<BalanceEnd>,
-    /// Whether operations are refused because a node runs Kafka or an older release.
+    /// Whether operations are refused because a node runs Kafka or an older release, or a takeover is open.
     pub is_mixed_cluster: bool,
     /// Why something does not move.
     pub blocked: Vec<Blocked>,

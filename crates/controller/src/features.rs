@@ -6,12 +6,14 @@ use metadata::{MetadataVersion, Resource};
 use protocol::ErrorCode;
 use protocol::config_record::ConfigRecord;
 use protocol::feature_level_record::FeatureLevelRecord;
+use protocol::no_op_record::NoOpRecord;
 use protocol::update_features_request::{FeatureUpdateKey, UpdateFeaturesRequest};
 use protocol::update_features_response::{UpdatableFeatureResult, UpdateFeaturesResponse};
 
 use crate::api_error::ApiError;
 use crate::controller_result::{Decision, ImageDraft};
 use crate::controller_state::{ControllerState, ELIGIBLE_LEADER_REPLICAS};
+use crate::takeover;
 
 pub const MIN_ISR: &str = "min.insync.replicas";
 /// The feature of the Raft layer. Clients see it like the others, but its level is stored in Raft control records.
@@ -38,6 +40,9 @@ pub fn update(
     let mut draft = ImageDraft::of(&state.image);
     for update in &request.feature_updates {
         match check(state, request, update, version) {
+            // The response waits for this record, and so for the commit of the control records before it.
+            Ok(false) if update.feature == KRAFT_VERSION => draft.push(NoOpRecord::default()),
+            Ok(true) if update.feature == KRAFT_VERSION => draft.raises_kraft_version = true,
             Ok(false) => {}
             Ok(true) => {
                 let level = update.max_version_level;
@@ -132,12 +137,22 @@ fn check(
     if level > present && change != UpgradeType::Upgrade {
         return invalid("Can't downgrade to a newer version.".into());
     }
+    if level > present && takeover::holds_level(state, name, level) {
+        return invalid(takeover::LEVELS_ARE_HELD.into());
+    }
     if level == present {
         return Ok(false);
     }
     match name {
         MetadataVersion::FEATURE if level < present => check_downgrade(present, level, change).map(|()| true),
-        KRAFT_VERSION => invalid("The quorum is at its level from its first record on.".into()),
+        KRAFT_VERSION if level < present => invalid("Can't downgrade the version of this feature.".into()),
+        KRAFT_VERSION if let Some(voter) = state.quorum.blocking_upgrade.first() => {
+            let text = format!(
+                "Invalid upgrade of {name} to {level} because not all of the voters support it: voter {voter} has not \
+                 reported to the active controller. It must run Ottla or Kafka 4.1 or later, and have caught up."
+            );
+            Err(ApiError::new(ErrorCode::InvalidUpdateVersion, text))
+        }
         ELIGIBLE_LEADER_REPLICAS if level > 0 => {
             // The metadata records for the ELR (KIP-966) exist from `metadata.version` 4.0-IV1 on, which is level 23.
             let named = request.feature_updates.iter().find(|update| update.feature == MetadataVersion::FEATURE);
@@ -188,7 +203,7 @@ fn unsupported(state: &ControllerState, name: &str, level: i16) -> Option<String
         .or_else(|| state.image.brokers.iter().find_map(|broker| of_broker(broker)))
         .or_else(|| {
             let controllers = &state.image.controllers;
-            let others = controllers.iter().filter(|(id, _)| *id != node);
+            let others = controllers.iter().filter(|(id, it)| *id != node && !takeover::is_left_behind(state, it));
             let mut refused = others.filter_map(|(id, controller)| {
                 let feature = controller.features.iter().find(|feature| feature.name == name);
                 let levels = feature.map_or(0..=0, |known| known.min_supported_version..=known.max_supported_version);

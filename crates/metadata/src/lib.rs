@@ -36,7 +36,9 @@ mod replica_counts;
 pub mod replica_log_comparison;
 mod scram;
 mod snapshot;
+pub mod supported_features;
 mod tagged_fields;
+pub mod takeover;
 mod topic_name;
 mod topics;
 

@@ -1,5 +1,6 @@
 //! Assembles a node from the lower crates, starts it and stops it. Start reading at `node.rs` and `services.rs`.
 mod activity_sampler;
+mod adoption;
 mod auth;
 mod blocking_disk_tasks;
 mod broker_builder;
@@ -18,6 +19,7 @@ mod service_lifecycle;
 mod settings;
 mod shared_server;
 mod start_error;
+pub mod takeover_check;
 
 pub use self::console::listener::ConsoleListener;
 pub use broker_builder::Tuning;

@@ -10,6 +10,7 @@ use metrics::{BrokerMetrics, MetricsSource};
 use node_config::Config;
 use storage::LogDirs;
 
+use crate::adoption;
 use crate::broker_builder::{Tuning, build_broker};
 use crate::cluster::broker_lifecycle::{BrokerLifecycle, LifecycleTimeouts};
 use crate::cluster::cluster_metadata::log_ended;
@@ -79,11 +80,13 @@ impl Node {
         let (env, clock) = ClusterClock::install(env);
         let memory = MemoryBudget::of(config, resources.memory_bytes);
         let config = &memory.fit(config);
+        Box::pin(crate::takeover_check::before_start(&env, config)).await?;
         let settings = || {
             let settings = component_settings::settings(config, &memory, resources.open_files_max);
             settings.on_volume(log_dirs::smallest_volume_bytes(&env, config))
         };
         let settings = tuning.storage.take().unwrap_or_else(settings);
+        adoption::adopt(&env, config, &settings).await?;
         let place = MetadataDir::find(&env, config).await?;
         if place.has_lost_its_log() && config.cluster.is_alone(config.node_id) {
             log_dirs::check_without_metadata(&env, config, &place, settings.clone()).await?;

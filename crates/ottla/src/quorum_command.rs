@@ -36,7 +36,7 @@ pub struct Recover {
     yes: bool,
 }
 
-#[derive(Args, Debug)]
+#[derive(Args, Clone, Debug)]
 pub struct NodeConfig {
     /// The node's server.properties; the KAFKA_* variables count as they do for `ottla server`
     #[arg(long, value_name = "FILE")]
@@ -89,15 +89,20 @@ const NEXT_STEPS: &str = "\
 4. Drains and balancing have ended, and healing is off. Once all brokers are back, delete or set ottla.heal.after.ms and
    ottla.balance.after.ms, which are now -1 in the default configuration of all brokers.";
 
+const UPGRADE_NOTICE: &str = "\
+The quorum is static, and the recovery raises kraft.version to 1, which cannot be undone. To keep it static with a
+single voter, first leave only this node in controller.quorum.voters, on all nodes.\n";
+
 fn describe(found: &Recovery, now_ms: i64) -> String {
     let Recovery { cluster_id, last, topics, partitions, .. } = found;
     let age = found.last_written.map(|time| format!(", written {} s ago", now_ms.saturating_sub(time.0).max(0) / 1000));
     let brokers: Vec<String> = found.brokers.iter().map(ToString::to_string).collect();
     let damage: String = found.damage.iter().map(|damage| format!("Damage: {damage}.\n")).collect();
+    let upgrade = if found.raises_kraft_version { UPGRADE_NOTICE } else { "" };
     format!(
         "The metadata log of cluster {cluster_id} ends at epoch {}, offset {}{}.\n\
          It has {topics} topics with {partitions} partitions, and the brokers {}.\n\
-         {damage}\
+         {damage}{upgrade}\
          Recover from the surviving log with the highest epoch, and among those the highest offset.\n\
          What may be lost:\n\
          - Every later change of topics, partitions, replicas, configurations, ACLs, users and quotas. Deleted topics and\n  \
@@ -111,6 +116,18 @@ fn describe(found: &Recovery, now_ms: i64) -> String {
 }
 
 impl NodeConfig {
+    pub fn has_file(&self) -> bool {
+        self.config.is_some()
+    }
+
+    /// Also accepts the values that a node loads only with `ottla.takeover=true`, which it may have had as an override.
+    pub fn load_of_takeover(mut self) -> Result<Config, Failure> {
+        self.clone().load().or_else(|_| {
+            self.overrides.push("ottla.takeover=true".to_owned());
+            Ok(Config { is_takeover: false, ..self.load()? })
+        })
+    }
+
     fn load(self) -> Result<Config, Failure> {
         let NodeConfig { config: file, overrides } = self;
         let (strict, ephemeral, supervision) = (false, false, Default::default());

@@ -3,8 +3,8 @@ use std::path::{Path, PathBuf};
 
 use record::TopicPartition;
 
-pub(crate) const LOCK: &str = ".lock";
-pub(crate) const META: &str = "meta.properties";
+pub const LOCK: &str = ".lock";
+pub const META: &str = "meta.properties";
 pub(crate) const CHECKPOINTS: [&str; 2] = ["checkpoint-0", "checkpoint-1"];
 /// The file with the broker epoch under which the directory was last used.
 pub(crate) const BROKER_EPOCH: &str = "broker-epoch";
@@ -15,11 +15,15 @@ pub(crate) const DROP_STRAYS: &str = "drop-strays";
 /// The file with the ids of the stray logs that only the operator may delete.
 pub(crate) const KEPT_STRAYS: &str = "kept-strays";
 /// The subdirectory with the files of the journal, the write-ahead log shared by all partitions.
-pub(crate) const JOURNAL: &str = "lane";
+pub const JOURNAL: &str = "lane";
 /// The marker file of a future log, which is being copied from another log directory.
 pub(crate) const COPY: &str = "copy";
 /// The subdirectory for orphaned logs and for committed records removed by truncation. Only operators read it.
 pub(crate) const SET_ASIDE: &str = "set-aside";
+/// The directory of Kafka's metadata log. In a directory of Ottla's it is a regular file, which stops Kafka's start.
+pub const KAFKA_METADATA: &str = "__cluster_metadata-0";
+/// What Kafka had under that name: the snapshot of `kafka-storage.sh format`, or its log during an adoption.
+pub const KAFKA_METADATA_MOVED: &str = "__cluster_metadata-0.kafka";
 
 /// Topic names in directory names are cut to this length: a file name has at most 255 bytes, a topic name up to 249.
 const TOPIC_BYTES_MAX: usize = 200;

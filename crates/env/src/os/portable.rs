@@ -33,6 +33,8 @@ pub fn start_writeback(_: &fs::File, _: Range<u64>) {}
 
 pub fn evict_cached(_: &fs::File, _: Range<u64>) {}
 
+pub fn prefetch(_file: &fs::File, _range: Range<u64>) {}
+
 /// The bytes that one thread reads are not counted.
 pub fn disk_bytes_read() -> u64 {
     0
@@ -73,4 +75,9 @@ pub fn end_with_parent() -> io::Result<()> {
 /// There is no `/proc` or `/sys`, so there are no cgroups and no metrics of the process.
 pub fn read_kernel_file(_: &str) -> io::Result<String> {
     Err(io::ErrorKind::Unsupported.into())
+}
+
+/// On macOS and the BSDs, `flock` already excludes the kind of lock that Java takes.
+pub fn lock_against_java(_: &fs::File) -> io::Result<()> {
+    Ok(())
 }

@@ -10,6 +10,7 @@ use legacy_metadata::{Migration, MigrationError};
 use node_config::Config;
 use protocol::Uuid;
 use record::TopicId;
+use storage::directory_state::DirectoryState;
 use storage::{ConfiguredDir, Identity, LogDir, LogDirs, MetaError, OpenError};
 
 use crate::blocking_disk_tasks::on_worker;
@@ -31,6 +32,8 @@ pub(crate) struct MetadataDir {
     has_lost_its_log: bool,
     /// Whether no node has run in any of the directories yet.
     pub is_new: bool,
+    /// Whether this node replaces one of Kafka's.
+    pub is_taking_over: bool,
     pub prepared: BootstrapMetadata,
 }
 
@@ -61,7 +64,16 @@ impl MetadataDir {
         migrate(env, config, path).await?;
         let has_lost_its_log = is_formatted && !is_there(path);
         let prepared = BootstrapMetadata::read(env, config, path)?;
-        Ok(MetadataDir { path: path.clone(), cluster_id, has_lost_its_log, is_new: !is_formatted, prepared })
+        let (is_new, is_taking_over) = (!is_formatted, takeover::conversion::is_taking_over(env, config));
+        Ok(MetadataDir { path: path.clone(), cluster_id, has_lost_its_log, is_new, is_taking_over, prepared })
+    }
+
+    /// Locks this directory where it is for no topic logs, and formats it if it is new (blocking).
+    pub fn claim_without_logs(&self, env: &Env, identity: &Identity) -> Result<Box<dyn Lock>, StartError> {
+        format_if_new(env, self, &self.path, identity, None);
+        let (_, lock) = storage::claim_without_logs(env, &self.path, identity).map_err(|error| refused(&error))?;
+        keep_kafka_out(env, &self.path);
+        Ok(lock)
     }
 
     pub fn path(&self) -> &Path {
@@ -118,8 +130,9 @@ pub(crate) async fn open(
     settings: storage::Settings,
 ) -> Result<OpenedLogDirs, StartError> {
     let directories = open_without_migration(env, config, metadata, cluster_id, settings).await?;
-    // A directory still has format 1 if it was offline during the migration, or there was no metadata log to migrate.
     for directory in directories.logs.online() {
+        keep_kafka_out(env, directory.path());
+        // A directory still has format 1 if it was offline during the migration, or there was no metadata log to migrate.
         if let Err(error) = directory.upgrade_format() {
             tracing::warn!(%error, "the log directory keeps its old format until the next start");
         }
@@ -137,12 +150,41 @@ async fn open_without_migration(
     let identity = Identity { cluster_id: Some(cluster_id.to_owned()), node_id: config.node_id };
     let path = &metadata.path;
     let lock = match config.log_dirs.contains(path) {
-        false => Some(storage::claim_without_logs(env, path, &identity).map_err(|error| refused(&error))?.1),
+        false => Some(metadata.claim_without_logs(env, &identity)?),
         true => None,
     };
     settings.memory_bytes_max /= config.log_dirs.len();
+    for directory in &config.log_dirs {
+        format_if_new(env, metadata, directory, &identity, Some(&settings));
+    }
     let logs = open_all(env, config, path, &identity, &settings).await?;
     Ok(OpenedLogDirs { logs, _lock: lock })
+}
+
+/// Formats `path` if it is new and this node takes over (blocking). Without `settings` it is for no topic logs.
+fn format_if_new(
+    env: &Env,
+    metadata: &MetadataDir,
+    path: &Path,
+    identity: &Identity,
+    settings: Option<&storage::Settings>,
+) {
+    if !metadata.is_taking_over {
+        return;
+    }
+    // Kafka has one id for a voter and its directory, so the node can be given back as the same voter.
+    let log = (path == metadata.path()).then(|| DirectoryState::read(&*env.disk, &metadata.log()).ok()).flatten();
+    let voter_id = log.as_ref().and_then(DirectoryState::properties).map(|properties| properties.directory_id);
+    // An error occurs again, and is reported, when the directory is opened.
+    let _ = storage::format_for_takeover(env, path, identity, settings, voter_id);
+}
+
+/// Makes Kafka refuse a directory that this node has locked (blocking).
+fn keep_kafka_out(env: &Env, directory: &Path) {
+    if let Err(error) = storage::directory_state::keep_kafka_out(&*env.disk, directory) {
+        let directory = directory.display();
+        tracing::warn!(%directory, %error, "the file that stops Kafka from starting on this directory cannot be created");
+    }
 }
 
 /// Refuses to start a single-node cluster that has topic logs but no metadata log. With empty metadata every log would
@@ -196,7 +238,7 @@ fn cluster_of(env: &Env, config: &Config, metadata: &PathBuf) -> Result<(Option<
 }
 
 fn is_foreign(error: &MetaError) -> bool {
-    matches!(error, MetaError::Foreign { .. } | MetaError::Format { .. })
+    matches!(error, MetaError::Converting { .. } | MetaError::Foreign { .. } | MetaError::Format { .. })
 }
 
 async fn open_all(
@@ -262,5 +304,22 @@ pub(crate) fn refused(error: &OpenError) -> StartError {
         OpenError::Io { .. } | OpenError::Meta(MetaError::Io { .. }) => "; see log.dirs",
         _ => "",
     };
-    StartError(format!("{error}{remedy}"))
+    match takeover::conversion::permission_remedy(&error.to_string()) {
+        Some(owner) => StartError(format!("{error}; {owner}{remedy}")),
+        None => StartError(format!("{error}{remedy}")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_permission_error_names_the_owner_and_chown() {
+        let message = |errno| {
+            let error = std::io::Error::from_raw_os_error(errno).to_string();
+            refused(&OpenError::Io { path: "data/metadata".to_owned(), error }).0
+        };
+        assert!(message(13).contains("chown -R") && !message(5).contains("chown"));
+    }
 }

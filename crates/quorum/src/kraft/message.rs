@@ -64,6 +64,13 @@ pub struct Fetch {
     pub wait_ms_max: i32,
 }
 
+impl Fetch {
+    /// The follower's high watermark, if its version of Fetch has that field.
+    pub fn known_high_watermark(&self) -> Option<Offset> {
+        Some(self.high_watermark).filter(|known| known.0 != i64::MAX)
+    }
+}
+
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct FetchSnapshot {
     pub id: OffsetAndEpoch,
@@ -143,6 +150,8 @@ pub struct Identity {
     pub seen: Vec<ReplicaKey>,
     /// The state of the node's log. Kafka's nodes and older Ottla releases report it only as leaders.
     pub log: Option<LogReport>,
+    /// Whether this is from a Kafka controller that is not the leader, which tells nothing but its cluster id.
+    pub is_kafka_follower: bool,
 }
 
 /// The end of a replica's metadata log, and its readiness for an election.

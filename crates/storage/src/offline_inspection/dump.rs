@@ -11,9 +11,12 @@ use super::internal_file_dump;
 use crate::OpenError;
 use crate::journal::writer::parse_journal_file_name;
 use crate::log_dir_layout;
-use crate::producer_state::Snapshot;
+use crate::producer_state::{ProducerState, Snapshot};
 use crate::recovery::io_error;
 use crate::segment::{FileKind, entries_of_offsets, entries_of_times, parse_file_name};
+
+const OFFSET_ENTRY_BYTES: usize = 8;
+const TIME_ENTRY_BYTES: usize = 12;
 
 /// How much detail a dump prints.
 #[derive(Clone, Copy, Debug, Default)]
@@ -42,21 +45,23 @@ pub fn dump(
         match kind {
             FileKind::Log => return segment(&*file, depth, decode, out).map(|()| true).map_err(io),
             FileKind::OffsetIndex => {
-                let entries = entries_of_offsets(base, &read_all(&*file).map_err(io)?);
+                let entries = entries_of_offsets(base, &read_index(&*file, OFFSET_ENTRY_BYTES).map_err(io)?);
                 let lines =
                     entries.iter().map(|(offset, at)| Line::new().number("offset", offset.0).number("position", *at));
                 lines.into_iter().all(out);
             }
             FileKind::TimeIndex => {
-                let entries = entries_of_times(base, &read_all(&*file).map_err(io)?);
+                let entries = entries_of_times(base, &read_index(&*file, TIME_ENTRY_BYTES).map_err(io)?);
                 let line = |(time, offset): &(record::Timestamp, record::Offset)| {
                     Line::new().number("timestamp", time.0).number("offset", offset.0)
                 };
                 entries.iter().map(line).all(out);
             }
             FileKind::ProducerSnapshot => {
-                match Snapshot::decode(&read_all(&*file).map_err(io)?) {
-                    Ok(snapshot) => internal_file_dump::producers(&snapshot, false).into_iter().all(out),
+                let bytes = read_all(&*file).map_err(io)?;
+                let own = || Snapshot::decode(&bytes).map(|snapshot| snapshot.state);
+                match ProducerState::from_kafka_snapshot(&bytes, base).map_or_else(own, Ok) {
+                    Ok(state) => internal_file_dump::producer_lines(&state, false).into_iter().all(out),
                     Err(error) => out(Line::new().text("damaged", error)),
                 };
             }
@@ -74,6 +79,16 @@ pub fn dump(
         return Ok(true);
     }
     Ok(false)
+}
+
+/// Reads an index without the zeros that Kafka preallocates. A file of one entry is whole: its timestamp may be 0.
+fn read_index(file: &dyn File, entry_bytes: usize) -> std::io::Result<Vec<u8>> {
+    let mut bytes = read_all(file)?;
+    if bytes.len() > entry_bytes {
+        let last = bytes.chunks_exact(entry_bytes).rposition(|entry| entry.iter().any(|byte| *byte != 0));
+        bytes.truncate(last.map_or(0, |last| (last + 1) * entry_bytes));
+    }
+    Ok(bytes)
 }
 
 pub(super) fn read_all(file: &dyn File) -> std::io::Result<Vec<u8>> {

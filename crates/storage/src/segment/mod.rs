@@ -9,6 +9,7 @@ mod file_names;
 mod files;
 mod header_scan;
 mod index;
+mod index_completion;
 mod index_entry;
 mod index_loader;
 mod open_files;
@@ -30,6 +31,7 @@ pub(crate) use damage_scan::fault_of;
 use env::File;
 pub use error::{Fault, SegmentError};
 pub use file_names::{FileKind, file_name, parse_file_name};
+pub(crate) use header_scan::REBUILD_STEP_BYTES;
 use index::SparseIndex;
 use index_entry::{Indexer, OffsetEntry, TimeEntry};
 pub(crate) use index_entry::{entries_of_offsets, entries_of_times};
@@ -178,6 +180,14 @@ impl Segment {
                 state.damage.push(damage);
             }
             (state.summary.size_bytes, state.summary.end_offset) = (end.position, end.offset);
+        }
+    }
+
+    /// Moves the segment's end over offsets without batches, as a truncation into a gap leaves it.
+    pub fn end_in_gap(&self, end_offset: Offset) {
+        let summary = &mut self.state.lock().summary;
+        if summary.size_bytes > 0 {
+            summary.end_offset = end_offset;
         }
     }
 

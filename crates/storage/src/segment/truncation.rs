@@ -25,9 +25,12 @@ impl Segment {
             written
         } else {
             let first_gone = self.place_reaching(to, written)?;
-            // The CRC does not cover a batch's base offset, so a damaged one may be above `to`.
-            first_gone
-                .map_or(written, |place| FilePosition { position: place.position, offset: place.base_offset.min(to) })
+            // The CRC does not cover a batch's base offset, so a damaged one may be above `to`. No batch
+            // is found if `to` lies in a gap at the end of the segment.
+            first_gone.map_or(FilePosition { offset: to, ..written }, |place| FilePosition {
+                position: place.position,
+                offset: place.base_offset.min(to),
+            })
         };
         let mut left = self.keep(&before, written, kept)?;
         if to >= written.offset {
@@ -104,7 +107,8 @@ impl Segment {
         self.truncate_index_files()
     }
 
-    /// Truncates the index files. Stale entries would otherwise be mistaken for those of later batches.
+    /// Truncates the index files. Stale entries would otherwise be mistaken for those of later batches. The change is
+    /// synced because Kafka, to which the log may be given back, does not verify an entry when it uses it.
     fn truncate_index_files(&self) -> Result<(), SegmentError> {
         self.load(self.summary().end())?;
         let (offsets, times) = {
@@ -114,7 +118,7 @@ impl Segment {
         for (kind, file) in [(FileKind::OffsetIndex, offsets), (FileKind::TimeIndex, times)] {
             let Some((file, size_bytes)) = file else { continue };
             if file.len().map_err(|error| self.error(kind, error))? > size_bytes {
-                file.set_len(size_bytes).map_err(|error| self.error(kind, error))?;
+                file.set_len(size_bytes).and_then(|()| file.sync_data()).map_err(|error| self.error(kind, error))?;
             }
         }
         Ok(())

@@ -3,6 +3,7 @@
 //! each of its own advertised addresses, and joins the quorum only if no other process responds as this node.
 use client::Address;
 use env::Instant;
+use protocol::Uuid;
 
 use super::planted_bugs::Bug;
 use super::request_tracker::{Peer, RequestKind};
@@ -18,13 +19,16 @@ pub(super) struct DuplicateCheck {
     pending: Option<Address>,
     /// The addresses that have been checked without finding a duplicate of this node.
     cleared: Vec<Address>,
+    /// The address of this node's voter in a dynamic quorum, if a Kafka controller of this cluster responds there. That
+    /// one does not say which node it is, so this process keeps running, but does not replace the voter.
+    occupied: Option<Address>,
     is_displaced: bool,
 }
 
 impl DuplicateCheck {
     pub fn new(config: &Config) -> Self {
         let process = (config.seed >> 1) as i64; // Non-negative, since -1 means "no process id" on the wire.
-        Self { process, pending: None, cleared: Vec::new(), is_displaced: false }
+        Self { process, pending: None, cleared: Vec::new(), occupied: None, is_displaced: false }
     }
 
     pub fn process(&self) -> i64 {
@@ -34,6 +38,17 @@ impl DuplicateCheck {
     /// Permanently excludes this process from the quorum.
     pub fn displace(&mut self) {
         self.is_displaced = true;
+    }
+
+    pub fn is_voter_address_occupied(&self) -> bool {
+        self.occupied.is_some()
+    }
+
+    /// Has an occupied address checked again, since its Kafka controller may have stopped.
+    pub fn repeat_if_occupied(&mut self) {
+        if let Some(occupied) = self.occupied.take() {
+            self.cleared.retain(|address| *address != occupied);
+        }
     }
 
     pub fn pending(&self) -> Option<&Address> {
@@ -81,7 +96,17 @@ impl RaftStateMachine {
 
     pub(super) fn duplicate_identified(&mut self, identity: Option<Identity>) {
         let Some(at) = self.duplicate_check.pending.take() else { return };
-        match identity.and_then(|identity| self.duplicate(&identity)) {
+        let mut duplicate = identity.as_ref().and_then(|identity| self.duplicate(identity));
+        if identity.is_some_and(|identity| identity.is_kafka_follower && !self.is_of_another_cluster(&identity)) {
+            let own = &self.config.own;
+            // The leader would count both processes as one static voter, or reach Kafka at this node's address.
+            if self.is_voter() && self.may_be_static() || own.endpoints.of(&self.config.listener) == Some(&at) {
+                duplicate = Some(ReplicaKey::new(own.key.id, Uuid::ZERO));
+            } else if !self.is_voter() {
+                self.duplicate_check.occupied = Some(at.clone());
+            }
+        }
+        match duplicate {
             Some(by) if !matches!(self.state, EpochState::Leader(_)) => {
                 self.duplicate_check.is_displaced = true;
                 let has_our_directory = by == self.config.own.key;
@@ -96,10 +121,10 @@ impl RaftStateMachine {
     fn duplicate(&self, identity: &Identity) -> Option<ReplicaKey> {
         let by =
             identity.own.filter(|by| self.is_own(by.id) && identity.process != Some(self.duplicate_check.process))?;
-        let is_of_another_cluster = match (&identity.cluster_id, &self.cluster_id) {
-            (Some(theirs), Some(ours)) => theirs != ours,
-            _ => false,
-        };
-        (by == self.config.own.key || !is_of_another_cluster).then_some(by)
+        (by == self.config.own.key || !self.is_of_another_cluster(identity)).then_some(by)
+    }
+
+    fn is_of_another_cluster(&self, identity: &Identity) -> bool {
+        matches!((&identity.cluster_id, &self.cluster_id), (Some(theirs), Some(ours)) if theirs != ours)
     }
 }

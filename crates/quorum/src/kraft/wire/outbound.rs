@@ -38,6 +38,9 @@ use crate::kraft::voters::Voter;
 const KRAFT_VERSION: &str = "kraft.version";
 /// The DescribeCluster endpoint type that selects controllers.
 const CONTROLLERS: i8 = 2;
+/// How long a Fetch before version 18 waits while the follower has uncommitted records. The leader cannot tell that the
+/// follower's high watermark is behind, and would report a commit only after the whole wait.
+const COMMIT_WAIT_MS: i32 = 20;
 
 fn cluster_id(request: &QuorumRequest) -> Option<String> {
     request.cluster_id.as_ref().map(|id| id.to_string())
@@ -203,9 +206,10 @@ pub fn fetch(request: &QuorumRequest, fetch: &Fetch, bytes_max: i32, version: i1
         partitions: vec![partition],
         ..Default::default()
     };
+    let awaits_commit = version < 18 && fetch.high_watermark < fetch.offset;
     let mut wire = FetchRequest {
         cluster_id: cluster_id(request),
-        max_wait_ms: fetch.wait_ms_max,
+        max_wait_ms: if awaits_commit { fetch.wait_ms_max.min(COMMIT_WAIT_MS) } else { fetch.wait_ms_max },
         max_bytes: bytes_max,
         topics: vec![topic],
         ..Default::default()
@@ -420,7 +424,8 @@ pub fn identity(cluster: DescribeClusterResponse, quorum: Option<DescribeQuorumR
     };
     if let Some(partition) = partition {
         let voters: Vec<ReplicaKey> = partition.current_voters.iter().filter_map(key).collect();
-        match id_of(partition.leader_id) {
+        // With an error Kafka leaves the leader id at its default, which is 0 and not -1.
+        match id_of(partition.leader_id).filter(|_| partition.error_code == 0) {
             Some(leader) => {
                 identity.own = voters.into_iter().find(|voter| voter.id == leader);
                 identity.log = Some(log_state_tagged_field::of_leader(&partition));
@@ -430,8 +435,28 @@ pub fn identity(cluster: DescribeClusterResponse, quorum: Option<DescribeQuorumR
                 identity.process = own.map(|own| own.last_caught_up_timestamp).filter(|process| *process >= 0);
                 (identity.own, identity.seen) = (own.and_then(key), voters);
                 log_state_tagged_field::decode(&partition.unknown_tagged_fields, &mut identity);
+                let is_follower = error_of(partition.error_code) == ErrorCode::NotLeaderOrFollower;
+                identity.is_kafka_follower = is_follower && identity.own.is_none() && identity.log.is_none();
             }
         }
     }
     QuorumResponse::Identity(identity)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::kraft::message::RequestBody;
+
+    #[test]
+    fn a_fetch_waits_only_briefly_for_a_commit_that_an_old_leader_would_not_report() {
+        let wait_ms = |high_watermark, version| {
+            let (offset, last_epoch) = (Offset(9), LeaderEpoch(1));
+            let body = Fetch { offset, last_epoch, high_watermark: Offset(high_watermark), wait_ms_max: 500 };
+            let (from, epoch) = (ReplicaKey::default(), last_epoch);
+            fetch(&QuorumRequest { from, cluster_id: None, epoch, body: RequestBody::Fetch(body) }, &body, 1, version)
+                .max_wait_ms
+        };
+        assert_eq!([wait_ms(8, 17), wait_ms(9, 17), wait_ms(8, 18)], [COMMIT_WAIT_MS, 500, 500]);
+    }
 }

@@ -6,11 +6,13 @@ mod disk;
 mod duplicate_nodes;
 mod faults;
 mod invariants;
+mod kafka_identity;
 mod membership;
 mod node;
 mod planted_bugs;
 mod restored_disks;
 mod scenarios;
 mod simulation;
+mod static_quorums;
 
 pub use super::planted_bugs::Bug;
