@@ -126,7 +126,7 @@ def measure(cluster: Any, partitions: int, segments: int) -> bool:
     print(f"| {partitions:,} | {partitions * segments_each:,} | {size_bytes / 2**30:,.0f} GiB | {seconds:.1f} s "
           f"| {read_bytes / 2**20:,.0f} MiB, {read_bytes / size_bytes:.2%} | {restart_seconds:.1f} s | {back_seconds:.1f} s "
           f"| {back_bytes / 2**20:,.0f} MiB |", flush=True)
-    return seconds - restart_seconds <= SECONDS_MAX and read_bytes / size_bytes < SHARE_MAX
+    return seconds <= SECONDS_MAX and read_bytes / size_bytes < SHARE_MAX
 
 
 def main() -> int:
@@ -158,7 +158,7 @@ def main() -> int:
             cluster.java = java_of(cache, given.release, Kafka.SMALL_JVM)
             are_met &= measure(cluster, partitions, given.segments)
     verdict = "met" if are_met else "MISSED"
-    print(f"\nThe adoption may add {SECONDS_MAX} s to a start, which must read less than {SHARE_MAX:.0%} of the segments: {verdict}.")
+    print(f"\nA start with an adoption may take {SECONDS_MAX} s, and must read less than {SHARE_MAX:.0%} of the segments: {verdict}.")
     return 0 if are_met else 1
 
 
