@@ -12,6 +12,7 @@ USUAL_ERRORS = (
     "to exist, but it was missing. Creating...",
     # The machine is busy.
     "Exceptionally slow controller event",
+    "controller event queue overloaded",
     # A request reaches a node that has been restarted, or that is no longer the active controller.
     "no such share session found",
     "errors.NotControllerException",
