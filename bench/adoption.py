@@ -11,12 +11,10 @@ Kafka. The exit code is 1 if an adoption misses a target.
 import argparse
 import os
 import resource
-import shutil
 import signal
 import struct
 import sys
 import time
-from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
 
@@ -24,9 +22,9 @@ from programs import ROOT
 
 sys.path[1:1] = [str(ROOT / "tests-clients"), str(ROOT / "tests-clients/takeover")]
 
-from harness.broker import Kafka
 from harness.cache import Cache
-from harness.kafka_releases import RELEASES, java_of
+from harness.kafka_releases import RELEASES
+from kafka_cluster import formatted_cluster
 
 SECONDS_MAX, SHARE_MAX = 10, 0.01
 TOPIC = "adopted"
@@ -140,22 +138,11 @@ def main() -> int:
     given = parser.parse_args()
     cache, home = Cache(ROOT / "target/cache"), given.home.resolve() / "adoption"
     cache.go_on_in_python()
-    # It needs the Python that has the clients.
-    from kafka_nodes import KafkaCluster
-
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))  # No node is left behind.
     print("| Partitions | Segments | Size | Start with adoption | Read | Next start | Give-back | Read |\n" + "|---" * 8 + "|")
     are_met = True
     for partitions in given.partitions:
-        shutil.rmtree(home, ignore_errors=True)
-        home.mkdir(parents=True)
-        with ExitStack() as cleanup:
-            cleanup.callback(shutil.rmtree, home)
-            cluster = KafkaCluster(given.ottla_binary.resolve(), home)
-            cleanup.callback(cluster.close)
-            cluster.configure(given.release, voters=[1])
-            cluster.format()
-            cluster.java = java_of(cache, given.release, Kafka.SMALL_JVM)
+        with formatted_cluster(given.ottla_binary, cache, home, given.release, voters=[1]) as cluster:
             are_met &= measure(cluster, partitions, given.segments)
     verdict = "met" if are_met else "MISSED"
     print(f"\nA start with an adoption may take {SECONDS_MAX} s, and must read less than {SHARE_MAX:.0%} of the segments: {verdict}.")

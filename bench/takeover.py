@@ -8,7 +8,6 @@ step is the same: stop a node, start it, and run `ottla takeover wait --elect`. 
 
 import argparse
 import json
-import shutil
 import signal
 import statistics
 import sys
@@ -23,9 +22,9 @@ from programs import ROOT
 
 sys.path[1:1] = [str(ROOT / "tests-clients"), str(ROOT / "tests-clients/takeover")]
 
-from harness.broker import Kafka
 from harness.cache import Cache
-from harness.kafka_releases import RELEASES, java_of
+from harness.kafka_releases import RELEASES
+from kafka_cluster import formatted_cluster
 from producer_pauses import CLIENTS, PARTITIONS, PacedProducer
 
 TOPIC = "pauses"
@@ -97,19 +96,8 @@ def main() -> int:
     given = parser.parse_args()
     cache, home = Cache(ROOT / "target/cache"), ROOT / "target/bench/takeover"
     cache.go_on_in_python()
-    # It needs the Python that has the clients.
-    from kafka_nodes import KafkaCluster  # type: ignore[import-not-found]
-
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))  # No node is left behind.
-    shutil.rmtree(home, ignore_errors=True)
-    home.mkdir(parents=True)
-    with ExitStack() as cleanup:
-        cleanup.callback(shutil.rmtree, home)
-        cluster = KafkaCluster(given.ottla_binary.resolve(), home)
-        cleanup.callback(cluster.close)
-        cluster.configure(given.release)
-        cluster.format()
-        cluster.java = java_of(cache, given.release, Kafka.SMALL_JVM)
+    with formatted_cluster(given.ottla_binary, cache, home, given.release) as cluster, ExitStack() as cleanup:
         cluster.start_kafka()
         cluster.create_topic(TOPIC, [cluster.brokers[first:] + cluster.brokers[:first] for first in range(PARTITIONS)])
         producers = [PacedProducer(client, cache, cluster.bootstrap(), TOPIC) for client in CLIENTS]
