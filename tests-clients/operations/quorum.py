@@ -37,7 +37,7 @@ def roll_back_behind_a_new_topic(cluster):
     cluster.create_topic("later", [[2]], {"min.insync.replicas": "1"})
     later = cluster.produce("later", 100)
     cluster.kill(3)
-    cluster[2].stop()
+    expect_equal(cluster[2].stop(), 0, "the exit code of a controller that is stopped without a majority")
     cluster[3].restore_data(copy)
     return written, later
 

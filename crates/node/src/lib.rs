@@ -24,7 +24,7 @@ pub mod takeover_check;
 pub use self::console::listener::ConsoleListener;
 pub use broker_builder::Tuning;
 pub use controller_only_node::ControllerOnlyNode;
-pub use node::{Node, Resources};
+pub use node::{Node, Resources, STOP_MAX};
 pub use start_error::StartError;
 
 #[cfg(feature = "mutants")]

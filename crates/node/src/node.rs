@@ -50,6 +50,9 @@ pub struct Node {
     controlled_shutdown: AtomicBool,
 }
 
+/// How long a process waits for `stop` after the controlled shutdown, before it exits with its logs still open. Only a
+/// stuck disk should reach this limit, not a busy machine, a slow disk, or the waits for clients and for other voters.
+pub const STOP_MAX: Duration = Duration::from_secs(20);
 /// How long a stopping node waits for its connections to finish their in-flight requests.
 const DRAIN_MAX: Duration = Duration::from_millis(700);
 /// The timeout of a controlled shutdown. Kafka waits five minutes, but service managers kill the process sooner.

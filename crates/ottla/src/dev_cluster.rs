@@ -46,7 +46,7 @@ const OWN_KEYS: [&str; 9] = [
 /// How long a killed broker stays down, so that the user can watch the failover.
 const RESTART_DELAY: Duration = Duration::from_secs(10);
 /// How long the shutdown of the cluster waits for one broker.
-const STOP_MAX: Duration = Duration::from_secs(25);
+const STOP_MAX: Duration = Duration::from_secs(45);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// How much of a broker's log is read to find its last line.
 const LOG_TAIL_BYTES: usize = 4096;

@@ -1,11 +1,10 @@
 //! Runs a node as a process, for `ottla server` and `ottla dev`: configuration, logging, shutdown and exit code.
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
-use std::time::Duration;
 
 use env::real::Runtime;
 use env::{Disk, Env, Rng};
-use node::{ConsoleListener, ControllerOnlyNode, Node, Resources};
+use node::{ConsoleListener, ControllerOnlyNode, Node, Resources, STOP_MAX};
 use node_config::{Config, Profile, Sources};
 
 use tracing_subscriber::EnvFilter;
@@ -39,8 +38,6 @@ pub struct Supervision {
 const OPEN_FILES_AT_LEAST: u64 = 1024;
 /// A larger configuration file is refused.
 pub const FILE_BYTES_MAX: u64 = 16 << 20;
-/// The process exits after this time even if its shutdown is unfinished. The next start then recovers the log.
-const STOP_MAX: Duration = Duration::from_millis(1900);
 /// How often removing the temporary directory is attempted, since worker threads may still create files in it.
 const REMOVALS_MAX: usize = 100;
 

@@ -16,7 +16,7 @@ pub use rustix::process::Signal;
 /// After this time a process counts as hanging.
 pub const TIMEOUT: Duration = Duration::from_secs(60);
 /// The longest time that a shutdown may take on a busy machine. It is shorter than the timeouts that a shutdown must
-/// not wait for. The broker enforces a shorter limit itself, and reports a miss by its exit code.
+/// not wait for.
 pub const STOP_MAX: Duration = Duration::from_secs(15);
 
 /// The directory of one test, which is removed after it.

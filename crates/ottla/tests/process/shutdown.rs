@@ -175,10 +175,8 @@ fn a_join_that_waits_does_not_hold_up_a_stop() {
     Broker::start(&home).err.wait_for("started; nothing had to be recovered");
 }
 
-#[test]
-fn a_client_that_never_reads_does_not_hold_up_a_stop() {
-    let home = TestDir::new("deaf");
-    let broker = Broker::start(&home);
+/// A client with more responses than its socket holds, for which a shutdown waits as long as it waits for any client.
+fn client_that_never_reads(broker: &Broker) -> RawClient {
     let mut wire = RawClient::connect(broker.address);
     wire.create_topic();
     let large = "x".repeat(900_000);
@@ -189,7 +187,32 @@ fn a_client_that_never_reads_does_not_hold_up_a_stop() {
     for _ in 0..20 {
         deaf.send(&fetch(0, 0), 12).unwrap();
     }
+    deaf
+}
+
+#[test]
+fn a_client_that_never_reads_does_not_hold_up_a_stop() {
+    let home = TestDir::new("deaf");
+    let broker = Broker::start(&home);
+    let _deaf = client_that_never_reads(&broker);
     broker.stop(Signal::TERM);
+    Broker::start(&home).err.wait_for("started; nothing had to be recovered");
+}
+
+#[test]
+fn a_stop_that_is_stalled_for_seconds_still_closes_the_logs() {
+    let home = TestDir::new("stalled");
+    let broker = Broker::start(&home);
+    let _deaf = client_that_never_reads(&broker);
+    std::thread::sleep(Duration::from_millis(100));
+    broker.signal(Signal::TERM);
+    broker.err.wait_for("a second signal ends the process at once");
+    // If the shutdown ends before the stall, the test is weaker but still passes.
+    std::thread::sleep(Duration::from_millis(50));
+    broker.signal(Signal::STOP);
+    std::thread::sleep(Duration::from_secs(3));
+    broker.signal(Signal::CONT);
+    broker.ended().with_code(0);
     Broker::start(&home).err.wait_for("started; nothing had to be recovered");
 }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use controller::ControllerHandle;
 use env::Env;
 use env::sim::{Host, World};
-use node::{ControllerOnlyNode, Node, StartError, Tuning, quorum_recovery};
+use node::{ControllerOnlyNode, Node, STOP_MAX, StartError, Tuning, quorum_recovery};
 use node_config::Config;
 use tokio::sync::{Notify, oneshot};
 
@@ -16,10 +16,8 @@ use super::move_monitor::MoveMonitor;
 use crate::single_broker::broker::RESOURCES;
 
 const RESTART_BACKOFF: Duration = Duration::from_secs(3);
-/// `ottla server` exits after this time even if its shutdown is not complete.
-const STOP_MAX: Duration = Duration::from_millis(1_900);
 /// The service manager kills a process this long after SIGTERM.
-const KILL_AFTER: Duration = Duration::from_secs(30);
+const KILL_AFTER: Duration = Duration::from_secs(45);
 
 /// The service that runs one node across its restarts. Clones share their state.
 #[derive(Clone, Default)]
