@@ -14,7 +14,7 @@ from concurrent.futures import ThreadPoolExecutor, as_completed
 from pathlib import Path
 
 from harness import canaries, tiers
-from harness.broker import Kafka, Ottla, new_cluster_id
+from harness.broker import STOP_SECONDS_MAX, Kafka, Ottla, new_cluster_id
 from harness.cache import HERE, Cache, NotHere
 from harness.cluster import Cluster, MixedCluster
 from harness.control import Control
@@ -91,7 +91,7 @@ def run_suite(suite, given, cache, work):
             control.close()
             leaks = list(canaries.shown(broker))
             if broker.stop() is None:
-                checks.append(Check("broker stops on SIGTERM", FAILED, "still running after 30 s"))
+                checks.append(Check("broker stops on SIGTERM", FAILED, f"still running after {STOP_SECONDS_MAX} s"))
             leaks += canaries.told(broker, home)
             checks += [Check("nobody is told a secret", FAILED, leak) for leak in leaks]
         finally:

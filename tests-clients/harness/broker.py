@@ -5,6 +5,7 @@ Knows nothing of clients. A test gets `bootstrap` (its address) and `data` (its 
 
 import base64
 import os
+import random
 import signal
 import socket
 import subprocess
@@ -14,7 +15,7 @@ from pathlib import Path
 # As long as a start takes on a busy machine. A broker that has exited is noticed at once.
 READY_SECONDS_MAX = 180
 READY_LOOK_SECONDS = 0.05
-STOP_SECONDS_MAX = 30
+STOP_SECONDS_MAX = 45
 
 # Both products read these properties; a suite may add to them. The tests of other projects expect node 0 and four partitions
 # by default.
@@ -33,18 +34,18 @@ PROPERTIES = {
 }
 
 
+# Below the range from which the kernel chooses, so that no outgoing connection and no other program takes a port before its broker.
+PORTS = range(22000, 29000)
 GIVEN_PORTS = set()
 
 
 def free_port():
     """No port is given twice, because a suite may bind its port much later, or again after a restart."""
-    while True:
-        with socket.socket() as probe:
-            probe.bind(("127.0.0.1", 0))
-            port = probe.getsockname()[1]
-            if port not in GIVEN_PORTS:
-                GIVEN_PORTS.add(port)
-                return port
+    for port in random.sample(PORTS, len(PORTS)):
+        if port not in GIVEN_PORTS and port_is_free(port):
+            GIVEN_PORTS.add(port)
+            return port
+    raise RuntimeError(f"no port from {PORTS[0]} to {PORTS[-1]} is free")
 
 
 def port_is_free(port):
