@@ -21,6 +21,7 @@ import http.client
 import json
 import os
 import random
+import re
 import shutil
 import signal
 import socket
@@ -49,6 +50,8 @@ CLIENT_PORT, CONTROLLER_PORT, HTTP_PORT, CONSOLE_PORT, RESERVATION_PORT = 21092,
 # How long a test waits for something that must happen. It is generous, because the machine may be busy.
 TIMEOUT_SECONDS = 90
 POLL_SECONDS = 0.2
+# The nodes of a test log these at every start.
+START_WARNINGS = ("whoever reaches port", "most machines empty /tmp")
 
 
 class Failed(Exception):
@@ -278,8 +281,9 @@ class Cluster:
         return self.run_ottla(*words, "-b", self.bootstrap(via), "--timeout", f"{seconds}s", seconds=seconds + TIMEOUT_SECONDS)
 
     def health(self, via=None):
-        """The JSON of `ottla cluster health`, or an empty dictionary if the command printed none."""
-        return json.loads(self.ottla("cluster", "health", "-o", "json", via=via, seconds=5).stdout or "{}")
+        """The JSON of `ottla cluster health`. The command is repeated while it reaches no broker in time."""
+        return json.loads(wait_until(lambda: self.ottla("cluster", "health", "-o", "json", via=via, seconds=5).stdout,
+                                     "`cluster health` prints a report"))
 
     def wait_until_healthy(self, seconds=TIMEOUT_SECONDS):
         """Waits until every running node is ready and `ottla cluster health` finds no problem.
@@ -343,17 +347,34 @@ class Cluster:
         own = {"group.id": "unused", "enable.auto.commit": False, "enable.partition.eof": True, "fetch.wait.max.ms": 50}
         consumer, values = Consumer(self.client_config(via) | own), []
         deadline = time.monotonic() + seconds
+
+        def watermarks():
+            try:
+                return consumer.get_watermark_offsets(TopicPartition(topic, partition), timeout=5)
+            except KafkaException:
+                return None
+
         try:
+            # A new leader's Fetch responses may have an outdated high watermark, whereas ListOffsets fails until it is current.
+            _, end = wait_until(watermarks, f"the end offset of {topic}-{partition} is known", seconds)
             consumer.assign([TopicPartition(topic, partition, OFFSET_BEGINNING)])
             while time.monotonic() < deadline:
                 message = consumer.poll(POLL_SECONDS)
                 if message is not None and not message.error():
                     values.append(message.value())
-                elif message is not None and message.error().code() == KafkaError._PARTITION_EOF:
+                elif message is not None and message.error().code() == KafkaError._PARTITION_EOF and message.offset() >= end:
                     return values
         finally:
             consumer.close()
         raise Failed(f"the end of {topic}-{partition} was not reached in {seconds} s, after {len(values)} records")
+
+    def last_problems(self):
+        """The last warnings and errors of each node, also of its earlier starts. They explain a failure whose files are out of reach."""
+        def of(node):
+            lines = [line for line in node.log(all_starts=True).splitlines() if re.search(r"\b(WARN|ERROR) ", line)]
+            return f"node {node.id}: " + " | ".join(line[:140] for line in lines if not any(text in line for text in START_WARNINGS))[-420:]
+
+        return "; ".join(of(node) for node in list(self.nodes.values()) if node.process)
 
     def defer(self, cleanup, before_kill=False):
         """Calls `cleanup` however the scenario ends: after the nodes have ended, or before they are killed (to thaw a file system)."""
@@ -413,7 +434,7 @@ def run(*scenarios, side_by_side=3, cluster_type=Cluster):
             scenario(cluster)
         except Exception as error:  # noqa: BLE001 - Whatever is raised fails this scenario, and the others go on.
             reason = " ".join((str(error) if isinstance(error, Failed) else repr(error)).split())
-            print(f"{traceback.format_exc()}not ok - {name}: {reason} (see {home})\n", end="", flush=True)
+            print(f"{traceback.format_exc()}not ok - {name}: {reason} (see {home}; {cluster.last_problems()})\n", end="", flush=True)
             return False
         finally:
             cluster.close()
