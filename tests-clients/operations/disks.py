@@ -40,10 +40,11 @@ def check_failing_disk(cluster, is_controller, problem, fail):
     wait_until(lambda: [isr for _, isr in cluster.partitions("letters", others)] == [others] * 2, "the node has left both ISRs")
 
     named = f"the disk of {victim.data} is {problem}"
-    wait_until(lambda: named in victim.get()[1], f"/health/ready says that {named}")
-    expect_equal(victim.get()[0], 200 if problem == "slow" else 503, "the status of /health/ready")
+    status = 200 if problem == "slow" else 503
+    # The verdict may change for a moment: a slow disk can seem stuck, and a full one is tried again every second.
+    wait_until(lambda: (found := victim.get())[0] == status and named in found[1], f"/health/ready is {status} and says that {named}")
     expect(named in victim.log(), f"the log does not say that {named}")
-    expect_equal(victim.metric("ottla_disk_failing", f'problem="{problem}"'), 1, "ottla_disk_failing")
+    wait_until(lambda: victim.metric("ottla_disk_failing", f'problem="{problem}"') == 1, "ottla_disk_failing is 1")
     failing = {"broker": victim.id, "directory": str(victim.data), "problem": problem, "demoted": True}
     wait_until(lambda: failing in cluster.health(others).get("disks_failing", []), "cluster health names the disk")
 
@@ -77,7 +78,7 @@ def a_follower_is_frozen(cluster):
     written = cluster.produce("letters", 10)
     victim.signal(signal.SIGSTOP)
     written += produce_timed(cluster, 0, others, "frozen")
-    expect_equal(cluster.partitions("letters", others)[0][1], others, "the ISR")
+    wait_until(lambda: [isr for _, isr in cluster.partitions("letters", others)] == [others], "the follower has left the ISR")
     victim.signal(signal.SIGCONT)
     cluster.wait_until_healthy()
     expect_equal(cluster.consume("letters"), written, "the records")
