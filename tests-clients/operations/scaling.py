@@ -72,11 +72,12 @@ def three_become_five_one_dies_and_three_remain(cluster):
         removal = pool.submit(command, cluster, "broker", "remove", 5, "--yes")
         wait_for_metric(cluster, "ottla_broker_draining", 'id="5"')
         wait_for_even_shares(cluster, [1, 2, 4])
+        # The broker may learn of the last move later than the others, and a stop does not wait long for deletions.
+        wait_until(lambda: not list(cluster[5].data.glob("events-*")), "the drained broker has deleted its logs")
         expect_equal(cluster[5].stop(), 0, "the exit code of the drained broker")
         removal.result()
     brokers = json.loads(command(cluster, "broker", "list", "-o", "json"))
     expect_equal([(it["id"], it["voter"]) for it in brokers], [(1, True), (2, True), (4, True)], "the brokers and voters")
-    expect_equal(list(cluster[5].data.glob("events-*")), [], "the logs that the drained broker has kept")
     cluster.wait_until_healthy()
     # The checks stop each broker for a while, and nothing is to move then.
     command(cluster, "config", "set", "broker", "default", "ottla.heal.after.ms=-1")
