@@ -65,11 +65,14 @@ def a_broker_says_that_it_catches_up(cluster):
     cluster.produce("letters", 10)
     cluster[2].signal(signal.SIGSTOP)
     cluster[3].start().wait_until_ready()
-    expect_equal(cluster[3].get(), (200, "ready, but its replica of letters-0 is not in sync yet"), "/health/ready")
+    # After five seconds, a notice of the failing requests to the paused leader comes first.
+    status, text = cluster[3].get()
+    expect(status == 200 and text.startswith("ready, but ") and text.endswith("its replica of letters-0 is not in sync yet"),
+           f"/health/ready is {status} and says '{text}'")
     expect_equal(cluster[3].get(IN_SYNC)[0], 503, IN_SYNC)
     cluster[2].signal(signal.SIGCONT)
     cluster[3].wait_until_ready(IN_SYNC)
-    expect_equal(cluster[3].get(), (200, "ready"), "/health/ready")
+    wait_until(lambda: cluster[3].get() == (200, "ready"), "/health/ready of node 3 has no notice")
 
 
 def a_node_without_a_majority_responds_and_stops_cleanly(cluster):
