@@ -126,6 +126,9 @@ def one_broker_grows_to_three_and_a_voter_is_replaced(cluster):
     for command in Section("cluster.md", "Changing voters and addresses").block("voter add").splitlines():
         first.run(command)
     wait_for_voters(client, [2, 3, 4])
+    # A cluster is healthy while replicas are being added, and until they are in sync only the first node has the records.
+    moving = f"{growing.code('partition list')} -o json -b kafka-2:9092"
+    wait_until(lambda: json.loads(client.attempt(moving).stdout or "null") == [], "no partition is moving")
     first.stop()
     expect_records(client, "-b kafka-2:9092")
 
