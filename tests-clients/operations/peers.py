@@ -136,7 +136,9 @@ def the_setup_of_a_connection_times_out_as_configured(cluster):
                              "listener.name.controller.plain.sasl.jaas.config": f'{PLAIN} username="a" password="b" user_a="b";'},
                             {"OTTLA_LOG": "info,client=debug"})
     wait_for_report(node, 503, silent, "no response within 700 ms")
-    expect_equal(re.findall(rf"{silent}: no response within (\d+) ms", node.log())[:3], ["300", "600", "700"], "the first timeouts")
+    # The warning repeats the timeout of whichever attempt fails after five seconds.
+    timeouts = re.findall(rf" DEBUG .*{silent}: no response within (\d+) ms", node.log())
+    expect_equal(timeouts[:3], ["300", "600", "700"], "the first timeouts")
 
 
 SLOW_NAME_SERVER = r"""
@@ -266,12 +268,16 @@ def every_request_between_nodes_is_sent_in_the_versions_of_kafka_3_9(cluster):
     wait_until(lambda: voters(cluster) == [1, 2, 3], "there are three voters")
     use_every_link(cluster, "letters")
 
-    active = cluster[cluster.active_controller()]
-    for node in cluster.running():
+    def is_lowered(node):
         advertised = advertised_versions((node.host, CLIENT_PORT))
-        is_lowered = {key: advertised.get(key) for key in forwarded} == forwarded
-        expect_equal(is_lowered, node is not active, f"whether node {node.id} lowers the versions of forwarded APIs")
-    active.stop()
+        return {key: advertised.get(key) for key in forwarded} == forwarded
+
+    def only_standbys_lower():
+        """After an election, the former active controller learns the versions only with its next request."""
+        active = cluster[cluster.active_controller()]
+        return all(is_lowered(node) == (node is not active) for node in cluster.running()) and active
+
+    wait_until(only_standbys_lower, "all nodes but the active controller lower the versions of forwarded APIs").stop()
     cluster.active_controller()
 
     for name, (key, _) in SENT_APIS.items():
