@@ -47,7 +47,8 @@ def kafka_s_tool_throttles_a_move_and_removes_the_throttle(cluster: Cluster) -> 
     expect(cluster[3].metric("kafka_server_followerreplication_byte_rate") > 0, "the follower shows no throttled bytes")
     expect_equal(len(throttles(cluster)), 6, "the number of lists and rates")
     written += cluster.produce("letters", 40, size=RECORD_BYTES)
-    expect_equal(cluster.partitions("letters"), [(1, [1, 2])], "the leader and the ISR during the move")
+    partitions = wait_until(lambda: cluster.partitions("letters"), "a broker describes the topic")
+    expect_equal(partitions, [(1, [1, 2])], "the leader and the ISR during the move")
 
     reassign(cluster, "--execute", "--additional", "--throttle", str(1000 * RATE))
     wait_until(lambda: cluster.partitions("letters") == [(1, [1, 3])], "the move has ended")
