@@ -135,6 +135,7 @@ def a_frozen_or_killed_broker_makes_a_response_partial(cluster):
         # It takes about 2 s. The timeouts of a connection's setup and of a request are 10 s and 30 s.
         expect(time.monotonic() - began < 9, f"the response took {time.monotonic() - began:.0f} s")
 
+    wait_until(lambda: api.get("topic/partitions?topic=letters").status == 200, "broker 3 knows the topic")
     wait_until(is_whole, "all brokers respond")
     failing.signal(signal.SIGSTOP)
     # The first of them has a connection to the frozen broker, and the others must make one.
