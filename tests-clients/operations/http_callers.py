@@ -55,15 +55,20 @@ def other_brokers_apply_the_callers_acls_and_quotas(cluster):
     def produce(api, size=1):
         return api.post("records/produce", {"topic": "letters", "value": "x" * size})
 
+    def read_letter(api):
+        """A console gives up on a read from another broker that is silent for a few seconds."""
+        path = "records/one?topic=letters&partition=0&offset=0"
+        return wait_until(lambda: (reply := api.get(path)).status != 503 and reply, "the leader responds")
+
     wait_until(lambda: alice.post("topic/create?dry_run=true", {"topic": "own"}).status == 200, "the last ACL holds")
     wait_until(lambda: produce(alice).status == 200, "alice may write")
     for api, seen in ((alice, ["letters"]), (bob, [])):
         expect_equal([row["topic"] for row in api.get("topics").expect(200).json["items"]], seen, "the visible topics")
-    alice.get("records/one?topic=letters&partition=0&offset=0").expect(200, '"text":"x"')
+    read_letter(alice).expect(200, '"text":"x"')
     alice.get("records/one?topic=secrets&partition=0&offset=0").expect(403)
     # Broker 2 lets her describe the topic, so it is the leader that refuses her address.
     produce(away).expect(403, "TOPIC_AUTHORIZATION_FAILED")
-    away.get("records/one?topic=letters&partition=0&offset=0").expect(403)
+    read_letter(away).expect(403)
     refusal = {"event": "refused", "principal": "User:alice", "host": cluster.host(10), "name": "letters", "api": "Produce"}
     wait_until(lambda: audited(leader, **refusal), "the leader has audited the refusal")
     forwarded = audited(leader, event="login", principal="User:alice", host=home)
