@@ -23,6 +23,7 @@ def info_shows_roles_the_lag_of_voters_and_partitions_in_trouble(cluster):
     cluster[4].start().wait_until_ready()
     leader = cluster.active_controller()
     gone, other = leader % 3 + 1, (leader + 1) % 3 + 1
+    epoch = parsed(cluster, "cluster", "info")["controllers"]["epoch"]
     cluster.create_topic("wide", [[leader, other, gone]])
     cluster.create_topic("pairs", [[leader, gone], [leader, other]])
     cluster.create_topic("narrow", [[gone]])
@@ -36,9 +37,12 @@ def info_shows_roles_the_lag_of_voters_and_partitions_in_trouble(cluster):
     active = voters[info["controllers"]["leader"]]
     expect_equal((active["role"], active["lag"], voters[gone]["role"]), ("leader", 0, "follower"), "the voters")
     # A leader that was elected since has not heard from the stopped voter.
-    expect(voters[gone]["lag"] > 0 if active["id"] == leader else voters[gone]["lag"] != 0, f"the stopped voter does not lag: {voters}")
-    table = shown(cluster, "cluster", "info")
-    expect("partitions 5  under-replicated 2  under-min-isr 1  offline 1" in table and "CONTROLLER  ROLE" in table, table)
+    lag = voters[gone]["lag"]
+    expect(lag > 0 if info["controllers"]["epoch"] == epoch else lag != 0, f"the stopped voter does not lag: {voters}")
+    # A busy broker may be fenced for a moment, which changes the counts.
+    counts = "partitions 5  under-replicated 2  under-min-isr 1  offline 1"
+    table = wait_until(lambda: counts in (text := shown(cluster, "cluster", "info")) and text, f"the table has {counts!r}")
+    expect("CONTROLLER  ROLE" in table, table)
 
 
 def describe_shows_how_far_each_replica_is(cluster):
