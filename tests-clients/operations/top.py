@@ -56,11 +56,15 @@ def the_live_view_follows_keys_and_size_and_restores_the_terminal(cluster):
     cluster.start_all()
     cluster.create_topic("letters", [[1]])
     odd = Producer(cluster.client_config() | {"client.id": "odd\x1b]0;title\x07"})
-    odd.produce("letters", "x")
-    expect_equal(odd.flush(TIMEOUT_SECONDS), 0, "the records that were not acknowledged")
+
+    def shows_busy_topic(lines):
+        """A topic is busy for only 10 s after a record."""
+        odd.produce("letters", "x")
+        expect_equal(odd.flush(TIMEOUT_SECONDS), 0, "the records that were not acknowledged")
+        return len(lines) == 30 and "letters" in "".join(lines)
 
     terminal = Terminal(cluster)
-    terminal.wait_for(lambda lines: len(lines) == 30 and "letters" in "".join(lines), "the busy topic is shown")
+    terminal.wait_for(shows_busy_topic, "the busy topic is shown")
     os.write(terminal.master, b"c")
     terminal.wait_for(lambda lines: "TOPIC" not in "".join(lines) and "odd\\u{1b}]0;" in "".join(lines), "only clients are shown")
     terminal.resize(30, 6)
