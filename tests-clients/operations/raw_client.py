@@ -39,13 +39,15 @@ ONE_REPLICA = {
 }
 # With these keys a frozen follower stays in the ISR for two minutes.
 PATIENT_WITH_FOLLOWERS = {"broker.session.timeout.ms": 120_000, "ottla.replica.stall.timeout.ms": 0, "replica.lag.time.max.ms": 120_000}
+# By default a coordinator fails a write that is not committed within 5 s, and raw requests are not retried.
+PATIENT_WITH_WRITES = {"offsets.commit.timeout.ms": 60_000, "share.coordinator.write.timeout.ms": 60_000}
 # Brokers round times to milliseconds, and take some of them from the wall clock.
 TOLERANCE_MS = 20
 
 
 def start(cluster, keys, brokers=1):
     """Starts node 1 as the only controller, further brokers, and the topic `letters` on node 1. Returns a client of node 1."""
-    cluster.voters, cluster.keys = [1], ONE_REPLICA | keys
+    cluster.voters, cluster.keys = [1], ONE_REPLICA | PATIENT_WITH_WRITES | keys
     cluster.start(*range(1, brokers + 1))
     for node in cluster.running():
         node.wait_until_ready()
