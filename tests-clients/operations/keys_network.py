@@ -217,7 +217,12 @@ def queued_bytes(connection):
 def sockets_have_the_configured_backlog_and_buffers(cluster):
     backlog, size = 3, 8192
     node = start_alone(cluster, {"socket.listen.backlog.size": backlog, "socket.receive.buffer.bytes": size, "socket.send.buffer.bytes": size})
-    with connect(node, CLIENT_PORT, seconds=2) as connection:
+    with socket.socket() as connection:
+        # Linux lets a send buffer exceed its size by one segment, which may be half as large as the client's window.
+        connection.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, size)
+        connection.settimeout(2)
+        connection.connect((node.host, CLIENT_PORT))
+
         # A client that reads no response fills the broker's send buffer, and then its receive buffer.
         def are_full():
             with suppress(TimeoutError):
