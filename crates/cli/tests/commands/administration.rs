@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use cli::completions::NameKind;
 use serde_json::{Value, json};
 
-use crate::harness::{RunningCommand, fed, live, ok, parsed, ran, row, topic};
+use crate::harness::{RunningCommand, fed, live, ok, parsed, ran, row, topic, topic_without_retention};
 
 fn feed(topic: &str, from: i32, to: i32) {
     let input: String = (from..to).map(|number| format!("k{number}:{number}\n")).collect();
@@ -127,7 +127,7 @@ fn topics_grow_and_never_shrink() {
 
 #[test]
 fn what_is_trimmed_is_gone() {
-    let topic = topic("trim", "-p 2");
+    let topic = topic_without_retention("trim", "-p 2");
     let input: String = (0..10)
         .map(|number| format!("{{\"value\":\"v{number}\",\"timestamp\":{}}}\n", 1_700_000_000_000_i64 + number * 1000))
         .collect();

@@ -228,6 +228,11 @@ pub fn live(names: NameKind) -> Vec<String> {
     runtime.block_on(async { completions::live(env::real::env(), bootstrap(), names).await })
 }
 
+/// Creates a topic for records with old timestamps, which Kafka's next retention check would otherwise delete.
+pub fn topic_without_retention(name: &str, options: &str) -> String {
+    topic(name, &format!("{options} -c retention.ms=-1"))
+}
+
 /// Creates a topic whose name includes the process id, so that it does not collide with topics on an external broker.
 pub fn topic(name: &str, options: &str) -> String {
     let topic = format!("{name}-{}", std::process::id());

@@ -20,7 +20,7 @@ use cli::Console;
 use env::real::Runtime;
 use serde_json::Value;
 
-use harness::{Arguments, CapturedOutput, RunningCommand, fed, ok, ran, topic};
+use harness::{Arguments, CapturedOutput, RunningCommand, fed, ok, ran, topic, topic_without_retention};
 
 #[test]
 fn topics_are_made_listed_described_and_deleted() {
@@ -105,7 +105,7 @@ fn what_stands_before_a_record_that_cannot_be_read_is_written() {
 
 #[test]
 fn json_copies_bytes_nulls_headers_and_times() {
-    let (from, to) = (topic("json-from", "-p 1"), topic("json-to", "-p 2"));
+    let (from, to) = (topic_without_retention("json-from", "-p 1"), topic_without_retention("json-to", "-p 2"));
     let input = concat!(
         r#"{"key":"k","value_base64":"/wA=","timestamp":1700000000000,"headers":[{"name":"h","value":null}]}"#,
         "\n",
@@ -127,7 +127,7 @@ fn json_copies_bytes_nulls_headers_and_times() {
 
 #[test]
 fn offsets_choose_what_is_read() {
-    let topic = topic("offsets", "-p 1");
+    let topic = topic_without_retention("offsets", "-p 1");
     let input: String = (0..10)
         .map(|number| format!("{{\"value\":\"v{number}\",\"timestamp\":{}}}\n", 1_700_000_000_000_i64 + number * 1000))
         .collect();

@@ -1,7 +1,7 @@
 //! Tests `ottla topic search`, inside the broker and against one that cannot search.
 use serde_json::{Value, json};
 
-use crate::harness::{RunningCommand, fed, ok, ran, topic};
+use crate::harness::{RunningCommand, fed, ok, ran, topic, topic_without_retention};
 use crate::transactional_producer::Producer;
 
 /// Returns the output of a search, which must be the same if the client has to fetch the records.
@@ -17,7 +17,7 @@ fn search(topic: &str, options: &str) -> String {
 
 #[test]
 fn each_condition_finds_its_records_in_both_directions() {
-    let topic = topic("search", "-p 1");
+    let topic = topic_without_retention("search", "-p 1");
     for (codec, ids) in [("none", 0..1000), ("zstd", 1000..2000), ("gzip", 2000..3000)] {
         let record = |id: i64| {
             let value =
@@ -88,7 +88,7 @@ fn a_record_that_is_too_large_for_a_query_is_fetched() {
 
 #[test]
 fn csv_has_no_formulas_and_no_control_characters() {
-    let topic = topic("search-csv", "-p 1");
+    let topic = topic_without_retention("search-csv", "-p 1");
     let record = json!({ "key": " =1+1", "value": "say \"hi\"\u{1b}\n<b>", "timestamp": 1_790_000_000_000i64,
         "headers": [{ "name": "@a", "value_base64": "/w==" }] });
     fed(&format!("produce {topic} -f json"), record.to_string()).expect(0, "");
