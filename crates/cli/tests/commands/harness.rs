@@ -222,10 +222,19 @@ pub fn row(rows: &Value, column: &str, value: impl Into<Value>) -> Value {
     found.unwrap_or_else(|| panic!("no {column} {value} in {rows}")).clone()
 }
 
-/// Returns the names that shell completion would offer.
+/// Returns the names that shell completion would offer. It offers none if the broker takes more than a second, so an
+/// empty list is asked for again.
 pub fn live(names: NameKind) -> Vec<String> {
     let runtime = Runtime::new(1).unwrap();
-    runtime.block_on(async { completions::live(env::real::env(), bootstrap(), names).await })
+    let (bootstrap, deadline) = (bootstrap(), Instant::now() + Duration::from_secs(30));
+    loop {
+        let offered = runtime.block_on(async { completions::live(env::real::env(), bootstrap, names).await });
+        if !offered.is_empty() {
+            return offered;
+        }
+        assert!(Instant::now() < deadline, "no {names:?} are offered");
+        std::thread::sleep(Duration::from_millis(20));
+    }
 }
 
 /// Creates a topic for records with old timestamps, which Kafka's next retention check would otherwise delete.
