@@ -57,6 +57,7 @@ fn each_condition_finds_its_records_in_both_directions() {
 
 #[test]
 fn aborted_and_open_transactions_are_searched_only_on_request() {
+    let _alone = crate::transactions::alone();
     let topic = topic("search-transactions", "-p 1");
     for (name, committed) in [("aborts", Some(false)), ("commits", Some(true)), ("stays", None)] {
         let producer = Producer::new(&format!("{topic}-{name}"));

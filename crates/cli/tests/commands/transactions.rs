@@ -6,8 +6,8 @@ use serde_json::{Value, json};
 use crate::harness::{fed, live, ok, parsed, ran, row, topic};
 use crate::transactional_producer::Producer;
 
-/// Takes a lock that serializes these tests, since one of them deletes `__transaction_state` with all transactions.
-fn alone() -> MutexGuard<'static, ()> {
+/// Takes a lock that serializes the tests with transactions, since one of them deletes `__transaction_state`.
+pub fn alone() -> MutexGuard<'static, ()> {
     static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
     ONE_AT_A_TIME.lock()
 }
