@@ -1,7 +1,6 @@
 //! Conformance tests for `Clock`, run against both the real and the simulated implementation.
 
 use std::future::poll_fn;
-use std::pin::pin;
 use std::task::Poll;
 use std::time::Duration;
 
@@ -57,13 +56,18 @@ fn the_earlier_of_two_sleeps_ends_first_whichever_began_first() {
 #[test]
 fn a_sleep_wakes_whoever_polled_it_last() {
     on_both(|env| async move {
-        let mut sleep = env.clock.sleep_until(env.clock.now() + SHORT);
-        // The timer is polled once here, and then awaited in another task.
-        poll_fn(|context| {
-            assert!(pin!(&mut sleep).poll(context).is_pending());
-            Poll::Ready(())
-        })
-        .await;
+        // The timer is polled once here, and then awaited in another task. If this thread is preempted, the timer may
+        // expire within that poll, so a longer one is tried then.
+        let mut span = SHORT;
+        let sleep = loop {
+            let mut sleep = env.clock.sleep_until(env.clock.now() + span);
+            let is_pending = poll_fn(|context| Poll::Ready(sleep.as_mut().poll(context).is_pending())).await;
+            if is_pending {
+                break sleep;
+            }
+            span *= 2;
+            assert!(span < LONG, "every sleep ends at once");
+        };
         let (done, finished) = tokio::sync::oneshot::channel();
         env.spawn.task(
             "sleeper",
