@@ -330,12 +330,15 @@ pub fn has_ipv6() -> bool {
     TcpListener::bind((Ipv6Addr::LOCALHOST, 0)).is_ok()
 }
 
-/// A port that is free on both loopback addresses, and probably still free when it is used.
+/// A port that is free on both loopback addresses. It is left with a connection in TIME_WAIT, so for a minute a broker
+/// can bind it, but the system gives it to nobody who asks for a free one.
 pub fn free_port() -> u16 {
     for _ in 0..100 {
         let v4 = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
         let port = v4.local_addr().unwrap().port();
         if !has_ipv6() || TcpListener::bind((Ipv6Addr::LOCALHOST, port)).is_ok() {
+            let _client = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).unwrap();
+            drop(v4.accept().unwrap());
             return port;
         }
     }

@@ -1,6 +1,6 @@
 //! Runs Kafka controllers and brokers as child processes of the test, on the loopback interface.
 use std::fs::{self, File};
-use std::net::TcpListener;
+use std::net::{TcpListener, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
 use std::time::{Duration, Instant};
@@ -15,9 +15,14 @@ pub struct Kafka {
     process: Option<Child>,
 }
 
-/// A loopback port that is currently unused.
+/// An unused loopback port. It is left with a connection in TIME_WAIT, so for a minute a node can bind it, but the
+/// system gives it to nobody who asks for a free one.
 pub fn free_port() -> u16 {
-    TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port()
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = listener.local_addr().unwrap();
+    let _client = TcpStream::connect(address).unwrap();
+    drop(listener.accept().unwrap());
+    address.port()
 }
 
 /// A `java` command with options for a small heap and a fast start.
