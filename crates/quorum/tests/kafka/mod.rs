@@ -73,9 +73,11 @@ fn a_kafka_controller_and_a_broker_follow_a_leader_of_ours_and_take_over() {
     let epoch = node.quorum().role().epoch;
     node.quorum().resign(epoch);
     node.until_with(&mut [&mut controller, &mut broker], "Kafka leads", |node| {
+        node.resign_if_leading();
         node.quorum().role().leader_id == Some(BrokerId(2))
     });
     node.until_with(&mut [&mut controller, &mut broker], "the broker registers with it", |node| {
+        node.resign_if_leading();
         node.has(|record| matches!(record, MetadataRecord::RegisterBroker(record) if record.broker_id == 101))
     });
 

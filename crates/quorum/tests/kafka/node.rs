@@ -85,6 +85,14 @@ impl Node {
         self.seen.lock().unwrap().leading.is_some()
     }
 
+    /// Resigns if this node leads, once a majority has its whole log. It can win any election in which Kafka is slow.
+    pub fn resign_if_leading(&self) {
+        let role = self.quorum.role();
+        if role.leads && role.committed == role.log_end {
+            self.quorum.resign(role.epoch);
+        }
+    }
+
     /// Writes one batch, and waits until it is committed.
     pub fn write(&self, records: Vec<Bytes>) {
         let (epoch, _) = self.seen.lock().unwrap().leading.expect("it leads");

@@ -37,8 +37,9 @@ fn start(release: &str, is_static: bool) -> Option<MixedQuorum> {
         true => format!("controller.quorum.voters={}", list(|id, port| format!("{id}@127.0.0.1:{port}"))),
         false => format!("controller.quorum.bootstrap.servers={}", list(|_, port| format!("127.0.0.1:{port}"))),
     };
-    // Without NoOp records all logs are equally long, so the test decides who wins an election.
-    let keys = format!("{quorum}\nmetadata.max.idle.interval.ms=0");
+    // Without NoOp records all logs are equally long, so the test decides who wins an election. The second successor of
+    // a leader waits for half of the longest backoff, which is the time that the first one has to win.
+    let keys = format!("{quorum}\nmetadata.max.idle.interval.ms=0\ncontroller.quorum.election.backoff.max.ms=10000");
     let initial = list(|id, port| format!("{id}@127.0.0.1:{port}:Directory{id}AAAAAAAAAAAA"));
     let format: &[&str] = if is_static { &[] } else { &["--initial-controllers", &initial] };
     let format =
@@ -48,6 +49,7 @@ fn start(release: &str, is_static: bool) -> Option<MixedQuorum> {
     let ports = voters.map(|(_, port)| port);
     let mut node = start_replacement(&directory, 1, ports[0], ports, is_static);
     node.until_with(&mut kafkas.iter_mut().collect::<Vec<_>>(), "it may vote", |node| {
+        node.resign_if_leading();
         let (role, quorum) = (node.quorum().role(), node.quorum());
         let has_registered = |id| {
             node.has(
@@ -83,9 +85,14 @@ impl MixedQuorum {
     fn hand_over(&mut self, successor: usize) {
         let before = self.node.quorum().role();
         self.node.quorum().resign(before.epoch);
+        let mut own_end = before.log_end;
         self.node.until_with(&mut [&mut self.kafkas[successor]], "Kafka leads", |node| {
             let role = node.quorum().role();
-            role.state == "follower" && role.committed > before.log_end
+            if role.leads {
+                own_end = role.log_end;
+                node.resign_if_leading();
+            }
+            role.state == "follower" && role.committed > own_end
         });
     }
 }
