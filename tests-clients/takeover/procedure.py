@@ -28,10 +28,16 @@ SHARE_KEYS = {"share.coordinator.state.topic.num.partitions": 3}
 WAIT_SECONDS_MAX = 180
 
 
+def abridged(error):
+    """An error of Kafka may quote a whole request before it names the exception."""
+    return error if len(error) <= 600 else f"{error[:250]} ... {error[-350:]}"
+
+
 class Procedure:
     """Starts Kafka and the applications. `shape` has the further arguments of `KafkaCluster.configure`."""
 
     def __init__(self, cluster, release, security=Plaintext, timeouts=LONG_TIMEOUTS, **shape):
+        node_logs.check_the_rules()
         self.cluster, self.began = cluster, time.monotonic()
         kinds = GROUP_KINDS[release]
         cluster.configure(release, directory_count=2, keys=KEYS | (SHARE_KEYS if "share" in kinds else {}) | timeouts, **shape)
@@ -44,7 +50,7 @@ class Procedure:
         self.changed_through = set()
         # The nodes whose present process has followed a SIGKILL.
         self.recovering = set()
-        self.expected_errors = ()
+        self.expected_errors, self.remarked_errors = (), set()
         self.administration = Administration(cluster, self.security)
         self.applications = Applications(cluster, self.security, self.administration.admit_applications())
         self.applications.start_groups(*kinds)
@@ -177,14 +183,19 @@ class Procedure:
 
     def expect_clean_logs(self, *nodes):
         for node in nodes:
-            expect_equal(node_logs.errors(node, self.expected_errors)[:3], [], f"the errors of {node.program} on node {node.id}")
+            faults, others = node_logs.errors(node.program, node.log(), self.expected_errors)
+            for error in others:
+                if (node.id, error) not in self.remarked_errors:
+                    self.remarked_errors.add((node.id, error))
+                    self.remark(f"{node.program} on node {node.id} has logged {abridged(error)}")
+            expect(not faults, f"{node.program} on node {node.id} has logged {len(faults)} faults: {list(map(abridged, faults[:3]))}")
             if node.program == KAFKA and node.id not in self.recovering:
                 expect_equal(node_logs.recoveries(node)[:3], [], f"what Kafka has recovered on node {node.id}")
 
     def kill_active_controller(self):
         """The applications must go on without it. Then it runs the same program again."""
         # The node that has just started may not be in every ISR yet, so some partitions have one replica for a moment, or none.
-        self.expected_errors = ("errors.NotEnoughReplicas", node_logs.SET_ASIDE)
+        self.expected_errors = (node_logs.SET_ASIDE,)
         node = self.active_controller()
         node.kill()
         self.expect_clean_logs(node)
