@@ -7,7 +7,7 @@ import node_logs
 from administration import Administration
 from applications import Applications
 from broker_client import BrokerClient
-from kafka_nodes import KAFKA, OTTLA, expect, expect_equal, wait_until
+from kafka_nodes import KAFKA, OTTLA, eventually, expect, expect_equal, wait_until
 from replicas import expect_equal_replicas
 from security import ADMIN, Plaintext, write_properties
 
@@ -26,6 +26,12 @@ KEYS = {
 LONG_TIMEOUTS = {"broker.session.timeout.ms": 18_000, "controller.quorum.fetch.timeout.ms": 6000}
 SHARE_KEYS = {"share.coordinator.state.topic.num.partitions": 3}
 WAIT_SECONDS_MAX = 180
+# A node that stalls for 2 s leaves its ISRs, also just after `wait` has returned. A `wait` that returns too early would look the same
+# at every step, so a run may have fewer stalls than steps.
+STALLS_MAX = 2
+# The exit code of `check` if something blocks, and the findings that a stall causes.
+BLOCKED, FINDINGS_OF_A_STALL = 10, {"offline-partitions", "under-replicated", "voter-down"}
+ELECTION_ATTEMPTS_MAX = 5
 
 
 def abridged(error):
@@ -51,6 +57,7 @@ class Procedure:
         # The nodes whose present process has followed a SIGKILL.
         self.recovering = set()
         self.expected_errors, self.remarked_errors = (), set()
+        self.stalls = 0
         self.administration = Administration(cluster, self.security)
         self.applications = Applications(cluster, self.security, self.administration.admit_applications())
         self.applications.start_groups(*kinds)
@@ -67,14 +74,37 @@ class Procedure:
         running = (node for node in self.cluster.running() if node.is_broker)
         return BrokerClient(self.cluster[broker] if broker else next(running), self.security)
 
-    def command(self, *words, seconds=WAIT_SECONDS_MAX):
-        """Runs `ottla takeover WORDS`, which must succeed, and returns its JSON."""
+    def command(self, *words, seconds=WAIT_SECONDS_MAX, exit_codes=(0,)):
+        """Runs `ottla takeover WORDS`, which must end with one of `exit_codes`, and returns its JSON."""
         done = self.cluster.ottla("takeover", *words, "--command-config", self.command_config, "-o", "json", via=self.cluster.brokers,
                                   seconds=seconds)
         for node in self.cluster.all_nodes():
             node.expect_running()
-        expect(done.returncode == 0, f"`takeover {words[0]}` has exited with {done.returncode}: {done.stderr[-900:]} {done.stdout[:1500]}")
+        expect(done.returncode in exit_codes,
+               f"`takeover {words[0]}` has exited with {done.returncode}: {done.stderr[-900:]} {done.stdout[:1500]}")
         return json.loads(done.stdout)
+
+    def status(self):
+        """The status at a moment when every node responds. It cannot tell the program of a stalled node."""
+        def ready():
+            status = self.command("status")
+            expect(status["ready"], f"`status` waits for {status['waits_for']}")
+            return status
+
+        return eventually(ready)
+
+    def check(self, *words):
+        """Runs `ottla takeover check`, in which nothing may block."""
+        while not (report := self.command("check", *words, exit_codes=(0, BLOCKED)))["ok"]:
+            blocking = [finding for finding in report["findings"] if finding["grade"] == "blocks"]
+            expect(all(finding["code"] in FINDINGS_OF_A_STALL for finding in blocking), f"`check` has found {blocking}")
+            self.wait_after_stall(f"`check` has found {blocking}")
+
+    def wait_after_stall(self, symptom):
+        self.stalls += 1
+        expect(self.stalls <= STALLS_MAX, f"the cluster was not whole after `wait` {self.stalls} times, the last time because {symptom}")
+        self.remark(f"a node may have stalled, because {symptom}")
+        self.command("wait", "--elect")
 
     def active_controller(self):
         def ask():
@@ -90,13 +120,13 @@ class Procedure:
                 node.wipe_data()
             node.start_ottla()
 
-        self.command("check")
+        self.check()
         for _ in self.cluster.all_nodes():
-            node = self.cluster[self.command("status")["next"]]
+            node = self.cluster[self.status()["next"]]
             expect_equal(node.program, KAFKA, f"the program of node {node.id}, which `status` names as the next")
-            self.command("check", "--config", node.config)
+            self.check("--config", node.config)
             self.step(node, replace, disturb)
-        status = self.command("status")
+        status = self.status()
         expect_equal((status["state"], status["next"], status["way_back_open"]), ("open", None, True), "the status after the last node")
         expect_equal_replicas(self.cluster, self.security, is_quiet=False)
 
@@ -106,7 +136,7 @@ class Procedure:
             node.start_kafka()
 
         self.each_node(replace, disturb)
-        expect_equal(self.command("status")["state"], "not-started", "the state after the way back")
+        expect_equal(self.status()["state"], "not-started", "the state after the way back")
         programs = (KAFKA, OTTLA)
         expect_equal(self.changed_through, {(broker, controller) for broker in programs for controller in programs},
                      "the pairs of a broker and a controller through which the metadata was changed")
@@ -133,9 +163,13 @@ class Procedure:
         self.applications.after_step()
         self.change_metadata()
         # The first broker of the other program must have met an active controller of the old one, whoever has won the elections.
+        attempts = 0
         while (node.program, old_program) not in self.changed_through and node.is_broker:
+            attempts += 1
+            expect(attempts <= ELECTION_ATTEMPTS_MAX, f"no controller of {old_program} stays active during a change of the metadata")
             active = self.active_controller()
             if active.program != old_program:
+                self.command("wait", "--node", active.id)
                 self.stop(active)
                 wait_until(lambda stopped=active: self.active_controller() is not stopped, "another controller is active")
                 active.start()
@@ -153,20 +187,26 @@ class Procedure:
     def settle(self):
         """Checks that the cluster is whole when `wait` returns, and that each broker leads its partitions."""
         self.command("wait", "--elect")
-        for broker in self.cluster.brokers:
-            with self.client(broker) as client:
-                for place, partition in client.partitions().items():
-                    replicas = partition["replicaNodes"]
-                    expect_equal((partition["leaderId"], sorted(partition["isrNodes"]), partition["offlineReplicas"]),
-                                 (replicas[0], sorted(replicas), []), f"the leader, the ISR and the offline replicas of {place} on {client.name}")
+        while symptom := next(self.unsettled_partitions(), None):
+            self.wait_after_stall(symptom)
         with self.client() as client:
             voters = wait_until(client.quorum, "there is an active controller")["currentVoters"]
         expect_equal(sorted(voter["replicaId"] for voter in voters), self.cluster.voters, "the voters")
-        kinds = {node["id"]: node["kind"] for node in self.command("status")["nodes"]}
+        kinds = {node["id"]: node["kind"] for node in self.status()["nodes"]}
         # The command has no certificate for the controllers' listener, and only Ottla's brokers tell it what the controllers run.
         sees_controllers = not self.security.is_secured or any(self.cluster[broker].program == OTTLA for broker in self.cluster.brokers)
         expected = {node.id: node.program if node.is_broker or sees_controllers else "unknown" for node in self.cluster.all_nodes()}
         expect_equal(kinds, expected, "the kinds of node that `status` shows")
+
+    def unsettled_partitions(self):
+        """Describes each partition that lacks its preferred leader or a replica in the metadata of some broker."""
+        for broker in self.cluster.brokers:
+            with self.client(broker) as client:
+                partitions = client.partitions()
+            for place, partition in partitions.items():
+                replicas = partition["replicaNodes"]
+                if (partition["leaderId"], sorted(partition["isrNodes"]), partition["offlineReplicas"]) != (replicas[0], sorted(replicas), []):
+                    yield f"{client.name} describes {place} as {partition}"
 
     def change_metadata(self):
         """Changes the metadata through a broker of each program that runs."""
