@@ -46,6 +46,10 @@ public final class Applications {
     /** Readers pause between their polls, so that they leave the processor to the brokers. */
     private static final long READ_INTERVAL_MS = 1_000;
     private static final int ABORT_EVERY = 3;
+    /** A coordinator fences the producer of a transaction that times out. With the default, two requests that time out are enough. */
+    private static final int TRANSACTION_TIMEOUT_MS = 900_000;
+    /** A blocking call gets as long as {@code applications.py} waits for progress. */
+    private static final int CALL_TIMEOUT_MS = 180_000;
     private static final Duration POLL = Duration.ofMillis(500);
     private static final Duration STREAMS_TIMEOUT = Duration.ofSeconds(150);
 
@@ -122,7 +126,8 @@ public final class Applications {
     /** Copies the letters in transactions that also commit its offsets. Some copies are first written and aborted. */
     private void copy(String name) throws InterruptedException {
         try (KafkaConsumer<String, String> consumer = member(name, "classic");
-                KafkaProducer<String, String> producer = producer(Map.of("transactional.id", name))) {
+                KafkaProducer<String, String> producer = producer(Map.of("transactional.id", name,
+                    "transaction.timeout.ms", TRANSACTION_TIMEOUT_MS))) {
             producer.initTransactions();
             for (int round = 0; ; round++) {
                 ConsumerRecords<String, String> records = consumer.poll(POLL);
@@ -203,7 +208,8 @@ public final class Applications {
     /** The only member of a group, which therefore never has a reason to give up a partition. */
     private KafkaConsumer<String, String> member(String name, String protocol) {
         KafkaConsumer<String, String> consumer = new KafkaConsumer<>(connected(Map.of("group.id", name, "group.protocol", protocol,
-            "auto.offset.reset", "earliest", "enable.auto.commit", false)), new StringDeserializer(), new StringDeserializer());
+            "auto.offset.reset", "earliest", "enable.auto.commit", false, "default.api.timeout.ms", CALL_TIMEOUT_MS)),
+            new StringDeserializer(), new StringDeserializer());
         consumer.subscribe(List.of(LETTERS), new ConsumerRebalanceListener() {
             @Override public void onPartitionsAssigned(Collection<TopicPartition> partitions) {}
 
@@ -215,7 +221,9 @@ public final class Applications {
     }
 
     private KafkaProducer<String, String> producer(Map<String, Object> config) {
-        return new KafkaProducer<>(connected(config), new StringSerializer(), new StringSerializer());
+        Map<String, Object> all = connected(config);
+        all.putAll(Map.of("max.block.ms", CALL_TIMEOUT_MS, "delivery.timeout.ms", CALL_TIMEOUT_MS));
+        return new KafkaProducer<>(all, new StringSerializer(), new StringSerializer());
     }
 
     private Map<String, Object> connected(Map<String, Object> config) {
