@@ -93,6 +93,7 @@ class Applications:
         for topic in (*JUDGED_TOPICS, "idle", "empty", "latest"):
             self.create_topic(topic, COMPACTED if topic == "latest" else SMALL_SEGMENTS)
         self.java = self.start_java(security.java(java_credentials))
+        self.wait_until_known("latest")
         self.tell_java("start java", "start java-copier")
         self.fill_idle_topic()
         self.pending = Transactions(self.config, "pending", self.logs["pending"])
@@ -107,6 +108,12 @@ class Applications:
         brokers = self.cluster.brokers
         with BrokerClient(self.cluster[brokers[0]], self.security) as client:
             client.create_topic(topic, [brokers[first:] + brokers[:first] for first in range(PARTITIONS)], configs)
+
+    def wait_until_known(self, topic):
+        """Waits until every broker knows the topic, and so all older ones. Kafka Streams stops if a broker denies its source topic."""
+        for broker in self.cluster.brokers:
+            with BrokerClient(self.cluster[broker], self.security) as client:
+                wait_until(lambda: (topic, 0) in client.partitions(), f"{client.name} knows the topic {topic}")
 
     def fill_idle_topic(self):
         producer = Producer(self.config | {"enable.idempotence": True})
@@ -128,6 +135,7 @@ class Applications:
             if kind in ("classic", "streams"):
                 for topic in ("clicks", "users", "counts"):
                     self.create_topic(f"streams-{kind}-{topic}", SMALL_SEGMENTS)
+                self.wait_until_known(f"streams-{kind}-counts")
                 self.streams.append(f"streams-{kind}")
                 self.tell_java(f"start streams-{kind}")
             if kind == "share":
