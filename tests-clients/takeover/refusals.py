@@ -91,7 +91,7 @@ def neither_program_touches_the_directories_of_the_other(cluster):
     node.overrides = usual | {"ottla.takeover": None}
     node.start_ottla().wait_until_ready()
     node.overrides = usual
-    expect_equal(cluster.health().get("takeover"), "open", "the takeover of a node without the key")
+    wait_until(lambda: cluster.health().get("takeover") == "open", "health shows the open takeover of a node without the key")
     expect_records_and_add_more(cluster, written)
     output = beside(node, command_on_other_ports(node, is_kafka=True))
     expect("__cluster_metadata-0" in output, f"Kafka beside a running Ottla: {output[-900:]}")
