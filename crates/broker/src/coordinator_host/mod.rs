@@ -241,7 +241,11 @@ async fn load<C: Coordinator>(inner: Arc<HostInner<C>>, shard: Arc<Shard<C>>) {
         // A coordinator must not serve from incomplete state. Clients get COORDINATOR_LOAD_IN_PROGRESS meanwhile.
         Err(reason) => {
             let partition = shard.partition().name();
-            tracing::error!(%partition, reason, "the {} of this partition cannot be loaded; the next attempt is in 10 s", C::SERVES);
+            // A load that a change of the leader or a shutdown has interrupted is no failure.
+            let is_current = inner.state.lock().shards.get(&shard.index()).is_some_and(|it| Arc::ptr_eq(it, &shard));
+            if is_current && shard.partition().is_leader() {
+                tracing::error!(%partition, reason, "the {} of this partition cannot be loaded; the next attempt is in 10 s", C::SERVES);
+            }
             let clock = &*inner.env.clock;
             clock.sleep_until(clock.now() + RETRY_BACKOFF).await;
             // Resigning discards the partly loaded state.

@@ -171,6 +171,11 @@ impl Fetcher {
                 self.common.old_formats.note(partition, asked.from, *magic);
                 self.delay(key, asked.leader_epoch);
             }
+            // The leader has changed since the request (KAFKA-18723), which this broker's metadata is about to show.
+            FollowerError::LaterEpoch(_) => {
+                tracing::warn!(partition = %partition.name(), leader = self.leader.0, %error, "a fetch response is discarded");
+                self.delay(key, asked.leader_epoch);
+            }
             error => {
                 tracing::error!(
                     partition = %partition.name(), leader = self.leader.0, leader_epoch = asked.leader_epoch.0, %error,
