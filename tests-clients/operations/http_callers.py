@@ -6,12 +6,14 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 
 from api_client import AUTHORIZER, ONE_REPLICA, SECURED_PORT, Api, basic, plain, start
-from nodes import TIMEOUT_SECONDS, expect, expect_equal, run, wait_until
+from nodes import CLIENT_PORT, TIMEOUT_SECONDS, expect, expect_equal, run, wait_until
 from oauth import audited
 from raw_client import PATIENT_WITH_FOLLOWERS, SCHEMAS, Connection
+from relay import Relays
 from schema import unsigned_varint
 
 TAG = 0x0774_6C90
+FETCH = 1
 INVALID_REQUEST, CLUSTER_AUTHORIZATION_FAILED, TOPIC_AUTHORIZATION_FAILED = 42, 31, 29
 
 
@@ -154,6 +156,21 @@ def a_frozen_or_killed_broker_makes_a_response_partial(cluster):
     expect(high_watermarks(api, "letters")[0][1] is None and time.monotonic() - began < 9, "a killed broker holds up the response")
 
 
+def a_large_record_is_downloaded_over_a_slow_link(cluster):
+    relays, relayed, size = Relays(cluster), cluster.host(11), 8 << 20
+    relays.add((relayed, CLIENT_PORT), (cluster[1].host, CLIENT_PORT))
+    start(cluster[1], {"advertised.listeners": f"PLAINTEXT://{relayed}:{CLIENT_PORT}"})
+    api = Api(start(cluster[2]))
+    cluster.create_topic("large", [[1]], {"max.message.bytes": str(2 * size)})
+    cluster.produce("large", 1, size=size, config={"message.max.bytes": 2 * size})
+    # This is longer than a page of records waits.
+    relays.delays[FETCH] = 3
+    path = "records/payload?topic=large&partition=0&offset=0&part=value"
+    reply = wait_until(lambda: (reply := api.get(path)).status not in (404, 503) and reply, "broker 2 knows the topic, and its leader responds")
+    expect_equal(len(reply.expect(200).body), size, "the size of the download")
+    expect(any(key == FETCH for key, _ in relays.requests), "the record was not fetched through the relay")
+
+
 def a_controller_points_to_the_brokers(cluster):
     cluster.voters = [1]
     controller = cluster[1].start(ONE_REPLICA | {"process.roles": "controller", "listeners": f"CONTROLLER://{cluster[1].controller_address}"})
@@ -170,5 +187,6 @@ if __name__ == "__main__":
         other_brokers_apply_the_callers_acls_and_quotas,
         a_frozen_or_killed_broker_makes_a_response_partial,
         only_a_broker_may_act_for_a_client,
+        a_large_record_is_downloaded_over_a_slow_link,
         a_controller_points_to_the_brokers,
     )

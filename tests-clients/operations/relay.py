@@ -3,6 +3,7 @@
 import socket
 import struct
 import threading
+import time
 from contextlib import suppress
 
 API_VERSIONS = 18
@@ -20,6 +21,8 @@ class Relays:
         self.cluster = cluster
         # The highest version that is shown for an API key at a port. None hides the API.
         self.versions_max = {}
+        # By how many seconds the requests with an API key are delayed.
+        self.delays = {}
         # The API key and the version of each request that was seen.
         self.requests = set()
         # The client id of each connection that was opened, and the connections whose bytes vanish.
@@ -48,6 +51,7 @@ class Relays:
                     self.client_ids[client] = frame[14:14 + length].decode()
                     if client not in self.dropped:
                         self.requests.add((key, version))
+                        time.sleep(self.delays.get(key, 0))
                         node.sendall(frame)
             finally:
                 node.shutdown(socket.SHUT_RDWR)

@@ -13,6 +13,8 @@ use crate::{ApiError, Caller, Int64, JsonLines, LineSender};
 const PAGE_RECORDS_DEFAULT: usize = 50;
 const PAGE_RECORDS_MAX: usize = 1000;
 const PAGE_TIMEOUT: Duration = Duration::from_secs(2);
+/// One record has no next page that could go on with it, and may be large.
+const RECORD_TIMEOUT: Duration = Duration::from_secs(30);
 const LISTED_BYTES_MAX: usize = 2 << 10;
 const ONE_BYTES_MAX: usize = 1 << 20;
 /// A search without new matches reports its progress this often.
@@ -114,7 +116,7 @@ pub async fn first_record(
     let (partition, offset) = (Some(partition), Some(offset));
     let selection = Selection { topic, partition, offset, uncommitted, ..Selection::default() };
     let (mut search, _) = selection.open(caller, payload_bytes_max).await?;
-    let record = search.page(1, PAGE_TIMEOUT).await?.pop();
+    let record = search.page(1, RECORD_TIMEOUT).await?.pop();
     // After a warning, the record that was found may not be the first.
     match (search.take_failures().pop(), search.take_warnings().into_iter().next()) {
         (Some(failure), _) => Err(failure.into()),
