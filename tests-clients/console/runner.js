@@ -5,8 +5,8 @@ import { readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { Tab, given, require } from './tab.js';
 
-/** This file kills a broker, so it runs after the others. */
-const LAST = 'outage';
+/** These files run after the others. They move leaders or kill a broker, and a new coordinator lacks a group's history. */
+const LAST = ['brokers', 'outage'];
 const CHROMIUM_FLAGS = ['--disable-gpu', '--disable-quic', '--disable-background-networking', '--disable-component-update', '--disable-sync'];
 
 const browser = await require('playwright-core').chromium.launch({ executablePath: given.chromium, args: CHROMIUM_FLAGS });
@@ -64,7 +64,7 @@ async function passes(name, test) {
 }
 
 const files = readdirSync(new URL('screens', import.meta.url)).map((file) => file.replace(/\.js$/, ''));
-const chosen = given.screens.length ? given.screens : files.sort((a, b) => (a === LAST) - (b === LAST) || a.localeCompare(b));
+const chosen = given.screens.length ? given.screens : files.sort((a, b) => LAST.indexOf(a) - LAST.indexOf(b) || a.localeCompare(b));
 let hasFailed = false;
 for (const [screen, word = ''] of chosen.map((choice) => choice.split(':'))) {
   const tests = Object.entries((await import(`./screens/${screen}.js`)).default).filter(([name]) => name.includes(word));
