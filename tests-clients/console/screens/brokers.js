@@ -27,6 +27,11 @@ export default {
       await admin.confirm();
     }
 
+    // The dry run limits the job's bytes, so the controller must have the topic's size from a heartbeat by then.
+    await until(async () => {
+      const [first, second] = (await admin.api('brokers?sort=id')).json.items ?? [];
+      return Number(first?.replica_bytes) - Number(second?.replica_bytes) > 15_000_000;
+    }, 'the controller knows the size of the topic');
     await until(async () => (await admin.api('balancing/start?dry_run=true', {})).json.change_count > 0, 'a balancing job has moves');
     await admin.click('Balance');
     assert.equal(await admin.preview(), 'ottla cluster balance');
