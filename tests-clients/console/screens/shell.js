@@ -10,6 +10,8 @@ export default {
   async 'a login leads to the view of the link, on any node, and a logout or an ended session to the form'({ newTab }) {
     const tab = await newTab(null, given.consoles[1]);
     const logIn = async (password) => {
+      // A new form sets the title and takes the focus a frame late, which would send the password to the other field.
+      await until(async () => (await tab.page.title()).startsWith('Log in'), 'the form has the focus');
       await tab.page.getByLabel('User').fill('viewer');
       await tab.page.getByLabel('Password').fill(password);
       await tab.page.keyboard.press('Enter');
@@ -50,7 +52,7 @@ export default {
 
     await keyboard.type('/book');
     await admin.row('airports').waitFor({ state: 'detached' });
-    assert.match(admin.page.url(), /#\/topics\?filter=book$/);
+    await until(() => admin.page.url().endsWith('#/topics?filter=book'), 'the URL has the filter');
 
     await keyboard.press('Control+k');
     await admin.dialog.waitFor();
