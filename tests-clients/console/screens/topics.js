@@ -33,7 +33,7 @@ export default {
     assert.equal(await admin.main.locator('canvas').count(), 2);
     await admin.check('topic');
     await admin.main.getByRole('link', { name: 'Partitions' }).click();
-    await admin.row(/^11Broker \d epoch \d+[123]{3}0[\d,]+ ?[\d.]* KiB$/).waitFor();
+    await admin.row(/^11Broker \d epoch \d+[123]{3}0[\d,]+ ?[\d.]* [KM]iB$/).waitFor();
     await admin.check('topic-partitions');
     await admin.main.getByRole('link', { name: 'Configuration' }).click();
     await admin.row(/^retention\.ms.*2592000003 dThis topic/).waitFor();
@@ -116,6 +116,8 @@ export default {
 
     const trim = { topic: 'topics-trimmed', to: 'end' };
     const { details } = (await admin.api('topic/trim?dry_run=true', trim)).json;
+    // The screen still polls the topic.
+    admin.allow(404);
     await ottla(['topic', 'delete', 'topics-trimmed', '--yes']);
     await ottla(['topic', 'create', 'topics-trimmed', '-p', '1']);
     await ottla(['produce', 'topics-trimmed'], 'e\n');
