@@ -29,6 +29,19 @@ export async function until(condition, what) {
   }
 }
 
+/** Repeats reads with their assertions until these hold. The console leaves out what a broker does not tell it in time. */
+export async function eventually(check) {
+  const deadline = Date.now() + TIMEOUT_MS;
+  for (;;) {
+    try {
+      return await check();
+    } catch (error) {
+      if (Date.now() >= deadline) throw error;
+    }
+    await new Promise((resolve) => setTimeout(resolve, 100));
+  }
+}
+
 /** Serves the page's files from the checkout, with the headers that the node sends. */
 async function serveCheckout(context, url) {
   const { headers } = await fetch(url);

@@ -1,7 +1,7 @@
 // The list of groups, one group, and the actions on a group.
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
-import { ODD, ODD_SHOWN, given, until } from '../tab.js';
+import { ODD, ODD_SHOWN, eventually, given, until } from '../tab.js';
 
 const OWN = 'groups-own/..';
 const FIRST_MS = Date.UTC(2024, 0, 1);
@@ -24,9 +24,11 @@ export default {
       assert.match(await admin.row(group).innerText(), new RegExp(kind));
     }
     await admin.see(ODD_SHOWN);
-    const { json: { items: [stopped] } } = await admin.api('groups?filter=nightly');
-    assert.ok(Number(stopped.lag) > 10_000 && stopped.lag_seconds > 1800 && stopped.sparkline.at(-1) > 10_000, JSON.stringify(stopped));
-    await until(async () => (await admin.api('groups?kind=share')).json.items[0].lag_seconds !== null, 'the share group has a lag');
+    await eventually(async () => {
+      const { json: { items: [stopped] } } = await admin.api('groups?filter=nightly');
+      assert.ok(Number(stopped.lag) > 10_000 && stopped.lag_seconds > 1800 && stopped.sparkline.at(-1) > 10_000, JSON.stringify(stopped));
+    });
+    await until(async () => typeof (await admin.api('groups?kind=share')).json.items[0]?.lag_seconds === 'number', 'the share group has a lag');
     await admin.check('groups');
     await admin.click('Share');
     await admin.row('delay-alerts').waitFor({ state: 'detached' });
@@ -104,8 +106,10 @@ export default {
     // The partition has a committed record, its marker, an aborted record, and its marker.
     await ottla(['group', 'seek', 'groups-marker', '--to', '3', '--topic', 'bookings', '--partition', '1', '--yes']);
     defer(() => ottla(['group', 'delete', 'groups-marker', '--yes']));
-    const { json } = await admin.api('group?group=groups-marker');
-    assert.deepEqual([json.lag, json.lag_seconds, json.oldest_record], ['1', 0, null]);
+    await eventually(async () => {
+      const { json } = await admin.api('group?group=groups-marker');
+      assert.deepEqual([json.lag, json.lag_seconds, json.oldest_record], ['1', 0, null]);
+    });
   },
 
   async 'members block a reset and a deletion, and bad requests are refused'({ admin }) {
@@ -138,7 +142,8 @@ export default {
       (await tab.api('groups/history?group=flight-groups-hidden')).json.lag.at(-1),
     ];
     await until(async () => (await admin.api('groups?filter=groups-hidden')).json.total, 'the group is listed');
-    assert.deepEqual([await seenBy(admin), await seenBy(viewer)], [['12', 2, 12], [null, 0, null]]);
+    await eventually(async () => assert.deepEqual(await seenBy(admin), ['12', 2, 12]));
+    assert.deepEqual(await seenBy(viewer), [null, 0, null]);
     assert.ok((await viewer.api('groups')).json.items.every(({ group }) => group.startsWith('flight')));
     // This group also reads `airports`, so Kafka would not describe its members to the viewer.
     await until(async () => (await admin.api('group?group=flight-dashboard')).json.topics === 2, 'the group has committed in both topics');

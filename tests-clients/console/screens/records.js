@@ -124,6 +124,9 @@ export default {
   async 'a record is produced, tailed and sent again unchanged'(tools) {
     const { admin, ottla } = tools;
     await create(tools, 'records-written', '--partitions', '2');
+    // The list is loaded once, and the other brokers may learn of the topic later than that of the console.
+    const ends = async () => (await admin.api('topic/partitions?topic=records-written')).json.items?.map((it) => it.high_watermark);
+    await until(async () => `${await ends()}` === '0,0', 'both leaders serve the topic');
     await open(admin, 'records-written');
     await admin.see('No records to show');
     await admin.click('Live tail');

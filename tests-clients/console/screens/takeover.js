@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { startNode } from '../single_node.js';
-import { given } from '../tab.js';
+import { eventually, given } from '../tab.js';
 
 export default {
   async 'the panel appears only in a takeover, and its command ends that'(context) {
@@ -15,9 +15,11 @@ export default {
     const panel = tab.main.locator('.card', { hasText: 'Takeover from Kafka' });
     await tab.see('The way back is open');
     await tab.see(/^Healthy$/);
-    assert.match(await tab.row('active controller').innerText(), /Ottla \d.*Up/s);
-    const command = await panel.locator('.command code').textContent();
-    assert.equal(command, 'ottla takeover finish');
+    const command = 'ottla takeover finish';
+    await eventually(async () => {
+      assert.match(await tab.row('active controller').innerText(), /Ottla \d.*Up/s);
+      assert.equal(await panel.locator('.command code').textContent(), command);
+    });
     await tab.check('takeover');
 
     const env = { KAFKA_BOOTSTRAP_SERVERS: `${given.spareHost}:21092` };
