@@ -14,6 +14,7 @@ import time
 
 from confluent_kafka import (
     Consumer,
+    KafkaError,
     KafkaException,
     Producer,
     ShareConsumer,
@@ -41,6 +42,7 @@ ODD_RECORDS = [
 ]
 HISTORY_MS = 3_600_000
 DELAYED_MINUTES = 15
+COORDINATOR_NOT_READY = (KafkaError.COORDINATOR_LOAD_IN_PROGRESS, KafkaError.COORDINATOR_NOT_AVAILABLE, KafkaError.NOT_COORDINATOR)
 
 
 def now_ms():
@@ -60,6 +62,10 @@ class Traffic:
         new = [NewTopic(name, partitions, 3, config=config) for name, (partitions, config) in TOPICS.items()]
         for created in admin.create_topics(new).values():
             created.result(TIMEOUT_SECONDS)
+        # A broker that has the topics also has the users and ACLs, without which it would deny the first records.
+        replicas = sum(partitions for partitions, _ in TOPICS.values())
+        wait_until(lambda: all((node.metric("kafka_server_replicamanager_partitioncount") or 0) >= replicas for node in self.cluster.running()),
+                   "every broker has the topics")
         producer = self.producer("flight-ingest", {"compression.type": "lz4"})
         self.write_history(producer)
         ends = admin.list_offsets({TopicPartition("flights", index): OffsetSpec.latest() for index in range(12)})
@@ -83,7 +89,18 @@ class Traffic:
 
     def commit(self, group, offsets):
         consumer = Consumer(self.cluster.config_of("analytics") | {"group.id": group})
-        consumer.commit(offsets=[TopicPartition("flights", *offset) for offset in offsets.items()], asynchronous=False)
+
+        def is_committed():
+            try:
+                consumer.commit(offsets=[TopicPartition("flights", *offset) for offset in offsets.items()], asynchronous=False)
+            except KafkaException as error:
+                # The first commit creates the offsets topic, and librdkafka retries only twice.
+                if error.args[0].code() not in COORDINATOR_NOT_READY:
+                    raise
+                return False
+            return True
+
+        wait_until(is_committed, f"{group} has its offsets")
         consumer.close()
 
     def spawn(self, client, *arguments):
