@@ -47,8 +47,12 @@ def make_traffic():
 
 def both_formats_are_read():
     make_traffic()
-    strict, samples = scrape(openmetrics=True)
-    plain, others = scrape()
+
+    def scrape_both():
+        before, other, after = scrape(openmetrics=True), scrape(), scrape(openmetrics=True)
+        return before[1].keys() == after[1].keys() and (before, other)
+    # The broker counts a request after its response, and notices later that the producer has gone.
+    (strict, samples), (plain, others) = eventually(scrape_both, "no series comes or goes")
     # The parser of the plain format adds `_total` to the name of every counter.
     series = [{(name.removesuffix("_total"), labels) for name, labels in found} for found in (samples, others)]
     assert len(strict) > 100 and series[0] == series[1], series[0] ^ series[1]
@@ -109,14 +113,18 @@ def counters_add_up_and_never_go_back():
             "kafka_network_requestmetrics_remotetimems_count", "ottla_request_seconds_count")}
         assert len(counts) == 1, counts
     ADMIN.delete_topics([TOPIC])[TOPIC].result(30)
-    _, after = scrape()
+
+    def scrape_without_topic():
+        _, samples = scrape()
+        return not [labels for _, labels in samples if ("topic", TOPIC) in labels and ("group", GROUP) not in labels
+                    and ("consumergroup", GROUP) not in labels] and samples
+    # The controller responds before the broker has applied the deletion.
+    after = eventually(scrape_without_topic, "a topic's metrics go with it")
     # The parser names the family of a counter without `_total`.
     counters = {name for name, kind in kinds.items() if kind == "counter"}
     fell = [key for key, number in before.items() if key in after and after[key] < number
             and key[0].removesuffix("_total") in counters]
     assert not fell, fell
-    assert not [labels for _, labels in after if ("topic", TOPIC) in labels and ("group", GROUP) not in labels
-                and ("consumergroup", GROUP) not in labels], "a topic's metrics go with it"
 
 
 CHECKS = [
