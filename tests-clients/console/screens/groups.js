@@ -43,9 +43,9 @@ export default {
     await admin.see('"origin"');
     await admin.check('group');
     await admin.open('group', { name: 'warehouse-export' });
-    assert.equal(await admin.row('exporter').count(), 12);
+    await eventually(async () => assert.equal(await admin.row('exporter').count(), 12));
     await admin.open('group', { name: 'flight-dashboard', tab: 'members' });
-    assert.match(await admin.row('dashboard-2').innerText(), /flights \d/);
+    await eventually(async () => assert.match(await admin.row('dashboard-2').innerText(), /flights \d/));
     await admin.open('group', { name: 'delay-alerts', tab: 'rebalances' });
     for (const client of ['alerts-1', 'alerts-2']) await admin.see(new RegExp(`${client} at [\\d.]+ joined`));
     await admin.check('group-rebalances');
