@@ -304,9 +304,13 @@ def produce_acks(scene):
             scene.note(f"acks=0, {label}", connection.fate())
     with scene.connect() as connection:
         connection.send(connection.frame("Produce", 9, produce("pa", batch(), acks=0)))
-        # Ottla's high watermark moves only once the record is on the disk, so ask again for a moment.
-        ends = (connection.ask("ListOffsets", 5, list_offsets("pa", -1))["topics"][0]["partitions"][0] for _ in range(200))
-        scene.note("acks=0 and then another request", next((end for end in ends if end["offset"] == 3), "never seen"))
+        # Ottla's high watermark moves only once the record is on the disk, so ask again until it has.
+        for _ in range(2000):
+            end = connection.ask("ListOffsets", 5, list_offsets("pa", -1))["topics"][0]["partitions"][0]
+            if end["offset"] == 3:
+                break
+            time.sleep(0.01)
+        scene.note("acks=0 and then another request", end)
     scene.ask("timeout -1", "Produce", 9, produce("pa", batch(), timeoutMs=-1))
     scene.ask("timeout 0", "Produce", 9, produce("pa", batch(), timeoutMs=0))
     scene.ask("a transactional id, a plain batch", "Produce", 9, produce("pa", batch(), transactionalId="tx"))
