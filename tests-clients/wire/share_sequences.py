@@ -8,6 +8,7 @@ a topic is initialized after a heartbeat, it is read after the first fetch, and 
 
 import os
 import time
+from pathlib import Path
 
 import moving
 from batches import batch, record
@@ -23,6 +24,10 @@ IS_RECORDED = bool(os.environ.get("REWRITE"))
 FIRST_WAIT_MS, WAIT_MS = (2000, 400) if IS_RECORDED else (1000, 10)
 # The time from the written state until the leader hears of it.
 RELEASE_SECONDS = 0.1 if IS_RECORDED else 0.01
+# The steps, such as `2.5`, in which Kafka gave records. Such a fetch ends as soon as it has records, so it can wait for a slow disk.
+KAFKA_LINES = [] if IS_RECORDED else Path(__file__).with_name("kafka-4.4.0-shares.txt").read_text().splitlines()
+STEPS_WITH_RECORDS = {line.split()[0] for line in KAFKA_LINES if '"acquiredRecords"' in line}
+RECORDS_WAIT_MS = 15_000
 
 
 class Member:
@@ -133,9 +138,11 @@ class ShareGroups(moving.Sequence):
             wanted = {self.random.choice(sorted(self.loaded))}
         elif member.topics and not ends and self.is_one_in(8):
             forgotten = {self.random.choice(sorted(member.topics))}
-        is_new = not wanted <= self.loaded
+        wait_ms = WAIT_MS if wanted <= self.loaded else FIRST_WAIT_MS
+        if f"{self.seed}.{self.step + 1}" in STEPS_WITH_RECORDS:
+            wait_ms = RECORDS_WAIT_MS
         version = self.pick(1, 2, 2)
-        body = {"groupId": self.group, "memberId": member.id, "shareSessionEpoch": epoch, "maxWaitMs": FIRST_WAIT_MS if is_new else WAIT_MS,
+        body = {"groupId": self.group, "memberId": member.id, "shareSessionEpoch": epoch, "maxWaitMs": wait_ms,
                 "minBytes": 1, "maxBytes": 1 << 20, "maxRecords": self.pick(500, 500, 3), "batchSize": self.pick(500, 4),
                 "forgottenTopicsData": [{"topicId": self.ids[topic], "partitions": [0]} for topic in forgotten],
                 "topics": self.topics(wanted, said)}
