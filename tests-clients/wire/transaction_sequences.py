@@ -13,6 +13,8 @@ from scenes import coordinator_ready, create, list_offsets, produce
 from transaction_scenes import GROUP, RETRIED, TRANSACTION, TRANSACTIONAL
 
 TOPICS = ["txs-a", "txs-b"]
+# How often a request is repeated, 5 ms apart: enough for a slow disk, and fewer times if the transaction may never end.
+ATTEMPTS, ATTEMPTS_AFTER_LATE_MARKER = 3000, 300
 
 
 class Transactions(moving.Sequence):
@@ -27,10 +29,11 @@ class Transactions(moving.Sequence):
         self.producers, self.sequences = [], {}
         # A late marker has raised the epoch of a partition, which then refuses the right epoch for ever.
         self.is_stuck = False
+        self.has_late_marker = False
 
     def settled(self, what, api, version, body, error=lambda answer: answer["errorCode"]):
         with self.scene.connect() as connection:
-            for _ in range(500):
+            for _ in range(ATTEMPTS):
                 answer = connection.ask(api, version, body)
                 if error(answer) not in RETRIED or self.is_stuck:
                     break
@@ -113,7 +116,7 @@ class Transactions(moving.Sequence):
     def ended(self):
         """Waits until all partitions have the marker, so that the next answers do not depend on time."""
         with self.scene.connect() as connection:
-            for _ in range(300):
+            for _ in range(ATTEMPTS_AFTER_LATE_MARKER if self.has_late_marker else ATTEMPTS):
                 state = connection.ask("DescribeTransactions", 0, {"transactionalIds": [self.id]})["transactionStates"][0]
                 if not state["transactionState"].startswith("Prepare") or self.is_stuck:
                     return state
@@ -122,6 +125,7 @@ class Transactions(moving.Sequence):
         return state
 
     def late_marker(self):
+        self.has_late_marker = True
         id, epoch = self.who()
         version = self.pick(1, 2)
         marker = {"producerId": id, "producerEpoch": max(epoch, 0), "transactionResult": self.pick(True, False), "coordinatorEpoch": 0,
