@@ -8,7 +8,9 @@ import java.util.List;
 import java.util.Map;
 import java.util.Optional;
 import java.util.Random;
+import java.util.Set;
 import java.util.TreeMap;
+import java.util.TreeSet;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicInteger;
 import org.apache.kafka.clients.admin.Admin;
@@ -48,7 +50,8 @@ public final class ShareGroup {
     /** The greatest delivery count. A new leader does not know deliveries that were never written. */
     private static final int LIMIT = 10;
 
-    private final Map<String, Integer> deliveries = new TreeMap<>();
+    /** The delivery counts with which each record has come. */
+    private final Map<String, Set<Integer>> deliveries = new TreeMap<>();
     private final Map<String, Long> doneAt = new TreeMap<>();
     private final List<String> wrong = new ArrayList<>();
     private boolean brokersDie;
@@ -263,9 +266,11 @@ public final class ShareGroup {
         Process process = new ProcessBuilder(ProcessHandle.current().info().command().orElseThrow(), "-Xmx160m",
             "-XX:TieredStopAtLevel=1", "-cp", System.getProperty("java.class.path"), "ShareGroup", group, topic)
             .redirectError(ProcessBuilder.Redirect.INHERIT).start();
+        Map<String, Integer> lastCounts = new TreeMap<>();
         Thread reader = new Thread(() -> {
             try {
-                new BufferedReader(new InputStreamReader(process.getInputStream(), StandardCharsets.UTF_8)).lines().forEach(this::hear);
+                new BufferedReader(new InputStreamReader(process.getInputStream(), StandardCharsets.UTF_8)).lines()
+                    .forEach(line -> hear(line, lastCounts));
             } catch (UncheckedIOException error) {
                 // The process was killed in the middle of a line.
             }
@@ -275,7 +280,8 @@ public final class ShareGroup {
         return process;
     }
 
-    private synchronized void hear(String line) {
+    /** {@code lastCounts} has the last delivery count of each record in the process that has printed the line. */
+    private synchronized void hear(String line, Map<String, Integer> lastCounts) {
         String[] words = line.split(" ");
         if (words.length != (words[0].equals("done") ? 2 : 3)) {
             return; // The process was killed in the middle of this line.
@@ -290,14 +296,18 @@ public final class ShareGroup {
             return;
         }
         int count = Integer.parseInt(words[2]);
-        int before = deliveries.getOrDefault(place, 0);
-        deliveries.put(place, Math.max(before, count));
+        boolean isRepeated = !deliveries.computeIfAbsent(place, unused -> new TreeSet<>()).add(count);
+        int before = lastCounts.getOrDefault(place, 0);
+        lastCounts.put(place, count);
         // The output of two processes comes in any order, so only a much later delivery is wrong. With dying brokers a member may
         // still hold records of a dead leader, but it cannot accept them any more.
         if (!brokersDie && doneAt.containsKey(place) && now - doneAt.get(place) > TimeUnit.SECONDS.toNanos(2)) {
             wrong.add(place + " came back after it was accepted, delivery " + count);
         }
-        if (!brokersDie && count <= before && before > 0) {
+        if (!brokersDie && isRepeated) {
+            wrong.add(place + ": delivery " + count + " came twice");
+        }
+        if (!brokersDie && count < before) {
             wrong.add(place + ": delivery " + count + " after delivery " + before);
         }
     }
