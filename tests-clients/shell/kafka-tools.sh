@@ -117,7 +117,7 @@ group_with_a_member() {
   has "assignment" "$topic:0,1,2" "$found"
   has "host" "/127.0.0.1" "$found"
   has "refused" "GroupNotEmptyException" "$(kafka-consumer-groups --group "$busy" --delete 2>&1 || true)"
-  kill $member
+  pkill -P $member # The JVM is a child of the function's shell. Its commits would keep readers of __consumer_offsets going.
   wait $member || true
 }
 
@@ -167,15 +167,17 @@ offsets_topic_is_readable() {
   local committed
   committed=$(unique committed)
   # The consumer must not commit: it would read its own commits, and never reach the end.
-  offsets_topic() {
+  # Its timeout includes the time to join its group, so on a busy machine it may end before the first record.
+  offsets_topic() { # FORMATTER
     kafka-console-consumer --topic __consumer_offsets --from-beginning --timeout-ms 5000 \
-      --command-property enable.auto.commit=false --formatter "$tools.consumer.$1" 2>/dev/null || true
+      --command-property enable.auto.commit=false --formatter "$tools.consumer.$1" >"$work/formatted" 2>/dev/null || true
+    grep -q "$committed" "$work/formatted"
   }
   kafka-console-consumer --topic "$topic" --from-beginning --max-messages 100 --group "$committed" >/dev/null
-  offsets_topic OffsetsMessageFormatter >"$work/offsets"
-  has "commit" "\"group\":\"$committed\",\"topic\":\"$topic\"" "$(grep "$committed" "$work/offsets")"
-  offsets_topic GroupMetadataMessageFormatter >"$work/groups"
-  has "generation" "\"protocol\":\"range\"" "$(grep "$committed" "$work/groups")"
+  eventually 40 offsets_topic OffsetsMessageFormatter
+  has "commit" "\"group\":\"$committed\",\"topic\":\"$topic\"" "$(grep "$committed" "$work/formatted")"
+  eventually 40 offsets_topic GroupMetadataMessageFormatter
+  has "generation" "\"protocol\":\"range\"" "$(grep "$committed" "$work/formatted")"
 }
 
 transaction_of_a_producer_that_died() {
