@@ -96,9 +96,9 @@ tail_waits_for_what_comes() {
   local topic reader
   topic=$(unique tail)
   echo before | k -P -t "$topic" -p 0
-  k -C -q -u -c 2 -t "$topic" -p 0 -o end >"$work/tailed" &
+  k -C -u -c 2 -t "$topic" -p 0 -o end >"$work/tailed" 2>"$work/tail.said" &
   reader=$!
-  sleep 2
+  eventually 30 grep -qs "Reached end of topic" "$work/tail.said"
   printf 'one\ntwo\n' | k -P -t "$topic" -p 0
   wait $reader
   same "tail" "$(printf 'one\ntwo')" "$(cat "$work/tailed")"
