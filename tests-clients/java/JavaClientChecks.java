@@ -234,7 +234,8 @@ public final class JavaClientChecks {
     }
 
     private static String topic(String name) throws Exception {
-        return topic(name, Map.of());
+        // The records have old timestamps, so a retention check would delete them.
+        return topic(name, Map.of("retention.ms", "-1"));
     }
 
     /** An offset for each partition; empty while a partition cannot answer. */
@@ -680,7 +681,7 @@ public final class JavaClientChecks {
 
     /** The calls of web consoles (the UIs of Kafbat and Provectus, AKHQ, Redpanda Console) for their first page. */
     private static void adminConsole() throws Exception {
-        String topic = topic("console", Map.of("retention.ms", "3600000"));
+        String topic = topic("console");
         String group = Checks.unique("console");
         produce(varied(topic, 30, SOME_TIME), ALL_IN_SYNC);
         GroupMember member = consumeAsGroup(group, topic, 30);

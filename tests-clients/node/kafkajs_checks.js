@@ -113,7 +113,8 @@ const offsets = async topic => {
 
 async function newTopic(name, configs = {}) {
   const topic = unique(name)
-  const configEntries = Object.entries(configs).map(([key, value]) => ({ name: key, value }))
+  // The records have old timestamps, so a retention check would delete them.
+  const configEntries = Object.entries({ 'retention.ms': '-1', ...configs }).map(([key, value]) => ({ name: key, value }))
   await admin.createTopics({ topics: [{ topic, numPartitions: PARTITIONS, replicationFactor: 1, configEntries }] })
   // With acks=0 there is no error if a partition has no leader yet.
   await eventually(async () => (await offsets(topic).catch(() => [])).length === PARTITIONS, 'the new topic has leaders')

@@ -115,7 +115,8 @@ class Behaviour:
 
     def topic(self, name, **configs):
         name = unique(name)
-        self.client.create_topic(name, PARTITIONS, **configs)
+        # The records have old timestamps, so a retention check would delete them.
+        self.client.create_topic(name, PARTITIONS, **({"retention.ms": "-1"} | configs))
         # With acks=0 there is no error if a partition has no leader yet.
         eventually(lambda: self.is_led(name), "the new topic has leaders")
         return name

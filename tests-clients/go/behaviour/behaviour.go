@@ -187,6 +187,10 @@ const someTimeMs = 1_700_000_000_000
 
 func topic(client Client, name string, configs map[string]string) string {
 	name = unique(name)
+	if configs == nil {
+		// The records have old timestamps, so a retention check would delete them.
+		configs = map[string]string{"retention.ms": "-1"}
+	}
 	must(client.CreateTopic(name, partitions, configs))
 	// With acks=0 there is no error if a partition has no leader yet.
 	eventually("the new topic has leaders", func() bool {
