@@ -161,7 +161,10 @@ def worst(codes):
 
 def amiss(broker, brokers_max):
     """Names missing brokers, or replicas missing in in-sync sets, by this broker's metadata."""
-    brokers, topics = metadata(broker)
+    try:
+        brokers, topics = metadata(broker)
+    except TimeoutError:
+        return ["no response"]
     late = [] if brokers == brokers_max else [f"{brokers} brokers"]
     return late + [f"{topic}-{partition}" for topic, partitions in topics.items()
                    for partition, replicas, in_sync in partitions if set(replicas) != set(in_sync)]

@@ -25,7 +25,7 @@ from orders import PARTITIONS
 # partition may be left in the middle.
 TAKEN_MAX = 25
 INPUT_RECORDS = 90
-SHORT_TIMEOUT_MS = 1_000
+SHORT_TIMEOUT_MS = 4_000
 # After this time a client is killed, and its checks fail.
 ORDER_SECONDS_MAX = 60
 # The error of each client for a fenced producer. librdkafka and kafka-python speak the older protocol, in which a transaction
