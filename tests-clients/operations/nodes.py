@@ -32,6 +32,7 @@ import threading
 import time
 import traceback
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing, suppress
 from pathlib import Path
 
 from confluent_kafka import (
@@ -345,18 +346,18 @@ class Cluster:
     def consume(self, topic, partition=0, via=None, seconds=TIMEOUT_SECONDS):
         """The committed values of a partition, from its start to its end. It needs no group coordinator."""
         own = {"group.id": "unused", "enable.auto.commit": False, "enable.partition.eof": True, "fetch.wait.max.ms": 50}
-        consumer, values = Consumer(self.client_config(via) | own), []
-        deadline = time.monotonic() + seconds
 
         def watermarks():
-            try:
-                return consumer.get_watermark_offsets(TopicPartition(topic, partition), timeout=5)
-            except KafkaException:
-                return None
+            # Each attempt has a new client, since this query never refreshes cached metadata in which the partition has no leader.
+            with closing(Consumer(self.client_config(via) | own)) as asker, suppress(KafkaException):
+                return asker.get_watermark_offsets(TopicPartition(topic, partition), timeout=5)
+            return None
 
+        # A new leader's Fetch responses may have an outdated high watermark, whereas ListOffsets fails until it is current.
+        _, end = wait_until(watermarks, f"the end offset of {topic}-{partition} is known", seconds)
+        consumer, values = Consumer(self.client_config(via) | own), []
+        deadline = time.monotonic() + seconds
         try:
-            # A new leader's Fetch responses may have an outdated high watermark, whereas ListOffsets fails until it is current.
-            _, end = wait_until(watermarks, f"the end offset of {topic}-{partition} is known", seconds)
             consumer.assign([TopicPartition(topic, partition, OFFSET_BEGINNING)])
             while time.monotonic() < deadline:
                 message = consumer.poll(POLL_SECONDS)
