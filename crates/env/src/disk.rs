@@ -186,6 +186,13 @@ pub fn create_dir_all(disk: &dyn Disk, path: &Path) -> io::Result<()> {
     disk.sync_dir(parent)
 }
 
+/// Makes the path to an existing directory durable. `mkdir` does not, nor does a process that was killed in
+/// [`create_dir_all`]. Errors are ignored, since the parents may be unreadable, or on a file system without syncs.
+pub fn sync_parents(disk: &dyn Disk, path: &Path) {
+    let Ok(real) = disk.real_path(path) else { return };
+    real.ancestors().skip(1).for_each(|parent| drop(disk.sync_dir(parent)));
+}
+
 /// Removes a directory recursively, without following symbolic links. The removal is not synced.
 pub fn remove_dir_all(disk: &dyn Disk, path: &Path) -> io::Result<()> {
     // `read_dir` would follow a symbolic link to a directory. `remove_file` removes a link, and fails on a directory.

@@ -548,6 +548,7 @@ fn claim_as(
     let properties = match meta_properties::read(&*env.disk, path, Some(identity))? {
         Some(properties) if !properties.is_prepared() => properties,
         prepared => {
+            env::disk::sync_parents(&*env.disk, path);
             format()?;
             let properties = adjust(meta_properties::new(env, identity, prepared.as_ref()));
             meta_properties::replace(&*env.disk, path, &properties)?;

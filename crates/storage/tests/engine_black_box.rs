@@ -73,6 +73,18 @@ fn everything_is_there_after_a_kill_and_after_a_power_loss() {
 }
 
 #[test]
+fn a_log_directory_that_was_made_without_a_sync_survives_a_power_loss() {
+    let disk = env::sim::Disk::new(1);
+    env::Disk::create_dir(&disk, harness::ROOT.as_ref()).unwrap();
+    let test = Harness::on(disk, settings()).unwrap();
+    let log = test.create("a");
+    append(&log, &batch(1, 2, 300)).unwrap();
+    test.run();
+    let restarted = Harness::on(test.disk.durable_image(), settings()).unwrap();
+    assert_eq!(contents(&restarted.log("a")), contents(&log));
+}
+
+#[test]
 fn tails_are_flushed_to_segments_and_memory_is_given_back() {
     let test = Harness::new(settings());
     let log = test.create("a");

@@ -3,7 +3,7 @@
 use std::io::{self, ErrorKind, IoSlice};
 use std::path::{Path, PathBuf};
 
-use env::disk::{DirEntry, create_dir_all, remove_dir_all};
+use env::disk::{DirEntry, create_dir_all, remove_dir_all, sync_parents};
 use env::{Disk, OpenOptions};
 use serde::Serialize;
 
@@ -69,6 +69,7 @@ impl Move {
         let parent = |path: &Path| path.parent().expect("both paths end in a name").to_owned();
         let (source, holder) = (parent(&self.from), parent(&self.to));
         create_dir_all(disk, &holder).at(&holder)?;
+        sync_parents(disk, &holder);
         match disk.rename(&self.from, &self.to) {
             Err(error) if error.kind() == ErrorKind::CrossesDevices => {
                 copy(disk, &self.from, &self.to).at(&self.to)?;

@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 
 use env::sim::SeededRng;
 use env::sim::disk::{Call, Fault, Tearing};
+use takeover::conversion::{self, GiveBackOptions};
 
 use super::kafka_files::Files;
 use super::test_node::{BROKER, COMBINED, CONTROLLER, Layout, TestNode, differences, with_world};
@@ -170,6 +171,40 @@ fn a_controller_and_a_separate_metadata_directory_survive_every_crash() {
         enumerate(layout, Command::Adopt);
         enumerate(layout, Command::GiveBack);
     }
+}
+
+/// The destination is on another file system, so the records are copied and then removed.
+#[test]
+fn records_that_were_set_aside_survive_every_crash_of_their_move() {
+    const RECORDS: [(&str, &[u8]); 2] = [("/b/set-aside/cut/0.log", b"first"), ("/b/set-aside/cut/7.log", &[7; 2000])];
+    with_world(|world| {
+        let node = TestNode::of_kafka(world, COMBINED);
+        node.adopt().unwrap();
+        RECORDS.iter().for_each(|(path, bytes)| node.write(path, bytes));
+        let options = GiveBackOptions { is_dry_run: false, set_aside: Some("/kept".into()) };
+        let give_back = |node: &TestNode| conversion::give_back(&node.env(), &node.config, &options);
+        let (whole, mut rng) = (node.fork(), SeededRng::new(1));
+        let first = whole.disk.operations();
+        give_back(&whole).unwrap();
+        for at in 0..whole.disk.operations() - first {
+            let crashing = node.fork();
+            crashing.disk.crash_at(crashing.disk.operations() + at);
+            let _ = give_back(&crashing);
+            let fates = crashing.disk.crash_fates(Tearing::At512, 4, &mut rng);
+            let disks: Vec<_> = fates.iter().map(|fates| crashing.disk.restart_with(fates)).collect();
+            for crashed in disks.into_iter().chain([crashing.disk.kill()]).map(|disk| node.on(disk)) {
+                give_back(&crashed).unwrap_or_else(|refusals| panic!("crashed at {at}: {refusals}"));
+                let durable = node.on(crashed.disk.durable_image());
+                let files = durable.files();
+                assert!(durable.lets_kafka_start(), "crashed at {at}");
+                assert!(!files.keys().any(|path| path.starts_with("/b/set-aside")), "crashed at {at}");
+                for (source, bytes) in RECORDS {
+                    let is_kept = files.iter().any(|(path, kept)| path.starts_with("/kept/") && kept == bytes);
+                    assert!(is_kept, "crashed at {at}: {source} is lost");
+                }
+            }
+        }
+    });
 }
 
 /// The process lives on after each of these errors, and cleans up.

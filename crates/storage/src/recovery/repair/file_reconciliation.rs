@@ -53,6 +53,7 @@ impl LogRepair {
         };
         // The operator may have removed all of `set-aside` since the truncation.
         env::disk::create_dir_all(disk, directory).map_err(|error| self.io(error))?;
+        env::disk::sync_parents(disk, directory);
         disk.rename(&path, &directory.join(name)).map_err(|error| self.io(error))?;
         disk.sync_dir(directory).map_err(|error| self.io(error))
     }
