@@ -2,9 +2,11 @@
 use std::time::Duration;
 
 use env::sim::{Settings, simulate};
-use record::OffsetAndEpoch;
+use quorum::kraft::{Event, Members, Quorum};
+use record::{Offset, OffsetAndEpoch};
 
-use super::nodes::{Node, initial_voters, nodes, record, three, until};
+use super::nodes::{DIRECTORY, Node, PORT, address, initial_voters, nodes, record, three, until};
+use super::server::{listen, serve};
 
 fn leader(nodes: &[Node]) -> Option<usize> {
     nodes.iter().position(Node::leads)
@@ -115,5 +117,28 @@ fn a_follower_that_comes_back_late_begins_with_a_snapshot() {
         nodes[late].start(members).await;
         until(&world, "it has everything", || agree(&nodes)).await;
         assert_eq!(nodes[late].seen.lock().unwrap().snapshots, 1);
+    });
+}
+
+/// A new node saves a cluster id that its records do not imply before it appends them. A consumer that looked for them
+/// meanwhile without yielding would never let this simulation go on.
+#[test]
+fn a_consumer_waits_for_committed_records_whose_append_is_still_queued() {
+    simulate(Settings::seed(1), |world| async move {
+        let nodes = nodes(&world, 2);
+        let (env, mut settings) = (nodes[0].host.env(), nodes[0].settings(initial_voters(&nodes[..1])));
+        settings.cluster_id = Some("q1Sh-9_ISia_zwGINzRvyQ".into());
+        let (voter, _events) = Quorum::open(&env, DIRECTORY.as_ref(), settings).await.unwrap();
+        serve(&env, &voter, listen(&env, (nodes[0].host.ip(), PORT).into()));
+        until(&world, "records are committed", || voter.role().committed > Offset::ZERO).await;
+
+        let mut settings = nodes[1].settings(Members::BootstrapServers(vec![address(&nodes[0])]));
+        (settings.is_controller, settings.joins) = (false, false);
+        let (observer, mut events) = Quorum::open(&nodes[1].host.env(), DIRECTORY.as_ref(), settings).await.unwrap();
+        while observer.role().committed == Offset::ZERO {
+            world.sleep(Duration::from_micros(10)).await;
+        }
+        let event = events.next().await;
+        assert!(matches!(event, Some(Event::Batch { base: Offset::ZERO, .. })), "{event:?}");
     });
 }

@@ -15,7 +15,7 @@ use super::event_listener::{Observed, follow};
 use super::server::{LISTENER, listen, serve};
 
 pub const PORT: u16 = 9093;
-const DIRECTORY: &str = "/data/metadata";
+pub const DIRECTORY: &str = "/data/metadata";
 
 pub struct Node {
     pub id: i32,

@@ -36,6 +36,8 @@ pub struct Driver {
 
 pub struct DriverState {
     pub machine: RaftStateMachine,
+    /// The high watermark of the stored log. That of the state machine is ahead of it while appends are queued.
+    pub committed: Offset,
     queue: VecDeque<QueuedEffect>,
     /// Whether an effect is being written to disk, which blocks the rest of the queue.
     is_storing: bool,
@@ -89,6 +91,7 @@ impl Driver {
             network,
             request_timeout,
             state: Mutex::new(DriverState {
+                committed: machine.committed(),
                 machine,
                 queue: VecDeque::new(),
                 is_storing: false,
@@ -277,6 +280,7 @@ impl Driver {
                 }
             }
             Effect::Committed { end } => {
+                state.committed = end;
                 self.store.log().learn_high_watermark(end);
                 self.changed.notify_waiters();
             }

@@ -102,7 +102,7 @@ impl Events {
         let machine = &state.machine;
         let log = machine.log();
         QuorumStatus {
-            committed: machine.committed(),
+            committed: state.committed,
             log_start: log.start,
             log_end: log.end,
             snapshot: log.snapshots.last().copied(),
