@@ -2,6 +2,7 @@
 //! Every controller notes this as it applies records, so that a failover does not restart the wait for healing.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use env::Instant;
 use metadata::{Brokers, Image, Partition};
@@ -17,6 +18,8 @@ pub struct Absences {
     /// The registrations at the last observation.
     brokers: Brokers,
     changed_at: BTreeMap<Location, Instant>,
+    /// How long each unfenced broker had been fenced before.
+    last_absences: BTreeMap<BrokerId, Duration>,
 }
 
 /// A whole broker, or one of its log directories.
@@ -44,7 +47,11 @@ impl Absences {
         for broker in brokers.iter() {
             let before = self.brokers.find(broker.id);
             if before.is_none_or(|before| before.fenced != broker.fenced) {
-                self.changed_at.insert(Location::of_broker(broker.id), now);
+                let since = self.changed_at.insert(Location::of_broker(broker.id), now);
+                match since.filter(|_| before.is_some() && !broker.fenced) {
+                    Some(since) => self.last_absences.insert(broker.id, now - since),
+                    None => self.last_absences.remove(&broker.id),
+                };
             }
             let known = before.iter().flat_map(|before| &before.directories);
             for gone in known.filter(|directory| !broker.directories.contains(directory)) {
@@ -53,6 +60,7 @@ impl Absences {
         }
         for unregistered in self.brokers.unfenced().filter(|before| brokers.find(before.id).is_none()) {
             self.changed_at.insert(Location::of_broker(unregistered.id), now);
+            self.last_absences.remove(&unregistered.id);
         }
         self.brokers = brokers.clone();
         if self.changed_at.len() > ENTRIES_MAX {
@@ -77,6 +85,12 @@ impl Absences {
     /// When a broker was last fenced or unfenced, or when a directory went offline. It is `now` if that is not known.
     pub fn since(&self, location: Location, now: Instant) -> Instant {
         self.changed_at.get(&location).copied().unwrap_or(now)
+    }
+
+    /// Whether a broker was fenced for at least `span`, and has been back for less than that.
+    pub fn has_just_returned(&self, broker: BrokerId, span: Duration, now: Instant) -> bool {
+        self.last_absences.get(&broker).is_some_and(|absence| *absence >= span)
+            && now - self.since(Location::of_broker(broker), now) < span
     }
 }
 

@@ -188,14 +188,19 @@ impl<'a> Assessor<'a> {
         let members = || image.brokers.iter().map(|broker| &**broker).filter(is_member);
         let rack = image.brokers.find(id)?.rack.as_deref();
         let in_rack = || members().filter(|broker| broker.rack.as_deref() == rack);
-        let (away, all) = (members().filter(|broker| broker.fenced).count(), members().count());
+        // The brokers of an outage do not all return at the same moment.
+        let (absences, wait) = (&self.state.balancing.absences, self.settings.at_most_heal_wait(RESTART_WAIT));
+        let is_away = |broker: &Broker| broker.fenced || absences.has_just_returned(broker.id, wait, self.state.now);
+        let (away, all) = (members().filter(|broker| is_away(broker)).count(), members().count());
         let outage = match rack {
-            Some(rack) if in_rack().count() >= 2 && in_rack().all(|broker| broker.fenced) => {
+            Some(rack) if in_rack().count() >= 2 && in_rack().all(is_away) => {
                 format!("All brokers of rack {rack} are away")
             }
             _ if away >= 2 && away * 4 > all => format!("{away} of {all} brokers are away"),
             _ => return None,
         };
+        let is_ending = members().any(|broker| !broker.fenced && is_away(broker));
+        let outage = outage + if is_ending { " or have just returned" } else { "" };
         Some((Cause::LargeOutage, format!("{outage}, so only partitions below min ISR get a new replica.")))
     }
 

@@ -113,7 +113,8 @@ impl Round<'_> {
         let is_lost = |broker: &BrokerId| self.is_lost(id, partition, *broker);
         let lost = owned.new_replicas.iter().copied().find(is_lost);
         match (&partition.removing[..], lost) {
-            (removing, _) if removing.iter().all(is_lost) => {
+            // The old replica may be in the ELR, so it goes early only if the others cannot restore min ISR.
+            (removing, Some(_)) if removing.iter().all(is_lost) => {
                 automatic_moves::set_replicas(self.state, &mut self.draft, id, &owned.new_replicas);
             }
             // The replica that the move waits for will not return, so the new one replaces that one instead.

@@ -132,6 +132,32 @@ fn a_rack_outage_holds_healing_until_an_operator_removes_a_broker() {
 }
 
 #[test]
+fn the_brokers_of_a_rack_need_not_return_at_the_same_moment() {
+    let racks = ["a", "a", "a", "a", "b", "b", "b", "c", "c", "d"].map(Some);
+    let mut cluster = TestCluster::in_racks(&racks, &[&[1, 5, 8], &[2, 6, 9]]);
+    cluster.kill(8);
+    cluster.kill(9);
+    cluster.pass(WAIT + 60);
+    cluster.start(8);
+    cluster.pass(290);
+    assert_held(&cluster, Cause::LargeOutage);
+    assert!(cluster.status().blocked[0].message.contains("have just returned"));
+    cluster.pass(30);
+    assert!(!cluster.replicas(1).contains(&9));
+}
+
+#[test]
+fn a_short_restart_of_another_broker_does_not_hold_healing() {
+    let mut cluster = with_dead_broker();
+    cluster.pass(WAIT - 60);
+    cluster.kill(4);
+    cluster.pass(30);
+    cluster.start(4);
+    cluster.pass(50);
+    assert_eq!(cluster.started, 1);
+}
+
+#[test]
 fn in_a_large_outage_only_a_partition_below_min_isr_gets_one_new_replica() {
     let mut cluster = TestCluster::new(6, &[&[1, 2, 3], &[1, 2, 4]]);
     cluster.kill(2);

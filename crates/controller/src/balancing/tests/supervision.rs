@@ -79,6 +79,17 @@ fn a_restart_of_the_draining_broker_does_not_drop_one_of_the_last_two_copies() {
 }
 
 #[test]
+fn a_lost_replica_stays_eligible_while_running_replicas_can_still_restore_min_isr() {
+    let (mut cluster, target) = during_a_move(&[1, 2, 3]);
+    cluster.set_isr(0, &[1, target]);
+    cluster.kill(1);
+    cluster.pass(960);
+    assert_eq!((cluster.replicas(0), &cluster.partition(0).elr[..]), (vec![target, 2, 3, 1], &[BrokerId(1)][..]));
+    cluster.set_isr(0, &[target, 2]);
+    assert_eq!(cluster.replicas(0), [target, 2, 3]);
+}
+
+#[test]
 fn a_move_that_waits_for_a_lost_replica_replaces_that_one_instead() {
     let (mut cluster, target) = during_a_move(&[1, 2]);
     cluster.kill(2);
