@@ -123,6 +123,26 @@ fn finish_asks_refuses_while_a_node_is_down_and_raises_the_levels() {
 }
 
 #[test]
+fn finish_unregisters_a_dead_controller_only_once_it_is_no_voter() {
+    with_brokers(4, &[], async |cluster| {
+        open_takeover(&cluster, &[]).await;
+        cluster.kill(3).await;
+        cluster.sleep(15).await;
+        let refused = cluster.run("takeover finish --yes --unregister 3").await;
+        assert!(refused.code != 0 && refused.err.contains("cluster voter remove"), "{}", refused.err);
+        assert_eq!(cluster.json("takeover status").await["way_back_open"], true);
+
+        cluster.expect("cluster voter remove 3", 0, "").await;
+        assert_eq!(row(&cluster.json("takeover status").await["nodes"], "id", 3)["controller"], "observer");
+        cluster.expect("takeover finish --yes --unregister 3", 0, "the takeover is finished").await;
+        cluster.sleep(1).await;
+        let status = cluster.json("takeover status").await;
+        let ids: Vec<_> = status["nodes"].as_array().unwrap().iter().map(|node| &node["id"]).collect();
+        assert_eq!(ids, [1, 2, 4], "{status}");
+    });
+}
+
+#[test]
 fn no_level_rises_until_a_node_that_stops_at_the_last_moment_has_the_marker() {
     with_brokers(4, &[], async |cluster| {
         assert_eq!(set_level(&cluster, "group.version", 0).await, None);
