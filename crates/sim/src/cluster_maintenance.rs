@@ -225,9 +225,12 @@ impl Operator {
         // replicas include a member of the ISR or ELR, and any two voters have all committed metadata.
         let keeps_metadata = voters.iter().filter(has_own_disk).count() > 1;
         let is_intact = keeps_metadata && brokers.iter().filter(has_own_disk).count() + 1 >= self.hosts.brokers().len();
-        let disks: Vec<(i32, Disk)> = self.hosts.brokers().into_iter().map(|id| (id, self.hosts.disk(id))).collect();
-        // Metadata that goes back may give a replica to the broker that it had before a move.
-        let is_replica = |broker, place| self.hosts.monitor.is_replica(broker, place, !keeps_metadata);
+        let disks: Vec<(i32, Disk)> =
+            self.hosts.brokers().into_iter().map(|id| (id, self.hosts.synced_disk(id))).collect();
+        // Metadata that goes back may give a replica to the broker that it had before a move. A disk that goes back may
+        // have the records of a replica that had moved away only in its journal.
+        let goes_back = |broker| !keeps_metadata || !has_own_disk(&&broker);
+        let is_replica = |broker, place| self.hosts.monitor.is_replica(broker, place, goes_back(broker));
         self.history.note_holders(&disks, &is_replica, &brokers, is_intact);
         if !keeps_metadata {
             self.hosts.monitor.expect_rollback();

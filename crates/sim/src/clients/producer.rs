@@ -149,7 +149,7 @@ impl Pipeline {
                     continue;
                 }
                 NextStep::Reinitialize if wire.in_flight() == 0 => {
-                    while !self.queues().forget_all() {
+                    while !self.queues().forget_all(self.broker) {
                         self.sleep(Duration::from_millis(1)).await; // Wait for the other pipelines' responses.
                     }
                     self.shared.met("producer: restarted");

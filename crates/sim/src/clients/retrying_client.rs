@@ -51,12 +51,14 @@ pub struct RetryingClient {
     known: BTreeMap<Destination, usize>,
     /// The number of connections that broke with a request in flight.
     pub lost: u64,
+    /// The number of attempts that were repeated. The broker may have acted on each of them.
+    pub retries: u64,
 }
 
 impl RetryingClient {
     pub fn new(env: Env, shared: ClientContext, chance: SeededRng, topic: Uuid) -> Self {
         let reach = ConnectionPool::new(env.clone(), shared.addresses.clone());
-        Self { env, shared, reach, chance, topic, known: BTreeMap::new(), lost: 0 }
+        Self { env, shared, reach, chance, topic, known: BTreeMap::new(), lost: 0, retries: 0 }
     }
 
     pub fn now(&self) -> Instant {
@@ -104,6 +106,7 @@ impl RetryingClient {
                 Err(_) if self.lost >= lost_max => return Err(GivenUp),
                 Err(_) => self.pause(LATE_DELIVERY_MAX).await,
             }
+            self.retries += 1;
         }
         Err(GivenUp)
     }

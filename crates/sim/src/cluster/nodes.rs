@@ -244,6 +244,11 @@ impl Nodes {
         })
     }
 
+    /// The epoch of the broker's registration in the newest metadata.
+    pub fn broker_epoch(&self, broker: BrokerId) -> Option<i64> {
+        Some(self.image()?.brokers.find(broker)?.epoch)
+    }
+
     pub fn images(&self) -> Vec<(BrokerId, Arc<Image>)> {
         self.state().followers.iter().map(|(broker, follower)| (*broker, follower.image())).collect()
     }

@@ -94,6 +94,8 @@ struct ClusterRun {
     done: ClusterSummary,
     /// The scheduled ends of the active faults.
     ends: Vec<(Instant, FaultEnd)>,
+    /// The broker whose disk was wiped last, with the broker epoch that it had until then.
+    last_wiped: Option<(BrokerId, i64)>,
 }
 
 /// Chooses the disk and network latencies for a seed.
@@ -150,6 +152,7 @@ pub async fn run(world: World, plan: ClusterPlan) -> ClusterSummary {
     let targets = cluster.ids().into_iter().skip(usize::from(controllers == 1)).collect();
     let (voters, done, ends) = (nodes.voters(), ClusterSummary::default(), Vec::new());
     let mut storm = ClusterRun {
+        last_wiped: None,
         cluster,
         failovers: plan.failovers,
         has_racks,
@@ -277,7 +280,7 @@ impl ClusterRun {
         let ends: Vec<i64> = places.iter().map(|place| self.known_end(*place)).collect();
         // If a relaxed topic has lost a disk and its other replicas have crashed, only an operator may elect a leader.
         let mut may_need_operator = self.done.strikes.contains_key(&ClusterFault::DiskWiped);
-        while !self.are_all_in_sync() {
+        while !self.have_all_records() {
             if may_need_operator && self.now() - began > OPERATOR_AFTER {
                 may_need_operator = false;
                 let mut admin = Admin::new(self.env(), self.cluster.shared.clone(), self.chance.fork());
@@ -330,6 +333,12 @@ impl ClusterRun {
         ];
         let others = places.into_iter().flatten().flatten().copied();
         self.cluster.places().into_iter().chain(others).all(|place| self.is_in_sync(place))
+    }
+
+    /// Whether all replicas have all records. The ISRs show a wiped disk only once its broker has registered again.
+    fn have_all_records(&self) -> bool {
+        let has_registered = |(broker, epoch)| self.cluster.nodes.broker_epoch(broker) != Some(epoch);
+        self.last_wiped.is_none_or(has_registered) && self.are_all_in_sync()
     }
 
     /// Fetches every log from its leader and verifies it.

@@ -225,6 +225,12 @@ impl Hosts {
         state.hosts.values_mut().for_each(|host| host.config = None);
     }
 
+    /// The node's disk without the unsynced writes that a power loss has happened to keep, since those may be torn.
+    pub fn synced_disk(&self, node: i32) -> Disk {
+        let synced = self.service(node).state().synced_at_power_loss.clone();
+        synced.unwrap_or_else(|| self.disk(node))
+    }
+
     /// Copies the node's disk like a volume snapshot, with or without its unsynced data.
     pub fn back_up(&self, node: i32, is_synced_only: bool) {
         let disk = self.disk(node);
@@ -262,6 +268,7 @@ impl Hosts {
         let machine = self.machine(node);
         machine.kill();
         machine.replace_disk(disk);
+        self.service(node).state().synced_at_power_loss = None;
     }
 
     pub fn break_disk(&self, node: i32, fault: DiskFault) {

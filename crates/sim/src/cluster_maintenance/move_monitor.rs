@@ -243,6 +243,9 @@ fn check_partition(
 fn check_change(place: PartitionName, old: &Partition, new: &Partition) -> Result<(), Failure> {
     let (before, after) = (settled(old), settled(new));
     let was_in_sync = |broker: &&BrokerId| old.isr.contains(broker) || new.isr.contains(broker);
+    // A newcomer that is in the ELR has joined the ISR and left it again.
+    let has_records =
+        |broker: &&BrokerId| was_in_sync(broker) || old.adding.contains(broker) && new.elr.contains(broker);
     // An unclean election gives up the eligible replicas.
     let is_unclean = old.leader.is_none() && new.leader.is_some_and(|leader| !old.elr.contains(&leader));
     let has_lost_copy = !is_unclean && old.isr.iter().chain(&old.elr).any(|broker| !new.replicas.contains(broker));
@@ -251,7 +254,7 @@ fn check_change(place: PartitionName, old: &Partition, new: &Partition) -> Resul
     let kind = match () {
         () if before.len() != after.len() => "a move changes the replication factor",
         () if after.difference(&before).any(is_incomplete) => "a replica is removed before its successor is in sync",
-        () if has_lost_copy && new.replicas.iter().filter(was_in_sync).count() < min_isr(new) => {
+        () if has_lost_copy && new.replicas.iter().filter(has_records).count() < min_isr(new) => {
             "a move takes an ISR below its minimum"
         }
         () if old.leader.is_none()

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use controller::ControllerHandle;
 use env::Env;
-use env::sim::{Host, World};
+use env::sim::{Disk, Host, World};
 use node::{ControllerOnlyNode, Node, STOP_MAX, StartError, Tuning, quorum_recovery};
 use node_config::Config;
 use tokio::sync::{Notify, oneshot};
@@ -37,6 +37,8 @@ pub struct ServiceState {
     pub cluster_ids: Vec<String>,
     /// The error with which the last process exited, until another one has started.
     pub last_error: Option<String>,
+    /// What was synced when the power failed, until the next start or the next disk.
+    pub synced_at_power_loss: Option<Disk>,
     stop: Option<StopMethod>,
 }
 
@@ -74,7 +76,7 @@ impl Service {
     pub fn start(&self, world: &World, event_log: &EventLog, launch: LaunchConfig) {
         let mut state = self.state();
         assert!(!state.is_active, "the node runs already");
-        (state.is_active, state.stop) = (true, None);
+        (state.is_active, state.stop, state.synced_at_power_loss) = (true, None, None);
         world.env().spawn.task("service", Box::pin(self.clone().supervise(world.clone(), event_log.clone(), launch)));
     }
 
@@ -119,6 +121,7 @@ impl Service {
             }
             self.state().metadata = None;
             if stop == Some(StopMethod::PowerLoss) {
+                self.state().synced_at_power_loss = Some(machine.disk().durable_image());
                 machine.power_loss();
             } else {
                 // The host stays up without the process, and refuses connections.

@@ -110,6 +110,7 @@ impl WriteHistory {
     }
 
     pub fn acknowledged(&self, mark: WriteId, offset: i64) {
+        tracing::debug!(%mark, offset, "a write is acknowledged");
         let mut state = self.state();
         let write = AcknowledgedWrite { place: state.sent[mark.0 as usize], offset, holders: Vec::new(), excuse: None };
         state.acknowledged.insert(mark, write);

@@ -69,6 +69,8 @@ struct PendingBatch {
     pipeline: Option<usize>,
     /// The batch's position in send order. After a leader change, an older batch may be sent after a newer one.
     sent: u64,
+    /// Whether an earlier batch was unsent or in flight to another broker when this one was sent.
+    overtakes: bool,
     /// The last response was an error that leaves open whether the batch was appended.
     is_unsure: bool,
     /// An earlier attempt may have appended the batch.
@@ -113,8 +115,10 @@ impl Accumulator {
         }
     }
 
-    /// Discards all batches and the producer id once no batch is in flight. Returns false until then.
-    pub fn forget_all(&mut self) -> bool {
+    /// Discards all batches and the producer id once no batch is in flight. Returns false until then. The calling
+    /// pipeline must have all its responses.
+    pub fn forget_all(&mut self, pipeline: usize) -> bool {
+        self.queues.values_mut().for_each(|stream| stream.return_from(pipeline));
         let is_on_its_way = |stream: &PartitionQueue| stream.pending.iter().any(|pending| pending.pipeline.is_some());
         self.ends = self.shared.addresses.len() > 1 && self.queues.values().any(is_on_its_way);
         if !self.ends {
@@ -223,6 +227,7 @@ impl Accumulator {
                 number,
                 pipeline: None,
                 sent: 0,
+                overtakes: false,
                 is_unsure: false,
                 may_be_in_log: false,
             });
@@ -230,8 +235,9 @@ impl Accumulator {
         let stream = self.queues.get_mut(&place)?;
         let next = unsent.unwrap_or(stream.pending.len() - 1);
         stream.sent += 1;
+        let overtakes = stream.pending.range(..next).any(|earlier| earlier.pipeline != Some(pipeline));
         let pending = &mut stream.pending[next];
-        (pending.pipeline, pending.sent) = (Some(pipeline), stream.sent);
+        (pending.pipeline, pending.sent, pending.overtakes) = (Some(pipeline), stream.sent, overtakes);
         Some((pending.made.key, pending.made.bytes.clone()))
     }
 
@@ -282,8 +288,9 @@ impl Accumulator {
 }
 
 impl PartitionQueue {
+    /// Whether the broker must have had all earlier batches when it got this one.
     pub fn is_first(&self, key: BatchKey) -> bool {
-        self.pending.front().is_some_and(|pending| pending.made.key == key)
+        self.pending.front().is_some_and(|pending| pending.made.key == key && !pending.overtakes)
     }
 
     /// Records an error that leaves open whether the batch was appended. Later batches may then still succeed.
@@ -299,11 +306,13 @@ impl PartitionQueue {
         pending.into_iter().for_each(|pending| pending.is_unsure = pending.may_be_in_log);
     }
 
-    /// Records that the batch was acknowledged. Returns false if an earlier batch on the same pipeline was not.
+    /// Records that the batch was acknowledged. Returns false if an earlier batch, sent before it on the same pipeline,
+    /// was not.
     pub fn is_answered(&mut self, pipeline: usize, key: BatchKey) -> bool {
+        let Some(own) = self.pending.iter().position(|pending| pending.made.key == key) else { return false };
         let waits = |place: &usize| self.pending[*place].pipeline == Some(pipeline) && !self.pending[*place].is_unsure;
-        let first = (0..self.pending.len()).filter(waits).min_by_key(|place| self.pending[*place].sent);
-        let Some(first) = first.filter(|first| self.pending[*first].made.key == key) else { return false };
+        let first = (0..=own).filter(waits).min_by_key(|place| self.pending[*place].sent);
+        let Some(first) = first.filter(|first| *first == own) else { return false };
         self.known_to = Some(pipeline);
         self.waits_for_first = false;
         self.answered.extend(self.pending.remove(first).map(|pending| pending.made));

@@ -34,6 +34,9 @@ pub struct Incarnation {
     pub is_new: bool,
     pub epoch: i32,
     pub assigned: Vec<usize>,
+    /// Whether the response to an earlier attempt may have had an assignment. As in Kafka's clients, the next heartbeat
+    /// is then a full one, which the coordinator answers with the assignment.
+    pub may_lack_assignment: bool,
     pub heartbeat_at: Instant,
     pub reach: ConnectionPool,
     pub leaders: BTreeMap<usize, usize>,
@@ -101,7 +104,9 @@ impl Member {
         let joins = self.incarnation.epoch == 0;
         let least =
             if self.incarnation.is_new { self.context.epochs().of(GROUPS[self.group]) } else { self.incarnation.epoch };
+        let retries = self.calls.retries;
         let (answer, error) = self.send_heartbeat(self.incarnation.epoch).await?;
+        self.incarnation.may_lack_assignment = self.calls.retries > retries && answer.assignment.is_none();
         match error {
             ErrorCode::None => {}
             ErrorCode::FencedMemberEpoch | ErrorCode::UnknownMemberId if !joins => {
@@ -110,6 +115,8 @@ impl Member {
             }
             error => panic!("{} of {}: a heartbeat got {error}", self.incarnation.id, GROUPS[self.group]),
         }
+        let (member, epoch, assignment) = (&self.incarnation.id, answer.member_epoch, &answer.assignment);
+        tracing::debug!(member, epoch, ?assignment, "a member has a heartbeat response");
         self.context.epochs().check_epoch(GROUPS[self.group], &self.incarnation.id, answer.member_epoch, least);
         (self.incarnation.epoch, self.incarnation.is_new) = (answer.member_epoch, false);
         if let Some(assignment) = answer.assignment {
@@ -128,11 +135,12 @@ impl Member {
     }
 
     async fn send_heartbeat(&mut self, epoch: i32) -> Result<(ShareGroupHeartbeatResponse, ErrorCode), GivenUp> {
+        let is_full = epoch == 0 || self.incarnation.may_lack_assignment;
         let request = ShareGroupHeartbeatRequest {
             group_id: GROUPS[self.group].to_owned(),
             member_id: self.incarnation.id.clone(),
             member_epoch: epoch,
-            subscribed_topic_names: (epoch == 0).then(|| vec![TOPIC.to_owned()]),
+            subscribed_topic_names: is_full.then(|| vec![TOPIC.to_owned()]),
             ..Default::default()
         };
         let whom = Destination::CoordinatorOfGroup(GROUPS[self.group].to_owned());
@@ -147,6 +155,7 @@ impl Incarnation {
             is_new: true,
             epoch: 0,
             assigned: Vec::new(),
+            may_lack_assignment: false,
             heartbeat_at: Instant(0),
             reach: ConnectionPool::new(env.clone(), context.shared.addresses.clone()),
             leaders: BTreeMap::new(),

@@ -146,8 +146,8 @@ impl ClusterRun {
                 self.cluster.stop(one).await;
                 self.boots_later([one]);
             }
-            // Only one disk is wiped at a time, and only if all other replicas have its records.
-            ClusterFault::DiskWiped if !is_alone && !self.voters.contains(&one) && self.are_all_in_sync() => {
+            ClusterFault::DiskWiped if !is_alone && !self.voters.contains(&one) && self.have_all_records() => {
+                self.last_wiped = self.cluster.nodes.broker_epoch(one).map(|epoch| (one, epoch));
                 self.cluster.power_loss([one]);
                 let disk = Disk::new(self.chance.next_u64());
                 self.cluster.replace_disk(one, disk);
