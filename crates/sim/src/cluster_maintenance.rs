@@ -26,7 +26,7 @@ use self::client::Client;
 pub use self::event_log::{EventLog, Failure};
 use self::hosts::{Hosts, Layout};
 use self::incident_fault_selection::{Backup, DiskFault, Incident, NodeOutage, Outage, ReturnDisk, StopMethod};
-use self::write_history::{PartitionName, WriteHistory};
+use self::write_history::{ExpectedData, PartitionName, Verdict, WriteHistory};
 
 /// The cluster must be healthy within this time once all nodes run and all faults have ended.
 const HEALTHY_MAX: Duration = Duration::from_secs(90);
@@ -35,6 +35,8 @@ const HEALTHY_MAX: Duration = Duration::from_secs(90);
 const ELECTION_MAX: Duration = Duration::from_secs(45);
 /// An administrator's command must take effect, and a new leader serve its records, within this time.
 const EFFECT_MAX: Duration = Duration::from_secs(15);
+/// A transaction marker that was sent to a dead host is sent again only after this request timeout, as in Kafka.
+const MARKER_TIMEOUT: Duration = Duration::from_secs(30);
 /// Two healthy brokers must take over from one with a faulty disk within this time.
 const TAKEOVER_MAX: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -349,19 +351,18 @@ impl Operator {
     /// a moment.
     async fn check_data(&mut self) -> Result<(), Failure> {
         let expected = self.history.expected();
-        let verdict = within!(
-            self,
-            EFFECT_MAX,
-            match self.client.read_all(&expected).await {
-                Ok(found) => self.history.verify(&expected, &found, &|node| self.hosts.disk(node), &|node, path| self
-                    .hosts
-                    .monitor
-                    .is_stray(node, path)),
-                Err(why) => Err(self.failure("unreadable", &why)),
-            }
-        )?;
-        self.history.settle(verdict, &self.event_log);
+        let mut verdict = within!(self, EFFECT_MAX, self.verify(&expected).await);
+        if verdict.as_ref().is_err_and(|failure| failure.kind == write_history::WRONG_OUTCOME) {
+            verdict = within!(self, MARKER_TIMEOUT, self.verify(&expected).await);
+        }
+        self.history.settle(verdict?, &self.event_log);
         Ok(())
+    }
+
+    async fn verify(&mut self, expected: &ExpectedData) -> Result<Verdict, Failure> {
+        let found = self.client.read_all(expected).await.map_err(|why| self.failure("unreadable", &why))?;
+        let is_stray = |node, path: &str| self.hosts.monitor.is_stray(node, path);
+        self.history.verify(expected, &found, &|node| self.hosts.disk(node), &is_stray)
     }
 
     async fn pause(&mut self, span_ms: std::ops::Range<u64>) {

@@ -74,6 +74,9 @@ const LARGE_INSPECTION_INTERVAL: Duration = Duration::from_millis(250);
 const FAULT_INTERVAL_MS: std::ops::Range<u64> = 20..1_500;
 /// Within this time after the last fault, all ISRs must be full, all partitions writable, and all requests answered.
 const HEALED_MAX: Duration = Duration::from_secs(30);
+/// Under a heavy load, followers may catch up at the floor, which gains only a quarter of the write rate. They then get
+/// this much longer.
+const PACED_CATCH_UP_MAX: Duration = Duration::from_secs(120);
 /// How long after the last fault an operator steps in.
 const OPERATOR_AFTER: Duration = Duration::from_secs(20);
 
@@ -280,6 +283,7 @@ impl ClusterRun {
         let ends: Vec<i64> = places.iter().map(|place| self.known_end(*place)).collect();
         // If a relaxed topic has lost a disk and its other replicas have crashed, only an operator may elect a leader.
         let mut may_need_operator = self.done.strikes.contains_key(&ClusterFault::DiskWiped);
+        let catch_up_max = if self.failovers { Duration::ZERO } else { PACED_CATCH_UP_MAX };
         while !self.have_all_records() {
             if may_need_operator && self.now() - began > OPERATOR_AFTER {
                 may_need_operator = false;
@@ -288,9 +292,10 @@ impl ClusterRun {
                     admin.elect_uncleanly(topic.name, topic.partitions).await;
                 }
             }
-            self.wait(began, "an ISR is still not full").await;
+            self.wait_up_to(HEALED_MAX + catch_up_max, began, "an ISR is still not full").await;
         }
         self.done.healed_in = self.now() - began;
+        let began = began + self.done.healed_in.min(catch_up_max);
         while places.iter().zip(&ends).any(|(place, end)| self.known_end(*place) <= *end) {
             self.wait(began, "a partition accepts no new records").await;
         }
@@ -308,8 +313,12 @@ impl ClusterRun {
     }
 
     async fn wait(&self, since: Instant, for_what: &str) {
+        self.wait_up_to(HEALED_MAX, since, for_what).await;
+    }
+
+    async fn wait_up_to(&self, limit: Duration, since: Instant, for_what: &str) {
         let waited = self.now() - since;
-        assert!(waited < HEALED_MAX, "{waited:?} after the last fault, {for_what}");
+        assert!(waited < limit, "{waited:?} after the last fault, {for_what}");
         self.cluster.world.sleep(Duration::from_millis(if self.is_large() { 100 } else { 5 })).await;
     }
 

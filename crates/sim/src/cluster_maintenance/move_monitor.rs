@@ -133,10 +133,12 @@ impl MoveMonitor {
     }
 
     /// Whether the broker has a replica that is not just being added, and with `always`, whether it has never moved.
+    /// A replica that is being removed has moved, since the record that ends its move may be committed later.
     pub fn is_replica(&self, broker: i32, place: PartitionName, always: bool) -> bool {
         let state = self.state();
-        partition_in(&state.newest, place).is_some_and(|partition| settled(partition).contains(&BrokerId(broker)))
-            && !(always && state.moved.contains(&(place, broker)))
+        let Some(partition) = partition_in(&state.newest, place) else { return false };
+        let has_moved = state.moved.contains(&(place, broker)) || partition.removing.contains(&BrokerId(broker));
+        settled(partition).contains(&BrokerId(broker)) && !(always && has_moved)
     }
 
     /// The log of a replica on a running broker.

@@ -37,6 +37,8 @@ pub fn known_topic(name: &str) -> Option<&'static str> {
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub struct WriteId(pub u64);
 
+pub const WRONG_OUTCOME: &str = "transactions have another outcome";
+
 pub const MARK_PREFIX: [u8; 8] = *b"~record-";
 const MARK_BYTES: usize = 16;
 const KEYS: u64 = 4;
@@ -214,7 +216,7 @@ impl WriteHistory {
                 marker => lost.push(format!("the transaction of {mark} was {ending:?}, and has the marker {marker:?}")),
             }
         }
-        fail_if_any("transactions have another outcome", &lost)?;
+        fail_if_any(WRONG_OUTCOME, &lost)?;
         verdict.excused = excused;
         Ok(verdict)
     }

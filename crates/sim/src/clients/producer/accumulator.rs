@@ -49,8 +49,9 @@ pub struct PartitionQueue {
     made: u64,
     /// The number of batches sent, including retries.
     sent: u64,
-    /// The last acknowledged batches, oldest first. Twice as many are kept as the broker remembers.
-    answered: VecDeque<BuiltBatch>,
+    /// The last acknowledged batches, with their numbers, since they may be acknowledged out of order. Twice as many are
+    /// kept as the broker remembers.
+    answered: VecDeque<(u64, BuiltBatch)>,
     /// The pipeline (the producer's sender for one broker) whose current connection has had a batch acknowledged. Until
     /// there is one, only one batch is in flight: Kafka accepts any sequence from an unknown producer, so a second
     /// batch could overtake a rejected first one.
@@ -279,10 +280,9 @@ impl Accumulator {
             return None;
         }
         let place = *self.chance.pick(&places);
-        let answered = &self.queues[&place].answered;
-        let again = self.chance.index(answered.len());
-        let BuiltBatch { key, bytes, .. } = &answered[again];
-        let is_remembered = answered.len() - again <= BATCHES_IN_FLIGHT_MAX;
+        let PartitionQueue { answered, made, .. } = &self.queues[&place];
+        let (number, BuiltBatch { key, bytes, .. }) = &answered[self.chance.index(answered.len())];
+        let is_remembered = made - number <= BATCHES_IN_FLIGHT_MAX as u64;
         Some((place, Duplicate { key: *key, bytes: bytes.clone(), is_remembered }))
     }
 }
@@ -315,7 +315,7 @@ impl PartitionQueue {
         let Some(first) = first.filter(|first| *first == own) else { return false };
         self.known_to = Some(pipeline);
         self.waits_for_first = false;
-        self.answered.extend(self.pending.remove(first).map(|pending| pending.made));
+        self.answered.extend(self.pending.remove(first).map(|pending| (pending.number, pending.made)));
         if self.answered.len() > 2 * BATCHES_IN_FLIGHT_MAX {
             self.answered.pop_front();
         }
