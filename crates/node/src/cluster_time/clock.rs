@@ -28,6 +28,16 @@ impl ClusterClock {
         (Env { clock: clock.clone(), ..env }, clock)
     }
 
+    /// Whether these responses would confirm another time than the one that was confirmed last.
+    pub(super) fn would_jump(&self, responses: &[Response]) -> bool {
+        let before = self.verdict.lock().0;
+        let (TimeVerdict::Confirmed(old) | TimeVerdict::Disputed { confirmed: Some(old), .. }) = before else {
+            return false;
+        };
+        let verdict = clock_majority_rule::decide(offset_of(self.host_wall_ms(), self.now()), before, responses);
+        matches!(verdict, TimeVerdict::Confirmed(new) if new.abs_diff(old) > TOLERANCE_MS)
+    }
+
     pub(super) fn update(&self, responses: &[Response]) {
         let mut current = self.verdict.lock();
         let now = self.now();

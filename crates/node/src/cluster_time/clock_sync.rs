@@ -42,6 +42,8 @@ struct PeerTable {
     peers: BTreeMap<BrokerId, Peer>,
     /// How many polling tasks have been started.
     tasks: u64,
+    /// Since when the responses have shown a jump of the cluster time that this node has not made yet.
+    jump_seen_at: Option<Instant>,
 }
 
 struct Peer {
@@ -49,6 +51,8 @@ struct Peer {
     /// The id of the task that polls this peer. An older task for the same peer exits when it sees another id here.
     task: u64,
     response: Response,
+    /// When the request for `response` began.
+    asked_at: Instant,
 }
 
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -159,11 +163,12 @@ impl ClockSync {
             if !state.peers.contains_key(&id) {
                 state.tasks += 1;
                 let task = state.tasks;
-                state.peers.insert(id, Peer { endpoint: endpoint.clone(), task, response: Response::Missing });
+                let (response, asked_at) = (Response::Missing, self.clock.now());
+                state.peers.insert(id, Peer { endpoint: endpoint.clone(), task, response, asked_at });
                 self.to_controllers.spawn.task("clock poll", Box::pin(self.clone().poll(id, task, endpoint)));
             }
         }
-        self.update_clock(&state);
+        self.update_clock(&mut state);
     }
 
     /// The known voters. A broker in a static quorum of Apache Kafka controllers may know only the leader.
@@ -208,11 +213,12 @@ impl ClockSync {
         loop {
             let mut poll_now = std::pin::pin!(self.poll_now.notified());
             poll_now.as_mut().enable();
+            let asked_at = self.clock.now();
             let response = self.read_clock(env, links, id, address, &mut connection).await.unwrap_or_else(|reason| {
                 tracing::debug!(node = id.0, reason, "the clock of another node could not be read");
                 Response::Missing
             });
-            if !self.record(id, task, response) {
+            if !self.record(id, task, response, asked_at) {
                 return;
             }
             let delay = if response == Response::Missing { backoff } else { POLL_INTERVAL };
@@ -264,16 +270,29 @@ impl ClockSync {
     }
 
     /// Stores a peer's response. Returns false if this task is no longer the one that polls the peer.
-    fn record(&self, id: BrokerId, task: u64, response: Response) -> bool {
+    fn record(&self, id: BrokerId, task: u64, response: Response, asked_at: Instant) -> bool {
         let mut state = self.state.lock();
         let Some(peer) = state.peers.get_mut(&id).filter(|peer| peer.task == task) else { return false };
-        peer.response = response;
-        self.update_clock(&state);
+        (peer.response, peer.asked_at) = (response, asked_at);
+        self.update_clock(&mut state);
         true
     }
 
-    fn update_clock(&self, state: &PeerTable) {
+    /// The cluster time jumps only once all clocks have been read again. A clock that has just been corrected and one
+    /// that has just gone wrong could otherwise form a majority that has never existed.
+    fn update_clock(&self, state: &mut PeerTable) {
         let responses: Vec<Response> = state.peers.values().map(|peer| peer.response).collect();
+        if self.clock.would_jump(&responses) {
+            let seen_at = *state.jump_seen_at.get_or_insert_with(|| {
+                self.poll_now.notify_waiters();
+                self.clock.now()
+            });
+            let is_stale = |peer: &Peer| matches!(peer.response, Response::Clock { .. }) && peer.asked_at < seen_at;
+            if state.peers.values().any(is_stale) {
+                return;
+            }
+        }
+        state.jump_seen_at = None;
         self.clock.update(&responses);
     }
 }

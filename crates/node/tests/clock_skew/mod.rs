@@ -157,3 +157,24 @@ fn producers_expire_at_their_own_interval_and_not_at_that_of_retention() {
         assert_eq!(cluster.lost(&[1]).await, [Kind::Producers].into());
     });
 }
+
+/// Each node still has the last reading of the clock that has just been corrected.
+#[test]
+fn clocks_that_are_ahead_one_right_after_the_other_form_no_majority() {
+    with_cluster(|mut cluster| async move {
+        cluster.begin().await;
+        cluster.write(1).await;
+        for wrong in [1, 2, 3, 2, 1, 3] {
+            cluster.shift_clock(wrong, MONTH_MS);
+            for _ in 0..50 {
+                cluster.world.sleep(std::time::Duration::from_millis(100)).await;
+                for id in NODES {
+                    let ahead_ms = cluster.running[&id].broker().env.clock.wall_ms() - cluster.true_time_ms();
+                    assert!(ahead_ms < MONTH_MS / 2, "node {id} follows the clock of node {wrong}");
+                }
+            }
+            cluster.shift_clock(wrong, -MONTH_MS);
+        }
+        assert_eq!(cluster.lost(&[1]).await, NOTHING);
+    });
+}
