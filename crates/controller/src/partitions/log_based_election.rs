@@ -98,7 +98,8 @@ impl<'a> LogComparison<'a> {
         self.candidates.iter().any(|other| other.log.position() > log.position() && other.log.has_committed_beyond(log))
     }
 
-    /// Picks the newest log, or the last leader's if that has committed records which the newest lacks.
+    /// Picks the newest log, or the last leader's if that has committed records which the newest lacks. If each has
+    /// committed records that the other lacks, the newer ones have replaced the older in an unclean election.
     ///
     /// A crash can lose the high watermark that would prove this. On a relaxed topic a crash is also the usual reason
     /// why nobody is eligible, so there the last leader's log counts unless it shows a sign of a rollback.
@@ -108,7 +109,8 @@ impl<'a> LogComparison<'a> {
         let has_only_crashed = |leader: &Candidate<'_>| {
             self.is_relaxed && leader.is_in_place && !leader.log.is_damaged && !self.is_behind(leader.log)
         };
-        let has_committed = |leader: &Candidate<'_>| leader.log.has_committed_beyond(newest.log);
+        let has_committed =
+            |leader: &Candidate<'_>| leader.log.has_committed_beyond(newest.log) && !self.is_behind(leader.log);
         Some(last_leader.filter(|leader| has_committed(leader) || has_only_crashed(leader)).unwrap_or(newest))
     }
 

@@ -278,6 +278,17 @@ fn after_all_replicas_of_a_relaxed_topic_have_crashed_the_last_leaders_log_beats
 }
 
 #[test]
+fn a_restored_last_leader_does_not_bring_back_records_that_newer_committed_ones_have_replaced() {
+    for (newer_high_watermark, leader) in [(120, 1), (40, 3)] {
+        let mut cluster = Cluster::after_outage(&[]);
+        cluster.start(1, Disk::Crashed, log(&[(0, 0), (1, 40)], 120, newer_high_watermark));
+        cluster.start(2, Disk::OlderCopy, up_to(30));
+        cluster.start(3, Disk::OlderCopy, log(&[(0, 0)], 110, 110));
+        assert_eq!(cluster.leader(), Some(leader));
+    }
+}
+
+#[test]
 fn without_an_eligible_replica_the_best_log_leads_once_all_are_back_with_their_disks() {
     for (disk, leader) in [(Disk::Unknown, Some(2)), (Disk::New, None)] {
         let mut cluster = Cluster::after_outage(&[]);
