@@ -51,6 +51,8 @@ CLIENT_PORT, CONTROLLER_PORT, HTTP_PORT, CONSOLE_PORT, RESERVATION_PORT = 21092,
 # How long a test waits for something that must happen. It is generous, because the machine may be busy.
 TIMEOUT_SECONDS = 90
 POLL_SECONDS = 0.2
+# Servers run many tasks at once. On a machine with two cores a node would by default run one.
+TASK_THREADS = 4
 # The nodes of a test log these at every start.
 START_WARNINGS = ("whoever reaches port", "most machines empty /tmp")
 
@@ -120,6 +122,7 @@ class Node:
             # Health and warnings must not depend on how full this machine's disk is.
             "ottla.disk.warning.free.bytes": 0,
             "ottla.balance.disk.percent.max": 100,
+            "ottla.task.threads": TASK_THREADS,
         }
         if self.id not in self.cluster.voters:
             keys |= {"process.roles": "broker", "listeners": f"PLAINTEXT://{self.address}"}

@@ -51,6 +51,7 @@ const BANNED: &[(&str, &str)] = &[
     ("std::thread", "a worker: `env.spawn.worker`"),
     ("thread::sleep", "`env.clock.sleep_until`"),
     ("std::env", "`env::process`"),
+    ("parking_lot", "`env::sync`, whose locks can pause at random in a test build"),
     ("sync::watch", "`tokio::sync::Notify` (watch wakes a waiter at random)"),
     ("RandomState", "`BTreeMap`, or `rustc_hash::FxHashMap` where no order is seen"),
     ("collections::HashMap", "`BTreeMap`, or `rustc_hash::FxHashMap` where no order is seen"),

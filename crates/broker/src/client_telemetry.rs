@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use env::Instant;
+use env::sync::Mutex;
 use metadata::Configs;
 use metadata::configs::{MetricsSubscription, subscribed};
-use parking_lot::Mutex;
 use protocol::{ErrorCode, Uuid};
 use record::{Compression, Decompressor};
 use rustc_hash::{FxHashMap, FxHasher};

@@ -11,8 +11,8 @@ use std::sync::atomic::AtomicUsize;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use env::sync::Mutex;
 use env::{Instant, Rng};
-use parking_lot::Mutex;
 use protocol::ErrorCode;
 
 pub use self::context::FetchContext;

@@ -9,9 +9,9 @@ use coordinator::group::{
 use coordinator::transaction::Producer;
 use coordinator_runtime::Now;
 use env::Env;
+use env::sync::Mutex;
 use inspection::rebalances::Rebalances;
 use metadata::{Image, Resource, Update};
-use parking_lot::Mutex;
 use protocol::{ErrorCode, Uuid};
 use record::control_records::EndTxnMarker;
 use record::{BatchBuilder, BatchView, Compression, Offset, Record, Sequence, Timestamp};

@@ -2,7 +2,7 @@
 use std::time::Duration;
 
 use env::Instant;
-use parking_lot::Mutex;
+use env::sync::Mutex;
 
 const INTERVAL: Duration = Duration::from_secs(60);
 

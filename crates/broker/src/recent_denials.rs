@@ -5,8 +5,8 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use env::Clock;
+use env::sync::Mutex;
 use metadata::{Operation, ResourceType};
-use parking_lot::Mutex;
 use protocol::ApiKey;
 use security::Principal;
 

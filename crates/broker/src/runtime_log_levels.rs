@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::str::FromStr;
 
-use parking_lot::Mutex;
+use env::sync::Mutex;
 
 pub const ROOT: &str = "root";
 /// The names of the loggers other than the root logger.

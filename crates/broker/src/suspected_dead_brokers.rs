@@ -6,9 +6,9 @@ use std::pin::pin;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use env::sync::Mutex;
 use env::{Clock, Instant};
 use metadata::Image;
-use parking_lot::Mutex;
 use record::BrokerId;
 use tokio::sync::Notify;
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use env::Env;
-use parking_lot::Mutex;
+use env::sync::Mutex;
 use protocol::{ApiKey, Message, Request, View, decode_response_header};
 use tokio::sync::{Mutex as AsyncMutex, oneshot};
 

@@ -6,8 +6,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use env::sim::{Settings, World, simulate};
+use env::sync::Mutex;
 use env::{BoxFuture, Env, ListenOptions, Listener, Net};
-use parking_lot::Mutex;
 use protocol::ErrorCode;
 use tracing::{Event, Level, Metadata, Subscriber, span};
 

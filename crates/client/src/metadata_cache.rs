@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use env::Env;
-use parking_lot::Mutex;
+use env::sync::Mutex;
 use protocol::find_coordinator_request::FindCoordinatorRequest;
 use protocol::metadata_request::{MetadataRequest, MetadataRequestTopic};
 use protocol::metadata_response::MetadataResponse;

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use env::sync::Mutex;
 use env::{Clock, Env, Instant};
-use parking_lot::Mutex;
 use protocol::{ErrorCode, Message};
 
 use crate::address::Address;

@@ -7,9 +7,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use env::net::{ListenOptions, Listener};
+use env::sync::Mutex;
 use env::tls::Secret;
 use env::{BoxFuture, Env, Net, TlsClient};
-use parking_lot::Mutex;
 use protocol::sasl_authenticate_request::SaslAuthenticateRequest;
 use protocol::sasl_handshake_request::SaslHandshakeRequest;
 use protocol::{ErrorCode, Request, View, decode_response_header};

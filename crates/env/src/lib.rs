@@ -11,11 +11,14 @@ pub mod disk;
 pub mod net;
 mod os;
 pub mod process;
+#[cfg(feature = "race-search")]
+mod race_search;
 pub mod real;
 pub mod rng;
 #[cfg(feature = "sim")]
 pub mod sim;
 pub mod spawn;
+pub mod sync;
 pub mod tls;
 
 use std::sync::Arc;

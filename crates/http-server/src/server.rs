@@ -7,11 +7,11 @@ use std::time::Duration;
 use axum::body::{Body, HttpBody};
 use axum::extract::Request;
 use axum::response::Response;
+use env::sync::Mutex;
 use env::{BoxFuture, Clock, Connection, Env, Listener};
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
 use hyper_util::rt::TokioIo;
-use parking_lot::Mutex;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::connection_state::{ConnectionState, ObservedSocket};

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use broker::group_lag::RecordTimes;
 use env::Env;
+use env::sync::Mutex;
 use http_server::WriteMetrics;
 use http_server::prometheus_format::{MetricsPage, ScraperGone};
-use parking_lot::Mutex;
 
 use crate::consumer_groups::GroupMetrics;
 use crate::counter_sliding_window::RecentReadings;

@@ -4,8 +4,8 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use env::sync::Mutex;
 use env::{BoxFuture, Clock, Connection, Env, Instant, Listener};
-use parking_lot::Mutex;
 use security::Principal;
 use security::sasl::Authenticated;
 use tokio::sync::Semaphore;

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use counters::{Counter, Gauge};
 use env::Instant;
-use parking_lot::Mutex;
+use env::sync::Mutex;
 use rustc_hash::FxHashMap;
 use tokio::sync::Notify;
 

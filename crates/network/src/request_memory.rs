@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
+use env::sync::Mutex;
 use env::{Clock, Instant};
-use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 /// The request memory budget. Frames up to [`FREE_BYTES`] are not charged, since the connection limit bounds them.

@@ -59,6 +59,8 @@ pub struct Config {
     pub http: Option<HttpListener>,
     pub console: Option<ConsoleConfig>,
     pub network: NetworkConfig,
+    /// The value of `ottla.task.threads`, or `None` if the number follows from the cores.
+    pub task_threads: Option<usize>,
     pub topics: TopicDefaults,
     pub log: LogConfig,
     pub fetch: FetchConfig,
@@ -241,6 +243,7 @@ pub(crate) fn config(sources: &Sources<'_>, settings: Settings) -> Result<Config
             requests_bytes_max: limited("queued.max.request.bytes"),
             telemetry_bytes_max: size("telemetry.max.bytes"),
         },
+        task_threads: Some(size("ottla.task.threads")).filter(|count| *count > 0),
         topics: TopicDefaults {
             auto_create: set.boolean("auto.create.topics.enable"),
             delete_enabled: set.boolean("delete.topic.enable"),

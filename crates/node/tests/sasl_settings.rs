@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use env::ListenOptions;
-use parking_lot::Mutex;
+use env::sync::Mutex;
 use protocol::ErrorCode;
 use protocol::create_delegation_token_request::CreateDelegationTokenRequest;
 use protocol::create_topics_request::{CreatableTopic, CreateTopicsRequest};

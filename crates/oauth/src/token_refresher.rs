@@ -6,9 +6,9 @@ use std::time::Duration;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
 use client::Credentials;
+use env::sync::Mutex;
 use env::tls::Secret;
 use env::{BoxFuture, Env};
-use parking_lot::Mutex;
 use serde_json::Value;
 use tokio::sync::Notify;
 

@@ -82,9 +82,9 @@ pub fn run(start: ServerOptions) -> ExitCode {
 fn run_in(start: ServerOptions, log: Log, ephemeral: Option<&Path>) -> Result<(), Failure> {
     let supervision = start.supervision;
     let config = load(start, ephemeral).map_err(Failure::Config)?;
-    // One core is left to the thread that syncs the journal: most of a commit's latency is the hand-over between busy
-    // threads.
-    let runtime = start_threads(env::real::cores() - 1)?;
+    // By default one core is left to the thread that syncs the journal: most of a commit's latency is the hand-over
+    // between busy threads.
+    let runtime = start_threads(config.task_threads.unwrap_or_else(|| env::real::cores() - 1))?;
     // The console has a thread of its own, so that a large list or a search does not hold up Produce requests.
     let console_runtime = config.console.is_some().then(|| start_threads(1)).transpose()?;
     let console = console_runtime.as_ref().map(|own| own.block_on(ConsoleListener::bind(own.env(), &config)));

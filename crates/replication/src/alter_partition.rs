@@ -5,8 +5,8 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use counters::Counter;
+use env::sync::Mutex;
 use env::{BoxFuture, Env};
-use parking_lot::Mutex;
 use protocol::alter_partition_request::{AlterPartitionRequest, BrokerState, PartitionData, TopicData};
 use protocol::alter_partition_response::AlterPartitionResponse;
 use protocol::{ErrorCode, Uuid};

@@ -3,8 +3,8 @@
 //! session's [`NewsList`], so a change is either seen by the read or listed.
 use std::sync::{Arc, Weak};
 
+use env::sync::Mutex;
 use env::{Clock, Instant};
-use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use crate::Partition;

@@ -7,9 +7,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use env::Instant;
+use env::sync::Mutex;
 use metadata::PartitionId;
 use metadata::load_report::{FETCHERS_MAX, LoadReceipt, LoadReport, REPLICAS_MAX, ReplicaLoad};
-use parking_lot::Mutex;
 use record::BrokerId;
 
 use crate::client_rates::RateMeter;

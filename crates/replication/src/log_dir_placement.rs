@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use env::sync::Mutex;
 use metadata::directory_id;
-use parking_lot::Mutex;
 use protocol::Uuid;
 use record::{TopicId, TopicPartition};
 use storage::{Log, LogDir, LogDirs};

@@ -7,8 +7,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use env::sync::Mutex;
 use env::{Clock, Instant};
-use parking_lot::Mutex;
 use record::BrokerId;
 use tokio::sync::Notify;
 

@@ -5,7 +5,7 @@ use std::sync::{Arc, OnceLock};
 
 use arc_swap::ArcSwap;
 use env::Instant;
-use parking_lot::{Mutex, RwLock};
+use env::sync::{Mutex, RwLock};
 use record::{BrokerId, LeaderEpoch, Offset, TopicId, TopicPartition};
 use storage::batch_validation::Rules;
 use storage::{Log, LogDir};

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use env::sync::Mutex;
 use env::{Clock, Instant};
-use parking_lot::Mutex;
 use record::Offset;
 use smallvec::SmallVec;
 use tokio::sync::Notify;

@@ -3,8 +3,8 @@
 //! other replicas lack stays for the operator.
 use std::collections::{BTreeMap, BTreeSet};
 
+use env::sync::Mutex;
 use metadata::{Image, Partition as Assignment, PartitionId};
-use parking_lot::Mutex;
 use record::{BrokerId, LeaderEpoch, TopicId};
 use storage::Log;
 

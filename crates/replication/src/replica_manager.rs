@@ -8,10 +8,10 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use env::Env;
+use env::sync::{Mutex, RwLock};
 use metadata::Image;
 use metadata::configs::BrokerConfigs;
 use metadata::load_report::LoadReport;
-use parking_lot::{Mutex, RwLock};
 use record::BrokerId;
 use rustc_hash::FxHashMap;
 use storage::{LogDir, LogDirs};

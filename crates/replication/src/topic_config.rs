@@ -1,9 +1,9 @@
 //! Converts a topic's configuration into the settings of its log and the rules for batch validation.
 use std::sync::Arc;
 
+use env::sync::Mutex;
 use metadata::configs::{BrokerConfigs, CompressionSetting, Durability, TopicConfig};
 use metadata::{Image, Resource};
-use parking_lot::Mutex;
 use record::{BrokerId, Compression, TopicPartition};
 use storage::LogConfig;
 use storage::batch_validation::{CompressionPolicy, Rules};

@@ -5,7 +5,7 @@ use std::ops::Bound::{Excluded, Unbounded};
 use std::sync::Arc;
 
 use counters::Counter;
-use parking_lot::Mutex;
+use env::sync::Mutex;
 
 /// The counters of one topic, shared by its partitions.
 #[derive(Debug, Default)]

@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use env::Instant;
 use env::disk::Space;
-use parking_lot::Mutex;
+use env::sync::Mutex;
 
 use crate::log_dir::LogDir;
 use crate::log_dir_shared_state::LogDirContext;

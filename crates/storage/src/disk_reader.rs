@@ -7,8 +7,8 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
+use env::sync::Mutex;
 use env::{Instant, Next, Worker};
-use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
 use crate::coverage_counters::RareState;

@@ -4,8 +4,8 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
+use env::sync::Mutex;
 use env::{Next, Worker};
-use parking_lot::Mutex;
 
 use crate::log_dir_shared_state::LogDirContext;
 use crate::segment::Segment;

@@ -6,8 +6,8 @@ use std::sync::{Arc, OnceLock, Weak};
 
 use counters::{Counter, Distribution, Histogram};
 use env::disk::FileSystem;
+use env::sync::Mutex;
 use env::{Env, WorkerHandle};
-use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use crate::coverage_counters::RareState;

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use parking_lot::Mutex;
+use env::sync::Mutex;
 use record::TopicId;
 
 use crate::log::Log;

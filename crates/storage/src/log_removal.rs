@@ -7,7 +7,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use parking_lot::Mutex;
+use env::sync::Mutex;
 
 use crate::log_dir_shared_state::LogDirContext;
 

@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
 
 use env::sim::{Disk, SeededRng};
-use parking_lot::Mutex;
+use env::sync::Mutex;
 use record::{Batches, Offset, TopicPartition};
 use storage::{AppendError, Durability, Log, LogConfig, LogDir, LogListener, ReadError, Settings, Slice};
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use env::sim::SeededRng;
 use env::sim::disk::{Call, Fault};
-use parking_lot::Mutex;
+use env::sync::Mutex;
 use record::{LeaderEpoch, Offset, Timestamp};
 use storage::{AppendError, Durability, LogConfig, LogListener, OpenError, ReadError, Settings, Slice, TruncateError};
 

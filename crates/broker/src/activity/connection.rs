@@ -2,9 +2,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use env::sync::Mutex;
 use inspection::clients::ClientIdentity;
 use inspection::traffic::Throughput;
-use parking_lot::Mutex;
 use record::TopicId;
 use rustc_hash::FxHashMap;
 

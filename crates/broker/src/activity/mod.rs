@@ -17,11 +17,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use counters::{Distribution, Histogram};
+use env::sync::Mutex;
 use env::{Clock, Instant};
 use inspection::clients::ClientIdentity;
 use inspection::history::{BrokerHistory, LagHistory, Range};
 use inspection::traffic::{BrokerLoad, Throughput};
-use parking_lot::Mutex;
 use record::TopicId;
 
 use self::client_table::ClientTable;

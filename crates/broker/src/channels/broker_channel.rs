@@ -18,7 +18,7 @@ pub struct BrokerChannel {
     controller: ControllerHandle,
     inter_broker_listener: String,
     timeout: Duration,
-    connections: parking_lot::Mutex<BTreeMap<(BrokerId, Purpose), Slot>>,
+    connections: env::sync::Mutex<BTreeMap<(BrokerId, Purpose), Slot>>,
 }
 
 /// A cached connection. It is locked while connecting, so concurrent requests wait for the same connection.

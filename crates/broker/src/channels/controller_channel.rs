@@ -33,7 +33,7 @@ pub struct ControllerChannel {
     /// One connection for each purpose, so that a heartbeat never waits behind a slow metadata change.
     connections: [Mutex<Option<(BrokerId, Address, Connection)>>; PURPOSES],
     /// The API versions that the most recently connected controller supports.
-    versions: parking_lot::Mutex<Option<Arc<Versions>>>,
+    versions: env::sync::Mutex<Option<Arc<Versions>>>,
 }
 
 /// The purpose of a connection to the controller.

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use env::sync::Mutex;
 use env::{BoxFuture, Env};
-use parking_lot::Mutex;
 use record::BrokerId;
 use tokio::sync::oneshot;
 

@@ -12,9 +12,9 @@ use std::time::Duration;
 
 use coordinator::partition_for;
 use coordinator_runtime::Now;
+use env::sync::Mutex;
 use env::{Env, Instant};
 use metadata::Update;
-use parking_lot::Mutex;
 use replication::{Partition, Replicas};
 use tokio::sync::{Notify, oneshot};
 

@@ -3,8 +3,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use coordinator_runtime::Now;
+use env::sync::Mutex;
 use env::{Clock, Instant};
-use parking_lot::Mutex;
 use record::{BatchView, LeaderEpoch, Offset, Record};
 use replication::Partition;
 

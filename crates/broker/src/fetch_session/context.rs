@@ -1,8 +1,8 @@
 //! One Fetch request's access to the partitions of its session. A later request of the same session supersedes it.
 use std::sync::Arc;
 
+use env::sync::Mutex;
 use env::{Clock, Instant};
-use parking_lot::Mutex;
 use protocol::ErrorCode;
 use replication::Partition;
 

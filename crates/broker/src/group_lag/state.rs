@@ -30,7 +30,7 @@ pub struct LagSnapshot {
 /// A cache of the timestamps of records.
 #[derive(Debug, Default)]
 pub struct RecordTimes {
-    pub(super) known: parking_lot::Mutex<FxHashMap<Key, RecordTime>>,
+    pub(super) known: env::sync::Mutex<FxHashMap<Key, RecordTime>>,
     /// Whether slow reads are left to a later call. By default a call reads all that its limit allows.
     pub(super) is_urgent: bool,
 }

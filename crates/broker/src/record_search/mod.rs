@@ -10,9 +10,9 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::time::Duration;
 
+use env::sync::Mutex;
 use env::{Env, Instant, Next, Worker, WorkerHandle};
 use inspection::search::Scanned;
-use parking_lot::Mutex;
 use protocol::ErrorCode;
 use record::Decompressor;
 use replication::Replicas;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 
 use coordinator::share_partition::MemberId;
-use parking_lot::Mutex;
+use env::sync::Mutex;
 use protocol::ErrorCode;
 use record::TopicId;
 

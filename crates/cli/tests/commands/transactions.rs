@@ -1,6 +1,6 @@
 //! Tests `ottla transaction` with ongoing, completed and hanging transactions.
 use cli::completions::NameKind;
-use parking_lot::{Mutex, MutexGuard};
+use env::sync::{Mutex, MutexGuard};
 use serde_json::{Value, json};
 
 use crate::harness::{fed, live, ok, parsed, ran, row, topic};

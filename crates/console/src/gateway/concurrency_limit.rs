@@ -2,7 +2,7 @@
 use std::sync::Arc;
 
 use axum::http::StatusCode;
-use parking_lot::Mutex;
+use env::sync::Mutex;
 use security::Principal;
 
 use crate::ApiError;

@@ -3,7 +3,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use env::Instant;
-use parking_lot::Mutex;
+use env::sync::Mutex;
 
 use super::backend::Login;
 

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use client::Session;
+use env::sync::Mutex;
 use env::{Env, Instant};
-use parking_lot::Mutex;
 use security::Principal;
 
 const IDLE_SESSIONS_MAX: usize = 16;

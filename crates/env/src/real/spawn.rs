@@ -102,6 +102,7 @@ fn run(mut worker: Box<dyn Worker>, signal: &WakeSignal) {
             Next::Idle => Instant::NEVER,
             Next::Stop => return,
         };
+        crate::sync::pause_point();
         if !signal.is_woken() {
             busy_wait.until(worker.busy_wait(), || Clock.now(), || signal.is_woken());
             signal.sleep_until(until);
@@ -122,6 +123,7 @@ fn abort(kind: &str, name: &str) -> ! {
 /// Runs the future to its end, and returns whether it has panicked. It is not polled again after a panic.
 async fn panics(mut future: BoxFuture<()>) -> bool {
     std::future::poll_fn(|context| {
+        crate::sync::pause_point();
         match with_deferred_wakes(|| catch_unwind(AssertUnwindSafe(|| future.as_mut().poll(context)))) {
             Ok(poll) => poll.map(|()| false),
             Err(_) => Poll::Ready(true),

@@ -57,6 +57,7 @@ impl WakeSignal {
     }
 
     fn deliver(&self) {
+        crate::sync::pause_point();
         // Only the first wake-up since the step began needs a system call to unpark the thread.
         if !self.is_woken.swap(true, Ordering::AcqRel)
             && let Some(thread) = self.thread.get()

@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use broker::required_acl_permissions::{self, On};
 use controller::{ControllerHandle, MutationQuota};
+use env::sync::Mutex;
 use metadata::Operation;
 use network::quotas::Client;
-use parking_lot::Mutex;
 use protocol::create_partitions_request::CreatePartitionsRequest;
 use protocol::create_partitions_response::CreatePartitionsTopicResult;
 use protocol::create_topics_request::CreateTopicsRequest;

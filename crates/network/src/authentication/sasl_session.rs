@@ -2,8 +2,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use env::sync::Mutex;
 use env::{BoxFuture, Instant};
-use parking_lot::Mutex;
 use protocol::ApiKey;
 use security::Principal;
 use security::sasl::Mechanism;

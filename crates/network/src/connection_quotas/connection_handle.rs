@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::task::{Context, Poll, Waker};
 
 use env::Instant;
-use parking_lot::Mutex;
+use env::sync::Mutex;
 
 pub(crate) struct ConnectionHandle {
     pub listener: Arc<str>,

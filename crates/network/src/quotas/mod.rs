@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use counters::Counter;
 use env::Instant;
+use env::sync::Mutex;
 use metadata::{Limit, QuotaEntity, QuotaEntityPart};
-use parking_lot::Mutex;
 use rustc_hash::FxHashMap;
 
 pub(crate) use self::rate::Rate;

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use env::sync::Mutex;
 use env::{Clock, Instant};
-use parking_lot::Mutex;
 
 pub struct Meter {
     clock: Arc<dyn Clock>,

@@ -5,9 +5,9 @@ use std::net::IpAddr;
 use std::path::Path;
 use std::sync::{Arc, OnceLock};
 
+use env::sync::Mutex;
 use env::{Clock, Disk, Env, File, Next, OpenOptions, Worker, WorkerHandle};
 use network::audit_events::{Audit, Event};
-use parking_lot::Mutex;
 use security::Principal;
 use serde_json::{Value, json};
 

@@ -7,9 +7,9 @@ use std::sync::{Arc, Once, Weak};
 use std::time::Duration;
 
 use env::spawn::{Next, Worker};
+use env::sync::Mutex;
 use env::tls::{CertificateLifetime, ClientAuth, Reload, ReloadTrigger, StoreSource, TlsSettings, TlsStores};
 use env::{Clock, Disk, Env, Instant, TlsClient, TlsServer};
-use parking_lot::Mutex;
 use security::tls::tls_settings;
 
 use crate::auth::certificate_expiry;

@@ -6,10 +6,10 @@ use std::time::Duration;
 use broker::logging_rate_limit::LogLimit;
 use env::Env;
 use env::disk::read_file;
+use env::sync::Mutex;
 use node_config::TokenConfig;
 use oauth::http::{self, HttpRequest};
 use oauth::{Proxies, file_of_url};
-use parking_lot::Mutex;
 use security::jwt::{JsonWebKeySet, JwtValidator};
 use tokio::sync::Notify;
 

@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use broker::channels::controller_channel::{ControllerChannel, Purpose};
 use client::CallError;
+use env::sync::Mutex;
 use env::{Env, Instant};
 use metadata::Image;
 use metadata::disk_health::FailingDisk;
-use parking_lot::Mutex;
 use protocol::broker_heartbeat_request::BrokerHeartbeatRequest;
 use protocol::broker_heartbeat_response::BrokerHeartbeatResponse;
 use protocol::broker_registration_request::BrokerRegistrationRequest;

@@ -1,8 +1,8 @@
 //! Delivers each new metadata image to the components that have subscribed to it.
 use std::sync::Arc;
 
+use env::sync::Mutex;
 use metadata::{Delta, Image, Update};
-use parking_lot::Mutex;
 
 /// The callbacks for metadata images, in order of subscription. A late one first gets the latest image in full.
 #[derive(Default)]

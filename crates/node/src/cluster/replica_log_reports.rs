@@ -4,12 +4,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use env::sync::Mutex;
 use env::{Env, Instant};
 use metadata::load_report::LoadReceipt;
 use metadata::ottla_version;
 use metadata::replica_log_comparison::{self, REPORTS_MAX};
 use metadata::{JournalPositions, LastRun, PartitionId};
-use parking_lot::Mutex;
 use protocol::Uuid;
 use protocol::broker_heartbeat_request::BrokerHeartbeatRequest;
 use protocol::broker_heartbeat_response::BrokerHeartbeatResponse;

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
+use env::sync::Mutex;
 use env::{BoxFuture, Clock, ClusterTime, Env, Instant};
-use parking_lot::Mutex;
 
 use super::clock_majority_rule::{self, Response, TOLERANCE_MS, TimeVerdict};
 

@@ -5,11 +5,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use client::{Address, Connection, ConnectionOptions, Links};
+use env::sync::Mutex;
 use env::{Clock, ClusterTime, Env, Instant};
 use handlers::wall_clock_exchange::ClockReport;
 use metadata::{Image, Update};
 use node_config::Config;
-use parking_lot::Mutex;
 use quorum::kraft::Quorum;
 use record::BrokerId;
 use tokio::sync::Notify;

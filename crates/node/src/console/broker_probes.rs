@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use client::{Address, CallError, ConnectFailure, Connection, ConnectionOptions};
 use env::net::Receive;
+use env::sync::Mutex;
 use env::{BoxFuture, Env, Instant};
-use parking_lot::Mutex;
 use protocol::api_versions_request::ApiVersionsRequest;
 use tokio::io::{AsyncRead, ReadBuf};
 use tokio::sync::Notify;

@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use controller::ControllerHandle;
 use env::disk::Space;
+use env::sync::Mutex;
 use env::{Env, Instant};
 use metadata::disk_health::{DiskReport, DiskState, FailingDisk};
 use node_config::Config;
-use parking_lot::Mutex;
 use protocol::Uuid;
 use quorum::kraft::Quorum;
 use record::BrokerId;

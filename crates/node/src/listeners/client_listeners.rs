@@ -8,13 +8,13 @@ use std::time::Duration;
 use broker::Broker;
 use broker::logging_rate_limit::LogLimit;
 use env::Env;
+use env::sync::Mutex;
 use metadata::{Overrides, Update};
 use network::connection_quotas::ListenerCounts;
 use node_config::dynamic_listeners::fixed_security_configs;
 use node_config::listener_reconfiguration::check_against_configuration;
 use node_config::listener_warnings;
 use node_config::{Config, Listener, ListenerSecurity, SecurityProtocol};
-use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use crate::auth::connection_security::ListenerSecurities;

@@ -5,10 +5,10 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use env::Env;
+use env::sync::Mutex;
 use metadata::{Image, QuotaEntityPart};
 use network::connection_quotas::{ConnectionCounts, ConnectionLimits, ConnectionQuota};
 use node_config::per_ip_overrides;
-use parking_lot::Mutex;
 
 use crate::settings::broker_configs::NodeConfigs;
 

@@ -2,10 +2,10 @@
 //! controller enforces the limits; a node that is above one still starts and serves all that it has.
 use std::sync::Arc;
 
+use env::sync::Mutex;
 use metadata::Image;
 use metadata::partition_limits::{CLUSTER_PARTITIONS_MAX, REPLICAS_MAX, feature_name};
 use node_config::Config;
-use parking_lot::Mutex;
 use record::BrokerId;
 
 use crate::cluster::metadata_subscribers::Subscribers;

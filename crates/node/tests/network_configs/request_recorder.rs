@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use env::sync::Mutex;
 use env::{BoxFuture, Connection, Env, File, Instant, ListenOptions, Listener, Net};
-use parking_lot::Mutex;
 use protocol::{ApiKey, Request, RequestFrame};
 use tokio::io::{AsyncWrite, AsyncWriteExt};
 use tokio::sync::mpsc;

@@ -5,8 +5,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use counters::{Distribution, Histogram};
+use env::sync::{Mutex, MutexGuard};
 use env::{Clock, Instant};
-use parking_lot::{Mutex, MutexGuard};
 
 use super::Side;
 use super::steering::{CatchUpStatus, Steering, Tick};

@@ -2,8 +2,8 @@
 use std::time::Duration;
 
 use env::Instant;
+use env::sync::Mutex;
 use metadata::{Image, Resource};
-use parking_lot::Mutex;
 use record::BrokerId;
 
 use super::Side;

@@ -6,7 +6,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use env::Clock;
-use parking_lot::Mutex;
+use env::sync::Mutex;
 use record::{Offset, TopicId};
 
 use super::fetch_loop::until_safe;

@@ -4,8 +4,8 @@
 //! two fetchers never append to one log, and the leader gets a partition's fetch offsets in their order.
 use std::sync::Arc;
 
+use env::sync::{MappedMutexGuard, Mutex, MutexGuard};
 use metadata::{Image, Topic};
-use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
 use record::{BrokerId, LeaderEpoch};
 use tokio::sync::Notify;
 

@@ -19,9 +19,9 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use client::Links;
+use env::sync::{MappedMutexGuard, Mutex};
 use env::{Env, Instant};
 use metadata::MetadataVersion;
-use parking_lot::{MappedMutexGuard, Mutex};
 use record::{BrokerId, LeaderEpoch, TopicId};
 use storage::LogDirs;
 use tokio::sync::Notify;

@@ -2,7 +2,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 
-use parking_lot::Mutex;
+use env::sync::Mutex;
 use record::Offset;
 
 use super::{PartitionKey, key_of};

@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use counters::Counter;
-use parking_lot::Mutex;
+use env::sync::Mutex;
 use record::BrokerId;
 
 use super::Partition;

@@ -7,7 +7,7 @@ mod rate_limiter;
 use std::time::Duration;
 
 use env::Instant;
-use parking_lot::Mutex;
+use env::sync::Mutex;
 
 pub(crate) use self::byte_rate::ByteRate;
 pub use self::rate_limiter::RateLimiter;

@@ -15,7 +15,7 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::{Arc, Weak};
 
 pub use append::{AppendError, AppendedBatch};
-use parking_lot::Mutex;
+use env::sync::Mutex;
 pub use read::{FileSlice, Read, ReadError, Slice};
 use record::{LeaderEpoch, Offset, ProducerId, Timestamp, TopicId, TopicPartition};
 pub(crate) use state::{AppendGate, LockedLogState, LogOperation, LogState};

@@ -2,7 +2,7 @@
 //! stayed in the page cache since. Only these may be sent with `sendfile`, without a CRC check.
 use std::ops::Range;
 
-use parking_lot::Mutex;
+use env::sync::Mutex;
 
 use crate::range_set::unite;
 

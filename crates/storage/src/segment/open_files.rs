@@ -6,8 +6,8 @@ use std::path::Path;
 use std::sync::{Arc, Weak};
 
 use env::disk::is_out_of_descriptors;
+use env::sync::Mutex;
 use env::{Disk, File, OpenOptions};
-use parking_lot::Mutex;
 
 use super::Segment;
 

@@ -125,7 +125,7 @@ impl Pace {
 
 /// The starting point of every sequence: a log directory with some data, after a clean shutdown.
 fn base() -> (Disk, Model) {
-    static BASE: OnceLock<(parking_lot::Mutex<Disk>, Model)> = OnceLock::new();
+    static BASE: OnceLock<(env::sync::Mutex<Disk>, Model)> = OnceLock::new();
     let (disk, model) = BASE.get_or_init(|| {
         let test = Harness::on(Disk::new(1), settings()).unwrap();
         let mut model = Model::default();
@@ -135,7 +135,7 @@ fn base() -> (Disk, Model) {
             model.observe(&test);
         }
         test.close();
-        (parking_lot::Mutex::new(test.disk.kill().durable_image()), model)
+        (env::sync::Mutex::new(test.disk.kill().durable_image()), model)
     });
     (disk.lock().fork(), model.clone())
 }

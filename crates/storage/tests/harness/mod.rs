@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use env::sim::{Disk, SeededRng};
+use env::sync::Mutex;
 use env::{BoxFuture, Clock, Connection, Env, Instant, Listener, Net, Next, Rng, Spawn, Worker, WorkerHandle};
-use parking_lot::Mutex;
 use record::{
     BatchBuilder, Decompressor, LeaderEpoch, Offset, ProducerEpoch, ProducerId, Sequence, Timestamp, TopicId,
     TopicPartition,

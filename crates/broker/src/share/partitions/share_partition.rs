@@ -9,7 +9,7 @@ use coordinator::share_partition::{
 };
 use counters::Counter;
 use env::Instant;
-use parking_lot::Mutex;
+use env::sync::Mutex;
 use protocol::ErrorCode;
 use record::{LeaderEpoch, Offset, TopicId};
 use replication::Partition;

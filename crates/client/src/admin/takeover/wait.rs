@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use env::Instant;
-use parking_lot::Mutex;
+use env::sync::Mutex;
 
 use super::obstacles::ObstacleCause;
 use super::survey::Survey;

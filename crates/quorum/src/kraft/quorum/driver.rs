@@ -7,8 +7,8 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
+use env::sync::Mutex;
 use env::{Env, Instant};
-use parking_lot::Mutex;
 use record::{LeaderEpoch, Offset, OffsetAndEpoch, Timestamp};
 use storage::LogListener;
 use tokio::sync::{Notify, oneshot};

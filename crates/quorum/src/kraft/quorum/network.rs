@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use client::{Address, Attempt, CallError, ConnectFailure, Connection, ConnectionOptions, Links};
+use env::sync::Mutex;
 use env::{BoxFuture, Env};
-use parking_lot::Mutex;
 use protocol::api_versions_request::ApiVersionsRequest;
 use protocol::{ApiKey, ErrorCode, Request as WireRequest};
 use record::BrokerId;

@@ -3,8 +3,8 @@
 use std::collections::VecDeque;
 use std::sync::{Arc, OnceLock};
 
+use env::sync::Mutex;
 use env::{Env, Next, Worker, WorkerHandle};
-use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
 /// A job that performs about one disk call each time it is invoked, and returns true when it is done.

@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use env::Env;
-use parking_lot::Mutex;
+use env::sync::Mutex;
 use record::{Offset, OffsetAndEpoch, Timestamp, TopicId, TopicPartition};
 use storage::{AppendError, Log, LogConfig, LogDir, LogListener, Offline, Read, ReadError};
 

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use env::Env;
-use parking_lot::Mutex;
+use env::sync::Mutex;
 use protocol::Uuid;
 use record::{Batches, BrokerId, LeaderEpoch, Offset, OffsetAndEpoch, TopicId};
 use storage::leader_epochs::LeaderEpochs;

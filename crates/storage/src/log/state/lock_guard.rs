@@ -1,7 +1,7 @@
 //! The mutex guard for a log's state.
 use std::ops::{Deref, DerefMut};
 
-use parking_lot::MutexGuard;
+use env::sync::MutexGuard;
 
 use super::LogState;
 
