@@ -18,6 +18,7 @@ export async function startNode({ defer }, keys = {}) {
     'log.dirs': join(home, 'data'),
     'ottla.http.listener': `${host}:21644`,
     'ottla.console.listener': `${host}:21680`,
+    'ottla.task.threads': 4,
     ...keys,
     ...more,
   }).flatMap(([key, value]) => ['--override', `${key}=${value}`]);

@@ -24,6 +24,9 @@ from .takeover import TAKEOVER_SUITES
 BEHAVIOUR = ("acks 0, 1 and all; every codec; keys, headers, timestamps, nulls; 900 KiB and empty values; groups with "
              "members that join and leave; committed offsets across SIGKILL; seek by time; errors")
 
+# A small machine runs one task at a time, so some suites do that too. Kafka ignores the key.
+ONE_TASK_THREAD = {"ottla.task.threads": "1"}
+
 
 class Kcat(OurProgram):
     name = client = "kcat"
@@ -81,6 +84,7 @@ class ConfluentKafkaOverCluster(ConfluentKafka):
 
 class KafkaPython(OurProgram):
     name = client = "kafka-python"
+    properties = ONE_TASK_THREAD
     version = "3.0.12"
     language = "Python"
     exercises = BEHAVIOUR
@@ -132,6 +136,7 @@ class KafkaPythonOwn(Suite):
 
 class KafkaJs(OurProgram):
     name = client = "kafkajs"
+    properties = ONE_TASK_THREAD
     version = "2.2.4"
     language = "JavaScript"
     exercises = BEHAVIOUR

@@ -53,6 +53,8 @@ TIMEOUT_SECONDS = 90
 POLL_SECONDS = 0.2
 # Servers run many tasks at once. On a machine with two cores a node would by default run one.
 TASK_THREADS = 4
+# This sets the same for a node whose file and command line a test must leave as they are.
+THREADS_VARIABLE = {"KAFKA_OTTLA_TASK_THREADS": str(TASK_THREADS)}
 # The nodes of a test log these at every start.
 START_WARNINGS = ("whoever reaches port", "most machines empty /tmp")
 
@@ -122,7 +124,8 @@ class Node:
             # Health and warnings must not depend on how full this machine's disk is.
             "ottla.disk.warning.free.bytes": 0,
             "ottla.balance.disk.percent.max": 100,
-            "ottla.task.threads": TASK_THREADS,
+            # Earlier releases do not know this key.
+            "ottla.task.threads": None if str(self.binary) == os.environ.get("OTTLA_OLD") else TASK_THREADS,
         }
         if self.id not in self.cluster.voters:
             keys |= {"process.roles": "broker", "listeners": f"PLAINTEXT://{self.address}"}

@@ -35,7 +35,8 @@ written = []
 
 
 def inside(*command, **options):
-    return output(*IN_SYSTEM, *command, env={"PATH": f"/usr/local/bin:{VARIABLES['PATH']}"}, **options)
+    variables = {"PATH": f"/usr/local/bin:{VARIABLES['PATH']}", "KAFKA_OTTLA_TASK_THREADS": "4"}
+    return output(*IN_SYSTEM, *command, env=variables, **options)
 
 
 def dpkg(*arguments):

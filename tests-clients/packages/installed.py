@@ -21,7 +21,7 @@ ROOT = Path(__file__).resolve().parents[2]
 BINARY, WORK = (Path(argument) for argument in sys.argv[1:3])
 SECONDS_MAX = 60
 # An installed program must depend neither on the harness nor on the checkout.
-VARIABLES = {"PATH": "/usr/sbin:/usr/bin:/sbin:/bin", "TMPDIR": str(WORK), "LC_ALL": "C.UTF-8"}
+VARIABLES = {"PATH": "/usr/sbin:/usr/bin:/sbin:/bin", "TMPDIR": str(WORK), "LC_ALL": "C.UTF-8", "KAFKA_OTTLA_TASK_THREADS": "4"}
 sys.path.append(str(ROOT / "packaging"))
 
 

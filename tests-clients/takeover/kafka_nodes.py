@@ -61,6 +61,7 @@ class KafkaNode(nodes.Node):
             "ottla.http.listener": f"{self.host}:{HTTP_PORT}",
             "ottla.console.listener": f"{self.host}:{CONSOLE_PORT}",
             "ottla.disk.warning.free.bytes": 0,
+            "ottla.task.threads": nodes.TASK_THREADS,
         }
 
     @property

@@ -28,7 +28,7 @@ pub fn bootstrap() -> &'static str {
     BOOTSTRAP.get_or_init(|| match std::env::var("OTTLA_TEST_BOOTSTRAP") {
         Ok(bootstrap) => bootstrap,
         Err(_) => {
-            let runtime = Box::leak(Box::new(Runtime::new(2).unwrap()));
+            let runtime = Box::leak(Box::new(Runtime::new(4).unwrap()));
             let home = unused_home();
             let _ = std::fs::remove_dir_all(&home);
             std::fs::create_dir_all(&home).unwrap();

@@ -19,6 +19,9 @@ pub const TIMEOUT: Duration = Duration::from_secs(60);
 /// not wait for.
 pub const STOP_MAX: Duration = Duration::from_secs(15);
 
+/// Servers run many tasks at once, but on two cores a node would by default run one. Child processes inherit the variable.
+pub const FOUR_TASK_THREADS: [(&str, &str); 1] = [("KAFKA_OTTLA_TASK_THREADS", "4")];
+
 /// The directory of one test, which is removed after it.
 pub struct TestDir {
     path: PathBuf,
@@ -61,11 +64,12 @@ impl Drop for TestDir {
     }
 }
 
-/// Builds a command that runs `ottla` with these arguments in `home`, with an empty environment.
+/// Builds a command that runs `ottla` with these arguments in `home`, with no variable of the test's own environment.
 pub fn ottla(home: &TestDir, arguments: &[&str]) -> Command {
     stop_ignoring_hangups();
     let mut command = Command::new(env!("CARGO_BIN_EXE_ottla"));
     command.args(arguments).current_dir(home.path()).env_clear().env("TMPDIR", home.path());
+    command.envs(FOUR_TASK_THREADS);
     command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
     command
 }

@@ -53,7 +53,7 @@ pub fn config(name: &str, value: &str) -> Bytes {
 
 impl Node {
     pub fn start(directory: &Path, id: i32, port: u16, members: Members, change: impl FnOnce(&mut Settings)) -> Node {
-        let runtime = Runtime::new(2).unwrap();
+        let runtime = Runtime::new(4).unwrap();
         let env = runtime.env();
         let mut settings = Settings {
             node_id: BrokerId(id),
