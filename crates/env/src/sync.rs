@@ -5,6 +5,8 @@ pub use parking_lot::{MappedMutexGuard, Mutex, MutexGuard, RwLock};
 
 #[cfg(feature = "race-search")]
 pub use crate::race_search::locks::{MappedMutexGuard, Mutex, MutexGuard, RwLock};
+#[cfg(feature = "race-search")]
+pub use crate::race_search::{LockEvent, observe_locks};
 
 /// Marks a place where a preemption could expose a race. Only a test build pauses here.
 #[inline]

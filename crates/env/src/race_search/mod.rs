@@ -1,6 +1,7 @@
 //! The search for races in a test build. With the variable `OTTLA_RANDOM_PAUSES=N`, a thread sleeps at one in N of its
 //! locks, unlocks, polls and wake-ups, as if it were preempted there. The process also writes a line `lock order: A -> B`
 //! to stderr when a thread first takes a lock of type B while it holds one of type A, so that a test can look for cycles.
+//! A test that schedules the threads itself learns of their locks through [`observe_locks`].
 pub(crate) mod locks;
 
 use std::cell::{Cell, RefCell};
@@ -26,6 +27,19 @@ thread_local! {
     static RANDOM_STATE: Cell<u64> = const { Cell::new(0) };
     /// The address and the type of each lock that this thread holds.
     static HELD: RefCell<Vec<(usize, &'static str)>> = const { RefCell::new(Vec::new()) };
+    static OBSERVER: Cell<Option<fn(LockEvent)>> = const { Cell::new(None) };
+}
+
+/// What a thread does with the lock at an address.
+#[derive(Clone, Copy, Debug)]
+pub enum LockEvent {
+    WillLock(usize),
+    HasUnlocked(usize),
+}
+
+/// Calls `observer` before each lock and after each unlock on this thread.
+pub fn observe_locks(observer: Option<fn(LockEvent)>) {
+    OBSERVER.set(observer);
 }
 
 pub(crate) fn pause_at_random() {
@@ -35,6 +49,9 @@ pub(crate) fn pause_at_random() {
 }
 
 fn before_lock(address: usize, type_name: &'static str) {
+    if let Some(observer) = OBSERVER.get() {
+        return observer(LockEvent::WillLock(address));
+    }
     if *ONE_IN == 0 {
         return;
     }
@@ -51,6 +68,9 @@ fn before_lock(address: usize, type_name: &'static str) {
 }
 
 fn after_unlock(address: usize) {
+    if let Some(observer) = OBSERVER.get() {
+        return observer(LockEvent::HasUnlocked(address));
+    }
     if *ONE_IN == 0 {
         return;
     }

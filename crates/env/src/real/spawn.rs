@@ -88,7 +88,7 @@ impl crate::Spawn for Spawn {
     }
 }
 
-fn run(mut worker: Box<dyn Worker>, signal: &WakeSignal) {
+pub(super) fn run(mut worker: Box<dyn Worker>, signal: &WakeSignal) {
     if worker.is_background() {
         crate::os::lower_thread_priority();
     }

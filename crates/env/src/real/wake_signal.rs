@@ -1,10 +1,15 @@
 //! Wakes the thread of a worker. The wake-ups of a task are delivered when its poll ends, so that the worker finds all
 //! the work of that poll at once: the appends of one request to many partitions then share one group commit.
 use std::cell::{Cell, RefCell};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 use std::task::Wake;
-use std::thread::{self, Thread};
+#[cfg(not(test))]
+use std::{sync::atomic::AtomicBool, thread, thread_local};
+
+// The unit tests run this file on the threads and atomics of shuttle, which chooses their order.
+#[cfg(test)]
+use shuttle::{sync::atomic::AtomicBool, thread, thread_local};
 
 use super::Clock;
 use crate::{Clock as _, Instant};
@@ -13,7 +18,7 @@ use crate::{Clock as _, Instant};
 pub(super) struct WakeSignal {
     is_woken: AtomicBool,
     /// The worker's thread, once it has started. Its first step runs without a wake-up.
-    thread: OnceLock<Thread>,
+    thread: OnceLock<thread::Thread>,
 }
 
 thread_local! {
@@ -25,10 +30,10 @@ thread_local! {
 
 /// Runs `poll`, which must not unwind, and then delivers the wake-ups that it has made.
 pub(super) fn with_deferred_wakes<T>(poll: impl FnOnce() -> T) -> T {
-    DEFERS.set(true);
+    DEFERS.with(|defers| defers.set(true));
     let polled = poll();
-    DEFERS.set(false);
-    DEFERRED.with_borrow_mut(|deferred| deferred.drain(..).for_each(|signal| signal.deliver()));
+    DEFERS.with(|defers| defers.set(false));
+    DEFERRED.with(|deferred| deferred.borrow_mut().drain(..).for_each(|signal| signal.deliver()));
     polled
 }
 
@@ -73,10 +78,11 @@ impl Wake for WakeSignal {
     }
 
     fn wake_by_ref(self: &Arc<Self>) {
-        if !DEFERS.get() {
+        if !DEFERS.with(Cell::get) {
             return self.deliver();
         }
-        DEFERRED.with_borrow_mut(|deferred| {
+        DEFERRED.with(|deferred| {
+            let mut deferred = deferred.borrow_mut();
             if !deferred.iter().any(|signal| Arc::ptr_eq(signal, self)) {
                 deferred.push(self.clone());
             }
@@ -85,33 +91,4 @@ impl Wake for WakeSignal {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_wakes_of_a_poll_are_delivered_at_its_end() {
-        let signals = [Arc::<WakeSignal>::default(), Arc::default()];
-        with_deferred_wakes(|| {
-            signals.iter().cycle().take(10).for_each(Wake::wake_by_ref);
-            assert!(!signals.iter().any(|signal| signal.is_woken()));
-            assert_eq!(DEFERRED.with_borrow(Vec::len), 2);
-        });
-        assert!(signals.iter().all(|signal| signal.is_woken()));
-        signals[0].clear();
-        signals[0].wake_by_ref();
-        assert!(signals[0].is_woken(), "a wake-up outside of a poll is not deferred");
-    }
-
-    #[test]
-    fn a_long_poll_does_not_delay_the_wakes_of_other_threads() {
-        let signal = Arc::<WakeSignal>::default();
-        signal.bind_to_current_thread();
-        with_deferred_wakes(|| {
-            signal.wake_by_ref();
-            thread::scope(|scope| {
-                scope.spawn(|| signal.wake_by_ref());
-                signal.sleep_until(Instant::NEVER);
-            });
-        });
-    }
-}
+mod tests;
