@@ -5,7 +5,7 @@ use std::sync::{Arc, OnceLock};
 
 use arc_swap::ArcSwap;
 use env::Instant;
-use env::sync::{Mutex, RwLock};
+use env::sync::{Mutex, MutexGuard, RwLock};
 use record::{BrokerId, LeaderEpoch, Offset, TopicId, TopicPartition};
 use storage::batch_validation::Rules;
 use storage::{Log, LogDir};
@@ -220,8 +220,12 @@ impl Partition {
 
     /// Becomes leader in a new leader epoch, or applies a metadata change within the current one.
     pub(crate) fn lead(&self, leadership: &Leadership) {
+        self.lead_under_lock(self.role.lock(), leadership);
+    }
+
+    /// A leadership that was kept in the role must start under the same lock, or it could undo a later change of the role.
+    fn lead_under_lock(&self, mut role: MutexGuard<'_, Role>, leadership: &Leadership) {
         let Leadership { node, assignment, in_sync_min, lag_max, brokers, now } = leadership;
-        let mut role = self.role.lock();
         self.has_followers_outside_isr.store(assignment.isr.len() < assignment.replicas.len(), Ordering::Relaxed);
         let advanced = match &mut *role {
             Role::Leader(leader) if leader.epoch() == assignment.leader_epoch => {
@@ -283,6 +287,14 @@ impl Partition {
 
     pub fn is_leader(&self) -> bool {
         !self.is_offline() && matches!(&*self.role.lock(), Role::Leader(_))
+    }
+
+    /// The leader epoch in which this replica leads. Unlike two calls, it cannot pair a role with another role's epoch.
+    pub fn led_epoch(&self) -> Option<LeaderEpoch> {
+        match &*self.role.lock() {
+            Role::Leader(leader) if !self.is_offline() => Some(leader.epoch()),
+            _ => None,
+        }
     }
 
     pub fn leader_epoch(&self) -> LeaderEpoch {

@@ -176,8 +176,8 @@ impl Replicas {
     }
 
     /// Records a follower's Fetch, and schedules any ISR or stall check that it makes necessary.
-    pub fn follower_fetched(&self, partition: &Arc<Partition>, fetch: &FollowerFetch) {
-        let FetchEffects { may_join, awaits_others } = partition.follower_fetched(fetch);
+    pub fn follower_fetched(&self, partition: &Arc<Partition>, read_in: record::LeaderEpoch, fetch: &FollowerFetch) {
+        let FetchEffects { may_join, awaits_others } = partition.follower_fetched(read_in, fetch);
         if may_join {
             self.isr_checks.push(partition);
         }

@@ -111,7 +111,7 @@ impl Partition {
         self.traffic.produce_requests.add(1);
         let checked = validated(&self.permits, bytes, &self.rules.load(), origin, now, decompressor);
         Ok(match checked.map_err(AppendError::Invalid)? {
-            ValidationProgress::Now(batch) => match self.append_validated(&batch, bytes, acks, now) {
+            ValidationProgress::Now(batch) => match self.append_validated(&batch, bytes, acks, None, now) {
                 Err(AppendError::Log(storage::AppendError::Paused)) => {
                     AppendProgress::Pending(Box::pin(self.append_once_open(batch, bytes, acks, now)))
                 }
@@ -135,7 +135,7 @@ impl Partition {
             let directory = self.directory();
             let mut room = pin!(directory.capacity_changed().notified());
             room.as_mut().enable();
-            match self.append_validated(&batch, bytes, acks, now) {
+            match self.append_validated(&batch, bytes, acks, None, now) {
                 Err(AppendError::Log(storage::AppendError::Paused)) => room.await,
                 appended => return appended,
             }
@@ -153,7 +153,20 @@ impl Partition {
     ) -> Result<AppendedBatch, AppendError> {
         let batch = batch_validation::validate(bytes, &self.rules.load(), origin, now, decompressor)
             .map_err(AppendError::Invalid)?;
-        self.append_validated(&batch, bytes, acks, now)
+        self.append_validated(&batch, bytes, acks, None, now)
+    }
+
+    /// Like [`Self::append`] with acks=all, but only in this leader epoch. A coordinator's state is that of one epoch.
+    pub fn append_in_epoch(
+        &self,
+        epoch: LeaderEpoch,
+        bytes: &Bytes,
+        origin: Origin,
+        now: Timestamp,
+    ) -> Result<AppendedBatch, AppendError> {
+        let batch = batch_validation::validate(bytes, &self.rules.load(), origin, now, &mut Decompressor::default())
+            .map_err(AppendError::Invalid)?;
+        self.append_validated(&batch, bytes, Acks::All, Some(epoch), now)
     }
 
     fn append_validated(
@@ -161,6 +174,7 @@ impl Partition {
         batch: &Validated,
         bytes: &Bytes,
         acks: Acks,
+        epoch: Option<LeaderEpoch>,
         now: Timestamp,
     ) -> Result<AppendedBatch, AppendError> {
         let mut role = self.role.lock();
@@ -169,6 +183,9 @@ impl Partition {
             return Err(AppendError::Log(storage::AppendError::Offline));
         }
         let Role::Leader(leader) = &mut *role else { return Err(AppendError::NotLeader) };
+        if epoch.is_some_and(|epoch| epoch != leader.epoch()) {
+            return Err(AppendError::NotLeader);
+        }
         if acks == Acks::All && !leader.is_enough_in_sync() {
             return Err(AppendError::NotEnoughReplicas { in_sync_min: leader.in_sync_min() });
         }

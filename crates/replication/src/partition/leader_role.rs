@@ -3,7 +3,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use env::Instant;
-use record::{BrokerId, Offset};
+use record::{BrokerId, LeaderEpoch, Offset};
 
 use super::{Partition, Role};
 use crate::catch_up::CopyProgress;
@@ -20,10 +20,14 @@ pub struct FetchEffects {
 }
 
 impl Partition {
-    /// Records a follower's Fetch that has passed the leader epoch and divergence checks.
-    pub fn follower_fetched(&self, fetch: &FollowerFetch) -> FetchEffects {
+    /// Records a follower's Fetch that has passed the leader epoch and divergence checks in the leader epoch `read_in`.
+    pub fn follower_fetched(&self, read_in: LeaderEpoch, fetch: &FollowerFetch) -> FetchEffects {
         let mut role = self.role.lock();
         let Role::Leader(leader) = &mut *role else { return FetchEffects::default() };
+        // Another broker may have led since the read, so either log may have been truncated below the fetch offset.
+        if leader.epoch() != read_in {
+            return FetchEffects::default();
+        }
         let was_idle = leader.is_idle_in_session(fetch.follower);
         let advanced = leader.follower_fetched(fetch);
         let may_join = !leader.isr().contains(&fetch.follower);

@@ -63,6 +63,8 @@ pub struct Fetched {
     pub last_stable_offset: Offset,
     pub log_start: Offset,
     pub log_end: Offset,
+    /// The leader epoch in which the fetch offset was checked against the log.
+    pub leader_epoch: LeaderEpoch,
     /// For a `read_committed` consumer, the aborted transactions that overlap the returned records.
     pub aborted: Option<Vec<AbortedTransaction>>,
     /// The diverging epoch and its end offset, if the client must truncate its log.
@@ -127,6 +129,7 @@ impl Partition {
             last_stable_offset: ends.last_stable_offset,
             log_start: ends.log_start,
             log_end: ends.log_end,
+            leader_epoch: ends.epoch,
             aborted: (fetch.visibility == Visibility::Committed).then(Vec::new),
             ..Fetched::default()
         };
@@ -140,7 +143,8 @@ impl Partition {
             if ours < epoch || end < fetch.from {
                 if let (true, Visibility::Replica(follower)) = (has(Mutant::CountDivergingFetch), fetch.visibility) {
                     let (ReplicaEnds { log_start, log_end, .. }, from, at) = (ends, fetch.from, env::Instant(0));
-                    self.follower_fetched(&FollowerFetch { follower, broker_epoch: -1, from, log_start, log_end, at });
+                    let counted = FollowerFetch { follower, broker_epoch: -1, from, log_start, log_end, at };
+                    self.follower_fetched(ends.epoch, &counted);
                 }
                 fetched.diverging = Some((ours, end));
                 return Ok(fetched);

@@ -199,7 +199,7 @@ fn note_follower(call: &Call, follower: Follower, targets: &mut [PartitionFetch]
             let Follower { id, broker_epoch, .. } = follower;
             let (from, log_start, log_end) = (target.from(), target.log_start(), fetched.log_end);
             let fetch = FollowerFetch { follower: id, broker_epoch, from, log_start, log_end, at };
-            replicas.follower_fetched(partition, &fetch);
+            replicas.follower_fetched(partition, fetched.leader_epoch, &fetch);
             target.limit_again(call, follower, at);
         }
     }

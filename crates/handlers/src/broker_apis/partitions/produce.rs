@@ -166,7 +166,7 @@ impl Appender<'_> {
         if topic.is_internal() && self.call.client_id() != ADMIN_CLIENT_ID {
             return Err(Refused::Code(ErrorCode::InvalidTopicException));
         }
-        let partition = broker.replica(&topic.name, index).map_err(Refused::Code)?;
+        let partition = broker.replica_of(topic, index).map_err(Refused::Code)?;
         if !records.is_empty() {
             partition
                 .wait_for_space_to_produce(records.len())
