@@ -120,6 +120,19 @@ impl Broker {
         self.suspected_brokers.settled(&*self.env.clock, || self.image(), concerns).await
     }
 
+    /// Wakes the coordinators that have missed a wake-up, and logs those that make no progress.
+    pub fn check_coordinators(&self) {
+        self.groups.check_progress();
+        self.share_coordinators.check_progress();
+        self.transactions.check_progress();
+    }
+
+    /// Describes the coordinators that have work and make no progress.
+    pub fn coordinator_notices(&self) -> impl Iterator<Item = String> {
+        let of_hosts = [self.groups.notice(), self.share_coordinators.notice(), self.transactions.notice()];
+        of_hosts.into_iter().flatten().chain(self.marker_writer.notice())
+    }
+
     /// Returns this broker's broker epoch, or -1 before it is registered.
     pub fn epoch(&self) -> i64 {
         self.image().brokers.find(self.node_id).map_or(-1, |broker| broker.epoch)
@@ -144,7 +157,14 @@ impl Broker {
     #[inline]
     pub fn partition_of(&self, topic: &Topic, index: i32) -> Result<Arc<Partition>, ErrorCode> {
         topic.partitions.find(index).ok_or(ErrorCode::UnknownTopicOrPartition)?;
-        self.replica(&topic.name, index)
+        self.replica_of(topic, index)
+    }
+
+    /// Like `replica`, but never of a later topic of the same name. The replicas may be ahead of the caller's metadata.
+    #[inline]
+    pub fn replica_of(&self, topic: &Topic, index: i32) -> Result<Arc<Partition>, ErrorCode> {
+        let replica = self.replica(&topic.name, index)?;
+        if replica.topic_id() == topic.id { Ok(replica) } else { Err(ErrorCode::NotLeaderOrFollower) }
     }
 
     /// Returns the local replica of a partition (`ReplicaManager.getPartitionOrError`).

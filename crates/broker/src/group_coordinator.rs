@@ -186,6 +186,14 @@ impl GroupCoordinators {
         self.host.partition_of(group_id)
     }
 
+    pub(crate) fn check_progress(&self) {
+        self.host.check_progress();
+    }
+
+    pub(crate) fn notice(&self) -> Option<String> {
+        self.host.notice()
+    }
+
     /// Unloads all coordinators and fails their pending requests.
     pub fn close(&self) {
         self.host.close();

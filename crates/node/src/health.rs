@@ -227,6 +227,7 @@ impl Status for BrokerStatus {
             monitors.disks.notice().into_iter().chain(faulty).chain(strays).chain(lost).collect();
         notices.extend(self.lifecycle.contact_problem());
         notices.extend(monitors.listeners.problems());
+        notices.extend(source.broker.coordinator_notices());
         notices.extend(source.broker.replicas.throttle_notices());
         notices.extend(source.broker.replicas.old_format_notice());
         notices.extend(directories.online().filter_map(storage::set_aside_backups::notice));

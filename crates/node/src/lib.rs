@@ -18,6 +18,7 @@ pub mod quorum_recovery;
 mod service_lifecycle;
 mod settings;
 mod shared_server;
+mod stall_watchdog;
 mod start_error;
 pub mod takeover_check;
 

@@ -1,7 +1,7 @@
 //! The services of a node: the components that start with it, react to metadata changes, or stop with it.
 //!
 //! To add one, implement [`Service`] here and give it a place in [`Services::of_broker`] or [`Services::of_controller`].
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use broker::Broker;
 use broker::client_telemetry::Telemetry;
@@ -24,6 +24,7 @@ use crate::settings::broker_configs::NodeConfigs;
 use crate::settings::ignored_configs::IgnoredConfigWarnings;
 use crate::settings::log_cleaner;
 use crate::shared_server::SharedServer;
+use crate::stall_watchdog;
 
 /// A component of a node. Its methods must not block. `apply` is called before `start`, because a broker
 /// must catch up with the metadata before it is unfenced.
@@ -46,7 +47,7 @@ impl Services {
     /// - The broker stops taking requests before the coordinators stop.
     pub fn of_broker(
         shared: &SharedServer,
-        broker: &Broker,
+        broker: &Arc<Broker>,
         lifecycle: &Arc<BrokerLifecycle>,
         failure: &FatalFailure,
     ) -> Self {
@@ -80,6 +81,7 @@ impl Services {
                 lifecycle: lifecycle.clone(),
                 replicas: replicas.clone(),
             }))),
+            Arc::new(StallWatchdog(Some(Arc::downgrade(broker)))),
             Arc::new(ClientConnections {
                 limits: sockets.connection_limits.clone(),
                 closing: sockets.limits.closing.clone(),
@@ -89,7 +91,7 @@ impl Services {
     }
 
     pub fn of_controller() -> Self {
-        Self(vec![Arc::new(DiskMonitoring(None))])
+        Self(vec![Arc::new(DiskMonitoring(None)), Arc::new(StallWatchdog(None))])
     }
 
     pub fn start(&self, shared: &SharedServer) {
@@ -191,6 +193,16 @@ impl Service for DiskMonitoring {
     fn start(&self, shared: &SharedServer) {
         let ClusterMetadata { controller, quorum, .. } = &shared.metadata;
         disk_monitor::start(&shared.env, shared.config(), controller, quorum, self.0.clone(), shared.disks.clone());
+    }
+}
+
+struct StallWatchdog(Option<Weak<Broker>>);
+
+impl Service for StallWatchdog {
+    fn start(&self, shared: &SharedServer) {
+        let ClusterMetadata { controller, quorum, .. } = &shared.metadata;
+        let broker = self.0.as_ref().and_then(Weak::upgrade);
+        stall_watchdog::start(&shared.env, controller, quorum.directory(), broker.as_ref());
     }
 }
 

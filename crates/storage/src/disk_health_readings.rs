@@ -33,6 +33,21 @@ impl LogDir {
         DiskActivity { commits: shared.counters.commits.value(), has_work: has_work && shared.takes_appends() }
     }
 
+    /// Whether appends wait for a commit while the committer thread knows of no work. That should last for an instant.
+    pub fn has_unnoticed_appends(&self) -> bool {
+        let shared = self.shared();
+        !shared.queue.lock().touched.is_empty() && !shared.observed.is_committing.load(Ordering::Relaxed)
+    }
+
+    /// Makes the threads that commit and read look for work again, which repairs a lost wake-up and is otherwise harmless.
+    pub fn wake_threads(&self) {
+        let shared = self.shared();
+        shared.wake_committer();
+        shared.wake_flusher();
+        shared.wake_syncers();
+        shared.wake_reader();
+    }
+
     /// The file system's space at the flusher's last reading. This never waits for the disk.
     pub fn space(&self) -> Option<Space> {
         self.shared().observed.space.lock().map(|(space, _)| space)

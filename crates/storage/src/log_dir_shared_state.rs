@@ -238,7 +238,7 @@ impl LogDirContext {
         }
     }
 
-    fn wake_syncers(&self) {
+    pub fn wake_syncers(&self) {
         self.handles.get().into_iter().flat_map(|handles| &handles.syncers).for_each(WorkerHandle::wake);
     }
 

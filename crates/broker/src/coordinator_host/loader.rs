@@ -15,16 +15,17 @@ const BATCH_BYTES_MAX: usize = 256 << 20;
 /// never truncates them and so they will be committed.
 pub(super) async fn replay<C: Coordinator>(shard: &Shard<C>) -> Result<Offset, String> {
     let partition = shard.partition();
-    let ends = partition.ends(None).map_err(|error| format!("{error:?}"))?;
+    let ends = partition.ends(Some(shard.epoch())).map_err(|error| format!("{error:?}"))?;
     let mut decompressor = Decompressor::default();
     let mut from = ends.log_start;
     while from < ends.log_end {
+        shard.set_loading_at(from);
         let fetch = Fetch {
             from,
             bytes_max: READ_BYTES,
             minimum_one: true,
             visibility: Visibility::Debugging,
-            leader_epoch: None,
+            leader_epoch: Some(shard.epoch()),
             last_fetched_epoch: None,
         };
         let fetched = partition.read(&fetch).await.map_err(|error| format!("offset {from}: {error:?}"))?;

@@ -3,7 +3,10 @@
 mod loader;
 mod partition_writer;
 mod shard;
+mod stalls;
 mod state_machine;
+#[cfg(test)]
+mod tests;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,12 +18,15 @@ use coordinator_runtime::Now;
 use env::sync::Mutex;
 use env::{Env, Instant};
 use metadata::Update;
+use record::LeaderEpoch;
 use replication::{Partition, Replicas};
 use tokio::sync::{Notify, oneshot};
 
 use self::loader::replay;
 pub use self::partition_writer::{CoordinatorRecord, PartitionLog};
 pub use self::shard::Shard;
+pub(crate) use self::stalls::STALL_MIN;
+use self::stalls::Stalls;
 use self::state_machine::ResponseSender;
 pub(crate) use self::state_machine::delegate_to_shard;
 pub use self::state_machine::{Coordinator, Responses};
@@ -48,6 +54,9 @@ struct HostInner<C: Coordinator> {
     wake: Notify,
     /// When `run_timers` next visits all shards, in nanoseconds. No shard has an earlier deadline.
     next_wakeup: AtomicU64,
+    /// Set when a replica without a shard has begun to lead.
+    has_new_leader: AtomicBool,
+    stalls: Mutex<Stalls>,
     closed: AtomicBool,
 }
 
@@ -72,6 +81,8 @@ impl<C: Coordinator> CoordinatorHost<C> {
             state: Mutex::new(HostedShards { partitions: 0, shards: BTreeMap::new() }),
             wake: Notify::new(),
             next_wakeup: AtomicU64::new(u64::MAX),
+            has_new_leader: AtomicBool::new(false),
+            stalls: Mutex::default(),
             closed: AtomicBool::new(false),
         });
         inner.env.spawn.task(C::SERVES, Box::pin(run_timers(inner.clone())));
@@ -132,6 +143,30 @@ impl<C: Coordinator> CoordinatorHost<C> {
         answer.await.ok()
     }
 
+    /// Makes up for any wake-up that a shard has missed, and logs the shards that make no progress. It must be called
+    /// periodically, and wakes nothing unless a shard has work.
+    pub fn check_progress(&self) {
+        let (inner, now) = (&self.inner, self.inner.env.clock.now());
+        inner.match_leaderships();
+        let shards = self.shards();
+        for shard in shards.iter().filter(|shard| shard.is_behind(now)) {
+            shard.mark_committed();
+            inner.wake.notify_one();
+        }
+        let waits = shards.iter().filter_map(|shard| Some((shard.index(), shard.wait()?))).collect();
+        let unchanged = inner.stalls.lock().update::<C>(waits, now);
+        for shard in shards.iter().filter(|shard| unchanged.contains(&shard.index())) {
+            shard.partition().directory().wake_threads();
+        }
+    }
+
+    /// Describes the shards that have work and make no progress, for the health check.
+    pub fn notice(&self) -> Option<String> {
+        let mut stalled = self.inner.stalls.lock().stalled();
+        stalled.retain(|(index, _)| self.shard(*index).is_some_and(|shard| shard.wait().is_some()));
+        stalls::notice::<C>(&stalled)
+    }
+
     /// Unloads all shards and fails their pending requests. No request is served afterwards.
     pub fn close(&self) {
         self.inner.closed.store(true, Ordering::Release);
@@ -141,20 +176,24 @@ impl<C: Coordinator> CoordinatorHost<C> {
 }
 
 impl<C: Coordinator> HostInner<C> {
+    /// Gives the partition a shard of its current leader epoch if this broker leads it, and otherwise none.
     fn lead_or_resign(self: &Arc<Self>, index: i32) {
-        let partition = self.replicas.partition(C::TOPIC, index).filter(|partition| partition.is_leader());
+        // Any task may call this. The role is read under the lock, so that an older reading never undoes a newer one.
         let mut state = self.state.lock();
-        let local = state.shards.get(&index);
-        if let (Some(shard), Some(partition)) = (local, &partition)
-            && shard.leads(partition)
+        let replica = self.replicas.partition(C::TOPIC, index);
+        if let (Some(shard), Some(replica)) = (state.shards.get(&index), &replica)
+            && shard.leads(replica)
         {
             return;
         }
         let before = state.shards.remove(&index);
-        if let Some(partition) = partition
+        if let Some(replica) = replica
             && !self.closed.load(Ordering::Acquire)
         {
-            state.shards.insert(index, self.start(partition));
+            self.await_leadership(&replica);
+            if let Some(epoch) = replica.led_epoch() {
+                state.shards.insert(index, self.start(replica, epoch));
+            }
         }
         drop(state);
         if let Some(shard) = before {
@@ -162,9 +201,39 @@ impl<C: Coordinator> HostInner<C> {
         }
     }
 
+    /// A replica that is elected while it truncates its log begins to lead only afterwards, without a metadata update. It
+    /// then reports its high watermark.
+    fn await_leadership(self: &Arc<Self>, replica: &Partition) {
+        let inner = Arc::downgrade(self);
+        replica.on_committed(Arc::new(move |_| {
+            if let Some(inner) = inner.upgrade() {
+                inner.has_new_leader.store(true, Ordering::Release);
+                inner.wake.notify_one();
+            }
+        }));
+    }
+
+    /// Loads and unloads shards wherever they differ from the roles of the replicas.
+    fn match_leaderships(self: &Arc<Self>) {
+        let (partitions, shards) = {
+            let state = self.state.lock();
+            (state.partitions, state.shards.clone())
+        };
+        for index in 0..partitions {
+            // Comparing may wait for a busy shard, so it does not hold the lock that the requests of all shards need.
+            let is_right = match (shards.get(&index), self.replicas.partition(C::TOPIC, index)) {
+                (Some(shard), replica) => replica.is_some_and(|replica| shard.leads(&replica)),
+                (None, replica) => !replica.is_some_and(|replica| replica.is_leader()),
+            };
+            if !is_right {
+                self.lead_or_resign(index);
+            }
+        }
+    }
+
     /// Creates the shard for a partition, and starts to load it in the background.
-    fn start(self: &Arc<Self>, partition: Arc<Partition>) -> Arc<Shard<C>> {
-        let shard = Shard::new(partition, (self.make)());
+    fn start(self: &Arc<Self>, partition: Arc<Partition>, epoch: LeaderEpoch) -> Arc<Shard<C>> {
+        let shard = Shard::new(partition, epoch, (self.make)());
         let (inner, weak) = (Arc::downgrade(self), Arc::downgrade(&shard));
         shard.partition().on_committed(Arc::new(move |_| {
             if let (Some(inner), Some(shard)) = (inner.upgrade(), weak.upgrade()) {
@@ -203,6 +272,9 @@ async fn run_timers<C: Coordinator>(inner: Arc<HostInner<C>>) {
     let clock = &*inner.env.clock;
     let next_wakeup = || Instant(inner.next_wakeup.load(Ordering::Acquire));
     while !inner.closed.load(Ordering::Acquire) {
+        if inner.has_new_leader.swap(false, Ordering::AcqRel) {
+            inner.match_leaderships();
+        }
         // Responses wait for this task after each commit, so it locks the other shards only when a timer may be due.
         let visits_all = next_wakeup() <= clock.now();
         if visits_all {
@@ -243,7 +315,7 @@ async fn load<C: Coordinator>(inner: Arc<HostInner<C>>, shard: Arc<Shard<C>>) {
             let partition = shard.partition().name();
             // A load that a change of the leader or a shutdown has interrupted is no failure.
             let is_current = inner.state.lock().shards.get(&shard.index()).is_some_and(|it| Arc::ptr_eq(it, &shard));
-            if is_current && shard.partition().is_leader() {
+            if is_current && shard.partition().led_epoch() == Some(shard.epoch()) {
                 tracing::error!(%partition, reason, "the {} of this partition cannot be loaded; the next attempt is in 10 s", C::SERVES);
             }
             let clock = &*inner.env.clock;

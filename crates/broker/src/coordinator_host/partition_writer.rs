@@ -3,9 +3,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use coordinator_runtime::{AppendError, PartitionWriter};
-use record::{Decompressor, LeaderEpoch, Offset, Timestamp};
+use record::{LeaderEpoch, Offset, Timestamp};
 use replication::Partition;
-use replication::partition::{Acks, AppendError as PartitionError};
+use replication::partition::AppendError as PartitionError;
 use storage::batch_validation::{Origin, ValidateError};
 use storage::producer_state::ProducerError;
 
@@ -27,13 +27,10 @@ impl PartitionLog {
     }
 
     fn append_batch<R: CoordinatorRecord>(&self, records: &[R]) -> Result<Offset, AppendError> {
-        // In a later leader epoch, a new coordinator instance owns the partition and may already have written to it.
-        if self.partition.leader_epoch() != self.epoch {
-            return Err(AppendError::NotLeader);
-        }
         let (batch, origin) = R::batch(records, self.now);
         let bytes = Bytes::from(batch);
-        match self.partition.append(&bytes, origin, Acks::All, self.now, &mut Decompressor::default()) {
+        // In a later leader epoch, a new shard owns the partition, and would not see what is appended after its load.
+        match self.partition.append_in_epoch(self.epoch, &bytes, origin, self.now) {
             Ok(appended) => Ok(appended.end),
             Err(PartitionError::Invalid(ValidateError::TooLarge { .. } | ValidateError::TooLargeForSegment { .. })) => {
                 Err(AppendError::TooLarge)

@@ -1,6 +1,6 @@
 //! One coordinator shard: a state machine behind a lock, and the partition that stores its records.
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 
 use coordinator_runtime::Now;
 use env::sync::Mutex;
@@ -19,15 +19,30 @@ pub struct Shard<C: Coordinator> {
     machine: Mutex<Option<C>>,
     /// Whether the high watermark has advanced since it was last passed to the state machine.
     committed: AtomicBool,
+    /// The high watermark that was last passed to the state machine.
+    delivered: AtomicI64,
+    /// The offset that the load reads next, or [`LOADED`].
+    loading_at: AtomicI64,
+}
+
+const LOADED: i64 = -1;
+
+/// What a shard waits for. The offset changes when it makes progress.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(super) enum Wait {
+    Commit { high_watermark: Offset },
+    Load { at: Offset },
 }
 
 impl<C: Coordinator> Shard<C> {
-    pub(super) fn new(partition: Arc<Partition>, machine: C) -> Arc<Self> {
+    pub(super) fn new(partition: Arc<Partition>, epoch: LeaderEpoch, machine: C) -> Arc<Self> {
         Arc::new(Self {
-            epoch: partition.leader_epoch(),
+            epoch,
             partition,
             machine: Mutex::new(Some(machine)),
             committed: AtomicBool::new(false),
+            delivered: AtomicI64::new(0),
+            loading_at: AtomicI64::new(0),
         })
     }
 
@@ -43,9 +58,28 @@ impl<C: Coordinator> Shard<C> {
         self.epoch
     }
 
-    /// Whether this shard is still the valid coordinator for the replica in its current leader epoch.
+    /// Whether this shard is the valid coordinator for the replica in its current leader epoch.
     pub(super) fn leads(&self, partition: &Arc<Partition>) -> bool {
-        Arc::ptr_eq(&self.partition, partition) && self.epoch == partition.leader_epoch() && !self.is_unloaded()
+        Arc::ptr_eq(&self.partition, partition) && partition.led_epoch() == Some(self.epoch) && !self.is_unloaded()
+    }
+
+    pub(super) fn set_loading_at(&self, offset: Offset) {
+        self.loading_at.store(offset.0, Ordering::Relaxed);
+    }
+
+    pub(super) fn wait(&self) -> Option<Wait> {
+        let ends = self.partition.ends(Some(self.epoch)).ok()?;
+        match self.loading_at.load(Ordering::Relaxed) {
+            LOADED if ends.high_watermark >= ends.log_end => None,
+            LOADED => Some(Wait::Commit { high_watermark: ends.high_watermark }),
+            at => Some(Wait::Load { at: Offset(at) }),
+        }
+    }
+
+    /// Whether the state machine has yet to learn of a commit, or to run an expired timer.
+    pub(super) fn is_behind(&self, now: Instant) -> bool {
+        self.delivered.load(Ordering::Relaxed) < self.high_watermark().0
+            || self.next_deadline().is_some_and(|deadline| deadline <= now)
     }
 
     pub(super) fn mark_committed(&self) {
@@ -62,6 +96,7 @@ impl<C: Coordinator> Shard<C> {
         if has_committed {
             let high_watermark = self.high_watermark();
             self.with(clock, |machine, _, _| ((), machine.committed(high_watermark)));
+            self.delivered.store(high_watermark.0, Ordering::Relaxed);
         }
         let is_due = self.next_deadline().is_some_and(|deadline| deadline <= clock.now());
         if is_due {
@@ -78,6 +113,7 @@ impl<C: Coordinator> Shard<C> {
     pub(super) fn loaded(&self, clock: &dyn Clock, log_end: Offset) {
         let high_watermark = self.high_watermark();
         self.with(clock, |machine, log, now| ((), machine.loaded(log, log_end, high_watermark, now)));
+        self.loading_at.store(LOADED, Ordering::Relaxed);
         // A high watermark update during loading has had no effect, so it is delivered again.
         self.mark_committed();
     }
@@ -102,8 +138,9 @@ impl<C: Coordinator> Shard<C> {
         }
     }
 
+    /// The high watermark of a later leader epoch does not count, since other records may have replaced this shard's.
     fn high_watermark(&self) -> Offset {
-        self.partition.ends(None).map_or(Offset::ZERO, |ends| ends.high_watermark)
+        self.partition.ends(Some(self.epoch)).map_or(Offset::ZERO, |ends| ends.high_watermark)
     }
 
     /// Runs `work` on the state machine, or returns `None` if the coordinator has resigned. In that case a response
@@ -113,9 +150,10 @@ impl<C: Coordinator> Shard<C> {
         clock: &dyn Clock,
         work: impl FnOnce(&mut C, &mut PartitionLog, Now) -> (T, Responses<C>),
     ) -> Option<T> {
+        let mut machine = self.machine.lock();
+        // The clock is read under the lock, because a state machine relies on a time that never goes back.
         let now = Now::of(clock);
         let mut log = PartitionLog::new(self.partition.clone(), self.epoch, now.wall_ms);
-        let mut machine = self.machine.lock();
         let (done, answers) = work(machine.as_mut()?, &mut log, now);
         drop(machine);
         send::<C>(answers);

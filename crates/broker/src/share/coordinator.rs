@@ -65,6 +65,14 @@ impl ShareCoordinators {
         answer.await.unwrap_or(refused)
     }
 
+    pub(crate) fn check_progress(&self) {
+        self.host.check_progress();
+    }
+
+    pub(crate) fn notice(&self) -> Option<String> {
+        self.host.notice()
+    }
+
     /// Unloads all coordinators and fails their pending requests.
     pub fn close(&self) {
         self.host.close();

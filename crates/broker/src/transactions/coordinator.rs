@@ -72,6 +72,14 @@ impl TransactionCoordinators {
         self.host.apply(update);
     }
 
+    pub(crate) fn check_progress(&self) {
+        self.host.check_progress();
+    }
+
+    pub(crate) fn notice(&self) -> Option<String> {
+        self.host.notice()
+    }
+
     /// Returns `transaction.max.timeout.ms`.
     pub fn timeout_max(&self) -> Duration {
         Duration::from_millis(self.config.timeout_ms_max.max(0) as u64)

@@ -2,6 +2,7 @@
 //! marker, or until the coordinator resigns and its successor starts over.
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -16,7 +17,7 @@ use replication::partition::Acks;
 use super::coordinator_context::{PartitionErrors, StateMachine, TransactionContext, each, same_for_all};
 use crate::channels::broker_channel::Purpose;
 use crate::channels::request_batcher::RequestBatcher;
-use crate::coordinator_host::Shard;
+use crate::coordinator_host::{STALL_MIN, Shard};
 use crate::error_codes;
 use crate::future_combinators::{BoxedFuture, join_all};
 use crate::group_coordinator::OFFSETS_TOPIC;
@@ -25,6 +26,8 @@ use crate::transaction_marker::Marker;
 pub struct MarkerWriter {
     context: Arc<TransactionContext>,
     remote: Arc<RequestBatcher<(Marker, Partitions), PartitionErrors>>,
+    /// How many transactions have been ending for longer than [`STALL_MIN`].
+    stalled_count: AtomicUsize,
 }
 
 const BACKOFF_MIN: Duration = Duration::from_millis(20);
@@ -42,12 +45,38 @@ impl MarkerWriter {
                 Box::pin(send(asked.clone(), leader, markers))
             };
         let remote = RequestBatcher::new(context.env.clone(), "transaction markers", Box::new(send));
-        Arc::new(Self { context, remote })
+        Arc::new(Self { context, remote, stalled_count: AtomicUsize::new(0) })
     }
 
+    /// Describes the transactions that cannot end, for the health check.
+    pub(crate) fn notice(&self) -> Option<String> {
+        let (count, seconds) = (self.stalled_count.load(Ordering::Relaxed), STALL_MIN.as_secs());
+        (count > 0).then(|| {
+            format!("{count} transactions have not been able to end for over {seconds} s; the broker's log names them")
+        })
+    }
+
+    /// Writes the markers and completes the transaction. If that stalls, it is logged and shown in health meanwhile.
     pub(super) async fn end(self: Arc<Self>, shard: Arc<Shard<StateMachine>>, markers: TxnMarkers) {
+        let clock = &self.context.env.clock;
+        let mut ended = std::pin::pin!(self.write_and_complete(&shard, &markers));
+        tokio::select! { biased;
+            () = &mut ended => return,
+            () = clock.sleep_until(clock.now() + STALL_MIN) => {}
+        }
+        tracing::warn!(
+            transactional_id = &*markers.transactional_id, partitions = ?markers.partitions,
+            "a transaction cannot end, and holds up read_committed consumers: one of its partitions, or its partition of \
+             __transaction_state, has no leader or too few in-sync replicas; `ottla cluster health` says which"
+        );
+        self.stalled_count.fetch_add(1, Ordering::Relaxed);
+        ended.await;
+        self.stalled_count.fetch_sub(1, Ordering::Relaxed);
+    }
+
+    async fn write_and_complete(&self, shard: &Shard<StateMachine>, markers: &TxnMarkers) {
         let clock = self.context.env.clock.clone();
-        let TxnMarkers { producer, commits, version, .. } = markers;
+        let TxnMarkers { producer, commits, version, .. } = *markers;
         let marker = Marker { producer, commits, version, coordinator_epoch: shard.epoch().0 };
         let mut left = markers.partitions.clone();
         let mut pause = BACKOFF_MIN;
@@ -69,7 +98,7 @@ impl MarkerWriter {
             }
         }
         // Writing the completed state is retried, because the transaction log may be below its minimum ISR for a while.
-        while let Some(false) = shard.with(&*clock, |machine, log, now| machine.complete(log, &markers, now)) {
+        while let Some(false) = shard.with(&*clock, |machine, log, now| machine.complete(log, markers, now)) {
             clock.sleep_until(clock.now() + BACKOFF_MAX).await;
         }
     }
