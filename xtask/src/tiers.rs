@@ -79,7 +79,7 @@ const CI: &[Step] = &[
     Step("python", "ruff and mypy find nothing", &[Check(python_steps::lint)]),
     Step("javascript", "tsc and oxlint find nothing", &[Check(python_steps::lint_javascript)]),
     Step("clippy", "clippy finds nothing", &[Cargo("clippy --profile ci --workspace --all-targets -- -D warnings")]),
-    Step("system", "Rust tests that need strace or mount namespaces", &[RustTests(Group::System)]),
+    Step("system", "Rust tests that need strace or mount namespaces, and a cluster that pauses at random", &[RustTests(Group::System)]),
     Step("portable", "the fallbacks of `env` for macOS pass its tests", &[
         // Other features make this a build of its own, so it is not optimised at all.
         Cargo("test --profile ci --config profile.ci.package.'*'.opt-level=0 --config profile.ci.package.env.opt-level=0 -p env --features portable --tests"),
@@ -196,6 +196,9 @@ const LONG: &[Step] = &[
     Step("fuzz", "half a minute for each parser of files, SASL and TLS", &[
         LongerRustTests(&[" fuzz::"], ("OTTLA_FUZZ_SECONDS", "30")),
     ]),
+    Step("races", "a real cluster that pauses at random locks, for ten minutes", &[
+        LongerRustTests(&["ottla races::a_cluster"], ("OTTLA_RACE_SECONDS", "600")),
+    ]),
     Step("instructions", "a request costs no more than bench/instructions.toml says", &[Instructions]),
     Step("clients", "the remaining suites, against the release binary", &[Clients("--broker ottla --tier long")]),
     Step("operations", "the long variants of the operations", &[Clients("--broker ottla --only operations --full")]),
@@ -215,6 +218,7 @@ pub enum Group {
 pub const GROUPS: &[(&str, Group)] = &[
     ("ottla syscall_faults::", Group::System),
     ("ottla resource_limits::", Group::System),
+    ("ottla races::a_cluster", Group::System),
     ("controller tests::random_scenarios::kafka_decides", Group::Oracle),
     ("_oracle::", Group::Oracle),
     ("quorum kafka::", Group::Oracle),

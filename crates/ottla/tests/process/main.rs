@@ -20,6 +20,7 @@ mod log_levels;
 mod metrics;
 mod open_file_limit;
 mod process_roles;
+mod races;
 mod raw_client;
 mod resource_limits;
 mod security_init;
@@ -28,3 +29,5 @@ mod shutdown;
 mod startup;
 mod startup_errors;
 mod syscall_faults;
+#[cfg(target_os = "linux")]
+mod task_threads;

@@ -80,8 +80,13 @@ impl StreamsGroups {
     }
 
     pub fn load(&mut self, world: &World) {
+        self.load_on(|name| world.host(name).env());
+    }
+
+    /// Starts the clients. `host` gives each its environment, which is real in a test of real brokers.
+    pub fn load_on(&mut self, host: impl Fn(&str) -> Env) {
         for number in 0..MEMBERS {
-            let env = world.host("member of a streams group").env();
+            let env = host("member of a streams group");
             let (calls, chance) = (self.calls(&env), self.chance.fork());
             let member = Member::new(self.context.clone(), calls, chance, number % PROCESSES);
             env.spawn.task("member of a streams group", Box::pin(member.run()));

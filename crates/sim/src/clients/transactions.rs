@@ -83,14 +83,19 @@ impl Transactions {
     }
 
     pub fn load(&mut self, world: &World) {
+        self.load_on(|name| world.host(name).env());
+    }
+
+    /// Starts the clients. `host` gives each its environment, which is real in a test of real brokers.
+    pub fn load_on(&mut self, host: impl Fn(&str) -> Env) {
         for (id, protocols) in IDS.iter().enumerate() {
             for protocol in protocols {
-                let env = world.host("transactional producer").env();
+                let env = host("transactional producer");
                 let producer = self.producer(&env, id, *protocol);
                 env.spawn.task("transactional producer", Box::pin(producer.run()));
             }
         }
-        let env = world.host("reader of committed data").env();
+        let env = host("reader of committed data");
         let reader =
             CommittedConsumer { context: self.context.clone(), calls: self.calls(&env), chance: self.chance.fork() };
         env.spawn.task("reader of committed data", Box::pin(reader.run()));

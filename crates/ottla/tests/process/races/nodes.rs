@@ -1,0 +1,141 @@
+//! The processes of a cluster of three nodes that pause at random.
+use std::fs::File;
+use std::net::SocketAddr;
+use std::process::Child;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use rustix::process::{Pid, kill_process};
+use sim::clients::streams_groups::SESSION;
+use sim::clients::transactions::INTERNAL_PARTITIONS;
+
+use crate::broker::{Signal, TIMEOUT, TestDir, free_port, server};
+
+pub const NODES: usize = 3;
+/// The task threads of each node, and at one in how many locks and wake-ups it pauses.
+const SHAPES: [(usize, u32); NODES] = [(4, 100), (7, 300), (4, 1000)];
+
+pub struct Nodes {
+    /// It is taken out, and so not removed, when the test fails.
+    home: Option<TestDir>,
+    /// The client port and the controller port of each node.
+    ports: [(u16, u16); NODES],
+    processes: Vec<Child>,
+}
+
+pub fn rack_of(node: usize) -> String {
+    format!("rack-{}", node + 1)
+}
+
+impl Nodes {
+    pub fn start() -> Self {
+        let ports = [(); NODES].map(|()| (free_port(), free_port()));
+        let mut nodes = Self { home: Some(TestDir::new("races")), ports, processes: Vec::new() };
+        nodes.processes = (0..NODES).map(|node| nodes.spawn(node)).collect();
+        nodes
+    }
+
+    pub fn addresses(&self) -> Arc<[SocketAddr]> {
+        self.ports.iter().map(|(port, _)| SocketAddr::from(([127, 0, 0, 1], *port))).collect()
+    }
+
+    pub async fn restart(&mut self, node: usize, signal: Signal) {
+        self.end(node, signal).await;
+        self.processes[node] = self.spawn(node);
+    }
+
+    pub fn assert_alive(&mut self) {
+        for (node, process) in self.processes.iter_mut().enumerate() {
+            assert_eq!(process.try_wait().unwrap(), None, "node {} has ended", node + 1);
+        }
+    }
+
+    /// Ends all nodes, and returns their logs. A panic in the task of a connection shows only there.
+    pub async fn stop(mut self) -> String {
+        self.assert_alive();
+        for node in 0..NODES {
+            self.end(node, Signal::KILL).await;
+        }
+        let logs: String = (0..NODES).map(|node| self.log(node)).collect();
+        let is_wrong = |line: &&str| line.contains("panicked") || line.contains(" is stalled for ");
+        assert_eq!(logs.lines().find(is_wrong), None);
+        logs
+    }
+
+    async fn end(&mut self, node: usize, signal: Signal) {
+        let (process, began) = (&mut self.processes[node], Instant::now());
+        kill_process(Pid::from_child(process), signal).unwrap();
+        while process.try_wait().unwrap().is_none() {
+            assert!(began.elapsed() < TIMEOUT, "node {} does not stop", node + 1);
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+        let status = process.wait().unwrap();
+        assert!(status.success() || signal == Signal::KILL, "node {} has stopped with {status}", node + 1);
+    }
+
+    fn home(&self) -> &TestDir {
+        self.home.as_ref().expect("it is taken only at the drop")
+    }
+
+    fn log(&self, node: usize) -> String {
+        std::fs::read_to_string(self.home().join(&format!("node-{}.log", node + 1))).unwrap_or_default()
+    }
+
+    fn spawn(&self, node: usize) -> Child {
+        let ((port, controller_port), (threads, pauses_one_in), id) = (self.ports[node], SHAPES[node], node + 1);
+        let voter = |node: usize| format!("{}@127.0.0.1:{}", node + 1, self.ports[node].1);
+        let settings = [
+            format!("node.id={id}"),
+            format!("log.dirs=data-{id}"),
+            format!("listeners=PLAINTEXT://127.0.0.1:{port},CONTROLLER://127.0.0.1:{controller_port}"),
+            format!("controller.quorum.voters={}", (0..NODES).map(voter).collect::<Vec<_>>().join(",")),
+            format!("ottla.task.threads={threads}"),
+            // Consumers read from followers too, which lets the test compare the replicas.
+            format!("broker.rack={}", rack_of(node)),
+            format!("replica.selector.class={}", node_config::RACK_AWARE_SELECTOR),
+            format!("offsets.topic.num.partitions={INTERNAL_PARTITIONS}"),
+            format!("transaction.state.log.num.partitions={INTERNAL_PARTITIONS}"),
+            format!("group.streams.session.timeout.ms={}", SESSION.as_millis()),
+        ];
+        let mut command = server(self.home(), &settings);
+        command.args(COMMON_SETTINGS.iter().flat_map(|setting| ["--override", setting]));
+        let log = File::options().create(true).append(true).open(self.home().join(&format!("node-{id}.log"))).unwrap();
+        command.arg("--ends-with-parent").env("OTTLA_RANDOM_PAUSES", pauses_one_in.to_string());
+        command.stdout(log.try_clone().unwrap()).stderr(log).spawn().unwrap()
+    }
+}
+
+const COMMON_SETTINGS: &[&str] = &[
+    "process.roles=broker,controller",
+    "controller.listener.names=CONTROLLER",
+    "default.replication.factor=3",
+    "min.insync.replicas=2",
+    "offsets.topic.replication.factor=3",
+    "transaction.state.log.replication.factor=3",
+    "transaction.abort.timed.out.transaction.cleanup.interval.ms=1000",
+    "group.streams.heartbeat.interval.ms=500",
+    "group.streams.initial.rebalance.delay.ms=300",
+    "group.streams.min.heartbeat.interval.ms=1",
+    "group.streams.min.session.timeout.ms=1",
+    "ottla.console.listener=",
+    "ottla.http.listener=",
+];
+
+impl Drop for Nodes {
+    fn drop(&mut self) {
+        for process in &mut self.processes {
+            let _ = process.kill();
+            let _ = process.wait();
+        }
+        if std::thread::panicking() {
+            for node in 0..NODES {
+                let log = self.log(node);
+                let is_problem = |line: &&str| ["WARN", "ERROR", "panicked"].iter().any(|word| line.contains(word));
+                let last: Vec<&str> = log.lines().rev().filter(is_problem).take(5).collect();
+                last.iter().rev().for_each(|line| println!("node {}: {line}", node + 1));
+            }
+            println!("the logs and the data of the nodes are kept in {}", self.home().path().display());
+            std::mem::forget(self.home.take());
+        }
+    }
+}
