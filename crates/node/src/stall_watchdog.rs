@@ -12,8 +12,14 @@ use storage::{DiskActivity, LogDir};
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Starts the task, which ends when the controller stops. `metadata_directory` holds the metadata log.
-pub(crate) fn start(env: &Env, controller: &ControllerHandle, metadata_directory: &LogDir, broker: Option<&Arc<Broker>>) {
-    let directories = broker.iter().flat_map(|broker| broker.replicas.directories().online()).chain([metadata_directory]);
+pub(crate) fn start(
+    env: &Env,
+    controller: &ControllerHandle,
+    metadata_directory: &LogDir,
+    broker: Option<&Arc<Broker>>,
+) {
+    let directories =
+        broker.iter().flat_map(|broker| broker.replicas.directories().online()).chain([metadata_directory]);
     let mut committers: Vec<WatchedCommitter> = directories.map(WatchedCommitter::new).collect();
     let (clock, controller, broker) = (env.clock.clone(), controller.clone(), broker.map(Arc::downgrade));
     let watch = async move {

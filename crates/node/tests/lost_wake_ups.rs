@@ -50,7 +50,8 @@ fn an_append_whose_wake_up_is_lost_is_committed_within_seconds() {
         let (real, loses) = (home.machine.env(), Arc::<AtomicBool>::default());
         let env = Env { spawn: Arc::new(LossySpawn { real: real.spawn.clone(), loses: loses.clone() }), ..real };
         let resources = Resources { memory_bytes: 1 << 30, open_files_max: 1 << 12 };
-        let node = Node::start(env, &Config::for_tests_at("/data", "0.0.0.0", 9092), resources).await.expect("it starts");
+        let node =
+            Node::start(env, &Config::for_tests_at("/data", "0.0.0.0", 9092), resources).await.expect("it starts");
         let mut wire = home.connect().await;
         wire.create("topic", 1, &[]).await;
         home.sleep(Duration::from_secs(5)).await;

@@ -12,7 +12,8 @@ fn the_metadata_of_a_deleted_topic_finds_no_replica_of_its_successor() {
         let mut wire = home.connect().await;
         wire.create("topic", 1, &[]).await;
         let before = node.broker().image();
-        let deletion = DeleteTopicsRequest { topic_names: vec!["topic".to_owned()], timeout_ms: 5_000, ..Default::default() };
+        let deletion =
+            DeleteTopicsRequest { topic_names: vec!["topic".to_owned()], timeout_ms: 5_000, ..Default::default() };
         assert_eq!(wire.ask(&deletion, 5).await.expect("a response").responses[0].error_code, 0);
         wire.create("topic", 1, &[]).await;
 

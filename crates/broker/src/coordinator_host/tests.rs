@@ -130,7 +130,10 @@ fn a_late_request_for_a_resigned_shard_does_not_remove_its_successor() {
         let request = hosted.thread(move |hosted| _ = hosted.host.with(&resigned, |_, _, _| ((), Vec::new())));
         let election = hosted.thread(|hosted| hosted.elect(Some(NODE), 2, &[NODE]));
         // No task runs before the check, since the host's own would repair the loss.
-        Race { threads: vec![request, election], check: hosted.thread(|hosted| assert_eq!(hosted.shard().epoch().0, 2)) }
+        Race {
+            threads: vec![request, election],
+            check: hosted.thread(|hosted| assert_eq!(hosted.shard().epoch().0, 2)),
+        }
     });
 }
 

@@ -48,7 +48,12 @@ fn start(home: &TestDir) -> Broker {
     let plain = ottla(home, QUIET);
     let mut limited = Command::new("sh");
     limited.args(["-c", &format!("ulimit -n {DESCRIPTORS}; exec \"$0\" \"$@\"")]).arg(plain.get_program());
-    limited.args(plain.get_args()).current_dir(home.path()).env_clear().env("TMPDIR", home.path()).envs(crate::broker::FOUR_TASK_THREADS);
+    limited
+        .args(plain.get_args())
+        .current_dir(home.path())
+        .env_clear()
+        .env("TMPDIR", home.path())
+        .envs(crate::broker::FOUR_TASK_THREADS);
     limited.stdin(std::process::Stdio::null());
     limited.stdout(std::process::Stdio::piped()).stderr(std::process::Stdio::piped());
     Broker::spawn(limited)

@@ -25,7 +25,12 @@ fn among_mounts(home: &TestDir, script: &str, arguments: &[&str]) -> Option<Comm
     let plain = ottla(home, arguments);
     let mut command = unshare("sh");
     command.args(["-ec", script]).arg(plain.get_program()).args(plain.get_args()).current_dir(home.path());
-    command.env("TMPDIR", home.path()).envs(crate::broker::FOUR_TASK_THREADS).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
+    command
+        .env("TMPDIR", home.path())
+        .envs(crate::broker::FOUR_TASK_THREADS)
+        .stdin(Stdio::null())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped());
     Some(command)
 }
 

@@ -20,7 +20,12 @@ fn lives_with(name: &str, injected: &[&str]) {
         command.arg(format!("--trace={}", calls.join(",")));
         command.args(injected.iter().map(|how| format!("--inject={how}")));
         command.arg(plain.get_program()).args(plain.get_args()).current_dir(home.path());
-        command.env("TMPDIR", home.path()).envs(crate::broker::FOUR_TASK_THREADS).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
+        command
+            .env("TMPDIR", home.path())
+            .envs(crate::broker::FOUR_TASK_THREADS)
+            .stdin(Stdio::null())
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped());
         Broker::spawn(command)
     };
     let all = |broker: &Broker| {

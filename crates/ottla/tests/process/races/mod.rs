@@ -20,7 +20,8 @@ const ROUNDS_MIN: usize = 4;
 
 #[test]
 fn a_cluster_that_pauses_at_random_loses_nothing_and_never_stalls() {
-    let seconds = std::env::var("OTTLA_RACE_SECONDS").map_or(SECONDS_BY_DEFAULT, |text| text.parse().expect("a number"));
+    let seconds =
+        std::env::var("OTTLA_RACE_SECONDS").map_or(SECONDS_BY_DEFAULT, |text| text.parse().expect("a number"));
     let mut nodes = Nodes::start();
     let addresses = nodes.addresses();
     let logs = client_thread::run(|env| async move {

@@ -80,7 +80,9 @@ impl Workload {
         groups.load_on(|_| env.clone());
         env.spawn.task("admin", Box::pin(admin.run(plans, &ADMIN_ACTIONS)));
         // Only a Produce request that names its topic by id can be told from one for the topic's successor.
-        for (topics, version) in [(&[LASTING_TOPIC][..], 12), (&[LASTING_TOPIC, RECREATED_TOPICS[0]], 13), (&RECREATED_TOPICS, 13)] {
+        for (topics, version) in
+            [(&[LASTING_TOPIC][..], 12), (&[LASTING_TOPIC, RECREATED_TOPICS[0]], 13), (&RECREATED_TOPICS, 13)]
+        {
             let plan = ProducerPlan {
                 topics: topics.iter().map(|name| (*name).to_owned()).collect(),
                 acks: -1,
@@ -118,8 +120,10 @@ impl Workload {
                     problems.push(format!("node {} does not respond", node + 1));
                     continue;
                 };
-                let is_short = |topic: &&MetadataResponseTopic| topic.partitions.iter().any(|it| it.isr_nodes.len() < NODES);
-                problems.extend(topics.iter().find(is_short).map(|topic| format!("an ISR of {:?} is short", topic.name)));
+                let is_short =
+                    |topic: &&MetadataResponseTopic| topic.partitions.iter().any(|it| it.isr_nodes.len() < NODES);
+                problems
+                    .extend(topics.iter().find(is_short).map(|topic| format!("an ISR of {:?} is short", topic.name)));
             }
             if problems.is_empty() {
                 return;
@@ -131,7 +135,8 @@ impl Workload {
     fn progress(&self) -> Vec<(String, i64)> {
         let topic = self.shared.topic_id(LASTING_TOPIC).expect("it is never deleted");
         let checker = self.shared.checker();
-        let ends = (0..PARTITIONS).map(|index| (format!("records in {LASTING_TOPIC}-{index}"), checker.known_end(topic, index)));
+        let ends = (0..PARTITIONS)
+            .map(|index| (format!("records in {LASTING_TOPIC}-{index}"), checker.known_end(topic, index)));
         let others = [
             ("new topics", checker.topics.len() as u64),
             ("committed transactions", self.transactions.counts().committed),
@@ -176,7 +181,8 @@ impl Workload {
         let places = self.shared.checker().places();
         for place in places {
             if self.shared.checker().topic(place.0).deletion == Deletion::No {
-                in_time("a log cannot be read", verify_on_leader(&mut self.pool, &self.shared, place, Extent::Whole)).await;
+                in_time("a log cannot be read", verify_on_leader(&mut self.pool, &self.shared, place, Extent::Whole))
+                    .await;
             }
         }
         self.shared.set_phase(Phase::Over);
