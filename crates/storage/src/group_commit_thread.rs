@@ -498,6 +498,7 @@ fn apply(log: &Arc<Log>, state: &mut LogState, operation: LogOperation) {
         }
         LogOperation::Delete { sender } => {
             state.deletion_is_durable();
+            log.shared.horizons.forget(log.log_id());
             crate::log::resolve(sender, Ok(()));
             log.shared.give(FlusherJob::RemoveLog { log: log.clone() });
         }

@@ -21,11 +21,12 @@
 //!    checkpoints. They are never truncated away, and the records around them are still served.
 //! 8. A log whose true end offset is unknown accepts no appends from producers.
 //! 9. A truncation first backs up the removed records to `set-aside/` if it goes below this replica's high watermark,
-//!    or if the caller says that they may have been acknowledged.
+//!    or if the caller says that they may have been acknowledged. Only `Log::reset_and_discard` does not.
 //! 10. Indexes, producer snapshots and all other derived data are checked on use, and rebuilt if they look wrong.
 //! 11. A log's state is checked each time its lock is released (`log::state`). A log's lock is taken before any queue's
 //!     lock, and no disk I/O happens under either.
 //! 12. A worker does at most one write or sync per step, so a simulated power loss can come between any two.
+//! 13. A log's removal horizon is durable before the log lacks a tombstone or a transaction marker below it.
 pub mod batch_validation;
 mod broker_epoch;
 mod checkpoint;
@@ -60,6 +61,7 @@ mod producer_snapshots;
 pub mod producer_state;
 mod range_set;
 mod recovery;
+mod removal_horizons;
 pub mod retention;
 pub mod segment;
 pub mod segment_roll;
@@ -80,5 +82,6 @@ pub use log_dir_shared_state::{CommitTimes, Counters, Offline, Ticket};
 pub use log_dirs::{ConfiguredDir, LogDirs};
 pub use meta_properties::{MetaError, MetaProperties};
 pub use recovery::OpenError;
+pub use removal_horizons::RemovalHorizon;
 pub use segment::TimestampOffset;
 pub use settings::{CompactionSettings, Durability, Identity, LogConfig, Mutant, Settings};

@@ -65,6 +65,7 @@ impl LogDir {
         // Recovery itself has written one journal commit, which is subtracted to get the position that it found.
         let recovered_journal_position = recovered.journal.next_number() - 1;
         let registry = Arc::new(recovered.registry);
+        shared.load_horizons(&registry.after(None, usize::MAX));
         let flusher = Flusher::new(shared.clone(), registry.clone(), recovered.checkpoints);
         let committer = Committer::new(shared.clone(), recovered.journal);
         shared.set_handles(WorkerHandles {

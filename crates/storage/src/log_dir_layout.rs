@@ -14,6 +14,10 @@ pub(crate) const ACCEPT_LOSS: &str = "accept-loss";
 pub(crate) const DROP_STRAYS: &str = "drop-strays";
 /// The file with the ids of the stray logs that only the operator may delete.
 pub(crate) const KEPT_STRAYS: &str = "kept-strays";
+/// The file with the offsets below which the logs may have lost tombstones or transaction markers.
+pub(crate) const REMOVAL_HORIZONS: &str = "removal-horizons";
+/// What an interrupted replacement of that file leaves.
+pub(crate) const REMOVAL_HORIZONS_NEXT: &str = "removal-horizons.tmp";
 /// The subdirectory with the files of the journal, the write-ahead log shared by all partitions.
 pub const JOURNAL: &str = "lane";
 /// The marker file of a future log, which is being copied from another log directory.

@@ -20,6 +20,7 @@ use crate::log::Log;
 use crate::log_registry::LogIds;
 use crate::log_removal::Removals;
 use crate::memory_budget::MemoryBudget;
+use crate::removal_horizons::RemovalHorizons;
 use crate::segment::OpenFiles;
 use crate::set_aside_backups;
 use crate::settings::{CompactionSettings, Settings};
@@ -41,6 +42,7 @@ pub(crate) struct LogDirContext {
     pub readers: ReadJobs,
     pub syncs: Syncs,
     pub removals: Removals,
+    pub horizons: RemovalHorizons,
     /// The logs that the log cleaner has to look at.
     pub cleanable: LogIds,
     /// The logs that have or had faulty ranges.
@@ -176,6 +178,7 @@ impl LogDirContext {
             readers: ReadJobs::default(),
             syncs: Syncs::default(),
             removals: Removals::default(),
+            horizons: RemovalHorizons::default(),
             cleanable: LogIds::default(),
             damaged: LogIds::default(),
             counters: LiveCounters::default(),

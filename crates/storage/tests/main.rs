@@ -26,6 +26,7 @@ mod kafka_append;
 mod kafka_cleaner;
 mod many_logs;
 mod mutation_testing;
+mod removal_horizons;
 mod symlinks;
 mod transactions;
 mod truncation;

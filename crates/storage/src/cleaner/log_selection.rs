@@ -105,6 +105,7 @@ impl LogCleaner {
         let uncertainty_ms = self.shared.env.clock.wall_ms().saturating_sub(now.0).max(0);
         let rules = CompactionRules {
             delete_retention_ms: if forgets { 0 } else { config.delete_retention_ms.saturating_add(uncertainty_ms) },
+            keeps_expired: log.is_copied_below(choice.end.max(log.removal_horizon().end)),
             key_bytes_max: self.settings().key_bytes_max,
             segment_bytes_max: config.segment_bytes,
         };

@@ -46,6 +46,7 @@ enum CleanerStage {
     Idle,
     Sweep { orphans: Vec<PathBuf> },
     Cleaning { log: Arc<Log>, run: Box<CleanerRun> },
+    StoreHorizon { log: Arc<Log>, run: Box<CleanerRun>, finished: CleanedSegment },
     SyncNames { log: Arc<Log>, run: Box<CleanerRun>, finished: CleanedSegment },
     Replacing { log: Arc<Log>, run: Box<CleanerRun>, ticket: Ticket<()> },
     Discard { segment: Arc<Segment> },
@@ -75,10 +76,13 @@ impl LogCleaner {
                 Next::Stop
             }
             CleanerStage::Cleaning { run, .. } if stops => self.discard(run.unfinished().cloned()),
-            CleanerStage::SyncNames { finished, .. } if stops => self.discard(Some(finished.target)),
+            CleanerStage::StoreHorizon { finished, .. } | CleanerStage::SyncNames { finished, .. } if stops => {
+                self.discard(Some(finished.target))
+            }
             CleanerStage::Idle => self.idle(),
             CleanerStage::Sweep { orphans } => self.sweep_one(orphans),
             CleanerStage::Cleaning { log, run } => self.run(log, run),
+            CleanerStage::StoreHorizon { log, run, finished } => self.store_horizon(log, run, finished),
             CleanerStage::SyncNames { log, run, finished } => self.sync_names(log, run, finished),
             CleanerStage::Replacing { log, run, mut ticket } => match ticket.try_recv() {
                 Err(TryRecvError::Empty) => {
@@ -106,7 +110,7 @@ impl LogCleaner {
         let io_bytes = run.take_io_bytes();
         match progress {
             Ok(CleanerProgress::More) => self.stage = CleanerStage::Cleaning { log, run },
-            Ok(CleanerProgress::Segment(finished)) => self.stage = CleanerStage::SyncNames { log, run, finished },
+            Ok(CleanerProgress::Segment(finished)) => self.stage = CleanerStage::StoreHorizon { log, run, finished },
             Ok(CleanerProgress::Done) => {
                 self.shared.counters.compactions.add(1);
                 self.backoff_since = None;
@@ -114,6 +118,24 @@ impl LogCleaner {
             Err(error) => return self.fail(&log, &run, &error),
         }
         self.after(io_bytes)
+    }
+
+    /// Waits until the log's removal horizon durably covers what the cleaned segment lacks.
+    fn store_horizon(&mut self, log: Arc<Log>, run: Box<CleanerRun>, finished: CleanedSegment) -> Next {
+        // A replica has begun to copy the log during this run, and would have to begin again. The next run keeps what
+        // that replica needs.
+        if finished.removed_end.is_some_and(|end| log.is_copied_below(end.max(log.removal_horizon().end))) {
+            return self.discard(Some(finished.target));
+        }
+        if log.store_removal_horizon(finished.removed_end.unwrap_or(Offset::ZERO)) {
+            self.stage = CleanerStage::SyncNames { log, run, finished };
+            return Next::Again;
+        }
+        if self.shared.is_full() {
+            return self.discard(Some(finished.target));
+        }
+        self.stage = CleanerStage::StoreHorizon { log, run, finished };
+        Next::At(self.now() + HORIZON_RETRY)
     }
 
     /// Syncs the directory of the cleaned segment, then asks the committer thread to record the swap in the journal.
@@ -130,10 +152,10 @@ impl LogCleaner {
             self.shared.go_offline("a sync of a directory failed", &error);
             return Next::Stop;
         }
-        let CleanedSegment { sources, target, compacted_end, findings } = finished;
+        let CleanedSegment { sources, target, compacted_end, removed_end, findings } = finished;
         let bytes = |segment: &Arc<Segment>| u64::from(segment.summary().size_bytes);
         let compacted_end = compacted_end.unwrap_or(Offset::ZERO);
-        match log.begin_replace(&sources, target.clone(), compacted_end) {
+        match log.begin_replace(&sources, target.clone(), compacted_end, removed_end) {
             Some(ticket) => {
                 self.shared.counters.compacted_bytes_before.add(sources.iter().map(bytes).sum());
                 self.shared.counters.compacted_bytes_after.add(bytes(&target));
@@ -208,6 +230,8 @@ impl LogCleaner {
     }
 }
 
+/// A write of the removal horizons wakes the cleaner if it succeeds, and is retried after this time if not.
+const HORIZON_RETRY: Duration = Duration::from_secs(1);
 const PAUSE_MIN: Duration = Duration::from_micros(50);
 const PAUSE_MAX: Duration = Duration::from_secs(60);
 

@@ -37,6 +37,8 @@ pub struct RetainRules<'a> {
     /// The offset at which this compaction stops. At least the header of the last batch before it is retained.
     pub end: Offset,
     pub delete_retention_ms: i64,
+    /// See [`super::CompactionRules::keeps_expired`].
+    pub keeps_expired: bool,
     pub now: Timestamp,
 }
 
@@ -100,14 +102,20 @@ impl RetainRules<'_> {
         Timestamp(self.now.0.saturating_add(self.delete_retention_ms))
     }
 
+    /// Whether the batch's tombstones, or its transaction marker, may be removed.
+    pub fn has_expired(&self, batch: &BatchView<'_>) -> bool {
+        // Kafka's cleaner leaves empty control batches, which need no delete horizon.
+        let is_empty_marker = batch.is_control() && batch.record_count() == 0;
+        !self.keeps_expired && (is_empty_marker || batch.delete_horizon().is_some_and(|horizon| horizon <= self.now))
+    }
+
     /// Whether the record is retained. Records without a key are removed, up to where the offset map ends.
     fn keeps(&self, batch: &BatchView<'_>, record: &Record<'_>) -> bool {
         if record.offset >= self.keys.end() {
             return true;
         }
         let Some(key) = record.key else { return false };
-        let is_young = batch.delete_horizon().is_none_or(|horizon| self.now < horizon);
-        self.keys.is_newest(key, record.offset) && (record.value.is_some() || is_young)
+        self.keys.is_newest(key, record.offset) && (record.value.is_some() || !self.has_expired(batch))
     }
 
     pub fn keeps_empty(&self, batch: &BatchView<'_>) -> bool {

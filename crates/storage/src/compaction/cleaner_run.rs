@@ -76,6 +76,8 @@ pub struct CleanerRun {
     // The positions in the new segment of the batches in `out`.
     places: Vec<BatchPosition>,
     io_bytes: u64,
+    /// See [`CleanedSegment::removed_end`].
+    removed_end: Option<Offset>,
 }
 
 /// A cleaned segment whose file is complete and synced. Its directory has not been synced yet.
@@ -84,6 +86,8 @@ pub struct CleanedSegment {
     pub target: Arc<Segment>,
     /// Set only for the last segment of a run: the log is compacted up to here once that segment is swapped in.
     pub compacted_end: Option<Offset>,
+    /// The end of the last batch from which a tombstone or a transaction marker may have been removed.
+    pub removed_end: Option<Offset>,
     pub findings: TransactionFindings,
 }
 
@@ -136,6 +140,7 @@ impl CleanerRun {
             out: Vec::new(),
             places: Vec::new(),
             io_bytes: 0,
+            removed_end: None,
         }
     }
 
@@ -175,9 +180,9 @@ impl CleanerRun {
         let group = self.groups.pop_front().expect("a group is being written");
         let target = self.target.take().expect("it is being written");
         let compacted_end = self.groups.is_empty().then(|| self.keys.end());
-        let findings = self.transactions.take_findings();
+        let (removed_end, findings) = (self.removed_end.take(), self.transactions.take_findings());
         self.phase = self.begin_group();
-        CleanedSegment { sources: self.part.segments[group].to_vec(), target, compacted_end, findings }
+        CleanedSegment { sources: self.part.segments[group].to_vec(), target, compacted_end, removed_end, findings }
     }
 
     fn begin_group(&mut self) -> CleanerPhase {
@@ -233,7 +238,9 @@ impl CleanerRun {
     fn rewrite_some(&mut self, mut cursor: ReadCursor) -> Result<CleanerPhase, CompactionError> {
         let group = self.groups.front().cloned().expect("a group is being written");
         let target = self.target().clone();
-        let CleanerRun { part, keys, transactions, rules, now, decompressor, out, places, io_bytes, .. } = self;
+        let CleanerRun {
+            part, keys, transactions, rules, now, decompressor, out, places, io_bytes, removed_end, ..
+        } = self;
         let start = target.summary().size_bytes;
         let retain = RetainRules {
             keys,
@@ -241,6 +248,7 @@ impl CleanerRun {
             epoch_starts: &part.epoch_starts,
             end: part.end,
             delete_retention_ms: rules.delete_retention_ms,
+            keeps_expired: rules.keeps_expired,
             now: *now,
         };
         out.clear();
@@ -271,6 +279,9 @@ impl CleanerRun {
             };
             let rewritten =
                 rewritten.map_err(|error| CompactionError::Rewrite { offset: batch.base_offset(), error })?;
+            if rewritten != FilterResult::Kept && retain.has_expired(batch) {
+                *removed_end = Some(batch.next_offset());
+            }
             if rewritten != FilterResult::Dropped {
                 let position = position_after(start, before)?;
                 position_after(start, out.len())?;

@@ -31,6 +31,8 @@ pub use transactions::TransactionFindings;
 pub struct CompactionRules {
     /// `delete.retention.ms`: how long tombstones are retained for consumers that read from the beginning.
     pub delete_retention_ms: i64,
+    /// Tombstones and transaction markers stay even after that time, because a replica has yet to copy them.
+    pub keeps_expired: bool,
     /// `log.cleaner.dedupe.buffer.size`: memory for the offset map.
     pub key_bytes_max: usize,
     /// `segment.bytes`: old segments are merged up to this size.

@@ -18,8 +18,12 @@ use super::*;
 use crate::segment::{BatchPosition, FileKind, FilePosition, IndexSettings, OpenFiles, Segment, SegmentSummary};
 
 const NOW: Timestamp = Timestamp(1_000_000);
-const RULES: CompactionRules =
-    CompactionRules { delete_retention_ms: 500, key_bytes_max: 1 << 20, segment_bytes_max: 1 << 30 };
+const RULES: CompactionRules = CompactionRules {
+    delete_retention_ms: 500,
+    keeps_expired: false,
+    key_bytes_max: 1 << 20,
+    segment_bytes_max: 1 << 30,
+};
 
 type Entry<'a> = (&'a str, Option<&'a str>);
 
@@ -55,7 +59,15 @@ fn rewritten_up_to(
     let body = decompressor.body(&view, 1 << 20).unwrap();
     let mut out = Vec::new();
     let epoch_starts = &[Offset(20), Offset(25)];
-    let retain = RetainRules { keys, last_batches, epoch_starts, end: Offset(end), delete_retention_ms: 500, now };
+    let retain = RetainRules {
+        keys,
+        last_batches,
+        epoch_starts,
+        end: Offset(end),
+        delete_retention_ms: 500,
+        keeps_expired: false,
+        now,
+    };
     let rewritten = rewrite(&view, body, &retain, &mut out).unwrap();
     (rewritten, out)
 }

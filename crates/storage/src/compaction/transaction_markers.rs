@@ -30,10 +30,9 @@ pub fn rewrite_marker(
         // Kafka's cleaner leaves empty control batches, and this log may have been replicated from Kafka.
         None => TransactionRemains::Nothing,
     };
-    let is_over = record.is_none() || marker.delete_horizon().is_some_and(|horizon| horizon <= retain.now);
     // Kafka retains only the header of a marker that is still needed. A header alone conveys neither the producer epoch
     // nor the end of the transaction, so Ottla retains the whole marker.
-    if rest == TransactionRemains::Nothing && is_over && !retain.keeps_empty(marker) {
+    if rest == TransactionRemains::Nothing && retain.has_expired(marker) && !retain.keeps_empty(marker) {
         transactions.on_marker_dropped(marker);
         return Ok(FilterResult::Dropped);
     }
@@ -106,6 +105,7 @@ mod tests {
             epoch_starts: &[],
             end: Offset(100),
             delete_retention_ms: 500,
+            keeps_expired: false,
             now,
         };
         let mut out = Vec::new();

@@ -29,7 +29,7 @@ use crate::log_dir_shared_state::LogDirContext;
 use crate::producer_state::{AbortedTransaction, ProducerEntry};
 use crate::settings::{LogConfig, Mutant};
 
-/// Receives a log's events. The committer and flusher threads call it without holding any storage lock.
+/// Receives a log's events. The committer, flusher and cleaner threads call it without holding any storage lock.
 pub trait LogListener: Send + Sync {
     fn acknowledged_end_advanced(&self, acknowledged_end: Offset);
     fn went_offline(&self);
@@ -37,6 +37,10 @@ pub trait LogListener: Send + Sync {
     fn log_start_advanced(&self) {}
     /// Whether this replica is currently a follower.
     fn is_follower(&self) -> bool {
+        false
+    }
+    /// Whether another replica is copying this log below `end`, and so needs its tombstones and transaction markers.
+    fn is_copied_below(&self, _end: Offset, _now: env::Instant) -> bool {
         false
     }
 }
@@ -183,16 +187,20 @@ impl Log {
 
     /// Records that `epoch` begins at offset `start`. A new leader calls this before its first append.
     pub fn assign_epoch(&self, epoch: LeaderEpoch, start: Offset) {
-        self.state().epochs.assign(epoch, start);
+        let mut state = self.state();
+        state.epochs.assign(epoch, start);
+        self.limit_removal_horizon(&mut state);
     }
 
-    /// Copies the producer state of `source` before this fully caught-up future log replaces it. Batches removed by
-    /// compaction or DeleteRecords were never copied, but producers may still retry them.
+    /// Copies the producer state and the removal horizon of `source` before this fully caught-up future log replaces
+    /// it. Batches removed by compaction or DeleteRecords were never copied, but producers may still retry them.
     /// [`Self::has_durable_producers`] reports when the state is durable.
     pub fn inherit_producers_of(&self, source: &Log) {
         let mut producers = source.state().producers.clone();
         producers.high_watermark_moved(self.high_watermark_learned());
+        let horizon = source.removal_horizon();
         let mut state = self.state();
+        state.compaction.horizon = horizon;
         if producers.end() == state.producers.end() && producers != state.producers {
             state.producers = producers;
             state.compaction.checkpointed.producers_learned();
@@ -201,9 +209,11 @@ impl Log {
         }
     }
 
-    /// Whether this log's whole producer state would survive a restart.
+    /// Whether this log's whole producer state and its removal horizon would survive a restart.
     pub fn has_durable_producers(&self) -> bool {
-        !self.state().compaction.checkpointed.lacks_producers()
+        let end = self.removal_horizon().end;
+        (end == Offset::ZERO || self.store_removal_horizon(end))
+            && !self.state().compaction.checkpointed.lacks_producers()
     }
 
     pub(crate) fn start_and_config(&self) -> (Offset, LogConfig) {
@@ -214,6 +224,12 @@ impl Log {
     /// Whether compaction may have removed records from the log's current offset range.
     pub(crate) fn was_compacted(&self) -> bool {
         self.state().was_compacted()
+    }
+
+    /// See [`LogListener::is_copied_below`]. The caller must not hold the log's lock.
+    pub(crate) fn is_copied_below(&self, end: Offset) -> bool {
+        let listener = self.state().listener.clone();
+        listener.is_some_and(|listener| listener.is_copied_below(end, self.shared.env.clock.now()))
     }
 
     /// Suspends compaction until `end_copy`: a copy that spans a compaction could have a key but miss its tombstone.

@@ -16,12 +16,13 @@ use crate::settings::Mutant;
 impl Log {
     /// Starts replacing `sources` with `segment`, whose file and directory must already be synced. Returns `None` if
     /// they can no longer be replaced; the caller then discards `segment`. The result arrives after the swap, and is an
-    /// error if the log was deleted.
+    /// error if the log was deleted. The removal horizon must durably include `removed_end`.
     pub(crate) fn begin_replace(
         &self,
         sources: &[Arc<Segment>],
         segment: Arc<Segment>,
         compacted_end: Offset,
+        removed_end: Option<Offset>,
     ) -> Option<Ticket<()>> {
         let mut state = self.state();
         let range = may_replace(&state, sources)?;
@@ -32,7 +33,7 @@ impl Log {
             "a compacted segment lies where its sources were"
         );
         let (sender, ticket) = oneshot::channel();
-        state.compaction.begin_replacing();
+        state.compaction.begin_replacing(removed_end);
         state.request(LogOperation::Replace(Replacement { range, segment, compacted_end, sender }));
         self.enqueue(&mut state);
         drop(state);

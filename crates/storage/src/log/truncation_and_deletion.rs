@@ -38,6 +38,15 @@ pub enum LogStartError {
     OutOfRange { log_start: Offset, log_end: Offset },
 }
 
+/// Which removed records go to `set-aside/`.
+#[derive(Clone, Copy, Eq, PartialEq)]
+enum Backup {
+    None,
+    /// All of them, if some are below the high watermark.
+    OfCommitted,
+    OfAll,
+}
+
 impl Log {
     /// Removes the batch that contains `offset` and all later ones, with their leader epochs. Appends are paused until
     /// the truncation is durable and applied. The result is the new log end offset.
@@ -78,7 +87,10 @@ impl Log {
             Ok(()) if offset < state.ends().log_start || self.may_lack_older_values(&state, offset, sets_aside) => {
                 resolve(sender, Err(TruncateError::ResetRequired));
             }
-            Ok(()) => self.plan(state, TruncationTarget::Truncate { to: offset }, offset, sets_aside, sender),
+            Ok(()) => {
+                let backup = if sets_aside { Backup::OfAll } else { Backup::OfCommitted };
+                self.plan(state, TruncationTarget::Truncate { to: offset }, offset, backup, sender);
+            }
         }
         ticket
     }
@@ -101,21 +113,26 @@ impl Log {
     /// watermark. Committed records at or above `start` are backed up to `set-aside/`. Appends are paused until the
     /// change is durable and applied.
     pub fn reset_to(&self, start: Offset) -> Ticket<Result<Offset, TruncateError>> {
-        self.reset(start, false)
+        self.reset(start, Backup::OfCommitted)
     }
 
     /// Like [`Self::reset_to`], but backs up all records, regardless of the high watermark.
     pub fn reset_and_set_aside(&self, start: Offset) -> Ticket<Result<Offset, TruncateError>> {
-        self.reset(start, true)
+        self.reset(start, Backup::OfAll)
     }
 
-    fn reset(&self, start: Offset, sets_aside: bool) -> Ticket<Result<Offset, TruncateError>> {
+    /// Like [`Self::reset_to`], but backs up nothing. The caller must know that other replicas have all records.
+    pub fn reset_and_discard(&self, start: Offset) -> Ticket<Result<Offset, TruncateError>> {
+        self.reset(start, Backup::None)
+    }
+
+    fn reset(&self, start: Offset, backup: Backup) -> Ticket<Result<Offset, TruncateError>> {
         let (sender, ticket) = oneshot::channel();
         let state = self.state();
         match self.may_change(&state) {
             Err(error) => resolve(sender, Err(error)),
             Ok(()) if start < Offset::ZERO => resolve(sender, Err(TruncateError::ResetRequired)),
-            Ok(()) => self.plan(state, TruncationTarget::Reset { start }, start, sets_aside, sender),
+            Ok(()) => self.plan(state, TruncationTarget::Reset { start }, start, backup, sender),
         }
         ticket
     }
@@ -131,18 +148,18 @@ impl Log {
         }
     }
 
-    /// Asks the flusher to prepare the removal of everything from `lost_from` on. The records are backed up if
-    /// `sets_aside` is true or if some of them are committed.
+    /// Asks the flusher to prepare the removal of everything from `lost_from` on.
     fn plan(
         &self,
         mut state: LockedLogState<'_>,
         goal: TruncationTarget,
         lost_from: Offset,
-        sets_aside: bool,
+        backup: Backup,
         sender: TruncationSender,
     ) {
         let committed_end = self.high_watermark_learned().min(state.ends().log_end);
-        let sets_aside = (sets_aside || lost_from < committed_end) && state.ends().log_start < state.ends().log_end;
+        let is_wanted = backup == Backup::OfAll || backup == Backup::OfCommitted && lost_from < committed_end;
+        let sets_aside = is_wanted && state.ends().log_start < state.ends().log_end;
         let is_ordinary = !sets_aside && matches!(goal, TruncationTarget::Truncate { .. });
         if state.coming_log_start().is_some_and(|start| !is_ordinary || lost_from < start) {
             resolve(sender, Err(TruncateError::Paused));

@@ -11,7 +11,7 @@ use crate::recovery::io_error;
 use crate::recovery::plan::RecoveryPlans;
 
 /// File names that are expected in a log directory or in the metadata log's directory.
-const KNOWN: [&str; 19] = [
+const KNOWN: [&str; 21] = [
     log_dir_layout::BROKER_EPOCH,
     log_dir_layout::KAFKA_METADATA_MOVED,
     log_dir_layout::KAFKA_METADATA,
@@ -22,6 +22,8 @@ const KNOWN: [&str; 19] = [
     log_dir_layout::ACCEPT_LOSS,
     log_dir_layout::DROP_STRAYS,
     log_dir_layout::KEPT_STRAYS,
+    log_dir_layout::REMOVAL_HORIZONS,
+    log_dir_layout::REMOVAL_HORIZONS_NEXT,
     log_dir_layout::JOURNAL,
     log_dir_layout::SET_ASIDE,
     "metadata",

@@ -2,11 +2,15 @@
 use record::Offset;
 
 use super::LogPosition;
+use crate::RemovalHorizon;
 
 #[derive(Debug)]
 pub(crate) struct CompactionState {
     compacted_end: Offset,
     is_replacing: bool,
+    /// The end of the last tombstone or transaction marker that the pending replacement removes.
+    removing_to: Option<Offset>,
+    pub horizon: RemovalHorizon,
     rewrites: u64,
     is_being_copied: bool,
     pub checkpointed: CheckpointCoverage,
@@ -17,6 +21,8 @@ impl CompactionState {
         Self {
             compacted_end,
             is_replacing: false,
+            removing_to: None,
+            horizon: RemovalHorizon::default(),
             rewrites: 0,
             is_being_copied: false,
             checkpointed: CheckpointCoverage::default(),
@@ -33,15 +39,19 @@ impl CompactionState {
         self.is_replacing
     }
 
-    pub fn begin_replacing(&mut self) {
+    pub fn begin_replacing(&mut self, removed_end: Option<Offset>) {
         assert!(!self.is_replacing, "segments are replaced one group after the other");
         self.is_replacing = true;
+        self.removing_to = removed_end;
     }
 
     pub fn end_replacing(&mut self) {
         assert!(self.is_replacing, "only a replacement that was begun ends");
         self.is_replacing = false;
         self.rewrites += 1;
+        if let Some(end) = self.removing_to.take() {
+            self.horizon = RemovalHorizon { end: self.horizon.end.max(end), removals: self.horizon.removals + 1 };
+        }
     }
 
     /// Records a truncation to `end`, which changed the segments from base offset `base` on.
