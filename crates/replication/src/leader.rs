@@ -33,6 +33,8 @@ pub struct Leader {
     replicas: Replicas,
     /// The number of replicas that caps `min.insync.replicas` (Kafka's `effectiveMinIsr`).
     replication_factor: usize,
+    /// See [`has_last_in_sync_replica`].
+    is_last_in_sync: bool,
     /// The ISR according to the metadata. It always includes this node.
     isr: Replicas,
     partition_epoch: i32,
@@ -61,6 +63,8 @@ struct Follower {
     /// The follower's last fetch offset, below which its log is durable. `None` before its first Fetch in this epoch.
     safe_end: Option<Offset>,
     fetched_at: Instant,
+    /// When `safe_end` last changed, or when the follower was added.
+    progressed_at: Instant,
     /// The fetch session in which this partition is idle. Its later Fetches add to `fetched_at` and `caught_up_at`.
     session: Option<Arc<LastFetch>>,
     /// Only a later Fetch brings the follower back into the ISR. It may have been removed because its log directory has
@@ -86,7 +90,8 @@ struct Follower {
 pub(crate) struct FollowerStanding {
     /// The high watermark waits for the follower, or may do so at any moment.
     pub is_awaited: bool,
-    pub is_below_min_isr: bool,
+    /// The ISR is below `min.insync.replicas`, or has lost all members but the leader.
+    pub is_needed: bool,
 }
 
 /// The contents of a follower's Fetch that has passed the leader epoch and divergence checks.
@@ -95,6 +100,8 @@ pub struct FollowerFetch {
     pub follower: BrokerId,
     /// The follower's broker epoch, or -1 for Fetch versions below 15.
     pub broker_epoch: i64,
+    /// The leader epoch in which the Fetch has passed those checks.
+    pub leader_epoch: LeaderEpoch,
     pub from: Offset,
     /// The follower's log start offset.
     pub log_start: Offset,
@@ -154,6 +161,17 @@ pub enum EpochError {
     Unknown,
 }
 
+/// A follower whose fetch offset stands still for this long no longer holds back the cleaner.
+const COPY_PAUSE_MAX: Duration = Duration::from_secs(600);
+
+impl Follower {
+    /// Whether a Fetch at `from` shows that the follower lacks committed records which it had, because its disk was
+    /// replaced or restored, or its log was emptied. Before its first Fetch it is taken to have all of them.
+    fn has_lost_records(&self, from: Offset, high_watermark: Offset) -> bool {
+        from < high_watermark && self.safe_end.is_none_or(|end| from < end)
+    }
+}
+
 impl Leader {
     /// Starts a leader epoch. The local log is durable up to `local_end`, and `high_watermark` is the last one that
     /// this replica knew.
@@ -173,6 +191,7 @@ impl Leader {
             in_sync_min: 1,
             replicas: Replicas::new(),
             replication_factor: 0,
+            is_last_in_sync: false,
             isr: Replicas::new(),
             partition_epoch: i32::MIN,
             pending: None,
@@ -206,6 +225,7 @@ impl Leader {
         self.back_off(|id| before.contains(&id) && !assignment.isr.contains(&id));
         self.replicas = assignment.replicas.clone();
         self.replication_factor = replication_factor(assignment);
+        self.is_last_in_sync = has_last_in_sync_replica(assignment);
         let node = self.node;
         self.followers.retain(|follower| assignment.replicas.contains(&follower.id));
         for &id in assignment.replicas.iter().filter(|id| **id != node) {
@@ -215,6 +235,7 @@ impl Leader {
                     broker_epoch: -1,
                     safe_end: None,
                     fetched_at: Instant(0),
+                    progressed_at: self.now,
                     session: None,
                     left_isr_at: None,
                     log_start: Offset::ZERO,
@@ -273,12 +294,25 @@ impl Leader {
         followers.map(|follower| follower.id).chain([self.node]).collect()
     }
 
-    /// Returns `None` if the broker is in the ISR, or is no follower.
-    pub(crate) fn standing_outside_isr(&self, id: BrokerId) -> Option<FollowerStanding> {
+    /// Returns `None` if the broker is in the ISR, or is no follower. `from` is the offset of a Fetch that may not be
+    /// noted yet.
+    pub(crate) fn standing_outside_isr(&self, id: BrokerId, from: Offset) -> Option<FollowerStanding> {
         let follower = self.followers.iter().find(|follower| follower.id == id && !self.isr.contains(&id))?;
         // A follower that has just restarted counts as soon as it is unfenced, if it was caught up recently.
         let is_awaited = self.counts(follower) || self.is_caught_up(follower);
-        Some(FollowerStanding { is_awaited, is_below_min_isr: !self.is_enough_in_sync() })
+        let is_awaited = is_awaited && !follower.has_lost_records(from, self.high_watermark);
+        Some(FollowerStanding { is_awaited, is_needed: self.is_last_in_sync || !self.is_enough_in_sync() })
+    }
+
+    /// Whether a live follower outside the ISR is on its way through the log below `end`. Until it has passed that
+    /// offset, the cleaner removes no tombstone or transaction marker, since the follower would have to begin again.
+    pub(crate) fn is_copied_below(&self, end: Offset, now: Instant) -> bool {
+        self.followers.iter().any(|follower| {
+            !self.isr.contains(&follower.id)
+                && self.brokers.is_active(follower.id)
+                && follower.safe_end < Some(end)
+                && now < follower.progressed_at + COPY_PAUSE_MAX
+        })
     }
 
     pub(crate) fn copy_progress(&mut self, id: BrokerId) -> Option<&mut CopyProgress> {
@@ -303,7 +337,11 @@ impl Leader {
     }
 
     pub(crate) fn update(&mut self, brokers: Arc<LiveBrokers>, now: Instant) {
-        (self.brokers, self.now) = (brokers, self.now.max(now));
+        self.now = self.now.max(now);
+        // The periodic ISR check may have loaded its brokers before a metadata update brought newer ones here.
+        if !brokers.is_older_than(&self.brokers) {
+            self.brokers = brokers;
+        }
     }
 
     /// Records a follower's Fetch: its log is durable below `fetch.from`. Returns the high watermark if it advanced.
@@ -313,6 +351,11 @@ impl Leader {
     /// not displace the real follower.
     pub fn follower_fetched(&mut self, fetch: &FollowerFetch) -> Option<Offset> {
         self.now = self.now.max(fetch.at);
+        // The Fetch has waited for other partitions since its divergence check, and this log may have been truncated
+        // and written again meanwhile.
+        if fetch.leader_epoch != self.epoch {
+            return None;
+        }
         if fetch.broker_epoch != -1 && fetch.broker_epoch != self.brokers.epoch_of(fetch.follower) {
             return None;
         }
@@ -325,8 +368,14 @@ impl Leader {
         }
         follower.end_stall(fetch, self.lag_max.stall);
         follower.broker_epoch = fetch.broker_epoch;
+        if follower.safe_end != Some(fetch.from) {
+            follower.progressed_at = fetch.at;
+        }
         if fetch.from >= fetch.log_end {
             follower.caught_up_at = Some(fetch.at);
+        } else if follower.has_lost_records(fetch.from, self.high_watermark) {
+            // It was another log that was caught up, so the high watermark does not wait while this one is copied.
+            follower.caught_up_at = None;
         } else if fetch.from >= follower.log_end_then && follower.safe_end.is_some() {
             // The follower has reached the leader's log end offset as of its previous Fetch.
             follower.caught_up_at = follower.caught_up_at.max(Some(follower.fetched_at));
@@ -484,6 +533,12 @@ pub(crate) fn replication_factor(assignment: &metadata::Partition) -> usize {
     let is_copying = |new: &BrokerId| !assignment.isr.contains(new) && !assignment.elr.contains(new);
     let is_replacing = matches!((&assignment.adding[..], &assignment.removing[..]), ([new], [_]) if is_copying(new));
     assignment.replicas.len().saturating_sub(usize::from(is_replacing))
+}
+
+/// Whether the ISR has shrunk to one member. A partition that had only one replica before a reassignment does not
+/// count.
+pub(crate) fn has_last_in_sync_replica(assignment: &metadata::Partition) -> bool {
+    assignment.isr.len() == 1 && assignment.replicas.len() > assignment.adding.len() + 1
 }
 
 #[cfg(test)]

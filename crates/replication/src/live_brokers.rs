@@ -4,12 +4,17 @@ use std::sync::Arc;
 
 use metadata::{Endpoint, Image};
 use protocol::Uuid;
-use record::BrokerId;
+use record::{BrokerId, Offset};
 
 use crate::failing_disks::FailingDisks;
 
 #[derive(Clone, Debug, Default)]
-pub struct LiveBrokers(BTreeMap<BrokerId, LiveBroker>, Arc<FailingDisks>);
+pub struct LiveBrokers {
+    by_id: BTreeMap<BrokerId, LiveBroker>,
+    disks: Arc<FailingDisks>,
+    /// The end offset of the metadata that these brokers are from.
+    metadata_end: Offset,
+}
 
 #[derive(Clone, Debug, PartialEq)]
 struct LiveBroker {
@@ -26,40 +31,48 @@ impl LiveBrokers {
             let endpoint = broker.endpoint(inter_broker_listener).cloned();
             (broker.id, LiveBroker { epoch: broker.epoch, is_active: broker.is_active(), endpoint })
         };
-        Self(image.brokers.iter().map(live).collect(), Arc::default())
+        Self {
+            by_id: image.brokers.iter().map(live).collect(),
+            disks: Arc::default(),
+            metadata_end: image.position.offset,
+        }
     }
 
     /// Attaches the list of failing disks, which changes independently of the metadata.
     pub fn with_disks(self, disks: Arc<FailingDisks>) -> Self {
-        Self(self.0, disks)
+        Self { disks, ..self }
+    }
+
+    pub fn is_older_than(&self, other: &Self) -> bool {
+        self.metadata_end < other.metadata_end
     }
 
     /// Whether both have the same brokers, with the same epochs, states and endpoints.
     pub fn has_same_brokers(&self, other: &Self) -> bool {
-        self.0 == other.0
+        self.by_id == other.by_id
     }
 
     /// Whether the controller keeps the replica that `broker` has in `directory` out of the ISR because of its disk.
     pub fn is_demoted(&self, broker: BrokerId, directory: Uuid) -> bool {
-        self.1.is_demoted(broker, directory)
+        self.disks.is_demoted(broker, directory)
     }
 
     /// Whether a follower that fetches with this broker epoch may join the ISR (`Partition.isReplicaIsrEligible`). -1
     /// means that the Fetch has no broker epoch.
     pub fn is_eligible(&self, broker: BrokerId, epoch: i64) -> bool {
-        self.0.get(&broker).is_some_and(|live| live.is_active && (epoch == -1 || epoch == live.epoch))
+        self.by_id.get(&broker).is_some_and(|live| live.is_active && (epoch == -1 || epoch == live.epoch))
     }
 
     pub fn is_active(&self, broker: BrokerId) -> bool {
-        self.0.get(&broker).is_some_and(|live| live.is_active)
+        self.by_id.get(&broker).is_some_and(|live| live.is_active)
     }
 
     /// Returns the broker epoch, or -1 if the broker is not registered.
     pub fn epoch_of(&self, broker: BrokerId) -> i64 {
-        self.0.get(&broker).map_or(-1, |live| live.epoch)
+        self.by_id.get(&broker).map_or(-1, |live| live.epoch)
     }
 
     pub fn endpoint_of(&self, broker: BrokerId) -> Option<&Endpoint> {
-        self.0.get(&broker)?.endpoint.as_ref()
+        self.by_id.get(&broker)?.endpoint.as_ref()
     }
 }

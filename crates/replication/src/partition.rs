@@ -5,7 +5,7 @@ use std::sync::{Arc, OnceLock};
 
 use arc_swap::ArcSwap;
 use env::Instant;
-use env::sync::{Mutex, RwLock};
+use env::sync::{Mutex, MutexGuard, RwLock};
 use record::{BrokerId, LeaderEpoch, Offset, TopicId, TopicPartition};
 use storage::batch_validation::Rules;
 use storage::{Log, LogDir};
@@ -220,8 +220,11 @@ impl Partition {
 
     /// Becomes leader in a new leader epoch, or applies a metadata change within the current one.
     pub(crate) fn lead(&self, leadership: &Leadership) {
+        self.lead_locked(self.role.lock(), leadership);
+    }
+
+    fn lead_locked(&self, mut role: MutexGuard<'_, Role>, leadership: &Leadership) {
         let Leadership { node, assignment, in_sync_min, lag_max, brokers, now } = leadership;
-        let mut role = self.role.lock();
         self.has_followers_outside_isr.store(assignment.isr.len() < assignment.replicas.len(), Ordering::Relaxed);
         let advanced = match &mut *role {
             Role::Leader(leader) if leader.epoch() == assignment.leader_epoch => {
@@ -266,8 +269,11 @@ impl Partition {
     /// Becomes a follower of `leader`, or of nobody, in this epoch. All delayed requests are woken.
     pub(crate) fn follow(&self, leader: Option<BrokerId>, epoch: LeaderEpoch) {
         let mut role = self.role.lock();
-        let is_truncating = match &*role {
-            Role::Follower(follower) if (follower.leader, follower.epoch) == (leader, epoch) => return,
+        let is_truncating = match &mut *role {
+            Role::Follower(follower) if (follower.leader, follower.epoch) == (leader, epoch) => {
+                follower.leads_after = None;
+                return;
+            }
             Role::Follower(follower) => follower.is_truncating,
             Role::Leader(_) => false,
         };
@@ -394,5 +400,10 @@ impl storage::LogListener for LogEvents {
 
     fn is_follower(&self) -> bool {
         !self.0.upgrade().is_some_and(|partition| partition.is_leader())
+    }
+
+    fn is_copied_below(&self, end: Offset, now: Instant) -> bool {
+        let Some(partition) = self.0.upgrade() else { return false };
+        matches!(&*partition.role.lock(), Role::Leader(leader) if leader.is_copied_below(end, now))
     }
 }

@@ -266,6 +266,11 @@ impl Replicas {
         self.fetchers.old_format_notice()
     }
 
+    /// The health notices about followers that have records to fetch and make no progress.
+    pub fn follower_notices(&self) -> Vec<String> {
+        self.fetchers.progress_notices()
+    }
+
     /// Counts the replicas on this broker that a catch-up fetcher has.
     pub fn catching_up_count(&self) -> usize {
         self.fetchers.catching_up_count()

@@ -44,7 +44,7 @@ impl Cluster {
 }
 
 fn has_joined(cluster: &Cluster) -> bool {
-    cluster.partition().isr.len() == 2
+    cluster.partition().isr.contains(&record::BrokerId(2))
 }
 
 #[test]
@@ -77,17 +77,23 @@ fn a_move_has_no_limit_without_producers() {
 }
 
 #[test]
-fn a_returning_follower_is_paced_only_if_it_is_far_behind_and_neither_awaited_nor_needed_for_min_isr() {
-    for (batches, absence, min_isr, is_paced) in
-        [(24, 40.0, "1", true), (8, 40.0, "1", false), (24, 1.0, "1", false), (24, 40.0, "2", false)]
-    {
-        with_nodes(2, &[], move |mut cluster| async move {
-            cluster.create_topic(TOPIC, 1, &[1, 2]).await;
+fn a_returning_follower_is_paced_only_if_it_is_far_behind_and_neither_awaited_nor_needed_for_min_isr_or_a_second_copy()
+{
+    for (replicas, batches, absence, min_isr, is_paced) in [
+        (3, 24, 40.0, "1", true),
+        (3, 8, 40.0, "1", false),
+        (3, 24, 1.0, "1", false),
+        (3, 24, 40.0, "3", false),
+        (2, 24, 40.0, "1", false),
+    ] {
+        with_nodes(replicas, &[], move |mut cluster| async move {
+            cluster.create_topic(TOPIC, 1, &Vec::from_iter(1..=replicas)).await;
             cluster.create_topic(BUSY, 1, &[1]).await;
             cluster.set(OF_TOPIC, TOPIC, "min.insync.replicas", min_isr).await;
             cluster.restart_follower_behind(batches, absence).await;
             let (_, states) = cluster.produce_until(has_joined).await;
-            assert_eq!(states != ["idle"] && !states.is_empty(), is_paced, "{batches} batches, {absence} s, {min_isr}");
+            let case = format!("{replicas} replicas, {batches} batches, {absence} s, min ISR {min_isr}");
+            assert_eq!(states != ["idle"] && !states.is_empty(), is_paced, "{case}");
             assert_eq!(cluster.catch_up_bytes(2) > 0, is_paced);
         });
     }

@@ -33,11 +33,11 @@ impl Partition {
     #[inline]
     pub fn follower_read(&self, follower: BrokerId, from: Offset, is_catch_up: impl FnOnce() -> bool) -> FollowerRead {
         let listed = Applicable { is_listed: self.is_leader_throttled(), ..Applicable::default() };
-        let Some(FollowerStanding { is_awaited, is_below_min_isr }) = self.standing_outside_isr(follower) else {
+        let Some(FollowerStanding { is_awaited, is_needed }) = self.standing_outside_isr(follower, from) else {
             return FollowerRead { limits: listed, is_awaited: None };
         };
         let is_behind = !is_awaited || has(Mutant::ThrottleCountingFollower);
-        let is_paced = is_behind && !is_below_min_isr && (is_catch_up() || self.bytes_from(from) > FAR_BYTES);
+        let is_paced = is_behind && !is_needed && (is_catch_up() || self.bytes_from(from) > FAR_BYTES);
         FollowerRead { limits: Applicable { is_behind, is_paced, ..listed }, is_awaited: Some(is_awaited) }
     }
 

@@ -1,19 +1,41 @@
-//! A tagged field in the partitions of a Fetch response, by which a leader tells a follower outside the ISR whether
-//! the high watermark waits for it. Kafka's followers skip it, and Kafka's leaders do not send it.
+//! The tagged fields in the partitions of a Fetch response, by which a leader tells a follower that is behind whether
+//! the high watermark waits for it, and that it fetches below the removal horizon. Kafka's followers skip them, and
+//! Kafka's leaders do not send them.
 use bytes::Bytes;
 use protocol::TaggedField;
 use protocol::fetch_response::PartitionDataView;
+use record::Offset;
+use storage::RemovalHorizon;
 
-const TAG: u32 = 0x0774_6c6c;
+/// One byte, which is 1 if the high watermark waits for the follower.
+const IS_AWAITED: u32 = 0x0774_6c6c;
+/// The horizon's offset and its count of removals, with 8 bytes each.
+const REMOVAL_HORIZON: u32 = 0x0774_6ca0;
 /// The first version of Fetch with tagged fields.
 const VERSION_MIN: i16 = 12;
 
-pub fn write(is_awaited: Option<bool>, version: i16) -> Vec<TaggedField> {
-    let field = |is_awaited| TaggedField { tag: TAG, value: Bytes::from_static(if is_awaited { &[1] } else { &[0] }) };
-    is_awaited.filter(|_| version >= VERSION_MIN).map(field).into_iter().collect()
+pub fn write(is_awaited: Option<bool>, horizon: Option<RemovalHorizon>, version: i16) -> Vec<TaggedField> {
+    let mut fields = Vec::new();
+    if let (Some(is_awaited), VERSION_MIN..) = (is_awaited, version) {
+        fields.push(TaggedField { tag: IS_AWAITED, value: Bytes::from_static(if is_awaited { &[1] } else { &[0] }) });
+    }
+    if let (Some(RemovalHorizon { end, removals }), VERSION_MIN..) = (horizon, version) {
+        let value = [end.0.to_be_bytes(), removals.to_be_bytes()].concat().into();
+        fields.push(TaggedField { tag: REMOVAL_HORIZON, value });
+    }
+    fields
 }
 
-pub(crate) fn read(data: &PartitionDataView<'_>) -> Option<bool> {
-    let fields = data.unknown_tagged_fields.to_fields(&[]);
-    fields.iter().find(|field| field.tag == TAG).map(|field| *field.value != [0])
+pub(crate) fn read_is_awaited(data: &PartitionDataView<'_>) -> Option<bool> {
+    find(data, IS_AWAITED).map(|value| *value != [0])
+}
+
+pub(crate) fn read_horizon(data: &PartitionDataView<'_>) -> Option<RemovalHorizon> {
+    let value = find(data, REMOVAL_HORIZON)?;
+    let (end, rest) = value.split_first_chunk()?;
+    Some(RemovalHorizon { end: Offset(i64::from_be_bytes(*end)), removals: u64::from_be_bytes(*rest.first_chunk()?) })
+}
+
+fn find(data: &PartitionDataView<'_>, tag: u32) -> Option<Bytes> {
+    data.unknown_tagged_fields.to_fields(&[]).iter().find(|field| field.tag == tag).map(|field| field.value.clone())
 }

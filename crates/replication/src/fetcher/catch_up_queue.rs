@@ -102,7 +102,7 @@ impl Class {
                 plan.next_due = plan.next_due.min(until);
                 return;
             }
-            if plan.add(*key, one, now) {
+            if plan.add(*key, one, &lane.slow_directories, now) {
                 first = first.or(Some(one));
                 let bytes_max = limits.read_bytes_max(Side::Follower, one.standing.limits(Lane::CatchUp));
                 let bytes_max = bytes_max.min(one.partition.directory().memory_bytes_max() / BUFFER_SHARE);

@@ -5,11 +5,10 @@ use std::pin::pin;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use env::Clock;
 use env::sync::Mutex;
 use record::{Offset, TopicId};
 
-use super::fetch_loop::until_safe;
+use super::Fetcher;
 use crate::Partition;
 
 /// The appends of catch-up that may not be durable yet, by the id of their log directory.
@@ -27,7 +26,9 @@ const DRAIN_WAIT_MAX: Duration = Duration::from_millis(100);
 
 impl CatchUpWrites {
     /// Waits until `bytes` can be appended without having more than `bytes_max` of catch-up in one group commit.
-    pub async fn until_admitted(&self, partition: &Partition, bytes: usize, bytes_max: usize, clock: &dyn Clock) {
+    /// Returns false if the log directory is too slow for that.
+    pub async fn admits(&self, fetcher: &Fetcher, partition: &Partition, bytes: usize, bytes_max: usize) -> bool {
+        let clock = &*fetcher.common.env.clock;
         let (directory, deadline) = (partition.directory(), clock.now() + DRAIN_WAIT_MAX);
         loop {
             let mut drained = pin!(directory.capacity_changed().notified());
@@ -43,9 +44,11 @@ impl CatchUpWrites {
         loop {
             let (pending, pending_bytes) = self.pending(directory.id());
             if pending.is_empty() || pending_bytes + bytes <= bytes_max {
-                return;
+                return true;
             }
-            until_safe(&pending).await;
+            if !fetcher.await_syncs(&pending).await {
+                return false;
+            }
         }
     }
 
@@ -58,11 +61,9 @@ impl CatchUpWrites {
     fn pending(&self, directory: TopicId) -> (Vec<(Arc<Partition>, Offset)>, usize) {
         let (mut pending, mut size_bytes) = (Vec::new(), 0);
         self.0.lock().entry(directory).or_default().retain(|write| {
-            let partition = write.partition.upgrade();
-            // A replica that was removed has no leader, and its last append may never be reported as durable.
-            let is_pending =
-                |partition: &Arc<Partition>| partition.lag().is_some() && !partition.is_safe_up_to(write.end);
-            let Some(partition) = partition.filter(is_pending) else { return false };
+            let Some(partition) = write.partition.upgrade().filter(|it| it.awaits_sync(write.end)) else {
+                return false;
+            };
             pending.push((partition, write.end));
             size_bytes += write.size_bytes;
             true

@@ -1,20 +1,16 @@
 //! The replica fetcher's loop: fetch, append, wait until the records are durable, and fetch again. The leader treats
 //! all records below the fetch offset as durable on this follower. Both fetchers of a leader run this loop.
-use std::sync::Arc;
-
 use client::{Address, Attempt, Connection, ConnectionOptions};
 use protocol::fetch_request::{FetchRequest, ReplicaState};
-use record::{BrokerId, Offset};
+use record::BrokerId;
 
 use super::catch_up_queue::CatchUpQueue;
 use super::lane_partitions::LanePartitions;
 use super::plan::FetchPlan;
 use super::session::{FetchSessionHandler, add_partitions};
 use super::{FetchSettings, Fetcher, Lane};
-use crate::Partition;
 use crate::catch_up::CLIENT_ID_SUFFIX;
 use crate::catch_up::tuning::READ_BYTES_MAX;
-use crate::purgatory::{DelayedRequest, Registration, WaitCondition};
 
 const PURPOSE: &str = "replica-fetcher";
 
@@ -26,28 +22,8 @@ pub(super) async fn run(fetcher: Fetcher) {
     let mut session = FetchSessionHandler::default();
     let mut connection: Option<(Address, Connection)> = None;
     let mut queue = CatchUpQueue::default();
-    let mut offline_count = 0;
     loop {
-        let is_any_catching_up = fetcher.lanes.pass_on(fetcher.lane);
-        // The replicas in a failed log directory leave the session, or the leader would take them for alive. The logs'
-        // own notification may be late, since it comes from a thread that uses the disk.
-        if std::mem::replace(&mut offline_count, fetcher.common.directories.offline_count()) != offline_count {
-            fetcher.partitions().mark_all_changed();
-        }
-        let backoff_end = fetcher.partitions().backoff.until;
-        let plan = match fetcher.lane {
-            _ if backoff_end > clock.now() => FetchPlan { next_due: backoff_end, ..FetchPlan::empty(&fetcher) },
-            Lane::InSync => fetcher.plan_in_sync(is_any_catching_up),
-            Lane::CatchUp => queue.plan(&fetcher),
-        };
-        if !plan.unsafe_ends.is_empty() {
-            let began = clock.now();
-            until_safe(&plan.unsafe_ends).await;
-            if plan.delays_producers {
-                fetcher.common.limits.producer_waited(began);
-            }
-            continue;
-        }
+        let plan = fetcher.next_plan(&mut queue).await;
         if !plan.has_partitions {
             fetcher.forget_empty_session(&mut session);
             tokio::select! { biased;
@@ -85,23 +61,6 @@ pub(super) async fn run(fetcher: Fetcher) {
             fetcher.partitions().mark_all_changed();
         }
     }
-}
-
-/// Waits until the logs are durable up to these offsets, or never will be because a log is offline or was truncated.
-pub(super) async fn until_safe(appended: &[(Arc<Partition>, Offset)]) {
-    let waiting = DelayedRequest::new(appended.len());
-    let register = |(partition, end): &(Arc<Partition>, Offset)| {
-        let registration = partition.register(WaitCondition::Durable(*end), &waiting);
-        match partition.is_safe_up_to(*end) {
-            true => {
-                registration.holds();
-                None
-            }
-            false => Some(registration),
-        }
-    };
-    let _registrations: Vec<Registration> = appended.iter().filter_map(register).collect();
-    waiting.ready().await;
 }
 
 impl Fetcher {

@@ -9,8 +9,10 @@ use env::Instant;
 use record::LeaderEpoch;
 use rustc_hash::FxHashMap;
 
+use super::failing_partitions::FailingPartitions;
 use super::lag::Lag;
-use super::{BACKOFF_MIN, PartitionKey, Standing};
+use super::slow_directories::{DirectoryState, DirectoryStates};
+use super::{BACKOFF_MIN, PartitionKey, REVIEW_EVERY, Standing};
 use crate::Partition;
 use crate::partition::FetchPosition;
 
@@ -33,6 +35,11 @@ pub(super) struct LanePartitions {
     pub backoff: Backoff,
     /// When the last Fetch response arrived, unless a connection or a request has failed since.
     pub responded_at: Option<Instant>,
+    pub failing: FailingPartitions,
+    /// The log directories that were slow or stuck when the fetcher last planned a request.
+    pub slow_directories: DirectoryStates,
+    offline_directories: usize,
+    review_at: Instant,
 }
 
 /// A partition that this node follows, in one leader epoch.
@@ -46,6 +53,8 @@ pub(super) struct FollowedPartition {
     position: Option<FetchPosition>,
     /// This is kept only while the replica is outside the ISR.
     pub lag: Option<Box<Lag>>,
+    /// If the log was empty in this leader epoch: the `removals` of the leader's removal horizon at that time.
+    pub copy_began_after: Option<u64>,
 }
 
 /// An exponential backoff.
@@ -70,6 +79,7 @@ impl LanePartitions {
         self.leaving.remove(&key);
         self.changed.remove(&key);
         self.unanswered.remove(&key);
+        self.failing.forget(key);
         if self.followed.len() < self.followed.capacity() / 8 {
             self.followed.shrink_to_fit();
         }
@@ -84,6 +94,7 @@ impl LanePartitions {
     pub fn answered(&mut self, key: PartitionKey, epoch: LeaderEpoch) -> Option<&mut FollowedPartition> {
         let followed = self.followed.get_mut(&key).filter(|followed| followed.epoch == epoch)?;
         self.unanswered.remove(&key);
+        self.failing.forget(key);
         Some(followed)
     }
 
@@ -104,6 +115,31 @@ impl LanePartitions {
 
     pub fn mark_all_changed(&mut self) {
         self.changed = self.followed.keys().copied().collect();
+    }
+
+    /// Notes the states of the log directories. The replicas in a stuck or failed one leave the session, or the leader
+    /// would take them for alive. The logs' own notification of a failure may be late, since its thread uses the disk.
+    pub fn set_directories(&mut self, slow: DirectoryStates, offline_count: usize) {
+        let is_stuck = |(_, state): &(_, &DirectoryState)| **state == DirectoryState::Stuck;
+        let are_same = slow.iter().filter(is_stuck).eq(self.slow_directories.iter().filter(is_stuck));
+        if !are_same || offline_count != self.offline_directories {
+            self.mark_all_changed();
+        }
+        (self.slow_directories, self.offline_directories) = (slow, offline_count);
+    }
+
+    /// From time to time logs lasting failures, and marks the partitions outside the session as changed, so that a
+    /// missed event cannot stop one for good. Returns when to call it again.
+    pub fn review(&mut self, now: Instant) -> Instant {
+        if now >= self.review_at {
+            self.review_at = now + REVIEW_EVERY;
+            self.failing.log(now);
+            if self.fetched_count < self.followed.len() {
+                let outside = self.followed.iter().filter(|(_, followed)| followed.position.is_none());
+                self.changed.extend(outside.map(|(key, _)| *key));
+            }
+        }
+        if self.followed.is_empty() { Instant::NEVER } else { self.review_at }
     }
 
     pub fn mark_changed_at(&mut self, key: PartitionKey, at: Instant) {
@@ -161,7 +197,9 @@ impl LanePartitions {
 
 impl FollowedPartition {
     pub fn new(partition: Arc<Partition>, epoch: LeaderEpoch, standing: Standing, now: Instant) -> Self {
-        let mut followed = Self { partition, epoch, standing, backoff: Backoff::default(), position: None, lag: None };
+        let backoff = Backoff::default();
+        let mut followed =
+            Self { partition, epoch, standing, backoff, position: None, lag: None, copy_began_after: None };
         followed.set_standing(standing, now);
         followed
     }

@@ -13,7 +13,7 @@ use super::lane_partitions::{FollowedPartition, LanePartitions};
 use super::{FetcherContext, PartitionKey, key_of};
 use crate::Partition;
 use crate::catch_up::{Applicable, Side, is_listed};
-use crate::leader::replication_factor;
+use crate::leader::{has_last_in_sync_replica, replication_factor};
 
 #[derive(Default)]
 pub(super) struct Lanes {
@@ -36,8 +36,11 @@ pub(crate) struct Standing {
     pub is_in_isr: bool,
     /// A reassignment is adding the replica.
     pub is_adding: bool,
-    /// By how many members the ISR exceeds `min.insync.replicas`. It is negative below min ISR.
+    /// By how many members the ISR exceeds `min.insync.replicas`. It is negative below min ISR, and if the
+    /// leader is the last of several replicas in the ISR.
     pub spare_replicas: i32,
+    /// The replica is in the ELR, or only the leader is in the ISR. So its log may be needed if the leader's is lost.
+    pub may_be_last_copy: bool,
     /// `follower.replication.throttled.replicas` names the replica.
     pub is_listed: bool,
     /// `leader.replication.throttled.replicas` names the leader.
@@ -54,10 +57,12 @@ impl Standing {
         min_isr: u32,
     ) -> Self {
         let lists = |side, broker| is_listed(image, side, &topic.name, index, broker);
+        let spare_replicas = of.isr.len() as i32 - replication_factor(of).min(min_isr as usize) as i32;
         Self {
             is_in_isr: of.isr.contains(&node),
             is_adding: of.adding.contains(&node),
-            spare_replicas: of.isr.len() as i32 - replication_factor(of).min(min_isr as usize) as i32,
+            spare_replicas: if has_last_in_sync_replica(of) { spare_replicas.min(-1) } else { spare_replicas },
+            may_be_last_copy: of.elr.contains(&node) || of.isr.len() < 2,
             is_listed: lists(Side::Follower, node),
             is_leader_listed: of.leader.is_some_and(|leader| lists(Side::Leader, leader)),
         }

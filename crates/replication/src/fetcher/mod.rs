@@ -3,14 +3,17 @@
 //! behind or throttled, so that their reads from disk and their limits delay no acknowledgement.
 mod catch_up_queue;
 mod catch_up_writes;
+mod failing_partitions;
 mod fetch_loop;
 mod lag;
 mod lane_partitions;
 mod lanes;
 mod old_formats;
 mod plan;
+mod removal_horizon;
 mod response;
 mod session;
+mod slow_directories;
 mod truncation;
 
 use std::collections::BTreeMap;
@@ -31,6 +34,8 @@ use self::lane_partitions::LanePartitions;
 pub(crate) use self::lanes::Standing;
 use self::lanes::{Lane, Lanes};
 use self::old_formats::OldFormats;
+use self::slow_directories::SlowDirectories;
+use self::truncation::Asked;
 use crate::catch_up::ReplicationLimits;
 use crate::live_brokers::LiveBrokers;
 use crate::{Partition, ReplicationSettings};
@@ -80,8 +85,11 @@ struct FetcherContext {
     settings: FetchSettings,
     /// `replica.lag.time.max.ms`
     lag_max: Duration,
+    /// `ottla.replica.stall.timeout.ms`, or `lag_max` if that is switched off.
+    stall_timeout: Duration,
     cluster: ArcSwap<ClusterView>,
     directories: LogDirs,
+    slow_directories: SlowDirectories,
     limits: Arc<ReplicationLimits>,
     catch_up_writes: CatchUpWrites,
     old_formats: OldFormats,
@@ -101,6 +109,7 @@ pub(crate) struct FetcherLink(Mutex<Weak<Lanes>>);
 type PartitionKey = (TopicId, i32);
 
 /// Fetches one lane of the partitions that one leader leads.
+#[derive(Clone)]
 struct Fetcher {
     common: Arc<FetcherContext>,
     leader: BrokerId,
@@ -110,6 +119,8 @@ struct Fetcher {
 
 /// The initial backoff after a fetch error. Each further error doubles it.
 const BACKOFF_MIN: Duration = Duration::from_millis(10);
+/// How often a fetcher looks at the partitions that it does not fetch, although no event has told it to.
+const REVIEW_EVERY: Duration = Duration::from_secs(10);
 
 impl Fetchers {
     pub fn new(
@@ -125,8 +136,10 @@ impl Fetchers {
             node,
             settings: settings.fetch.clone(),
             lag_max: settings.lag_max.time,
+            stall_timeout: settings.lag_max.stall.unwrap_or(settings.lag_max.time),
             cluster: ArcSwap::from_pointee(cluster),
             directories,
+            slow_directories: SlowDirectories::default(),
             limits,
             catch_up_writes: CatchUpWrites::default(),
             old_formats: OldFormats::default(),
@@ -173,6 +186,15 @@ impl Fetchers {
         self.common.old_formats.notice()
     }
 
+    /// Describes the followers that have records to fetch and make no progress.
+    pub fn progress_notices(&self) -> Vec<String> {
+        let (now, mut notices) = (self.common.env.clock.now(), self.common.slow_directories.notices());
+        for lanes in self.by_leader.lock().values() {
+            notices.extend(Lane::BOTH.into_iter().filter_map(|lane| lanes.lock(lane).failing.notice(now)));
+        }
+        notices
+    }
+
     pub fn catching_up_count(&self) -> usize {
         self.by_leader.lock().values().map(|lanes| lanes.lock(Lane::CatchUp).followed.len()).sum()
     }
@@ -214,6 +236,19 @@ impl Fetcher {
         }
     }
 
+    /// Like [`Self::delay`], for a failure that nothing else reports if it lasts.
+    fn delay_for(&self, asked: &Asked, reason: impl ToString) {
+        self.note_failure(asked, reason);
+        self.delay(key_of(&asked.partition), asked.position.leader_epoch);
+    }
+
+    fn note_failure(&self, Asked { partition, position }: &Asked, reason: impl ToString) {
+        let (now, mut partitions) = (self.common.env.clock.now(), self.partitions());
+        if partitions.in_epoch(key_of(partition), position.leader_epoch).is_some() {
+            partitions.failing.note(partition, reason.to_string(), now);
+        }
+    }
+
     /// Backs off from the leader after a connection or a whole request has failed.
     fn delay_all(&self) {
         let mut partitions = self.partitions();
@@ -221,10 +256,13 @@ impl Fetcher {
         partitions.responded_at = None;
     }
 
-    /// Stops fetching a partition whose leader epoch is fenced, until the metadata brings a new epoch.
-    fn give_up(&self, key: PartitionKey, epoch: LeaderEpoch) {
-        if let Some(followed) = self.partitions().in_epoch(key, epoch) {
-            followed.backoff.until = Instant::NEVER;
+    /// Backs off for long from a partition whose leader epoch is fenced, since the metadata is about to bring a new
+    /// one.
+    fn await_new_epoch(&self, asked: &Asked) {
+        self.note_failure(asked, "the leader has a newer leader epoch than this broker's metadata");
+        let until = self.common.env.clock.now() + REVIEW_EVERY;
+        if let Some(followed) = self.partitions().in_epoch(key_of(&asked.partition), asked.position.leader_epoch) {
+            followed.backoff.until = until;
         }
     }
 }

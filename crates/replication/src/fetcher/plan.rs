@@ -7,7 +7,9 @@ use std::time::Duration;
 use env::Instant;
 use record::Offset;
 
+use super::catch_up_queue::CatchUpQueue;
 use super::lane_partitions::FollowedPartition;
+use super::slow_directories::{DirectoryState, DirectoryStates};
 use super::{Fetcher, Lane, PartitionKey};
 use crate::Partition;
 use crate::catch_up::tuning::HANDOVER_WAIT_MAX;
@@ -16,6 +18,11 @@ use crate::planted_bugs::{Mutant, has};
 
 /// How often an adding replica of a topic with `durability=relaxed` looks whether its log is synced.
 pub(super) const SYNC_POLL: Duration = Duration::from_millis(5);
+
+/// How often a partition in a slow log directory looks whether its log is synced.
+const SLOW_SYNC_POLL: Duration = Duration::from_millis(20);
+/// How often a fetcher looks whether a slow or stuck log directory has recovered.
+const DIRECTORY_POLL: Duration = Duration::from_millis(250);
 
 /// The partitions, offsets and limits of the next Fetch request.
 pub(super) struct FetchPlan {
@@ -44,13 +51,45 @@ enum Readiness {
 }
 
 impl Fetcher {
+    /// Plans the next request, and waits until the logs are durable up to its fetch offsets. Logs that take too long
+    /// are left out of it.
+    pub(super) async fn next_plan(&self, queue: &mut CatchUpQueue) -> FetchPlan {
+        let common = &self.common;
+        loop {
+            let (now, is_any_catching_up) = (common.env.clock.now(), self.lanes.pass_on(self.lane));
+            let slow = common.slow_directories.check(now);
+            let poll_at = if slow.is_empty() { Instant::NEVER } else { now + DIRECTORY_POLL };
+            let (backoff_end, review_at) = {
+                let mut partitions = self.partitions();
+                partitions.set_directories(slow, common.directories.offline_count());
+                (partitions.backoff.until, partitions.review(now))
+            };
+            let mut plan = match self.lane {
+                _ if backoff_end > now => FetchPlan { next_due: backoff_end, ..FetchPlan::empty(self) },
+                Lane::InSync => self.plan_in_sync(is_any_catching_up),
+                Lane::CatchUp => queue.plan(self),
+            };
+            if plan.unsafe_ends.is_empty() {
+                plan.next_due = plan.next_due.min(poll_at);
+                if !plan.has_partitions {
+                    plan.next_due = plan.next_due.min(review_at);
+                }
+                return plan;
+            }
+            self.await_syncs(&plan.unsafe_ends).await;
+            if plan.delays_producers {
+                common.limits.producer_waited(now);
+            }
+        }
+    }
+
     /// Plans a request for all partitions of the in-sync lane, by looking only at those that have changed.
     pub(super) fn plan_in_sync(&self, is_any_catching_up: bool) -> FetchPlan {
         let (now, mut plan) = (self.common.env.clock.now(), FetchPlan::empty(self));
         let mut partitions = self.partitions();
         for key in partitions.take_changed(now) {
             let Some(followed) = partitions.followed.get(&key) else { continue };
-            match readiness(followed, Lane::InSync, now) {
+            match readiness(followed, &partitions.slow_directories, Lane::InSync, now) {
                 Readiness::AfterSync(_) if has(Mutant::LosePartitionAtSync) => partitions.set_position(key, None),
                 Readiness::AfterSync(position) => {
                     plan.wait_for_sync(followed, position);
@@ -87,8 +126,14 @@ impl FetchPlan {
     }
 
     /// Adds a partition to a catch-up request if it can be fetched now, and returns whether it can.
-    pub fn add(&mut self, key: PartitionKey, followed: &FollowedPartition, now: Instant) -> bool {
-        let position = match readiness(followed, Lane::CatchUp, now) {
+    pub fn add(
+        &mut self,
+        key: PartitionKey,
+        followed: &FollowedPartition,
+        slow: &DirectoryStates,
+        now: Instant,
+    ) -> bool {
+        let position = match readiness(followed, slow, Lane::CatchUp, now) {
             Readiness::AfterSync(position) => {
                 self.wait_for_sync(followed, position);
                 position
@@ -115,18 +160,23 @@ impl FetchPlan {
     }
 }
 
-fn readiness(followed: &FollowedPartition, lane: Lane, now: Instant) -> Readiness {
+fn readiness(followed: &FollowedPartition, slow: &DirectoryStates, lane: Lane, now: Instant) -> Readiness {
     let FollowedPartition { partition, standing, backoff, .. } = followed;
     if backoff.until > now {
         return Readiness::NotBefore(backoff.until);
     }
-    let Some(position) = partition.position(followed.epoch) else { return Readiness::NotBefore(Instant::NEVER) };
+    let state = if slow.is_empty() { None } else { slow.get(&partition.directory().id()).copied() };
+    let position = partition.position(followed.epoch).filter(|_| state != Some(DirectoryState::Stuck));
+    let Some(position) = position else { return Readiness::NotBefore(Instant::NEVER) };
     // An offset below the leader's high watermark can neither advance it nor bring a replica into the ISR. So a replica
     // that is far behind fetches its next records while its disk takes the previous ones.
     let may_count = lane == Lane::InSync || Some(position.from) >= followed.lag().high_watermark;
     let is_new = standing.is_adding && !standing.is_in_isr && !has(Mutant::FetchBeforeSync);
     if may_count && !partition.is_safe_up_to(position.from) {
-        Readiness::AfterSync(position)
+        match (state, lane) {
+            (Some(_), Lane::InSync) => Readiness::NotBefore(now + SLOW_SYNC_POLL),
+            _ => Readiness::AfterSync(position),
+        }
     } else if may_count && is_new && partition.log().ends().durable_end < position.from {
         // Once this replica is in the ISR another is deleted, so it is synced first even with `durability=relaxed`. The
         // other partitions are fetched meanwhile.

@@ -1,5 +1,8 @@
 //! Handles a Fetch response on a follower: appends records, truncates diverging logs, and backs off after errors. This
 //! corresponds to Kafka's `AbstractFetcherThread.processFetchRequest`.
+use std::sync::Arc;
+
+use bytes::Bytes;
 use client::{Attempt, CallError, Connection, Response};
 use protocol::ErrorCode;
 use protocol::fetch_request::FetchRequest;
@@ -8,9 +11,12 @@ use record::{LeaderEpoch, Offset, Timestamp, TopicId};
 
 use super::lag::Progress;
 use super::plan::FetchPlan;
+use super::removal_horizon::Obstacle;
 use super::session::FetchSessionHandler;
-use super::truncation::Asked;
+use super::slow_directories::Awaited;
+use super::truncation::{Asked, Repair};
 use super::{Fetcher, Lane, PartitionKey, key_of};
+use crate::Partition;
 use crate::catch_up::{Side, tagged_field};
 use crate::partition::{FetchPosition, FollowerError};
 
@@ -38,7 +44,7 @@ impl Fetcher {
             }
         }
         self.note_response();
-        let (mut diverging, mut out_of_range) = (Vec::new(), Vec::new());
+        let (mut repairs, mut out_of_range) = (Vec::new(), Vec::new());
         let (mut refusal, mut is_served) = (None, false);
         for topic in answer.responses {
             for data in topic.partitions {
@@ -48,19 +54,23 @@ impl Fetcher {
                     Some(ErrorCode::None) if data.diverging_epoch.epoch >= 0 => {
                         let (epoch, end) = (data.diverging_epoch.epoch, data.diverging_epoch.end_offset);
                         self.partitions().mark_unanswered(key);
-                        diverging.push((asked, LeaderEpoch(epoch), Offset(end)));
+                        repairs.push((asked, Repair::Truncate { epoch: LeaderEpoch(epoch), end: Offset(end) }));
                     }
-                    Some(ErrorCode::None) => match self.append(&asked, &data, response, plan).await {
-                        Ok(end) => self.note_progress(key, &asked.position, end, &data),
-                        Err(error) => self.failed(&asked, &error),
+                    Some(ErrorCode::None) => match self.may_append(&asked, &data) {
+                        Ok(()) => match self.append(&asked, &data, response, plan).await {
+                            Ok(end) => self.note_progress(key, &asked.position, end, &data),
+                            Err(error) => self.failed(&asked, &error),
+                        },
+                        Err(Obstacle::Outdated(repair)) => repairs.push((asked, repair)),
+                        Err(Obstacle::Wait(reason)) => self.delay_for(&asked, reason),
                     },
                     Some(ErrorCode::OffsetOutOfRange) => out_of_range.push(asked),
-                    // The leader epoch is fenced, so fetching resumes only when the metadata brings a newer one.
-                    Some(ErrorCode::FencedLeaderEpoch) => self.give_up(key, asked.position.leader_epoch),
+                    Some(ErrorCode::FencedLeaderEpoch) => self.await_new_epoch(&asked),
                     error => {
                         tracing::debug!(partition = %asked.partition.name(), ?error, "the leader has returned a fetch error; backing off");
-                        self.delay(key, asked.position.leader_epoch);
-                        refusal = Some(error.unwrap_or(ErrorCode::UnknownServerError));
+                        let error = error.unwrap_or(ErrorCode::UnknownServerError);
+                        self.delay_for(&asked, format!("broker {} responds with {error}", self.leader));
+                        refusal = Some(error);
                     }
                 }
                 is_served |= data.error_code == 0;
@@ -75,7 +85,7 @@ impl Fetcher {
         if self.partitions().has_omitted_unanswered() {
             session.forget();
         }
-        self.truncate(&diverging).await;
+        self.repair(repairs).await;
         self.handle_out_of_range(connection, out_of_range).await
     }
 
@@ -101,6 +111,11 @@ impl Fetcher {
         Some(asked)
     }
 
+    fn may_append(&self, asked: &Asked, data: &PartitionDataView<'_>) -> Result<(), Obstacle> {
+        let Some(horizon) = tagged_field::read_horizon(data) else { return Ok(()) };
+        self.check_horizon(asked, horizon, Offset(data.log_start_offset))
+    }
+
     /// Appends the partition's records, if it has any, and returns the log end offset.
     async fn append(
         &self,
@@ -109,21 +124,50 @@ impl Fetcher {
         response: &Response<FetchRequest>,
         plan: &FetchPlan,
     ) -> Result<Offset, FollowerError> {
-        let (clock, mut end) = (&*self.common.env.clock, asked.from);
+        let mut end = asked.from;
         if let Some(records) = data.records.filter(|records| !records.is_empty()) {
             let writes = (self.lane == Lane::CatchUp).then_some(&self.common.catch_up_writes);
-            if let Some(writes) = writes {
-                writes.until_admitted(partition, records.len(), plan.bytes_max as usize, clock).await;
+            if let Some(writes) = writes
+                && !writes.admits(self, partition, records.len(), plan.bytes_max as usize).await
+            {
+                return Err(FollowerError::SlowDirectory);
             }
-            partition.wait_for_space(records.len()).await.map_err(FollowerError::of_no_space)?;
-            let records = response.body().slice_ref(records);
-            end = partition.append_fetched(asked, &records, Timestamp(clock.wall_ms())).await?;
+            end = self.append_records(partition, *asked, response.body().slice_ref(records)).await?;
             if let Some(writes) = writes {
                 writes.appended(partition, end, records.len());
             }
         }
         partition.learn_from_leader(asked, Offset(data.high_watermark), Offset(data.log_start_offset));
         Ok(end)
+    }
+
+    /// Appends once the log directory has buffer space. If that takes too long, the records are fetched again later.
+    pub(super) async fn append_records(
+        &self,
+        partition: &Arc<Partition>,
+        asked: FetchPosition,
+        records: Bytes,
+    ) -> Result<Offset, FollowerError> {
+        let bytes = records.len();
+        let Some(space) = self.await_directory(partition, partition.wait_for_space(bytes)).await else {
+            let directory = partition.directory();
+            let commits = directory.activity().commits;
+            self.note_slow(directory, Awaited::BufferSpace { bytes, commits });
+            return Err(FollowerError::SlowDirectory);
+        };
+        space.map_err(FollowerError::of_no_space)?;
+        let now = Timestamp(self.common.env.clock.wall_ms());
+        if asked.log_start < asked.from {
+            return partition.append_behind(&asked, &records, now);
+        }
+        // An empty log may have to be reset first, which waits for the disk.
+        let owned = partition.clone();
+        let append = async move {
+            let appended = owned.append_fetched(&asked, &records, now).await;
+            owned.position_changed();
+            appended
+        };
+        self.await_or_detach(partition, append).await.unwrap_or(Err(FollowerError::SlowDirectory))
     }
 
     /// Ends the partition's backoff, charges its records to the limits, and decides which fetcher is to have it next.
@@ -146,22 +190,31 @@ impl Fetcher {
                 common.limits.written(Side::Follower, limits, written as u64, before.at, at);
             }
         }
-        let progress =
-            Progress { from: asked.from, end, bytes, high_watermark, is_awaited: tagged_field::read(data), at };
+        let progress = Progress {
+            from: asked.from,
+            end,
+            bytes,
+            high_watermark,
+            is_awaited: tagged_field::read_is_awaited(data),
+            at,
+        };
         if lag.update(&progress, self.lane, standing.is_throttled(common), common.lag_max) != self.lane {
             partitions.leaving.insert(key);
         }
     }
 
-    pub(super) fn failed(&self, Asked { partition, position: asked }: &Asked, error: &FollowerError) {
+    pub(super) fn failed(&self, failed: &Asked, error: &FollowerError) {
+        let Asked { partition, position: asked } = failed;
         let key = key_of(partition);
         match error {
             FollowerError::StaleResponse => {}
+            // The replica has been removed since the request.
+            FollowerError::Append(storage::AppendError::Deleted)
+            | FollowerError::Truncate(storage::TruncateError::Deleted) => self.delay(key, asked.leader_epoch),
             FollowerError::Append(storage::AppendError::Paused)
             | FollowerError::OutOfSpace
-            | FollowerError::Truncate(storage::TruncateError::Paused) => {
-                self.delay(key, asked.leader_epoch);
-            }
+            | FollowerError::SlowDirectory
+            | FollowerError::Truncate(storage::TruncateError::Paused) => self.delay_for(failed, error),
             // The log directory is closing for a shutdown, or has failed and has already logged the failure.
             FollowerError::Append(storage::AppendError::Offline)
             | FollowerError::Truncate(storage::TruncateError::Offline) => {
@@ -174,14 +227,14 @@ impl Fetcher {
             // The leader has changed since the request (KAFKA-18723), which this broker's metadata is about to show.
             FollowerError::LaterEpoch(_) => {
                 tracing::warn!(partition = %partition.name(), leader = self.leader.0, %error, "a fetch response is discarded");
-                self.delay(key, asked.leader_epoch);
+                self.delay_for(failed, error);
             }
             error => {
                 tracing::error!(
                     partition = %partition.name(), leader = self.leader.0, leader_epoch = asked.leader_epoch.0, %error,
                     "this replica cannot apply its leader's fetch response"
                 );
-                self.delay(key, asked.leader_epoch);
+                self.delay_for(failed, error);
             }
         }
     }

@@ -1,13 +1,14 @@
 //! Truncates or resets the logs that a Fetch response shows not to fit their leader's. All logs of one response are
 //! changed together and share their syncs, since there may be thousands after a failover or a long outage.
 use std::collections::BTreeMap;
+use std::pin::Pin;
 use std::sync::Arc;
 
 use client::{CallError, Connection};
 use protocol::list_offsets_request::{ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic};
 use record::{BrokerId, LeaderEpoch, Offset, TopicPartition};
 
-use super::{Fetcher, key_of};
+use super::Fetcher;
 use crate::Partition;
 use crate::partition::{FetchPosition, FollowerError};
 
@@ -21,16 +22,53 @@ pub(super) struct Asked {
     pub position: FetchPosition,
 }
 
-/// A log that goes beyond the offset at which this epoch ends in the leader's log.
-pub(super) type Diverging = (Asked, LeaderEpoch, Offset);
+/// How a log is made to fit its leader's.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(super) enum Repair {
+    /// The log is emptied, since it ends below the leader's removal horizon.
+    CopyAgain { start: Offset, sets_aside: bool },
+    /// The log ends below the leader's log start offset.
+    Reset { start: Offset },
+    /// The log goes beyond the offset at which this epoch ends in the leader's log.
+    Truncate { epoch: LeaderEpoch, end: Offset },
+}
+
+type BegunRepair<'a> = Pin<Box<dyn Future<Output = Result<(), FollowerError>> + Send + 'a>>;
+
+impl Repair {
+    fn begin(self, Asked { partition, position }: &Asked) -> BegunRepair<'_> {
+        match self {
+            Self::CopyAgain { start, sets_aside } => Box::pin(partition.empty_for_copy(position, start, sets_aside)),
+            Self::Reset { start } => Box::pin(partition.begin_at_leader_start(position, start)),
+            Self::Truncate { epoch, end } => Box::pin(partition.truncate_to_leader(position, epoch, end)),
+        }
+    }
+}
 
 impl Fetcher {
-    pub(super) async fn truncate(&self, diverging: &[Diverging]) {
-        let begun: Vec<_> = diverging
-            .iter()
-            .map(|(asked, epoch, end)| (asked, asked.partition.truncate_to_leader(&asked.position, *epoch, *end)))
-            .collect();
-        self.finish(begun).await;
+    /// Repairs the logs of each log directory together. The fetcher goes on without those of a directory that is late,
+    /// and each of them tells it when it can be fetched again.
+    pub(super) async fn repair(&self, repairs: Vec<(Asked, Repair)>) {
+        let mut by_directory: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        for (asked, repair) in repairs {
+            self.note_failure(&asked, "its log does not fit the leader's, and is being truncated");
+            by_directory.entry(asked.partition.directory().id()).or_default().push((asked, repair));
+        }
+        for repairs in by_directory.into_values() {
+            let (fetcher, first) = (self.clone(), repairs[0].0.partition.clone());
+            let work = async move {
+                let mut begun = Vec::new();
+                for (asked, repair) in &repairs {
+                    begun.push((asked, repair.begin(asked)));
+                }
+                for (asked, repair) in begun {
+                    if let Err(error) = repair.await {
+                        fetcher.failed(asked, &error);
+                    }
+                }
+            };
+            self.await_or_detach(&first, work).await;
+        }
     }
 
     /// Handles OFFSET_OUT_OF_RANGE: truncates a log if it ends after the leader's, or resets it if it ends before the
@@ -42,31 +80,24 @@ impl Fetcher {
             // After a metadata rollback this log may have epochs that the leader has not reached. The leader rejects
             // every fetch until the records of those epochs are truncated.
             if leader_end < from || last_epoch > Some(leader_epoch) {
-                diverging.push((asked, last_epoch.unwrap_or(LeaderEpoch::NONE).min(leader_epoch), leader_end));
+                let epoch = last_epoch.unwrap_or(LeaderEpoch::NONE).min(leader_epoch);
+                diverging.push((asked, Repair::Truncate { epoch, end: leader_end }));
             } else {
                 behind.push(asked);
             }
         }
-        self.truncate(&diverging).await;
-        let (starts, mut begun) = (self.offsets_at(connection, behind, EARLIEST).await?, Vec::new());
+        self.repair(diverging).await;
+        let (starts, mut resets) = (self.offsets_at(connection, behind, EARLIEST).await?, Vec::new());
         // The leader's log may have changed meanwhile, so that an offset is in range again.
-        for (asked, leader_start) in starts.iter().filter(|(asked, start)| *start > asked.position.from) {
+        for (asked, leader_start) in starts.into_iter().filter(|(asked, start)| *start > asked.position.from) {
             tracing::info!(
                 partition = %asked.partition.name(), log_end = asked.position.from.0, log_start = leader_start.0,
                 "resetting the log to the leader's log start offset, since the leader has deleted the earlier records"
             );
-            begun.push((asked, asked.partition.begin_at_leader_start(&asked.position, *leader_start)));
+            resets.push((asked, Repair::Reset { start: leader_start }));
         }
-        self.finish(begun).await;
+        self.repair(resets).await;
         Ok(())
-    }
-
-    async fn finish(&self, begun: Vec<(&Asked, impl Future<Output = Result<(), FollowerError>>)>) {
-        for (asked, truncation) in begun {
-            if let Err(error) = truncation.await {
-                self.failed(asked, &error);
-            }
-        }
     }
 
     /// Returns the partitions with the leader's offsets for this timestamp, and backs off from those that get none.
@@ -94,7 +125,9 @@ impl Fetcher {
             let name = asked.partition.name();
             match offsets.get(&(&*name.topic, name.partition)).copied() {
                 Some(offset) => found.push((asked, offset)),
-                None => self.delay(key_of(&asked.partition), asked.position.leader_epoch),
+                None => {
+                    self.delay_for(&asked, "its fetch offset is out of range, and the leader does not list its offsets")
+                }
             }
         }
         Ok(found)

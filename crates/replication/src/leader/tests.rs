@@ -5,6 +5,7 @@ use super::*;
 const LEADER: BrokerId = BrokerId(1);
 const FIRST: BrokerId = BrokerId(2);
 const SECOND: BrokerId = BrokerId(3);
+const EPOCH: LeaderEpoch = LeaderEpoch(4);
 
 fn at(seconds: u64) -> Instant {
     Instant(0) + Duration::from_secs(seconds)
@@ -39,7 +40,7 @@ fn assignment(isr: &[BrokerId], partition_epoch: i32) -> Partition {
         replicas: [LEADER, FIRST, SECOND].into_iter().collect(),
         isr: isr.iter().copied().collect(),
         leader: Some(LEADER),
-        leader_epoch: LeaderEpoch(4),
+        leader_epoch: EPOCH,
         partition_epoch,
         ..Partition::default()
     }
@@ -55,7 +56,15 @@ fn leader(isr: &[BrokerId]) -> Leader {
 fn fetch(leader: &mut Leader, follower: BrokerId, from: i64, log_end: i64, seconds: u64) -> Option<Offset> {
     let (from, log_end, at) = (Offset(from), Offset(log_end), at(seconds));
     let (broker_epoch, log_start) = (follower.value().into(), Offset::ZERO);
-    leader.follower_fetched(&FollowerFetch { follower, broker_epoch, from, log_start, log_end, at })
+    leader.follower_fetched(&FollowerFetch {
+        follower,
+        broker_epoch,
+        leader_epoch: EPOCH,
+        from,
+        log_start,
+        log_end,
+        at,
+    })
 }
 
 fn members(change: &IsrChange) -> Vec<BrokerId> {
@@ -166,7 +175,8 @@ fn a_fetch_of_an_earlier_process_of_the_follower_says_nothing() {
     leader.local_advanced(Offset(20));
     fetch(&mut leader, FIRST, 12, 20, 101);
     let (from, log_start, log_end) = (Offset(20), Offset::ZERO, Offset(20));
-    let late = FollowerFetch { follower: FIRST, broker_epoch: 1, from, log_start, log_end, at: at(102) };
+    let late =
+        FollowerFetch { follower: FIRST, broker_epoch: 1, leader_epoch: EPOCH, from, log_start, log_end, at: at(102) };
     assert_eq!(leader.follower_fetched(&late), None);
     assert_eq!(leader.high_watermark(), Offset(12));
 }
@@ -178,7 +188,15 @@ fn a_fetch_with_a_broker_epoch_that_nobody_has_does_not_hide_the_follower() {
     let mut leader = leader(&[LEADER, FIRST]);
     leader.local_advanced(Offset(20));
     let (from, log_start, log_end) = (Offset(20), Offset::ZERO, Offset(20));
-    let made_up = FollowerFetch { follower: FIRST, broker_epoch: i64::MAX, from, log_start, log_end, at: at(101) };
+    let made_up = FollowerFetch {
+        follower: FIRST,
+        broker_epoch: i64::MAX,
+        leader_epoch: EPOCH,
+        from,
+        log_start,
+        log_end,
+        at: at(101),
+    };
     assert_eq!(leader.follower_fetched(&made_up), None, "it does not say what FIRST has");
     assert_eq!(fetch(&mut leader, FIRST, 15, 20, 102), Some(Offset(15)));
     assert_eq!(fetch(&mut leader, FIRST, 20, 20, 103), Some(Offset(20)));
@@ -236,7 +254,15 @@ fn what_is_deleted_is_gone_once_no_living_replica_has_it() {
     let begins = |leader: &mut Leader, follower: BrokerId, log_start: i64| {
         let (broker_epoch, log_start) = (follower.value().into(), Offset(log_start));
         let (from, log_end, at) = (Offset(10), Offset(10), at(101));
-        leader.follower_fetched(&FollowerFetch { follower, broker_epoch, from, log_start, log_end, at });
+        leader.follower_fetched(&FollowerFetch {
+            follower,
+            broker_epoch,
+            leader_epoch: EPOCH,
+            from,
+            log_start,
+            log_end,
+            at,
+        });
     };
     begins(&mut leader, FIRST, 5);
     assert_eq!(leader.low_watermark(Offset(5)), Offset::ZERO, "the second has not shown where it begins");
@@ -330,13 +356,13 @@ fn a_follower_outside_the_isr_is_awaited_once_it_has_reached_the_end_of_its_prev
     leader.local_advanced(Offset(30));
     let mut is_awaited = |from, log_end, seconds| {
         fetch(&mut leader, SECOND, from, log_end, seconds);
-        leader.standing_outside_isr(SECOND).map(|standing| standing.is_awaited)
+        leader.standing_outside_isr(SECOND, Offset(from)).map(|standing| standing.is_awaited)
     };
     assert_eq!(
         [is_awaited(0, 10, 101), is_awaited(9, 20, 102), is_awaited(20, 30, 103)],
         [false, false, true].map(Some)
     );
-    assert!(leader.standing_outside_isr(FIRST).is_none());
+    assert!(leader.standing_outside_isr(FIRST, Offset(30)).is_none());
 }
 
 /// Lets a follower fetch at offset 10 in a session, and returns the session if the partition may be idle in it.
@@ -390,4 +416,47 @@ fn a_follower_is_not_idle_while_noting_its_fetches_may_change_something() {
     fetch(&mut leader, SECOND, 8, 10, 103);
     assert!(!leader.is_idle_in_session(SECOND), "a late Fetch of another connection has replaced the offset");
     assert!(!leader.join_session(SECOND, Offset(10), &session));
+}
+
+#[test]
+fn a_fetch_that_was_checked_in_an_earlier_leader_epoch_says_nothing() {
+    let mut leader = leader(&[LEADER, FIRST]);
+    let (from, log_start, log_end, leader_epoch) = (Offset(10), Offset::ZERO, Offset(10), LeaderEpoch(2));
+    let late = FollowerFetch { follower: FIRST, broker_epoch: 2, leader_epoch, from, log_start, log_end, at: at(101) };
+    assert_eq!(leader.follower_fetched(&late), None);
+    assert_eq!(fetch(&mut leader, FIRST, 10, 10, 101), Some(Offset(10)));
+}
+
+#[test]
+fn a_late_isr_check_does_not_bring_back_older_brokers() {
+    let (mut leader, mut image) = (leader(&[LEADER, FIRST]), Image::default());
+    image.position.offset = Offset(50);
+    leader.update(Arc::new(LiveBrokers::of(&image, "PLAINTEXT")), at(101));
+    leader.update(brokers(&[]), at(102));
+    assert!(!leader.brokers.is_active(FIRST));
+}
+
+#[test]
+fn the_high_watermark_waits_for_a_returning_follower_only_if_its_log_has_not_gone_back() {
+    for (from, is_awaited) in [(10, true), (9, false), (0, false)] {
+        let mut leader = leader(&[LEADER, FIRST, SECOND]);
+        fetch(&mut leader, SECOND, 10, 10, 101);
+        leader.assign(&assignment(&[LEADER, FIRST], 1));
+        fetch(&mut leader, FIRST, 10, 10, 101);
+        leader.local_advanced(Offset(20));
+        assert_eq!(leader.standing_outside_isr(SECOND, Offset(from)).unwrap().is_awaited, is_awaited);
+        fetch(&mut leader, SECOND, from, 20, 102);
+        assert_eq!(fetch(&mut leader, FIRST, 20, 20, 102), (!is_awaited).then_some(Offset(20)), "from {from}");
+    }
+}
+
+#[test]
+fn only_a_live_follower_that_gets_on_holds_back_the_cleaner() {
+    let mut leader = leader(&[LEADER, FIRST]);
+    fetch(&mut leader, SECOND, 3, 10, 200);
+    fetch(&mut leader, SECOND, 3, 10, 700);
+    let holds = |leader: &Leader, end, seconds| leader.is_copied_below(Offset(end), at(seconds));
+    assert_eq!([holds(&leader, 4, 799), holds(&leader, 3, 799), holds(&leader, 4, 800)], [true, false, false]);
+    leader.update(brokers(&[SECOND]), at(701));
+    assert!(!holds(&leader, 4, 701));
 }

@@ -31,6 +31,8 @@ pub(crate) enum FollowerError {
     /// The metadata or the log has changed since the request was sent, so the response is ignored.
     StaleResponse,
     OutOfSpace,
+    /// The log directory has not made room for the records in time.
+    SlowDirectory,
     Truncate(TruncateError),
 }
 
@@ -73,7 +75,13 @@ impl Partition {
         }
     }
 
-    fn append_behind(&self, asked: &FetchPosition, batches: &Bytes, now: Timestamp) -> Result<Offset, FollowerError> {
+    /// Like [`Self::append_fetched`], for a log that needs no reset.
+    pub(crate) fn append_behind(
+        &self,
+        asked: &FetchPosition,
+        batches: &Bytes,
+        now: Timestamp,
+    ) -> Result<Offset, FollowerError> {
         let role = self.role.lock();
         let Role::Follower(follower) = &*role else { return Err(FollowerError::StaleResponse) };
         let location = self.location.load();
@@ -217,13 +225,39 @@ impl Partition {
         async move { self.end_truncation(begun?.await.unwrap_or(Err(TruncateError::Offline))) }
     }
 
-    /// Whether the log is durable below `end`, or never will be because it is offline or was truncated.
+    /// Empties the log so that it is copied again from `start`, the leader's log start offset. The reset begins with
+    /// the call, and the future must be awaited.
+    pub(crate) fn empty_for_copy(
+        &self,
+        asked: &FetchPosition,
+        start: Offset,
+        sets_aside: bool,
+    ) -> impl Future<Output = Result<(), FollowerError>> + use<'_> {
+        let begun = self.begin_truncation(asked).map(|log| {
+            // An election must not take the new log for one that has all committed records.
+            self.was_in_isr.store(false, std::sync::atomic::Ordering::Relaxed);
+            if sets_aside { log.reset_and_set_aside(start) } else { log.reset_and_discard(start) }
+        });
+        async move { self.end_truncation(begun?.await.unwrap_or(Err(TruncateError::Offline))) }
+    }
+
+    /// Whether the log is durable below `end`, so that a Fetch may have that offset.
     pub(crate) fn is_safe_up_to(&self, end: Offset) -> bool {
-        let location = self.location.load();
-        location.directory.is_offline()
-            || location.log.acknowledged_end() >= end
-            || location.log.ends().log_end < end
-            || has(Mutant::FetchBeforeSync)
+        self.location.load().log.acknowledged_end() >= end || has(Mutant::FetchBeforeSync)
+    }
+
+    /// Whether the log is yet to become durable below `end`. It never will if it is offline, was truncated, or belongs
+    /// to a replica that was removed, which has no leader. Each of these events wakes the waiters after it has taken
+    /// effect.
+    pub(crate) fn awaits_sync(&self, end: Offset) -> bool {
+        !self.is_safe_up_to(end)
+            && matches!(&*self.role.lock(), Role::Follower(Follower { leader: Some(_), .. }))
+            && !self.is_offline()
+            && self.log().ends().log_end >= end
+    }
+
+    pub(crate) fn is_truncating(&self) -> bool {
+        matches!(&*self.role.lock(), Role::Follower(Follower { is_truncating: true, .. }))
     }
 
     /// Marks the log as being truncated, which blocks fetching and leading until `end_truncation`.
@@ -247,10 +281,12 @@ impl Partition {
         };
         assert!(follower.is_truncating, "a truncation is in progress");
         follower.is_truncating = false;
-        let leads = follower.leads_after.take();
-        drop(role);
-        if let Some(leadership) = leads {
-            self.lead(&leadership);
+        // The fetcher of a later leader epoch may wait for the sync of records that are gone.
+        self.watch.durable_advanced(Offset(i64::MAX));
+        // The lock is kept, or this leadership could replace a role that newer metadata has brought meanwhile.
+        match follower.leads_after.take() {
+            Some(leadership) => self.lead_locked(role, &leadership),
+            None => drop(role),
         }
         // The fetcher of a later leader epoch may be waiting for this.
         self.position_changed();
@@ -276,6 +312,7 @@ impl std::fmt::Display for FollowerError {
             Self::OldMessageFormat { magic } => write!(f, "a fetched message has the format v{magic}"),
             Self::StaleResponse => f.write_str("the fetch response is stale"),
             Self::OutOfSpace => f.write_str("the file system is full"),
+            Self::SlowDirectory => f.write_str("its log directory is too slow to take the records"),
             Self::Truncate(error) => error.fmt(f),
         }
     }

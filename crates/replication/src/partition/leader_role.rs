@@ -112,12 +112,12 @@ impl Partition {
 
     /// Returns `None` for a follower in the ISR. If all are, that needs no lock.
     #[inline]
-    pub(crate) fn standing_outside_isr(&self, follower: BrokerId) -> Option<FollowerStanding> {
+    pub(crate) fn standing_outside_isr(&self, follower: BrokerId, from: Offset) -> Option<FollowerStanding> {
         if !self.has_followers_outside_isr.load(Ordering::Relaxed) {
             return None;
         }
         let Role::Leader(leader) = &*self.role.lock() else { return None };
-        leader.standing_outside_isr(follower)
+        leader.standing_outside_isr(follower, from)
     }
 
     pub(crate) fn with_copy_progress<T>(

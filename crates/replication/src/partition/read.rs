@@ -4,7 +4,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use record::{BrokerId, LeaderEpoch, Offset, Timestamp};
 use storage::producer_state::AbortedTransaction;
-use storage::{FileSlice, Log, Slice, TimestampOffset};
+use storage::{FileSlice, Log, RemovalHorizon, Slice, TimestampOffset};
 
 use super::{Location, Partition, Role};
 use crate::leader::{EpochError, FollowerFetch};
@@ -67,6 +67,10 @@ pub struct Fetched {
     pub aborted: Option<Vec<AbortedTransaction>>,
     /// The diverging epoch and its end offset, if the client must truncate its log.
     pub diverging: Option<(LeaderEpoch, Offset)>,
+    /// The leader epoch in which the fetch offset was checked.
+    pub leader_epoch: LeaderEpoch,
+    /// The log's removal horizon, if a follower has read records from below it.
+    pub removal_horizon: Option<RemovalHorizon>,
 }
 
 /// A consistent snapshot of a replica's offsets.
@@ -127,6 +131,7 @@ impl Partition {
             last_stable_offset: ends.last_stable_offset,
             log_start: ends.log_start,
             log_end: ends.log_end,
+            leader_epoch: ends.epoch,
             aborted: (fetch.visibility == Visibility::Committed).then(Vec::new),
             ..Fetched::default()
         };
@@ -140,7 +145,16 @@ impl Partition {
             if ours < epoch || end < fetch.from {
                 if let (true, Visibility::Replica(follower)) = (has(Mutant::CountDivergingFetch), fetch.visibility) {
                     let (ReplicaEnds { log_start, log_end, .. }, from, at) = (ends, fetch.from, env::Instant(0));
-                    self.follower_fetched(&FollowerFetch { follower, broker_epoch: -1, from, log_start, log_end, at });
+                    let (broker_epoch, leader_epoch) = (-1, ends.epoch);
+                    self.follower_fetched(&FollowerFetch {
+                        follower,
+                        broker_epoch,
+                        leader_epoch,
+                        from,
+                        log_start,
+                        log_end,
+                        at,
+                    });
                 }
                 fetched.diverging = Some((ours, end));
                 return Ok(fetched);
@@ -158,6 +172,10 @@ impl Partition {
         let has_room = fetch.minimum_one || fetch.bytes_max > 0;
         // A fetch between the last visible offset and the log end offset returns no records and no error.
         if fetch.from < up_to && has_room {
+            let before = match fetch.visibility {
+                Visibility::Replica(follower) => Some((follower, location.log.removal_horizon())),
+                _ => None,
+            };
             let read = match location.log.read(fetch.from, fetch.bytes_max, up_to, fetch.minimum_one) {
                 Err(storage::ReadError::Cold) => {
                     let Fetch { from, bytes_max, minimum_one, .. } = *fetch;
@@ -167,6 +185,13 @@ impl Partition {
             };
             // In an empty read, `end` is only the next offset after a gap, and may exceed the last visible offset.
             assert!(read.size_bytes == 0 || read.end <= up_to, "a read stays below the fetch isolation's limit");
+            if let Some((follower, before)) = before {
+                fetched.removal_horizon = self.horizon_for(follower, fetch.from, &location.log, &ends);
+                if fetched.removal_horizon.is_some_and(|after| after != before) {
+                    // The cleaner has replaced segments during the read, so the records may belong to either horizon.
+                    return Ok(fetched);
+                }
+            }
             if let Some(aborted) = &mut fetched.aborted
                 && read.size_bytes > 0
             {
@@ -177,6 +202,14 @@ impl Partition {
             fetched.slices = read.slices;
         }
         Ok(fetched)
+    }
+
+    /// Returns the removal horizon if it concerns this follower, which then empties its log unless it is a fresh copy.
+    fn horizon_for(&self, follower: BrokerId, from: Offset, log: &Log, ends: &ReplicaEnds) -> Option<RemovalHorizon> {
+        let horizon = Some(log.removal_horizon()).filter(|horizon| from < horizon.end)?;
+        let is_in_sync = from >= ends.high_watermark && self.has_in_sync(|member| member == follower);
+        // The follower may have the only intact copy of records that are damaged here, and could not copy past them.
+        (!is_in_sync && log.faulty_ranges().is_empty()).then_some(horizon)
     }
 
     /// Returns the leader's offsets, if this broker is the leader and `leader_epoch` is current.

@@ -198,7 +198,8 @@ fn note_follower(call: &Call, follower: Follower, targets: &mut [PartitionFetch]
         if fetched.diverging.is_none() {
             let Follower { id, broker_epoch, .. } = follower;
             let (from, log_start, log_end) = (target.from(), target.log_start(), fetched.log_end);
-            let fetch = FollowerFetch { follower: id, broker_epoch, from, log_start, log_end, at };
+            let leader_epoch = fetched.leader_epoch;
+            let fetch = FollowerFetch { follower: id, broker_epoch, leader_epoch, from, log_start, log_end, at };
             replicas.follower_fetched(partition, &fetch);
             target.limit_again(call, follower, at);
         }

@@ -1,11 +1,14 @@
 //! Tests of what the two fetchers request and wait for, on a simulated disk.
+mod bounded_waits;
+
+use std::sync::Arc;
 use std::time::Duration;
 
 use env::Instant;
 use env::sim::{Host, Settings, World, simulate};
 use metadata::MetadataVersion;
 use protocol::Message;
-use record::{BatchBuilder, LeaderEpoch, Timestamp, TopicId, TopicPartition};
+use record::{BatchBuilder, LeaderEpoch, Offset, Timestamp, TopicId, TopicPartition};
 use storage::batch_validation::Rules;
 use storage::{ConfiguredDir, Durability, Identity, LogConfig, LogDir, LogDirs};
 
@@ -13,16 +16,22 @@ use super::super::plan::SYNC_POLL;
 use super::super::truncation::offsets_request;
 use super::super::{BACKOFF_MIN, Fetchers, Standing};
 use super::*;
-use crate::ReplicationSettings;
 use crate::catch_up::ReplicationLimits;
 use crate::partition::FetchPosition;
+use crate::{Partition, ReplicationSettings};
 
 const LEADER: BrokerId = BrokerId(2);
 const EPOCH: LeaderEpoch = LeaderEpoch(3);
 const TOPIC: TopicId = TopicId([7; 16]);
 const SECOND: Duration = Duration::from_secs(1);
-const IN_ISR: Standing =
-    Standing { is_in_isr: true, is_adding: false, spare_replicas: 0, is_listed: false, is_leader_listed: false };
+const IN_ISR: Standing = Standing {
+    is_in_isr: true,
+    is_adding: false,
+    spare_replicas: 0,
+    may_be_last_copy: false,
+    is_listed: false,
+    is_leader_listed: false,
+};
 const ADDING: Standing = Standing { is_in_isr: false, is_adding: true, ..IN_ISR };
 
 /// A broker with the two fetchers of one leader, which do not run.
@@ -30,6 +39,9 @@ struct Follower {
     world: World,
     host: Host,
     directory: LogDir,
+    /// The simulator stalls all disks of a host together, so the second directory has a host of its own.
+    second_disk: Host,
+    second_directory: LogDir,
     in_sync: Fetcher,
     catch_up: Fetcher,
 }
@@ -39,21 +51,36 @@ fn with_follower<F: Future<Output = ()> + Send + 'static>(test: impl FnOnce(Foll
         let host = world.host("broker");
         let (env, identity) = (host.env(), Identity { cluster_id: None, node_id: 1 });
         let directory = LogDir::open(&env, "/data".as_ref(), &identity, storage::Settings::default()).unwrap();
-        let settings = ReplicationSettings::default();
+        let second_disk = world.host("second disk");
+        let second_directory =
+            LogDir::open(&second_disk.env(), "/second".as_ref(), &identity, storage::Settings::default()).unwrap();
+        let mut settings = ReplicationSettings::default();
+        settings.lag_max.stall = Some(SECOND * 2);
         let limits = Arc::new(ReplicationLimits::new(env.clock.clone(), settings.quota_windows));
-        let directories = LogDirs::new(vec![ConfiguredDir::new("/data".into(), Some(directory.clone()))]);
+        let configured = |opened: &LogDir| ConfiguredDir::new(opened.path().into(), Some(opened.clone()));
+        let directories = LogDirs::new([&directory, &second_directory].map(configured).into());
         let (common, lanes) = (Fetchers::new(env, BrokerId(1), &settings, directories, limits).common, Arc::default());
         let [in_sync, catch_up] =
             Lane::BOTH.map(|lane| Fetcher { common: common.clone(), leader: LEADER, lane, lanes: Arc::clone(&lanes) });
-        test(Follower { world, host, directory, in_sync, catch_up }).await;
+        test(Follower { world, host, directory, second_disk, second_directory, in_sync, catch_up }).await;
     });
 }
 
 impl Follower {
     async fn create(&self, index: i32, durability: Durability, standing: Standing) -> Arc<Partition> {
+        self.create_in(&self.directory, index, durability, standing).await
+    }
+
+    async fn create_in(
+        &self,
+        directory: &LogDir,
+        index: i32,
+        durability: Durability,
+        standing: Standing,
+    ) -> Arc<Partition> {
         let (name, config) = (TopicPartition::new("letters", index), LogConfig { durability, ..LogConfig::default() });
-        let log = self.directory.create_log(name, TOPIC, config, None).unwrap();
-        let partition = Partition::new(self.directory.clone(), log, Rules::default(), Arc::default(), Arc::default());
+        let log = directory.create_log(name, TOPIC, config, None).unwrap();
+        let partition = Partition::new(directory.clone(), log, Rules::default(), Arc::default(), Arc::default());
         self.follow(&partition, EPOCH, standing);
         self.world.sleep(SECOND * 10).await;
         partition

@@ -219,7 +219,7 @@ impl PartitionFetch {
             aborted_transactions: fetched.aborted.as_ref().map(|all| all.iter().map(aborted).collect()),
             preferred_read_replica: self.preferred.map_or(-1, |replica| replica.0),
             records: Some(records),
-            unknown_tagged_fields: tagged_field::write(self.follower_read.is_awaited, version),
+            unknown_tagged_fields: tagged_field::write(self.follower_read.is_awaited, fetched.removal_horizon, version),
             ..Default::default()
         }
     }

@@ -1,0 +1,195 @@
+//! Tests replicas that return with an old log or with none.
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use env::sim::Disk;
+use record::builder::end_txn_marker;
+use record::control_records::EndTxnMarker;
+use record::{BatchBuilder, Batches, Decompressor, Offset, ProducerEpoch, ProducerId, Records, Sequence, Timestamp};
+use replication::Partition;
+use replication::partition::Acks;
+use storage::Slice;
+use storage::batch_validation::Origin;
+use storage::producer_state::TransactionVersion;
+
+use super::cluster::{Cluster, TOPIC, with_nodes};
+use super::throttles::OF_TOPIC;
+use super::{assert_seconds, seconds};
+
+const OF_BROKER: i8 = 4;
+const CLIENT: Origin = Origin::Client { produce_version: 12 };
+const PRODUCER: ProducerId = ProducerId(7);
+const COMPACTED: [&str; 5] = [
+    "log.cleanup.policy=compact",
+    "log.cleaner.backoff.ms=200",
+    "log.cleaner.delete.retention.ms=1000",
+    "log.cleaner.min.cleanable.ratio=0",
+    "log.roll.ms=300",
+];
+
+impl Cluster {
+    fn replica_on(&self, broker: i32) -> Arc<Partition> {
+        self.running[&broker].broker().replicas.partition(TOPIC, 0).expect("it has a replica")
+    }
+
+    fn leading_replica(&self) -> Arc<Partition> {
+        self.replica_on(self.partition().leader.expect("it has a leader").0)
+    }
+
+    fn append_on_leader(&self, batch: impl FnOnce(Timestamp) -> Vec<u8>, origin: Origin) {
+        let now = Timestamp(self.client.wall_ms());
+        let bytes = batch(now).into();
+        self.leading_replica().append(&bytes, origin, Acks::Leader, now, &mut Decompressor::default()).unwrap();
+    }
+
+    /// Writes a value of this size, or a tombstone.
+    fn put(&self, mut batch: BatchBuilder, key: &str, size_bytes: Option<usize>) {
+        let build = |now| {
+            batch.append(now, Some(key.as_bytes()), size_bytes.map(|size| vec![0; size]).as_deref());
+            batch.build()
+        };
+        self.append_on_leader(build, CLIENT);
+    }
+
+    /// Stops broker 3 while a key exists and a transaction is open. Then deletes the key and aborts the transaction,
+    /// and waits until the other replicas have removed the tombstone and the marker.
+    async fn outdate_broker_3(&mut self) {
+        self.put(BatchBuilder::default(), "deleted", Some(1));
+        self.put(
+            BatchBuilder::default().with_producer(PRODUCER, ProducerEpoch(0), Sequence(0), true),
+            "aborted",
+            Some(1),
+        );
+        self.world.sleep(seconds(1.0)).await;
+        self.stop(3).await;
+        self.put(BatchBuilder::default(), "deleted", None);
+        // The second marker keeps the producer's epoch, so that the first one can go.
+        for epoch in [1, 2] {
+            let abort = EndTxnMarker { committed: false, coordinator_epoch: 0 };
+            let origin = Origin::Marker(TransactionVersion::V2);
+            self.append_on_leader(|now| end_txn_marker(now, PRODUCER, ProducerEpoch(epoch), abort), origin);
+        }
+        for _ in 0..40 {
+            self.put(BatchBuilder::default(), "kept", Some(1));
+            self.world.sleep(seconds(0.5)).await;
+        }
+        assert_eq!(self.leading_replica().log().removal_horizon().end, Offset(4));
+    }
+
+    /// The keys whose last record in a broker's log has a value.
+    fn live_keys(&self, broker: i32) -> BTreeSet<String> {
+        let (log, mut keys) = (self.replica_on(broker).log(), BTreeSet::new());
+        let mut from = log.ends().log_start;
+        while from < log.ends().log_end {
+            let read = log.read_blocking(from, 1 << 20, log.ends().log_end, true).unwrap();
+            from = read.end;
+            for slice in read.slices {
+                let bytes = match slice {
+                    Slice::File(slice) => slice.read_checked().unwrap(),
+                    Slice::Memory(bytes) => bytes,
+                };
+                for batch in Batches::new(&bytes).map(Result::unwrap).filter(|batch| !batch.is_control()) {
+                    for record in Records::new(&batch, batch.body()).unwrap().map(Result::unwrap) {
+                        let key = String::from_utf8(record.key.unwrap().to_vec()).unwrap();
+                        _ = if record.value.is_some() { keys.insert(key) } else { keys.remove(&key) };
+                    }
+                }
+            }
+        }
+        keys
+    }
+
+    /// Starts broker 3, checks its log once it is in the ISR, and returns whether it has set records aside.
+    async fn bring_back_broker_3(&mut self) -> bool {
+        self.start([3]).await.unwrap();
+        self.until(|cluster| cluster.partition().isr.contains(&record::BrokerId(3))).await;
+        assert_eq!(Vec::from_iter(self.live_keys(3)), ["kept"]);
+        assert_eq!(self.replica_on(3).log().first_unstable_offset(), None);
+        self.replica_on(3).directory().set_aside_count() > 0
+    }
+
+    async fn restart_with(&mut self, broker: i32, disk: Option<Disk>) {
+        self.stop(broker).await;
+        self.machines[&broker].kill();
+        self.machines[&broker].down().await;
+        disk.into_iter().for_each(|disk| self.machines[&broker].replace_disk(disk));
+        self.start([broker]).await.unwrap();
+    }
+
+    async fn throttle_leaders(&self, rate: &str) {
+        self.set(OF_BROKER, "", "leader.replication.throttled.rate", rate).await;
+        self.set(OF_TOPIC, TOPIC, "leader.replication.throttled.replicas", "*").await;
+    }
+}
+
+#[test]
+fn a_replica_that_has_missed_a_tombstone_and_a_marker_is_copied_again() {
+    with_nodes(3, &COMPACTED, |mut cluster| async move {
+        cluster.create(&[1, 2, 3]).await;
+        cluster.outdate_broker_3().await;
+        assert!(!cluster.bring_back_broker_3().await, "two other replicas have all records");
+    });
+}
+
+/// Broker 2 leads in the end. It has never seen the tombstone and the marker, and has restarted since it copied the
+/// log.
+#[test]
+fn a_leader_knows_what_its_source_had_removed_and_the_only_other_copy_is_set_aside() {
+    with_nodes(3, &COMPACTED, |mut cluster| async move {
+        cluster.create(&[1, 3]).await;
+        cluster.outdate_broker_3().await;
+        cluster.reassign(1, &[1, 3, 2]).await;
+        cluster.until(|cluster| cluster.partition().isr.len() == 2).await;
+        cluster.restart_with(2, None).await;
+        cluster.until(|cluster| cluster.partition().isr.len() == 2).await;
+        cluster.reassign(1, &[2, 3]).await;
+        cluster.until(|cluster| cluster.partition().replicas.len() == 2).await;
+        assert!(cluster.bring_back_broker_3().await);
+    });
+}
+
+#[test]
+fn a_slow_copy_ends_and_misses_no_tombstone_while_the_leader_goes_on_cleaning() {
+    with_nodes(2, &COMPACTED, |cluster| async move {
+        cluster.create(&[1]).await;
+        for key in 0..200 {
+            cluster.put(BatchBuilder::default(), &key.to_string(), Some(10_000));
+        }
+        cluster.throttle_leaders("100000").await;
+        let (mut key, mut copied) = (0, Offset::ZERO);
+        while cluster.partition().isr.len() < 2 {
+            assert!(key < 100, "the copy does not end");
+            cluster.put(BatchBuilder::default(), &key.to_string(), None);
+            cluster.world.sleep(seconds(0.5)).await;
+            if key == 20 {
+                assert!(cluster.replica_on(1).log().removal_horizon().removals > 0);
+                cluster.reassign(1, &[1, 2]).await;
+            } else if key > 20 {
+                let end = cluster.replica_on(2).log().ends().log_end;
+                assert!(std::mem::replace(&mut copied, end) <= end, "the copy has begun again");
+            }
+            key += 1;
+        }
+        assert!(key > 40, "the copy takes far longer than tombstones stay");
+        assert_eq!(cluster.live_keys(2), cluster.live_keys(1));
+    });
+}
+
+#[test]
+fn a_follower_that_returns_empty_holds_up_no_producer_and_is_throttled() {
+    with_nodes(3, &[], |mut cluster| async move {
+        cluster.create(&[1, 2, 3]).await;
+        cluster.fill(0, 200, 50_000).await;
+        cluster.throttle_leaders("100000").await;
+        cluster.machines[&3].limit_network(1_000_000);
+        cluster.restart_with(3, Some(Disk::new(3))).await;
+        for _ in 0..20 {
+            let began = cluster.world.now();
+            cluster.fill(0, 1, 10).await;
+            assert_seconds(cluster.world.now().since(began), 0.0..0.15);
+            cluster.world.sleep(seconds(0.25)).await;
+        }
+        let copied = cluster.size_bytes(3, 0);
+        assert!((200_000..900_000).contains(&copied), "{copied} bytes");
+    });
+}

@@ -1,0 +1,60 @@
+//! Decides whether a follower may continue its log below its leader's removal horizon, where the leader's cleaner has
+//! removed tombstones or transaction markers. An older log would keep the deleted keys, and its aborted transactions
+//! would stay open or be committed by the producer's next marker. So it is emptied and copied again.
+//!
+//! A copy that began with an empty log misses nothing while the same leader removes nothing more, and the leader's
+//! cleaner waits for it (`Leader::is_copied_below`). Each replica cleans on its own, so a copy that is still below the
+//! horizon begins again in a new leader epoch.
+use storage::RemovalHorizon;
+
+use super::truncation::{Asked, Repair};
+use super::{Fetcher, key_of};
+
+/// Why the records of a response are not appended.
+#[derive(Debug, Eq, PartialEq)]
+pub(super) enum Obstacle {
+    /// The log must be emptied first.
+    Outdated(Repair),
+    /// The records are fetched again after a backoff, for this reason.
+    Wait(&'static str),
+}
+
+impl Fetcher {
+    /// Checks a response that has passed the leader's divergence check, and whose fetch offset is below `horizon`.
+    pub(super) fn check_horizon(
+        &self,
+        Asked { partition, position }: &Asked,
+        horizon: RemovalHorizon,
+        leader_start: record::Offset,
+    ) -> Result<(), Obstacle> {
+        let log = partition.log();
+        let is_empty = position.log_start == position.from && log.first_unstable_offset().is_none();
+        let (standing, is_current) = {
+            let mut partitions = self.partitions();
+            let followed = partitions.in_epoch(key_of(partition), position.leader_epoch);
+            let followed = followed.ok_or(Obstacle::Wait("its leader has changed"))?;
+            if is_empty {
+                followed.copy_began_after = Some(horizon.removals);
+            }
+            (followed.standing, followed.copy_began_after == Some(horizon.removals))
+        };
+        if is_current {
+            // This replica may lead one day, and must then know what its log lacks.
+            let is_durable = log.inherit_removal_horizon(horizon.end);
+            return is_durable.then_some(()).ok_or(Obstacle::Wait("the file removal-horizons is being written"));
+        }
+        if standing.is_in_isr {
+            // An ISR member may be elected at any moment. The leader removes this one, since it lacks committed
+            // records.
+            return Err(Obstacle::Wait("its log is outdated, and is emptied once it has left the ISR"));
+        }
+        let is_unfinished_copy = standing.is_adding || log.removal_horizon().end > position.from;
+        let sets_aside = standing.may_be_last_copy && !is_unfinished_copy;
+        tracing::warn!(
+            partition = %partition.name(), log_end = position.from.0, removal_horizon = horizon.end.0, sets_aside,
+            "this replica is emptied and copied again, since its leader has removed tombstones or transaction markers \
+             that it has not fetched"
+        );
+        Err(Obstacle::Outdated(Repair::CopyAgain { start: leader_start, sets_aside }))
+    }
+}
