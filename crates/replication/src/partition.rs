@@ -270,8 +270,11 @@ impl Partition {
     /// Becomes a follower of `leader`, or of nobody, in this epoch. All delayed requests are woken.
     pub(crate) fn follow(&self, leader: Option<BrokerId>, epoch: LeaderEpoch) {
         let mut role = self.role.lock();
-        let is_truncating = match &*role {
-            Role::Follower(follower) if (follower.leader, follower.epoch) == (leader, epoch) => return,
+        let is_truncating = match &mut *role {
+            Role::Follower(follower) if (follower.leader, follower.epoch) == (leader, epoch) => {
+                follower.leads_after = None;
+                return;
+            }
             Role::Follower(follower) => follower.is_truncating,
             Role::Leader(_) => false,
         };
@@ -406,5 +409,10 @@ impl storage::LogListener for LogEvents {
 
     fn is_follower(&self) -> bool {
         !self.0.upgrade().is_some_and(|partition| partition.is_leader())
+    }
+
+    fn is_copied_below(&self, end: Offset, now: Instant) -> bool {
+        let Some(partition) = self.0.upgrade() else { return false };
+        matches!(&*partition.role.lock(), Role::Leader(leader) if leader.is_copied_below(end, now))
     }
 }

@@ -176,8 +176,8 @@ impl Replicas {
     }
 
     /// Records a follower's Fetch, and schedules any ISR or stall check that it makes necessary.
-    pub fn follower_fetched(&self, partition: &Arc<Partition>, read_in: record::LeaderEpoch, fetch: &FollowerFetch) {
-        let FetchEffects { may_join, awaits_others } = partition.follower_fetched(read_in, fetch);
+    pub fn follower_fetched(&self, partition: &Arc<Partition>, fetch: &FollowerFetch) {
+        let FetchEffects { may_join, awaits_others } = partition.follower_fetched(fetch);
         if may_join {
             self.isr_checks.push(partition);
         }
@@ -264,6 +264,11 @@ impl Replicas {
     /// The health notice about followers that have met the message format v0 or v1.
     pub fn old_format_notice(&self) -> Option<String> {
         self.fetchers.old_format_notice()
+    }
+
+    /// The health notices about followers that have records to fetch and make no progress.
+    pub fn follower_notices(&self) -> Vec<String> {
+        self.fetchers.progress_notices()
     }
 
     /// Counts the replicas on this broker that a catch-up fetcher has.
