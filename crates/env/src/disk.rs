@@ -28,6 +28,10 @@ pub trait Disk: Send + Sync {
     /// sync of each file.
     fn file_system(&self, path: &Path) -> Option<Box<dyn FileSystem>>;
     fn space(&self, path: &Path) -> io::Result<Space>;
+    /// How many more files the file system of this path can hold. `None` if it has no such limit, or does not say.
+    fn free_inodes(&self, _path: &Path) -> Option<u64> {
+        None
+    }
     /// How many bytes this thread has read from disk so far. Page cache hits do not count, nor do reads from file
     /// systems without I/O accounting, such as FUSE.
     fn bytes_read(&self) -> u64;

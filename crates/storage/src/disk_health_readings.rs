@@ -22,6 +22,7 @@ pub struct DiskActivity {
 pub(crate) struct DiskObservations {
     /// Whether the committer thread has unfinished work.
     pub is_committing: AtomicBool,
+    is_stuck: AtomicBool,
     /// The last reading of the free space, and when the next one is due.
     space: Mutex<Option<(Space, Instant)>>,
 }
@@ -31,6 +32,17 @@ impl LogDir {
         let shared = self.shared();
         let has_work = !shared.queue.lock().touched.is_empty() || shared.observed.is_committing.load(Ordering::Relaxed);
         DiskActivity { commits: shared.counters.commits.value(), has_work: has_work && shared.takes_appends() }
+    }
+
+    /// Records the caller's verdict that the disk is stuck, and wakes those that wait for capacity.
+    pub fn set_stuck(&self, is_stuck: bool) {
+        if self.shared().observed.is_stuck.swap(is_stuck, Ordering::AcqRel) != is_stuck {
+            self.capacity_changed().notify_waiters();
+        }
+    }
+
+    pub fn is_stuck(&self) -> bool {
+        self.shared().observed.is_stuck.load(Ordering::Acquire)
     }
 
     /// The file system's space at the flusher's last reading. This never waits for the disk.

@@ -226,7 +226,7 @@ impl Committer {
     /// write is then retried at the same position. Any other error takes the log directory offline.
     fn not_written(&self, error: &io::Error) -> Next {
         if env::disk::is_exhausted(error) {
-            self.shared.set_full(true);
+            self.shared.set_shortage(Some(crate::Shortage::of(error)));
             self.shared.wake_flusher();
             return Next::At(self.shared.env.clock.now() + FULL_RETRY);
         }

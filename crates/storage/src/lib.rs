@@ -65,6 +65,7 @@ pub mod segment;
 pub mod segment_roll;
 pub mod set_aside_backups;
 mod settings;
+mod shortage;
 
 pub use broker_epoch::BrokerEpoch;
 #[cfg(feature = "mutants")]
@@ -82,3 +83,4 @@ pub use meta_properties::{MetaError, MetaProperties};
 pub use recovery::OpenError;
 pub use segment::TimestampOffset;
 pub use settings::{CompactionSettings, Durability, Identity, LogConfig, Mutant, Settings};
+pub use shortage::Shortage;

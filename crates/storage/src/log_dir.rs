@@ -28,6 +28,7 @@ use crate::meta_properties::{self, MetaError, MetaProperties};
 use crate::recovery::{OpenError, create_journal_file, io_error, recover, sync_dir};
 use crate::segment::{Segment, SegmentSummary};
 use crate::settings::{CompactionSettings, Durability, Identity, LogConfig, Settings};
+use crate::shortage::Shortage;
 
 /// A handle to an open log directory. Clones refer to the same directory.
 #[derive(Clone)]
@@ -322,13 +323,36 @@ impl LogDir {
         &self.inner.shared.budget.capacity_changed
     }
 
-    /// Whether the disk is full. Produce requests then get KAFKA_STORAGE_ERROR, while reads and deletions continue.
+    /// Whether there is a shortage. Produce requests then get KAFKA_STORAGE_ERROR, while reads and deletions continue.
     pub fn refuses_produce(&self) -> bool {
         self.inner.shared.is_full()
     }
 
+    /// What has run out, while the directory refuses Produce requests.
+    pub fn shortage(&self) -> Option<Shortage> {
+        self.inner.shared.shortage()
+    }
+
+    /// Keeps at most this many segment files open, and never more than the settings allow. This does not block.
+    pub fn limit_open_files(&self, files_max: usize) {
+        let shared = self.inner.shared.clone();
+        if shared.files.set_files_max(files_max.min(shared.settings.segment_files_max)) {
+            drop(self.inner.shared.read_later(move || {
+                // Segments with unsynced writes can be closed only after their sync.
+                if shared.files.close_excess() {
+                    shared.want_checkpoint();
+                }
+            }));
+        }
+    }
+
     pub fn is_offline(&self) -> bool {
         self.inner.shared.is_offline()
+    }
+
+    /// Whether [`Self::close`] was called. Operations then fail as if the directory were offline.
+    pub fn is_closed(&self) -> bool {
+        !self.inner.shared.takes_appends() && !self.is_offline()
     }
 
     /// Notified when the directory goes offline. Register for it before checking `is_offline`.

@@ -23,6 +23,7 @@ use crate::memory_budget::MemoryBudget;
 use crate::segment::OpenFiles;
 use crate::set_aside_backups;
 use crate::settings::{CompactionSettings, Settings};
+use crate::shortage::Shortage;
 
 pub(crate) struct LogDirContext {
     pub env: Env,
@@ -48,6 +49,8 @@ pub(crate) struct LogDirContext {
     pub counters: LiveCounters,
     pub set_aside: set_aside_backups::SetAsideCount,
     pub observed: DiskObservations,
+    shortage: Mutex<Option<Shortage>>,
+    /// Whether there is a `shortage`. Each append reads this, without a lock.
     is_full: AtomicBool,
     /// Whether the operator has accepted data loss with an `accept-loss` file. The next checkpoint records that.
     pub has_accepted_loss: AtomicBool,
@@ -181,6 +184,7 @@ impl LogDirContext {
             counters: LiveCounters::default(),
             set_aside: set_aside_backups::SetAsideCount::default(),
             observed: DiskObservations::default(),
+            shortage: Mutex::default(),
             is_full: AtomicBool::new(false),
             has_accepted_loss: AtomicBool::new(false),
             lock: Mutex::new(None),
@@ -250,14 +254,27 @@ impl LogDirContext {
         self.health.load(Ordering::Acquire) == OFFLINE
     }
 
-    /// Whether the disk is full, apart from the space needed for produce requests that were already accepted.
+    /// Whether something has run out, apart from the space needed for produce requests that were already accepted.
     pub fn is_full(&self) -> bool {
         self.is_full.load(Ordering::Relaxed)
     }
 
-    pub fn set_full(&self, is_full: bool) {
-        if self.is_full.swap(is_full, Ordering::Relaxed) != is_full {
-            if is_full {
+    pub fn shortage(&self) -> Option<Shortage> {
+        *self.shortage.lock()
+    }
+
+    /// Records what has run out, or that nothing has any more (blocking).
+    pub fn set_shortage(&self, shortage: Option<Shortage>) {
+        let shortage = shortage.map(|shortage| shortage.refine(&*self.env.disk, &self.path));
+        {
+            let mut known = self.shortage.lock();
+            if std::mem::replace(&mut *known, shortage) == shortage {
+                return;
+            }
+            self.is_full.store(shortage.is_some(), Ordering::Relaxed);
+        }
+        match shortage {
+            Some(Shortage::Bytes) => {
                 let room = self.env.disk.space(&self.path).ok();
                 let needed_mib = (self.settings.free_bytes_min + self.budget.used() as u64).div_ceil(1 << 20).max(1);
                 tracing::warn!(
@@ -265,8 +282,10 @@ impl LogDirContext {
                     "the file system is full: writes wait or are refused until at least {needed_mib} MiB are free"
                 );
             }
-            self.budget.capacity_changed.notify_waiters();
+            Some(other) => tracing::warn!("writes wait or are refused: {}", other.describe(self.path.display())),
+            None => {}
         }
+        self.budget.capacity_changed.notify_waiters();
     }
 
     /// Records that the committer thread has made its last write to the journal.

@@ -272,11 +272,6 @@ impl Mutant {
 }
 
 impl Settings {
-    /// The most segments with unsynced writes, each of which keeps a file open. Any more are synced early.
-    pub(crate) fn dirty_segments_max(&self) -> usize {
-        self.segment_files_max / 5 * 4
-    }
-
     /// Whether this bug is planted. Always false in builds without the `mutants` feature.
     #[cfg(feature = "mutants")]
     pub(crate) fn has(&self, mutant: Mutant) -> bool {

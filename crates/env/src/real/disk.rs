@@ -102,6 +102,10 @@ impl crate::disk::Disk for Disk {
         })
     }
 
+    fn free_inodes(&self, path: &Path) -> Option<u64> {
+        rustix::fs::statvfs(path).ok().filter(|found| found.f_files > 0).map(|found| found.f_favail)
+    }
+
     fn bytes_read(&self) -> u64 {
         os::disk_bytes_read()
     }

@@ -189,7 +189,7 @@ impl Flusher {
                 match self.make_file(&log, &segment) {
                     Ok(Work::Idle) => CreateFileStage::SyncDirectory { durable_segment: segment.base_offset() },
                     Ok(_) => CreateFileStage::Make,
-                    Err(FlushError::Full) => {
+                    Err(FlushError::Full(_)) => {
                         log.state().end_file_creation(None);
                         return Ok(None);
                     }

@@ -26,6 +26,7 @@ use crate::log::Log;
 use crate::log_dir_shared_state::{LogDirContext, Offline, TicketSender};
 use crate::log_registry::LogRegistry;
 use crate::segment::{Segment, SegmentError};
+use crate::shortage::Shortage;
 pub(crate) use checkpoint_writer::Checkpoints;
 use checkpoint_writer::PendingCheckpoint;
 use file_operations::FileOperation;
@@ -139,7 +140,7 @@ enum Work {
 #[derive(Debug)]
 enum FlushError {
     /// Disk space or file descriptors ran out. The work is retried later.
-    Full,
+    Full(Shortage),
     /// Durability can no longer be guaranteed, so the log directory goes offline.
     Fatal { what: &'static str, error: String },
 }
@@ -272,11 +273,11 @@ impl Flusher {
                 Ok(Work::Idle) => {}
                 Ok(Work::Done) => return Ok(Work::Done),
                 Ok(Work::Later(at)) => soonest = Some(soonest.map_or(at, |soonest| soonest.min(at))),
-                Err(FlushError::Full) => {
+                Err(FlushError::Full(shortage)) => {
                     self.shared.settings.reached(RareState::DiskFull);
                     let at = self.now() + FULL_RETRY;
                     self.full_until = Some(at);
-                    self.shared.set_full(true);
+                    self.shared.set_shortage(Some(shortage));
                     soonest = Some(soonest.map_or(at, |soonest| soonest.min(at)));
                 }
                 Err(fatal) => return Err(fatal),
@@ -299,7 +300,8 @@ impl Flusher {
                 let needed = self.shared.settings.free_bytes_min + self.shared.budget.used() as u64;
                 // A tmpfs without a size limit reports 0 of 0 bytes free.
                 let lacks = space.free_bytes < needed && space.total_bytes > 0;
-                self.shared.set_full(lacks || self.full_until.is_some());
+                let of_last_write = self.full_until.and_then(|_| self.shared.shortage());
+                self.shared.set_shortage(of_last_write.or(lacks.then_some(Shortage::Bytes)));
             }
             Err(error) => drop(self.shared.leave_if_gone(&error)),
         }
@@ -337,7 +339,7 @@ impl Worker for Flusher {
                 self.shared.go_offline(what, &error);
                 Next::Again
             }
-            Err(FlushError::Full) => unreachable!("handled where it came up"),
+            Err(FlushError::Full(_)) => unreachable!("handled where it came up"),
         }
     }
 }
@@ -345,7 +347,10 @@ impl Worker for Flusher {
 /// Classifies a write error. A full disk means waiting. Any other error takes the log directory offline, since
 /// acknowledged records could not be kept.
 fn segment_error(what: &'static str, error: &SegmentError) -> FlushError {
-    if error.is_out_of_space() { FlushError::Full } else { fatal(what, error) }
+    match error.io().filter(|_| error.is_out_of_space()) {
+        Some(cause) => FlushError::Full(Shortage::of(cause)),
+        None => fatal(what, error),
+    }
 }
 
 fn fatal(what: &'static str, error: &dyn std::fmt::Display) -> FlushError {
@@ -353,5 +358,5 @@ fn fatal(what: &'static str, error: &dyn std::fmt::Display) -> FlushError {
 }
 
 fn io_error(what: &'static str, error: &std::io::Error) -> FlushError {
-    if env::disk::is_exhausted(error) { FlushError::Full } else { fatal(what, error) }
+    if env::disk::is_exhausted(error) { FlushError::Full(Shortage::of(error)) } else { fatal(what, error) }
 }

@@ -164,7 +164,7 @@ impl Flusher {
             NextWrite::Write { segment, position, end, parts } => (segment, position, end, parts),
         };
         let is_dirty = self.dirty.contains_key(&(log.log_id(), segment.base_offset()));
-        if !is_dirty && self.dirty.len() >= self.shared.settings.dirty_segments_max() {
+        if !is_dirty && self.dirty.len() >= self.shared.files.dirty_segments_max() {
             self.sync_some_segments();
             return Ok(Work::Done);
         }

@@ -224,6 +224,20 @@ impl Log {
         state.compaction.rewrites()
     }
 
+    /// Forbids truncations until `end_copy`, since the copy that replaces this log would undo them. Returns false, and
+    /// changes nothing, if one is in progress or [`Self::rewrites`] is no longer `rewrites`.
+    pub fn seal(&self, rewrites: u64) -> bool {
+        let mut state = self.state();
+        let is_unchanged = state.gate() == AppendGate::Open && state.compaction.rewrites() == rewrites;
+        state.compaction.is_sealed |= is_unchanged;
+        is_unchanged
+    }
+
+    /// Whether a truncation or a change of durability is in progress.
+    pub fn is_paused(&self) -> bool {
+        self.state().gate() == AppendGate::Paused
+    }
+
     pub fn end_copy(&self) {
         self.state().compaction.set_being_copied(false);
     }

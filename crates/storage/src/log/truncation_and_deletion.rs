@@ -27,7 +27,7 @@ pub enum TruncateError {
     /// The offset is below the log start offset, or compaction may have removed older values in favour of the records
     /// that would be truncated. Nothing was truncated; the log must be emptied with [`Log::reset_to`] instead.
     ResetRequired,
-    /// Another truncation is in progress.
+    /// Another truncation is in progress, or a copy in another log directory is about to replace the log.
     Paused,
 }
 
@@ -127,6 +127,7 @@ impl Log {
         match state.gate() {
             AppendGate::Deleted => Err(TruncateError::Deleted),
             AppendGate::Paused => Err(TruncateError::Paused),
+            AppendGate::Open if state.compaction.is_sealed => Err(TruncateError::Paused),
             AppendGate::Open => Ok(()),
         }
     }

@@ -77,7 +77,7 @@ pub(super) fn repair_all(
         repair.take(range, scanner, &shared.budget)?;
         dirty.extend(repair.dirty_segments().map(|segment| ((*log_id, segment.base_offset()), segment.clone())));
         // Each unsynced segment keeps a file open.
-        if dirty.len() > shared.settings.dirty_segments_max() {
+        if dirty.len() > shared.files.dirty_segments_max() {
             let segments: Vec<_> = std::mem::take(&mut dirty).into_values().collect();
             shared.sync_together(&segments, &[]).map_err(|error| io_error(&shared.path, &error))?;
         }

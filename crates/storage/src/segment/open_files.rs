@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 use std::io;
 use std::path::Path;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 
 use env::disk::is_out_of_descriptors;
@@ -13,7 +14,9 @@ use super::Segment;
 
 pub struct OpenFiles {
     pub(super) disk: Arc<dyn Disk>,
-    files_max: usize,
+    files_max: AtomicUsize,
+    /// Whether the limit was lowered, and `close_excess` has not run since.
+    is_lowered: AtomicBool,
     opened: Mutex<OpenSegments>,
 }
 
@@ -31,7 +34,28 @@ const ASKED_MAX: usize = 16;
 
 impl OpenFiles {
     pub fn new(disk: Arc<dyn Disk>, files_max: usize) -> Arc<Self> {
-        Arc::new(Self { disk, files_max, opened: Mutex::default() })
+        Arc::new(Self { disk, files_max: files_max.into(), is_lowered: false.into(), opened: Mutex::default() })
+    }
+
+    fn files_max(&self) -> usize {
+        self.files_max.load(Ordering::Relaxed)
+    }
+
+    /// The most segments with unsynced writes, each of which keeps a file open. Any more are synced early.
+    pub(crate) fn dirty_segments_max(&self) -> usize {
+        self.files_max() / 5 * 4
+    }
+
+    /// Changes the limit. Returns whether the caller must have [`Self::close_excess`] called.
+    pub(crate) fn set_files_max(&self, files_max: usize) -> bool {
+        self.files_max.swap(files_max, Ordering::Relaxed) > files_max && !self.is_lowered.swap(true, Ordering::AcqRel)
+    }
+
+    /// Closes the idle files beyond the limit (blocking). Returns whether busy ones still exceed it.
+    pub(crate) fn close_excess(&self) -> bool {
+        self.is_lowered.swap(false, Ordering::AcqRel);
+        self.close_idle(self.files_max(), usize::MAX);
+        self.opened.lock().with_log.len() > self.files_max()
     }
 
     /// Opens a file. If file descriptors have run out, closes the files of idle segments and retries.
@@ -47,12 +71,12 @@ impl OpenFiles {
 
     pub(super) fn note_log(&self, segment: &Weak<Segment>) {
         self.opened.lock().with_log.push_back(segment.clone());
-        self.close_idle(self.files_max, ASKED_MAX);
+        self.close_idle(self.files_max(), ASKED_MAX);
     }
 
     pub(super) fn note_indexes(&self, segment: &Weak<Segment>) {
         self.opened.lock().with_indexes.push_back(segment.clone());
-        self.close_idle(self.files_max, ASKED_MAX);
+        self.close_idle(self.files_max(), ASKED_MAX);
     }
 
     /// Closes idle files until at most `files_max` are open, or `asked_max` segments have been tried. Indexes go first

@@ -9,6 +9,8 @@ pub(crate) struct CompactionState {
     is_replacing: bool,
     rewrites: u64,
     is_being_copied: bool,
+    /// Whether a complete copy is about to replace the log, which forbids truncations.
+    pub is_sealed: bool,
     pub checkpointed: CheckpointCoverage,
 }
 
@@ -19,6 +21,7 @@ impl CompactionState {
             is_replacing: false,
             rewrites: 0,
             is_being_copied: false,
+            is_sealed: false,
             checkpointed: CheckpointCoverage::default(),
         }
     }
@@ -74,7 +77,7 @@ impl CompactionState {
     }
 
     pub fn set_being_copied(&mut self, is_being_copied: bool) {
-        self.is_being_copied = is_being_copied;
+        (self.is_being_copied, self.is_sealed) = (is_being_copied, false);
     }
 }
 
