@@ -583,33 +583,23 @@ fn a_replica_may_move_before_the_controller_has_heard_where_it_is() {
 
 #[test]
 fn a_power_loss_before_the_controller_has_heard_where_a_moving_replica_is_leaves_it_served() {
-    let mut both = 0;
     for seed in 0..30 {
-        let seen = std::sync::Arc::new(std::sync::atomic::AtomicBool::new(false));
-        let found = seen.clone();
         scenario_with_seed(seed, move |home| async move {
             let (node, mut wire) = one_in_a(&home, &[]).await;
             assert_eq!(produce(&mut wire, 0, "value").await, Ok(0));
             assert_eq!(move_to(&mut wire, "/b", TOPIC, 0).await, ErrorCode::None);
-            // After this delay the copy is usually on disk, and the controller usually does not know of it yet.
             home.sleep(Duration::from_micros(100 * (seed % 30))).await;
             home.without_power(node).await;
             let (node, mut wire) = home.start().await;
             assert_eq!(fetch(&mut wire, 0).await, Ok(vec![0]), "seed {seed}");
             assert_eq!(produce(&mut wire, 0, "value").await, Ok(1), "seed {seed}");
-            home.sleep(Duration::from_secs(2)).await;
-            let (current, future) = replica_location(&mut wire, 0).await;
-            assert_eq!((current.len(), future.len()), (1, 0), "seed {seed}: exactly one");
-            let to = if current[0] == "/a" { "/b" } else { "/a" };
-            assert_eq!(move_to(&mut wire, to, TOPIC, 0).await, ErrorCode::None, "nothing is in its way");
-            moved(&home, &mut wire, 0, to).await;
+            moved(&home, &mut wire, 0, "/b").await;
+            assert_eq!(move_to(&mut wire, "/a", TOPIC, 0).await, ErrorCode::None, "nothing is in its way");
+            moved(&home, &mut wire, 0, "/a").await;
             assert_eq!(fetch(&mut wire, 0).await, Ok(vec![0, 1]), "seed {seed}");
-            found.store(current[0] == "/a", std::sync::atomic::Ordering::Relaxed);
             node.stop().await;
         });
-        both += usize::from(seen.load(std::sync::atomic::Ordering::Relaxed));
     }
-    assert!(both > 0, "every move was done before the power went");
 }
 
 /// Requests a move to /b, and produces from offset `end` until the power fails. Returns the acknowledged end.

@@ -20,6 +20,7 @@ pub mod load_reporter;
 pub mod log_dir_placement;
 mod log_dir_space;
 pub mod log_dirs_tagged_field;
+mod misplaced_logs;
 mod new_leaderships;
 pub mod partition;
 mod planted_bugs;

@@ -14,6 +14,7 @@ use tokio::sync::Notify;
 use crate::failing_disks::FailingDisks;
 use crate::load_reporter::LoadReporter;
 use crate::log_dir_space::INCOMING_MAX;
+use crate::misplaced_logs::MisplacedLogs;
 
 /// At most this many preferred log directories are kept for partitions that do not exist here yet. Kafka has no limit.
 const PREFERENCES_MAX: usize = 10_000;
@@ -27,15 +28,25 @@ pub struct Placement {
     cordoned: Mutex<BTreeSet<PathBuf>>,
     /// The log directories requested by AlterReplicaLogDirs for partitions that do not exist here yet.
     preferences: Mutex<BTreeMap<TopicPartition, TopicId>>,
+    /// The replicas that startup has found outside their assigned directories, until they are placed.
+    misplaced: Mutex<MisplacedLogs>,
     assignments: Arc<Assignments>,
     failing_disks: Arc<FailingDisks>,
 }
 
-/// The replica-to-directory assignments that have not been reported to the controller yet.
+/// The replica-to-directory assignments that the controller has not accepted yet. One task sends them, so they arrive
+/// in order.
 #[derive(Default)]
 pub struct Assignments {
-    waiting: Mutex<BTreeMap<Replica, Uuid>>,
+    pending: Mutex<PendingAssignments>,
     assigned: Notify,
+}
+
+#[derive(Default)]
+struct PendingAssignments {
+    waiting: BTreeMap<Replica, Uuid>,
+    /// The assignments that `next` has returned last.
+    in_flight: BTreeMap<Replica, Uuid>,
 }
 
 /// The result of looking for a replica's log directory.
@@ -64,6 +75,7 @@ impl Placement {
             directories,
             cordoned: Mutex::default(),
             preferences: Mutex::default(),
+            misplaced: Mutex::default(),
             assignments: Arc::default(),
             failing_disks: Arc::default(),
         }
@@ -97,10 +109,23 @@ impl Placement {
         !directory_id::is_reserved(directory) && self.directories.offline_count() == 0 && !is_known()
     }
 
+    pub(crate) fn set_misplaced(&self, misplaced: MisplacedLogs) {
+        *self.misplaced.lock() = misplaced;
+    }
+
+    /// Reports a replica's real directory if the metadata has another. A replica that is lost, or whose directory is
+    /// gone, is reported only when it has been refetched.
+    pub(crate) fn correct(&self, replica: Replica, assigned: Uuid, real: &LogDir) {
+        let is_unassigned = matches!(assigned, directory_id::UNASSIGNED | directory_id::MIGRATING);
+        if is_unassigned || self.directories.by_id(TopicId(assigned.0)).is_some_and(|it| it.id() != real.id()) {
+            self.assignments.tell(replica, Uuid(real.id().0));
+        }
+    }
+
     /// Finds the replica's log, or a directory for a new one. `assigned` is the directory in the metadata, which
-    /// prevails after an interrupted move. If it no longer exists, the caller reports the new directory only once the
-    /// replica has caught up, so that it cannot become leader earlier. `choose` may overrule Kafka's choice of the
-    /// directory with the fewest logs.
+    /// prevails unless the replica is among the misplaced ones. If it no longer exists, the caller reports the new
+    /// directory only once the replica has caught up, so that it cannot become leader earlier. `choose` may overrule
+    /// Kafka's choice of the directory with the fewest logs.
     pub fn place(
         &self,
         name: &TopicPartition,
@@ -111,7 +136,8 @@ impl Placement {
     ) -> ReplicaPlace {
         let replica = (topic_id, name.partition);
         let is_gone = self.is_gone(assigned);
-        if !directory_id::is_reserved(assigned) && !is_gone {
+        let misplaced = self.misplaced.lock().get(&replica).copied();
+        if !directory_id::is_reserved(assigned) && !is_gone && misplaced.is_none() {
             let Some(directory) = self.online_by_id(assigned) else { return ReplicaPlace::Nowhere };
             return match directory.log(topic_id, name.partition) {
                 Some(log) => ReplicaPlace::Here(directory, log),
@@ -122,6 +148,7 @@ impl Placement {
         let found = self
             .directories
             .online()
+            .filter(|directory| misplaced.flatten().is_none_or(|real| real == directory.id()))
             .filter_map(|directory| directory.log(topic_id, name.partition).map(|log| (directory.clone(), log)));
         let mut found: Vec<_> = found.collect();
         // Empty duplicates are left by moves that were interrupted before any record was copied.
@@ -141,6 +168,7 @@ impl Placement {
             return ReplicaPlace::Nowhere;
         }
         let tell = |directory: Uuid| {
+            self.misplaced.lock().remove(&replica);
             if !is_gone {
                 self.assignments.tell(replica, directory);
             }
@@ -208,29 +236,35 @@ impl Placement {
 
 impl Assignments {
     pub fn tell(&self, replica: Replica, directory: Uuid) {
-        self.waiting.lock().insert(replica, directory);
+        self.pending.lock().waiting.insert(replica, directory);
         self.assigned.notify_one();
     }
 
-    /// Waits for assignments to report to the controller, and returns at most `max`. `requeue` requeues them after a
-    /// failure.
+    pub(crate) fn is_pending(&self, replica: Replica) -> bool {
+        let pending = self.pending.lock();
+        pending.waiting.contains_key(&replica) || pending.in_flight.contains_key(&replica)
+    }
+
+    /// Waits for assignments to report to the controller, and returns at most `max`. Those of the previous call count
+    /// as accepted, unless they were given to `requeue`.
     pub async fn next(&self, max: usize) -> Vec<(Replica, Uuid)> {
         loop {
-            let told = {
-                let mut waiting = self.waiting.lock();
+            let told: Vec<_> = {
+                let PendingAssignments { waiting, in_flight } = &mut *self.pending.lock();
                 let behind = waiting.keys().nth(max).copied();
                 let rest = behind.map(|behind| waiting.split_off(&behind)).unwrap_or_default();
-                std::mem::replace(&mut *waiting, rest)
+                *in_flight = std::mem::replace(waiting, rest);
+                in_flight.iter().map(|(replica, directory)| (*replica, *directory)).collect()
             };
             if !told.is_empty() {
-                return told.into_iter().collect();
+                return told;
             }
             self.assigned.notified().await;
         }
     }
 
     pub fn requeue(&self, assignments: Vec<(Replica, Uuid)>) {
-        let mut waiting = self.waiting.lock();
+        let waiting = &mut self.pending.lock().waiting;
         for (replica, directory) in assignments {
             waiting.entry(replica).or_insert(directory); // A newer assignment takes precedence.
         }
@@ -239,7 +273,7 @@ impl Assignments {
 }
 
 /// Whether the log has no records, not even damaged ones.
-fn holds_nothing(log: &Log) -> bool {
+pub(crate) fn holds_nothing(log: &Log) -> bool {
     let ends = log.ends();
     ends.log_start == ends.log_end && log.faulty_ranges().is_empty()
 }

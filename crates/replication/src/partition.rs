@@ -12,7 +12,7 @@ use storage::{Log, LogDir};
 
 use crate::batch_validation::DecompressionPermits;
 use crate::fetcher::FetcherLink;
-use crate::future_replica::FutureLog;
+use crate::future_replica::DirectoryState;
 use crate::lag_checks::LagCheck;
 use crate::leader::{LagMax, Leader};
 use crate::live_brokers::LiveBrokers;
@@ -40,8 +40,8 @@ pub struct Partition {
     name: TopicPartition,
     topic_id: TopicId,
     location: ArcSwap<Location>,
-    /// The future replica, while the log is being moved to another log directory.
-    pub(crate) future: Mutex<Option<FutureLog>>,
+    /// The assigned log directory, and the move to another one that is under way.
+    pub(crate) directory_state: Mutex<DirectoryState>,
     /// Appends are paused while a future replica is promoted. The flag is changed only under the `role` lock.
     is_paused: AtomicBool,
     /// Whether this replica has been in the ISR of a partition with a leader since the broker started.
@@ -118,7 +118,7 @@ impl Partition {
             name: log.name().clone(),
             topic_id: log.topic_id(),
             location: ArcSwap::from_pointee(Location { directory, log: log.clone() }),
-            future: Mutex::default(),
+            directory_state: Mutex::default(),
             is_paused: AtomicBool::new(false),
             was_in_isr: AtomicBool::new(false),
             has_followers_outside_isr: AtomicBool::new(false),

@@ -28,6 +28,7 @@ use crate::leader::{FollowerFetch, LagMax};
 use crate::live_brokers::LiveBrokers;
 use crate::load_reporter::LoadReporter;
 use crate::log_dir_placement::{Placement, Replica};
+use crate::misplaced_logs;
 use crate::new_leaderships::NewLeaderships;
 use crate::partition::{FetchEffects, Location, Partition};
 use crate::reassigned_logs::ReassignedLogs;
@@ -60,7 +61,7 @@ pub struct Replicas {
     traffic: TrafficByTopic,
     load_reporter: LoadReporter,
     reassigned: ReassignedLogs,
-    moves: Moves,
+    moves: Arc<Moves>,
     /// The future logs of directory moves that were in progress when the broker last stopped.
     interrupted_moves: Mutex<Vec<Location>>,
     /// True until the first metadata image after startup is applied. Logs of replicas in that image should already
@@ -106,6 +107,8 @@ impl Replicas {
         broker_configs: BrokerConfigs,
     ) -> Self {
         let limits = Arc::new(ReplicationLimits::new(env.clock.clone(), settings.quota_windows));
+        let placement = Placement::new(directories.clone());
+        let moves = Arc::new(Moves::new(env.clone(), placement.assignments().clone()));
         Self {
             fetchers: Fetchers::new(env.clone(), node_id, &settings, directories.clone(), limits.clone()),
             limits,
@@ -119,7 +122,7 @@ impl Replicas {
             waiting: Arc::default(),
             isr_changes: Arc::default(),
             new_leaderships: NewLeaderships::default(),
-            placement: Placement::new(directories),
+            placement,
             broker_configs,
             topics: RwLock::default(),
             permits: Arc::default(),
@@ -129,7 +132,7 @@ impl Replicas {
             has_had_relaxed_logs: AtomicBool::new(false),
             load_reporter: LoadReporter::default(),
             reassigned: ReassignedLogs::default(),
-            moves: Moves::default(),
+            moves,
             interrupted_moves: Mutex::default(),
             expects_logs: AtomicBool::new(true),
             not_found: Mutex::default(),
@@ -256,9 +259,10 @@ impl Replicas {
         &self.limits
     }
 
-    /// Says which throttles, between brokers or between log directories, are too low for a move ever to end.
+    /// Says which throttles, between brokers or between log directories, are too low for a move ever to end, and what
+    /// else holds up the moves between log directories.
     pub fn throttle_notices(&self) -> impl Iterator<Item = String> + use<'_> {
-        self.limits.notices().chain(self.moves.notice())
+        self.limits.notices().chain(self.moves.notices())
     }
 
     /// The health notice about followers that have met the message format v0 or v1.
@@ -321,7 +325,9 @@ impl Replicas {
     /// If `has_replaced_metadata`, the logs may stem from metadata that the cluster has lost, and none counts as moved.
     pub fn settle_strays(&self, image: &Image, has_replaced_metadata: bool) {
         let reassigned = (!has_replaced_metadata).then_some(&self.reassigned);
-        let interrupted_moves = stray_logs::settle(image, self.node_id, self.directories(), reassigned);
+        let misplaced = misplaced_logs::find(image, self.node_id, &self.placement);
+        self.placement.set_misplaced(misplaced.clone());
+        let interrupted_moves = stray_logs::settle(image, self.node_id, self.directories(), reassigned, misplaced);
         self.interrupted_moves.lock().extend(interrupted_moves);
         let lost = self.lost_with_directories(image);
         if lost > 0 {
@@ -345,21 +351,15 @@ impl Replicas {
                 partition = %partition.name(), to = %copy.directory.path().display(),
                 "resuming the move of this replica to another log directory"
             );
-            match partition.resume_move(copy) {
-                Ok(_) => self.moves.push(&partition),
-                Err(error) => {
-                    tracing::warn!(partition = %partition.name(), ?error, "the replica stays in its log directory");
-                }
+            if let Err(error) = partition.resume_move(copy, &self.moves) {
+                tracing::warn!(partition = %partition.name(), %error, "the replica stays in its log directory");
             }
         }
     }
 
     /// AlterReplicaLogDirs: starts moving a replica to another directory. Naming its current directory cancels a move.
     pub fn move_replica(&self, partition: &Arc<Partition>, wanted: &LogDir) -> Result<(), MoveError> {
-        if partition.move_to(wanted, self.directories().offline_count() > 0)? {
-            self.moves.push(partition);
-        }
-        Ok(())
+        partition.move_to(wanted, self.directories().offline_count() > 0, &self.moves)
     }
 
     pub fn moves(&self) -> &Moves {

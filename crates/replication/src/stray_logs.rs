@@ -9,6 +9,7 @@ use metadata::{Image, MissingReplica};
 use record::{BrokerId, Offset, TopicId};
 use storage::{Log, LogDir, LogDirs};
 
+use crate::misplaced_logs::MisplacedLogs;
 use crate::partition::{Location, last_record_epoch};
 use crate::reassigned_logs::{ReassignedLog, ReassignedLogs, Verdict};
 
@@ -44,6 +45,7 @@ pub struct LogClassifier<'a> {
     node_id: BrokerId,
     /// The newest log of each partition in each directory. Startup opens only that one.
     newest: BTreeMap<(TopicId, TopicId, i32), FoundLog>,
+    misplaced: MisplacedLogs,
 }
 
 impl<'a> LogClassifier<'a> {
@@ -56,14 +58,20 @@ impl<'a> LogClassifier<'a> {
                 *newer = log;
             }
         }
-        Self { image, removed: image.removed.iter().collect(), node_id, newest }
+        Self { image, removed: image.removed.iter().collect(), node_id, newest, misplaced: MisplacedLogs::new() }
+    }
+
+    /// The directory of a partition's replica: the one in which it was found, or else the assigned one.
+    fn directory_of(&self, topic_id: TopicId, partition: i32) -> Result<TopicId, MissingReplica> {
+        let assigned = self.image.replica_directory(topic_id, partition, self.node_id)?;
+        Ok(self.misplaced.get(&(topic_id, partition)).copied().flatten().unwrap_or(TopicId(assigned.0)))
     }
 
     /// Returns the action for a stray log, or `None` if the log is or may be an assigned replica.
     pub fn fate(&self, log: &FoundLog) -> Option<StrayAction> {
         let newest = self.newest_in(log.directory, log).filter(|newest| newest.log_id != log.log_id);
-        let assigned = match self.image.replica_directory(log.topic_id, log.partition, self.node_id) {
-            Ok(assigned) => Some(TopicId(assigned.0)),
+        let assigned = match self.directory_of(log.topic_id, log.partition) {
+            Ok(assigned) => Some(assigned),
             Err(MissingReplica::Topic) if self.removed.contains(&log.topic_id) => {
                 return Some(StrayAction::Deleted("its topic is gone"));
             }
@@ -111,6 +119,7 @@ pub(crate) fn settle(
     node_id: BrokerId,
     directories: &LogDirs,
     reassigned: Option<&ReassignedLogs>,
+    misplaced: MisplacedLogs,
 ) -> Vec<Location> {
     let logs_of = |directory: &LogDir| [directory.strays(), directory.logs()].concat();
     let logs_by_directory: Vec<(&LogDir, Vec<Arc<Log>>)> =
@@ -126,8 +135,8 @@ pub(crate) fn settle(
         let with_facts = |log: Arc<Log>| (found(directory, &log, !is_alone(&log) && directory.is_copy(&log)), log);
         all.push((directory, logs.into_iter().map(with_facts).collect::<Vec<_>>()));
     }
-    let judge =
-        LogClassifier::new(image, node_id, all.iter().flat_map(|(_, logs)| logs.iter().map(|(found, _)| *found)));
+    let facts = all.iter().flat_map(|(_, logs)| logs.iter().map(|(found, _)| *found));
+    let judge = LogClassifier { misplaced, ..LogClassifier::new(image, node_id, facts) };
     let mut interrupted_moves = Vec::new();
     for (directory, logs) in all {
         let drops = directory.is_to_drop_strays();
@@ -135,7 +144,7 @@ pub(crate) fn settle(
         for (found, log) in logs {
             let fate = match judge.fate(&found) {
                 Some(StrayAction::Deleted(_))
-                    if !found.is_copy && diverges_from_replica(image, node_id, directories, &log) =>
+                    if !found.is_copy && diverges_from_replica(&judge, directories, &log) =>
                 {
                     Some(StrayAction::Kept("its replica is in another log directory, and has other records"))
                 }
@@ -214,13 +223,16 @@ pub(crate) fn keep(directory: &LogDir, log: &Log, reason: &str) {
 
 /// Whether the local replica has a different leader epoch at this log's last offset. That happens if the replica was
 /// refetched from a leader that lacked this log's records.
-fn diverges_from_replica(image: &Image, node_id: BrokerId, directories: &LogDirs, log: &Log) -> bool {
+fn diverges_from_replica(judge: &LogClassifier<'_>, directories: &LogDirs, log: &Log) -> bool {
     let (topic_id, index) = (log.topic_id(), log.name().partition);
-    let assigned = image.replica_directory(topic_id, index, node_id).ok();
-    let replica = assigned.and_then(|assigned| directories.by_id(TopicId(assigned.0))?.log(topic_id, index));
-    let (Some(replica), Some(epoch)) = (replica, last_record_epoch(log)) else { return false };
+    let replica = judge.directory_of(topic_id, index).ok().and_then(|id| directories.by_id(id)?.log(topic_id, index));
+    replica.is_some_and(|replica| has_other_records(log, &replica))
+}
+
+/// Whether the last record of `log` has another leader epoch in `longer`.
+pub(crate) fn has_other_records(log: &Log, longer: &Log) -> bool {
     let last = Offset(log.ends().log_end.0 - 1);
-    last >= replica.ends().log_start && replica.epoch_at(last) != Some(epoch)
+    last_record_epoch(log).is_some_and(|epoch| last >= longer.ends().log_start && longer.epoch_at(last) != Some(epoch))
 }
 
 fn found(directory: &LogDir, log: &Log, is_copy: bool) -> FoundLog {

@@ -69,9 +69,9 @@ pub(crate) async fn assign(
             return assignments;
         }
     };
-    // The assignment of a deleted topic is not retried (KAFKA-17190).
+    // The assignment of a deleted topic is not retried (KAFKA-17190), nor that of a replica that has left this broker.
     let is_done = |code: i16| {
-        let done = [ErrorCode::None, ErrorCode::UnknownTopicId, ErrorCode::UnknownTopicOrPartition];
+        let done = [ErrorCode::None, ErrorCode::UnknownTopicId, ErrorCode::UnknownTopicOrPartition, ErrorCode::NotLeaderOrFollower];
         done.iter().any(|error| error.code() == code)
     };
     let mut taken = BTreeSet::new();

@@ -1,6 +1,6 @@
 //! Handles failures of log directories and of the metadata log, like Kafka's `LogDirFailureHandler` and `LogManager`. A
 //! failed directory is reported to the controller, which moves its leaderships. If the metadata log or the last
-//! directory fails, the node must exit. Also runs replica moves between directories, and reports assignments.
+//! directory fails, the node must exit. Also reports the replicas' directories to the controller.
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use controller::ControllerHandle;
 use env::Env;
 use protocol::Uuid;
 use record::BrokerId;
-use replication::{Partition, Replicas};
+use replication::Replicas;
 use storage::LogDir;
 use tokio::sync::Semaphore;
 
@@ -47,7 +47,7 @@ impl FatalFailure {
 #[derive(Clone)]
 pub(crate) struct FailureHandler {
     pub env: Env,
-    /// The local controller, which provides the latest metadata and stops when the metadata log has failed.
+    /// The local controller, which stops when the metadata log has failed.
     pub controller: ControllerHandle,
     pub to_controller: Arc<ControllerChannel>,
     pub lifecycle: Arc<BrokerLifecycle>,
@@ -69,8 +69,6 @@ impl FailureHandler {
             let (watch, directory) = (self.clone(), directory.clone());
             env.spawn.task("log directory", Box::pin(async move { watch.follow(directory).await }));
         }
-        let watch = self.clone();
-        env.spawn.task("moves", Box::pin(async move { watch.run_replica_moves().await }));
         let watch = self.clone();
         env.spawn.task("assignments", Box::pin(async move { watch.report_assignments().await }));
         let watch = self.clone();
@@ -124,36 +122,8 @@ impl FailureHandler {
         }
     }
 
-    /// Moves replicas between this broker's log directories, one at a time.
-    async fn run_replica_moves(&self) {
-        loop {
-            let partition = self.replicas.moves().next().await;
-            // The controller must first know the current directory, because a late report of it would undo the move.
-            while !self.is_where_the_metadata_says(&partition) {
-                self.env.clock.sleep_until(self.env.clock.now() + RETRY_BACKOFF / 10).await;
-            }
-            let Some(directory) = partition.copy(self.replicas.moves(), &*self.env.clock).await else { continue };
-            let assignment = ((partition.topic_id(), partition.name().partition), directory);
-            // The controller may have applied the assignment even if no response came, so retry until there is one.
-            while !assign(&self.to_controller, self.broker(), vec![assignment]).await.is_empty() {
-                self.env.clock.sleep_until(self.env.clock.now() + RETRY_BACKOFF).await;
-            }
-            // Cleans up if the topic was deleted. Otherwise the copy has already replaced the replica.
-            partition.abandon_move();
-        }
-    }
-
     /// This broker's id and its broker epoch.
     fn broker(&self) -> (i32, i64) {
         (self.node_id.0, self.lifecycle.epoch())
-    }
-
-    /// Whether the metadata assigns this replica to its current directory, or no longer contains the partition.
-    fn is_where_the_metadata_says(&self, partition: &Partition) -> bool {
-        let image = self.controller.image();
-        let topic = image.topics.by_id(partition.topic_id());
-        let known = topic.and_then(|topic| topic.partitions.find(partition.name().partition));
-        let here = Uuid(partition.directory().id().0);
-        known.is_none_or(|known| known.directory_of(self.node_id) == Some(here))
     }
 }

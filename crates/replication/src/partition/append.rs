@@ -28,7 +28,7 @@ pub enum AppendError {
     /// The records were appended, but the ISR has shrunk below `min.insync.replicas`.
     NotEnoughReplicasAfterAppend,
     NotLeader,
-    /// The file system is full, so appends are rejected for now.
+    /// The log directory has a shortage, or its write buffer is full and its disk is stuck. Appends are rejected for now.
     OutOfSpace,
 }
 
@@ -77,6 +77,9 @@ impl Partition {
             }
             if self.has_capacity_for(bytes)? {
                 return Ok(());
+            }
+            if directory.is_stuck() && self.is_leader() {
+                return Err(AppendError::OutOfSpace);
             }
             room.await;
         }

@@ -103,7 +103,7 @@ impl Replicas {
         self.fetchers.forget(partition);
         self.load_reporter.forget(partition);
         partition.follow(None, partition.leader_epoch());
-        partition.abandon_move();
+        partition.stop_moves();
     }
 
     /// Stops the replica and deletes its log. With a `reason_to_keep`, the log stays on disk as a stray log.
@@ -201,7 +201,7 @@ impl Replicas {
                 return self.replica(topic, index, wanted, config);
             }
             if let Some(assigned) = wanted.directory_of(self.node_id)
-                && partition.take_over(assigned)
+                && partition.note_assigned_directory(assigned, &self.placement)
             {
                 partition.log().configure(topic_config::log_config_of(partition.name(), config));
             }
@@ -243,6 +243,7 @@ impl Replicas {
         let partition =
             Partition::new(directory, log, self.rules.of(config), self.permits.clone(), self.traffic.of(&topic.name));
         self.lag_checks.attach(&partition);
+        partition.note_assigned_directory(assigned, &self.placement);
         if is_gone {
             tracing::warn!(
                 partition = %partition.name(), directory = %partition.directory().path().display(),

@@ -118,6 +118,23 @@ fn a_removed_replica_stays_if_the_leader_may_lack_its_records() {
 }
 
 #[test]
+fn a_log_that_a_copy_is_about_to_replace_cannot_be_truncated() {
+    simulate(Settings::seed(1), move |world| async move {
+        let broker = Broker::new(&world);
+        broker.create_log(0, &[1, 1]);
+        let log = broker.directories[0].log(TOPIC, 0).unwrap();
+        let rewrites = log.begin_copy();
+        assert!(log.seal(rewrites));
+        assert_eq!(log.truncate_to(Offset(1)).await.unwrap(), Err(storage::TruncateError::Paused));
+        log.end_copy();
+        let truncated = log.truncate_to(Offset(1));
+        assert!(!log.seal(rewrites), "a truncation is in progress");
+        assert_eq!(truncated.await.unwrap(), Ok(Offset(1)));
+        assert!(!log.seal(rewrites), "the log has changed");
+    });
+}
+
+#[test]
 fn a_topic_that_a_snapshot_lacks_is_deleted_only_on_proof() {
     for is_proven in [true, false] {
         simulate(Settings::seed(1), move |world| async move {

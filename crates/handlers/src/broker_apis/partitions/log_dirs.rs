@@ -42,8 +42,7 @@ fn describe_one(
 ) -> DescribeLogDirsResult {
     let log_dir = configured.path().display().to_string();
     let is_cordoned = call.broker.replicas.placement().is_cordoned(configured.path());
-    let space = call.broker.env.disk.space(configured.path());
-    let (Ok(space), Some(directory)) = (space, configured.online()) else {
+    let Some((directory, space)) = configured.online().and_then(|it| Some((it, it.space()?))) else {
         return DescribeLogDirsResult {
             error_code: ErrorCode::KafkaStorageError.code(),
             log_dir,
@@ -106,7 +105,9 @@ pub async fn alter_replicas(call: Call) -> RequestResult {
             .collect(),
         ..Default::default()
     });
-    call.reply(&AlterReplicaLogDirsResponse { results: results.collect(), ..Default::default() })
+    let results = results.collect();
+    call.broker.replicas.moves().until_durable().await;
+    call.reply(&AlterReplicaLogDirsResponse { results, ..Default::default() })
 }
 
 fn move_to(call: &Call, topic: &str, index: i32, path: &str) -> Result<(), ErrorCode> {

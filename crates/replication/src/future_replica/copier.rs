@@ -1,0 +1,283 @@
+//! The task of one move between log directories, like Kafka's `ReplicaAlterLogDirsThread`. It marks the future log at
+//! once, so that a restart finds the move, and copies when its turn comes. While it waits long for a disk or the
+//! controller, it holds up neither other moves nor, before the commit, the partition's appends.
+use std::convert::Infallible;
+use std::ops::Range;
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use record::{Batches, Offset, Timestamp};
+use storage::{LogDir, ReadError, Slice};
+use tokio::sync::Semaphore;
+
+use super::{FutureLog, Move, id_of};
+use crate::directory_moves::{Moves, Obstacle, Turn, UnmarkedMove};
+use crate::log_dir_placement::Replica;
+use crate::partition::{Location, Partition};
+
+/// The maximum size of one read from the source log.
+const COPY_BYTES_MAX: usize = 1 << 20;
+/// One read uses at most 1/16 of the destination directory's write buffer. A larger reservation could starve, since
+/// producers take freed memory in small amounts.
+const COPY_MEMORY_SHARE: usize = 16;
+/// A move that has waited this long for one thing counts as stalled. The timeout doubles each time that it ends a pause
+/// of appends, so that a move to a slow disk still ends.
+const STALL_TIMEOUT_MIN: Duration = Duration::from_secs(2);
+const STALL_TIMEOUT_MAX: Duration = Duration::from_secs(64);
+
+struct Copier<'a> {
+    partition: &'a Partition,
+    source: Arc<Location>,
+    ended: &'a Arc<Semaphore>,
+    moves: &'a Moves,
+    unmarked: Option<UnmarkedMove>,
+    turn: Option<Turn<'a>>,
+    stall_timeout: Duration,
+}
+
+/// The reason why a copier stops.
+enum Stop {
+    /// The move was cancelled or has completed, or the node shuts down.
+    Ended,
+    Failed(String),
+}
+
+/// Starts the task, which ends when `ended` is closed.
+pub(super) fn start(partition: Arc<Partition>, ended: Arc<Semaphore>, moves: Arc<Moves>) {
+    let (spawn, source, unmarked) = (moves.env.spawn.clone(), partition.location(), Some(moves.accept()));
+    let task = async move {
+        let (partition, ended, moves, stall_timeout) = (&*partition, &ended, &*moves, STALL_TIMEOUT_MIN);
+        let mut copier = Copier { partition, source, ended, moves, unmarked, turn: None, stall_timeout };
+        let Err(stop) = tokio::select! { biased;
+            _ = ended.acquire() => return,
+            stopped = copier.run() => stopped,
+        };
+        if let Stop::Failed(reason) = stop {
+            copier.give_up(&reason);
+        }
+    };
+    spawn.task("move", Box::pin(task));
+}
+
+impl Copier<'_> {
+    async fn run(&mut self) -> Result<Infallible, Stop> {
+        loop {
+            let (future, is_assigned) = self.with_move(|running, is_assigned| (running.future.clone(), is_assigned))?;
+            let (source, copy) = (self.source.clone(), &future.location);
+            if !is_in_service(&source.directory) || !is_in_service(&copy.directory) {
+                return Err(offline());
+            }
+            if !future.is_marked {
+                self.mark(copy).await?;
+                continue;
+            }
+            self.unmarked = None;
+            let (ends, end) = (source.log.ends(), copy.log.ends().log_end);
+            if !is_assigned {
+                // A restart could not tell the two logs apart, unless the metadata names one of them.
+                let (partition, here) = (self.partition, Some(id_of(&source.directory)));
+                self.until(Obstacle::Controller, copy, || partition.directory_state.lock().assigned == here).await?;
+            } else if self.turn.is_none() {
+                self.turn = Some(self.moves.take_turn([&source.directory, &copy.directory]).await);
+            } else if end < ends.log_start || source.log.rewrites() != future.rewrites {
+                self.restart_copy(ends.log_start)?;
+            } else if end < ends.durable_end {
+                // Only durable records are copied: after a power loss the source could reuse the offsets of others.
+                self.copy_some(&future, end..ends.durable_end).await?;
+            } else if !self.partition.is_paused() {
+                self.pause(copy).await?;
+            } else if end < ends.log_end {
+                self.until(Obstacle::disk(&source.directory), copy, || source.log.ends() != ends).await?;
+            } else if copy.log.ends().log_start < ends.log_start {
+                let advanced = copy.log.advance_log_start(ends.log_start);
+                let advanced = self.wait_for(Obstacle::disk(&copy.directory), advanced).await?;
+                advanced.map_err(|_| offline())?.map_err(|_| offline())?;
+            } else if self.seal(&future).await? {
+                return self.commit(&copy.directory).await;
+            }
+        }
+    }
+
+    /// Gives the copy its mark on disk. The source loses any that it has kept from an earlier move, so that a restarted
+    /// broker never takes the old log for a future log.
+    async fn mark(&mut self, copy: &Location) -> Result<(), Stop> {
+        if !copy.log.is_recorded() {
+            return self.until(Obstacle::disk(&copy.directory), copy, || copy.log.is_recorded()).await;
+        }
+        let source = self.source.clone();
+        let changes = [(copy, copy.directory.mark_copy(&copy.log)), (&*source, source.directory.unmark_copy(&source.log))];
+        for (location, changed) in changes {
+            let changed = self.wait_for(Obstacle::disk(&location.directory), changed).await?;
+            changed.map_err(|_| offline())?.map_err(|_| offline())?;
+        }
+        self.with_move(|running, _| {
+            running.future.is_marked = true;
+            if let Some(before) = running.future.replaces.take() {
+                drop(copy.directory.delete_log(&before));
+            }
+        })
+    }
+
+    /// Restarts the copy at offset `start`, because the future log no longer matches the source.
+    fn restart_copy(&self, start: Offset) -> Result<FutureLog, Stop> {
+        let restarted = self.with_move(|running, _| {
+            self.partition.resume();
+            running.future = self.partition.begin_copy_instead(&running.future.location, start)?;
+            Ok(running.future.clone())
+        });
+        restarted?.map_err(|error: storage::CreateError| Stop::Failed(error.to_string()))
+    }
+
+    async fn copy_some(&mut self, future: &FutureLog, Range { start: from, end }: Range<Offset>) -> Result<(), Stop> {
+        let (source, mut copy, throttle) = (self.source.clone(), future.location.clone(), &self.moves.throttle);
+        let turn = self.turn.as_mut().expect("a move copies only in its turn");
+        if !turn.admits(self.partition, end - from).await {
+            return Ok(());
+        }
+        let bytes_max = COPY_BYTES_MAX.min(copy.directory.memory_bytes_max() / COPY_MEMORY_SHARE);
+        let bytes_max = if self.partition.is_paused() { bytes_max } else { bytes_max.min(throttle.read_bytes_max()) };
+        if !copy.directory.admits(bytes_max) {
+            return self.until(Obstacle::disk(&copy.directory), &copy, || copy.directory.admits(bytes_max)).await;
+        }
+        let read = source.directory.read_cold(&source.log, from, bytes_max, end, true);
+        let read = match self.wait_for(Obstacle::disk(&source.directory), read).await?.unwrap_or(Err(ReadError::Offline)) {
+            Err(ReadError::OutOfRange { .. }) => return Ok(()), // Retention has deleted the records.
+            _ if source.log.rewrites() != future.rewrites => return Ok(()),
+            read => read.map_err(|error| Stop::Failed(error.to_string()))?,
+        };
+        if read.slices.is_empty() {
+            return Err(Stop::Failed(format!("nothing can be read at offset {from}")));
+        }
+        let clock = &self.moves.env.clock;
+        throttle.record(read.size_bytes as u64, clock.now());
+        let memory = |slice| match slice {
+            Slice::Memory(bytes) => bytes,
+            _ => unreachable!("a cold read is all in memory"),
+        };
+        let read: Vec<Bytes> = read.slices.into_iter().map(memory).collect();
+        let first = read.first().and_then(|bytes| Batches::new(bytes).next()?.ok()).map(|batch| batch.base_offset());
+        if let Some(first) = first.filter(|first| *first < from && copy.log.ends().log_start == from) {
+            // The source begins inside a batch (DeleteRecords), so the copy begins with that batch, as in
+            // `Partition.appendRecordsToFollowerOrFutureReplica`.
+            let restarted = self.restart_copy(first)?;
+            if restarted.rewrites != future.rewrites {
+                return Ok(()); // The source has changed since the read, so it is read again.
+            }
+            copy = restarted.location;
+        }
+        let now = Timestamp(clock.wall_ms());
+        for bytes in read {
+            copy.log.append_as_follower(&bytes, now).map_err(|error| Stop::Failed(error.to_string()))?;
+        }
+        Ok(())
+    }
+
+    /// Pauses appends, once the new disk and the controller have both just shown that they respond.
+    async fn pause(&mut self, copy: &Location) -> Result<(), Stop> {
+        self.until(Obstacle::disk(&copy.directory), copy, || is_durable(copy)).await?;
+        let (assignments, replica) = (&self.moves.assignments, self.replica());
+        self.with_move(|_, _| assignments.tell(replica, id_of(&self.source.directory)))?;
+        self.until(Obstacle::Controller, copy, || !assignments.is_pending(replica)).await?;
+        if self.turn.is_none() {
+            return Ok(());
+        }
+        self.with_move(|_, _| self.partition.pause())
+    }
+
+    /// Makes the complete copy durable, and forbids any change of the source. Returns false if the source has changed.
+    async fn seal(&mut self, future: &FutureLog) -> Result<bool, Stop> {
+        let (source, copy) = (self.source.clone(), &*future.location);
+        self.until(Obstacle::disk(&copy.directory), copy, || is_durable(copy)).await?;
+        if self.partition.is_paused() {
+            copy.log.inherit_producers_of(&source.log);
+            self.until(Obstacle::disk(&copy.directory), copy, || copy.log.has_durable_producers()).await?;
+        }
+        let is_sealed = self.with_move(|running, is_assigned| {
+            running.is_committing = is_assigned
+                && self.partition.is_paused()
+                && is_in_service(&copy.directory)
+                && is_in_service(&source.directory)
+                && source.log.seal(future.rewrites);
+            running.is_committing
+        })?;
+        if !is_sealed {
+            self.until(Obstacle::disk(&source.directory), copy, || !source.log.is_paused()).await?;
+            self.with_move(|_, _| self.partition.resume())?;
+        }
+        Ok(is_sealed)
+    }
+
+    /// Reports the new directory until the move has ended. The controller's response decides nothing, since it may come
+    /// before the metadata, and a request without one may have been applied all the same.
+    async fn commit(&self, directory: &LogDir) -> Result<Infallible, Stop> {
+        let (clock, mut stall) = (&self.moves.env.clock, None);
+        while !directory.is_closed() && !self.source.directory.is_closed() {
+            self.with_move(|_, _| self.moves.assignments.tell(self.replica(), id_of(directory)))?;
+            clock.sleep_until(clock.now() + STALL_TIMEOUT_MIN).await;
+            stall.get_or_insert_with(|| self.moves.stall(Obstacle::Commit(self.partition.name().to_string())));
+        }
+        Err(Stop::Ended)
+    }
+
+    /// Abandons a move that has failed. At a shutdown the future log stays, and the next start resumes the move.
+    fn give_up(&self, reason: &str) {
+        let mut state = self.partition.directory_state.lock();
+        let Some(running) = state.running.as_ref().filter(|running| Arc::ptr_eq(&running.ended, self.ended)) else {
+            return;
+        };
+        if !self.source.directory.is_closed() && !running.future.location.directory.is_closed() {
+            tracing::error!(partition = %self.partition.name(), reason, "the replica stays in its log directory");
+            self.partition.abandon(&mut state);
+        }
+    }
+
+    /// Waits until the condition holds, or one of the two log directories is out of service.
+    async fn until(&mut self, obstacle: Obstacle, copy: &Location, holds: impl Fn() -> bool) -> Result<(), Stop> {
+        let (moves, source) = (self.moves, self.source.directory.clone());
+        let is_over = move || holds() || !is_in_service(&source) || !is_in_service(&copy.directory);
+        self.wait_for(obstacle, moves.until(is_over)).await
+    }
+
+    /// Awaits `work`. If that stalls, the move resumes the appends and gives up its turn.
+    async fn wait_for<T>(&mut self, obstacle: Obstacle, work: impl Future<Output = T>) -> Result<T, Stop> {
+        let (clock, mut work) = (&self.moves.env.clock, pin!(work));
+        tokio::select! { biased;
+            done = &mut work => return Ok(done),
+            () = clock.sleep_until(clock.now() + self.stall_timeout) => {}
+        }
+        if self.partition.is_paused() {
+            self.with_move(|_, _| self.partition.resume())?;
+            self.stall_timeout = (self.stall_timeout * 2).min(STALL_TIMEOUT_MAX);
+        }
+        let _stall = self.moves.stall(obstacle);
+        self.turn = None;
+        Ok(work.await)
+    }
+
+    /// Calls `change` unless the move has ended. It is told whether the metadata names the source's directory.
+    fn with_move<T>(&self, change: impl FnOnce(&mut Move, bool) -> T) -> Result<T, Stop> {
+        let mut state = self.partition.directory_state.lock();
+        let is_assigned = state.assigned == Some(id_of(&self.source.directory));
+        let running = state.running.as_mut().filter(|running| Arc::ptr_eq(&running.ended, self.ended));
+        running.map(|running| change(running, is_assigned)).ok_or(Stop::Ended)
+    }
+
+    fn replica(&self) -> Replica {
+        (self.partition.topic_id(), self.partition.name().partition)
+    }
+}
+
+fn is_in_service(directory: &LogDir) -> bool {
+    !directory.is_offline() && !directory.is_closed()
+}
+
+fn is_durable(copy: &Location) -> bool {
+    let ends = copy.log.ends();
+    ends.durable_end >= ends.log_end
+}
+
+fn offline() -> Stop {
+    Stop::Failed("a log directory is offline".to_owned())
+}
