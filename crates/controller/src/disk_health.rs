@@ -45,6 +45,18 @@ struct Disk {
     /// The state that the broker reported, or [`DiskState::Slow`] if the controller found the disk slow.
     state: DiskState,
     history: DemotionHistory,
+    /// Since when every heartbeat has reported the disk as stuck.
+    stuck_since: Option<Instant>,
+}
+
+/// A log directory whose writes do not return.
+#[derive(Clone, Debug)]
+pub struct StuckDisk {
+    pub broker: BrokerId,
+    pub directory: Uuid,
+    pub path: String,
+    pub since: Instant,
+    pub is_demoted: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -85,7 +97,7 @@ impl DiskHealth {
             match (was_demoted, history.is_demoted) {
                 (false, true) => tracing::warn!(
                     %broker, directory = report.path,
-                    "the disk of this broker is {}: its replicas give up leading and leave the ISR where enough others remain",
+                    "this log directory is {}: its replicas give up leading and leave the ISR where enough others remain",
                     state.name()
                 ),
                 (true, false) => {
@@ -93,7 +105,8 @@ impl DiskHealth {
                 }
                 _ => {}
             }
-            Disk { report, state, history }
+            let stuck_since = known.and_then(|known| known.stuck_since).unwrap_or(now);
+            Disk { report, state, history, stuck_since: (state == DiskState::Stuck).then_some(stuck_since) }
         };
         let disks = reports.into_iter().map(judge).collect();
         brokers.insert(broker, BrokerDisks { epoch, disks });
@@ -120,6 +133,16 @@ impl DiskHealth {
             is_demoted: disk.history.is_demoted,
         };
         failing.map(describe).collect()
+    }
+
+    pub fn stuck(&self) -> Vec<StuckDisk> {
+        let brokers = self.brokers();
+        let all = brokers.iter().flat_map(|(broker, known)| known.disks.iter().map(move |disk| (*broker, disk)));
+        let describe = |(broker, disk): (BrokerId, &Disk)| {
+            let (since, DiskReport { directory, path, .. }) = (disk.stuck_since?, disk.report.clone());
+            Some(StuckDisk { broker, directory, path, since, is_demoted: disk.history.is_demoted })
+        };
+        all.filter_map(describe).collect()
     }
 
     /// Whether the broker's replica in `directory` is known to be on a healthy disk.

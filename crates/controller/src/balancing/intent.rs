@@ -1,11 +1,11 @@
 //! Decides what may be healed, drained and balanced now, and gives the reason for everything that is held back. This
-//! takes time in proportion to the number of brokers, and not of partitions.
+//! takes time in proportion to the number of brokers, and not of partitions, unless a disk is stuck.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use balancer::plan::{Blocked, Cause, Reason};
-use metadata::{Broker, Drain, Image, Partition, PartitionId, directory_id};
+use metadata::{Broker, Drain, Image, Partition, PartitionId, ReplicaMembership, directory_id};
 use record::BrokerId;
 
 use super::absences::Location;
@@ -15,6 +15,7 @@ use super::settings::{BALANCE_AFTER, HEAL_AFTER, MINUTE, Settings};
 use super::stored_state::{BalanceJob, new_brokers};
 use crate::broker_loads::ClusterLoad;
 use crate::controller_state::ControllerState;
+use crate::disk_health::StuckDisk;
 use crate::planted_bugs::{Mutant, has};
 use crate::release_gate;
 
@@ -56,7 +57,9 @@ impl Intent {
         if self.lost.is_empty() || partition.leader.is_some() && partition.isr.contains(&broker) {
             return None;
         }
-        let scope = *self.lost.get(&Location::of_offline_replica(image, partition, broker)?)?;
+        // A stuck log directory is lost although the metadata has it online.
+        let directory = || Some(Location { broker, directory: Some(partition.directory_of(broker)?) });
+        let scope = *self.lost.get(&Location::of_offline_replica(image, partition, broker).or_else(directory)?)?;
         let replication_factor = partition.replicas.len() - partition.adding.len().min(partition.replicas.len());
         (scope == HealScope::All || partition.isr.len() < min_isr.min(replication_factor)).then_some(scope)
     }
@@ -78,6 +81,7 @@ impl<'a> Assessor<'a> {
 
     pub fn assess(mut self) -> (Intent, Vec<Blocked>) {
         self.assess_healing();
+        self.state.sessions.disks.stuck().iter().for_each(|disk| self.assess_stuck_disk(disk));
         self.assess_drains();
         self.assess_job();
         self.assess_new_brokers();
@@ -95,7 +99,7 @@ impl<'a> Assessor<'a> {
             let drain = self.state.image.operations.drain_of(location.broker);
             let hold = match drain {
                 Some(Drain::Remove) if self.command_hold(&[]).is_none() => None,
-                _ => self.healing_hold(*location),
+                _ => self.healing_hold(*location, self.unchanged_for(*location)),
             };
             let Some(hold) = hold else {
                 self.intent.lost.insert(*location, HealScope::All);
@@ -112,7 +116,36 @@ impl<'a> Assessor<'a> {
         }
     }
 
-    fn healing_hold(&self, location: Location) -> Option<Hold> {
+    /// Treats a disk that stays stuck like an offline directory, except that its replicas may still be in the ISR.
+    fn assess_stuck_disk(&mut self, disk: &StuckDisk) {
+        let (image, id) = (&self.state.image, disk.broker);
+        if !image.brokers.find(id).is_some_and(|broker| !broker.fenced && broker.directories.contains(&disk.directory)) {
+            return;
+        }
+        let is_here = |partition: &PartitionId| {
+            image.topics.partition(*partition).is_some_and(|it| it.directory_of(id) == Some(disk.directory))
+        };
+        let isrs = image.topics.of_broker(id).filter(|(_, membership)| *membership == ReplicaMembership::InSync);
+        let in_isr = isrs.map(|(partition, _)| partition).filter(is_here).count() as u64;
+        let outside_isr = image.topics.outside_isr(id).filter(is_here).count() as u64;
+        let location = Location { broker: id, directory: Some(disk.directory) };
+        let hold = self.healing_hold(location, self.state.now - disk.since).or_else(|| {
+            let why = "No other broker has a good disk, or ottla.replica.stall.timeout.ms is 0.";
+            (!disk.is_demoted).then(|| (Cause::NoTarget, why.to_owned()))
+        });
+        if hold.is_none() && outside_isr > 0 {
+            self.intent.lost.insert(location, HealScope::All);
+        }
+        let partitions = if hold.is_some() { in_isr + outside_isr } else { in_isr };
+        if partitions > 0 {
+            let what = format!("The disk of {} on broker {id} is stuck, and has replicas that stay there", disk.path);
+            let why = "They are still in the ISR, since too few other replicas are in sync. Repair the disk, or move them \
+                       with `ottla partition move`.";
+            self.hold(Reason::Heal, Some(id), partitions, &what, hold.unwrap_or((Cause::Stalled, why.to_owned())));
+        }
+    }
+
+    fn healing_hold(&self, location: Location, mut absent_for: Duration) -> Option<Hold> {
         let (state, id) = (self.state, location.broker);
         let remedy = match location.directory {
             None => format!(" If the broker is gone for good, run `ottla broker remove {id}`."),
@@ -133,7 +166,6 @@ impl<'a> Assessor<'a> {
         if state.image.operations.maintenance().is_some_and(|lease| lease.broker == id) {
             return Some((Cause::Maintenance, format!("The broker is in maintenance.{remedy}")));
         }
-        let mut absent_for = self.unchanged_for(location);
         if has(Mutant::HealByWallClock) {
             absent_for += state.balancing.wall_clock_lead(state);
         }

@@ -3,5 +3,6 @@
 mod balance;
 mod drain;
 mod healing;
+mod stuck_disks;
 mod supervision;
 mod test_cluster;
