@@ -42,26 +42,36 @@ pub struct FailingDisk {
     pub is_demoted: bool,
 }
 
-/// The health of a disk, ordered by severity. The numeric values are sent between nodes.
+/// The health of a disk, ordered by severity.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub enum DiskState {
-    Good = 0,
+    Good,
     /// A recent write was delayed. The disk has not failed, but it is not fit to take over from a failing one.
-    Stalling = 1,
+    Stalling,
     /// Commits take much longer than on the disks of other brokers.
-    Slow = 2,
+    Slow,
     /// A write or a sync does not return.
-    Stuck = 3,
-    Full = 4,
+    Stuck,
+    /// The process cannot open files, whatever the state of the disk.
+    OutOfDescriptors,
+    OutOfInodes,
+    OverQuota,
+    Full,
     /// A write or a sync has failed, and the directory is not used again before the next start.
-    Offline = 5,
+    Offline,
 }
 
 impl DiskState {
-    pub const FAILING: [DiskState; 4] = [Self::Slow, Self::Stuck, Self::Full, Self::Offline];
+    pub const FAILING: [DiskState; 7] =
+        [Self::Slow, Self::Stuck, Self::OutOfDescriptors, Self::OutOfInodes, Self::OverQuota, Self::Full, Self::Offline];
 
     pub fn is_failing(self) -> bool {
         self >= Self::Slow
+    }
+
+    /// Whether the directory is online, but cannot be written.
+    pub fn takes_no_writes(self) -> bool {
+        (Self::Stuck..=Self::Full).contains(&self)
     }
 
     pub fn name(self) -> &'static str {
@@ -70,21 +80,44 @@ impl DiskState {
             Self::Stalling => "stalling",
             Self::Slow => "slow",
             Self::Stuck => "stuck",
+            Self::OutOfDescriptors => "out-of-descriptors",
+            Self::OutOfInodes => "out-of-inodes",
+            Self::OverQuota => "over-quota",
             Self::Full => "full",
             Self::Offline => "offline",
         }
     }
 
+    /// The value that is sent between nodes.
+    fn code(self) -> u8 {
+        match self {
+            Self::Good => 0,
+            Self::Stalling => 1,
+            Self::Slow => 2,
+            Self::Stuck => 3,
+            Self::Full => 4,
+            Self::Offline => 5,
+            Self::OutOfDescriptors => 6,
+            Self::OutOfInodes => 7,
+            Self::OverQuota => 8,
+        }
+    }
+
     fn from_code(code: u8) -> Option<Self> {
-        [Self::Good, Self::Stalling].into_iter().chain(Self::FAILING).find(|state| *state as u8 == code)
+        [Self::Good, Self::Stalling].into_iter().chain(Self::FAILING).find(|state| state.code() == code)
+    }
+
+    /// Whether earlier releases know this state only as [`Self::Full`].
+    fn refines_full(self) -> bool {
+        matches!(self, Self::OutOfDescriptors | Self::OutOfInodes | Self::OverQuota)
     }
 }
 
 impl DiskReport {
     pub fn to_field(reports: &[DiskReport]) -> TaggedField {
         let mut bytes = Vec::new();
-        for report in reports {
-            put_disk(&mut bytes, report.directory, &report.path, report.state, report.may_demote);
+        for (report, state) in entries(reports, |report| report.state) {
+            put_disk(&mut bytes, report.directory, &report.path, state, report.may_demote);
             bytes.put_u32(report.commit_ms_low.unwrap_or(NOT_MEASURED));
             bytes.put_u32(report.commit_ms_high.unwrap_or(NOT_MEASURED));
         }
@@ -93,12 +126,13 @@ impl DiskReport {
 
     /// Decodes the disk reports from the tagged fields of a BrokerHeartbeat. Kafka's brokers send none.
     pub fn from_fields(fields: &[TaggedField]) -> Vec<DiskReport> {
-        read_all(fields, REPORTS_TAG, |bytes| {
+        let entries = read_all(fields, REPORTS_TAG, |bytes| {
             let (directory, path, state, may_demote) = get_disk(bytes)?;
             let mut commit_ms = || Some(Some(bytes.try_get_u32().ok()?).filter(|ms| *ms != NOT_MEASURED));
             let (commit_ms_low, commit_ms_high) = (commit_ms()?, commit_ms()?);
             Some(DiskReport { directory, path, state, may_demote, commit_ms_low, commit_ms_high })
-        })
+        });
+        refined(entries, |report| report.state, |one, other| one.path == other.path)
     }
 }
 
@@ -106,18 +140,19 @@ impl FailingDisk {
     /// Encodes failing disks. Returns `None` if there are none, so a healthy cluster's responses equal Kafka's.
     pub fn to_field(disks: &[FailingDisk]) -> Option<TaggedField> {
         let mut bytes = Vec::new();
-        for disk in disks {
-            put_disk(&mut bytes, disk.directory, &disk.path, disk.state, disk.is_demoted);
+        for (disk, state) in entries(disks, |disk| disk.state) {
+            put_disk(&mut bytes, disk.directory, &disk.path, state, disk.is_demoted);
             bytes.put_i32(disk.broker.0);
         }
         (!disks.is_empty()).then(|| TaggedField { tag: FAILING_TAG, value: bytes.into() })
     }
 
     pub fn from_fields(fields: &[TaggedField]) -> Vec<FailingDisk> {
-        read_all(fields, FAILING_TAG, |bytes| {
+        let entries = read_all(fields, FAILING_TAG, |bytes| {
             let (directory, path, state, is_demoted) = get_disk(bytes)?;
             Some(FailingDisk { broker: BrokerId(bytes.try_get_i32().ok()?), directory, path, state, is_demoted })
-        })
+        });
+        refined(entries, |disk| disk.state, |one, other| one.broker == other.broker && one.path == other.path)
     }
 
     /// Whether this disk's failure excludes the replica of `broker` in `directory` from leadership and the ISR.
@@ -142,12 +177,31 @@ pub fn isr_floor(min_isr: usize) -> usize {
     min_isr.max(2)
 }
 
+/// The entries of a field, each with the state to write. Earlier releases stop reading at a state that they do not know,
+/// so such a disk is listed as full, and once more with its real state after all others.
+fn entries<T>(disks: &[T], state_of: fn(&T) -> DiskState) -> impl Iterator<Item = (&T, DiskState)> {
+    let real = disks.iter().map(move |disk| (disk, state_of(disk)));
+    let coarse = real.clone().map(|(disk, state)| (disk, if state.refines_full() { DiskState::Full } else { state }));
+    coarse.chain(real.filter(|(_, state)| state.refines_full()))
+}
+
+/// Undoes [`entries`]: the second entry of a disk replaces its first.
+fn refined<T>(entries: Vec<T>, state_of: fn(&T) -> DiskState, is_same: fn(&T, &T) -> bool) -> Vec<T> {
+    let (seconds, mut disks): (Vec<T>, Vec<T>) = entries.into_iter().partition(|entry| state_of(entry).refines_full());
+    for second in seconds {
+        if let Some(first) = disks.iter_mut().find(|first| is_same(first, &second)) {
+            *first = second;
+        }
+    }
+    disks
+}
+
 fn put_disk(bytes: &mut Vec<u8>, directory: Uuid, path: &str, state: DiskState, flag: bool) {
     let path = &path.as_bytes()[..path.len().min(u16::MAX.into())];
     bytes.put_slice(&directory.0);
     bytes.put_u16(path.len() as u16);
     bytes.put_slice(path);
-    bytes.put_slice(&[state as u8, flag.into()]);
+    bytes.put_slice(&[state.code(), flag.into()]);
 }
 
 fn get_disk(bytes: &mut Bytes) -> Option<(Uuid, String, DiskState, bool)> {
@@ -190,5 +244,18 @@ mod tests {
         let fields = [field, FailingDisk::to_field(&failing).expect("a disk fails")];
         assert_eq!(FailingDisk::from_fields(&fields), failing);
         assert!(FailingDisk::to_field(&[]).is_none());
+    }
+
+    #[test]
+    fn a_state_that_earlier_releases_lack_follows_a_list_that_they_can_read() {
+        let disk = |broker, state| {
+            let (broker, directory, path) = (BrokerId(broker), Uuid([7; 16]), "/data".to_owned());
+            FailingDisk { broker, directory, path, state, is_demoted: true }
+        };
+        let disks = [disk(1, DiskState::OutOfInodes), disk(2, DiskState::Stuck)];
+        let field = FailingDisk::to_field(&disks).expect("disks fail");
+        let known_earlier = FailingDisk::to_field(&[disk(1, DiskState::Full), disk(2, DiskState::Stuck)]);
+        assert!(field.value.starts_with(&known_earlier.expect("disks fail").value));
+        assert_eq!(FailingDisk::from_fields(&[field]), disks);
     }
 }

@@ -109,7 +109,7 @@ async fn write_state(
         report.rows(name, rows, |samples, row| samples.add(&[("directory", &row.path)], value(&row.directory))).await?;
     }
     write_disks(report, &*source.node).await?;
-    let space = |row: &DirectoryRow| source.broker.env.disk.space(row.directory.path()).ok();
+    let space = |row: &DirectoryRow| row.directory.space();
     let rows: Vec<_> = rows.iter().filter_map(|row| Some((&row.path, space(row)?))).collect();
     report
         .rows("ottla_log_directory_free_bytes", &rows, |samples, (path, space)| {

@@ -127,7 +127,7 @@ pub async fn accept<S: Service>(
                 }
                 () = CloseSignal::of(&slot.handle) => if !of_listener.is_closed() {
                     of_listener.excess.add(1);
-                    tracing::info!(%peer, "connection closed: there are more than max.connections, and it was idle the longest");
+                    tracing::info!(%peer, "connection closed: there are more than max.connections or the limit on open files allows, and it was idle the longest");
                 }
             }
             drop(slot);

@@ -20,6 +20,9 @@ use crate::quotas::{Rate, Throttled, Windows, client_usage_map};
 #[derive(Clone, Debug, PartialEq)]
 pub struct ConnectionLimits {
     pub of_broker: ConnectionQuota,
+    /// How many file descriptors connections may take. At this limit the longest idle connections are closed, since a
+    /// new one may be another node's.
+    pub descriptors_max: usize,
     /// The limits of individual listeners, by listener name. The other listeners have only the broker-wide limits.
     pub of_listeners: BTreeMap<Arc<str>, ConnectionQuota>,
     /// The inter-broker listener, if there are other listeners too. The broker-wide limits do not apply to it.
@@ -50,6 +53,7 @@ impl ConnectionLimits {
     pub fn none() -> Self {
         Self {
             of_broker: ConnectionQuota::NONE,
+            descriptors_max: usize::MAX,
             of_listeners: BTreeMap::new(),
             protected: None,
             per_ip_max: usize::MAX,
@@ -83,7 +87,7 @@ pub struct ListenerCounts {
     pub opened: Counter,
     /// Connections that were closed at once because of `max.connections.per.ip`.
     pub refused: Counter,
-    /// Established connections that were closed because `max.connections` was exceeded.
+    /// Established connections that were closed because of `max.connections`, or for lack of file descriptors.
     pub excess: Counter,
     /// Connections that were closed because their IP address exceeded its connection creation rate.
     pub throttled: Throttled,
@@ -109,6 +113,8 @@ pub struct ConnectionCounts {
     known: Mutex<OpenConnections>,
     /// Notified when a connection ends and frees its slot.
     pub(crate) freed: Notify,
+    /// Notified for one waiter when a connection begins or ends.
+    pub changed: Notify,
 }
 
 #[derive(Default)]
@@ -122,6 +128,8 @@ struct OpenConnections {
     created: Rate,
     created_by_listener: BTreeMap<Arc<str>, Rate>,
     created_by_ip: FxHashMap<IpAddr, Rate>,
+    /// When a connection last had to wait for a file descriptor, and the limit at that time.
+    out_of_descriptors: Option<(Instant, usize)>,
 }
 
 /// One connection's slot within the connection limits. Dropping it frees the slot.
@@ -136,7 +144,7 @@ pub(crate) struct ConnectionSlot {
 
 pub(crate) enum SlotOutcome {
     Given(ConnectionSlot),
-    /// `max.connections` is reached, so the connection must wait until another one ends.
+    /// `max.connections` or the limit on file descriptors is reached, so the connection must wait until another one ends.
     Full,
     /// The IP address exceeds its connection creation rate. The connection must be closed after this throttle time.
     TooFast(Duration),
@@ -146,14 +154,26 @@ pub(crate) enum SlotOutcome {
 /// The shared key of all IP addresses beyond the number that is tracked individually.
 const OTHERS: IpAddr = IpAddr::V6(Ipv6Addr::UNSPECIFIED);
 
+/// A connection that has had a response within this time is not closed for the descriptor of a client's new one.
+const IDLE_MIN: Duration = Duration::from_secs(2);
+/// One in so many connections is closed at once, since finding the longest idle ones takes a pass over all.
+const CLOSED_TOGETHER_DIVISOR: usize = 16;
+/// How long the notice about a lack of descriptors lasts.
+const NOTICE_SPAN: Duration = Duration::from_secs(60);
+
 impl ConnectionCounts {
     /// `windows` are the sample windows for the connection creation rates.
     pub fn new(windows: Windows) -> Arc<Self> {
-        Arc::new(Self { windows, known: Mutex::default(), freed: Notify::new() })
+        Arc::new(Self { windows, known: Mutex::default(), freed: Notify::new(), changed: Notify::new() })
     }
 
     pub fn total(&self) -> usize {
         self.known.lock().total()
+    }
+
+    /// Says that connections have recently taken all the file descriptors that they may, if they have.
+    pub fn notice(&self, now: Instant) -> Option<String> {
+        self.known.lock().notice(now)
     }
 
     /// Records a new connection in the creation rates. Returns how long to delay it, at most one quota window.
@@ -185,6 +205,18 @@ impl ConnectionCounts {
         if !known.has_capacity(listener, limits) {
             return SlotOutcome::Full;
         }
+        let of_ip = known.by_ip.get(&ip).copied().unwrap_or(0);
+        // A connection that will be refused anyway takes nobody's place.
+        if known.handles.len() >= limits.descriptors_max && of_ip < limits.of_ip(ip) {
+            let is_known = known.notice(now).is_some();
+            known.out_of_descriptors = Some((now, limits.descriptors_max));
+            known.free_descriptors(listener, limits, now);
+            drop(known);
+            if !is_known && let Some(notice) = self.notice(now) {
+                tracing::warn!("{notice}");
+            }
+            return SlotOutcome::Full;
+        }
         if let Some(throttle) = self.too_fast(&mut known, ip, limits, now) {
             // A refused connection does not count towards the creation rates.
             if !limits.is_protected(listener) {
@@ -194,7 +226,6 @@ impl ConnectionCounts {
             of_listener.throttled.record(throttle);
             return SlotOutcome::TooFast(throttle);
         }
-        let of_ip = known.by_ip.get(&ip).copied().unwrap_or(0);
         if of_ip >= limits.of_ip(ip) {
             of_listener.refused.add(1);
             return SlotOutcome::TooManyOfAddress;
@@ -209,6 +240,7 @@ impl ConnectionCounts {
         if limits.is_protected(listener) {
             known.close_excess(limits);
         }
+        self.changed.notify_one();
         let (counts, listener, of_listener) = (self.clone(), listener.clone(), of_listener.clone());
         SlotOutcome::Given(ConnectionSlot { counts, listener, of_listener, ip, number, handle })
     }
@@ -258,6 +290,27 @@ impl OpenConnections {
             && (limits.is_protected(listener) || self.total() < limits.of_broker.connections_max)
     }
 
+    fn notice(&self, now: Instant) -> Option<String> {
+        let (_, descriptors_max) = self.out_of_descriptors.filter(|(at, _)| now < *at + NOTICE_SPAN)?;
+        Some(format!(
+            "connections have taken all {descriptors_max} file descriptors that they may, so idle ones are closed and new \
+             ones wait: raise the limit on open files (ulimit -n, LimitNOFILE), or set max.connections.per.ip"
+        ))
+    }
+
+    /// Closes the longest idle connections for a new one on `listener`. Those of other brokers go last, and their new
+    /// ones need not wait until a connection has been idle.
+    fn free_descriptors(&self, listener: &str, limits: &ConnectionLimits, now: Instant) {
+        let mut staying: Vec<_> = self.handles.values().filter(|handle| !handle.must_close()).collect();
+        if staying.len() < limits.descriptors_max {
+            return;
+        }
+        staying.retain(|handle| limits.is_protected(listener) || handle.active_at() + IDLE_MIN <= now);
+        staying.sort_by_cached_key(|handle| (limits.is_protected(&handle.listener), handle.active_at()));
+        let count = limits.descriptors_max.div_ceil(CLOSED_TOGETHER_DIVISOR);
+        staying.into_iter().take(count).for_each(|handle| handle.close());
+    }
+
     /// Like `SocketServer.closeExcessConnections`, but picks the longest idle connections broker-wide, not per thread.
     fn close_excess(&mut self, limits: &ConnectionLimits) {
         let staying = self.handles.values().filter(|handle| !handle.must_close());
@@ -284,6 +337,7 @@ impl Drop for ConnectionSlot {
         };
         drop(known);
         self.counts.freed.notify_waiters();
+        self.counts.changed.notify_one();
     }
 }
 

@@ -20,6 +20,7 @@ use crate::listeners::socket_server::SocketServer;
 use crate::node::Resources;
 use crate::service_lifecycle::Services;
 use crate::settings::component_settings;
+use crate::settings::descriptor_budget::DescriptorBudget;
 use crate::settings::memory_budget::MemoryBudget;
 use crate::shared_server::SharedServer;
 use crate::start_error::StartError;
@@ -44,7 +45,8 @@ impl ControllerOnlyNode {
         Box::pin(crate::takeover_check::before_start(&env, config)).await?;
         adoption::adopt(&env, config, &storage::Settings::default()).await?;
         let place = MetadataDir::find(&env, config).await?;
-        let shared = SharedServer::start(&env, clock, config, &place, &memory).await?;
+        let descriptors = DescriptorBudget::new(resources.open_files_max, 0);
+        let shared = SharedServer::start(&env, clock, config, &place, &memory, descriptors).await?;
         let metadata = &shared.metadata;
         let controller = metadata.controller.clone();
         let claimed = async {

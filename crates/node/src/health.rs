@@ -141,6 +141,7 @@ pub(crate) struct Monitors {
     pub disks: Arc<DiskHealth>,
     pub certificates: Arc<Certificates>,
     pub listeners: Arc<ListenerStatus>,
+    pub sockets: Arc<crate::listeners::socket_server::SocketServer>,
 }
 
 impl NodeProbe for Monitors {
@@ -175,6 +176,7 @@ impl Status for ControllerStatus {
         let not_ready = (!has_leader).then(|| "the controller quorum has no leader".to_owned());
         let mut notices: Vec<String> = disks.notice().into_iter().chain(clock::notice(&**clock)).collect();
         notices.extend(certificates.notices(clock.wall_ms()));
+        notices.extend(self.monitors.sockets.notice());
         let notice = (!notices.is_empty()).then(|| notices.join("; "));
         Health { live: true, not_ready: disks.not_ready().or(not_ready), notice, out_of_sync: None }
     }
@@ -196,9 +198,9 @@ impl Status for BrokerStatus {
         let (source, monitors) = (self.metrics.source(), &self.monitors);
         let directories = source.broker.replicas.directories();
         let has_none = directories.online().next().is_none();
-        let is_full = directories.online().any(LogDir::refuses_produce);
+        let shortage = directories.online().find_map(|it| Some(it.shortage()?.describe(it.path().display())));
         // The disk monitor reports a full disk slightly later than the directory begins to reject Produce requests.
-        let of_disks = monitors.disks.not_ready().or_else(|| is_full.then(|| "the disk is full".to_owned()));
+        let of_disks = monitors.disks.not_ready().or(shortage);
         let not_ready = match (has_none, source.closing.is_closed(), of_disks) {
             (true, _, _) => Some("every log directory is offline".to_owned()),
             (_, true, _) => Some("the broker is stopping".to_owned()),
@@ -227,6 +229,7 @@ impl Status for BrokerStatus {
             monitors.disks.notice().into_iter().chain(faulty).chain(strays).chain(lost).collect();
         notices.extend(self.lifecycle.contact_problem());
         notices.extend(monitors.listeners.problems());
+        notices.extend(monitors.sockets.notice());
         notices.extend(source.broker.replicas.throttle_notices());
         notices.extend(source.broker.replicas.old_format_notice());
         notices.extend(directories.online().filter_map(storage::set_aside_backups::notice));

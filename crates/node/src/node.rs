@@ -28,6 +28,7 @@ use crate::listeners::sockets::{self, Listeners};
 use crate::metadata_publisher::MetadataPublisher;
 use crate::service_lifecycle::Services;
 use crate::settings::component_settings;
+use crate::settings::descriptor_budget::DescriptorBudget;
 use crate::settings::memory_budget::MemoryBudget;
 use crate::shared_server::SharedServer;
 use crate::start_error::StartError;
@@ -94,16 +95,20 @@ impl Node {
         if place.has_lost_its_log() && config.cluster.is_alone(config.node_id) {
             log_dirs::check_without_metadata(&env, config, &place, settings.clone()).await?;
         }
-        let shared = SharedServer::start(&env, clock, config, &place, &memory).await?;
+        let descriptors = DescriptorBudget::new(resources.open_files_max, config.log_dirs.len());
+        let shared = SharedServer::start(&env, clock, config, &place, &memory, descriptors).await?;
         let controller = shared.metadata.controller.clone();
         let started = async {
             let cluster_id = shared.metadata.cluster_id(&env).await?;
             let directories = log_dirs::open(&env, config, &place, &cluster_id, settings).await?;
             let logs = directories.logs.clone();
+            let counts = [shared.socket_server.counts.clone(), shared.socket_server.controller_counts.clone()];
+            let adjust = descriptors.adjust_segment_files(env.clock.clone(), counts, logs.clone());
+            env.spawn.task("descriptors", Box::pin(adjust));
             let started = Self::start_in(directories, shared, cluster_id, &tuning).await;
             if started.is_err() {
                 // The directories are closed cleanly, so that the next start has nothing to recover.
-                log_dirs::close(&logs).await;
+                log_dirs::close(&*env.clock, &logs).await;
             }
             started
         };
@@ -215,7 +220,7 @@ impl Node {
         }
         self.broker.controller.close().await;
         self.socket_server.of_controllers.closing.close();
-        log_dirs::close(self.directories()).await;
+        log_dirs::close(&**clock, self.directories()).await;
     }
 
     /// Runs the controlled shutdown, at most once: waits, with a timeout, until others lead this broker's partitions.

@@ -26,6 +26,7 @@ use crate::listeners::socket_server::SocketServer;
 use crate::listeners::sockets::{addresses, advertised, listen, listen_for_http};
 use crate::settings::broker_configs::NodeConfigs;
 use crate::settings::component_settings;
+use crate::settings::descriptor_budget::DescriptorBudget;
 use crate::settings::memory_budget::MemoryBudget;
 use crate::start_error::StartError;
 
@@ -54,12 +55,13 @@ impl SharedServer {
         config: &Config,
         place: &MetadataDir,
         memory: &MemoryBudget,
+        descriptors: DescriptorBudget,
     ) -> Result<SharedServer, StartError> {
         crate::settings::unsupported_classes::check(config, place.is_new)?;
         let configs = Arc::new(NodeConfigs::new(config));
         let securities = ListenerSecurities::open(env, config, &configs.certificates).await?;
         let audit = audit_log(env, config)?;
-        let socket_server = SocketServer::new(env, config, &configs, memory.requests_bytes, securities, audit);
+        let socket_server = SocketServer::new(env, config, &configs, memory.requests_bytes, descriptors.connections_max(), securities, audit);
         let outbound = OutboundEnvs::open(env, config, &configs.certificates).await?;
         let listeners = listen(env, config, &config.controller_listeners).await?;
         let (endpoints, addresses) = (
@@ -136,7 +138,7 @@ impl SharedServer {
 
     pub fn monitors(&self, listeners: Arc<ListenerStatus>) -> Arc<Monitors> {
         let (clock, certificates) = (self.env.clock.clone(), self.configs.certificates.clone());
-        Arc::new(Monitors { clock, disks: self.disks.clone(), certificates, listeners })
+        Arc::new(Monitors { clock, disks: self.disks.clone(), certificates, listeners, sockets: self.socket_server.clone() })
     }
 }
 

@@ -183,3 +183,24 @@ impl Wake for Woken {
         self.0.store(true, Ordering::Relaxed);
     }
 }
+
+#[test]
+fn at_the_limit_on_descriptors_the_longest_idle_connection_makes_room() {
+    let mut fixture = Fixture::new();
+    (fixture.limits.descriptors_max, fixture.limits.protected) = (3, Some("INNER".into()));
+    let [of_broker, busy, idle] = ["INNER", "OUTER", "OUTER"].map(|listener| fixture.slot(listener, ip(1)));
+    let closing = |slots: [&ConnectionSlot; 3]| slots.map(|slot| slot.handle.must_close());
+    assert!(fixture.counts.notice(at(0)).is_none() && fixture.is_full("OUTER"));
+    assert_eq!(closing([&of_broker, &busy, &idle]), [false; 3], "none has been idle yet");
+    busy.handle.active(at(100));
+    for _ in 0..2 {
+        assert!(matches!(fixture.acquire_slot("OUTER", ip(2), 5_000), SlotOutcome::Full));
+        assert_eq!(closing([&of_broker, &busy, &idle]), [false, false, true]);
+    }
+    drop(idle);
+    let new = fixture.slot("OUTER", ip(2));
+    assert!(fixture.counts.notice(at(6_000)).is_some_and(|notice| notice.contains("all 3 file descriptors")));
+    assert!(fixture.counts.notice(at(66_000)).is_none());
+    assert!(fixture.is_full("INNER"));
+    assert_eq!(closing([&of_broker, &busy, &new]), [false, false, true], "another broker waits for no idle time");
+}

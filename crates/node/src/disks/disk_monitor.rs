@@ -15,7 +15,7 @@ use protocol::Uuid;
 use quorum::kraft::Quorum;
 use record::BrokerId;
 use replication::Replicas;
-use storage::LogDir;
+use storage::{LogDir, Shortage};
 
 use crate::cluster::broker_lifecycle::BrokerLifecycle;
 use crate::disks::disk_stall_detector::{CommitWindows, Commits, StallGauge};
@@ -27,6 +27,9 @@ const TIMEOUT_FOR_HEALTH: Duration = Duration::from_secs(2);
 const READINGS: u32 = 8;
 /// Commit times are averaged over windows of this length.
 const WINDOW: Duration = Duration::from_secs(5);
+/// After a disk has been stuck for this long, Produce requests no longer wait for its write buffer. They hold request
+/// memory that the other directories need, and their clients have given up (`request.timeout.ms`).
+const PRODUCE_WAIT_MAX: Duration = Duration::from_secs(30);
 /// A lasting disk problem is logged again after this time.
 const REMIND_EVERY: Duration = Duration::from_secs(60);
 
@@ -129,9 +132,7 @@ impl DiskMonitor {
             if let Some(broker) = &self.broker {
                 // The controller moves leaderships off a disk only after a second report, so that one is urgent too.
                 let awaits_demotion = |(report, status): (&DiskReport, &DiskStatus)| {
-                    report.may_demote
-                        && matches!(report.state, DiskState::Stuck | DiskState::Full)
-                        && !status.is_demoted
+                    report.may_demote && report.state.takes_no_writes() && !status.is_demoted
                 };
                 let states: Vec<DiskState> = reports.iter().map(|report| report.state).collect();
                 let has_changed = !reported.is_empty() && reported != states;
@@ -195,10 +196,7 @@ impl Disk {
     }
 
     fn read(&mut self, interval: Duration, timeout: Duration, may_demote: bool) -> DiskReport {
-        let read = |Journal { directory, gauge, .. }: &mut Journal| match directory.is_offline() {
-            true => DiskState::Offline,
-            false => gauge.read(directory.activity(), directory.refuses_produce(), interval, timeout),
-        };
+        let read = |journal: &mut Journal| journal.read(interval, timeout);
         DiskReport {
             state: self.data.iter_mut().chain(&mut self.metadata).map(read).max().unwrap_or(DiskState::Offline),
             directory: self.data.as_ref().map_or(Uuid::ZERO, |log| Uuid(log.directory.id().0)),
@@ -247,6 +245,21 @@ impl Journal {
     fn new(directory: &LogDir) -> Self {
         Self { directory: directory.clone(), gauge: StallGauge::default(), commits: commits(directory) }
     }
+
+    fn read(&mut self, interval: Duration, timeout: Duration) -> DiskState {
+        if self.directory.is_offline() {
+            return DiskState::Offline;
+        }
+        let shortage = self.directory.shortage();
+        let state = self.gauge.read(self.directory.activity(), shortage.is_some(), interval, timeout);
+        self.directory.set_stuck(self.gauge.stuck_for() >= PRODUCE_WAIT_MAX);
+        match (state, shortage) {
+            (DiskState::Full, Some(Shortage::Descriptors)) => DiskState::OutOfDescriptors,
+            (DiskState::Full, Some(Shortage::Inodes)) => DiskState::OutOfInodes,
+            (DiskState::Full, Some(Shortage::Quota)) => DiskState::OverQuota,
+            _ => state,
+        }
+    }
 }
 
 /// Whether less than a tenth of the disk, and less than `limit_bytes_max`, is free. If that was so before, the limit is
@@ -264,9 +277,13 @@ fn commits(directory: &LogDir) -> Commits {
 impl DiskStatus {
     /// Returns the kind of the disk's problem and a message with advice, or `None` if the disk is healthy.
     fn problem(&self) -> Option<(&'static str, String)> {
+        let lacks = |shortage: Shortage| Some((self.state.name(), shortage.describe(&self.path)));
         let (kind, remedy) = match (self.state, self.low_space) {
             (DiskState::Offline, _) => ("offline", "repair or replace it, and restart the node".to_owned()),
-            (DiskState::Full, _) => ("full", "enlarge it, or lower the retention of topics".to_owned()),
+            (DiskState::Full, _) => return lacks(Shortage::Bytes),
+            (DiskState::OverQuota, _) => return lacks(Shortage::Quota),
+            (DiskState::OutOfInodes, _) => return lacks(Shortage::Inodes),
+            (DiskState::OutOfDescriptors, _) => return lacks(Shortage::Descriptors),
             (DiskState::Stuck, _) => ("stuck", "a write does not return; check the device or its volume".to_owned()),
             (DiskState::Slow, _) => {
                 ("slow", "commits take much longer than on other brokers; check the device or its volume".to_owned())
@@ -280,10 +297,6 @@ impl DiskStatus {
             (_, None) => return None,
         };
         Some((kind, format!("the disk of {} is {kind}: {remedy}", self.path)))
-    }
-
-    fn takes_no_writes(&self) -> bool {
-        matches!(self.state, DiskState::Stuck | DiskState::Full)
     }
 }
 
@@ -304,7 +317,7 @@ impl DiskHealth {
 
     fn problems(&self, takes_no_writes: bool) -> Option<String> {
         let statuses = self.0.lock();
-        let meant = statuses.iter().filter(|status| status.takes_no_writes() == takes_no_writes);
+        let meant = statuses.iter().filter(|status| status.state.takes_no_writes() == takes_no_writes);
         let texts: Vec<String> = meant.filter_map(DiskStatus::problem).map(|(_, text)| text).collect();
         (!texts.is_empty()).then(|| texts.join("; "))
     }

@@ -3,9 +3,11 @@
 //! belongs to another node or cluster stops the startup.
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+use std::pin::pin;
+use std::time::Duration;
 
-use env::Env;
 use env::disk::Lock;
+use env::{Clock, Env};
 use legacy_metadata::{Migration, MigrationError};
 use node_config::Config;
 use protocol::Uuid;
@@ -17,6 +19,9 @@ use crate::blocking_disk_tasks::on_worker;
 use crate::cluster::bootstrap_metadata::BootstrapMetadata;
 use crate::settings::component_settings;
 use crate::start_error::StartError;
+
+/// How often a log directory that keeps the node from starting or stopping is named in the log.
+const REMIND_EVERY: Duration = Duration::from_secs(15);
 
 pub(crate) struct OpenedLogDirs {
     pub logs: LogDirs,
@@ -198,7 +203,7 @@ pub(crate) async fn check_without_metadata(
     let Some(cluster_id) = metadata.cluster_id() else { return Ok(()) };
     let OpenedLogDirs { logs, _lock } = open_without_migration(env, config, metadata, cluster_id, settings).await?;
     let has_logs = logs.online().any(|directory| directory.logs_count() > 0);
-    close(&logs).await;
+    close(&*env.clock, &logs).await;
     match has_logs {
         false => Ok(()),
         true => Err(StartError(format!(
@@ -255,7 +260,8 @@ async fn open_all(
         .collect();
     let (mut all, mut fatal, mut last) = (Vec::new(), None, None);
     for (path, ticket) in opening {
-        let opened = ticket.await.map_err(|_| StartError("the process is exiting".to_owned()))?;
+        let opened = await_directory(&*env.clock, path, "open", ticket).await;
+        let opened = opened.map_err(|_| StartError("the process is exiting".to_owned()))?;
         if let Err(error) = &opened {
             let is_fatal = match error {
                 OpenError::Locked { .. } => true,
@@ -275,7 +281,7 @@ async fn open_all(
     let error = fatal.or_else(|| if logs.online().next().is_none() { last } else { None });
     match error {
         Some(error) => {
-            close(&logs).await;
+            close(&*env.clock, &logs).await;
             Err(error)
         }
         None => Ok(logs),
@@ -283,12 +289,26 @@ async fn open_all(
 }
 
 /// Closes all log directories cleanly, so that the next start has nothing to recover.
-pub(crate) async fn close(logs: &LogDirs) {
+pub(crate) async fn close(clock: &dyn Clock, logs: &LogDirs) {
     let closing: Vec<_> = logs.online().map(|directory| (directory, directory.close())).collect();
     for (directory, closed) in closing {
-        if !matches!(closed.await, Ok(Ok(()))) {
+        if !matches!(await_directory(clock, directory.path(), "closed", closed).await, Ok(Ok(()))) {
             let path = directory.path().display();
             tracing::error!(directory = %path, "the log directory could not be closed cleanly; the next start recovers it");
+        }
+    }
+}
+
+/// Waits until a log directory is in the state `goal`, and names the directory while that takes long.
+async fn await_directory<T>(clock: &dyn Clock, path: &Path, goal: &str, reached: impl Future<Output = T>) -> T {
+    let mut reached = pin!(reached);
+    loop {
+        tokio::select! { biased;
+            result = &mut reached => return result,
+            () = clock.sleep_until(clock.now() + REMIND_EVERY) => tracing::info!(
+                directory = %path.display(),
+                "the node waits until this log directory is {goal}; if that lasts, check its disk"
+            ),
         }
     }
 }

@@ -17,6 +17,8 @@ pub(crate) struct DynamicConnectionLimits {
     configs: Arc<NodeConfigs>,
     /// The open connections, of which the excess is closed when a limit is lowered.
     counts: Arc<ConnectionCounts>,
+    /// How many file descriptors the connections may take.
+    descriptors_max: usize,
     state: Mutex<LimitsState>,
 }
 
@@ -43,8 +45,8 @@ type ResolvedHosts = BTreeMap<String, Vec<IpAddr>>;
 const HOSTS_MAX: usize = 100;
 
 impl DynamicConnectionLimits {
-    /// Starts without any limits. The first `refresh` sets them.
-    pub fn new(env: Env, configs: Arc<NodeConfigs>, counts: Arc<ConnectionCounts>) -> Arc<Self> {
+    /// Starts with only the limit on descriptors. The first `refresh` sets the others.
+    pub fn new(env: Env, configs: Arc<NodeConfigs>, counts: Arc<ConnectionCounts>, descriptors_max: usize) -> Arc<Self> {
         let wanted = ConfiguredLimits {
             of_broker: ConnectionQuota::NONE,
             of_listeners: BTreeMap::new(),
@@ -53,8 +55,8 @@ impl DynamicConnectionLimits {
             created_per_second_and_ip_max: None,
             created_by_host: BTreeMap::new(),
         };
-        let limits = Arc::new(ConnectionLimits::none());
-        Arc::new(Self { env, configs, counts, state: Mutex::new(LimitsState { wanted, limits }) })
+        let limits = Arc::new(ConnectionLimits { descriptors_max, ..ConnectionLimits::none() });
+        Arc::new(Self { env, configs, counts, descriptors_max, state: Mutex::new(LimitsState { wanted, limits }) })
     }
 
     pub fn now(&self) -> Arc<ConnectionLimits> {
@@ -143,6 +145,7 @@ impl DynamicConnectionLimits {
         let rates = rates.flat_map(|(host, rate)| addresses(host).into_iter().map(move |ip| (ip, *rate)));
         ConnectionLimits {
             of_broker: wanted.of_broker,
+            descriptors_max: self.descriptors_max,
             of_listeners: wanted.of_listeners.clone(),
             protected: (wanted.of_listeners.len() > 1)
                 .then(|| self.configs.config().inter_broker_listener.as_str().into()),

@@ -39,12 +39,12 @@ pub(crate) struct SocketServer {
     pub connection_limits: Arc<DynamicConnectionLimits>,
     /// The counts of client connections. Controller listeners have their own, so clients cannot lock out nodes.
     pub counts: Arc<ConnectionCounts>,
+    pub controller_counts: Arc<ConnectionCounts>,
     pub quotas: Arc<Quotas>,
     pub loggers: Arc<Loggers>,
     pub limits: ConnectionSettings,
     /// The limits of the controller listeners, which stay open until this node has left the quorum.
     pub of_controllers: ConnectionSettings,
-    windows: Windows,
     securities: ListenerSecurities,
     inter_broker_listener: String,
 }
@@ -63,6 +63,7 @@ impl SocketServer {
         config: &Config,
         configs: &Arc<NodeConfigs>,
         frames_bytes: usize,
+        descriptors_max: usize,
         securities: ListenerSecurities,
         audit: Option<Arc<dyn Audit>>,
     ) -> Self {
@@ -83,16 +84,21 @@ impl SocketServer {
                 .clone()
                 .map(|access| Arc::new(component_settings::authorizer(access, audit.clone(), env))),
             audit,
-            connection_limits: DynamicConnectionLimits::new(env.clone(), configs.clone(), counts.clone()),
+            connection_limits: DynamicConnectionLimits::new(env.clone(), configs.clone(), counts.clone(), descriptors_max),
             counts,
+            controller_counts: ConnectionCounts::new(windows),
             quotas: Arc::new(Quotas::new(windows, mutations)),
             loggers: Arc::default(),
             of_controllers: ConnectionSettings { closing: Arc::new(Semaphore::new(0)), ..limits.clone() },
             limits,
-            windows,
             securities,
             inter_broker_listener: config.inter_broker_listener.clone(),
         }
+    }
+
+    /// Says that connections have recently taken all the file descriptors that they may, if they have.
+    pub fn notice(&self) -> Option<String> {
+        [&self.counts, &self.controller_counts].into_iter().find_map(|counts| counts.notice(self.env.clock.now()))
     }
 
     /// Serves the controller listeners, early in the startup: the initial voters need them to form the cluster.
@@ -112,13 +118,12 @@ impl SocketServer {
             quotas: self.quotas.clone(),
             loggers: self.loggers.clone(),
         });
-        let counts = ConnectionCounts::new(self.windows);
         for (name, listener) in listeners {
             let (node, listener_name): (_, Arc<str>) = (node.clone(), name.into());
             let name = listener_name.clone();
             let controller = metadata.controller.clone();
             let entrance = self.securities.of(&name, move || controller.image());
-            let door = self.door(name, &counts, &Arc::default(), entrance);
+            let door = self.door(name, &self.controller_counts, &Arc::default(), entrance);
             let service = move |connection: &env::Connection| {
                 let asker = Requester {
                     principal: Arc::new(Principal::anonymous()),

@@ -31,11 +31,11 @@ const CONTROLLER_REQUESTS_MAX: usize = 1024;
 
 /// The minimum `log.cleaner.backoff.ms`. Without a backoff the log cleaner would poll for work continuously.
 pub(crate) const CLEANER_BACKOFF_MIN: Duration = Duration::from_millis(100);
-const SEGMENT_FILES_MIN: u64 = 64;
+pub(crate) const SEGMENT_FILES_MIN: u64 = 64;
 /// The cap on open segment files: each costs the kernel a kilobyte, and a checkpoint that syncs many takes long.
 const SEGMENT_FILES_MAX: u64 = 60_000;
 
-/// The storage settings. Three quarters of the file descriptors are for segments, and the rest for sockets.
+/// The storage settings. Segments take up to three quarters of the file descriptors, unless connections need them.
 pub(crate) fn settings(config: &Config, memory: &MemoryBudget, open_files_max: u64) -> storage::Settings {
     let of_one_directory = open_files_max / 4 * 3 / config.log_dirs.len().max(1) as u64;
     storage::Settings {

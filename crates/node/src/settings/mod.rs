@@ -1,6 +1,7 @@
 //! Applies the static and the dynamic configuration to the components of a node.
 pub(crate) mod broker_configs;
 pub(crate) mod component_settings;
+pub(crate) mod descriptor_budget;
 pub(crate) mod dynamic_config_validation;
 pub(crate) mod ignored_configs;
 pub(crate) mod log_cleaner;
