@@ -853,6 +853,7 @@ SUITES += [
     Operations("oauth", "claims of OAuth tokens, EdDSA, assertions, a provider behind a proxy"),
     Operations("quorum", "restored and lost disks of controllers, new addresses, changes of voters, `ottla quorum recover`"),
     Operations("tls", "the keys `ssl.*`, keystores and truststores that are replaced at runtime, certificates that expire"),
+    Operations("directories", "moves between log directories through restarts; connections that want all file descriptors"),
     Operations("disks", "a stuck, full or slow disk and a frozen follower, on one of three nodes"),
     Operations("health", "readiness, `cluster health`, stops and starts while nodes or the majority of controllers are missing"),
     Operations("keys_without_effect", "keys without effect are warned about; the rates of throttles are validated and described"),

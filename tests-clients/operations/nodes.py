@@ -12,8 +12,9 @@ A test file has scenarios. Each is a function that gets a `Cluster` of its own, 
     if __name__ == "__main__":
         run(a_killed_node_loses_nothing)
 
-`python FILE [--ottla-binary PATH] [--full] [WORD..]` runs the scenarios whose names contain one of the words, or all. The files of
-a scenario that has failed are kept.
+`python FILE [--ottla-binary PATH] [--full] [--seed N] [WORD..]` runs the scenarios whose names contain one of the words, or all. The files of
+a scenario that has failed are kept. A scenario that calls `cluster.draw_shape()` gets another shape of cluster in each run, and prints
+the seed that repeats it.
 """
 
 import argparse
@@ -53,6 +54,14 @@ TIMEOUT_SECONDS = 90
 POLL_SECONDS = 0.2
 # Servers run many tasks at once. On a machine with two cores a node would by default run one.
 TASK_THREADS = 4
+# Static configs in which brokers may differ without any effect on their data. None is the default.
+HARMLESS_KEYS = {
+    "broker.heartbeat.interval.ms": [None, 500],
+    "ottla.memory.bytes": [None, 64 << 20],
+    "ottla.task.threads": [TASK_THREADS, TASK_THREADS, 1],
+    "replica.fetch.max.bytes": [None, 64 << 10],
+    "replica.fetch.wait.max.ms": [None, 100],
+}
 # The nodes of a test log these at every start.
 START_WARNINGS = ("whoever reaches port", "most machines empty /tmp")
 
@@ -93,6 +102,8 @@ class Node:
         self.keys, self.environment = {}, {}
         self.home = cluster.home / f"node-{node_id}"
         self.data = self.home / "data"
+        # The directories of `log.dirs`.
+        self.directories = [self.data]
         self.config = self.home / "server.properties"
         self.process = None
         self._log_file, self._log_start = self.home / "node.log", 0
@@ -114,7 +125,7 @@ class Node:
             "listeners": f"PLAINTEXT://{self.address},CONTROLLER://{self.controller_address}",
             "controller.listener.names": "CONTROLLER",
             "controller.quorum.voters": ",".join(f"{i}@{self.cluster[i].controller_address}" for i in self.cluster.voters),
-            "log.dirs": self.data,
+            "log.dirs": ",".join(map(str, self.directories)),
             "default.replication.factor": 3,
             "min.insync.replicas": 2,
             "ottla.http.listener": f"{self.host}:{HTTP_PORT}",
@@ -126,6 +137,8 @@ class Node:
         }
         if self.id not in self.cluster.voters:
             keys |= {"process.roles": "broker", "listeners": f"PLAINTEXT://{self.address}"}
+        if self.id in self.cluster.controllers_only:
+            keys |= {"process.roles": "controller", "listeners": f"CONTROLLER://{self.controller_address}"}
         keys |= self.cluster.keys | self.keys
         self.config.write_text("".join(f"{key}={value}\n" for key, value in keys.items() if value is not None))
 
@@ -234,6 +247,9 @@ class Cluster:
         # Whether the longer variant of a scenario is wanted.
         self.full = full
         self.voters = [1, 2, 3]
+        # The voters that are no brokers.
+        self.controllers_only = []
+        self.seed = random.randrange(1 << 32)
         # Configuration keys of all nodes.
         self.keys = {}
         self.nodes = {}
@@ -250,11 +266,26 @@ class Cluster:
         """The address with this number, from 1 to 253. A node has that of its id until it is given another."""
         return f"{self._network}.{number}"
 
+    def draw_shape(self, separate_controllers=(False, True), directories=(1, 2, 3)):
+        """Gives the brokers 1 to 3 a shape that `seed` decides, before any node starts. The arguments are the choices."""
+        draw, brokers = random.Random(self.seed), [self[node_id] for node_id in (1, 2, 3)]
+        if draw.choice(separate_controllers):
+            self.voters = self.controllers_only = draw.choice([[11], [11, 12, 13]])
+        racks = draw.choice([None, "aab", "abc"])
+        for index, broker in enumerate(brokers):
+            # All are below `data`, so that they are copied, restored and wiped together.
+            broker.directories = [broker.data / f"disk-{number}" for number in range(draw.choice(directories))]
+            broker.keys |= {"broker.rack": racks and racks[index]} | {key: draw.choice(values) for key, values in HARMLESS_KEYS.items()}
+        counts = [len(broker.directories) for broker in brokers]
+        print(f"# --seed {self.seed}: voters {self.voters}, racks {racks}, log directories {counts}\n", end="", flush=True)
+        return brokers
+
     def running(self):
         return [node for node in self.nodes.values() if node.is_running()]
 
     def bootstrap(self, via=None):
-        return ",".join(node.address for node in ([self[i] for i in via] if via else self.running()))
+        return ",".join(node.address for node in ([self[i] for i in via] if via else self.running())
+                        if node.id not in self.controllers_only)
 
     def start(self, *ids):
         for node_id in ids:
@@ -422,6 +453,7 @@ def run(*scenarios, side_by_side=3, cluster_type=Cluster):
     parser.add_argument("--ottla-binary", type=Path, default=os.environ.get("OTTLA", ROOT / "target/debug/ottla"))
     parser.add_argument("--home", type=Path, help="where the nodes keep their files; by default a temporary directory")
     parser.add_argument("--full", action="store_true", help="run the longer variants")
+    parser.add_argument("--seed", type=int, help="the seed of the shape of the clusters; by default a random one for each")
     parser.add_argument("words", nargs="*", help="run only the scenarios whose names contain one of these")
     given = parser.parse_args()
     chosen = [scenario for scenario in scenarios if not given.words or any(word in scenario.__name__ for word in given.words)]
@@ -433,6 +465,7 @@ def run(*scenarios, side_by_side=3, cluster_type=Cluster):
         name, started = scenario.__name__.replace("_", " "), time.monotonic()
         home = Path(tempfile.mkdtemp(prefix=f"{scenario.__name__[:40]}-", dir=given.home)).resolve()
         cluster = cluster_type(given.ottla_binary.resolve(), home, given.full)
+        cluster.seed = cluster.seed if given.seed is None else given.seed
         clusters.append(cluster)
         try:
             scenario(cluster)

@@ -38,7 +38,7 @@ pub struct Cluster {
     pub running: BTreeMap<i32, Node>,
     pub recorder: Recorder,
     pub client: Host,
-    machines: BTreeMap<i32, Host>,
+    pub machines: BTreeMap<i32, Host>,
 }
 
 /// Starts the nodes with the ids up to `nodes`, and runs `test` once they are serving. Node 1 is the only voter.

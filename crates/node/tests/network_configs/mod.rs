@@ -16,6 +16,7 @@ mod older_kafka;
 mod partition_limits;
 mod replication;
 mod request_recorder;
+mod several_directories;
 mod throttles;
 
 use std::ops::Range;
