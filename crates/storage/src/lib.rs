@@ -67,6 +67,7 @@ pub mod segment;
 pub mod segment_roll;
 pub mod set_aside_backups;
 mod settings;
+mod shortage;
 
 pub use broker_epoch::BrokerEpoch;
 #[cfg(feature = "mutants")]
@@ -85,3 +86,4 @@ pub use recovery::OpenError;
 pub use removal_horizons::RemovalHorizon;
 pub use segment::TimestampOffset;
 pub use settings::{CompactionSettings, Durability, Identity, LogConfig, Mutant, Settings};
+pub use shortage::Shortage;

@@ -17,6 +17,7 @@ mod older_kafka;
 mod partition_limits;
 mod replication;
 mod request_recorder;
+mod several_directories;
 mod throttles;
 
 use std::ops::Range;

@@ -151,13 +151,14 @@ fn a_fetch_that_was_read_in_an_earlier_leader_epoch_commits_nothing() {
     let fetch = FollowerFetch {
         follower: FOLLOWER,
         broker_epoch: -1,
+        leader_epoch: LeaderEpoch(0),
         from: end,
         log_start: Offset(0),
         log_end: end,
         at: Instant(0),
     };
     for (read_in, high_watermark) in [(0, Offset(0)), (2, end)] {
-        broker.replicas.follower_fetched(&partition, LeaderEpoch(read_in), &fetch);
+        broker.replicas.follower_fetched(&partition, &FollowerFetch { leader_epoch: LeaderEpoch(read_in), ..fetch });
         assert_eq!(partition.ends(None).expect("it leads").high_watermark, high_watermark);
     }
 }

@@ -13,6 +13,8 @@ pub(crate) struct CompactionState {
     pub horizon: RemovalHorizon,
     rewrites: u64,
     is_being_copied: bool,
+    /// Whether a complete copy is about to replace the log, which forbids truncations.
+    pub is_sealed: bool,
     pub checkpointed: CheckpointCoverage,
 }
 
@@ -25,6 +27,7 @@ impl CompactionState {
             horizon: RemovalHorizon::default(),
             rewrites: 0,
             is_being_copied: false,
+            is_sealed: false,
             checkpointed: CheckpointCoverage::default(),
         }
     }
@@ -84,7 +87,7 @@ impl CompactionState {
     }
 
     pub fn set_being_copied(&mut self, is_being_copied: bool) {
-        self.is_being_copied = is_being_copied;
+        (self.is_being_copied, self.is_sealed) = (is_being_copied, false);
     }
 }
 
