@@ -89,5 +89,29 @@ def records_that_a_leader_with_a_clock_behind_has_stamped_are_kept(cluster):
     expect_equal(cluster.consume("letters"), written, "the records")
 
 
+def a_cluster_on_one_machine_follows_its_clock_but_not_without_most_of_its_nodes(cluster):
+    clocks = [ShiftedClock(cluster[i]) for i in (1, 2, 3)]
+    cluster.start_all(KEYS)
+    cluster.create_topic("letters", [[1, 2, 3]])
+    cluster.produce("letters", 100)
+    for clock in clocks:
+        clock.shift(MONTH_SECONDS)
+    wait_until(lambda: cluster.consume("letters") == [], "retention follows the clock")
+    for clock in clocks:
+        clock.wait_until_noticed(0)
+
+    cluster[2].stop(signal.SIGKILL)
+    cluster[3].stop(signal.SIGKILL)
+    time.sleep(RETENTION_SECONDS)
+    clocks[0].shift(2 * MONTH_SECONDS)
+    clocks[0].wait_until_noticed(MONTH_SECONDS)
+    remedy = "do not respond: 2, 3. Start them, or remove the brokers that are gone for good with `ottla broker remove`"
+    wait_until(lambda: remedy in cluster[1].log(), "node 1 names the nodes that the time waits for")
+
+
 if __name__ == "__main__":
-    run(a_leader_whose_clock_jumps_ahead_deletes_nothing, records_that_a_leader_with_a_clock_behind_has_stamped_are_kept)
+    run(
+        a_leader_whose_clock_jumps_ahead_deletes_nothing,
+        records_that_a_leader_with_a_clock_behind_has_stamped_are_kept,
+        a_cluster_on_one_machine_follows_its_clock_but_not_without_most_of_its_nodes,
+    )

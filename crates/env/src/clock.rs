@@ -31,6 +31,16 @@ pub trait Clock: Send + Sync {
             ClusterTime::Unknown { .. } => None,
         }
     }
+
+    /// An id that is equal for all processes that read the same host clock, also in different containers.
+    fn machine_id(&self) -> Option<u128> {
+        None
+    }
+
+    /// The ids of the nodes that do not report their clocks, while no majority of the clocks agrees without them.
+    fn awaited_nodes(&self) -> Vec<i32> {
+        Vec::new()
+    }
 }
 
 /// What a node knows about the time from comparing its wall clock with those of the other nodes.
@@ -43,7 +53,7 @@ pub enum ClusterTime {
     Disputed { earliest_ms: i64, latest_ms: i64, confirmed_ms: Option<i64> },
     /// No other node can report its clock, so the host's clock is trusted.
     Unchecked,
-    /// There may be other nodes, but none of them responds.
+    /// There may be other nodes, but too few of them respond.
     Unknown { since: Instant },
 }
 

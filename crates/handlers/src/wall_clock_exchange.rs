@@ -18,6 +18,8 @@ pub struct ClockReport {
     pub machine_ms: i64,
     /// The last time on which that node agreed with the cluster, advanced by the time that has passed since.
     pub confirmed_ms: Option<i64>,
+    /// The id of the node's machine. Older releases and systems other than Linux send none.
+    pub machine_id: Option<u128>,
 }
 
 impl ClockReport {
@@ -40,6 +42,7 @@ impl ClockReport {
             node_id: BrokerId(value.try_get_i32().ok()?),
             machine_ms: value.try_get_i64().ok()?,
             confirmed_ms: Some(value.try_get_i64().ok()?).filter(|ms| *ms != NONE),
+            machine_id: value.try_get_u128().ok(),
         })
     }
 }
@@ -61,5 +64,8 @@ pub(crate) fn fields_for(
         ClusterTime::Disputed { confirmed_ms, .. } => confirmed_ms.unwrap_or(NONE),
         ClusterTime::Unchecked | ClusterTime::Unknown { .. } => NONE,
     });
+    if let Some(machine_id) = clock.machine_id() {
+        value.put_u128(machine_id);
+    }
     vec![TaggedField { tag: TAG, value: value.into() }]
 }

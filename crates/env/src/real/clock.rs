@@ -1,4 +1,5 @@
 //! The real clock: CLOCK_MONOTONIC and the host's wall clock. Timers have a resolution of one millisecond.
+use std::sync::LazyLock;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use crate::os;
@@ -28,5 +29,14 @@ impl crate::Clock for Clock {
                 None => std::future::pending().await,
             }
         })
+    }
+
+    /// The kernel's boot id. Containers share it with their host, as they share its wall clock.
+    fn machine_id(&self) -> Option<u128> {
+        static BOOT_ID: LazyLock<Option<u128>> = LazyLock::new(|| {
+            let text = os::read_kernel_file("/proc/sys/kernel/random/boot_id").ok()?;
+            u128::from_str_radix(&text.trim().replace('-', ""), 16).ok()
+        });
+        *BOOT_ID
     }
 }

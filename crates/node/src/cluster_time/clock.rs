@@ -1,6 +1,7 @@
 //! A node's clock. It shows the host's wall clock while that agrees with the cluster time (the time of a majority of
-//! the nodes), and otherwise the cluster time, advanced by the monotonic clock. So a jump of the host's clock has no
+//! the machines), and otherwise the cluster time, advanced by the monotonic clock. So a jump of the host's clock has no
 //! effect until other nodes confirm it.
+use std::mem::discriminant;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
@@ -8,14 +9,22 @@ use std::time::Duration;
 use env::sync::Mutex;
 use env::{BoxFuture, Clock, ClusterTime, Env, Instant};
 
-use super::clock_majority_rule::{self, Response, TOLERANCE_MS, TimeVerdict};
+use super::clock_majority_rule::{self, PeerClock, TOLERANCE_MS, TimeVerdict, agree};
 
 pub(crate) struct ClusterClock {
     machine: Arc<dyn Clock>,
-    /// The result of the last comparison with other nodes' clocks, and when that result last changed.
-    verdict: Mutex<(TimeVerdict, Instant)>,
+    comparison: Mutex<Comparison>,
     /// The cluster time minus the monotonic clock, or `NO_OFFSET`. It is atomic because every Produce request reads it.
     timestamp_offset: AtomicI64,
+}
+
+/// The result of the last comparison with other nodes' clocks.
+struct Comparison {
+    verdict: TimeVerdict,
+    /// Since when the verdict has been of this kind.
+    since: Instant,
+    /// See [`Clock::awaited_nodes`].
+    awaited_nodes: Vec<i32>,
 }
 
 const NO_OFFSET: i64 = i64::MIN;
@@ -23,38 +32,41 @@ const NO_OFFSET: i64 = i64::MIN;
 impl ClusterClock {
     /// Returns `env` with its clock replaced by a `ClusterClock`. The cluster time is unknown until the first update.
     pub fn install(env: Env) -> (Env, Arc<Self>) {
-        let verdict = Mutex::new((TimeVerdict::Unknown, env.clock.now()));
-        let clock = Arc::new(Self { machine: env.clock, verdict, timestamp_offset: AtomicI64::new(NO_OFFSET) });
+        let verdict = TimeVerdict::Unknown { latest: None };
+        let comparison = Mutex::new(Comparison { verdict, since: env.clock.now(), awaited_nodes: Vec::new() });
+        let clock = Arc::new(Self { machine: env.clock, comparison, timestamp_offset: AtomicI64::new(NO_OFFSET) });
         (Env { clock: clock.clone(), ..env }, clock)
     }
 
-    /// Whether these responses would confirm another time than the one that was confirmed last.
-    pub(super) fn would_jump(&self, responses: &[Response]) -> bool {
-        let before = self.verdict.lock().0;
-        let (TimeVerdict::Confirmed(old) | TimeVerdict::Disputed { confirmed: Some(old), .. }) = before else {
-            return false;
-        };
-        let verdict = clock_majority_rule::decide(offset_of(self.host_wall_ms(), self.now()), before, responses);
-        matches!(verdict, TimeVerdict::Confirmed(new) if new.abs_diff(old) > TOLERANCE_MS)
+    /// Whether these clocks would confirm another time than the one that was confirmed last.
+    pub(super) fn would_jump(&self, peers: &[PeerClock]) -> bool {
+        let before = self.comparison.lock().verdict;
+        let verdict = clock_majority_rule::decide(offset_of(self.host_wall_ms(), self.now()), before, peers);
+        matches!((before.confirmed(), verdict), (Some(old), TimeVerdict::Confirmed(new)) if !agree(old, new))
     }
 
-    pub(super) fn update(&self, responses: &[Response]) {
-        let mut current = self.verdict.lock();
+    /// Decides on the cluster time. `missing` has the ids of the peers that have not responded.
+    pub(super) fn update(&self, peers: &[PeerClock], missing: Vec<i32>) {
+        let mut current = self.comparison.lock();
         let now = self.now();
-        let verdict = clock_majority_rule::decide(offset_of(self.host_wall_ms(), now), current.0, responses);
+        let own = offset_of(self.host_wall_ms(), now);
+        let verdict = clock_majority_rule::decide(own, current.verdict, peers);
         let offset = match verdict {
             TimeVerdict::Confirmed(offset) | TimeVerdict::Disputed { latest: offset, .. } => offset,
-            TimeVerdict::Unchecked | TimeVerdict::Unknown => NO_OFFSET,
+            TimeVerdict::Unknown { latest } => latest.unwrap_or(NO_OFFSET),
+            TimeVerdict::Unchecked => NO_OFFSET,
         };
         self.timestamp_offset.store(offset, Ordering::Relaxed);
-        if verdict != current.0 {
-            *current = (verdict, now);
-        }
+        *current = Comparison {
+            verdict,
+            since: if discriminant(&verdict) == discriminant(&current.verdict) { current.since } else { now },
+            awaited_nodes: if clock_majority_rule::has_majority(own, peers) { Vec::new() } else { missing },
+        };
     }
 
     fn time_of(&self, offset: i64) -> i64 {
         let (machine_ms, carried_ms) = (self.host_wall_ms(), offset.saturating_add(milliseconds(self.now())));
-        if machine_ms.abs_diff(carried_ms) <= TOLERANCE_MS { machine_ms } else { carried_ms }
+        if agree(machine_ms, carried_ms) { machine_ms } else { carried_ms }
     }
 }
 
@@ -79,7 +91,7 @@ impl Clock for ClusterClock {
     }
 
     fn cluster_time(&self) -> ClusterTime {
-        let (verdict, since) = *self.verdict.lock();
+        let Comparison { verdict, since, .. } = *self.comparison.lock();
         match verdict {
             TimeVerdict::Confirmed(offset) => ClusterTime::Confirmed { now_ms: self.time_of(offset) },
             TimeVerdict::Disputed { earliest, latest, confirmed } => ClusterTime::Disputed {
@@ -88,8 +100,16 @@ impl Clock for ClusterClock {
                 confirmed_ms: confirmed.map(|offset| self.time_of(offset)),
             },
             TimeVerdict::Unchecked => ClusterTime::Unchecked,
-            TimeVerdict::Unknown => ClusterTime::Unknown { since },
+            TimeVerdict::Unknown { .. } => ClusterTime::Unknown { since },
         }
+    }
+
+    fn machine_id(&self) -> Option<u128> {
+        self.machine.machine_id()
+    }
+
+    fn awaited_nodes(&self) -> Vec<i32> {
+        self.comparison.lock().awaited_nodes.clone()
     }
 }
 
@@ -113,6 +133,19 @@ pub(crate) fn skew_ms(clock: &dyn Clock) -> i64 {
 
 /// Describes a problem with this node's clock for the operator, if there is one.
 pub(crate) fn notice(clock: &dyn Clock) -> Option<String> {
+    let problem = problem(clock)?;
+    let awaited: Vec<String> = clock.awaited_nodes().iter().map(i32::to_string).collect();
+    if awaited.is_empty() {
+        return Some(problem);
+    }
+    Some(format!(
+        "{problem}; the cluster time needs the clocks of a majority of all machines, and these nodes do not respond: {}. \
+         Start them, or remove the brokers that are gone for good with `ottla broker remove`",
+        awaited.join(", ")
+    ))
+}
+
+fn problem(clock: &dyn Clock) -> Option<String> {
     match clock.cluster_time() {
         ClusterTime::Confirmed { .. } => {
             let skew_ms = Some(skew_ms(clock)).filter(|skew_ms| *skew_ms != 0)?;
@@ -121,18 +154,20 @@ pub(crate) fn notice(clock: &dyn Clock) -> Option<String> {
                 "the clock of this machine is {seconds} s {side} the cluster time, which this node uses instead; set the clock"
             ))
         }
-        ClusterTime::Disputed { earliest_ms, latest_ms, .. } => Some(match rounded_seconds(latest_ms.saturating_sub(earliest_ms)) {
-            0 => "no majority of the nodes' clocks agrees, so this node uses their median; set the clocks".to_owned(),
-            seconds => format!(
-                "the clocks of the nodes differ by {seconds} s and no majority agrees, so timestamps use the later clock and \
+        ClusterTime::Disputed { earliest_ms, latest_ms, .. } => {
+            Some(match rounded_seconds(latest_ms.saturating_sub(earliest_ms)) {
+                0 => {
+                    "no majority of the nodes' clocks agrees, so this node uses their median; set the clocks".to_owned()
+                }
+                seconds => format!(
+                    "the clocks of the nodes differ by {seconds} s and no majority agrees, so timestamps use the later clock and \
                  expiry the earlier one; set the clocks"
-            ),
-        }),
-        ClusterTime::Unknown { since } if clock.now() - since >= UNKNOWN_NOTICE_AFTER => Some(
-            "no other node has confirmed the time, so nothing is compacted or deleted for its age; start another node, or \
-             unregister the brokers that are gone for good (kafka-cluster.sh unregister)"
-                .to_owned(),
-        ),
+                ),
+            })
+        }
+        ClusterTime::Unknown { since } if clock.now() - since >= UNKNOWN_NOTICE_AFTER => {
+            Some("too few nodes have confirmed the time, so nothing is compacted or deleted for its age".to_owned())
+        }
         ClusterTime::Unchecked | ClusterTime::Unknown { .. } => None,
     }
 }

@@ -1,6 +1,7 @@
 //! A simulated three-node cluster, and a test client that tries each node in turn until one accepts its request.
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use env::sim::{Host, Settings, World};
@@ -9,6 +10,7 @@ use node_config::{Config, Profile, Sources};
 use protocol::{Message, Request};
 use tokio::sync::oneshot;
 
+use super::shared_machines::ContainerClock;
 use crate::test_client::TestConnection;
 
 pub const NODES: [i32; 3] = [1, 2, 3];
@@ -39,6 +41,8 @@ pub struct Cluster {
     pub keys: Vec<&'static str>,
     pub running: BTreeMap<i32, Node>,
     pub machines: BTreeMap<i32, Host>,
+    /// The machine ids that nodes report. Nodes with the same id stand for containers on one machine.
+    pub machine_ids: BTreeMap<i32, u128>,
     client: Host,
 }
 
@@ -49,7 +53,8 @@ where
     let scenario = |world: World| async move {
         let machines = NODES.into_iter().map(|id| (id, world.host(&format!("node-{id}")))).collect();
         let client = world.host("client");
-        test(Cluster { world, voters: 3, keys: Vec::new(), running: BTreeMap::new(), machines, client }).await
+        let (running, machine_ids) = Default::default();
+        test(Cluster { world, voters: 3, keys: Vec::new(), running, machines, machine_ids, client }).await
     };
     env::sim::simulate(Settings::seed(1), scenario).0
 }
@@ -68,7 +73,10 @@ impl Cluster {
         let mut starting = Vec::new();
         for &id in ids {
             let machine = &self.machines[&id];
-            let env = if machine.is_up() { machine.env() } else { machine.boot() };
+            let mut env = if machine.is_up() { machine.env() } else { machine.boot() };
+            if let Some(&machine_id) = self.machine_ids.get(&id) {
+                env.clock = Arc::new(ContainerClock { host: env.clock, machine_id });
+            }
             let (config, (started, node)) = (self.config(id), oneshot::channel());
             let spawn = env.spawn.clone();
             spawn.task("node", Box::pin(async move { drop(started.send(Node::start(env, &config, RESOURCES).await)) }));

@@ -2,6 +2,7 @@
 //! follower of others, and the coordinator of some groups and transactions.
 pub mod cluster;
 mod expiring_data;
+mod shared_machines;
 
 use std::collections::BTreeSet;
 
@@ -23,6 +24,21 @@ enum Onset {
 impl Cluster {
     fn cluster_time(&self, id: i32) -> ClusterTime {
         self.running[&id].broker().env.clock.cluster_time()
+    }
+
+    /// Sets one clock after the other ahead and right again, and returns whether a node has ever used the wrong time.
+    async fn follows_clocks_that_are_ahead_in_turn(&self) -> bool {
+        let mut follows = false;
+        for wrong in [1, 2, 3, 2, 1, 3] {
+            self.shift_clock(wrong, MONTH_MS);
+            for _ in 0..50 {
+                self.world.sleep(std::time::Duration::from_millis(100)).await;
+                let mut times = self.running.values().map(|node| node.broker().env.clock.wall_ms());
+                follows |= times.any(|wall_ms| wall_ms - self.true_time_ms() > MONTH_MS / 2);
+            }
+            self.shift_clock(wrong, -MONTH_MS);
+        }
+        follows
     }
 
     /// Fails over from the node with the wrong clock, then back with its clock fixed, and checks that nothing is lost.
@@ -164,17 +180,7 @@ fn clocks_that_are_ahead_one_right_after_the_other_form_no_majority() {
     with_cluster(|mut cluster| async move {
         cluster.begin().await;
         cluster.write(1).await;
-        for wrong in [1, 2, 3, 2, 1, 3] {
-            cluster.shift_clock(wrong, MONTH_MS);
-            for _ in 0..50 {
-                cluster.world.sleep(std::time::Duration::from_millis(100)).await;
-                for id in NODES {
-                    let ahead_ms = cluster.running[&id].broker().env.clock.wall_ms() - cluster.true_time_ms();
-                    assert!(ahead_ms < MONTH_MS / 2, "node {id} follows the clock of node {wrong}");
-                }
-            }
-            cluster.shift_clock(wrong, -MONTH_MS);
-        }
+        assert!(!cluster.follows_clocks_that_are_ahead_in_turn().await);
         assert_eq!(cluster.lost(&[1]).await, NOTHING);
     });
 }
