@@ -39,11 +39,16 @@ pub struct Partition {
     /// leaderless or the leader came from outside the ISR. Older records that the leader lacks may thus have been
     /// acknowledged. Every node derives this from the change records, so it also works with Kafka's controllers.
     pub lossy_epoch: LeaderEpoch,
+    /// Whether `ottla quorum recover` has discarded the leader, ISR and ELR, and no leader has been elected since. The
+    /// administrator has then given up on missing disks, so the election does not wait for them.
+    pub is_reset_by_recovery: bool,
 }
 
 /// The tag of `lossy_epoch` in a `PartitionRecord`. Records without it, as in Kafka's snapshots, say nothing about past
 /// elections, so their current leader epoch is assumed to have possibly lost records.
 const LOSSY_EPOCH_TAG: u32 = 0x0774_6c6b;
+/// The tag of an empty field in a `PartitionRecord` that sets `is_reset_by_recovery`.
+const RESET_BY_RECOVERY_TAG: u32 = 0x0774_6cc0;
 
 /// The value of `PartitionChangeRecord.leader` that keeps the leader as it is.
 const NO_LEADER_CHANGE: i32 = -2;
@@ -79,6 +84,7 @@ impl Partition {
             leader_epoch: LeaderEpoch(record.leader_epoch),
             partition_epoch: record.partition_epoch,
             lossy_epoch: LeaderEpoch(lossy_epoch.unwrap_or(record.leader_epoch)),
+            is_reset_by_recovery: record.unknown_tagged_fields.iter().any(|field| field.tag == RESET_BY_RECOVERY_TAG),
             replicas,
         };
         match record.partition_id >= 0 {
@@ -94,6 +100,8 @@ impl Partition {
         };
         let lossy_epoch = (self.lossy_epoch != self.leader_epoch)
             .then(|| TaggedField { tag: LOSSY_EPOCH_TAG, value: self.lossy_epoch.0.to_be_bytes().to_vec().into() });
+        let reset =
+            self.is_reset_by_recovery.then(|| TaggedField { tag: RESET_BY_RECOVERY_TAG, value: Default::default() });
         PartitionRecord {
             partition_id: index,
             topic_id: Uuid(topic.0),
@@ -108,7 +116,7 @@ impl Partition {
             directories: if version.has_directories() { self.directories.to_vec() } else { Vec::new() },
             eligible_leader_replicas: if_any(&self.elr),
             last_known_elr: if_any(&self.last_known_elr),
-            unknown_tagged_fields: lossy_epoch.into_iter().collect(),
+            unknown_tagged_fields: lossy_epoch.into_iter().chain(reset).collect(),
         }
     }
 
@@ -141,6 +149,7 @@ impl Partition {
             },
             leader_epoch,
             lossy_epoch: if is_lossy { leader_epoch } else { self.lossy_epoch },
+            is_reset_by_recovery: self.is_reset_by_recovery && broker(change.leader).is_none(),
             partition_epoch: self.partition_epoch.saturating_add(1),
             replicas,
         })

@@ -246,6 +246,7 @@ fn reset_leadership(image: &mut Image) -> Result<(), ReplayError> {
                 removing: old.removing.clone(),
                 leader_epoch: LeaderEpoch(old.leader_epoch.0.saturating_add(PARTITION_EPOCH_GAP)),
                 partition_epoch: old.partition_epoch.saturating_add(PARTITION_EPOCH_GAP),
+                is_reset_by_recovery: true,
                 ..Partition::default()
             };
             apply(with_planted_bugs(partition, old).to_record(topic.id, index, version).into())?;

@@ -142,6 +142,7 @@ impl<'a> ChangeBuilder<'a> {
             leader_epoch: before.leader_epoch,
             partition_epoch: before.partition_epoch,
             lossy_epoch: before.lossy_epoch,
+            is_reset_by_recovery: before.is_reset_by_recovery,
         };
         before.change_to(&after, topic, index, begins_epoch)
     }
