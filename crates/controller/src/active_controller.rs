@@ -227,6 +227,7 @@ impl ActiveController {
         if written > 0 {
             self.counts.records.add(written as u64);
             self.state.balancing.note_records(&records[..written], &self.state.image, self.state.now);
+            self.state.leaderless.get_mut().note_records(&records[..written], &self.state.image);
             self.periodic.proposed(self.state.now);
             self.periodic.schedule_maintenance(&self.state);
             let (end, proposed_at) = (self.state.next_offset, self.state.now);

@@ -4,6 +4,9 @@
 planted_bugs::declare! {
     /// The controller accepts a delayed copy of an earlier AlterPartition request.
     AcceptLateAlterPartition,
+    /// A change of `min.insync.replicas` clears the ELR and the last leader of leaderless partitions, and an election
+    /// takes a partition without them for one of a recovered quorum.
+    ClearElrInOutage,
     /// The maintenance lease is kept in memory only, so a new controller knows nothing of it.
     KeepLeaseInMemory,
     /// A move of the controller completes although the ISR then falls below min ISR.
@@ -14,6 +17,8 @@ planted_bugs::declare! {
     HealInRackOutage,
     /// Healing goes on although the fenced broker still fetches or sends heartbeats.
     HealInSplit,
+    /// The last leader's log wins although it was restored from before an unclean election.
+    OldCopyBeatsUncleanElection,
     /// The entry that makes a move the controller's own is written a round after the reassignment.
     OwnershipInLaterBatch,
     /// A planned move is started although its partition has no leader. The planner has the other half of this bug.

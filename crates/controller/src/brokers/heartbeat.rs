@@ -67,7 +67,7 @@ pub fn heartbeat(state: &ControllerState, request: &BrokerHeartbeatRequest) -> D
         ControlState::Fenced | ControlState::ShutdownNow => fence(state, &mut draft, id),
         ControlState::Unfenced if broker.fenced => {
             draft.push(BrokerRegistrationChangeRecord { fenced: -1, ..change() });
-            elect_leaderless(state, &mut draft);
+            elect_leaderless(state, &mut draft, broker);
         }
         ControlState::ControlledShutdown if shutdown_offset(state, id).is_some() => {}
         ControlState::ControlledShutdown => {

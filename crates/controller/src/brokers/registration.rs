@@ -49,7 +49,10 @@ pub fn register(
         let shutdown = known.map_or(ShutdownKind::Unclean, |known| judge_last_run(known, &LastRun::of(request)));
         let reports_logs = request.features.iter().any(|feature| feature.name == ottla_version::FEATURE);
         has_lost_records = shutdown == ShutdownKind::Unclean && !state.is_elr_enabled() && reports_logs;
-        leave(state, &mut draft, id, if state.is_elr_enabled() { shutdown } else { ShutdownKind::Clean }, |_| true);
+        // A leaderless partition keeps its ELR when the feature is disabled, and a broker that has lost records must
+        // leave that too. Only Ottla's brokers say how their last run ended without the feature.
+        let is_judged = state.is_elr_enabled() || reports_logs;
+        leave(state, &mut draft, id, if is_judged { shutdown } else { ShutdownKind::Clean }, |_| true);
     }
     let broker = Broker {
         id,

@@ -4,6 +4,7 @@
 
 mod alter_config_ops;
 pub mod broker_validation;
+mod min_isr_change;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,7 +13,6 @@ use metadata::ottla_configs::config_record;
 use metadata::{Overrides, Resource, operation_state};
 use protocol::alter_configs_request::AlterConfigsRequest;
 use protocol::alter_configs_response::{AlterConfigsResourceResponse as Altered, AlterConfigsResponse};
-use protocol::clear_elr_record::ClearElrRecord;
 use protocol::incremental_alter_configs_request::{AlterConfigsResource, IncrementalAlterConfigsRequest};
 use protocol::incremental_alter_configs_response::{
     AlterConfigsResourceResponse as IncrementallyAltered, IncrementalAlterConfigsResponse,
@@ -82,7 +82,7 @@ pub fn alter_incrementally(
     sender: RequestOrigin,
 ) -> Decision<IncrementalAlterConfigsResponse> {
     let repeated = repeated(request.resources.iter().map(|r| (r.resource_type, &*r.resource_name)));
-    let mut updater = ConfigUpdater { state, draft: ImageDraft::of(&state.image), sender };
+    let mut updater = ConfigUpdater::new(state, sender);
     let mut responses = Vec::new();
     for wanted in &request.resources {
         let key = (wanted.resource_type, &*wanted.resource_name);
@@ -92,7 +92,7 @@ pub fn alter_incrementally(
         });
         responses.push(incrementally_altered(wanted.resource_type, &wanted.resource_name, outcome));
     }
-    let draft = if request.validate_only { ImageDraft::default() } else { updater.draft };
+    let draft = if request.validate_only { ImageDraft::default() } else { updater.finish() };
     Decision { draft, response: IncrementalAlterConfigsResponse { responses, ..Default::default() }, note: None }
 }
 
@@ -149,7 +149,7 @@ pub fn alter_legacy(
     sender: RequestOrigin,
 ) -> Decision<AlterConfigsResponse> {
     let repeated = repeated(request.resources.iter().map(|r| (r.resource_type, &*r.resource_name)));
-    let mut updater = ConfigUpdater { state, draft: ImageDraft::of(&state.image), sender };
+    let mut updater = ConfigUpdater::new(state, sender);
     let mut responses = Vec::new();
     for wanted in &request.resources {
         let key = (wanted.resource_type, &*wanted.resource_name);
@@ -165,7 +165,7 @@ pub fn alter_legacy(
         });
         responses.push(altered(wanted.resource_type, &wanted.resource_name, outcome));
     }
-    let draft = if request.validate_only { ImageDraft::default() } else { updater.draft };
+    let draft = if request.validate_only { ImageDraft::default() } else { updater.finish() };
     Decision { draft, response: AlterConfigsResponse { responses, ..Default::default() }, note: None }
 }
 
@@ -218,9 +218,19 @@ struct ConfigUpdater<'m> {
     state: &'m ControllerState,
     draft: ImageDraft,
     sender: RequestOrigin,
+    /// The resources whose `min.insync.replicas` is set or deleted.
+    min_isr_changed: BTreeSet<Resource>,
 }
 
-impl ConfigUpdater<'_> {
+impl<'m> ConfigUpdater<'m> {
+    fn new(state: &'m ControllerState, sender: RequestOrigin) -> Self {
+        Self { state, draft: ImageDraft::of(&state.image), sender, min_isr_changed: BTreeSet::new() }
+    }
+
+    fn finish(self) -> ImageDraft {
+        min_isr_change::with_elr_changes(self.state, self.draft, &self.min_isr_changed)
+    }
+
     fn alter(&mut self, resource: &Resource, changes: Changes, dropped: &[String]) -> Result<(), ApiError> {
         let present = self.state.image.configs.of(resource).cloned().unwrap_or_default();
         // Broker configs are written even if unchanged, so that the broker reloads files (KAFKA-14136).
@@ -236,10 +246,7 @@ impl ConfigUpdater<'_> {
         self.check(resource, &resulting)?;
         let mut set = all().filter(|(_, value)| value.is_some());
         set.try_for_each(|(name, _)| kafka_compatibility::check_config(&self.state.image, resource, name))?;
-        // Clear the ELR even if the feature is disabled, since partitions may still have one from before.
-        let has_eligible = self.state.image.metadata_version().has_eligible_leader_replicas();
-        let clears = has_eligible && all().any(|(name, _)| name == MIN_ISR);
-        if !self.draft.has_capacity_for(all().count() + usize::from(clears)) {
+        if !self.draft.has_capacity_for(all().count()) {
             let text = "Excessively large number of configs per request.";
             return Err(ApiError::new(ErrorCode::PolicyViolation, text));
         }
@@ -250,10 +257,8 @@ impl ConfigUpdater<'_> {
         for (name, value) in all() {
             self.draft.push(config_record(resource, topic, name, value));
         }
-        if clears {
-            // A replica in the ELR may lack records that can be committed under the new `min.insync.replicas`.
-            let topic_name = if topic.is_some() { resource.name() } else { String::new() };
-            self.draft.push(ClearElrRecord { topic_name, ..Default::default() });
+        if all().any(|(name, _)| name == MIN_ISR) {
+            self.min_isr_changed.insert(resource.clone());
         }
         Ok(())
     }

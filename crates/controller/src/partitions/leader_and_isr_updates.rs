@@ -1,7 +1,7 @@
 //! Updates leaders and ISRs when a broker goes away, and elects leaders for offline partitions when one returns
 //! (`ReplicationControlManager.generateLeaderAndIsrUpdates`).
 
-use metadata::{PartitionId, ReplicaMembership};
+use metadata::{Broker, PartitionId, ReplicaMembership};
 use record::BrokerId;
 
 use super::PartitionUpdater;
@@ -47,9 +47,15 @@ pub fn leave(
     }
 }
 
-/// Elects leaders for partitions that have none.
-pub fn elect_leaderless(state: &ControllerState, draft: &mut ImageDraft) {
-    let leaderless: Vec<PartitionId> = draft.image().topics.leaderless().collect();
+/// Elects leaders for partitions that have none, after this broker was unfenced. For a broker of Kafka all of them are
+/// visited, as Kafka does. Otherwise only the broker's own are, or an outage would cost brokers times partitions.
+pub fn elect_leaderless(state: &ControllerState, draft: &mut ImageDraft, broker: &Broker) {
+    let topics = &draft.image().topics;
+    let has_no_leader = |id: &PartitionId| topics.partition(*id).is_some_and(|partition| partition.leader.is_none());
+    let leaderless: Vec<PartitionId> = match broker.reports_logs() {
+        true => topics.hosted_by(broker.id).filter(has_no_leader).collect(),
+        false => topics.leaderless().collect(),
+    };
     let mut updater = PartitionUpdater::new(state, None);
     for id in leaderless {
         updater.change(draft, id, |change, rules| change.election = rules.election());

@@ -7,14 +7,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use env::Instant;
 use metadata::replica_log_comparison::{LogReport, ReplicaLog};
 use metadata::{Image, Partition, PartitionId};
-use record::{BrokerId, LeaderEpoch};
+use protocol::MetadataRecord;
+use record::{BrokerId, LeaderEpoch, TopicId};
 
-use super::log_based_election::{Candidate, LogComparison};
+use super::log_based_election::{Candidate, LogComparison, ReportState};
 use super::{PartitionUpdater, can_lead};
 use crate::controller_result::ImageDraft;
 use crate::controller_state::ControllerState;
+use crate::planted_bugs::{Mutant, has};
 
-/// The replica log reports of all partitions that have no leader.
+/// The replica log reports of all partitions that have no leader. An entry is removed with the record that ends its
+/// leader epoch, so a heartbeat costs only as much as its own reports.
 #[derive(Default)]
 pub struct LeaderlessPartitions(BTreeMap<PartitionId, Reports>);
 
@@ -57,24 +60,48 @@ impl LeaderlessPartitions {
             else {
                 continue;
             };
-            // Without ELR, the last ISR member stays in the ISR even if it has lost records.
-            let is_in_isr = partition.isr.contains(&broker.id) && (log.kept_running || !broker.has_lost_records);
-            let is_eligible = is_in_isr || partition.isr.is_empty() && partition.elr.contains(&broker.id);
+            let is_listed = if partition.isr.is_empty() { &partition.elr } else { &partition.isr }.contains(&broker.id);
+            // Without the ELR feature, the last ISR member stays in the ISR even if it has lost records. Enabling the
+            // feature later moves it to the ELR.
+            let is_eligible = is_listed && (log.kept_running || !broker.has_lost_records);
             let is_in_place = log.kept_running || can_lead(image, partition, broker.id);
             candidates.push(Candidate { broker: broker.id, log, is_eligible, is_in_place });
         }
-        let last_leader = partition.last_known_elr.first().or(partition.isr.first()).copied();
-        // After `ottla quorum recover` there is no last leader, and the administrator has given up on missing disks.
-        let are_in_place = last_leader.is_none() || candidates.iter().all(|candidate| candidate.is_in_place);
-        let wait = state.options.times.election_wait;
+        // The ISR comes first, since the last known leader is not kept up to date without the ELR feature.
+        let last_leader = partition.isr.first().or(partition.last_known_elr.first()).copied();
+        let gives_up_disks = partition.is_reset_by_recovery || has(Mutant::ClearElrInOutage) && last_leader.is_none();
+        let has_all_disks = gives_up_disks || candidates.iter().all(|candidate| candidate.is_in_place);
+        let waits_since = reports.and_then(|reports| reports.waits_since);
+        let reports = if lacks_report {
+            ReportState::Pending
+        } else if candidates.len() == partition.replicas.len() && has_all_disks {
+            ReportState::Complete
+        } else if waits_since.is_some_and(|since| since + state.options.times.election_wait <= state.now) {
+            ReportState::WaitOver
+        } else {
+            ReportState::Waiting
+        };
         Some(LogComparison {
-            is_complete: candidates.len() == partition.replicas.len() && are_in_place,
-            is_wait_over: reports.and_then(|it| it.waits_since).is_some_and(|since| since + wait <= state.now),
             candidates,
-            lacks_report,
+            reports,
             last_leader,
+            lossy_epoch: partition.lossy_epoch,
             is_relaxed: state.topic_rules(id.0).is_some_and(|rules| rules.is_relaxed),
         })
+    }
+
+    /// Drops the reports that these records have made obsolete. `image` includes the records.
+    pub fn note_records(&mut self, records: &[MetadataRecord], image: &Image) {
+        for record in records {
+            let (topic, indexes) = match record {
+                MetadataRecord::Partition(it) => (it.topic_id, it.partition_id..=it.partition_id),
+                MetadataRecord::PartitionChange(it) => (it.topic_id, it.partition_id..=it.partition_id),
+                MetadataRecord::RemoveTopic(it) => (it.topic_id, 0..=i32::MAX),
+                _ => continue,
+            };
+            let changed = (TopicId(topic.0), *indexes.start())..=(TopicId(topic.0), *indexes.end());
+            self.0.extract_if(changed, |id, known| !is_leaderless_in(image, *id, known.leader_epoch)).for_each(drop);
+        }
     }
 
     fn insert(&mut self, broker: BrokerId, broker_epoch: i64, report: LogReport, now: Instant) {
@@ -102,7 +129,6 @@ pub fn take_reports(
     let reported: Vec<PartitionId> = reports.iter().map(|report| report.partition).collect();
     {
         let mut leaderless = state.leaderless.borrow_mut();
-        leaderless.0.retain(|id, known| is_leaderless_in(image, *id, known.leader_epoch));
         reports.into_iter().for_each(|report| leaderless.insert(broker, epoch, report, state.now));
     }
     let mut updater = PartitionUpdater::new(state, None);
@@ -122,7 +148,7 @@ fn wait_for_absent_replicas(state: &ControllerState, image: &Image, reported: &[
         };
         let Some(comparison) = leaderless.comparison(state, image, id, partition, None) else { continue };
         let has_trusted = comparison.trusted().is_some();
-        let is_undecided = comparison.lacks_report || comparison.candidates.is_empty();
+        let is_undecided = comparison.reports == ReportState::Pending || comparison.candidates.is_empty();
         let is_here =
             |replica: &BrokerId| comparison.candidates.iter().any(|it| it.broker == *replica && it.is_in_place);
         let absent: Vec<BrokerId> = partition.replicas.iter().copied().filter(|replica| !is_here(replica)).collect();

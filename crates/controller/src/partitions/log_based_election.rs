@@ -1,12 +1,14 @@
 //! Chooses a leader by comparing the replicas' logs, for a partition with no live ISR member. The metadata alone is not
 //! enough, because an ELR member may have restarted from an older copy of its disk. This file is stateless;
-//! `replica_log_reports` collects the reports and tracks the wait.
+//! `leaderless_log_reports` collects the reports and tracks the wait.
 
 use std::cmp::Reverse;
 
 use metadata::Replicas;
 use metadata::replica_log_comparison::ReplicaLog;
 use record::{BrokerId, LeaderEpoch};
+
+use crate::planted_bugs::{Mutant, has};
 
 /// A replica on a live broker that has reported its log.
 #[derive(Clone, Copy)]
@@ -22,15 +24,25 @@ pub struct Candidate<'a> {
 pub struct LogComparison<'a> {
     /// The replicas that have reported, in assignment order.
     pub candidates: Vec<Candidate<'a>>,
-    /// Whether a live broker with a replica has not reported yet.
-    pub lacks_report: bool,
-    /// Whether every replica has reported, and no original disk is missing that could hold more records.
-    pub is_complete: bool,
-    /// Whether `ottla.leader.election.wait.ms` has passed while waiting for offline replicas.
-    pub is_wait_over: bool,
+    pub reports: ReportState,
     pub last_leader: Option<BrokerId>,
+    /// The latest leader epoch whose election may have discarded committed records.
+    pub lossy_epoch: LeaderEpoch,
     /// Whether the topic has `durability=relaxed`, so that a mere crash makes a replica ineligible.
     pub is_relaxed: bool,
+}
+
+/// Which replicas have reported their logs.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum ReportState {
+    /// A live broker with a replica has not reported yet.
+    Pending,
+    /// All live brokers have reported, but a broker or an original disk is missing that could hold more records.
+    Waiting,
+    /// Like `Waiting`, but `ottla.leader.election.wait.ms` has passed.
+    WaitOver,
+    /// Every replica has reported, and no disk is missing.
+    Complete,
 }
 
 /// Whether an election may lose acknowledged records.
@@ -67,25 +79,35 @@ impl<'a> LogComparison<'a> {
         self.candidates.iter().map(|candidate| candidate.log.position().0).max()
     }
 
+    /// Chooses the leader, or returns `None` if the partition must wait. The tests have a table of all cases.
     pub fn winner(&self, unclean: Unclean) -> Option<Winner<'a>> {
-        let is_proven = |candidate: &Candidate<'_>| candidate.log.kept_running && !candidate.log.is_damaged;
-        if let Some(candidate) = self.best(|candidate| self.is_trusted(candidate) && is_proven(candidate)) {
+        // An eligible replica whose process has kept running cannot be a restored copy, so no other report matters.
+        let is_proven = |it: &Candidate<'_>| self.is_trusted(it) && it.log.kept_running && !it.log.is_damaged;
+        if let Some(candidate) = self.best(is_proven) {
             return Some(Winner { candidate, is_clean: true });
         }
         let trusted = self.trusted();
-        let is_due = self.is_complete || unclean != Unclean::Forbidden || self.is_wait_over && trusted.is_some();
-        if self.lacks_report || !is_due {
+        let is_due = match self.reports {
+            ReportState::Pending => false,
+            ReportState::Waiting => unclean != Unclean::Forbidden,
+            ReportState::WaitOver => unclean != Unclean::Forbidden || trusted.is_some(),
+            ReportState::Complete => true,
+        };
+        if !is_due {
             return None;
         }
-        let may_lead = |candidate: &Candidate<'_>| {
-            candidate.is_in_place || candidate.log.end.0 > 0 || unclean == Unclean::Requested || self.is_complete
-        };
-        // A longer log that contains the best ISR or ELR member's log wins, in case that member's disk was rolled back
-        // unnoticed. A diverging log does not, even with a higher epoch, since its leader may never have replicated it
-        // (figure 8 of the Raft paper).
-        let base = trusted.or_else(|| self.best_untrusted(may_lead))?;
-        let candidate = self.best(|candidate| may_lead(candidate) && candidate.log.contains(base.log)).unwrap_or(base);
+        // A longer log that contains the base wins, in case the base's disk was rolled back unnoticed. A diverging log
+        // does not, even with a higher epoch, since its leader may never have replicated it (figure 8 of the Raft
+        // paper).
+        let base = trusted.or_else(|| self.best_untrusted(unclean))?;
+        let candidate = self.best(|it| self.may_lead(it, unclean) && it.log.contains(base.log)).unwrap_or(base);
         Some(Winner { candidate, is_clean: trusted.is_some() })
+    }
+
+    /// An empty log on a replacement disk leads only if an administrator has given up on the original disk.
+    fn may_lead(&self, candidate: &Candidate<'_>, unclean: Unclean) -> bool {
+        let is_empty_replacement = !candidate.is_in_place && candidate.log.end.0 == 0;
+        !is_empty_replacement || unclean == Unclean::Requested || self.reports == ReportState::Complete
     }
 
     fn is_trusted(&self, candidate: &Candidate<'_>) -> bool {
@@ -98,20 +120,39 @@ impl<'a> LogComparison<'a> {
         self.candidates.iter().any(|other| other.log.position() > log.position() && other.log.has_committed_beyond(log))
     }
 
-    /// Picks the newest log, or the last leader's if that has committed records which the newest lacks. If each has
-    /// committed records that the other lacks, the newer ones have replaced the older in an unclean election.
+    /// Chooses between the newest log and the last leader's, when no replica is trusted. A leader can commit records of
+    /// earlier epochs without writing one of its own, so a log with a higher epoch may lack them. But the last leader
+    /// may also be back with an old copy, whose records an unclean election has discarded since.
+    fn best_untrusted(&self, unclean: Unclean) -> Option<Candidate<'a>> {
+        let electable = self.candidates.iter().copied().filter(|it| self.may_lead(it, unclean));
+        let newest = electable.min_by_key(|it| Reverse(it.log.position()))?;
+        let last_leader = self.candidates.iter().copied().find(|it| Some(it.broker) == self.last_leader);
+        let Some(leader) = last_leader.filter(|it| self.may_have_committed_beyond(it, newest.log)) else {
+            return Some(newest);
+        };
+        let predates_loss = |it: &Candidate<'_>| it.log.position().0 < self.lossy_epoch;
+        if !predates_loss(&leader) || has(Mutant::OldCopyBeatsUncleanElection) {
+            // No election since the leader's last record can have discarded what it has committed.
+            Some(leader)
+        } else if !predates_loss(&newest) {
+            // The newest log continues the history that the election chose.
+            Some(newest)
+        } else if self.is_relaxed {
+            // Here the last leader has most likely just crashed.
+            Some(leader)
+        } else {
+            // Both logs predate the election, so nothing shows which one it chose. Either may have acknowledged records.
+            (unclean != Unclean::Forbidden).then_some(newest)
+        }
+    }
+
+    /// Whether the last leader's log may have committed records that `newest` lacks, and shows no sign of a rollback.
     ///
     /// A crash can lose the high watermark that would prove this. On a relaxed topic a crash is also the usual reason
-    /// why nobody is eligible, so there the last leader's log counts unless it shows a sign of a rollback.
-    fn best_untrusted(&self, may_lead: impl Fn(&Candidate<'_>) -> bool) -> Option<Candidate<'a>> {
-        let newest = self.candidates.iter().copied().filter(may_lead).min_by_key(|it| Reverse(it.log.position()))?;
-        let last_leader = self.candidates.iter().copied().find(|candidate| Some(candidate.broker) == self.last_leader);
-        let has_only_crashed = |leader: &Candidate<'_>| {
-            self.is_relaxed && leader.is_in_place && !leader.log.is_damaged && !self.is_behind(leader.log)
-        };
-        let has_committed =
-            |leader: &Candidate<'_>| leader.log.has_committed_beyond(newest.log) && !self.is_behind(leader.log);
-        Some(last_leader.filter(|leader| has_committed(leader) || has_only_crashed(leader)).unwrap_or(newest))
+    /// why nobody is eligible, so there an intact log needs no proof.
+    fn may_have_committed_beyond(&self, leader: &Candidate<'_>, newest: &ReplicaLog) -> bool {
+        let has_only_crashed = self.is_relaxed && leader.is_in_place && !leader.log.is_damaged;
+        (leader.log.has_committed_beyond(newest) || has_only_crashed) && !self.is_behind(leader.log)
     }
 
     /// Picks the best log. Among equal logs, an ISR or ELR member wins, then the first in assignment order.
@@ -121,3 +162,6 @@ impl<'a> LogComparison<'a> {
         self.candidates.iter().copied().filter(is_wanted).min_by_key(rank)
     }
 }
+
+#[cfg(test)]
+mod tests;

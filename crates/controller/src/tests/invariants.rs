@@ -19,6 +19,20 @@ pub fn check(state: &ControllerState, before: &Image) {
     }
 }
 
+/// Checks that a config change has left the leaderless partitions as they were, and no ELR where a leader can commit.
+pub fn check_config_change(state: &ControllerState, before: &Image) {
+    for topic in state.image.topics.iter() {
+        let min_isr = state.topic_rules(topic.id).expect("it is there").min_isr;
+        for (index, partition) in topic.partitions.iter() {
+            if partition.leader.is_none() {
+                assert_eq!(before.topics.partition((topic.id, index)), Some(partition));
+            } else if state.is_elr_enabled() && partition.isr.len() >= min_isr.min(partition.replicas.len()) {
+                assert!(partition.elr.is_empty(), "min ISR is {min_isr}: {partition:?}");
+            }
+        }
+    }
+}
+
 fn check_one(state: &ControllerState, id: PartitionId, partition: &Partition, before: Option<&Partition>) {
     let context = || format!("{} {}: {partition:?}, before {before:?}", id.0, id.1);
     let image = &state.image;

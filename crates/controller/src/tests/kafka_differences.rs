@@ -36,6 +36,12 @@ const INTENDED: &[Difference] = &[
         let (elr, partition_epoch) = (ours.elr.clone(), ours.partition_epoch);
         has_more && *ours == Partition { elr, partition_epoch, ..theirs.clone() }
     }),
+    // If min ISR was lowered to 1 during an outage, the leader that is elected from the ELR commits alone, so we clear
+    // the ELR. Kafka keeps the other members, since it would have cleared them with the config change.
+    ("*", |Outcomes { before, ours, theirs, .. }| {
+        let is_elected_from_elr = before.elr.len() > 1 && ours.leader.is_some_and(|it| before.elr.contains(&it));
+        is_elected_from_elr && *ours == Partition { elr: Default::default(), ..theirs.clone() }
+    }),
     // If two changes hit a partition at once, Kafka writes two records, and the second ignores the first.
     ("*", |Outcomes { ours, theirs, .. }| {
         let (leader_epoch, partition_epoch) = (ours.leader_epoch, ours.partition_epoch);

@@ -9,6 +9,7 @@ use protocol::alter_partition_reassignments_request::{
 };
 use protocol::alter_partition_request as alter;
 use protocol::assign_replicas_to_dirs_request as assign;
+use protocol::clear_elr_record::ClearElrRecord;
 use protocol::create_partitions_request::{CreatePartitionsRequest, CreatePartitionsTopic};
 use protocol::create_topics_request::{CreatableTopic, CreatableTopicConfig, CreateTopicsRequest};
 use protocol::delete_topics_request::DeleteTopicsRequest;
@@ -24,7 +25,7 @@ use super::test_controller::{TestController, directories, heartbeat, registratio
 use super::{invariants, kafka_process, older_kafka};
 use crate::brokers::{self, OldProcess};
 use crate::configs::{RequestOrigin, alter_incrementally};
-use crate::controller_result::Decision;
+use crate::controller_result::{Decision, ImageDraft};
 use crate::controller_state::ControllerState;
 use crate::controller_state::tests::SeededRng;
 use crate::mutation_quota::MutationQuota;
@@ -321,10 +322,23 @@ impl Scenario<'_> {
             false => ("unclean.leader.election.enable", self.one_in(2).to_string()),
         };
         let config = configs::AlterableConfig { name: name.into(), value: Some(value), ..Default::default() };
+        let clear_elr = ClearElrRecord { topic_name: resource_name.clone(), ..Default::default() };
         let resource =
             configs::AlterConfigsResource { resource_type, resource_name, configs: vec![config], ..Default::default() };
         let request = configs::IncrementalAlterConfigsRequest { resources: vec![resource], ..Default::default() };
+        let before = self.world.state.image.clone();
         self.execute(|state| alter_incrementally(state, &request, RequestOrigin::Broker));
+        invariants::check_config_change(&self.world.state, &before);
+        // Controllers of Kafka and of older releases clear every ELR here, and this one must go on from that state too.
+        let has_elr = before.metadata_version().has_eligible_leader_replicas();
+        let is_written = name == features::MIN_ISR && !self.world.written.is_empty();
+        if has_elr && is_written && self.incarnations.is_multiple_of(2) {
+            self.execute(|state| {
+                let mut draft = ImageDraft::of(&state.image);
+                draft.push(clear_elr.clone());
+                Decision { draft, response: (), note: None }
+            });
+        }
     }
 
     fn expire_sessions(&mut self) {

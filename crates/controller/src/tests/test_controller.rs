@@ -49,6 +49,7 @@ impl TestController {
                 self.state.next_offset = self.state.next_offset.next();
             }
             self.state.balancing.note_records(&records, &image, self.state.now);
+            self.state.leaderless.get_mut().note_records(&records, &image);
             self.state.image = image;
         } else {
             self.written.clear();

@@ -1,5 +1,7 @@
 //! Tests of leader elections after an outage, with one partition on three brokers and `min.insync.replicas=2`.
 
+mod changes_in_outage;
+
 use std::time::Duration;
 
 use metadata::ottla_version::FEATURE;
@@ -10,6 +12,7 @@ use protocol::broker_registration_request::Feature;
 use protocol::create_topics_request::{
     CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig, CreateTopicsRequest,
 };
+use protocol::delete_topics_request::DeleteTopicsRequest;
 use protocol::elect_leaders_request::ElectLeadersRequest;
 use protocol::feature_level_record::FeatureLevelRecord;
 use protocol::{ErrorCode, Uuid};
@@ -353,4 +356,27 @@ fn without_the_elr_feature_the_last_member_of_the_isr_is_checked_too() {
     cluster.start(1, Disk::Stopped, up_to(100));
     cluster.start(2, Disk::Stopped, up_to(200));
     assert_eq!(cluster.leader(), Some(2));
+}
+
+#[test]
+fn reports_are_dropped_by_the_record_that_ends_their_epoch_and_not_by_a_pass_in_each_heartbeat() {
+    let reported = |cluster: &Cluster| cluster.world.state.leaderless.borrow().0.keys().copied().collect::<Vec<_>>();
+    for is_deleted in [false, true] {
+        let mut cluster = Cluster::after_outage(&[]);
+        // No record names this partition, so only a pass over all entries would drop it.
+        let bystander = (TopicId([255; 16]), 0);
+        let report = LogReport { partition: bystander, leader_epoch: LeaderEpoch(0), log: None };
+        cluster.world.state.leaderless.get_mut().insert(BrokerId(1), 0, report, Instant(0));
+        cluster.start(2, Disk::Stopped, up_to(200));
+        cluster.start(1, Disk::Stopped, up_to(100));
+        assert_eq!(reported(&cluster), [cluster.id().expect("it exists"), bystander]);
+        if is_deleted {
+            let request =
+                DeleteTopicsRequest { topics: topics::delete_by_name(["letters".to_owned()]), ..Default::default() };
+            cluster.world.execute(topics::delete(&cluster.world.state, &request, &MutationQuota::default()));
+        } else {
+            cluster.pass(WAIT);
+        }
+        assert_eq!(reported(&cluster), [bystander]);
+    }
 }
