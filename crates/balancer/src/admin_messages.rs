@@ -24,6 +24,9 @@ pub enum Request {
     Preview(Operation),
     /// Checks the operation again, and does all of it or nothing. Repeating it does no harm.
     Run(Operation),
+    /// Checks assignments that only add or only remove replicas, as [`Operation::Move`] would. The new replication
+    /// factor is no risk in itself here. The command then starts them with [`PLANNED_TAG`].
+    PreviewFactorChange { assignments: Vec<Assignment>, force: bool },
 }
 
 #[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
@@ -124,6 +127,8 @@ pub struct Status {
     pub last_balance: Option<BalanceEnd>,
     /// Whether operations are refused because a node runs Kafka or an older release, or a takeover is open.
     pub is_mixed_cluster: bool,
+    /// Whether the controller knows [`Request::PreviewFactorChange`].
+    pub previews_factor_changes: bool,
     /// Why something does not move.
     pub blocked: Vec<Blocked>,
 }
@@ -171,6 +176,7 @@ pub struct MoveProgress {
 #[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
 pub struct Remaining {
     pub reason: crate::plan::Reason,
+    /// A partition counts once, as in [`Preview::move_count`], even if several of its replicas move in turn.
     pub moves: u64,
     pub bytes: u64,
 }

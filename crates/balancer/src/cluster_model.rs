@@ -18,7 +18,7 @@ pub struct Broker {
     /// Whether the broker is unfenced.
     pub is_up: bool,
     /// Whether it may get new replicas and leaderships: it is up, has reported its disks, and is not cordoned,
-    /// draining, demoted, in maintenance or shutting down.
+    /// draining, demoted, in maintenance, shutting down, unreachable or configured unlike the others.
     pub is_target: bool,
     /// Whether all of its replicas are to move to other brokers.
     pub is_draining: bool,
@@ -65,6 +65,8 @@ pub struct Partition {
     /// What consumers read, in bytes per second.
     pub read_rate: u64,
     pub mobility: Mobility,
+    /// Whether it is to get back a rack that healing has given up, whatever the goals.
+    pub regains_rack: bool,
     /// Brokers that must not get a replica of this partition, because a move to them has failed recently.
     pub excluded_targets: Vec<i32>,
 }

@@ -104,6 +104,10 @@ pub enum Cause {
     Maintenance,
     /// A move makes no progress, or a throttle is below the write rate.
     Stalled,
+    /// A broker differs from the others in a config that clients or data depend on.
+    ConfigMismatch,
+    /// The other brokers do not reach a broker at its advertised address.
+    Unreachable,
     /// A later release has sent a cause that this one does not know.
     #[serde(other)]
     Other,

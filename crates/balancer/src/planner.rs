@@ -20,7 +20,7 @@ mod replica_balance;
 pub use assignment_check::{CheckedAssignments, check_assignments};
 
 use crate::cluster_model::ClusterModel;
-use crate::plan::{Balance, Goals, Plan};
+use crate::plan::{Goals, Plan};
 use draft::{Draft, Horizon};
 
 /// Returns the moves that can begin now. Each replaces one replica, or changes only the order.
@@ -42,9 +42,7 @@ fn serve_goals(mut draft: Draft) -> Plan {
     if draft.goals.relieve_disks {
         disk_relief::relieve(&mut draft);
     }
-    if draft.goals.balance == Balance::All {
-        rack_repair::repair(&mut draft);
-    }
+    rack_repair::repair(&mut draft);
     // Leaders come last, since a change of the order leaves the replicas as even as they are, but not the reverse.
     if !draft.is_full() && (0..draft.brokers.len()).any(|broker| draft.is_receiver(broker)) {
         replica_balance::balance(&mut draft);
@@ -56,6 +54,7 @@ fn serve_goals(mut draft: Draft) -> Plan {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::plan::Balance;
 
     #[test]
     fn a_plan_that_runs_out_of_steps_says_so() {

@@ -141,6 +141,7 @@ impl ControllerHandle {
 fn needs_planner(state: &ControllerState, request: &Request) -> bool {
     match request {
         Request::Status => balancing::needs_plan(state),
+        Request::PreviewFactorChange { .. } => true,
         Request::Preview(operation) | Request::Run(operation) => {
             matches!(operation, Operation::Balance { .. } | Operation::Drain { .. } | Operation::Move { .. })
         }
@@ -156,6 +157,9 @@ pub fn decide(
 ) -> Decision<Response> {
     let (operation, is_preview) = match request {
         Request::Status => return Decision::nothing(Response::Status(balancing::status(state))),
+        Request::PreviewFactorChange { assignments, force } => {
+            return Decision::nothing(requested_moves::preview_factor_change(state, assignments, *force));
+        }
         Request::Preview(operation) => (operation, true),
         Request::Run(operation) => (operation, false),
     };
@@ -190,7 +194,7 @@ pub fn refused(reason: String) -> Response {
 }
 
 /// Names the first partitions of a kind for a message, and counts the others.
-#[derive(Default)]
+#[derive(Clone, Debug, Default)]
 pub struct PartitionList {
     named: Vec<String>,
     count: usize,
@@ -204,6 +208,10 @@ impl PartitionList {
         if self.named.len() < Self::NAMED_MAX {
             self.named.push(format!("{topic}-{index}"));
         }
+    }
+
+    pub fn count(&self) -> usize {
+        self.count
     }
 
     /// The list as part of a sentence, or `None` if it is empty.

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use env::Instant;
-use metadata::load_report::{DirectoryLoad, LoadReceipt, LoadReport, ReplicaLoad};
+use metadata::load_report::{DirectoryLoad, LoadReceipt, LoadReport, Reachability, ReplicaLoad};
 use metadata::{Image, Partition, PartitionId, PersistentMap};
 use record::BrokerId;
 
@@ -35,6 +35,7 @@ pub struct BrokerLoad {
     pub replicas: PersistentMap<PartitionId, ReplicaLoad>,
     /// The sum of the sizes in `replicas`.
     pub replica_bytes: u64,
+    pub reachability: Option<Reachability>,
     sequence: u64,
     /// The replicas of a series that is not complete yet. They replace `replicas` once it is.
     relisted: Option<PersistentMap<PartitionId, ReplicaLoad>>,
@@ -98,6 +99,11 @@ impl ClusterLoad {
         Some(ReplicaLoad { rates, ..load })
     }
 
+    /// The write rate of a partition that a throttle must exceed for a move to end.
+    pub fn write_peak(&self, id: PartitionId, partition: &Partition) -> u64 {
+        self.partition(id, partition).and_then(|load| load.rates).map_or(0, |rates| rates.write_peak)
+    }
+
     /// When a heartbeat last said that this broker fetches although it is fenced.
     pub fn last_fetch_of(&self, broker: BrokerId) -> Option<Instant> {
         self.fenced_fetches.get(&broker).copied()
@@ -109,7 +115,7 @@ impl BrokerLoad {
         let has_series = self.is_complete || self.relisted.is_some();
         let continues = has_series && self.epoch == epoch && self.sequence + 1 == report.sequence;
         (self.epoch, self.sequence, self.reported_at) = (epoch, report.sequence, now);
-        self.directories = report.directories;
+        (self.directories, self.reachability) = (report.directories, report.reachability);
         if self.replicas.len() > replicas_max {
             (self.replicas, self.replica_bytes) = (PersistentMap::default(), 0);
             return self.end_series();
@@ -200,7 +206,7 @@ mod tests {
 
     #[test]
     fn a_new_leader_has_the_rates_of_the_last_and_an_unregistered_broker_is_forgotten() {
-        let (loads, both, rates) = (BrokerLoads::default(), image(&[ONE, TWO]), Some(Rates { write: 3, read: 4 }));
+        let (loads, both, rates) = (BrokerLoads::default(), image(&[ONE, TWO]), Some(Rates { write: 3, read: 4, write_peak: 3 }));
         let mut leading = LoadReport { fenced_fetchers: vec![TWO, BrokerId(9)], ..report(1, true, true, &[]) };
         leading.replicas.push(((TOPIC, 0), Some(ReplicaLoad { size_bytes: 10, rates })));
         loads.on_heartbeat(ONE, 5, leading, &both, Instant(6));

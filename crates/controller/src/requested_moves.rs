@@ -1,19 +1,20 @@
-//! Handles `ottla partition move`, which starts all of its reassignments or none, and takes pins away.
+//! Handles `ottla partition move`, which starts all of its reassignments or none, and takes pins away. The moves of
+//! `ottla topic replicate` get the same checks.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::OnceLock;
 
 use balancer::admin_messages::{Assignment, LISTED_MAX, Preview, Response};
-use balancer::plan::Move;
+use balancer::plan::{Blocked, Cause, Move};
 use balancer::planner::{CheckedAssignments, check_assignments};
-use metadata::{Image, Partition, PartitionId, Topics};
+use metadata::{Broker, Image, Partition, PartitionId, Topics};
 use protocol::alter_partition_reassignments_request::{
     AlterPartitionReassignmentsRequest, ReassignablePartition, ReassignableTopic,
 };
 use record::{BrokerId, TopicId};
 
 use crate::admin_requests::{PartitionList, refused};
-use crate::balancing::{self, OwnedMove, Settings, Throttle, owned_move};
+use crate::balancing::{self, Exclusions, OwnedMove, Settings, Throttle, owned_move};
 use crate::controller_result::{Decision, ImageDraft, RECORDS_MAX};
 use crate::controller_state::ControllerState;
 use crate::{partitions, pinned_partitions, release_gate};
@@ -29,37 +30,74 @@ pub fn start(
     force: bool,
     checked: &OnceLock<CheckedAssignments>,
 ) -> Decision<Response> {
-    let refuse = |reasons| Decision::nothing(Response::Refused { reasons, is_retriable: false });
-    if let Err(reason) = release_gate::check(state, &[]) {
-        return refuse(vec![reason]);
-    }
-    if !(1..=RECORDS_MAX).contains(&assignments.len()) {
-        return refuse(vec![format!(
-            "A move takes 1 to {RECORDS_MAX} partitions, and this one has {}.",
-            assignments.len()
-        )]);
-    }
-    let check = || check_assignments(&balancing::model(state), assignments, Settings::of(state).disk_percent_max);
-    let CheckedAssignments { moves, refusals, mut warnings } = checked.get_or_init(check).clone();
-    if !refusals.is_empty() {
-        return refuse(shortened(refusals));
-    }
-    let mut draft = match reassign(state, &moves) {
-        Ok(draft) => draft,
-        Err(refusals) => return refuse(shortened(refusals)),
+    let (mut draft, preview) = match check(state, assignments, Purpose::Move, force, checked) {
+        Ok(accepted) => accepted,
+        Err(reasons) => return Decision::nothing(Response::Refused { reasons, is_retriable: false }),
     };
-    warnings.extend(replica_warnings(state, &moves));
-    warnings.extend(throttle_warnings(state, &moves));
-    let mut warnings = shortened(warnings);
-    if !warnings.is_empty() && !force {
-        warnings.push("Change the assignment, or accept these risks with --force.".to_owned());
-        return refuse(warnings);
-    }
     let mut by_topic: BTreeMap<TopicId, Vec<i32>> = BTreeMap::new();
-    for ((topic, index), _) in assignments.iter().filter_map(|one| find(&state.image, &one.topic, one.partition)) {
-        by_topic.entry(topic).or_default().push(index);
+    for (id, _) in assignments.iter().filter_map(|one| find(&state.image, &one.topic, one.partition)) {
+        by_topic.entry(id.0).or_default().push(id.1);
+        balancing::forget_lost_rack(&mut draft, id);
     }
     by_topic.into_iter().for_each(|(topic, indexes)| pinned_partitions::pin(&mut draft, topic, indexes));
+    Decision { draft, response: Response::Accepted(preview), note: None }
+}
+
+/// Checks the assignments of `ottla topic replicate`. The refusal is retriable while sizes or disks are unknown.
+pub fn preview_factor_change(state: &ControllerState, assignments: &[Assignment], force: bool) -> Response {
+    let loads = state.sessions.loads.snapshot();
+    let has_reported = |broker: &Broker| {
+        loads.of(broker.id).is_some_and(|it| it.epoch == broker.epoch && it.is_complete && !it.directories.is_empty())
+    };
+    if let Some(silent) = state.image.brokers.unfenced().find(|broker| !has_reported(broker)) {
+        let reason = format!("Broker {} has not reported its disks and replicas yet.", silent.id);
+        return Response::Refused { reasons: vec![reason], is_retriable: true };
+    }
+    match check(state, assignments, Purpose::FactorChange, force, &OnceLock::new()) {
+        Ok((_, preview)) => Response::Accepted(preview),
+        Err(reasons) => Response::Refused { reasons, is_retriable: false },
+    }
+}
+
+#[derive(Clone, Copy, Eq, PartialEq)]
+enum Purpose {
+    Move,
+    /// The operator has asked for more or fewer replicas, so only what endangers records or disks needs `force`.
+    FactorChange,
+}
+
+/// Returns the records that start the reassignments and their description, or the reasons to refuse them.
+fn check(
+    state: &ControllerState,
+    assignments: &[Assignment],
+    purpose: Purpose,
+    force: bool,
+    checked: &OnceLock<CheckedAssignments>,
+) -> Result<(ImageDraft, Preview), Vec<String>> {
+    release_gate::check(state, &[]).map_err(|reason| vec![reason])?;
+    if !(1..=RECORDS_MAX).contains(&assignments.len()) {
+        return Err(vec![format!("A move takes 1 to {RECORDS_MAX} partitions, and this one has {}.", assignments.len())]);
+    }
+    let check = || check_assignments(&balancing::model(state), assignments, Settings::of(state).disk_percent_max);
+    let CheckedAssignments { moves, refusals, warnings: mut risks, reductions } = checked.get_or_init(check).clone();
+    if !refusals.is_empty() {
+        return Err(shortened(refusals));
+    }
+    let draft = reassign(state, &moves).map_err(shortened)?;
+    let (growing, waiting) = replica_warnings(state, &moves);
+    let (unreachable, mut notes) = target_warnings(state, &moves);
+    risks.extend(waiting.into_iter().chain(unreachable));
+    match purpose {
+        Purpose::Move => risks.extend(reductions.into_iter().chain(growing).chain(throttle_warnings(state, &moves))),
+        Purpose::FactorChange => notes.extend(throttle_warnings(state, &moves)),
+    }
+    let mut warnings = shortened(risks);
+    if !warnings.is_empty() && !force {
+        let subject = if purpose == Purpose::Move { "assignment" } else { "replication factor" };
+        warnings.push(format!("Change the {subject}, or accept these risks with --force."));
+        return Err(warnings);
+    }
+    warnings.extend(shortened(notes));
     let preview = Preview {
         move_count: moves.len() as u64,
         bytes: moves.iter().fold(0, |sum, planned| sum.saturating_add(planned.bytes)),
@@ -67,7 +105,7 @@ pub fn start(
         warnings,
         ..Preview::default()
     };
-    Decision { draft, response: Response::Accepted(preview), note: None }
+    Ok((draft, preview))
 }
 
 /// Whether the partitions of these assignments are the same in both versions of the metadata.
@@ -104,7 +142,8 @@ fn reassign(state: &ControllerState, moves: &[Move]) -> Result<ImageDraft, Vec<S
     if refusals.is_empty() { Ok(draft) } else { Err(refusals) }
 }
 
-fn replica_warnings(state: &ControllerState, moves: &[Move]) -> impl Iterator<Item = String> {
+/// Returns a sentence about the partitions that get more replicas, and one about those whose moves have to wait.
+fn replica_warnings(state: &ControllerState, moves: &[Move]) -> (Option<String>, Option<String>) {
     let (mut growing, mut waiting) = (PartitionList::default(), PartitionList::default());
     for planned in moves {
         let Some(((topic, _), partition)) = find(&state.image, &planned.topic, planned.partition) else { continue };
@@ -126,7 +165,22 @@ fn replica_warnings(state: &ControllerState, moves: &[Move]) -> impl Iterator<It
              end until it is: {partitions}."
         )
     });
-    growing.into_iter().chain(waiting)
+    (growing, waiting)
+}
+
+/// Returns the sentences about the targets that cannot be reached, and those about the targets whose configs differ.
+fn target_warnings(state: &ControllerState, moves: &[Move]) -> (Vec<String>, Vec<String>) {
+    let is_target = |it: &Move, id: i32| {
+        !it.old_replicas.contains(&id) || it.new_replicas.first() == Some(&id) && it.old_replicas.first() != Some(&id)
+    };
+    let targets: BTreeSet<i32> =
+        moves.iter().flat_map(|it| it.new_replicas.iter().copied().filter(|id| is_target(it, *id))).collect();
+    let findings = Exclusions::of(state, &state.sessions.loads.snapshot()).findings;
+    let messages = |cause: Cause| {
+        let applies = |it: &&Blocked| it.cause == cause && it.broker.is_some_and(|id| targets.contains(&id));
+        findings.iter().filter(applies).map(|it| it.message.clone()).collect()
+    };
+    (messages(Cause::Unreachable), messages(Cause::ConfigMismatch))
 }
 
 fn throttle_warnings(state: &ControllerState, moves: &[Move]) -> Vec<String> {
@@ -135,7 +189,7 @@ fn throttle_warnings(state: &ControllerState, moves: &[Move]) -> Vec<String> {
         let name = (planned.topic.as_str(), planned.partition);
         let (id, partition) = find(&state.image, name.0, name.1)?;
         let throttle = Throttle::of(state, name, partition.leader, &owned_move(planned).adding())?;
-        let write_rate = loads.partition(id, partition).and_then(|load| load.rates).map_or(0, |rates| rates.write);
+        let write_rate = loads.write_peak(id, partition);
         (throttle.bytes_per_second <= write_rate).then(|| throttle.explain(name, write_rate))
     };
     moves.iter().filter_map(warning).collect()

@@ -35,6 +35,7 @@ mod replay;
 mod replica_counts;
 pub mod replica_log_comparison;
 mod scram;
+pub mod shared_configs;
 mod snapshot;
 pub mod supported_features;
 mod tagged_fields;

@@ -1,17 +1,18 @@
-//! What a broker tells the controller about its disk space, and the sizes and traffic of its replicas, in a tagged field
+//! What a broker tells the controller about its disk space, and the sizes and traffic of its replicas, in tagged fields
 //! of BrokerHeartbeat. Reports form a series: the first ones list every replica, and later ones only those that have
 //! changed. None of this is in the metadata log.
 
 use protocol::{Reader, TaggedField, Uuid, Writer};
 use record::{BrokerId, TopicId};
 
-use crate::PartitionId;
-use crate::tagged_fields::{self, LOAD_REPORT};
+use crate::tagged_fields::{self, LOAD_REPORT, REACHABILITY, RECENT_WRITE_RATES};
+use crate::{Broker, PartitionId};
 
-/// The most replicas, directories and fenced brokers in one report. Together they keep it within 64 KiB.
+/// The most replicas, directories and fenced brokers in one report. Together they keep its main field within 64 KiB.
 pub const REPLICAS_MAX: usize = 1_200;
 pub const DIRECTORIES_MAX: usize = 256;
 pub const FETCHERS_MAX: usize = 512;
+pub const UNREACHED_MAX: usize = 1_024;
 
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct LoadReport {
@@ -27,6 +28,16 @@ pub struct LoadReport {
     pub fenced_fetchers: Vec<BrokerId>,
     /// `None` stands for a replica that the broker no longer has.
     pub replicas: Vec<(PartitionId, Option<ReplicaLoad>)>,
+    /// Older releases do not report this.
+    pub reachability: Option<Reachability>,
+}
+
+/// Which of the other brokers this one has reached at their advertised address. Only the exceptions are listed.
+#[derive(Clone, Debug, Default, Eq, PartialEq)]
+pub struct Reachability {
+    /// The highest broker epoch that this broker knows of. It has not reached a broker with a higher one.
+    pub newest_epoch: i64,
+    pub unreached: Vec<BrokerId>,
 }
 
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
@@ -54,6 +65,8 @@ pub struct ReplicaLoad {
 pub struct Rates {
     pub write: u64,
     pub read: u64,
+    /// The higher of `write` and the write rate of the last seconds. A throttle must exceed it.
+    pub write_peak: u64,
 }
 
 /// The controller's response to a report. Controllers of Kafka and of older releases send none.
@@ -81,17 +94,55 @@ impl LoadReport {
             to.unsigned_varint(self.replicas.len() as u32);
             self.replicas.iter().for_each(|(id, load)| write_replica(to, *id, *load));
         });
+        let rates = (0..).zip(&self.replicas).filter_map(|(place, (_, load))| Some((place, (*load)?.rates?)));
+        let peaks: Vec<(u16, Rates)> = rates.filter(|(_, rates)| rates.write_peak > rates.write).collect();
+        if !peaks.is_empty() {
+            tagged_fields::set(fields, RECENT_WRITE_RATES, |to| {
+                to.unsigned_varint(peaks.len() as u32);
+                for (place, rates) in peaks {
+                    to.u16(place);
+                    write_amount(to, rates.write_peak);
+                }
+            });
+        }
+        if let Some(Reachability { newest_epoch, unreached }) = &self.reachability {
+            tagged_fields::set(fields, REACHABILITY, |to| {
+                to.i64(*newest_epoch);
+                to.unsigned_varint(unreached.len() as u32);
+                unreached.iter().for_each(|broker| to.i32(broker.0));
+            });
+        }
     }
 
     pub fn from_fields(fields: &[TaggedField]) -> Option<LoadReport> {
-        tagged_fields::read(fields, LOAD_REPORT, |from| LoadReport {
+        let reachability = tagged_fields::read(fields, REACHABILITY, |from| Reachability {
+            newest_epoch: from.i64(),
+            unreached: tagged_fields::list(from, UNREACHED_MAX, |from| BrokerId(from.i32())),
+        });
+        let mut report = tagged_fields::read(fields, LOAD_REPORT, |from| LoadReport {
             sequence: read_amount(from),
             is_first: from.bool(),
             is_complete: from.bool(),
             directories: tagged_fields::list(from, DIRECTORIES_MAX, DirectoryLoad::read),
             fenced_fetchers: tagged_fields::list(from, FETCHERS_MAX, |from| BrokerId(from.i32())),
             replicas: tagged_fields::list(from, REPLICAS_MAX, read_replica),
-        })
+            reachability,
+        })?;
+        let peaks = tagged_fields::read(fields, RECENT_WRITE_RATES, |from| {
+            tagged_fields::list(from, REPLICAS_MAX, |from| (usize::from(from.u16()), read_amount(from)))
+        });
+        for (place, peak) in peaks.into_iter().flatten() {
+            if let Some((_, Some(ReplicaLoad { rates: Some(rates), .. }))) = report.replicas.get_mut(place) {
+                rates.write_peak = rates.write.max(peak);
+            }
+        }
+        Some(report)
+    }
+}
+
+impl Reachability {
+    pub fn has_reached(&self, broker: &Broker) -> bool {
+        broker.epoch <= self.newest_epoch && !self.unreached.contains(&broker.id)
     }
 }
 
@@ -136,7 +187,10 @@ fn read_replica(from: &mut Reader<'_>) -> (PartitionId, Option<ReplicaLoad>) {
     let (id, kind) = ((TopicId(from.uuid().0), from.i32()), from.i8());
     let load = (kind != REMOVED).then(|| ReplicaLoad {
         size_bytes: read_amount(from),
-        rates: (kind == WITH_RATES).then(|| Rates { write: read_amount(from), read: read_amount(from) }),
+        rates: (kind == WITH_RATES).then(|| {
+            let write = read_amount(from);
+            Rates { write, read: read_amount(from), write_peak: write }
+        }),
     });
     (id, load)
 }
@@ -153,7 +207,7 @@ fn read_amount(from: &mut Reader<'_>) -> u64 {
 mod tests {
     use super::*;
 
-    const LEADER: ReplicaLoad = ReplicaLoad { size_bytes: 5 << 40, rates: Some(Rates { write: 7, read: 9 }) };
+    const LEADER: ReplicaLoad = ReplicaLoad { size_bytes: 5 << 40, rates: Some(Rates { write: 7, read: 9, write_peak: 8 }) };
 
     #[test]
     fn a_report_is_read_as_it_was_written_and_a_truncated_one_is_absent() {
@@ -168,6 +222,7 @@ mod tests {
             directories: vec![directory],
             fenced_fetchers: vec![BrokerId(5)],
             replicas: vec![((topic, 0), Some(LEADER)), ((topic, 1), None), ((topic, 2), Some(follower))],
+            reachability: Some(Reachability { newest_epoch: 40, unreached: vec![BrokerId(6)] }),
         };
         let mut fields = Vec::new();
         report.add_to(&mut fields);

@@ -2,4 +2,5 @@
 
 mod image;
 mod kafka_log;
+mod shared_configs;
 mod topic_configs;

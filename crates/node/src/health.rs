@@ -229,6 +229,7 @@ impl Status for BrokerStatus {
         notices.extend(monitors.listeners.problems());
         notices.extend(source.broker.replicas.throttle_notices());
         notices.extend(source.broker.replicas.old_format_notice());
+        notices.extend(source.broker.replicas.deletion_hold_notices());
         notices.extend(directories.online().filter_map(storage::set_aside_backups::notice));
         notices.extend(match source.broker.replicas.leaderless_count() {
             0 => None,

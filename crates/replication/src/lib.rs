@@ -6,6 +6,7 @@ pub mod catch_up;
 mod client_rates;
 mod damaged_replicas;
 pub mod delayed_produce;
+mod deletion_hold;
 pub mod directory_moves;
 pub mod failing_disks;
 pub mod fetch_watch;

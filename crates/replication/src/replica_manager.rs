@@ -20,6 +20,7 @@ use crate::alter_partition::{self, Controller, IsrChanges, PartitionQueue};
 use crate::batch_validation::DecompressionPermits;
 use crate::catch_up::ReplicationLimits;
 use crate::damaged_replicas;
+use crate::deletion_hold::DeletionHold;
 use crate::directory_moves::Moves;
 use crate::fetcher::{FetchSettings, Fetchers};
 use crate::future_replica::MoveError;
@@ -54,6 +55,7 @@ pub struct Replicas {
     isr_changes: Arc<IsrChanges>,
     new_leaderships: NewLeaderships,
     broker_configs: BrokerConfigs,
+    deletion_hold: DeletionHold,
     topics: RwLock<FxHashMap<Arc<str>, ByIndex>>,
     permits: Arc<DecompressionPermits>,
     rules: SharedRules,
@@ -120,6 +122,7 @@ impl Replicas {
             isr_changes: Arc::default(),
             new_leaderships: NewLeaderships::default(),
             placement: Placement::new(directories),
+            deletion_hold: DeletionHold::new(node_id, &broker_configs),
             broker_configs,
             topics: RwLock::default(),
             permits: Arc::default(),
@@ -259,6 +262,11 @@ impl Replicas {
     /// Says which throttles, between brokers or between log directories, are too low for a move ever to end.
     pub fn throttle_notices(&self) -> impl Iterator<Item = String> + use<'_> {
         self.limits.notices().chain(self.moves.notice())
+    }
+
+    /// Says which static defaults of this broker would delete more than those of its peers, and are held back.
+    pub fn deletion_hold_notices(&self) -> Vec<String> {
+        self.deletion_hold.notices()
     }
 
     /// The health notice about followers that have met the message format v0 or v1.

@@ -17,6 +17,8 @@ pub struct CheckedAssignments {
     pub refusals: Vec<String>,
     /// The risks that an operator may accept, in sentences.
     pub warnings: Vec<String>,
+    /// Sentences about the partitions that lose replicas, but keep as many as their min ISR.
+    pub reductions: Vec<String>,
 }
 
 pub fn check_assignments(model: &ClusterModel, assignments: &[Assignment], disk_percent_max: u8) -> CheckedAssignments {
@@ -65,9 +67,11 @@ pub fn check_assignments(model: &ClusterModel, assignments: &[Assignment], disk_
         }
         let (replicas, min_isr) = (counted(new.len() as u64, "replica"), model.topics[partition.topic].min_isr);
         if new.len() < old.len() {
-            let below = format!(", which is below its min.insync.replicas of {min_isr}");
-            let below = if new.len() < min_isr { below.as_str() } else { "" };
-            checked.warnings.push(format!("Partition {name} would have {replicas} instead of {}{below}.", old.len()));
+            let fewer = format!("Partition {name} would have {replicas} instead of {}", old.len());
+            match new.len() < min_isr {
+                true => checked.warnings.push(format!("{fewer}, which is below its min.insync.replicas of {min_isr}.")),
+                false => checked.reductions.push(format!("{fewer}.")),
+            }
         }
         for broker in added.iter().filter_map(|&id| number(id)) {
             let bytes = incoming_bytes.entry(broker).or_default();

@@ -65,8 +65,8 @@ impl Obstacles {
     pub fn warnings(&self, draft: &Draft) -> Vec<String> {
         let warning = |(&broker, &count): (&usize, &u64)| {
             format!(
-                "Healing broker {} leaves {} in fewer racks, because no broker in {} can take the replicas. Add a \
-                 broker there, and then run `ottla cluster balance`.",
+                "Healing broker {} leaves {} in fewer racks, because no broker in {} can take the replicas. Start \
+                 or add a broker there; `ottla cluster health` then says what is left to do.",
                 draft.brokers[broker].id,
                 counted(count, "partition"),
                 wanted_rack(draft, broker),

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::draft::Draft;
 use super::placement::Racks;
-use crate::plan::Reason;
+use crate::plan::{Balance, Reason};
 
 pub fn repair(draft: &mut Draft) {
     let racks: BTreeSet<usize> = draft.targets().filter_map(|broker| draft.rack(broker)).collect();
@@ -12,6 +12,9 @@ pub fn repair(draft: &mut Draft) {
         return;
     }
     for index in 0..draft.partitions.len() {
+        if draft.goals.balance != Balance::All && !draft.partitions[index].model.regains_rack {
+            continue;
+        }
         while let Some(position) = misplaced_replica(draft, index, &racks) {
             if draft.is_full() {
                 return;

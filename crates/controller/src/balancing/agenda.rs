@@ -1,12 +1,15 @@
 //! The moves that are planned and not started yet.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use balancer::admin_messages::Remaining;
 use balancer::plan::{Balance, Blocked, Goals, Move, Reason};
 use balancer::planner;
+use metadata::PartitionId;
 use record::BrokerId;
 
+use super::exclusions::Exclusions;
 use super::intent::Intent;
 use super::model_builder;
 use super::move_slots::owned_move;
@@ -36,8 +39,13 @@ pub struct Agenda {
     pub warnings: Vec<String>,
 }
 
+/// Counts each partition as one move, as a preview does.
 #[derive(Clone, Debug, Default)]
-pub struct RemainingMoves(BTreeMap<Reason, Remaining>);
+pub struct RemainingMoves {
+    sums: BTreeMap<Reason, Remaining>,
+    /// The partitions that have a further move after the one that is under way or starts next.
+    with_later_moves: Arc<BTreeSet<(PartitionId, Reason)>>,
+}
 
 impl Agenda {
     /// Builds no model if the intent asks for nothing.
@@ -45,7 +53,8 @@ impl Agenda {
         if intent.is_empty() {
             return Self::default();
         }
-        let (model, goals) = (model_builder::build(state, loads, &intent), goals(state, &intent));
+        let model = model_builder::build(state, loads, &intent, &Exclusions::of(state, loads));
+        let goals = goals(state, &intent);
         let mut next = planner::plan(&model, &Goals { moves_max: QUEUE_MAX, ..goals });
         let mut queue = std::mem::take(&mut next.moves);
         let is_cut_short = next.is_cut_short;
@@ -62,10 +71,16 @@ impl Agenda {
         let (relieved, planned_count) = (history.just_relieved(), queue.len());
         queue.retain(|planned| !relieves(planned, &|broker| relieved.contains(&broker)));
 
-        let mut remaining = RemainingMoves::default();
+        let (mut remaining, mut with_later_moves) = (RemainingMoves::default(), BTreeSet::new());
         for planned in whole.moves.iter().filter(|planned| !is_futile(planned)) {
-            remaining.add(planned.reason, owned_move(planned).adding().len().max(1) as u64, planned.bytes);
+            remaining.add(planned.reason, 1, planned.bytes);
+            let Some(topic) = state.image.topics.by_name(&planned.topic) else { continue };
+            let is_reassigning = topic.partitions.find(planned.partition).is_some_and(|it| it.is_reassigning());
+            if is_reassigning || owned_move(planned).adding().len() > 1 {
+                with_later_moves.insert(((topic.id, planned.partition), planned.reason));
+            }
         }
+        remaining.with_later_moves = Arc::new(with_later_moves);
         let is_partial = queue.len() < planned_count;
         Self {
             intent,
@@ -95,18 +110,27 @@ pub fn goals(state: &ControllerState, intent: &Intent) -> Goals {
 }
 
 impl RemainingMoves {
-    pub fn add(&mut self, reason: Reason, moves: u64, bytes: u64) {
-        let sum = self.0.entry(reason).or_insert(Remaining { reason, moves: 0, bytes: 0 });
+    fn add(&mut self, reason: Reason, moves: u64, bytes: u64) {
+        let sum = self.sums.entry(reason).or_insert(Remaining { reason, moves: 0, bytes: 0 });
         (sum.moves, sum.bytes) = (sum.moves + moves, sum.bytes.saturating_add(bytes));
     }
 
-    pub fn remove_one(&mut self, reason: Reason, bytes: u64) {
-        if let Some(sum) = self.0.get_mut(&reason) {
-            (sum.moves, sum.bytes) = (sum.moves.saturating_sub(1), sum.bytes.saturating_sub(bytes));
+    pub fn note_start(&mut self, id: PartitionId, reason: Reason, bytes: u64) {
+        let moves = u64::from(self.is_last_move(id, reason));
+        if let Some(sum) = self.sums.get_mut(&reason) {
+            (sum.moves, sum.bytes) = (sum.moves.saturating_sub(moves), sum.bytes.saturating_sub(bytes));
         }
     }
 
+    pub fn add_under_way(&mut self, id: PartitionId, reason: Reason, bytes: u64) {
+        self.add(reason, u64::from(self.is_last_move(id, reason)), bytes);
+    }
+
+    fn is_last_move(&self, id: PartitionId, reason: Reason) -> bool {
+        !self.with_later_moves.contains(&(id, reason))
+    }
+
     pub fn into_list(self) -> Vec<Remaining> {
-        self.0.into_values().filter(|sum| sum.moves > 0).collect()
+        self.sums.into_values().filter(|sum| sum.moves > 0).collect()
     }
 }

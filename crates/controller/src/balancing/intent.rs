@@ -9,6 +9,8 @@ use metadata::{Broker, Drain, Image, Partition, PartitionId, directory_id};
 use record::BrokerId;
 
 use super::absences::Location;
+use super::exclusions::Exclusions;
+use super::lost_racks;
 use super::model_builder::{disk_percent, is_target, replica_bytes};
 use super::replica_counts::ReplicaCounts;
 use super::settings::{BALANCE_AFTER, HEAL_AFTER, MINUTE, Settings};
@@ -28,6 +30,8 @@ pub struct Intent {
     pub draining: BTreeSet<BrokerId>,
     pub new_brokers: BTreeSet<BrokerId>,
     pub relieves_disks: bool,
+    /// Whether partitions get back the racks that healing has given up.
+    pub regains_racks: bool,
     pub runs_job: bool,
 }
 
@@ -66,14 +70,15 @@ pub struct Assessor<'a> {
     state: &'a ControllerState,
     counts: &'a ReplicaCounts,
     loads: &'a ClusterLoad,
+    exclusions: &'a Exclusions,
     settings: Settings,
     intent: Intent,
     holds: Vec<Blocked>,
 }
 
 impl<'a> Assessor<'a> {
-    pub fn new(state: &'a ControllerState, counts: &'a ReplicaCounts, loads: &'a ClusterLoad) -> Self {
-        Self { state, counts, loads, settings: Settings::of(state), intent: Intent::default(), holds: Vec::new() }
+    pub fn new(state: &'a ControllerState, counts: &'a ReplicaCounts, loads: &'a ClusterLoad, exclusions: &'a Exclusions) -> Self {
+        Self { state, counts, loads, exclusions, settings: Settings::of(state), intent: Intent::default(), holds: Vec::new() }
     }
 
     pub fn assess(mut self) -> (Intent, Vec<Blocked>) {
@@ -82,6 +87,8 @@ impl<'a> Assessor<'a> {
         self.assess_job();
         self.assess_new_brokers();
         self.assess_disks();
+        self.assess_racks();
+        self.holds.extend(self.exclusions.findings.iter().cloned());
         (self.intent, self.holds)
     }
 
@@ -162,7 +169,7 @@ impl<'a> Assessor<'a> {
     }
 
     /// Holds if a fenced broker is evidently running.
-    pub fn split_hold(&self, id: BrokerId) -> Option<Hold> {
+    fn split_hold(&self, id: BrokerId) -> Option<Hold> {
         let (state, broker) = (self.state, self.state.image.brokers.find(id)?);
         let recent = self.settings.at_most_heal_wait(MINUTE).max(state.sessions.max);
         let why = if self.loads.last_fetch_of(id).is_some_and(|at| state.now - at < recent) {
@@ -210,8 +217,12 @@ impl<'a> Assessor<'a> {
             .then(|| (Cause::NoReports, "The controller has just been elected, and waits for all brokers.".to_owned()))
     }
 
-    /// Holds until each unfenced broker has reported its disks and, with `needs_sizes`, all its replicas.
+    /// Holds until each unfenced broker has reported its disks and, with `needs_sizes`, all its replicas, and until it
+    /// is known whether the others reach it.
     fn reports_hold(&self, needs_sizes: bool) -> Option<Hold> {
+        if let Some(id) = self.exclusions.first_unconfirmed() {
+            return Some((Cause::NoReports, format!("The other brokers have not reported yet that they reach broker {id}.")));
+        }
         let has_reported = |broker: &Broker| {
             self.loads
                 .of(broker.id)
@@ -285,7 +296,7 @@ impl<'a> Assessor<'a> {
     fn assess_new_brokers(&mut self) {
         let image = &self.state.image;
         let registered = new_brokers(image).filter_map(|id| image.brokers.find(id));
-        let up: Vec<&Broker> = registered.filter(|broker| !broker.fenced).map(|broker| &**broker).collect();
+        let up: Vec<&Broker> = registered.filter(|it| !it.fenced && !self.exclusions.is_lasting(it.id)).map(|it| &**it).collect();
         if up.is_empty() {
             return;
         }
@@ -315,6 +326,42 @@ impl<'a> Assessor<'a> {
         let left = wait.saturating_sub(up_for().min()?).min(wait.saturating_mul(2).saturating_sub(up_for().max()?));
         let seconds = left.as_secs() + 1;
         (!left.is_zero()).then(|| (Cause::Waiting, format!("Balancing begins in {seconds} s ({BALANCE_AFTER}).")))
+    }
+
+    fn assess_racks(&mut self) {
+        let (state, counts) = (self.state, self.counts);
+        for (placement, partitions) in &counts.lost_racks.lacking {
+            let is_in_further_rack = |broker: &&Broker| broker.rack.as_ref().is_some_and(|it| !placement.racks.contains(it));
+            let brokers = state.image.brokers.iter().map(|broker| &**broker).filter(is_in_further_rack);
+            let brokers: Vec<&Broker> = brokers.filter(|it| state.image.operations.drain_of(it.id).is_none()).collect();
+            // An operator who has drained or removed the brokers of the rack has given it up too.
+            let Some(first) = brokers.first() else { continue };
+            let targets = brokers.iter().filter(|it| is_target(state, self.loads, it) && !self.exclusions.contains(it.id));
+            let hold = match targets.map(|it| self.unchanged_for(Location::of_broker(it.id))).max() {
+                None => {
+                    let rack = first.rack.as_deref().unwrap_or_default();
+                    Some((Cause::NoTarget, format!("Start, repair or add a broker in rack {rack}.")))
+                }
+                Some(_) if placement.is_pinned => {
+                    let why = "Their replicas were assigned explicitly. Choose new ones with `ottla partition move TOPIC \
+                               -p NUMBER --to IDS`, or leave that to the cluster with `ottla partition move TOPIC --unpin`.";
+                    Some((Cause::Pinned, why.to_owned()))
+                }
+                Some(_) if self.intent.runs_job => continue,
+                Some(up_for) => self.automatic_hold().or_else(|| self.returned_rack_hold(up_for)),
+            };
+            let Some(hold) = hold else {
+                self.intent.regains_racks = true;
+                continue;
+            };
+            self.hold(Reason::RepairRacks, None, partitions.count() as u64, &lost_racks::describe(partitions), hold);
+        }
+    }
+
+    /// A broker that has just returned may fail again, so it waits as long as a new one.
+    fn returned_rack_hold(&self, up_for: Duration) -> Option<Hold> {
+        let seconds = self.settings.balance_after?.checked_sub(up_for)?.as_secs() + 1;
+        Some((Cause::Waiting, format!("They move in {seconds} s ({BALANCE_AFTER}), or at once with `ottla cluster balance`.")))
     }
 
     fn assess_disks(&mut self) {

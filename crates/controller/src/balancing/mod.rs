@@ -4,7 +4,9 @@
 
 mod absences;
 mod agenda;
+mod exclusions;
 mod intent;
+mod lost_racks;
 mod model_builder;
 mod move_history;
 mod move_slots;
@@ -24,6 +26,8 @@ use balancer::cluster_model::ClusterModel;
 
 pub use self::absences::Absences;
 pub use self::agenda::Agenda;
+pub use self::exclusions::Exclusions;
+pub use self::lost_racks::forget as forget_lost_rack;
 pub use self::move_slots::owned_move;
 pub use self::operations::run;
 pub use self::round::decide as decide_round;
@@ -36,7 +40,8 @@ pub use self::stored_state::{
 pub use self::throttles::Throttle;
 use crate::controller_state::ControllerState;
 
-/// The cluster as the planner sees it, without any replica that is to be healed or drained.
+/// The cluster as the planner sees it, without any replica that is to be healed or drained. No broker is excluded,
+/// since an operator may choose any.
 pub fn model(state: &ControllerState) -> ClusterModel {
-    model_builder::build(state, &state.sessions.loads.snapshot(), &intent::Intent::default())
+    model_builder::build(state, &state.sessions.loads.snapshot(), &intent::Intent::default(), &Exclusions::default())
 }

@@ -8,17 +8,21 @@ use metadata::{Broker, Partition, PartitionId, Topic};
 use protocol::Uuid;
 use record::BrokerId;
 
+use super::exclusions::Exclusions;
 use super::intent::{HealScope, Intent};
+use super::lost_racks;
 use super::stored_state::cancelled_partitions;
 use crate::broker_loads::ClusterLoad;
 use crate::controller_state::ControllerState;
 
 /// Builds the model, with brokers ordered by id, topics by name and partitions by index.
-pub fn build(state: &ControllerState, loads: &ClusterLoad, intent: &Intent) -> ClusterModel {
+pub fn build(state: &ControllerState, loads: &ClusterLoad, intent: &Intent, exclusions: &Exclusions) -> ClusterModel {
     let mut builder = ModelBuilder {
         state,
         loads,
         intent,
+        exclusions,
+        with_lost_racks: lost_racks::with_entries(&state.image).filter(|_| intent.regains_racks).collect(),
         cancelled: cancelled_partitions(&state.image).collect(),
         brokers: BTreeMap::new(),
         directory_indexes: BTreeMap::new(),
@@ -29,14 +33,14 @@ pub fn build(state: &ControllerState, loads: &ClusterLoad, intent: &Intent) -> C
     ClusterModel { brokers: builder.brokers.into_values().collect(), ..builder.model }
 }
 
-/// Whether a broker may get new replicas.
+/// Whether a broker may get new replicas, unless it is among the [`Exclusions`].
 pub fn is_target(state: &ControllerState, loads: &ClusterLoad, broker: &Broker) -> bool {
     let load = loads.of(broker.id).filter(|load| load.epoch == broker.epoch);
     let has_directory = load.is_some_and(|load| load.directories.iter().any(|it| takes_replicas(state, broker, it)));
     has_directory && may_lead(state, broker)
 }
 
-/// Whether a broker may get leaderships.
+/// Whether a broker may get leaderships, unless it is among the [`Exclusions`].
 pub fn may_lead(state: &ControllerState, broker: &Broker) -> bool {
     let operations = &state.image.operations;
     broker.is_active()
@@ -84,6 +88,8 @@ struct ModelBuilder<'a> {
     state: &'a ControllerState,
     loads: &'a ClusterLoad,
     intent: &'a Intent,
+    exclusions: &'a Exclusions,
+    with_lost_racks: BTreeSet<PartitionId>,
     cancelled: BTreeSet<PartitionId>,
     brokers: BTreeMap<BrokerId, model::Broker>,
     directory_indexes: BTreeMap<(BrokerId, Uuid), u16>,
@@ -110,7 +116,7 @@ impl ModelBuilder<'_> {
             id: broker.id.value(),
             rack: broker.rack.clone(),
             is_up: !broker.fenced,
-            is_target: is_target(self.state, self.loads, broker),
+            is_target: is_target(self.state, self.loads, broker) && !self.exclusions.contains(broker.id),
             is_draining: self.intent.draining.contains(&broker.id),
             is_new: self.intent.new_brokers.contains(&broker.id),
             replica_room: self.state.image.replica_room(broker.id),
@@ -147,6 +153,9 @@ impl ModelBuilder<'_> {
                     () if self.state.balancing.history.has_moved_enough(id, partition) => Mobility::RecentlyMoved,
                     () => Mobility::Free,
                 },
+                regains_rack: self.with_lost_racks.contains(&id)
+                    && !pinned.contains(index)
+                    && lost_racks::lacks_rack(&self.state.image, id, partition),
                 excluded_targets: self.state.balancing.history.failed_targets(id).map(BrokerId::value).collect(),
             };
             self.mark_lost(&mut modelled, partition, min_isr);

@@ -6,8 +6,9 @@ use balancer::plan::{Move, Reason};
 use metadata::{Image, Partition, PartitionId, Replicas};
 use record::BrokerId;
 
-use super::model_builder::{is_target, may_lead};
-use super::round::Round;
+use super::lost_racks;
+use super::model_builder::is_target;
+use super::round::{Round, may_lead};
 use super::stored_state::{BalanceJob, OwnedMove, is_balancing, is_cancelled, without};
 use crate::partitions::automatic_moves;
 use crate::planted_bugs::{Mutant, has};
@@ -109,6 +110,9 @@ impl Round<'_> {
         if !has(Mutant::OwnershipInLaterBatch) {
             self.draft.push(OwnedMove::record(id, Some(owned)));
         }
+        if owned.reason == Reason::Heal {
+            lost_racks::note_healing(&mut self.draft, id, &owned.old_replicas, &owned.new_replicas);
+        }
         match has(Mutant::RemoveBeforeAdd) {
             true => automatic_moves::set_replicas(self.state, &mut self.draft, id, &owned.new_replicas),
             false => automatic_moves::begin(self.state, &mut self.draft, id, &owned.new_replicas),
@@ -134,6 +138,9 @@ impl Round<'_> {
         let (state, adding) = (self.state, owned.adding());
         let broker = |id: &BrokerId| state.image.brokers.find(*id);
         if adding.iter().any(|id| self.draft.image().replica_room(*id) == Some(0)) {
+            return false;
+        }
+        if adding.iter().any(|id| state.balancing.exclusions.contains(*id)) {
             return false;
         }
         match adding.is_empty() {

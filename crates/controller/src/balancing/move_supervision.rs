@@ -6,8 +6,9 @@ use metadata::{Partition, PartitionId, Replicas};
 use record::BrokerId;
 
 use super::absences::Location;
-use super::model_builder::{may_lead, percent_used};
-use super::round::Round;
+use super::lost_racks;
+use super::model_builder::{self, percent_used};
+use super::round::{Round, may_lead};
 use super::settings::MINUTE;
 use super::stored_state::{BalanceJob, OwnedMove, is_balancing};
 use super::throttles::Throttle;
@@ -21,6 +22,7 @@ pub enum CancelReason {
     OldReplicaReturned,
     Stalled,
     TargetDrains,
+    TargetExcluded,
     TargetFull,
     TargetOffline,
 }
@@ -31,6 +33,7 @@ impl CancelReason {
             Self::OldReplicaReturned => "the replica that it replaces is back in the ISR",
             Self::Stalled => "it makes no progress",
             Self::TargetDrains => "its target is being drained",
+            Self::TargetExcluded => "its target differs from the other brokers, or they do not reach it",
             Self::TargetFull => "its target's disk is nearly full",
             Self::TargetOffline => "its target is offline",
         }
@@ -80,6 +83,8 @@ impl Round<'_> {
     fn finish(&mut self, id: PartitionId, owned: &OwnedMove) {
         let preferred = owned.new_replicas.first().filter(|broker| owned.old_replicas.first() != Some(broker));
         let preferred = preferred.and_then(|broker| self.state.image.brokers.find(*broker));
+        // An operator may choose a leader that is excluded from automatic moves.
+        let may_lead = if owned.reason == Reason::Requested { model_builder::may_lead } else { may_lead };
         if preferred.is_some_and(|broker| may_lead(self.state, broker)) {
             automatic_moves::elect_preferred(self.state, &mut self.draft, id);
         }
@@ -122,6 +127,7 @@ impl Round<'_> {
                 let replace = |broker: &BrokerId| if *broker == lost { *leaving } else { *broker };
                 let new_replicas: Replicas = owned.new_replicas.iter().map(replace).collect();
                 self.draft.push(OwnedMove::record(id, None));
+                lost_racks::note_healing(&mut self.draft, id, &owned.old_replicas, &new_replicas);
                 automatic_moves::set_replicas(self.state, &mut self.draft, id, &new_replicas);
             }
             _ => automatic_moves::complete_if_possible(self.state, &mut self.draft, id),
@@ -156,6 +162,9 @@ impl Round<'_> {
         let (state, operations) = (self.state, &self.state.image.operations);
         if operations.drain_of(target).is_some() {
             return Some(CancelReason::TargetDrains);
+        }
+        if state.balancing.exclusions.is_lasting(target) {
+            return Some(CancelReason::TargetExcluded);
         }
         if let Some(location) = Location::of_offline_replica(&state.image, partition, target) {
             // A target that only restarts keeps what it has copied.

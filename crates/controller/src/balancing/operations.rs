@@ -13,6 +13,7 @@ use record::BrokerId;
 
 use super::absences::Location;
 use super::agenda::goals;
+use super::exclusions::Exclusions;
 use super::intent::{Assessor, HealScope, Hold, Intent};
 use super::move_slots::owned_move;
 use super::replica_counts::ReplicaCounts;
@@ -29,7 +30,8 @@ use crate::controller_state::ControllerState;
 /// Decides an operation. For a preview, the caller drops the records. The planner runs only if `planned` is empty.
 pub fn run(state: &ControllerState, operation: &Operation, planned: &OnceLock<Preview>) -> Decision<Response> {
     let (loads, counts) = (state.sessions.loads.snapshot(), ReplicaCounts::of(&state.image));
-    let mut operator = Operator { state, loads, counts, planned, draft: ImageDraft::of(&state.image) };
+    let exclusions = Exclusions::of(state, &loads);
+    let mut operator = Operator { state, loads, counts, exclusions, planned, draft: ImageDraft::of(&state.image) };
     let ids = |brokers: &[i32]| -> BTreeSet<BrokerId> { brokers.iter().copied().map(BrokerId).collect() };
     let outcome = match operation {
         Operation::Balance { bytes_max } => operator.balance(*bytes_max),
@@ -59,13 +61,14 @@ struct Operator<'a> {
     state: &'a ControllerState,
     loads: ClusterLoad,
     counts: ReplicaCounts,
+    exclusions: Exclusions,
     planned: &'a OnceLock<Preview>,
     draft: ImageDraft,
 }
 
 impl Operator<'_> {
     fn assessor(&self) -> Assessor<'_> {
-        Assessor::new(self.state, &self.counts, &self.loads)
+        Assessor::new(self.state, &self.counts, &self.loads, &self.exclusions)
     }
 
     fn check_cluster(&self, leaving: &[BrokerId]) -> Result<(), Refusal> {
@@ -133,8 +136,8 @@ impl Operator<'_> {
             BalanceJob::end(&mut self.draft, BalanceEnd::Cancelled);
         }
         new_brokers(image).for_each(|broker| self.draft.push(new_broker_record(broker, false)));
-        let mut preview =
-            self.cancel_moves(|it| is_balancing(it.reason) && (has_job || it.reason != Reason::RelieveDisk));
+        let would_recur = |reason| !has_job && matches!(reason, Reason::RelieveDisk | Reason::RepairRacks);
+        let mut preview = self.cancel_moves(|it| is_balancing(it.reason) && !would_recur(it.reason));
         if self.draft.records().is_empty() && preview.warnings.is_empty() {
             preview.warnings.push("No balancing is under way.".to_owned());
         }
@@ -162,6 +165,9 @@ impl Operator<'_> {
         let is_lasting = |it: &&Blocked| matches!(it.cause, Cause::NoLeader | Cause::NoTarget | Cause::NoSpace);
         let mut obstacles: Vec<String> =
             preview.blocked.iter().filter(is_lasting).map(|it| it.message.clone()).collect();
+        if !obstacles.is_empty() {
+            obstacles.extend(self.exclusions.messages());
+        }
         if BalanceJob::of(image).is_some() {
             obstacles.push(JOB_IS_RUNNING.to_owned());
         }
@@ -258,7 +264,7 @@ impl Operator<'_> {
     /// Plans as the rounds will after the operation.
     fn plan(&self, intent: Intent, lifted: &[PartitionId]) -> Plan {
         let image = &self.state.image;
-        let mut model = model_builder::build(self.state, &self.loads, &intent);
+        let mut model = model_builder::build(self.state, &self.loads, &intent, &self.exclusions);
         for broker in &mut model.brokers {
             broker.is_target &= !broker.is_draining;
         }
@@ -280,7 +286,7 @@ impl Operator<'_> {
     ) -> Preview {
         let image = &self.state.image;
         let moves = || plan.moves.iter().filter(|planned| has_move(planned));
-        let mut warnings = plan.warnings.clone();
+        let mut warnings: Vec<String> = self.exclusions.messages().chain(plan.warnings.iter().cloned()).collect();
         warnings.extend(moves().find_map(|planned| self.throttle_warning(planned)));
         let is_requested =
             |id: &PartitionId| OwnedMove::under_way(image, *id).is_none_or(|it| it.reason == Reason::Requested);
@@ -303,8 +309,7 @@ impl Operator<'_> {
         let topic = self.state.image.topics.by_name(&planned.topic)?;
         let (partition, name) = (topic.partitions.find(planned.partition)?, (&*planned.topic, planned.partition));
         let throttle = Throttle::of(self.state, name, partition.leader, &owned_move(planned).adding())?;
-        let load = self.loads.partition((topic.id, planned.partition), partition);
-        let write_rate = load.and_then(|load| load.rates).map_or(0, |rates| rates.write);
+        let write_rate = self.loads.write_peak((topic.id, planned.partition), partition);
         (throttle.bytes_per_second <= write_rate).then(|| throttle.explain(name, write_rate))
     }
 }

@@ -7,6 +7,7 @@ use metadata::{Image, PartitionId};
 use record::BrokerId;
 
 use super::absences::Location;
+use super::lost_racks::LostRacks;
 
 #[derive(Clone, Debug, Default)]
 pub struct ReplicaCounts {
@@ -17,11 +18,12 @@ pub struct ReplicaCounts {
     pub examples: BTreeMap<Location, PartitionId>,
     /// Whether some online replica is not in the ISR.
     pub has_lagging: bool,
+    pub lost_racks: LostRacks,
 }
 
 impl ReplicaCounts {
     pub fn of(image: &Image) -> Self {
-        let (topics, mut counts) = (&image.topics, Self::default());
+        let (topics, mut counts) = (&image.topics, Self { lost_racks: LostRacks::of(image), ..Self::default() });
         for broker in topics.hosting_brokers() {
             counts.brokers.insert(broker, (topics.replica_count(broker) as u64, topics.leader_count(broker) as u64));
             if image.brokers.find(broker).is_some_and(|known| !known.fenced) {

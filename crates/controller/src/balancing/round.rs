@@ -3,12 +3,12 @@
 
 use balancer::admin_messages::BalanceEnd;
 use balancer::plan::{Cause, Reason};
-use metadata::{Drain, MaintenanceLease, PartitionId};
+use metadata::{Broker, Drain, MaintenanceLease, OperationState, PartitionId};
 use record::BrokerId;
 
 use super::absences::Location;
-use super::intent::Assessor;
 use super::move_supervision::CancelReason;
+use super::{lost_racks, model_builder};
 use super::settings::{MINUTE, Settings};
 use super::stored_state::{BalanceJob, OwnedMove, cancelled_record, forget_broker, new_broker_record, new_brokers};
 use crate::broker_loads::ClusterLoad;
@@ -112,6 +112,18 @@ impl Round<'_> {
         };
         let with_entries = image.operations.draining().map(|(id, _)| id).chain(new_brokers(image));
         with_entries.filter(is_gone).for_each(|id| forget_broker(&mut self.draft, id));
+        for id in state.balancing.counts.lost_racks.restored.iter().take(RECORDS_PER_ROUND) {
+            if lost_racks::is_restored(self.draft.image(), *id) {
+                lost_racks::forget(&mut self.draft, *id);
+            }
+        }
+        if image.operations.differing().next().is_some() {
+            let mismatches = image.config_mismatches();
+            let is_alike = |id: &BrokerId| !mismatches.iter().any(|it| it.broker == *id && it.is_outvoted);
+            for id in image.operations.differing().filter(is_alike) {
+                self.draft.push(OperationState::differing_record(id, false));
+            }
+        }
     }
 
     /// Unregisters one broker that is to be removed, once it is empty, stopped and no voter.
@@ -132,13 +144,24 @@ impl Round<'_> {
     }
 }
 
+/// Whether a round may give a broker leaderships.
+pub fn may_lead(state: &ControllerState, broker: &Broker) -> bool {
+    model_builder::may_lead(state, broker) && !state.balancing.exclusions.contains(broker.id)
+}
+
 /// Why an empty broker cannot be unregistered yet.
 pub fn removal_obstacle(state: &ControllerState, loads: &ClusterLoad, id: BrokerId) -> Option<String> {
     if state.quorum.voters.contains(&id) {
         return Some(format!("It is a voter. Run `ottla broker remove {id}` again to take it out of the quorum."));
     }
     // A process that still runs would register again, and get its share as a new broker.
-    let is_running = !state.image.brokers.find(id)?.fenced
-        || Assessor::new(state, &state.balancing.counts, loads).split_hold(id).is_some();
-    is_running.then(|| "Stop its process.".to_owned())
+    let broker = state.image.brokers.find(id)?;
+    if !broker.fenced {
+        return Some("Stop its process.".to_owned());
+    }
+    // A broker does not register again after its controlled shutdown, during which it may have fetched while fenced.
+    let has_fetched = loads.last_fetch_of(id).is_some_and(|at| state.now - at < state.sessions.max);
+    let may_run = !broker.in_controlled_shutdown && (has_fetched || state.sessions.is_live(id, broker.epoch, state.now));
+    let seconds = state.sessions.max.as_secs().max(1);
+    may_run.then(|| format!("It is removed once it has sent no request for {seconds} s. If it still runs, stop it."))
 }

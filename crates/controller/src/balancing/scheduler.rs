@@ -13,7 +13,9 @@ use record::BrokerId;
 
 use super::absences::Absences;
 use super::agenda::Agenda;
+use super::exclusions::Exclusions;
 use super::intent::{Assessor, Intent};
+use super::lost_racks;
 use super::move_history::MoveHistory;
 use super::move_supervision::CancelReason;
 use super::replica_counts::ReplicaCounts;
@@ -43,9 +45,10 @@ pub struct Balancing {
     pub(super) active_since: Instant,
     active_since_wall_ms: i64,
     pub(super) history: MoveHistory,
-    /// The reports, counts and intent that the present round works with.
+    /// The reports, counts, exclusions and intent that the present round works with.
     pub(super) loads: ClusterLoad,
     pub(super) counts: ReplicaCounts,
+    pub(super) exclusions: Exclusions,
     pub(super) intent: Intent,
     holds: Vec<Blocked>,
     pub(super) agenda: Agenda,
@@ -152,6 +155,8 @@ impl Balancing {
             || image.brokers.iter().any(|broker| broker.fenced)
             || image.operations.draining().next().is_some()
             || is_balancing_wanted(image)
+            || !self.counts.lost_racks.is_empty()
+            || lost_racks::with_entries(image).next().is_some()
     }
 
     fn is_count_due(&self, image: &Image, now: Instant) -> bool {
@@ -201,7 +206,9 @@ pub fn prepare_round(state: &mut ControllerState) -> Option<PlanningJob> {
         balancing.absences.set_offline(&balancing.counts.offline, now);
         (balancing.counted, balancing.must_count) = (Freshness { at: now, is_outdated: false }, false);
     }
-    let (intent, holds) = Assessor::new(state, &state.balancing.counts, &state.balancing.loads).assess();
+    state.balancing.exclusions = Exclusions::of(state, &state.balancing.loads);
+    let Balancing { counts, loads, exclusions, .. } = &state.balancing;
+    let (intent, holds) = Assessor::new(state, counts, loads, exclusions).assess();
     log_new_goals(&state.balancing.intent, &intent);
     (state.balancing.intent, state.balancing.holds) = (intent, holds);
     let balancing = &mut state.balancing;
@@ -258,7 +265,7 @@ fn note_events(state: &mut ControllerState, events: RoundEvents) {
         .retain(|_| places.next().is_some_and(|place| events.dequeued.binary_search(&place).is_err()));
     for (id, owned) in &events.started {
         balancing.history.observe_move(&state.image, &balancing.loads, *id, now);
-        balancing.agenda.remaining.remove_one(owned.reason, owned.bytes);
+        balancing.agenda.remaining.note_start(*id, owned.reason, owned.bytes);
         if owned.reason == Reason::RelieveDisk {
             owned
                 .removing()
@@ -292,6 +299,9 @@ fn log_new_goals(before: &Intent, now: &Intent) {
     }
     for broker in now.draining.difference(&before.draining) {
         tracing::info!(%broker, "the broker is being drained");
+    }
+    if now.regains_racks && !before.regains_racks {
+        tracing::info!("the partitions that healing has left in fewer racks get a further rack again");
     }
     for broker in now.new_brokers.difference(&before.new_brokers) {
         tracing::info!(%broker, "the new broker gets its share of the replicas");

@@ -9,7 +9,9 @@ use record::BrokerId;
 
 use super::absences::Location;
 use super::agenda::Agenda;
+use super::exclusions::Exclusions;
 use super::intent::Assessor;
+use super::lost_racks;
 use super::model_builder::disk_percent;
 use super::move_history::copied_bytes;
 use super::replica_counts::ReplicaCounts;
@@ -23,7 +25,7 @@ use crate::release_gate;
 
 pub fn status(state: &ControllerState) -> Status {
     let (loads, counts) = (state.sessions.loads.snapshot(), ReplicaCounts::of(&state.image));
-    let (intent, holds) = Assessor::new(state, &counts, &loads).assess();
+    let (intent, holds) = Assessor::new(state, &counts, &loads, &Exclusions::of(state, &loads)).assess();
     // A command asks right after its operation, before a round has planned for it.
     let planned = (intent != state.balancing.agenda.intent).then(|| Agenda::of(state, &loads, intent));
     let agenda = planned.as_ref().unwrap_or(&state.balancing.agenda);
@@ -36,7 +38,7 @@ pub fn status(state: &ControllerState) -> Status {
 /// Whether [`status`] would run the planner.
 pub fn needs_plan(state: &ControllerState) -> bool {
     let (loads, counts) = (state.sessions.loads.snapshot(), ReplicaCounts::of(&state.image));
-    let (intent, _) = Assessor::new(state, &counts, &loads).assess();
+    let (intent, _) = Assessor::new(state, &counts, &loads, &Exclusions::of(state, &loads)).assess();
     !intent.is_empty() && intent != state.balancing.agenda.intent
 }
 
@@ -56,7 +58,7 @@ pub fn moves_status(
         let (Some(topic), Some(partition)) = (image.topics.by_id(id.0), image.topics.partition(id)) else { continue };
         let progress = progress_of(state, loads, &topic.name, id, partition);
         let reason = progress.planned.reason;
-        remaining.add(reason, 1, progress.planned.bytes - progress.copied_bytes);
+        remaining.add_under_way(id, reason, progress.planned.bytes - progress.copied_bytes);
         if let Some((cause, broker, message)) = obstacle_of(state, loads, &topic.name, id, partition) {
             let broker = broker.map(BrokerId::value);
             let first = Blocked { reason, broker, cause, partitions: 0, message };
@@ -81,6 +83,13 @@ pub fn moves_status(
         }
     }
     blocked.extend(agenda.blocked.iter().cloned().chain(obstacles.into_values()));
+    // The planner only counts the partitions that it cannot move.
+    let of_planner = blocked.iter_mut().find(|it| it.reason == Reason::RepairRacks && it.broker.is_some());
+    if let Some(blocked) = of_planner.filter(|_| agenda.intent.regains_racks) {
+        for (_, partitions) in counts.lost_racks.lacking.iter().filter(|(placement, _)| !placement.is_pinned) {
+            blocked.message += &format!(" {}.", lost_racks::describe(partitions));
+        }
+    }
     for (id, _) in
         image.operations.draining().filter(|(id, drain)| *drain == Drain::Remove && counts.replicas(*id) == 0)
     {
@@ -99,6 +108,7 @@ pub fn moves_status(
         is_balancing: BalanceJob::of(image).is_some(),
         last_balance: BalanceJob::last_end(image).filter(|_| BalanceJob::of(image).is_none()),
         is_mixed_cluster: release_gate::check(state, &[]).is_err(),
+        previews_factor_changes: true,
         blocked,
     }
 }
@@ -162,7 +172,7 @@ fn obstacle_of(
     let stalled_since = state.balancing.history.stalled_since(id, partition).filter(|_| loads.of(target).is_some());
     let stalled_for = stalled_since.map(|since| state.now - since).filter(|time| *time >= MINUTE);
     let stalled_for = stalled_for.filter(|time| *time >= Settings::of(state).stall_timeout());
-    let write_rate = loads.partition(id, partition).and_then(|load| load.rates).map_or(0, |rates| rates.write);
+    let write_rate = loads.write_peak(id, partition);
     let message = match (Throttle::of(state, (topic, index), partition.leader, &copying), stalled_for) {
         (Some(throttle), _) if throttle.bytes_per_second <= write_rate || stalled_for.is_some() => {
             throttle.explain((topic, index), write_rate)

@@ -8,6 +8,7 @@ use metadata::{Broker, Drain, Image, MaintenanceLease, OperationState, Partition
 use protocol::config_record::ConfigRecord;
 use record::BrokerId;
 
+use super::lost_racks;
 use super::settings::{BALANCE_AFTER, HEAL_AFTER};
 use crate::controller_result::ImageDraft;
 use crate::controller_state::ControllerState;
@@ -113,11 +114,11 @@ pub fn without(brokers: &Replicas, others: &Replicas) -> Replicas {
     brokers.iter().copied().filter(|broker| !others.contains(broker)).collect()
 }
 
-fn key_of(prefix: &str, (topic, index): PartitionId) -> String {
+pub fn key_of(prefix: &str, (topic, index): PartitionId) -> String {
     format!("{prefix}{topic}.{index}")
 }
 
-fn parse_id(key: &str) -> Option<PartitionId> {
+pub fn parse_id(key: &str) -> Option<PartitionId> {
     let (topic, index) = key.split_once('.')?;
     Some((topic.parse().ok()?, index.parse().ok()?))
 }
@@ -137,6 +138,9 @@ pub fn cancelled_record(id: PartitionId, is_cancelled: bool) -> ConfigRecord {
 
 /// Gives up the controller's claim to a partition, before an operator's reassignment or cancellation is applied.
 pub fn yield_to_operator(draft: &mut ImageDraft, id: PartitionId, is_cancellation: bool) {
+    if !is_cancellation {
+        lost_racks::forget(draft, id);
+    }
     if !OwnedMove::has_entry(draft.image(), id) {
         return;
     }
@@ -195,6 +199,12 @@ pub fn note_first_registration(state: &ControllerState, draft: &mut ImageDraft, 
     let runs_this_release = !registered.nodes_without_balancing([]).contains(&broker.id);
     if state.image.topics.partitions_count() > 0 && runs_this_release && release_gate::check(state, &[]).is_ok() {
         draft.push(new_broker_record(broker.id, true));
+        // The broker is compared as if it had no vote yet, so that no number of added brokers outvotes the cluster.
+        let mut without_vote = ImageDraft::of(&registered);
+        without_vote.push(OperationState::differing_record(broker.id, true));
+        if without_vote.image().config_mismatches().iter().any(|it| it.broker == broker.id && it.is_outvoted) {
+            draft.push(OperationState::differing_record(broker.id, true));
+        }
     }
 }
 

@@ -10,7 +10,7 @@ use protocol::elect_leaders_response::{ElectLeadersResponse, PartitionResult, Re
 
 use super::{Election, PartitionUpdater};
 use crate::api_error::ApiError;
-use crate::balancing::OwnedMove;
+use crate::balancing::{Exclusions, OwnedMove};
 use crate::controller_result::{Decision, ImageDraft};
 use crate::controller_state::ControllerState;
 use crate::periodic_tasks::TaskOutcome;
@@ -141,10 +141,11 @@ impl LeaderElector<'_> {
 /// The periodic task that moves leaderships back to the preferred replicas.
 pub fn elect_preferred(state: &ControllerState) -> Decision<TaskOutcome> {
     let due = state.image.topics.imbalanced().filter(|id| !super::unhealthy_disk_failover::prefers_demoted(state, *id));
-    // A draining broker gets no leaderships, and a move that has got another leader after a stall keeps it.
+    let exclusions = Exclusions::of(state, &state.sessions.loads.snapshot());
+    // A draining or excluded broker gets no leaderships, and a move that has got another leader after a stall keeps it.
     let may_return = |id: &PartitionId| {
         let preferred = state.image.topics.partition(*id).and_then(|partition| partition.preferred_leader());
-        preferred.is_none_or(|broker| state.image.operations.drain_of(broker).is_none())
+        preferred.is_none_or(|broker| state.image.operations.drain_of(broker).is_none() && !exclusions.contains(broker))
             && OwnedMove::under_way(&state.image, *id).is_none()
     };
     run_elections(state, due.filter(may_return), |_| Some(Election::Preferred))

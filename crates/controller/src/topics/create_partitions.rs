@@ -95,7 +95,11 @@ fn grow(
         }
         more => more as usize,
     };
-    let factor = topic.partitions.iter().next().map_or(1, |(_, first)| first.replicas.len());
+    // Kafka also counts the replicas that a reassignment is removing. Here moves begin without anybody asking, so that
+    // count is only accepted in an explicit assignment.
+    let first = topic.partitions.iter().next().map(|(_, first)| first);
+    let listed = first.map_or(1, |first| first.replicas.len());
+    let factor = first.map_or(1, |first| first.replicas.iter().filter(|id| !first.removing.contains(id)).count());
     let replicas = match &request.assignments {
         Some(assignments) if assignments.len() != additional => {
             let text = format!(
@@ -105,6 +109,7 @@ fn grow(
             return Err(ApiError::new(ErrorCode::InvalidReplicaAssignment, text));
         }
         Some(assignments) => {
+            let factor = if assignments.iter().all(|it| it.broker_ids.len() == listed) { listed } else { factor };
             let check = |brokers: &Vec<i32>| check_assignment(state, brokers, Some(factor), &[]);
             assignments.iter().try_for_each(|assignment| check(&assignment.broker_ids))?;
             assignments.iter().map(|assignment| assigned(&assignment.broker_ids)).collect()

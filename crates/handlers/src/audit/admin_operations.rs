@@ -7,7 +7,7 @@ use super::resource_descriptions::Subjects;
 pub(super) fn subjects(json: &[u8]) -> Option<Subjects> {
     let operation = match Request::from_json(json) {
         Ok(Request::Run(operation)) => operation,
-        Ok(Request::Status | Request::Preview(_)) => return None,
+        Ok(Request::Status | Request::Preview(_) | Request::PreviewFactorChange { .. }) => return None,
         Err(_) => return Some(Subjects::one("unreadable operation".to_owned())),
     };
     let forced = |force: bool| if force { " (forced)" } else { "" };

@@ -18,6 +18,7 @@ use record::BrokerId;
 use crate::auth::connection_security::OutboundEnvs;
 use crate::cluster::deleted_topics::DeletedTopicsFile;
 use crate::cluster::failure_detector::FailureDetector;
+use crate::cluster::reached_brokers::ReachedBrokers;
 use crate::cluster::metadata_log;
 use crate::cluster::metadata_subscribers::Subscribers;
 use crate::disks::log_dirs::{self, MetadataDir};
@@ -32,6 +33,7 @@ pub(crate) struct ClusterMetadata {
     pub has_old_log: bool,
     pub doubts: Arc<SuspectedBrokers>,
     pub links: Links,
+    pub reached: Arc<ReachedBrokers>,
 }
 
 /// How long a node waits for its cluster before it logs that at INFO. `WAIT_WARNING_AFTER` is the same for WARN.
@@ -64,32 +66,32 @@ impl ClusterMetadata {
         let removed_topics = Arc::new(DeletedTopicsFile::open(&env.disk, &directory.log()));
         let (log, events) = metadata_log::open(env, &quorum, events, &subscribers, &removed_topics);
         let doubts = Arc::new(SuspectedBrokers::default());
-        let failure_detector = (!config.cluster.is_alone(config.node_id)).then(|| {
-            let (node_id, listener) = (BrokerId(config.node_id), &config.inter_broker_listener);
-            FailureDetector::new(
-                &outbound.to_brokers,
-                links_to_brokers(config, &links),
-                node_id,
-                listener,
-                doubts.clone(),
-            )
-        });
+        // A node that is configured as a single one suspects nobody, and only finds out whether it reaches added brokers.
+        let is_alone = config.cluster.is_alone(config.node_id);
+        let failure_detector = FailureDetector::new(
+            &outbound.to_brokers,
+            links_to_brokers(config, &links),
+            BrokerId(config.node_id),
+            &config.inter_broker_listener,
+            if is_alone { Arc::default() } else { doubts.clone() },
+        );
         let (publishing, follows) = (subscribers.clone(), failure_detector.clone());
         let on_update = move |update: &Update| {
             publishing.publish(update);
-            if let Some(failure_detector) = follows.as_ref().filter(|_| !update.delta.brokers.is_empty()) {
-                failure_detector.follow(&update.image);
+            if !update.delta.brokers.is_empty() {
+                follows.follow(&update.image);
             }
         };
         let controller = controller::start(env, log, events, options, Box::new(on_update));
-        if let Some(failure_detector) = failure_detector {
+        if !is_alone {
             failure_detector.report_to(controller.clone());
         }
         if !config.controller_listeners.is_empty() || !config.cluster.is_controller {
             env.spawn.task("quorum notices", Box::pin(log_notices(env.clone(), quorum.clone(), controller.clone())));
         }
         let has_old_log = directory.has_old_log(&*env.disk);
-        Ok(ClusterMetadata { quorum, controller, subscribers, removed_topics, has_old_log, doubts, links })
+        let reached = failure_detector.reached.clone();
+        Ok(ClusterMetadata { quorum, controller, subscribers, removed_topics, has_old_log, doubts, links, reached })
     }
 
     /// Waits until the cluster has an id. There is no timeout, because the other nodes may be started hours later.

@@ -16,6 +16,8 @@ use record::BrokerId;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::oneshot;
 
+use crate::cluster::reached_brokers::ReachedBrokers;
+
 pub(crate) struct FailureDetector {
     env: Env,
     links: Links,
@@ -26,6 +28,7 @@ pub(crate) struct FailureDetector {
     controller: OnceLock<ControllerHandle>,
     doubts: Arc<SuspectedBrokers>,
     connections: Mutex<BTreeMap<BrokerId, LivenessConnection>>,
+    pub reached: Arc<ReachedBrokers>,
 }
 
 /// The idle connection to one broker process, which is identified by its broker epoch.
@@ -45,7 +48,7 @@ const BACKOFF_MAX: Duration = Duration::from_secs(1);
 impl FailureDetector {
     pub fn new(env: &Env, links: Links, node_id: BrokerId, listener: &str, doubts: Arc<SuspectedBrokers>) -> Arc<Self> {
         let (listener, controller, connections) = (listener.to_owned(), OnceLock::new(), Mutex::default());
-        Arc::new(Self { env: env.clone(), links, node_id, listener, controller, doubts, connections })
+        Arc::new(Self { env: env.clone(), links, node_id, listener, controller, doubts, connections, reached: Arc::default() })
     }
 
     /// Sets the controller to which crashed brokers are reported.
@@ -55,6 +58,7 @@ impl FailureDetector {
 
     /// Keeps a connection to each broker that is unfenced in this metadata image, and closes all others.
     pub fn follow(self: &Arc<Self>, image: &Arc<Image>) {
+        self.reached.follow(image, self.node_id);
         let mut connections = self.connections.lock();
         connections.retain(|id, connections| {
             let serves =
@@ -110,6 +114,7 @@ impl FailureDetector {
             match attempt.reach(&self.env, address).await {
                 Ok(mut connection) => {
                     attempt.succeeded();
+                    self.reached.note_connection(broker, epoch);
                     let asks = std::mem::replace(&mut was_reached, true);
                     tokio::select! { biased;
                         () = self.until_closed(broker, &mut connection, asks) => {

@@ -8,6 +8,7 @@ pub(crate) mod deleted_topics;
 pub(crate) mod failure_detector;
 pub(crate) mod metadata_log;
 pub(crate) mod metadata_subscribers;
+pub(crate) mod reached_brokers;
 pub(crate) mod registration;
 pub(crate) mod replica_log_reports;
 pub(crate) mod restart_verdict;

@@ -21,6 +21,7 @@ use takeover::conversion::is_taking_over;
 
 use crate::disks::log_dirs;
 use crate::settings::partition_limits::PartitionLimits;
+use crate::settings::stated_configs;
 
 /// The initial backoff between checks of whether this controller is registered. It doubles after each check.
 const BACKOFF_MIN: Duration = Duration::from_millis(20);
@@ -117,23 +118,23 @@ pub(crate) fn broker_request(
         cluster_id: cluster_id.to_owned(),
         incarnation_id: Uuid(random_id(env)),
         listeners: endpoints.into_iter().map(listener).collect(),
-        features: features(env, config, limits.of_broker()).map(feature).collect(),
+        features: features(env, config, limits.of_broker().into_iter().chain(stated_configs::feature_names(config))).map(feature).collect(),
         rack: config.rack.clone(),
         log_dirs,
         ..Default::default()
     }
 }
 
-/// The features that this node supports, those that state its limits, and the one that says that it takes over.
+/// The features that this node supports, those that state its limits and configs, and the one that says that it takes over.
 fn features(
     env: &Env,
     config: &Config,
-    limits: impl IntoIterator<Item = String>,
+    stated: impl IntoIterator<Item = String>,
 ) -> impl Iterator<Item = (String, RangeInclusive<i16>)> {
     let takeover =
         is_taking_over(env, config).then(|| (metadata::takeover::FEATURE.to_owned(), metadata::takeover::LEVELS));
     let supported = FEATURES.iter().map(|feature| (feature.name.to_owned(), feature.versions.clone()));
-    supported.chain(limits.into_iter().map(|name| (name, partition_limits::LEVELS))).chain(takeover)
+    supported.chain(stated.into_iter().map(|name| (name, partition_limits::LEVELS))).chain(takeover)
 }
 
 fn random_id(env: &Env) -> [u8; 16] {

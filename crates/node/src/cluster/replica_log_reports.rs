@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use env::sync::Mutex;
 use env::{Env, Instant};
-use metadata::load_report::LoadReceipt;
+use metadata::load_report::{LoadReceipt, LoadReport};
 use metadata::ottla_version;
 use metadata::replica_log_comparison::{self, REPORTS_MAX};
 use metadata::{JournalPositions, LastRun, PartitionId};
@@ -18,12 +18,15 @@ use record::Offset;
 use replication::Replicas;
 use storage::{BrokerEpoch, LogDir};
 
+use crate::cluster::reached_brokers::ReachedBrokers;
+
 /// How often journal positions are reported. A disk restored from a copy younger than this is not detected as old.
 const POSITIONS_INTERVAL: Duration = Duration::from_secs(5);
 
 pub(crate) struct LogReports {
     env: Env,
     replicas: Arc<Replicas>,
+    reached: Arc<ReachedBrokers>,
     sent: Mutex<ReportProgress>,
 }
 
@@ -37,7 +40,7 @@ struct ReportProgress {
 
 impl LogReports {
     /// Reads the state of the previous run from the log directories, blocking, and adds it to the registration.
-    pub fn new(env: Env, replicas: Arc<Replicas>, registration: &mut BrokerRegistrationRequest) -> Arc<Self> {
+    pub fn new(env: Env, replicas: Arc<Replicas>, reached: Arc<ReachedBrokers>, registration: &mut BrokerRegistrationRequest) -> Arc<Self> {
         let directories = replicas.directories();
         let found: Vec<_> = directories.online().map(LogDir::read_broker_epoch).collect();
         let noted = found.first().copied().flatten().filter(|first| found.iter().all(|other| *other == Some(*first)));
@@ -66,7 +69,7 @@ impl LogReports {
             ..Default::default()
         });
         let sent = ReportProgress { noted, positions_due: env.clock.now(), cursor: None };
-        Arc::new(Self { env, replicas, sent: Mutex::new(sent) })
+        Arc::new(Self { env, replicas, reached, sent: Mutex::new(sent) })
     }
 
     /// Starts writing the broker epoch to every log directory, unless it is there. The future awaits the write.
@@ -101,7 +104,8 @@ impl LogReports {
             sent.positions_due = now + POSITIONS_INTERVAL;
             positions(&self.replicas, LogDir::journal_position).add_to(&mut request.unknown_tagged_fields);
         }
-        self.replicas.load_report().add_to(&mut request.unknown_tagged_fields);
+        let load = LoadReport { reachability: self.reached.report(), ..self.replicas.load_report() };
+        load.add_to(&mut request.unknown_tagged_fields);
         let reports = self.replicas.log_reports(sent.cursor);
         replica_log_comparison::set_reports(request, &reports);
         sent.cursor = reports.get(REPORTS_MAX - 1).map(|last| last.partition);

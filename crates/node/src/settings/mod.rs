@@ -6,4 +6,5 @@ pub(crate) mod ignored_configs;
 pub(crate) mod log_cleaner;
 pub(crate) mod memory_budget;
 pub(crate) mod partition_limits;
+pub(crate) mod stated_configs;
 pub(crate) mod unsupported_classes;

@@ -35,9 +35,13 @@ impl Replicas {
         for topic in &delta.topics_deleted {
             self.delete_topic(topic, !delta.topics_missing.contains(&topic.id));
         }
-        let mut configs = TopicConfigs::new(image, self.node_id, &self.broker_configs);
+        let earlier_defaults = self.deletion_hold.configs();
+        self.deletion_hold.update(&before, update);
+        let defaults = self.deletion_hold.configs();
+        let mut configs = TopicConfigs::new(image, self.node_id, &defaults);
+        let earlier = TopicConfigs::new(&before, self.node_id, &earlier_defaults);
         // Configs come first, so that a replica that this update creates is configured only once.
-        for name in self.reconfigured_topics(&before, update, &mut configs) {
+        for name in self.reconfigured_topics(update, earlier, &mut configs, !Arc::ptr_eq(&earlier_defaults, &defaults)) {
             self.configure_topic(update, &name, configs.of(&name));
         }
         for &(topic_id, index) in &delta.partitions {
@@ -274,8 +278,8 @@ impl Replicas {
     }
 
     /// The topics whose own configs have changed, and those here that inherit a changed config of this broker.
-    fn reconfigured_topics(&self, before: &Image, update: &Update, configs: &mut TopicConfigs) -> BTreeSet<Arc<str>> {
-        let (mut names, mut has_new_defaults) = (BTreeSet::new(), false);
+    fn reconfigured_topics(&self, update: &Update, mut earlier: TopicConfigs, configs: &mut TopicConfigs, has_hold_changed: bool) -> BTreeSet<Arc<str>> {
+        let (mut names, mut has_new_defaults) = (BTreeSet::new(), has_hold_changed);
         for resource in &update.delta.configs {
             match resource {
                 Resource::Topic(name) => _ = names.insert(name.clone()),
@@ -285,7 +289,6 @@ impl Replicas {
             }
         }
         if has_new_defaults {
-            let mut earlier = TopicConfigs::new(before, self.node_id, &self.broker_configs);
             names.extend(self.topics().into_iter().filter(|name| earlier.of(name) != configs.of(name)));
         }
         names

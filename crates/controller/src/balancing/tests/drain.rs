@@ -2,10 +2,11 @@
 
 use balancer::admin_messages::Operation;
 use metadata::Resource;
+use protocol::create_partitions_request::{CreatePartitionsRequest, CreatePartitionsTopic};
 use record::BrokerId;
 
 use super::test_cluster::{GIB, TOPIC, TestCluster, drain, on_three_brokers, remove};
-use crate::{partitions, replica_placement};
+use crate::{partitions, replica_placement, topics};
 
 #[test]
 fn two_brokers_are_drained_as_the_preview_says() {
@@ -120,4 +121,42 @@ fn a_broker_that_dies_during_a_blocked_drain_is_healed() {
     assert_eq!(cluster.started, 0, "a drain gives up no rack");
     cluster.pass(30);
     assert_eq!(cluster.replicas(0), [4, 2, 3]);
+}
+
+#[test]
+fn a_broker_that_has_just_stopped_is_removed_within_a_session_timeout() {
+    let mut cluster = TestCluster::new(4, &[&[1, 2, 3]]);
+    cluster.kill(4);
+    cluster.fetchers = vec![BrokerId(4)];
+    cluster.run(&remove(4));
+    cluster.pass(30);
+    assert!(cluster.status().blocked[0].message.contains("If it still runs, stop it"));
+    cluster.fetchers.clear();
+    cluster.pass(10);
+    assert_eq!(cluster.replica_counts(), [1, 1, 1]);
+}
+
+#[test]
+fn a_partition_counts_as_one_move_from_the_preview_to_its_last_replica() {
+    let mut cluster = TestCluster::new(5, &on_three_brokers(3));
+    let left = |cluster: &TestCluster| cluster.status().remaining.iter().map(|it| it.moves).sum::<u64>();
+    cluster.copies = false;
+    assert_eq!((cluster.run(&drain(&[1, 2])).move_count, left(&cluster)), (3, 3));
+    for _ in 0..3 {
+        cluster.pass(5);
+        assert_eq!((cluster.status().moving.len(), left(&cluster)), (3, 3));
+    }
+}
+
+#[test]
+fn partitions_that_are_added_during_a_move_get_the_factor_of_the_topic() {
+    let mut cluster = TestCluster::new(4, &[&[1, 2, 3]]);
+    cluster.copies = false;
+    cluster.run(&drain(&[1]));
+    cluster.pass(5);
+    assert_eq!(cluster.replicas(0).len(), 4);
+    let topics = vec![CreatePartitionsTopic { name: TOPIC.into(), count: 2, assignments: None, ..Default::default() }];
+    let request = CreatePartitionsRequest { topics, ..Default::default() };
+    cluster.world.execute(topics::create_partitions(&cluster.world.state, &request, &Default::default()));
+    assert_eq!(cluster.replicas(1).len(), 3);
 }

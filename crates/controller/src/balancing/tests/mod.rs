@@ -2,6 +2,8 @@
 
 mod balance;
 mod drain;
+mod exclusions;
 mod healing;
+mod lost_racks;
 mod supervision;
 mod test_cluster;

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use balancer::admin_messages::{Operation, Preview, Response, Status};
 use balancer::plan::{Cause, Reason};
-use metadata::load_report::{DirectoryLoad, LoadReport, Rates, ReplicaLoad};
+use metadata::load_report::{DirectoryLoad, LoadReport, Rates, Reachability, ReplicaLoad};
 use metadata::ottla_configs::config_record;
-use metadata::{Partition, PartitionId, Resource, ottla_version};
+use metadata::{Partition, PartitionId, Resource, ottla_version, shared_configs};
 use protocol::alter_partition_reassignments_request::{
     AlterPartitionReassignmentsRequest, ReassignablePartition, ReassignableTopic,
 };
@@ -40,11 +40,18 @@ pub struct TestCluster {
     /// Whether replicas catch up and join the ISR at the next step. If not, new ones stay at `copied_bytes`.
     pub copies: bool,
     pub copied_bytes: u64,
+    /// What producers have written in the last seconds, after a long pause.
     pub write_rate: u64,
     /// Whether brokers have new logs for the replicas of their directories that are gone.
     pub has_replaced_disks: bool,
     /// The fenced brokers that the running ones report as fetching.
     pub fetchers: Vec<BrokerId>,
+    /// The one static config that a broker states when it next starts. A broker without an entry states none.
+    pub files: BTreeMap<i32, (&'static str, &'static str)>,
+    /// The host that a broker advertises when it next starts, instead of its own.
+    pub hosts: BTreeMap<i32, &'static str>,
+    /// The brokers that the running ones report as unreached. With `None` they do not report that, as older releases.
+    pub unreached: Option<Vec<BrokerId>>,
     /// The number of reassignments that the controller has started.
     pub started: usize,
     sequence: u64,
@@ -68,6 +75,9 @@ impl TestCluster {
             write_rate: 0,
             has_replaced_disks: false,
             fetchers: Vec::new(),
+            files: BTreeMap::new(),
+            hosts: BTreeMap::new(),
+            unreached: None,
             started: 0,
             sequence: 0,
         };
@@ -114,6 +124,11 @@ impl TestCluster {
             max_supported_version,
             ..Default::default()
         });
+        let stated = self.files.get(&id.0).map(|line| shared_configs::feature_names(&[*line].into_iter().collect(), []));
+        request.features.extend(stated.into_iter().flatten().map(|name| Feature { name, ..Default::default() }));
+        if let Some(host) = self.hosts.get(&id.0) {
+            request.listeners[0].host = (*host).to_owned();
+        }
         request.rack = rack.map(str::to_owned);
         assert_eq!(self.world.execute(brokers::register(state, &request, OldProcess::Dead)).error_code, 0);
         self.running.insert(id);
@@ -147,7 +162,7 @@ impl TestCluster {
         let held = self.partitions().into_iter().filter(|(_, it)| it.directory_of(id).is_some_and(is_online));
         let load = |partition: &Partition| ReplicaLoad {
             size_bytes: if partition.adding.contains(&id) { self.copied_bytes } else { self.partition_bytes },
-            rates: Some(Rates { write: self.write_rate, read: 0 }),
+            rates: Some(Rates { write: 0, read: 0, write_peak: self.write_rate }),
         };
         let replicas: Vec<_> = held.map(|(id, partition)| (id, Some(load(&partition)))).collect();
         let replica_bytes: u64 = replicas.iter().filter_map(|(_, load)| *load).map(|load| load.size_bytes).sum();
@@ -162,6 +177,7 @@ impl TestCluster {
             directories: broker.directories.iter().map(directory).collect(),
             fenced_fetchers: self.fetchers.clone(),
             replicas,
+            reachability: self.unreached.clone().map(|unreached| Reachability { newest_epoch: i64::MAX, unreached }),
         }
     }
 

@@ -129,7 +129,7 @@ fn a_leader_reports_the_traffic_of_clients_since_it_leads_and_not_that_of_a_new_
         partition.count_sent_to_follower(OTHER, 1_000);
         partition.count_sent_to_follower(THIRD, GIB);
         world.sleep(Duration::from_secs(10)).await;
-        assert_eq!(broker.report().replicas[0].1.unwrap().rates, Some(Rates { write: 0, read: 50 }));
+        assert_eq!(broker.report().replicas[0].1.unwrap().rates, Some(Rates { write: 0, read: 50, write_peak: 0 }));
         assert_eq!(partition.traffic().reassignment_bytes_out.value(), GIB);
     });
 }

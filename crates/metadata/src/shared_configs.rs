@@ -1,0 +1,198 @@
+//! The configs that clients and data depend on whichever broker leads, and the brokers that differ in them.
+//!
+//! A broker states its static values in its registration, as features named `ottla.config.KEY=VALUE` that are never
+//! finalized. So every node knows the values of all brokers, also of fenced ones, before it opens a log. Brokers of Kafka
+//! and of older releases state none, and are compared only by their listeners.
+
+use std::borrow::Cow;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::ops::Bound::{Included, Unbounded};
+
+use configs::{ConfigKey, UpdateMode, Value, broker_key, topic_key};
+use protocol::config_record::ConfigRecord;
+use record::BrokerId;
+
+use crate::configs::{BrokerConfigs, Layers};
+use crate::{Broker, Image, OperationState, Resource};
+
+const FEATURE_PREFIX: &str = "ottla.config.";
+/// The prefix of the entries in the [`OperationState`] that [`OperationState::differing`] lists.
+const DIFFERING: &str = "differing.";
+/// The names and security protocols of a broker's listeners are compared under this key.
+const LISTENERS: &str = "listener.security.protocol.map";
+
+/// The topic configs whose defaults decide what is deleted.
+const DELETING: [&str; 5] =
+    ["cleanup.policy", "delete.retention.ms", "min.compaction.lag.ms", "retention.bytes", "retention.ms"];
+/// The other topic configs whose defaults all brokers should share.
+const OTHERS: [&str; 9] = [
+    "compression.type",
+    "durability",
+    "max.compaction.lag.ms",
+    "max.decompressed.message.bytes",
+    "max.message.bytes",
+    "message.timestamp.after.max.ms",
+    "message.timestamp.before.max.ms",
+    "message.timestamp.type",
+    "min.insync.replicas",
+];
+
+/// A config in which a broker differs from the most common value, or from one that is as common as its own.
+#[derive(Clone, Debug, Eq, PartialEq)]
+pub struct ConfigMismatch {
+    pub broker: BrokerId,
+    /// The name of the broker config.
+    pub key: String,
+    pub value: String,
+    /// A broker that has the other value.
+    pub peer: BrokerId,
+    pub peer_value: String,
+    /// Whether the other value is more common, and not merely as common.
+    pub is_outvoted: bool,
+    /// The value that the broker's logs follow instead, if its static one would delete more.
+    pub held_at: Option<String>,
+    /// Whether the value is a dynamic config of this one broker.
+    is_override: bool,
+}
+
+/// The features by which a broker states the topic defaults of its static configs, and `further` configs. Those must
+/// contain no secret, since features are in the metadata log and in messages.
+pub fn feature_names(fixed: &BrokerConfigs, further: impl IntoIterator<Item = (String, String)>) -> Vec<String> {
+    let defaults =
+        topic_defaults().map(|key| (key.synonyms[0].to_owned(), canonical(Layers::of_brokers(fixed).resolve(key).0)));
+    defaults.chain(further).map(|(key, value)| format!("{FEATURE_PREFIX}{key}={value}")).collect()
+}
+
+impl Image {
+    /// All configs in which brokers differ, ordered by key.
+    pub fn config_mismatches(&self) -> Vec<ConfigMismatch> {
+        let stated = self.brokers.iter().flat_map(|broker| stated(broker, FEATURE_PREFIX));
+        let keys: BTreeSet<&str> = stated.filter_map(|it| Some(it.split_once('=')?.0)).chain([LISTENERS]).collect();
+        keys.into_iter().flat_map(|key| self.mismatches_in(key)).collect()
+    }
+
+    /// The static defaults of a broker that would delete more than those of its peers.
+    pub fn held_deletions(&self, broker: BrokerId) -> Vec<ConfigMismatch> {
+        let keys = topic_defaults().take(DELETING.len());
+        let mismatches = keys.flat_map(|key| self.mismatches_in(key.synonyms[0]));
+        mismatches.filter(|it| it.broker == broker && it.held_at.is_some()).collect()
+    }
+
+    /// Each registered broker has one vote, also a fenced or draining one, so that neither a failover nor a drain
+    /// changes the outcome. Brokers that have differed since they joined vote only if no other has the config.
+    fn mismatches_in(&self, key: &str) -> Vec<ConfigMismatch> {
+        let values = self.effective_values(key);
+        if values.iter().all(|(_, value)| *value == values[0].1) {
+            return Vec::new();
+        }
+        let differing: BTreeSet<BrokerId> = self.operations.differing().collect();
+        let has_established = values.iter().any(|(id, _)| !differing.contains(id));
+        let mut votes: BTreeMap<&str, (usize, BrokerId)> = BTreeMap::new();
+        for (id, value) in values.iter().filter(|(id, _)| !has_established || !differing.contains(id)) {
+            votes.entry(value).or_insert((0, *id)).0 += 1;
+        }
+        let most = votes.values().map(|(count, _)| *count).max();
+        votes.retain(|_, (count, _)| Some(*count) == most);
+        let deleting = topic_defaults().take(DELETING.len()).find(|default| default.synonyms[0] == key);
+        let mismatch = |(broker, value): &(BrokerId, Cow<str>)| {
+            let (peer_value, (_, peer)) = votes.iter().find(|(common, _)| **common != *value)?;
+            let held_at = deleting.filter(|_| self.configs.dynamic_broker_value(*broker, key).is_none()).map(|key| {
+                votes.keys().fold(value.to_string(), |kept, common| deleting_less(key, &kept, common).unwrap_or(kept))
+            });
+            Some(ConfigMismatch {
+                broker: *broker,
+                key: key.to_owned(),
+                value: value.to_string(),
+                peer: *peer,
+                peer_value: (*peer_value).to_owned(),
+                is_outvoted: !votes.contains_key(&**value),
+                held_at: held_at.filter(|held_at| held_at != value),
+                is_override: self.configs.value(&Resource::Broker(*broker), key).is_some(),
+            })
+        };
+        values.iter().filter_map(mismatch).collect()
+    }
+
+    /// The value of a config on each broker that states one. A dynamic topic default overrides the stated one.
+    fn effective_values(&self, key: &str) -> Vec<(BrokerId, Cow<'_, str>)> {
+        if key == LISTENERS {
+            return self.brokers.iter().map(|broker| (broker.id, listeners(broker).into())).collect();
+        }
+        let (prefix, default) = (format!("{FEATURE_PREFIX}{key}="), topic_defaults().find(|it| it.synonyms[0] == key));
+        let values = self.brokers.iter().filter_map(|broker| {
+            let fixed = stated(broker, &prefix).next()?;
+            let dynamic = default.and_then(|it| it.parse_stored(self.configs.dynamic_broker_value(broker.id, key)?));
+            Some((broker.id, dynamic.map_or(Cow::Borrowed(fixed), |value| canonical(value).into())))
+        });
+        values.collect()
+    }
+}
+
+impl OperationState {
+    /// The brokers that were added to a cluster with other configs than its brokers have, and still differ.
+    pub fn differing(&self) -> impl Iterator<Item = BrokerId> {
+        self.with_prefix(DIFFERING).filter_map(|(id, _)| id.parse().ok().map(BrokerId))
+    }
+
+    pub fn differing_record(broker: BrokerId, differs: bool) -> ConfigRecord {
+        OperationState::record(&format!("{DIFFERING}{broker}"), differs.then_some("true"))
+    }
+}
+
+/// Names the broker, the key, both values and the remedy, in sentences.
+impl fmt::Display for ConfigMismatch {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { broker, key, value, peer, peer_value, .. } = self;
+        write!(f, "Broker {broker} has {key}={value}, but broker {peer} has {key}={peer_value}. ")?;
+        if self.held_at.is_some() {
+            write!(f, "So broker {broker} keeps the records that only its own value would delete, and needs more disk. ")?;
+        }
+        if self.is_override {
+            return write!(f, "Remove its own value with `ottla config unset broker {broker} {key}`.");
+        }
+        write!(f, "Correct the configuration that is wrong, and restart its broker")?;
+        if broker_key(key).is_some_and(|key| key.update_mode == UpdateMode::ClusterWide && !key.at_start)
+            && topic_defaults().any(|default| default.synonyms[0] == key)
+        {
+            write!(f, ", or choose one value for all with `ottla config set broker default {key}=VALUE`")?;
+        }
+        write!(f, ".")
+    }
+}
+
+/// The compared topic configs, beginning with those of [`DELETING`]. The first synonym of each is the broker config that
+/// has the same unit, and the only one that can be dynamic.
+fn topic_defaults() -> impl Iterator<Item = &'static ConfigKey> {
+    DELETING.into_iter().chain(OTHERS).map(|name| topic_key(name).expect("the name is in the table"))
+}
+
+/// The rest of each of a broker's feature names that begins with `prefix`.
+fn stated<'a>(broker: &'a Broker, prefix: &str) -> impl Iterator<Item = &'a str> {
+    let features = broker.features.range::<str, _>((Included(prefix), Unbounded));
+    features.map_while(move |(name, _)| name.strip_prefix(prefix))
+}
+
+fn listeners(broker: &Broker) -> String {
+    let protocol = |id: i16| ["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"].get(id as usize).unwrap_or(&"unknown");
+    let listeners = broker.endpoints.iter().map(|it| format!("{}:{}", it.listener, protocol(it.security_protocol)));
+    Vec::from_iter(listeners.collect::<BTreeSet<_>>()).join(",")
+}
+
+/// Writes values that mean the same in the same way.
+fn canonical(value: Value) -> String {
+    match value {
+        Value::List(items) => Vec::from_iter(BTreeSet::from_iter(items)).join(","),
+        Value::Number(number) => number.max(-1).to_string(),
+        value => value.text(),
+    }
+}
+
+/// The value of a config of [`DELETING`] that deletes only what both of these values delete.
+fn deleting_less(key: &ConfigKey, one: &str, other: &str) -> Option<String> {
+    Some(canonical(match (key.parse_stored(one)?, key.parse_stored(other)?) {
+        (Value::List(one), Value::List(other)) => Value::List(one.into_iter().filter(|it| other.contains(it)).collect()),
+        (Value::Number(one), Value::Number(other)) => Value::Number(if one.min(other) < 0 { -1 } else { one.max(other) }),
+        _ => return None,
+    }))
+}

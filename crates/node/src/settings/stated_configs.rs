@@ -1,0 +1,64 @@
+//! The static configs that a broker states in its registration, so that they can be compared with those of the other
+//! brokers ([`metadata::shared_configs`]). Only numbers, switches and the names of mechanisms are stated as they are.
+use env::tls::ClientAuth;
+use metadata::shared_configs;
+use node_config::Config;
+
+use crate::settings::component_settings;
+
+/// The configs of the coordinators that decide which offsets and transactions survive a change of the leader.
+const OF_COORDINATORS: [&str; 3] =
+    ["offsets.retention.minutes", "transaction.max.timeout.ms", "transactional.id.expiration.ms"];
+
+pub(crate) fn feature_names(config: &Config) -> Vec<String> {
+    let mut stated = Vec::from(OF_COORDINATORS.map(|key| (key.to_owned(), config.settings.number(key).to_string())));
+    let mut state = |key: &str, value: &str| stated.push((key.to_owned(), value.to_owned()));
+    state("authorizer.class.name", if config.access.is_some() { "StandardAuthorizer" } else { "(none)" });
+    if let Some(access) = &config.access {
+        state("allow.everyone.if.no.acl.found", &access.allows_without_acls.to_string());
+        // DescribeConfigs does not show these names either.
+        let names: Vec<String> = access.super_users.iter().map(ToString::to_string).collect();
+        let checksum = record::crc32c(names.join(";").as_bytes());
+        state("super.users", &format!("({} principals with the checksum {checksum:08x})", names.len()));
+    }
+    for listener in &config.listeners {
+        let Some(security) = config.security.get(&listener.name) else { continue };
+        let key = |name: &str| format!("listener.name.{}.{name}", listener.name.to_lowercase());
+        if let Some(sasl) = &security.sasl {
+            let mut mechanisms: Vec<&str> = sasl.mechanisms.iter().map(|mechanism| mechanism.name()).collect();
+            mechanisms.sort_unstable();
+            state(&key("sasl.enabled.mechanisms"), &mechanisms.join(","));
+        }
+        if let Some(tls) = &security.tls {
+            let client_auth = match tls.client_auth {
+                ClientAuth::None => "none",
+                ClientAuth::Requested => "requested",
+                ClientAuth::Required => "required",
+            };
+            state(&key("ssl.client.auth"), client_auth);
+        }
+    }
+    shared_configs::feature_names(&component_settings::broker_configs(config), stated)
+}
+
+#[cfg(test)]
+mod tests {
+    use node_config::{Profile, Sources};
+
+    use super::*;
+
+    #[test]
+    fn the_security_of_a_broker_is_stated_without_its_users_and_passwords() {
+        let text = "listeners=SASL_PLAINTEXT://:9092\ninter.broker.listener.name=SASL_PLAINTEXT\n\
+            sasl.enabled.mechanisms=SCRAM-SHA-512,PLAIN\nsasl.mechanism.inter.broker.protocol=PLAIN\n\
+            listener.name.sasl_plaintext.plain.sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule \
+            required username=\"alice\" password=\"s3cret\" user_alice=\"s3cret\";\n\
+            authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\nsuper.users=User:alice\n";
+        let (profile, file) = (Profile::Server, Some(("server.properties", text.as_bytes())));
+        let sources = Sources { profile, file, variables: &[], overrides: &[], strict: false, ephemeral: false };
+        let stated = feature_names(&Config::load(&sources).unwrap_or_else(|errors| panic!("{errors}"))).join("\n");
+        assert!(stated.contains("sasl_plaintext.sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-512"), "{stated}");
+        assert!(stated.contains("super.users=(1 principals") && stated.contains("=StandardAuthorizer"), "{stated}");
+        assert!(!stated.contains("alice") && !stated.contains("s3cret"), "{stated}");
+    }
+}
