@@ -86,6 +86,20 @@ impl Plan {
         printed.map_err(|failure| Failure::new(format!("{}, so nothing was changed", failure.what)))
     }
 
+    /// Sums the plan up on stderr, for a command that lists its moves on stdout itself.
+    pub fn say(&self, console: &mut Console) {
+        console.say(&format!("{}: {}", self.action, self.summary));
+        for BrokerChange { id, replicas_in, replicas_out, bytes_in, .. } in broker_changes(&self.preview.moves) {
+            if replicas_in > 0 {
+                console.say(&format!("broker {id} gets {}, {}", counted(replicas_in, "replica"), size(bytes_in)));
+            }
+            if replicas_out > 0 {
+                console.say(&format!("broker {id} deletes {}", counted(replicas_out, "replica")));
+            }
+        }
+        self.preview.warnings.iter().for_each(|warning| console.say(&format!("warning: {warning}")));
+    }
+
     fn print_tables(&self, console: &mut Console) -> Result<(), Failure> {
         let Preview { moves, move_count, blocked, warnings, .. } = &self.preview;
         console.print(&format!("{}: {}", self.action, self.summary))?;

@@ -1,9 +1,11 @@
 //! Has the cluster validate the changes of a plan, and applies them in batches.
+use balancer::admin_messages::Preview;
 use client::Session;
 use client::admin::acls::{self, AclBinding};
 use client::admin::configs::{self, Resource, ResourceKind};
 use client::admin::topics::{self, TopicResults};
-use client::admin::{permissions, quotas, reassignments};
+use client::admin::reassignments::{self, Reassignment};
+use client::admin::{permissions, quotas};
 use env::BoxFuture;
 use serde::Serialize;
 
@@ -12,7 +14,7 @@ use super::desired_state::DesiredState;
 use super::planner::{Plan, suggestion};
 use crate::command_error::{Exit, Failure};
 use crate::standard_streams::Console;
-use crate::table_output::printable;
+use crate::table_output::{printable, size};
 
 /// The most metadata records that one request asks for. Kafka's controller refuses more than 10,000.
 const BATCH_RECORDS_MAX: usize = 1000;
@@ -36,10 +38,20 @@ pub async fn validate(
     desired: &DesiredState,
     plan: &mut Plan,
     may_lack_permission: bool,
+    force: bool,
 ) -> Result<(), Failure> {
     let mut unchecked = Vec::new();
     for batch in batches(&plan.changes) {
-        for (change, result) in batch.iter().zip(send(session, batch, true).await) {
+        let results = match &batch[0].operation {
+            Operation::SetReplicas(topic, count) => {
+                // A new min ISR is not in force yet. The check is repeated when the replicas change, after the configs.
+                let force = force || changes_min_isr(&plan.changes, topic);
+                let checked = Box::pin(validate_replicas(session, topic, *count, force)).await;
+                vec![checked.map(|warnings| plan.warnings.extend(warnings))]
+            }
+            _ => send(session, batch, true, force).await,
+        };
+        for (change, result) in batch.iter().zip(results) {
             match result {
                 Ok(()) => {}
                 Err(failure) if failure.exit == Exit::Unreachable => return Err(failure),
@@ -76,12 +88,12 @@ fn located(failure: Failure, change: &Change, desired: &DesiredState) -> Failure
 }
 
 /// Applies the changes, and stops after the first request in which one fails. Returns the status of each, and the failures.
-pub async fn apply(session: &Session, changes: &[Change], console: &mut Console) -> (Vec<Status>, Vec<Failure>) {
+pub async fn apply(session: &Session, changes: &[Change], force: bool, console: &mut Console) -> (Vec<Status>, Vec<Failure>) {
     let mut interrupted: BoxFuture<()> = console.interrupted();
     let (mut statuses, mut failures) = (Vec::new(), Vec::new());
     for batch in batches(changes) {
         let results = tokio::select! { biased;
-            results = send(session, batch, false) => results,
+            results = send(session, batch, false, force) => results,
             () = &mut interrupted => vec![Err(Failure::interrupted()); batch.len()],
         };
         for (change, result) in batch.iter().zip(results) {
@@ -131,8 +143,8 @@ fn batches(mut changes: &[Change]) -> Vec<&[Change]> {
 }
 
 /// Sends the request of a batch, and returns the result of each of its changes.
-async fn send(session: &Session, batch: &[Change], validate_only: bool) -> Vec<Result<(), Failure>> {
-    let (mut results, rest) = match Box::pin(request(session, batch, validate_only)).await {
+async fn send(session: &Session, batch: &[Change], validate_only: bool, force: bool) -> Vec<Result<(), Failure>> {
+    let (mut results, rest) = match Box::pin(request(session, batch, validate_only, force)).await {
         Ok(results) => (results, lacking()),
         Err(failure) => (Vec::new(), failure),
     };
@@ -148,6 +160,7 @@ async fn request(
     session: &Session,
     batch: &[Change],
     validate_only: bool,
+    force: bool,
 ) -> Result<Vec<Result<(), Failure>>, Failure> {
     let (mut created, mut increases, mut deleted) = (Vec::new(), Vec::new(), Vec::new());
     let mut bindings: Vec<AclBinding> = Vec::new();
@@ -180,7 +193,10 @@ async fn request(
             return Ok(in_order(results));
         }
         Operation::AlterConfigs(resource, changes) => configs::alter(session, resource, changes, validate_only).await?,
-        Operation::SetReplicas(name, count) => set_replicas(session, name, *count, validate_only).await?,
+        Operation::SetReplicas(name, count) => {
+            assert!(!validate_only, "`validate` checks a change of the replicas itself");
+            set_replicas(session, name, *count, force).await?;
+        }
         Operation::AlterQuota(_, entity, changes) => quotas::alter(session, entity, changes, validate_only).await?,
         Operation::DeleteTopic(..) if validate_only => {
             let names: Vec<String> = deleted.iter().map(|(name, _)| (*name).clone()).collect();
@@ -198,14 +214,41 @@ async fn request(
     Ok(vec![Ok(()); batch.len()])
 }
 
-async fn set_replicas(session: &Session, topic: &str, count: i16, validate_only: bool) -> Result<(), Failure> {
+fn changes_min_isr(changes: &[Change], topic: &str) -> bool {
+    changes.iter().any(|change| match &change.operation {
+        Operation::AlterConfigs(resource, configs) => {
+            (resource.kind == ResourceKind::Broker || resource.kind == ResourceKind::Topic && resource.name == topic)
+                && configs.iter().any(|config| config.key == "min.insync.replicas")
+        }
+        _ => false,
+    })
+}
+
+/// Plans the moves for a new replication factor, and fails unless they pass the checks of `ottla topic replicate`.
+async fn plan_replicas(
+    session: &Session,
+    topic: &str,
+    count: i16,
+    force: bool,
+) -> Result<(Vec<Reassignment>, Preview), Failure> {
     let (moves, errors) = reassignments::plan(session, &[topic.to_owned()], count as usize).await?;
     if let Some(error) = errors.into_iter().next() {
         return Err(error.into());
     }
-    if validate_only {
-        return Ok(permissions::check_cluster_alter(session).await?);
-    }
+    let verdict = reassignments::preview(session, &moves, force).await?;
+    Ok((moves, verdict.map_err(|refusal| Failure::new(refusal.reasons.join(" ")))?))
+}
+
+/// Returns the warnings about a new replication factor.
+async fn validate_replicas(session: &Session, topic: &str, count: i16, force: bool) -> Result<Vec<String>, Failure> {
+    let (_, Preview { bytes, mut warnings, .. }) = plan_replicas(session, topic, count, force).await?;
+    permissions::check_cluster_alter(session).await?;
+    warnings.extend((bytes > 0).then(|| format!("the new replicas of topic {topic} copy {}", size(bytes))));
+    Ok(warnings)
+}
+
+async fn set_replicas(session: &Session, topic: &str, count: i16, force: bool) -> Result<(), Failure> {
+    let (moves, _) = plan_replicas(session, topic, count, force).await?;
     let errors = reassignments::start(session, &moves).await?;
     let started = moves.len().saturating_sub(errors.len());
     let Some(failure) = errors.into_iter().next().map(Failure::from) else { return Ok(()) };

@@ -48,6 +48,10 @@ pub struct PlanCommand {
     #[arg(long, value_name = "PLAN")]
     save: Option<PathBuf>,
 
+    /// Accept the risks of a new replication factor, as `ottla apply --force` does
+    #[arg(long)]
+    force: bool,
+
     /// Exit with 10 if there is a change
     #[arg(long)]
     check: bool,
@@ -73,6 +77,10 @@ pub struct ApplyCommand {
     /// Apply a plan that `ottla plan --save` has saved, unless the cluster has changed since
     #[arg(long, value_name = "PLAN", conflicts_with_all = ["files", "prune"])]
     plan: Option<PathBuf>,
+
+    /// Change a replication factor in spite of warnings, such as fewer replicas than min.insync.replicas
+    #[arg(long)]
+    force: bool,
 
     /// Do not ask for confirmation
     #[arg(short, long)]
@@ -109,7 +117,7 @@ impl PlanCommand {
         let desired = desired_state(&files, &self.prune)?;
         let session = self.connect.session(&env, console)?;
         let mut plan = make_plan(&session, &desired, &self.prune).await?;
-        execution::validate(&session, &desired, &mut plan, true).await?;
+        execution::validate(&session, &desired, &mut plan, true, self.force).await?;
         show(&plan, self.output, console)?;
         if self.output == Output::Json {
             console.print(&plan_output::json(&plan, &[]))?;
@@ -135,7 +143,7 @@ impl ApplyCommand {
         }
         let session = self.connect.session(&env, console)?;
         let (desired, mut plan, agreed) = self.prepare(&session, &env, console).await?;
-        execution::validate(&session, &desired, &mut plan, false).await?;
+        execution::validate(&session, &desired, &mut plan, false, self.force).await?;
         show(&plan, self.output, console)?;
         let mut statuses = vec![Status::NotAttempted; plan.changes.len()];
         let mut done = refuse(&plan, console);
@@ -149,7 +157,7 @@ impl ApplyCommand {
             agreed.check_against(&current)?;
             refuse(&current, console)?;
             let failures;
-            (statuses, failures) = execution::apply(&session, &plan.changes, console).await;
+            (statuses, failures) = execution::apply(&session, &plan.changes, self.force, console).await;
             done = conclude(&statuses, failures, console);
             if done.is_ok() {
                 await_visible(&session, &desired, &agreed.prune, console).await;

@@ -69,7 +69,7 @@ pub async fn preview(session: &Session, assignments: &[Assignment], force: bool)
             Ok(Ok(plan))
         }
         Some(refused) => Ok(refused),
-        None => preview_by_kafka_apis(session, &cluster, &brokers, assignments, force).await,
+        None => preview_by_kafka_apis(session, &cluster, &brokers, assignments, &BTreeMap::new(), force).await,
     }
 }
 
@@ -139,7 +139,7 @@ fn check_registered<'a>(brokers: &[BrokerDescription], ids: impl IntoIterator<It
     unknown.map_or(Ok(()), |id| Err(no_such_broker(*id)))
 }
 
-fn check_assignments(
+pub(super) fn check_assignments(
     cluster: &Cluster,
     brokers: &[BrokerDescription],
     assignments: &[Assignment],
@@ -167,11 +167,13 @@ fn check_assignments(
     Ok(())
 }
 
-async fn preview_by_kafka_apis(
+/// A topic in `min_isrs` may lose replicas down to that number without a warning.
+pub(super) async fn preview_by_kafka_apis(
     session: &Session,
     cluster: &Cluster,
     brokers: &[BrokerDescription],
     assignments: &[Assignment],
+    min_isrs: &BTreeMap<String, usize>,
     force: bool,
 ) -> Result<Verdict, Error> {
     let (ongoing, partitions) = (partitions::ongoing(session).await?, by_id(cluster));
@@ -200,9 +202,12 @@ async fn preview_by_kafka_apis(
                 if partition.leader < 0 {
                     reasons.push(format!("{id} has no leader to copy from. Start a broker that has a replica of it."));
                 }
-                if new.len() < old.len() {
-                    plan.warnings.push(format!("{id} would have {} replicas instead of {}.", new.len(), old.len()));
-                } else if racks(new) < racks(old) {
+                let min_isr = min_isrs.get(&assignment.topic);
+                if new.len() < old.len() && min_isr.is_none_or(|min_isr| new.len() < *min_isr) {
+                    let below = min_isr.map(|it| format!(", which is below its min.insync.replicas of {it}"));
+                    let (new, old, below) = (new.len(), old.len(), below.unwrap_or_default());
+                    plan.warnings.push(format!("{id} would have {new} replicas instead of {old}{below}."));
+                } else if racks(new) < racks(old).min(new.len()) {
                     plan.warnings.push(format!("{id} would be in {} racks instead of {}.", racks(new), racks(old)));
                 }
             }
@@ -212,7 +217,7 @@ async fn preview_by_kafka_apis(
         if !cluster.brokers.contains_key(&broker) {
             plan.warnings.push(format!("Broker {broker} is fenced, so the moves to it cannot end before it is back."));
         } else if let Some(free) = usage.0.get(&broker).and_then(|it| it.free_bytes).filter(|free| *free < bytes) {
-            reasons.push(format!("Broker {broker} would get {bytes} bytes, and has {free} free. Choose another one."));
+            reasons.push(format!("Broker {broker} has no space for {bytes} bytes: {free} are free. Choose another one."));
         }
     }
     if !force && !plan.warnings.is_empty() {
