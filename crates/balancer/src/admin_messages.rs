@@ -26,7 +26,10 @@ pub enum Request {
     Run(Operation),
     /// Checks assignments that only add or only remove replicas, as [`Operation::Move`] would. The new replication
     /// factor is no risk in itself here. The command then starts them with [`PLANNED_TAG`].
-    PreviewFactorChange { assignments: Vec<Assignment>, force: bool },
+    PreviewFactorChange {
+        assignments: Vec<Assignment>,
+        force: bool,
+    },
 }
 
 #[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]

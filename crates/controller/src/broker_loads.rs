@@ -206,7 +206,8 @@ mod tests {
 
     #[test]
     fn a_new_leader_has_the_rates_of_the_last_and_an_unregistered_broker_is_forgotten() {
-        let (loads, both, rates) = (BrokerLoads::default(), image(&[ONE, TWO]), Some(Rates { write: 3, read: 4, write_peak: 3 }));
+        let (loads, both, rates) =
+            (BrokerLoads::default(), image(&[ONE, TWO]), Some(Rates { write: 3, read: 4, write_peak: 3 }));
         let mut leading = LoadReport { fenced_fetchers: vec![TWO, BrokerId(9)], ..report(1, true, true, &[]) };
         leading.replicas.push(((TOPIC, 0), Some(ReplicaLoad { size_bytes: 10, rates })));
         loads.on_heartbeat(ONE, 5, leading, &both, Instant(6));

@@ -76,7 +76,10 @@ fn check(
 ) -> Result<(ImageDraft, Preview), Vec<String>> {
     release_gate::check(state, &[]).map_err(|reason| vec![reason])?;
     if !(1..=RECORDS_MAX).contains(&assignments.len()) {
-        return Err(vec![format!("A move takes 1 to {RECORDS_MAX} partitions, and this one has {}.", assignments.len())]);
+        return Err(vec![format!(
+            "A move takes 1 to {RECORDS_MAX} partitions, and this one has {}.",
+            assignments.len()
+        )]);
     }
     let check = || check_assignments(&balancing::model(state), assignments, Settings::of(state).disk_percent_max);
     let CheckedAssignments { moves, refusals, warnings: mut risks, reductions } = checked.get_or_init(check).clone();

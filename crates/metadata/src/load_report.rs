@@ -207,7 +207,8 @@ fn read_amount(from: &mut Reader<'_>) -> u64 {
 mod tests {
     use super::*;
 
-    const LEADER: ReplicaLoad = ReplicaLoad { size_bytes: 5 << 40, rates: Some(Rates { write: 7, read: 9, write_peak: 8 }) };
+    const LEADER: ReplicaLoad =
+        ReplicaLoad { size_bytes: 5 << 40, rates: Some(Rates { write: 7, read: 9, write_peak: 8 }) };
 
     #[test]
     fn a_report_is_read_as_it_was_written_and_a_truncated_one_is_absent() {

@@ -146,7 +146,10 @@ impl fmt::Display for ConfigMismatch {
         let Self { broker, key, value, peer, peer_value, .. } = self;
         write!(f, "Broker {broker} has {key}={value}, but broker {peer} has {key}={peer_value}. ")?;
         if self.held_at.is_some() {
-            write!(f, "So broker {broker} keeps the records that only its own value would delete, and needs more disk. ")?;
+            write!(
+                f,
+                "So broker {broker} keeps the records that only its own value would delete, and needs more disk. "
+            )?;
         }
         if self.is_override {
             return write!(f, "Remove its own value with `ottla config unset broker {broker} {key}`.");
@@ -191,8 +194,12 @@ fn canonical(value: Value) -> String {
 /// The value of a config of [`DELETING`] that deletes only what both of these values delete.
 fn deleting_less(key: &ConfigKey, one: &str, other: &str) -> Option<String> {
     Some(canonical(match (key.parse_stored(one)?, key.parse_stored(other)?) {
-        (Value::List(one), Value::List(other)) => Value::List(one.into_iter().filter(|it| other.contains(it)).collect()),
-        (Value::Number(one), Value::Number(other)) => Value::Number(if one.min(other) < 0 { -1 } else { one.max(other) }),
+        (Value::List(one), Value::List(other)) => {
+            Value::List(one.into_iter().filter(|it| other.contains(it)).collect())
+        }
+        (Value::Number(one), Value::Number(other)) => {
+            Value::Number(if one.min(other) < 0 { -1 } else { one.max(other) })
+        }
         _ => return None,
     }))
 }

@@ -240,7 +240,8 @@ fn new_lifecycle(shared: &SharedServer, broker: &Broker, advertised: &Listeners)
     let (config, limits) = (shared.config(), shared.memory.partition_limits(shared.config()));
     let endpoints = sockets::advertised(&config.advertised, &config.listeners, advertised);
     let mut registration = registration::broker_request(env, config, limits, &broker.cluster_id, endpoints, logs);
-    let log_reports = LogReports::new(env.clone(), broker.replicas.clone(), shared.metadata.reached.clone(), &mut registration);
+    let log_reports =
+        LogReports::new(env.clone(), broker.replicas.clone(), shared.metadata.reached.clone(), &mut registration);
     let times = LifecycleTimeouts {
         heartbeat_interval: config.cluster.heartbeat_interval,
         registration_max: config.cluster.registration_max,

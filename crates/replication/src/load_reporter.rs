@@ -224,7 +224,11 @@ fn has_changed(before: ReplicaLoad, now: ReplicaLoad) -> bool {
     let differs = |before: u64, now: u64| before.abs_diff(now) > before / RATE_CHANGE_DIVISOR;
     before.size_bytes != now.size_bytes
         || match (before.rates, now.rates) {
-            (Some(before), Some(now)) => differs(before.write, now.write) || differs(before.read, now.read) || differs(before.write_peak, now.write_peak),
+            (Some(before), Some(now)) => {
+                differs(before.write, now.write)
+                    || differs(before.read, now.read)
+                    || differs(before.write_peak, now.write_peak)
+            }
             (before, now) => before != now,
         }
 }

@@ -3,8 +3,8 @@ use balancer::admin_messages::Preview;
 use client::Session;
 use client::admin::acls::{self, AclBinding};
 use client::admin::configs::{self, Resource, ResourceKind};
-use client::admin::topics::{self, TopicResults};
 use client::admin::reassignments::{self, Reassignment};
+use client::admin::topics::{self, TopicResults};
 use client::admin::{permissions, quotas};
 use env::BoxFuture;
 use serde::Serialize;
@@ -88,7 +88,12 @@ fn located(failure: Failure, change: &Change, desired: &DesiredState) -> Failure
 }
 
 /// Applies the changes, and stops after the first request in which one fails. Returns the status of each, and the failures.
-pub async fn apply(session: &Session, changes: &[Change], force: bool, console: &mut Console) -> (Vec<Status>, Vec<Failure>) {
+pub async fn apply(
+    session: &Session,
+    changes: &[Change],
+    force: bool,
+    console: &mut Console,
+) -> (Vec<Status>, Vec<Failure>) {
     let mut interrupted: BoxFuture<()> = console.interrupted();
     let (mut statuses, mut failures) = (Vec::new(), Vec::new());
     for batch in batches(changes) {

@@ -45,7 +45,8 @@ impl Replicate {
             }
             verdict => verdict??,
         };
-        let action = format!("give {} {}", counted(plan.len() as u64, "partition"), counted(self.replicas.into(), "replica"));
+        let action =
+            format!("give {} {}", counted(plan.len() as u64, "partition"), counted(self.replicas.into(), "replica"));
         Plan::new(action.clone(), Ok(preview)).say(console);
         if !dry_run {
             if !yes && console.input_is_terminal {

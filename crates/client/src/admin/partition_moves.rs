@@ -217,7 +217,8 @@ pub(super) async fn preview_by_kafka_apis(
         if !cluster.brokers.contains_key(&broker) {
             plan.warnings.push(format!("Broker {broker} is fenced, so the moves to it cannot end before it is back."));
         } else if let Some(free) = usage.0.get(&broker).and_then(|it| it.free_bytes).filter(|free| *free < bytes) {
-            reasons.push(format!("Broker {broker} has no space for {bytes} bytes: {free} are free. Choose another one."));
+            reasons
+                .push(format!("Broker {broker} has no space for {bytes} bytes: {free} are free. Choose another one."));
         }
     }
     if !force && !plan.warnings.is_empty() {

@@ -43,7 +43,8 @@ pub async fn plan(session: &Session, names: &[String], wanted: usize) -> Partial
         spread.draining = status.brokers.iter().filter(|it| it.is_draining || it.is_removing).map(|it| it.id).collect();
         let is_unfit = |it: &&Blocked| matches!(it.cause, Cause::ConfigMismatch | Cause::Unreachable);
         let in_maintenance = status.brokers.iter().filter(|it| it.is_in_maintenance).map(|it| it.id);
-        spread.avoided = status.blocked.iter().filter(is_unfit).filter_map(|it| it.broker).chain(in_maintenance).collect();
+        spread.avoided =
+            status.blocked.iter().filter(is_unfit).filter_map(|it| it.broker).chain(in_maintenance).collect();
     }
     let ongoing = ongoing.unwrap_or_default();
     let targets = cluster.brokers.keys().filter(|id| !spread.draining.contains(id)).count();
@@ -189,7 +190,8 @@ impl<'a> ReplicaPlacer<'a> {
             let late = replicas.iter().rposition(is_out_of_sync);
             let late =
                 late.or_else(|| replicas.iter().rposition(|id| self.draining.contains(id) && *id != partition.leader));
-            let shares_rack = |id: &i32| rack(id).is_some() && replicas.iter().any(|it| it != id && rack(it) == rack(id));
+            let shares_rack =
+                |id: &i32| rack(id).is_some() && replicas.iter().any(|it| it != id && rack(it) == rack(id));
             let late = late.or_else(|| replicas.iter().rposition(|id| shares_rack(id) && *id != partition.leader));
             let place = late.or_else(|| replicas.iter().rposition(|id| *id != partition.leader)).unwrap_or(0);
             let gone = replicas.remove(place);

@@ -99,7 +99,9 @@ impl Exclusions {
                 let twin = || by_host[&(&**listener, *port, &**host)].iter().find(is_rival);
                 let other = match is_loopback(endpoint) {
                     // Each broker may have a further listener for the tools on its own machine.
-                    true => remote_ports.get(&(&**listener, *port)).or_else(|| twin().filter(|_| broker.endpoints.len() == 1)),
+                    true => remote_ports
+                        .get(&(&**listener, *port))
+                        .or_else(|| twin().filter(|_| broker.endpoints.len() == 1)),
                     false => twin(),
                 }?;
                 Some(format!(
@@ -122,10 +124,12 @@ impl Exclusions {
             state.image.brokers.unfenced().filter_map(|broker| report_of(broker)).collect();
         let named: BTreeSet<BrokerId> = reports.iter().flat_map(|(_, it)| &it.unreached).copied().collect();
         let known_to_all = reports.iter().map(|(_, it)| it.newest_epoch).min().unwrap_or(i64::MAX);
-        let is_settled = |id| state.now - state.balancing.absences.since(Location::of_broker(id), state.now) >= CONNECT_WAIT;
+        let is_settled =
+            |id| state.now - state.balancing.absences.since(Location::of_broker(id), state.now) >= CONNECT_WAIT;
         for broker in state.image.brokers.unfenced().filter(|it| named.contains(&it.id) || it.epoch > known_to_all) {
             let others = || reports.iter().filter(|(id, _)| *id != broker.id);
-            let failing: Vec<BrokerId> = others().filter(|(_, it)| !it.has_reached(broker)).map(|(id, _)| *id).collect();
+            let failing: Vec<BrokerId> =
+                others().filter(|(_, it)| !it.has_reached(broker)).map(|(id, _)| *id).collect();
             let reaching = others().count() - failing.len();
             let settled: Vec<BrokerId> = failing.iter().copied().filter(|id| is_settled(*id)).collect();
             if is_settled(broker.id) && settled.len() > reaching {

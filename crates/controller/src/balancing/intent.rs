@@ -77,8 +77,21 @@ pub struct Assessor<'a> {
 }
 
 impl<'a> Assessor<'a> {
-    pub fn new(state: &'a ControllerState, counts: &'a ReplicaCounts, loads: &'a ClusterLoad, exclusions: &'a Exclusions) -> Self {
-        Self { state, counts, loads, exclusions, settings: Settings::of(state), intent: Intent::default(), holds: Vec::new() }
+    pub fn new(
+        state: &'a ControllerState,
+        counts: &'a ReplicaCounts,
+        loads: &'a ClusterLoad,
+        exclusions: &'a Exclusions,
+    ) -> Self {
+        Self {
+            state,
+            counts,
+            loads,
+            exclusions,
+            settings: Settings::of(state),
+            intent: Intent::default(),
+            holds: Vec::new(),
+        }
     }
 
     pub fn assess(mut self) -> (Intent, Vec<Blocked>) {
@@ -221,7 +234,10 @@ impl<'a> Assessor<'a> {
     /// is known whether the others reach it.
     fn reports_hold(&self, needs_sizes: bool) -> Option<Hold> {
         if let Some(id) = self.exclusions.first_unconfirmed() {
-            return Some((Cause::NoReports, format!("The other brokers have not reported yet that they reach broker {id}.")));
+            return Some((
+                Cause::NoReports,
+                format!("The other brokers have not reported yet that they reach broker {id}."),
+            ));
         }
         let has_reported = |broker: &Broker| {
             self.loads
@@ -296,7 +312,8 @@ impl<'a> Assessor<'a> {
     fn assess_new_brokers(&mut self) {
         let image = &self.state.image;
         let registered = new_brokers(image).filter_map(|id| image.brokers.find(id));
-        let up: Vec<&Broker> = registered.filter(|it| !it.fenced && !self.exclusions.is_lasting(it.id)).map(|it| &**it).collect();
+        let up: Vec<&Broker> =
+            registered.filter(|it| !it.fenced && !self.exclusions.is_lasting(it.id)).map(|it| &**it).collect();
         if up.is_empty() {
             return;
         }
@@ -331,12 +348,14 @@ impl<'a> Assessor<'a> {
     fn assess_racks(&mut self) {
         let (state, counts) = (self.state, self.counts);
         for (placement, partitions) in &counts.lost_racks.lacking {
-            let is_in_further_rack = |broker: &&Broker| broker.rack.as_ref().is_some_and(|it| !placement.racks.contains(it));
+            let is_in_further_rack =
+                |broker: &&Broker| broker.rack.as_ref().is_some_and(|it| !placement.racks.contains(it));
             let brokers = state.image.brokers.iter().map(|broker| &**broker).filter(is_in_further_rack);
             let brokers: Vec<&Broker> = brokers.filter(|it| state.image.operations.drain_of(it.id).is_none()).collect();
             // An operator who has drained or removed the brokers of the rack has given it up too.
             let Some(first) = brokers.first() else { continue };
-            let targets = brokers.iter().filter(|it| is_target(state, self.loads, it) && !self.exclusions.contains(it.id));
+            let targets =
+                brokers.iter().filter(|it| is_target(state, self.loads, it) && !self.exclusions.contains(it.id));
             let hold = match targets.map(|it| self.unchanged_for(Location::of_broker(it.id))).max() {
                 None => {
                     let rack = first.rack.as_deref().unwrap_or_default();
@@ -361,7 +380,10 @@ impl<'a> Assessor<'a> {
     /// A broker that has just returned may fail again, so it waits as long as a new one.
     fn returned_rack_hold(&self, up_for: Duration) -> Option<Hold> {
         let seconds = self.settings.balance_after?.checked_sub(up_for)?.as_secs() + 1;
-        Some((Cause::Waiting, format!("They move in {seconds} s ({BALANCE_AFTER}), or at once with `ottla cluster balance`.")))
+        Some((
+            Cause::Waiting,
+            format!("They move in {seconds} s ({BALANCE_AFTER}), or at once with `ottla cluster balance`."),
+        ))
     }
 
     fn assess_disks(&mut self) {

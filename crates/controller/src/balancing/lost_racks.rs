@@ -62,7 +62,8 @@ pub fn with_entries(image: &Image) -> impl Iterator<Item = PartitionId> {
 
 /// Whether the partition has fewer racks than before healing, or will have once its reassignment has ended.
 pub fn lacks_rack(image: &Image, id: PartitionId, partition: &Partition) -> bool {
-    let staying: Vec<BrokerId> = partition.replicas.iter().copied().filter(|it| !partition.removing.contains(it)).collect();
+    let staying: Vec<BrokerId> =
+        partition.replicas.iter().copied().filter(|it| !partition.removing.contains(it)).collect();
     racks_of(image, &staying).len() < earlier_racks(image, id).min(staying.len())
 }
 

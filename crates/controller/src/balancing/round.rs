@@ -8,9 +8,9 @@ use record::BrokerId;
 
 use super::absences::Location;
 use super::move_supervision::CancelReason;
-use super::{lost_racks, model_builder};
 use super::settings::{MINUTE, Settings};
 use super::stored_state::{BalanceJob, OwnedMove, cancelled_record, forget_broker, new_broker_record, new_brokers};
+use super::{lost_racks, model_builder};
 use crate::broker_loads::ClusterLoad;
 use crate::brokers;
 use crate::controller_result::{Decision, ImageDraft, SoftStateUpdate};
@@ -161,7 +161,8 @@ pub fn removal_obstacle(state: &ControllerState, loads: &ClusterLoad, id: Broker
     }
     // A broker does not register again after its controlled shutdown, during which it may have fetched while fenced.
     let has_fetched = loads.last_fetch_of(id).is_some_and(|at| state.now - at < state.sessions.max);
-    let may_run = !broker.in_controlled_shutdown && (has_fetched || state.sessions.is_live(id, broker.epoch, state.now));
+    let may_run =
+        !broker.in_controlled_shutdown && (has_fetched || state.sessions.is_live(id, broker.epoch, state.now));
     let seconds = state.sessions.max.as_secs().max(1);
     may_run.then(|| format!("It is removed once it has sent no request for {seconds} s. If it still runs, stop it."))
 }

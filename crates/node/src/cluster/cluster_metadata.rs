@@ -18,9 +18,9 @@ use record::BrokerId;
 use crate::auth::connection_security::OutboundEnvs;
 use crate::cluster::deleted_topics::DeletedTopicsFile;
 use crate::cluster::failure_detector::FailureDetector;
-use crate::cluster::reached_brokers::ReachedBrokers;
 use crate::cluster::metadata_log;
 use crate::cluster::metadata_subscribers::Subscribers;
+use crate::cluster::reached_brokers::ReachedBrokers;
 use crate::disks::log_dirs::{self, MetadataDir};
 use crate::start_error::StartError;
 

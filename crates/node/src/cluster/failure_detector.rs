@@ -48,7 +48,16 @@ const BACKOFF_MAX: Duration = Duration::from_secs(1);
 impl FailureDetector {
     pub fn new(env: &Env, links: Links, node_id: BrokerId, listener: &str, doubts: Arc<SuspectedBrokers>) -> Arc<Self> {
         let (listener, controller, connections) = (listener.to_owned(), OnceLock::new(), Mutex::default());
-        Arc::new(Self { env: env.clone(), links, node_id, listener, controller, doubts, connections, reached: Arc::default() })
+        Arc::new(Self {
+            env: env.clone(),
+            links,
+            node_id,
+            listener,
+            controller,
+            doubts,
+            connections,
+            reached: Arc::default(),
+        })
     }
 
     /// Sets the controller to which crashed brokers are reported.

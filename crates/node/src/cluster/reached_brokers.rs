@@ -27,7 +27,8 @@ impl ReachedBrokers {
     /// Returns `None` if more brokers are unreached than a report holds, which says more about this node than them.
     pub fn report(&self) -> Option<Reachability> {
         let known = self.0.lock();
-        let unreached: Vec<BrokerId> = known.iter().filter(|(_, (_, is_reached))| !is_reached).map(|it| *it.0).collect();
+        let unreached: Vec<BrokerId> =
+            known.iter().filter(|(_, (_, is_reached))| !is_reached).map(|it| *it.0).collect();
         let newest_epoch = known.values().map(|(epoch, _)| *epoch).max().unwrap_or(-1);
         (unreached.len() <= UNREACHED_MAX).then_some(Reachability { newest_epoch, unreached })
     }

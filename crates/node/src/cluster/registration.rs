@@ -118,7 +118,9 @@ pub(crate) fn broker_request(
         cluster_id: cluster_id.to_owned(),
         incarnation_id: Uuid(random_id(env)),
         listeners: endpoints.into_iter().map(listener).collect(),
-        features: features(env, config, limits.of_broker().into_iter().chain(stated_configs::feature_names(config))).map(feature).collect(),
+        features: features(env, config, limits.of_broker().into_iter().chain(stated_configs::feature_names(config)))
+            .map(feature)
+            .collect(),
         rack: config.rack.clone(),
         log_dirs,
         ..Default::default()

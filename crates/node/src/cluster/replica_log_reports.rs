@@ -40,7 +40,12 @@ struct ReportProgress {
 
 impl LogReports {
     /// Reads the state of the previous run from the log directories, blocking, and adds it to the registration.
-    pub fn new(env: Env, replicas: Arc<Replicas>, reached: Arc<ReachedBrokers>, registration: &mut BrokerRegistrationRequest) -> Arc<Self> {
+    pub fn new(
+        env: Env,
+        replicas: Arc<Replicas>,
+        reached: Arc<ReachedBrokers>,
+        registration: &mut BrokerRegistrationRequest,
+    ) -> Arc<Self> {
         let directories = replicas.directories();
         let found: Vec<_> = directories.online().map(LogDir::read_broker_epoch).collect();
         let noted = found.first().copied().flatten().filter(|first| found.iter().all(|other| *other == Some(*first)));

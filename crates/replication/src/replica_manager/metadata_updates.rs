@@ -41,7 +41,8 @@ impl Replicas {
         let mut configs = TopicConfigs::new(image, self.node_id, &defaults);
         let earlier = TopicConfigs::new(&before, self.node_id, &earlier_defaults);
         // Configs come first, so that a replica that this update creates is configured only once.
-        for name in self.reconfigured_topics(update, earlier, &mut configs, !Arc::ptr_eq(&earlier_defaults, &defaults)) {
+        for name in self.reconfigured_topics(update, earlier, &mut configs, !Arc::ptr_eq(&earlier_defaults, &defaults))
+        {
             self.configure_topic(update, &name, configs.of(&name));
         }
         for &(topic_id, index) in &delta.partitions {
@@ -278,7 +279,13 @@ impl Replicas {
     }
 
     /// The topics whose own configs have changed, and those here that inherit a changed config of this broker.
-    fn reconfigured_topics(&self, update: &Update, mut earlier: TopicConfigs, configs: &mut TopicConfigs, has_hold_changed: bool) -> BTreeSet<Arc<str>> {
+    fn reconfigured_topics(
+        &self,
+        update: &Update,
+        mut earlier: TopicConfigs,
+        configs: &mut TopicConfigs,
+        has_hold_changed: bool,
+    ) -> BTreeSet<Arc<str>> {
         let (mut names, mut has_new_defaults) = (BTreeSet::new(), has_hold_changed);
         for resource in &update.delta.configs {
             match resource {

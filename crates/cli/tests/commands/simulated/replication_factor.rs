@@ -40,7 +40,11 @@ async fn change_the_factor(cluster: &Cluster) {
     cluster.expect("plan /cluster.yaml --force", 0, "below its min.insync.replicas of 2").await;
     let user = User { has_terminal: true, ..Default::default() };
     let unanswered = cluster.run_as(&user, "topic replicate orders -r 3").await;
-    assert!(unanswered.code != 0 && unanswered.err.contains("give 1 partition 3 replicas? [y/N]"), "{}", unanswered.err);
+    assert!(
+        unanswered.code != 0 && unanswered.err.contains("give 1 partition 3 replicas? [y/N]"),
+        "{}",
+        unanswered.err
+    );
     assert_eq!(cluster.replicas("orders").await, json!([[1, 2]]));
 
     let started = cluster.expect("topic replicate orders -r 3 -o json", 0, "broker 3 gets 1 replica, 2").await;

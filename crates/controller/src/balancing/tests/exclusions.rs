@@ -45,7 +45,9 @@ fn new_brokers_that_share_a_mistake_get_nothing_until_a_default_overrides_their_
     cluster.set(&Resource::BrokerDefault, "log.retention.ms", "-1");
     cluster.run(&drain(&[1]));
     cluster.pass(100);
-    assert!(cluster.replica_counts()[0] == 0 && cluster.blocked().is_empty() && cluster.entries("differing.").is_empty());
+    assert!(
+        cluster.replica_counts()[0] == 0 && cluster.blocked().is_empty() && cluster.entries("differing.").is_empty()
+    );
 }
 
 #[test]

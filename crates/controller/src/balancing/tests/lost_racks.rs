@@ -8,7 +8,8 @@ use super::test_cluster::{GIB, TestCluster};
 
 /// Healing has replaced broker 5, the only one in rack c. Partition 1 is pinned, and partition 2 never was in rack c.
 fn healed() -> TestCluster {
-    let mut cluster = TestCluster::in_racks(&["a", "a", "b", "b", "c"].map(Some), &[&[1, 3, 5], &[2, 4, 5], &[1, 2, 3]]);
+    let mut cluster =
+        TestCluster::in_racks(&["a", "a", "b", "b", "c"].map(Some), &[&[1, 3, 5], &[2, 4, 5], &[1, 2, 3]]);
     cluster.reassign(1, Some(&[2, 4, 5]));
     cluster.kill(5);
     cluster.pass(950);

@@ -124,7 +124,8 @@ impl TestCluster {
             max_supported_version,
             ..Default::default()
         });
-        let stated = self.files.get(&id.0).map(|line| shared_configs::feature_names(&[*line].into_iter().collect(), []));
+        let stated =
+            self.files.get(&id.0).map(|line| shared_configs::feature_names(&[*line].into_iter().collect(), []));
         request.features.extend(stated.into_iter().flatten().map(|name| Feature { name, ..Default::default() }));
         if let Some(host) = self.hosts.get(&id.0) {
             request.listeners[0].host = (*host).to_owned();
