@@ -2,7 +2,9 @@
 
 mod balance;
 mod drain;
+mod exclusions;
 mod healing;
+mod lost_racks;
 mod stuck_disks;
 mod supervision;
 mod test_cluster;
