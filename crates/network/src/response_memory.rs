@@ -39,6 +39,10 @@ impl ResponseMemory {
         self.bytes.load(Ordering::Relaxed)
     }
 
+    pub fn free_bytes(&self) -> usize {
+        self.bytes_max.saturating_sub(self.bytes())
+    }
+
     /// Waits until memory has been freed or the retry backoff has passed.
     pub async fn wait(&self, clock: &dyn Clock) {
         let freed = self.freed.notified();

@@ -12,6 +12,7 @@ mod follower_reads;
 mod idle_partitions;
 mod load_reports;
 mod maintenance;
+mod min_bytes;
 mod older_kafka;
 mod partition_limits;
 mod replication;

@@ -242,6 +242,11 @@ impl Log {
         self.state().files().segments.len()
     }
 
+    /// The offset at which the newest segment begins.
+    pub fn active_base_offset(&self) -> Offset {
+        self.state().files().active().base_offset()
+    }
+
     pub fn active_producers(&self) -> Vec<(ProducerId, ProducerEntry)> {
         self.state().producers.producers().map(|(id, entry)| (id, entry.clone())).collect()
     }

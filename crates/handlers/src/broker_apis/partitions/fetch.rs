@@ -144,7 +144,11 @@ async fn wait_for_enough(
         return None;
     }
     let (mut missed, mut is_missed, mut woken) = (pin!(until_missed(call, reader)), false, None);
-    while !is_enough(reader, targets) && !is_missed && clock.now() < deadline {
+    while let Some(bytes) = bytes_if_too_few(reader, targets).filter(|_| !is_missed && clock.now() < deadline) {
+        // If nothing was read, nothing is available. This rare path is boxed to keep the future of a Fetch small.
+        if bytes > 0 && Box::pin(has_enough_available(reader, targets)).await {
+            break;
+        }
         // A waiting Fetch must not pin the memory of the logs.
         targets.iter_mut().for_each(PartitionFetch::leave_for_later);
         let wake_at = targets.iter().filter_map(|target| target.held_until).fold(deadline, Instant::min);
@@ -269,19 +273,32 @@ fn read_timeout<'c>(call: &'c Call, targets: &[PartitionFetch]) -> impl Fn() -> 
     move || ends.is_some_and(|ends| clock.now() >= ends)
 }
 
-fn is_enough(reader: &Reader, targets: &[PartitionFetch]) -> bool {
+/// Returns the bytes that were read, or `None` if the Fetch has no reason to wait.
+fn bytes_if_too_few(reader: &Reader, targets: &[PartitionFetch]) -> Option<usize> {
     let mut bytes = 0;
     for target in targets {
         match &target.read {
-            Ok(fetched) if fetched.diverging.is_some() || target.preferred.is_some() => return true,
-            Ok(_) if target.is_high_watermark_due => return true,
+            Ok(fetched) if fetched.diverging.is_some() || target.preferred.is_some() => return None,
+            Ok(_) if target.is_high_watermark_due => return None,
             // A limit may allow fewer bytes than `min_bytes`.
-            Ok(fetched) if fetched.size_bytes > 0 && target.follower_read.limits.may_wait() => return true,
+            Ok(fetched) if fetched.size_bytes > 0 && target.follower_read.limits.may_wait() => return None,
             Ok(fetched) => bytes += fetched.size_bytes,
-            Err(_) => return true,
+            Err(_) => return None,
         }
     }
-    bytes >= reader.bytes_min
+    (bytes < reader.bytes_min).then_some(bytes)
+}
+
+/// Whether `min_bytes` are there, although a limit or the end of a segment has kept the reads below that.
+async fn has_enough_available(reader: &Reader, targets: &[PartitionFetch]) -> bool {
+    let mut missing = reader.bytes_min;
+    for target in targets {
+        missing = missing.saturating_sub(target.available_bytes(reader, missing).await);
+        if missing == 0 {
+            return true;
+        }
+    }
+    false
 }
 
 fn answer(

@@ -4,5 +4,6 @@ pub(crate) mod describe_producers;
 pub(crate) mod fetch;
 pub(crate) mod list_offsets;
 pub(crate) mod log_dirs;
+pub(super) mod min_bytes;
 pub(crate) mod offset_for_leader_epoch;
 pub(crate) mod produce;

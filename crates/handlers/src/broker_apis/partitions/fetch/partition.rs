@@ -19,6 +19,7 @@ use storage::{FileSlice, Slice};
 
 use super::reader::Reader;
 use super::replica_selection;
+use crate::broker_apis::partitions::min_bytes;
 use crate::broker_apis::request_context::Call;
 
 /// From this size, a cached file range is sent with `sendfile`. For a smaller one, a copy and `writev` are cheaper.
@@ -105,15 +106,7 @@ impl PartitionFetch {
         if let (Some(watch), None) = (self.watch, self.held_until) {
             watch.arm(partition);
         }
-        let known = |epoch: i32| (epoch >= 0).then_some(LeaderEpoch(epoch));
-        let mut fetch = Fetch {
-            from: Offset(self.request.fetch_offset),
-            bytes_max: (self.request.bytes_max.max(0) as usize).min(bytes_left),
-            minimum_one,
-            visibility: reader.visibility,
-            leader_epoch: known(self.request.current_leader_epoch),
-            last_fetched_epoch: known(self.request.last_fetched_epoch),
-        };
+        let mut fetch = self.to_fetch(reader, bytes_left, minimum_one);
         if let Some(selection) = &reader.selection {
             self.role = if partition.is_leader() { ReadRole::Leader } else { ReadRole::Follower };
             self.preferred = selection.preferred(&call.broker, partition, fetch.from);
@@ -146,6 +139,27 @@ impl PartitionFetch {
             || self.preferred.is_some()
             || reader.selection.as_ref().is_some_and(|selection| selection.may_prefer(partition));
         Ok(fetched)
+    }
+
+    #[inline]
+    fn to_fetch(&self, reader: &Reader, bytes_left: usize, minimum_one: bool) -> Fetch {
+        let known = |epoch: i32| (epoch >= 0).then_some(LeaderEpoch(epoch));
+        Fetch {
+            from: self.from(),
+            bytes_max: (self.request.bytes_max.max(0) as usize).min(bytes_left),
+            minimum_one,
+            visibility: reader.visibility,
+            leader_epoch: known(self.request.current_leader_epoch),
+            last_fetched_epoch: known(self.request.last_fetched_epoch),
+        }
+    }
+
+    /// Counts this partition's bytes towards `min_bytes`, of which `missing` are left. As in Kafka, a partition counts up
+    /// to its own limit, and one that is throttled does not count.
+    pub async fn available_bytes(&self, reader: &Reader, missing: usize) -> usize {
+        let (Ok(partition), Ok(fetched), None) = (&self.partition, &self.read, self.held_until) else { return 0 };
+        let fetch = self.to_fetch(reader, missing, false);
+        min_bytes::available_bytes(partition, self.role, &fetch, fetched, reader.visible_end(fetched)).await
     }
 
     /// Records the high watermark that the response tells a follower which serves consumers.

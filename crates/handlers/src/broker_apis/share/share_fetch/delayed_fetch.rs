@@ -13,9 +13,10 @@ use network::response_sender::{Chunk, Chunks};
 use protocol::ErrorCode;
 use record::Offset;
 use replication::Partition;
-use replication::partition::{Fetch, Fetched, ReadError, Visibility};
+use replication::partition::{Fetch, Fetched, ReadError, ReadRole, Visibility};
 use replication::purgatory::{DelayedRequest, Registration, WaitCondition};
 
+use crate::broker_apis::partitions::min_bytes::available_bytes;
 use crate::broker_apis::request_context::Call;
 use crate::broker_apis::share::acknowledgements::key_of;
 
@@ -104,11 +105,14 @@ pub async fn fetch(
         let image = call.broker.image();
         let rules = call.broker.share_partitions.rules(&image, &session.group_id);
         let visibility = partitions::visibility(&image, &session.group_id);
-        let readings = read_all(&mut targets, limits, &rules, visibility).await;
+        // Without response memory a fetch still gets one batch.
+        let bytes_max = limits.bytes_max.min(READ_BYTES_MAX).min(call.broker.response_memory.free_bytes());
+        let readings = read_all(&mut targets, bytes_max, &rules, visibility).await;
         let bytes: usize =
             readings.iter().filter_map(|reading| reading.fetched.as_ref().ok()).map(|fetched| fetched.size_bytes).sum();
         let is_any_wrong = readings.iter().any(|reading| reading.fetched.is_err());
-        if is_late || is_any_wrong || (!readings.is_empty() && bytes >= limits.bytes_min) {
+        let is_due = is_late || is_any_wrong || (!readings.is_empty() && bytes >= limits.bytes_min);
+        if is_due || bytes > 0 && Box::pin(has_enough_available(&targets, &readings, limits, visibility)).await {
             let taking = RecordAcquirer { call, session, limits, rules: &rules };
             answers.extend(taking.all(&targets, readings).await);
             answers.extend(targets.iter().filter_map(PartitionFetch::failure));
@@ -143,7 +147,7 @@ fn find(
 /// Reads every partition whose fetch lock is available. The byte limit is divided equally among them.
 async fn read_all(
     targets: &mut [PartitionFetch],
-    limits: &FetchLimits,
+    bytes_max: usize,
     rules: &SharePartitionConfig,
     visibility: Visibility,
 ) -> Vec<Reading> {
@@ -160,19 +164,11 @@ async fn read_all(
             ReadAttempt::Failed(error) => LastAttempt::Failed(error),
         };
     }
-    let bytes_max = limits.bytes_max.min(READ_BYTES_MAX) / fetch_locks.len().max(1);
+    let bytes_max = bytes_max / fetch_locks.len().max(1);
     let (mut readings, mut minimum_one) = (Vec::with_capacity(fetch_locks.len()), true);
     for (index, fetch_lock) in fetch_locks {
         let target = &mut targets[index];
-        let fetch = Fetch {
-            from: fetch_lock.from,
-            bytes_max,
-            minimum_one,
-            visibility,
-            leader_epoch: None,
-            last_fetched_epoch: None,
-        };
-        let fetched = target.led.partition.read(&fetch).await;
+        let fetched = target.led.partition.read(&fetch_of(&fetch_lock, bytes_max, minimum_one, visibility)).await;
         if let (Ok(fetched), LastAttempt::Read { high_watermark, .. }) = (&fetched, &mut target.seen) {
             *high_watermark = fetched.high_watermark;
             minimum_one &= fetched.size_bytes == 0;
@@ -180,6 +176,31 @@ async fn read_all(
         readings.push(Reading { target: index, fetch_lock, fetched });
     }
     readings
+}
+
+fn fetch_of(fetch_lock: &FetchLock, bytes_max: usize, minimum_one: bool, visibility: Visibility) -> Fetch {
+    Fetch { from: fetch_lock.from, bytes_max, minimum_one, visibility, leader_epoch: None, last_fetched_epoch: None }
+}
+
+/// Whether `min_bytes` are there, although a limit or the end of a segment has kept the reads below that. Each
+/// partition counts up to its share of the request's limit, as in Kafka.
+async fn has_enough_available(
+    targets: &[PartitionFetch],
+    readings: &[Reading],
+    limits: &FetchLimits,
+    visibility: Visibility,
+) -> bool {
+    let (share_bytes, mut missing) = (limits.bytes_max.div_ceil(readings.len()), limits.bytes_min);
+    for Reading { target, fetch_lock, fetched } in readings {
+        let (partition, Ok(fetched)) = (&targets[*target].led.partition, fetched) else { continue };
+        let fetch = fetch_of(fetch_lock, share_bytes.min(missing), false, visibility);
+        let end = if visibility == Visibility::Committed { fetched.last_stable_offset } else { fetched.high_watermark };
+        missing = missing.saturating_sub(available_bytes(partition, ReadRole::Leader, &fetch, fetched, end).await);
+        if missing == 0 {
+            return true;
+        }
+    }
+    false
 }
 
 impl PartitionFetch {
