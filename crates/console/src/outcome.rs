@@ -75,13 +75,13 @@ impl Command {
 
     /// Adds a flag without a value, such as `--force`. Flags must be added before arguments.
     pub fn switch(self, flag: &str, is_on: bool) -> Command {
-        if is_on { Command(format!("{} {flag}", self.0)) } else { self }
+        if is_on { Command(self.0 + " " + flag) } else { self }
     }
 
     pub fn flag(self, flag: &str, value: impl Display) -> Command {
         let value = value.to_string();
-        let separator = if value.starts_with('-') { '=' } else { ' ' };
-        Command(format!("{} {flag}{separator}{}", self.0, quoted(&value)))
+        let separator = if value.starts_with('-') { "=" } else { " " };
+        Command(self.0 + " " + flag + separator + &*quoted(&value))
     }
 
     /// Adds all positional arguments, which end the command.
@@ -91,7 +91,7 @@ impl Command {
             self.0 += " --";
         }
         for argument in arguments {
-            self.0 = format!("{} {}", self.0, quoted(&argument));
+            self.0 = self.0 + " " + &*quoted(&argument);
         }
         self
     }
