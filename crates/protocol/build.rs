@@ -6,6 +6,8 @@ mod enums;
 mod fields;
 #[path = "build/messages.rs"]
 mod messages;
+#[path = "build/request_sizes.rs"]
+mod request_sizes;
 #[path = "build/rust_syntax.rs"]
 mod rust_syntax;
 #[path = "build/schema.rs"]
@@ -28,6 +30,7 @@ fn main() {
     write("error_codes.rs", enums::error_codes(&error_codes));
     write("metadata_record.rs", enums::metadata_records(&all));
     write("messages.rs", messages::all(&all) + &enums::message_kinds(&all));
+    write("request_sizes.rs", request_sizes::all(&all));
     write("oracle_random.rs", test_support::random(&all));
     write("oracle_shapes.rs", test_support::shapes(&all));
     write("oracle_json.rs", test_support::json(&all));

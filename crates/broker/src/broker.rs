@@ -8,6 +8,7 @@ use env::tls::Secret;
 use metadata::{Endpoint, Image, Topic};
 use network::audit_events::Audit;
 use network::error_counts::ErrorCounts;
+use network::handler_memory::HandlerMemory;
 use network::quotas::Quotas;
 use network::request_times::RequestTimes;
 use network::response_memory::ResponseMemory;
@@ -60,6 +61,7 @@ pub struct Broker {
     pub loggers: Arc<Loggers>,
     pub fetch_sessions: FetchSessions,
     pub searches: SearchQueue,
+    pub handler_memory: Arc<HandlerMemory>,
     pub response_memory: Arc<ResponseMemory>,
     pub producer_ids: Arc<ProducerIds>,
     pub quotas: Arc<Quotas>,

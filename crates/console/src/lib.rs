@@ -10,6 +10,7 @@ mod openapi;
 mod outcome;
 mod page;
 mod routes;
+mod work_memory;
 
 pub use api_error::ApiError;
 pub use caller::Caller;
@@ -20,3 +21,4 @@ pub(crate) use outcome::{Change, Command, Outcome};
 pub(crate) use page::{Order, Page, Paging};
 pub(crate) use routes::NoArguments;
 pub use routes::{Route, Routes};
+pub use work_memory::WorkMemory;

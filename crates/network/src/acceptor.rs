@@ -17,6 +17,7 @@ use crate::connection_quotas::{
     CloseSignal, ConnectionCounts, ConnectionHandle, ConnectionLimits, ConnectionSlot, ListenerCounts, SlotOutcome,
 };
 use crate::frame::{Frame, FrameError};
+use crate::response_sender::SlowReader;
 
 /// The acceptor of one listener: its connection limits, metrics and security settings.
 pub struct Acceptor {
@@ -274,7 +275,8 @@ fn foreign_protocol(length: i32) -> Option<&'static str> {
 
 /// Logs why a connection ended. Client errors are logged at INFO or WARN, and normal disconnects at DEBUG.
 fn log(peer: std::net::SocketAddr, ended: Ended, request_bytes_max: usize, error_log: &ClientErrorLog, now: Instant) {
-    let mistake = match ended {
+    let mistake = match &ended {
+        Ended::Send(error) if SlowReader::is(error) => Some(ClientError::TooSlow),
         Ended::Refused(_) => Some(ClientError::Refused),
         Ended::Receive(FrameError::Length(_)) => Some(ClientError::WrongLength),
         Ended::Receive(FrameError::Evicted) => Some(ClientError::TooSlow),
@@ -298,6 +300,7 @@ fn log(peer: std::net::SocketAddr, ended: Ended, request_bytes_max: usize, error
         Ended::Receive(FrameError::Evicted) => {
             tracing::warn!(%peer, more, "connection closed: it sent too slowly while others waited for memory");
         }
+        Ended::Send(error) if SlowReader::is(&error) => tracing::warn!(%peer, more, "connection closed: {error}"),
         Ended::Receive(FrameError::Closed | FrameError::Truncated | FrameError::Io(_))
         | Ended::Closing
         | Ended::Idle

@@ -12,6 +12,7 @@ use security::sasl::Authenticated;
 use tokio::sync::Semaphore;
 
 use crate::frame::{Frame, FrameError, FrameReader};
+use crate::handler_memory::MemoryRefused;
 use crate::request_memory::RequestMemory;
 use crate::response_sender::{Outgoing, Reply};
 
@@ -74,6 +75,12 @@ pub type RequestResult = Result<Handled, Close>;
 /// The reason to close a connection, as Kafka does after an invalid request. Earlier responses are sent first.
 #[derive(Debug)]
 pub struct Close(pub String);
+
+impl From<MemoryRefused> for Close {
+    fn from(MemoryRefused(reason): MemoryRefused) -> Self {
+        Self(reason)
+    }
+}
 
 pub enum Handled {
     Reply(Reply),

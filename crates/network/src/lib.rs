@@ -7,6 +7,7 @@ pub mod connection;
 pub mod connection_quotas;
 pub mod error_counts;
 pub mod frame;
+pub mod handler_memory;
 pub mod quotas;
 pub mod request_memory;
 pub mod request_times;

@@ -2,6 +2,7 @@
 use std::collections::VecDeque;
 use std::io::{self, IoSlice};
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use env::File;
@@ -9,6 +10,7 @@ use env::net::Send;
 use smallvec::{SmallVec, smallvec};
 use tokio::io::AsyncWriteExt;
 
+use crate::handler_memory::Grant;
 use crate::response_memory::Reservation;
 
 /// One complete encoded response, including its length prefix.
@@ -17,6 +19,8 @@ pub struct Reply {
     chunks: SmallVec<[Chunk; 3]>,
     /// The response memory that is reserved for the records until they have been sent.
     reservation: Option<Reservation>,
+    /// The handler memory that the response keeps until it has been sent.
+    grant: Option<Arc<Grant>>,
 }
 
 /// A part of a response: bytes in memory, or a range of a segment file.
@@ -66,7 +70,16 @@ pub struct Outgoing {
     /// How many bytes of the first chunk have been sent.
     sent_bytes: u64,
     reservations: Vec<Reservation>,
+    grants: Vec<Arc<Grant>>,
 }
+
+/// The client has read its response too slowly while other requests waited for that memory.
+#[derive(Debug)]
+pub(crate) struct SlowReader;
+
+/// While its response holds up others, a client must read `PROGRESS_BYTES_MIN` in each such interval.
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(4);
+const PROGRESS_BYTES_MIN: u64 = 1 << 20;
 
 /// The maximum number of chunks in one `writev` call.
 const IO_SLICES_MAX: usize = 64;
@@ -74,7 +87,19 @@ const IO_SLICES_MAX: usize = 64;
 impl Reply {
     #[inline]
     pub fn from_bytes(frame: Vec<u8>) -> Self {
-        Self { chunks: smallvec![Chunk::Frame(frame)], reservation: None }
+        Self { chunks: smallvec![Chunk::Frame(frame)], reservation: None, grant: None }
+    }
+
+    /// Builds a response from the consecutive parts of its frame.
+    pub fn from_parts(parts: Vec<Vec<u8>>) -> Self {
+        let chunks = parts.into_iter().map(|part| Chunk::Memory(part.into())).collect();
+        Self { chunks, reservation: None, grant: None }
+    }
+
+    /// Shrinks the grant to the size of this response, and keeps it until the response has been sent.
+    pub fn charge_to(&mut self, grant: Arc<Grant>) {
+        grant.settle(self.chunks.iter().map(Chunk::memory_bytes).sum());
+        self.grant = Some(grant);
     }
 
     /// Keeps this memory reserved until the response has been sent.
@@ -118,7 +143,7 @@ impl Reply {
             }
         }
         assert!(records.next().is_none(), "each list of chunks has a placeholder");
-        Self { chunks, reservation: (!reservation.is_empty()).then_some(reservation) }
+        Self { chunks, reservation: (!reservation.is_empty()).then_some(reservation), grant: None }
     }
 }
 
@@ -126,10 +151,42 @@ impl Outgoing {
     pub fn push(&mut self, reply: Reply) {
         self.chunks.extend(reply.chunks);
         self.reservations.extend(reply.reservation);
+        if let Some(grant) = reply.grant {
+            self.grants.push(grant);
+        }
     }
 
     /// Sends all queued responses, with as few system calls as possible.
     pub async fn send(&mut self, sender: &mut dyn Send) -> io::Result<()> {
+        match self.grants.is_empty() {
+            true => self.send_all(sender).await,
+            // This rare path is boxed to keep the future of a connection small.
+            false => Box::pin(self.send_unless_slow(sender)).await,
+        }
+    }
+
+    /// Fails with [`SlowReader`] if the client does not read while other requests need the memory of its responses.
+    async fn send_unless_slow(&mut self, sender: &mut dyn Send) -> io::Result<()> {
+        let grants = std::mem::take(&mut self.grants);
+        loop {
+            let unsent_before = self.unsent_bytes();
+            tokio::select! { biased;
+                sent = self.send_all(sender) => return sent,
+                () = grants[0].sleep(PROGRESS_INTERVAL) => {}
+            }
+            let is_slow = unsent_before - self.unsent_bytes() < PROGRESS_BYTES_MIN;
+            if is_slow && grants.iter().any(|grant| grant.holds_up_others()) {
+                return Err(io::Error::other(SlowReader));
+            }
+        }
+    }
+
+    fn unsent_bytes(&self) -> u64 {
+        self.chunks.iter().map(Chunk::len).sum::<u64>() - self.sent_bytes
+    }
+
+    /// This is cancel safe.
+    async fn send_all(&mut self, sender: &mut dyn Send) -> io::Result<()> {
         while let Some(chunk) = self.chunks.front() {
             let sent_bytes = match chunk {
                 Chunk::Frame(_) | Chunk::Memory(_) => self.send_memory(sender).await?,
@@ -185,3 +242,17 @@ impl Outgoing {
         }
     }
 }
+
+impl SlowReader {
+    pub(crate) fn is(error: &io::Error) -> bool {
+        error.get_ref().is_some_and(|inner| inner.is::<Self>())
+    }
+}
+
+impl std::fmt::Display for SlowReader {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("it read a large response too slowly while other requests waited for memory")
+    }
+}
+
+impl std::error::Error for SlowReader {}

@@ -18,6 +18,7 @@ use broker::transactions::{self, TransactionCoordinators};
 use broker::{Broker, Settings};
 use handlers::broker_apis::{FETCH_FOLLOWER, SERVED};
 use network::error_counts::ErrorCounts;
+use network::handler_memory::HandlerMemory;
 use network::request_times::RequestTimes;
 use network::response_memory::ResponseMemory;
 use record::BrokerId;
@@ -138,6 +139,7 @@ pub(crate) fn build_broker(shared: &SharedServer, cluster_id: String, logs: &Log
         transactions,
         fetch_sessions: FetchSessions::new(config.fetch.session_slots, memory.session_partitions_max),
         searches: broker::record_search::SearchQueue::default(),
+        handler_memory: HandlerMemory::new(memory.handler_limits(), env.clock.clone()),
         response_memory: ResponseMemory::new(memory.responses_bytes),
         loggers: socket_server.loggers.clone(),
         quotas: socket_server.quotas.clone(),

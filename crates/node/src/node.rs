@@ -155,6 +155,7 @@ impl Node {
             console_context: ConsoleContext {
                 to_brokers: shared.to_brokers.clone(),
                 buffer_bytes_max: shared.memory.http_bytes(),
+                work_bytes_max: shared.memory.console_work_bytes(),
             },
             console: None,
             controlled_shutdown: AtomicBool::new(config.cluster.controlled_shutdown),

@@ -19,6 +19,7 @@ mod message;
 mod metadata_record;
 mod reader;
 mod records;
+mod request_size;
 mod tagged_fields;
 mod uuid;
 mod writer;
@@ -35,6 +36,7 @@ pub use message::{Message, Request, View, decode_with_version, encode_with_versi
 pub use metadata_record::{MetadataRecord, MetadataRecordError};
 pub use reader::{DecodeError, DecodeErrorKind, Reader};
 pub use records::{Records, Segment, Segments};
+pub use request_size::RequestSize;
 pub use tagged_fields::{TaggedField, UnknownTags};
 pub use uuid::{InvalidUuid, Uuid};
 pub use writer::{EncodeError, Writer};

@@ -45,6 +45,10 @@ impl UnknownTags<'_> {
         }
         fields
     }
+
+    pub(crate) fn count(self) -> usize {
+        self.count as usize
+    }
 }
 
 impl<'a> TagSection<'a> {

@@ -28,6 +28,8 @@ const PAUSE_MAX: Duration = Duration::from_secs(1);
 /// The worker runs without pauses once no record was appended for this long.
 const QUIET_AFTER: Duration = Duration::from_millis(20);
 const IDLE_TIME_MAX: Duration = Duration::from_secs(5);
+/// The buffer of a larger batch is freed at once, since the console may decompress that batch next.
+const KEPT_BUFFER_BYTES_MAX: usize = 4 << 20;
 
 pub struct SearchQueue {
     slots: Semaphore,
@@ -107,6 +109,9 @@ impl Worker for SearchWorker {
         };
         // A panic of a worker would end the process, which no request may do.
         let stepped = catch_unwind(AssertUnwindSafe(|| job.scan.step(&self.env, &mut self.decompressor)));
+        if self.decompressor.held_bytes() > KEPT_BUFFER_BYTES_MAX {
+            self.decompressor = Decompressor::new();
+        }
         self.worked_at = self.env.clock.now();
         job.spent += self.worked_at - began;
         let appends = job.replicas.directories().online().map(|directory| directory.counters().appended_batches).sum();

@@ -16,12 +16,13 @@ use std::time::Duration;
 use env::Instant;
 use inspection::search::{Filter, FoundRecord, ScanRecords, Scanned};
 use protocol::ErrorCode;
-use tokio::sync::mpsc;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 
 pub use background::in_background;
 pub use cursor::Cursor;
 pub use histogram::{Histogram, histogram};
 pub use leaders::Leaders;
+use partition_scan::ScanMode;
 use partition_search::PartitionSearch;
 
 use crate::offset_lookup::OffsetSpec;
@@ -76,6 +77,9 @@ pub struct Search {
     progress: Progress,
     warnings: Vec<String>,
     failures: Vec<Error>,
+    fetch_permits: Option<Arc<Semaphore>>,
+    /// The permit under which the records that were returned last have been fetched.
+    fetch_permit: Option<OwnedSemaphorePermit>,
     finished: mpsc::UnboundedSender<CompletedScan>, // The channel holds at most one completion per leader.
     completions: mpsc::UnboundedReceiver<CompletedScan>,
 }
@@ -85,7 +89,7 @@ struct CompletedScan {
     leader: i32,
     offsets: Range<i64>,
     matches_max: usize,
-    is_fetching: bool,
+    mode: ScanMode,
     outcome: Result<Scanned, Error>,
     /// The metadata after an error.
     cluster: Option<Arc<Cluster>>,
@@ -112,9 +116,21 @@ impl Search {
             progress: Progress { offsets, ..Progress::default() },
             warnings: Vec::new(),
             failures: leaders.failed.into_values().collect(),
+            fetch_permits: None,
+            fetch_permit: None,
             finished,
             completions,
         })
+    }
+
+    /// Makes each scan that fetches and decompresses a batch in this process take a permit first. The search keeps that
+    /// until its next scan is asked for, unless [`Self::take_fetch_permit`] takes it.
+    pub fn with_fetch_permits(self, permits: Arc<Semaphore>) -> Search {
+        Search { fetch_permits: Some(permits), ..self }
+    }
+
+    pub fn take_fetch_permit(&mut self) -> Option<OwnedSemaphorePermit> {
+        self.fetch_permit.take()
     }
 
     /// Returns the result of the next scan, or `None` once all partitions have ended or failed. Nothing is lost if the
@@ -184,6 +200,7 @@ impl Search {
         matches_max: usize,
         is_wanted: &(dyn Fn(i32) -> bool + Sync),
     ) -> Result<Option<Found>, Error> {
+        self.fetch_permit = None;
         loop {
             let retry_at = self.dispatch(matches_max, is_wanted);
             if self.busy.is_empty() && retry_at.is_none() {
@@ -247,29 +264,24 @@ impl Search {
         };
         self.busy.insert(leader);
         let (session, finished) = (self.session.clone(), self.finished.clone());
-        let mut is_fetching = self.fetched_from.contains(&leader);
+        let is_fetching = self.fetched_from.contains(&leader);
+        let mut mode = ScanMode { is_fetching, permits: self.fetch_permits.clone(), permit: None };
         let task = async move {
             let topics = [query.topic.clone()];
-            let outcome = partition_scan::scan(&session, leader, query, &mut is_fetching).await;
+            let outcome = partition_scan::scan(&session, leader, query, &mut mode, finished.closed()).await;
             let cluster = if outcome.is_err() { session.topics(&topics).await.ok() } else { None };
             // The search may have been dropped.
-            let _ = finished.send(CompletedScan {
-                partition: index,
-                leader,
-                offsets,
-                matches_max,
-                is_fetching,
-                outcome,
-                cluster,
-            });
+            let _ =
+                finished.send(CompletedScan { partition: index, leader, offsets, matches_max, mode, outcome, cluster });
         };
         self.session.env.spawn.task("search", Box::pin(task));
     }
 
     fn complete(&mut self, done: CompletedScan) -> Result<Found, Error> {
-        let CompletedScan { partition: index, leader, offsets, matches_max, is_fetching, outcome, cluster } = done;
+        let CompletedScan { partition: index, leader, offsets, matches_max, mode, outcome, cluster } = done;
+        self.fetch_permit = mode.permit;
         self.busy.remove(&leader);
-        self.fetched_from.extend(is_fetching.then_some(leader));
+        self.fetched_from.extend(mode.is_fetching.then_some(leader));
         if let Some(topic) = cluster.as_ref().and_then(|cluster| cluster.topic(&self.topic)) {
             if topic.error == ErrorCode::UnknownTopicOrPartition {
                 return Err(Error::from_code(&self.topic, topic.error.code(), None));

@@ -1,5 +1,6 @@
 //! Runs one scan of a partition. If its leader runs Kafka or an older release, or the next match is very large, the
 //! client fetches the records and applies the same scan to them.
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -8,6 +9,7 @@ use protocol::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
 use protocol::fetch_response::PartitionData;
 use protocol::{ErrorCode, Records};
 use record::{BatchError, Batches, Decompressor, TopicPartition};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::background::in_background;
 use crate::offset_lookup::{self, EARLIEST};
@@ -18,23 +20,39 @@ const FETCH_BYTES_MAX: usize = 1 << 20;
 const FETCH_BYTES_PER_RECORD: usize = 4 << 10;
 const SCAN_TIME_MAX: Duration = Duration::from_secs(1);
 
-/// Sets `is_fetching` if the leader cannot search.
+/// Whether and when a scan fetches the records.
+pub(super) struct ScanMode {
+    /// It is set if the leader cannot search.
+    pub is_fetching: bool,
+    /// A scan takes one of these before it fetches, and keeps it in `permit`.
+    pub permits: Option<Arc<Semaphore>>,
+    pub permit: Option<OwnedSemaphorePermit>,
+}
+
+/// `abandoned` completes when nobody wants the result any more.
 pub(super) async fn scan(
     session: &Session,
     leader: i32,
     query: ScanRecords,
-    is_fetching: &mut bool,
+    mode: &mut ScanMode,
+    abandoned: impl Future<Output = ()>,
 ) -> Result<Scanned, Error> {
     let place = format!("{}/{}", query.topic, query.partition);
     if leader < 0 {
         return Err(Error::from_code(&place, ErrorCode::LeaderNotAvailable.code(), None));
     }
-    if !*is_fetching {
+    if !mode.is_fetching {
         match inspect::ask(session, leader, &query).await {
-            Err(error) if error.code == Some(ErrorCode::UnsupportedVersion) => *is_fetching = true,
+            Err(error) if error.code == Some(ErrorCode::UnsupportedVersion) => mode.is_fetching = true,
             Err(error) => return Err(Error { message: format!("{place}: {}", error.message), ..error }),
             Ok(scanned) if scanned.needs_fetch && scanned.next_offset == query.start_offset => {}
             scanned => return scanned,
+        }
+    }
+    if let Some(permits) = mode.permits.clone() {
+        tokio::select! { biased;
+            () = abandoned => return Ok(Scanned::default()),
+            permit = permits.acquire_owned() => mode.permit = permit.ok(),
         }
     }
     // Only a read_committed Fetch names the aborted transactions, and only another one reads beyond them.

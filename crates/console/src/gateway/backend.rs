@@ -15,6 +15,8 @@ pub trait Backend: Send + Sync {
     fn log_in(self: Arc<Self>, credentials: Credentials, address: IpAddr) -> BoxFuture<Option<Login>>;
     /// Returns a new Kafka client that every broker takes for this principal at this address.
     fn session(self: Arc<Self>, principal: &Principal, address: SocketAddr) -> Session;
+    /// How many partitions the cluster has.
+    fn partitions_count(&self) -> usize;
 }
 
 #[derive(Clone)]

@@ -18,7 +18,7 @@ use super::logins::{Logins, Peer, unauthorized};
 use super::session_pool::SessionPool;
 use super::session_routes::{LOGIN, LOGOUT, SESSION};
 use super::{files, guards, request_body, stream_body};
-use crate::{ApiError, Caller, Route, Routes};
+use crate::{ApiError, Caller, Route, Routes, WorkMemory};
 
 const BODY_BYTES_MAX: usize = 2 << 20;
 /// Anybody may send a login, so its body is no larger than the head of a request, and like that takes none of
@@ -34,6 +34,7 @@ pub struct Console {
     pub(super) settings: Arc<Settings>,
     backend: Arc<dyn Backend>,
     buffers: Arc<Buffers>,
+    memory: Arc<WorkMemory>,
     routes: Routes,
     pub(super) logins: Arc<Logins>,
     sessions: Arc<SessionPool>,
@@ -42,7 +43,13 @@ pub struct Console {
 }
 
 impl Console {
-    pub fn new(env: Env, settings: Settings, backend: Arc<dyn Backend>, buffers: Arc<Buffers>) -> Console {
+    pub fn new(
+        env: Env,
+        settings: Settings,
+        backend: Arc<dyn Backend>,
+        buffers: Arc<Buffers>,
+        memory: WorkMemory,
+    ) -> Console {
         let settings = Arc::new(settings);
         Console {
             logins: Arc::new(Logins::new(env.clone(), settings.clone(), backend.clone())),
@@ -54,6 +61,7 @@ impl Console {
             settings,
             backend,
             buffers,
+            memory: Arc::new(memory),
         }
     }
 
@@ -134,12 +142,18 @@ impl Console {
             true => request_body::read(request, body, BODY_BYTES_MAX, Some(&self.buffers), &*self.env.clock).await?,
             false => Default::default(),
         };
+        // A stream takes its memory for each part that it sends.
+        let work = match route.is_stream {
+            true => None,
+            false => Some(self.memory.for_request(route.path, body.len(), self.backend.partitions_count()).await?),
+        };
         let owner = (login.principal.clone(), peer.address.ip());
         let session =
             self.sessions.take(&owner).unwrap_or_else(|| self.backend.clone().session(&owner.0, peer.address));
         let caller = Caller {
             session: session.with_retry_time_max(retry_time_max(route)),
             env: self.env.clone(),
+            memory: self.memory.clone(),
             is_dry_run: false,
         };
         // The session of a stream or of an abandoned request may have a request in flight, so it is not used again.
@@ -151,7 +165,7 @@ impl Console {
         let handling = async move {
             let response = this.routes.find(&method, path)?.call(caller, &query, body).await;
             this.sessions.put(&this.env, owner, session);
-            drop((permit, charge));
+            drop((permit, charge, work));
             Ok(response)
         };
         if !is_write {

@@ -26,6 +26,7 @@ use super::share::{
 };
 use super::transactions::{producer_requests, transaction_admin, txn_offset_commit, write_txn_markers};
 use super::{api_versions, find_coordinator, forwarding};
+use crate::admission::Admission;
 use crate::audit::broker_changes::changes_at_broker;
 use crate::audit::pending_audit_event::PendingChange;
 
@@ -196,6 +197,13 @@ impl Service for BrokerConnection {
         if api_key != ApiKey::ApiVersions {
             broker.activity.count_request(&peer, parsed.client_id);
         }
+        let admission = match Admission::is_needless(&parsed) {
+            true => None,
+            false => match Admission::of(&parsed, &broker.handler_memory, &broker.image(), broker.node_id) {
+                Ok(admission) => admission,
+                Err(Close(reason)) => return closed(reason),
+            },
+        };
         let quota_usage = QuotaUsage::of(&broker, &peer.principal, parsed.client_id, frame.bytes.len());
         let meter = quota_usage.as_ref().and_then(|quota_usage| quota_usage.meter.clone());
         let change = broker.audit.as_ref().and_then(|audit| {
@@ -215,14 +223,19 @@ impl Service for BrokerConnection {
             quota_usage,
             applied,
             change,
+            admission: admission.clone(),
         };
-        match answered_at {
+        let handler = match answered_at {
             Some(at) if at == version => match meter {
                 Some(meter) => Box::pin(Metered { future: (served.begin)(call), meter }),
                 None => (served.begin)(call),
             },
             Some(_) => Box::pin(std::future::ready(api_versions::unsupported_version(&call, served))),
             None => closed(format!("{api_key:?} version {version} is not served")),
+        };
+        match admission {
+            Some(admission) => admission.around(handler),
+            None => handler,
         }
     }
 }

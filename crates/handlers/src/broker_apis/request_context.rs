@@ -15,7 +15,9 @@ use network::response_sender::{Chunks, Reply};
 use protocol::{ApiKey, EncodeError, Message, RequestFrame, View};
 use security::Principal;
 
+use crate::admission::Admission;
 use crate::audit::pending_audit_event::PendingChange;
+use crate::list_response::{EncodedList, ListResponse};
 
 pub struct ServedApi {
     pub key: ApiKey,
@@ -42,6 +44,8 @@ pub struct Call {
     pub(super) applied: AppliedSignal,
     /// The pending audit event, if this request is audited.
     pub(super) change: Option<Box<PendingChange>>,
+    /// The request's share of the handler memory, unless it needs none.
+    pub(super) admission: Option<Arc<Admission>>,
 }
 
 /// What quota accounting needs to know about a request, even after its frame has been dropped.
@@ -121,6 +125,23 @@ impl Call {
             Handled::Reply(reply) => Ok(Handled::Throttled { reply: Some(reply), throttle }),
             handled => Ok(handled),
         }
+    }
+
+    /// Begins a response whose last field is a list that may be long. `wrap` builds the response around its elements.
+    pub(crate) fn list<M: Message, E>(&self, wrap: fn(Vec<E>) -> M) -> ListResponse<'_, M, E> {
+        ListResponse::new(self.version, self.admission.as_deref(), wrap)
+    }
+
+    pub(crate) fn reply_with_list<M: Message, E>(&self, list: ListResponse<'_, M, E>) -> RequestResult {
+        let throttle = self.request_throttle();
+        let EncodedList { chunks, errors } = list.finish(self.api_key, self.correlation_id, throttle)?;
+        self.broker.error_counts.count_codes(self.api_index.into(), errors);
+        let reply = Reply::from_parts(chunks);
+        if throttle.is_zero() {
+            return Ok(Handled::Reply(reply));
+        }
+        self.count_throttle(throttle);
+        Ok(Handled::Throttled { reply: Some(reply), throttle })
     }
 
     pub(super) fn count_throttle(&self, throttle: Duration) {

@@ -1,15 +1,17 @@
 //! Connects a controller listener's connection to the controller's request handlers.
 use std::sync::Arc;
 
-use broker::channels::local_controller::{ControllerResponse, LocalController};
+use broker::channels::local_controller::ControllerResponse;
 use broker::request_sender::Requester;
 use env::BoxFuture;
 use network::connection::{AppliedSignal, Handled, RequestResult, Service};
 use network::frame::Frame;
 use network::response_sender::Reply;
+use protocol::RequestFrame;
 use security::sasl::Authenticated;
 
 use super::request_context::ControllerNode;
+use crate::admission::Admission;
 
 /// Handles the requests of one connection on a controller listener, one at a time as in Kafka.
 pub struct ControllerConnection {
@@ -28,8 +30,15 @@ impl Service for ControllerConnection {
     }
 
     fn begin(&self, frame: Frame, _in_place: AppliedSignal) -> BoxFuture<RequestResult> {
-        let answered = self.node.clone().begin(frame.bytes.clone(), self.requester.clone());
-        Box::pin(async move {
+        let node = &self.node;
+        let request = RequestFrame::parse(&frame.bytes).ok().filter(|request| !Admission::is_needless(request));
+        let admit = |request| Admission::of(&request, &node.handler_memory, &node.image(), node.node_id);
+        let admission = match request.map_or(Ok(None), admit) {
+            Ok(admission) => admission,
+            Err(close) => return Box::pin(std::future::ready(Err(close))),
+        };
+        let answered = node.clone().dispatch(frame.bytes.clone(), self.requester.clone(), admission.clone());
+        let handler: BoxFuture<RequestResult> = Box::pin(async move {
             let _frame = frame; // The frame stays charged to the request memory budget until the response is ready.
             let ControllerResponse { frame, throttle, .. } = answered.await?;
             let reply = Reply::from_bytes(frame);
@@ -37,6 +46,10 @@ impl Service for ControllerConnection {
                 true => Handled::Reply(reply),
                 false => Handled::Throttled { reply: Some(reply), throttle },
             })
-        })
+        });
+        match admission {
+            Some(admission) => admission.around(handler),
+            None => handler,
+        }
     }
 }

@@ -1,20 +1,30 @@
 //! Handles DescribeConfigs, DescribeUserScramCredentials and DescribeDelegationToken for tools that use
 //! `--bootstrap-controller`. Any controller responds from its own metadata image, as a broker does.
+use std::time::Duration;
+
+use broker::channels::local_controller::ControllerResponse;
 use broker::required_acl_permissions::On;
 
 use super::request_context::{ControllerCall, ControllerResult};
-use crate::broker_apis::cluster::configs::ConfigSources;
+use crate::broker_apis::cluster::configs::{self, ConfigSources};
 use crate::broker_apis::security::{delegation_tokens, scram_credentials};
+use crate::list_response::{EncodedList, ListResponse};
 
 pub async fn configs(call: ControllerCall) -> ControllerResult {
     let node = &call.node;
-    let configs = ConfigSources {
+    let sources = ConfigSources {
         node_id: node.node_id,
         image: node.image(),
         fixed: node.controller.broker_configs(),
         loggers: &node.loggers,
     };
-    call.reply(&configs.describe(&call.request()?, |on| call.check_unforwarded(on)))
+    let mut list = ListResponse::new(call.version, call.admission.as_deref(), configs::response);
+    sources.describe(&call.request()?, |on| call.check_unforwarded(on), &mut list).await?;
+    let EncodedList { chunks, errors } = list.finish(call.api_key, call.correlation_id, Duration::ZERO)?;
+    // Each chunk is freed as soon as it is copied.
+    let mut frame = Vec::with_capacity(chunks.iter().map(Vec::len).sum());
+    chunks.into_iter().for_each(|chunk| frame.extend(chunk));
+    Ok(ControllerResponse { frame, throttle: Duration::ZERO, errors })
 }
 
 pub async fn scram_credentials(call: ControllerCall) -> ControllerResult {

@@ -14,6 +14,7 @@ use super::{
     acls, api_versions, broker_lifecycle, cluster, configs, describe_requests, envelope, partitions,
     quotas_and_credentials, raft, sasl, topics,
 };
+use crate::admission::Admission;
 use crate::audit::controller_changes::changes_at_controller;
 use crate::audit::pending_audit_event::PendingChange;
 
@@ -75,6 +76,17 @@ static SERVED: &[ServedApi] = served![
 
 impl LocalController for ControllerNode {
     fn begin(self: Arc<Self>, frame: Bytes, requester: Requester) -> BoxFuture<ControllerResult> {
+        self.dispatch(frame, requester, None)
+    }
+}
+
+impl ControllerNode {
+    pub(super) fn dispatch(
+        self: Arc<Self>,
+        frame: Bytes,
+        requester: Requester,
+        admission: Option<Arc<Admission>>,
+    ) -> BoxFuture<ControllerResult> {
         let closed =
             |reason: String| -> BoxFuture<ControllerResult> { Box::pin(std::future::ready(Err(Close(reason)))) };
         let parsed = match RequestFrame::parse(&frame) {
@@ -91,7 +103,8 @@ impl LocalController for ControllerNode {
             let subjects = changes_at_controller(&parsed)?;
             Some(PendingChange::new(audit, &requester.principal, requester.address, api_key, subjects))
         });
-        let call = ControllerCall { node: self, requester, api_key, version, correlation_id, frame, body_at };
+        let call =
+            ControllerCall { node: self, requester, api_key, version, correlation_id, frame, body_at, admission };
         match answered_at {
             Some(at) if at == version => match change {
                 Some(change) => Box::pin(audited((served.begin)(call), change)),

@@ -14,10 +14,13 @@ use env::{BoxFuture, Env};
 use metadata::Image;
 use network::audit_events::Audit;
 use network::connection::Close;
+use network::handler_memory::HandlerMemory;
 use network::quotas::Quotas;
 use protocol::{ApiKey, EncodeError, Message, RequestFrame, View};
 use quorum::kraft::Quorum;
 use record::BrokerId;
+
+use crate::admission::Admission;
 
 /// The parts of a controller node that its request handlers use. It need not be the active controller.
 pub struct ControllerNode {
@@ -31,6 +34,8 @@ pub struct ControllerNode {
     /// Enforces the controller mutation quota on topic creation, topic deletion and new partitions.
     pub quotas: Arc<Quotas>,
     pub loggers: Arc<Loggers>,
+    /// It is apart from a broker's, whose forwarded requests hold their memory while they wait for a controller.
+    pub handler_memory: Arc<HandlerMemory>,
 }
 
 impl ControllerNode {
@@ -55,6 +60,8 @@ pub struct ControllerCall {
     pub(super) frame: Bytes,
     /// The offset in the frame at which the request body starts.
     pub(super) body_at: usize,
+    /// The request's share of the handler memory, unless it needs none or a broker of this process has charged it.
+    pub(super) admission: Option<Arc<Admission>>,
 }
 
 impl ControllerCall {

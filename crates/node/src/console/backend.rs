@@ -55,6 +55,10 @@ impl Backend for NodeBackend {
         })
     }
 
+    fn partitions_count(&self) -> usize {
+        self.access.broker.image().topics.partitions_count()
+    }
+
     fn session(self: Arc<Self>, principal: &Principal, address: SocketAddr) -> Session {
         let (access, listener) = (self.access.clone(), self.listener.clone());
         let own = access.broker.endpoint_of(access.broker.node_id, &listener);

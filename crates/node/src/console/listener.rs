@@ -3,7 +3,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use broker::Broker;
-use console::{Console, Settings};
+use console::{Console, Settings, WorkMemory};
 use controller::ControllerHandle;
 use env::tls::ClientAuth;
 use env::{Env, Listener};
@@ -32,6 +32,7 @@ pub struct ConsoleListener {
 pub(crate) struct ConsoleContext {
     pub to_brokers: Env,
     pub buffer_bytes_max: usize,
+    pub work_bytes_max: usize,
 }
 
 impl ConsoleListener {
@@ -89,8 +90,9 @@ impl ConsoleListener {
             Box::new(reservation)
         };
         let buffers = Buffers::new(context.buffer_bytes_max, Box::new(charge));
+        let memory = WorkMemory::new(context.work_bytes_max, env.clock.clone());
         // Handlers get no network but that of their session, so they cannot use the broker's own credentials.
-        let console = Console::new(Env { net: own.net, ..env.clone() }, settings, Arc::new(backend), buffers);
+        let console = Console::new(Env { net: own.net, ..env.clone() }, settings, Arc::new(backend), buffers, memory);
         let closing = server.limits.closing.clone();
         let serving = async move {
             tokio::select! { biased;

@@ -17,6 +17,7 @@ use network::audit_events::Audit;
 use network::authentication::Authenticator;
 use network::connection::ConnectionSettings;
 use network::connection_quotas::{ConnectionCounts, ListenerCounts};
+use network::handler_memory::{HandlerLimits, HandlerMemory};
 use network::quotas::{Quotas, Windows};
 use network::request_memory::RequestMemory;
 use node_config::{Config, QuotaConfig};
@@ -30,6 +31,7 @@ use crate::listeners::connection_limits::DynamicConnectionLimits;
 use crate::listeners::sockets::Listeners;
 use crate::settings::broker_configs::NodeConfigs;
 use crate::settings::component_settings;
+use crate::settings::memory_budget::MemoryBudget;
 
 pub(crate) struct SocketServer {
     env: Env,
@@ -44,6 +46,7 @@ pub(crate) struct SocketServer {
     pub limits: ConnectionSettings,
     /// The limits of the controller listeners, which stay open until this node has left the quorum.
     pub of_controllers: ConnectionSettings,
+    handler_limits: HandlerLimits,
     windows: Windows,
     securities: ListenerSecurities,
     inter_broker_listener: String,
@@ -62,7 +65,7 @@ impl SocketServer {
         env: &Env,
         config: &Config,
         configs: &Arc<NodeConfigs>,
-        frames_bytes: usize,
+        memory: &MemoryBudget,
         securities: ListenerSecurities,
         audit: Option<Arc<dyn Audit>>,
     ) -> Self {
@@ -71,7 +74,7 @@ impl SocketServer {
         let limits = ConnectionSettings {
             frame_bytes_max: config.network.request_bytes_max,
             idle_max: config.network.connections_max_idle.unwrap_or(Duration::MAX),
-            memory: RequestMemory::new(frames_bytes),
+            memory: RequestMemory::new(memory.requests_bytes),
             clock: env.clock.clone(),
             closing: Arc::new(Semaphore::new(0)),
         };
@@ -89,6 +92,7 @@ impl SocketServer {
             loggers: Arc::default(),
             of_controllers: ConnectionSettings { closing: Arc::new(Semaphore::new(0)), ..limits.clone() },
             limits,
+            handler_limits: memory.handler_limits(),
             windows,
             securities,
             inter_broker_listener: config.inter_broker_listener.clone(),
@@ -111,6 +115,7 @@ impl SocketServer {
             audit: self.audit.clone(),
             quotas: self.quotas.clone(),
             loggers: self.loggers.clone(),
+            handler_memory: HandlerMemory::new(self.handler_limits, self.env.clock.clone()),
         });
         let counts = ConnectionCounts::new(self.windows);
         for (name, listener) in listeners {

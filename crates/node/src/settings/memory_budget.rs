@@ -1,6 +1,7 @@
 //! Divides the memory of this process (the host's, or its cgroup limit) among everything that buffers data for clients.
 //! What is left is for partitions. All of it, with the process itself, stays an eighth below the limit.
 use broker::activity;
+use network::handler_memory::HandlerLimits;
 use node_config::Config;
 
 use super::partition_limits::PartitionLimits;
@@ -66,6 +67,21 @@ impl MemoryBudget {
     /// The part of the budget for responses that the HTTP API may take. One body of the largest size always fits.
     pub fn http_bytes(&self) -> usize {
         (self.responses_bytes / 4).max(2 << 20)
+    }
+
+    /// The memory for what handlers build. It is needed only in bursts, and comes from the eighth that the budgets
+    /// leave and from the part of each partition's memory that is meant for responses.
+    pub fn handler_limits(&self) -> HandlerLimits {
+        HandlerLimits {
+            shared_bytes: (self.responses_bytes / 2).max(4 << 20),
+            request_bytes_max: 2 * self.request_bytes_max,
+            waiting_frame_bytes_max: self.requests_bytes / 4,
+        }
+    }
+
+    /// The memory for what the handlers of the HTTP API build.
+    pub fn console_work_bytes(&self) -> usize {
+        (2 * self.responses_bytes).max(8 << 20)
     }
 
     /// Gives partitions the memory that the budgets leave, and at least an eighth if those are configured too high.

@@ -9,6 +9,7 @@ mod directory_moves;
 mod disk_warning;
 mod failover;
 mod follower_reads;
+mod handler_memory;
 mod idle_partitions;
 mod load_reports;
 mod maintenance;

@@ -16,10 +16,13 @@ use serde::Deserialize;
 use super::reading::{Place, first_record};
 use super::selection::Selection;
 use crate::json_lines::streamed_body;
+use crate::work_memory::holding;
 use crate::{ApiError, Caller, Int64};
 
 /// As text a record may be six times as large, and a node serves many exports at once.
 const RECORD_BYTES_MAX: usize = 4 << 20;
+/// While they are formatted, records take up to this many times their size: as bytes, as values and as text.
+const FORMATTING_FACTOR: usize = 16;
 
 /// Formats a record of a topic's partition.
 type Row = fn(&str, i32, &FoundRecord) -> String;
@@ -37,7 +40,7 @@ async fn export(
     caller: Caller,
     selection: Selection,
     extension: &str,
-    head: &str,
+    head: &'static str,
     row: Row,
 ) -> Result<Response, ApiError> {
     let (search, problem) = selection.open(&caller, None).await?;
@@ -45,11 +48,14 @@ async fn export(
     let name = format!("{}.{extension}", selection.topic);
     let mut export = Export { caller, search, left: selection.limit_or(usize::MAX), topic: selection.topic, row };
     // The first scan is awaited here, so that a missing ACL or a wrong condition gets its own status.
-    let mut next = Ok(Some(head.to_owned() + &export.next_rows().await?.unwrap_or_default()));
+    let mut next = Ok(export.next_rows().await?);
     let body = streamed_body(async move |chunks| {
+        if !head.is_empty() {
+            let _ = chunks.send(head.into()).await;
+        }
         while let Ok(Some(rows)) = next {
             if !rows.is_empty() {
-                let _ = chunks.send(rows.into()).await;
+                let _ = chunks.send(rows).await;
             }
             next = export.next_rows().await;
         }
@@ -70,8 +76,9 @@ struct Export {
 }
 
 impl Export {
-    async fn next_rows(&mut self) -> Result<Option<String>, ApiError> {
+    async fn next_rows(&mut self) -> Result<Option<Bytes>, ApiError> {
         let found = if self.left > 0 { self.search.next(self.left).await? } else { None };
+        let _fetch_permit = self.search.take_fetch_permit();
         if let Some(failure) = self.search.take_failures().pop() {
             return Err(failure.into());
         }
@@ -87,11 +94,14 @@ impl Export {
             return Err(error.remedy("`ottla topic search` exports larger records"));
         }
         if records.is_empty() {
-            return Ok(Some(String::new()));
+            return Ok(Some(Bytes::new()));
         }
         let (topic, row) = (self.topic.clone(), self.row);
+        let record_bytes: usize = records.iter().map(FoundRecord::response_bytes).sum();
+        let work = self.caller.memory.take(record_bytes * FORMATTING_FACTOR).await?;
         let rows = move || Ok(records.iter().map(|record| row(&topic, partition, record)).collect());
-        Ok(Some(in_background(&self.caller.env, rows).await?))
+        let rows: String = in_background(&self.caller.env, rows).await?;
+        Ok(Some(work.kept_for(rows.into_bytes())))
     }
 }
 
@@ -131,7 +141,7 @@ enum Part {
 
 pub async fn payload(caller: Caller, place: PayloadPlace) -> Result<Response, ApiError> {
     let PayloadPlace { topic, partition, offset, part } = place;
-    let record =
+    let (record, fetch_permit) =
         first_record(&caller, Place { topic: topic.clone(), partition, offset, uncommitted: true }, None).await?;
     let missing = |what| ApiError::not_found(format!("{topic}/{partition} has no {what} at offset {offset}"));
     let record = record.filter(|record| record.offset == offset.0).ok_or_else(|| missing("record"))?;
@@ -140,7 +150,7 @@ pub async fn payload(caller: Caller, place: PayloadPlace) -> Result<Response, Ap
         Part::Value => (record.value, "value"),
     };
     let bytes = payload.ok_or_else(|| missing(part))?.bytes;
-    Ok(attachment(&format!("{topic}-{partition}-{offset}-{part}.bin"), bytes.into()))
+    Ok(attachment(&format!("{topic}-{partition}-{offset}-{part}.bin"), holding(bytes, fetch_permit).into()))
 }
 
 /// `name` is made of the name of a topic that exists, whose characters need no quoting.

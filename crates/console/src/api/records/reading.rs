@@ -5,6 +5,7 @@ use client::offset_lookup::OffsetSpec;
 use client::search::{FOLLOW_INTERVAL, Found, Search, SearchRequest};
 use inspection::search::FoundRecord;
 use serde::{Deserialize, Serialize};
+use tokio::sync::OwnedSemaphorePermit;
 
 use super::record_view::RecordView;
 use super::selection::{Commands, Selection, leaders};
@@ -104,15 +105,16 @@ pub struct OneRecord {
 
 pub async fn one(caller: Caller, place: Place) -> Result<OneRecord, ApiError> {
     let partition = place.partition;
-    let record = first_record(&caller, place, Some(ONE_BYTES_MAX)).await?;
+    let (record, _) = first_record(&caller, place, Some(ONE_BYTES_MAX)).await?;
     Ok(OneRecord { record: record.map(|record| RecordView::new(partition, record)) })
 }
 
+/// A large record comes with the permit for its memory.
 pub async fn first_record(
     caller: &Caller,
     Place { topic, partition, offset, uncommitted }: Place,
     payload_bytes_max: Option<usize>,
-) -> Result<Option<FoundRecord>, ApiError> {
+) -> Result<(Option<FoundRecord>, Option<OwnedSemaphorePermit>), ApiError> {
     let (partition, offset) = (Some(partition), Some(offset));
     let selection = Selection { topic, partition, offset, uncommitted, ..Selection::default() };
     let (mut search, _) = selection.open(caller, payload_bytes_max).await?;
@@ -121,7 +123,7 @@ pub async fn first_record(
     match (search.take_failures().pop(), search.take_warnings().into_iter().next()) {
         (Some(failure), _) => Err(failure.into()),
         (None, Some(warning)) => Err(ApiError::conflict(warning)),
-        (None, None) => Ok(record.map(|(_, record)| record)),
+        (None, None) => Ok((record.map(|(_, record)| record), search.take_fetch_permit())),
     }
 }
 

@@ -86,7 +86,9 @@ impl Selection {
     ) -> Result<(Search, Option<ApiError>), ApiError> {
         let request = self.request(payload_bytes_max)?;
         let (leaders, problem) = leaders(caller, &self.topic, self.partition).await?;
-        Ok((Box::pin(Search::open(&caller.session, leaders, request)).await?, problem))
+        let search = Box::pin(Search::open(&caller.session, leaders, request)).await?;
+        // Only a search for whole records fetches large batches.
+        Ok((if payload_bytes_max.is_none() { caller.memory.limit_batches(search) } else { search }, problem))
     }
 
     /// The brokers check the conditions, since compiling a pattern may take too long for the threads of requests.

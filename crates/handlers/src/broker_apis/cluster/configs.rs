@@ -21,6 +21,7 @@ use super::broker_loggers;
 use crate::broker_apis::find_coordinator::MALFORMED;
 use crate::broker_apis::forwarding;
 use crate::broker_apis::request_context::Call;
+use crate::list_response::ListResponse;
 
 /// The resource types that have configs.
 pub const RESOURCE_TYPES: [i8; 5] = [
@@ -48,18 +49,25 @@ pub async fn describe(call: Call) -> RequestResult {
         fixed: broker.replicas.broker_configs(),
         loggers: &broker.loggers,
     };
-    call.reply(&configs.describe(&call.request()?, |on| call.check(on)))
+    let mut list = call.list(response);
+    configs.describe(&call.request()?, |on| call.check(on), &mut list).await?;
+    call.reply_with_list(list)
+}
+
+pub fn response(results: Vec<DescribeConfigsResult>) -> DescribeConfigsResponse {
+    DescribeConfigsResponse { results, ..Default::default() }
 }
 
 impl ConfigSources<'_> {
-    pub fn describe(
+    pub async fn describe(
         &self,
         request: &DescribeConfigsRequestView<'_>,
         authorize: impl Fn(On<'_>) -> Result<(), ErrorCode>,
-    ) -> DescribeConfigsResponse {
+        list: &mut ListResponse<'_, DescribeConfigsResponse, DescribeConfigsResult>,
+    ) -> Result<(), Close> {
         // As in Kafka, one resource of an unsupported type fails all resources of the request.
         let is_served = request.resources.iter().all(|resource| RESOURCE_TYPES.contains(&resource.resource_type));
-        let results = request.resources.iter().map(|resource| {
+        for resource in request.resources {
             let on = match resource.resource_type {
                 Resource::TOPIC_TYPE => On::Topic(resource.resource_name),
                 Resource::GROUP_TYPE => On::Group(resource.resource_name),
@@ -70,13 +78,10 @@ impl ConfigSources<'_> {
                 Some(Err(error)) => refused(error, required_acl_permissions::message(error).to_owned()),
                 Some(Ok(())) => self.describe_one(request, &resource),
             };
-            DescribeConfigsResult {
-                resource_type: resource.resource_type,
-                resource_name: resource.resource_name.to_owned(),
-                ..result
-            }
-        });
-        DescribeConfigsResponse { results: results.collect(), ..Default::default() }
+            let (resource_type, resource_name) = (resource.resource_type, resource.resource_name.to_owned());
+            list.push(DescribeConfigsResult { resource_type, resource_name, ..result }).await?;
+        }
+        Ok(())
     }
 
     fn describe_one(

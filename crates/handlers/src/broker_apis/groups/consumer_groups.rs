@@ -27,23 +27,27 @@ pub async fn heartbeat(call: Call) -> RequestResult {
 }
 
 pub async fn describe(call: Call) -> RequestResult {
-    let request = call.request::<ConsumerGroupDescribeRequestView<'_>>()?.to_message();
+    let request = call.request::<ConsumerGroupDescribeRequestView<'_>>()?;
     let refused =
         |error: ErrorCode, group_id| DescribedGroup { error_code: error.code(), group_id, ..Default::default() };
     let (is_served, described) = (call.serves_consumer_groups(), GroupResponse::into_consumer_group_describe);
-    let asked =
-        call.describe_each(request.group_ids, is_served, GroupRequest::ConsumerGroupDescribe, described, refused);
-    let mut groups = asked.await;
-    for group in groups.iter_mut().filter(|group| request.include_authorized_operations && group.error_code == 0) {
-        group.authorized_operations = call.operations(On::Group(&group.group_id));
-    }
-    for group in &mut groups {
-        let assignments = group.members.iter().flat_map(|member| [&member.assignment, &member.target_assignment]);
-        let topics = assignments.flat_map(|assignment| &assignment.topic_partitions);
-        if let Err(error) = call.check_all_topics(topics.map(|topic| &*topic.topic_name)) {
-            let (error_message, group_id) = (Some(UNAUTHORIZED_TOPICS.to_owned()), std::mem::take(&mut group.group_id));
-            *group = DescribedGroup { error_code: error.code(), error_message, group_id, ..Default::default() };
+    let mut list = call.list(|groups| ConsumerGroupDescribeResponse { groups, ..Default::default() });
+    for group_id in request.group_ids {
+        for mut group in
+            call.describe_group(group_id, is_served, GroupRequest::ConsumerGroupDescribe, described, refused).await
+        {
+            if request.include_authorized_operations && group.error_code == 0 {
+                group.authorized_operations = call.operations(On::Group(&group.group_id));
+            }
+            let assignments = group.members.iter().flat_map(|member| [&member.assignment, &member.target_assignment]);
+            let topics = assignments.flat_map(|assignment| &assignment.topic_partitions);
+            if let Err(error) = call.check_all_topics(topics.map(|topic| &*topic.topic_name)) {
+                let (error_message, group_id) =
+                    (Some(UNAUTHORIZED_TOPICS.to_owned()), std::mem::take(&mut group.group_id));
+                group = DescribedGroup { error_code: error.code(), error_message, group_id, ..Default::default() };
+            }
+            list.push(group).await?;
         }
     }
-    call.reply(&ConsumerGroupDescribeResponse { groups, ..Default::default() })
+    call.reply_with_list(list)
 }

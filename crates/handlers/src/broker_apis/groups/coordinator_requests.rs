@@ -34,30 +34,22 @@ impl Call {
         }
     }
 
-    /// Describes each group at its coordinator. `refused` builds the entry for a group that is rejected before that.
-    pub async fn describe_each<D>(
+    /// Describes a group at its coordinator. `refused` builds the entry for a group that is rejected before that.
+    pub async fn describe_group<D>(
         &self,
-        group_ids: Vec<String>,
+        group_id: &str,
         is_served: bool,
         request: impl Fn(Vec<String>) -> GroupRequest,
         described: impl Fn(GroupResponse) -> Vec<D>,
         refused: impl Fn(ErrorCode, String) -> D,
     ) -> Vec<D> {
-        let mut groups = Vec::with_capacity(group_ids.len());
-        for group_id in group_ids {
-            match () {
-                () if !is_served => groups.push(refused(ErrorCode::UnsupportedVersion, group_id)),
-                () if self.check(On::Group(&group_id)).is_err() => {
-                    groups.push(refused(ErrorCode::GroupAuthorizationFailed, group_id));
-                }
-                () if group_id.is_empty() => groups.push(refused(ErrorCode::InvalidGroupId, group_id)),
-                () => {
-                    let asked = request(vec![group_id.clone()]);
-                    groups.extend(described(self.send_to_group(&group_id, asked).await));
-                }
-            }
-        }
-        groups
+        let error = match () {
+            () if !is_served => ErrorCode::UnsupportedVersion,
+            () if self.check(On::Group(group_id)).is_err() => ErrorCode::GroupAuthorizationFailed,
+            () if group_id.is_empty() => ErrorCode::InvalidGroupId,
+            () => return described(self.send_to_group(group_id, request(vec![group_id.to_owned()])).await),
+        };
+        vec![refused(error, group_id.to_owned())]
     }
 
     /// Authorizes a joining member for the group and for each topic that it subscribes to.

@@ -16,18 +16,23 @@ use crate::broker_apis::request_context::{Call, RequestResult};
 pub async fn describe(call: Call) -> RequestResult {
     let request: DescribeGroupsRequestView<'_> = call.request()?;
     let (allowed, lacks) = allowed(&call, request.groups);
-    let mut groups = Vec::with_capacity(request.groups.len());
+    let mut list = call.list(|groups| DescribeGroupsResponse { groups, ..Default::default() });
     for (group_id, error) in lacks {
-        groups.extend(GroupRequest::DescribeGroups(vec![group_id.to_owned()]).refused(error).into_describe_groups());
+        for group in GroupRequest::DescribeGroups(vec![group_id.to_owned()]).refused(error).into_describe_groups() {
+            list.push(group).await?;
+        }
     }
-    for asked in by_coordinator(&call, allowed) {
-        let any = asked[0].clone();
-        groups.extend(call.send_to_group(&any, GroupRequest::DescribeGroups(asked)).await.into_describe_groups());
+    // One group at a time is asked for, since each may be as large as the metadata of all its members.
+    for group_id in by_coordinator(&call, allowed).into_iter().flatten() {
+        let response = call.send_to_group(&group_id, GroupRequest::DescribeGroups(vec![group_id.clone()])).await;
+        for mut group in response.into_describe_groups() {
+            if request.include_authorized_operations && group.error_code == 0 {
+                group.authorized_operations = call.operations(On::Group(&group.group_id));
+            }
+            list.push(group).await?;
+        }
     }
-    for group in groups.iter_mut().filter(|group| request.include_authorized_operations && group.error_code == 0) {
-        group.authorized_operations = call.operations(On::Group(&group.group_id));
-    }
-    call.reply(&DescribeGroupsResponse { groups, ..Default::default() })
+    call.reply_with_list(list)
 }
 
 pub async fn list(call: Call) -> RequestResult {

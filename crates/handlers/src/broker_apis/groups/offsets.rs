@@ -118,11 +118,11 @@ impl Refused {
 pub async fn fetch(call: Call) -> RequestResult {
     let request = call.request::<OffsetFetchRequestView<'_>>()?.to_message();
     if call.version >= 8 {
-        let mut groups = Vec::with_capacity(request.groups.len());
+        let mut list = call.list(|groups| OffsetFetchResponse { groups, ..Default::default() });
         for group in request.groups {
-            groups.push(fetch_group(&call, group, request.require_stable).await);
+            list.push(fetch_group(&call, group, request.require_stable).await).await?;
         }
-        return call.reply(&OffsetFetchResponse { groups, ..Default::default() });
+        return call.reply_with_list(list);
     }
     let topics = request.topics.map(|topics| {
         let topics = topics.into_iter().map(|topic| OffsetFetchRequestTopics {

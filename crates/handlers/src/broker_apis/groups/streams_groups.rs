@@ -93,35 +93,36 @@ fn make_topics(call: &Call, heartbeat: &mut StreamsHeartbeat) {
 }
 
 pub async fn describe(call: Call) -> RequestResult {
-    let request = call.request::<StreamsGroupDescribeRequestView<'_>>()?.to_message();
+    let request = call.request::<StreamsGroupDescribeRequestView<'_>>()?;
     let refused =
         |error: ErrorCode, group_id| DescribedGroup { error_code: error.code(), group_id, ..Default::default() };
     let (is_served, described) = (call.serves_streams_groups(), GroupResponse::into_streams_group_describe);
-    let asked =
-        call.describe_each(request.group_ids, is_served, GroupRequest::StreamsGroupDescribe, described, refused);
-    let mut groups = asked.await;
-    for group in groups.iter_mut().filter(|group| group.error_code == 0) {
-        if request.include_authorized_operations {
-            group.authorized_operations = call.operations(On::Group(&group.group_id));
-        }
-        if request.include_topology_description {
-            group.topology_description_status = DESCRIPTION_NOT_STORED;
+    let mut list = call.list(|groups| StreamsGroupDescribeResponse { groups, ..Default::default() });
+    for group_id in request.group_ids {
+        for mut group in
+            call.describe_group(group_id, is_served, GroupRequest::StreamsGroupDescribe, described, refused).await
+        {
+            if request.include_authorized_operations && group.error_code == 0 {
+                group.authorized_operations = call.operations(On::Group(&group.group_id));
+            }
+            if request.include_topology_description && group.error_code == 0 {
+                group.topology_description_status = DESCRIPTION_NOT_STORED;
+            }
+            let subtopologies = group.topology.iter().flat_map(|topology| topology.subtopologies.iter().flatten());
+            let topics = subtopologies.flat_map(|one| {
+                let internal = one.repartition_source_topics.iter().chain(&one.state_changelog_topics);
+                let others = one.source_topics.iter().chain(&one.repartition_sink_topics);
+                internal.map(|topic| topic.name.as_str()).chain(others.map(String::as_str))
+            });
+            if let Err(error) = call.check_all_topics(topics) {
+                let error_message = Some(UNAUTHORIZED_TOPICS.to_owned());
+                let group_id = std::mem::take(&mut group.group_id);
+                group = DescribedGroup { error_code: error.code(), error_message, group_id, ..Default::default() };
+            }
+            list.push(group).await?;
         }
     }
-    for group in &mut groups {
-        let subtopologies = group.topology.iter().flat_map(|topology| topology.subtopologies.iter().flatten());
-        let topics = subtopologies.flat_map(|one| {
-            let internal = one.repartition_source_topics.iter().chain(&one.state_changelog_topics);
-            let others = one.source_topics.iter().chain(&one.repartition_sink_topics);
-            internal.map(|topic| topic.name.as_str()).chain(others.map(String::as_str))
-        });
-        if let Err(error) = call.check_all_topics(topics) {
-            let error_message = Some(UNAUTHORIZED_TOPICS.to_owned());
-            let group_id = std::mem::take(&mut group.group_id);
-            *group = DescribedGroup { error_code: error.code(), error_message, group_id, ..Default::default() };
-        }
-    }
-    call.reply(&StreamsGroupDescribeResponse { groups, ..Default::default() })
+    call.reply_with_list(list)
 }
 
 /// Rejects a topology description, as Kafka does when no plugin is configured to store it.

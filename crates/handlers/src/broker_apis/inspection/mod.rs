@@ -6,6 +6,8 @@ mod refusal;
 mod search;
 mod takeover;
 
+use inspection::groups::{ReadLogBounds, ReadRecordTimes};
+use inspection::search::ScanRecords;
 use inspection::{Query, REQUEST_BYTES_MAX, Request, TAG};
 use network::connection::Handled;
 use protocol::describe_cluster_response::DescribeClusterResponse;
@@ -13,6 +15,7 @@ use protocol::{ErrorCode, TaggedField};
 
 use self::refusal::Refusal;
 use super::request_context::{Call, RequestResult};
+use crate::admission::UNKNOWN_RESPONSE_BYTES;
 
 /// Each handler is an `async fn(&Call, Q) -> Result<Q::Result, Refusal>` for a query `Q`.
 macro_rules! handlers {
@@ -46,10 +49,18 @@ handlers! {
 
 /// Responds to a DescribeCluster request that carries this query.
 pub(super) async fn handle(call: &Call, json: &[u8]) -> RequestResult {
-    let answered = async { answer(call, parse(json)?).await }.await;
+    let request = parse(json);
+    let is = |name: &str| request.as_ref().is_ok_and(|request| request.query == name);
+    let is_scan = is(ScanRecords::NAME);
+    // A coordinator's queries never wait, since it holds memory meanwhile. Scans have the budget of fetched records.
+    let may_wait = !is_scan && !is(ReadLogBounds::NAME) && !is(ReadRecordTimes::NAME);
+    if let Some(admission) = call.admission.as_ref().filter(|_| may_wait) {
+        admission.grant.grow_to(admission.bytes().max(UNKNOWN_RESPONSE_BYTES)).await?;
+    }
+    let answered = async { answer(call, request?).await }.await;
     let json = answered.unwrap_or_else(|Refusal(error)| serde_json::to_vec(&Err::<(), _>(error)).unwrap_or_default());
     let mut reservation = call.broker.response_memory.reserve();
-    reservation.add(json.len());
+    reservation.add(if is_scan { json.len() } else { 0 });
     let mut handled = call.reply(&DescribeClusterResponse {
         unknown_tagged_fields: vec![TaggedField { tag: TAG, value: json.into() }],
         cluster_id: call.broker.cluster_id.clone(),

@@ -36,18 +36,19 @@ fn message(error: ErrorCode) -> Option<String> {
 
 pub async fn describe(call: Call) -> RequestResult {
     let request = call.request::<DescribeShareGroupOffsetsRequestView<'_>>()?.to_message();
-    let mut groups = Vec::with_capacity(request.groups.len());
+    let mut list = call.list(|groups| DescribeShareGroupOffsetsResponse { groups, ..Default::default() });
     for group in request.groups {
         let lack = match call.serves_share_groups() {
             true => call.check(On::Group(&group.group_id)).err(),
             false => Some(ErrorCode::UnsupportedVersion),
         };
-        groups.push(match lack {
+        let described = match lack {
             None => describe_group(&call, group).await,
             Some(error) => failed_group(group.group_id, error, None),
-        });
+        };
+        list.push(described).await?;
     }
-    call.reply(&DescribeShareGroupOffsetsResponse { groups, ..Default::default() })
+    call.reply_with_list(list)
 }
 
 fn failed_group(group_id: String, error: ErrorCode, text: Option<String>) -> DescribeShareGroupOffsetsResponseGroup {

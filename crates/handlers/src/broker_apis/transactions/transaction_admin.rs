@@ -58,12 +58,14 @@ pub async fn list(call: Call) -> RequestResult {
 
 pub async fn describe(call: Call) -> RequestResult {
     let request: DescribeTransactionsRequestView<'_> = call.request()?;
-    let states = request.transactional_ids.iter().map(|id| {
+    let mut list =
+        call.list(|transaction_states| DescribeTransactionsResponse { transaction_states, ..Default::default() });
+    for id in request.transactional_ids {
         let described = call.check(On::TransactionalId(id)).and_then(|()| match id.is_empty() {
             true => Err(ErrorCode::InvalidRequest),
             false => call.broker.transactions.describe(id),
         });
-        match described {
+        let state = match described {
             Ok(mut transaction) => {
                 transaction.partitions.retain(|topic, _| call.may(On::Topic(topic)));
                 describe_one(id, transaction)
@@ -71,9 +73,10 @@ pub async fn describe(call: Call) -> RequestResult {
             Err(error) => {
                 TransactionState { error_code: error.code(), transactional_id: id.to_owned(), ..Default::default() }
             }
-        }
-    });
-    call.reply(&DescribeTransactionsResponse { transaction_states: states.collect(), ..Default::default() })
+        };
+        list.push(state).await?;
+    }
+    call.reply_with_list(list)
 }
 
 fn describe_one(id: &str, transaction: Transaction) -> TransactionState {
