@@ -848,6 +848,8 @@ SUITES += [
     Operations("http_guards", "the guards and limits of both HTTP ports, and the console's files and keys"),
     Operations("http_logins", "passwords, tokens, certificates and cookies at the console"),
     RawOperations("http_callers", "ACLs, quotas and the audit log for the console's users on other brokers; a frozen broker"),
+    Operations("memory", "the largest requests and downloads, sixteen at once, in a container of 256 MiB", waits_mostly=False),
+    Operations("memory_sweep", "every API and HTTP route at the limits of such a container", waits_mostly=False, seconds_max=1800),
     NamespaceOperations("http_exposure", "the console's default port, and what other hosts may do there"),
     Schemathesis("http_schema", "generated requests to every route of the HTTP API, and its responses against openapi.json"),
     Operations("oauth", "claims of OAuth tokens, EdDSA, assertions, a provider behind a proxy"),

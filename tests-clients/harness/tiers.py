@@ -23,7 +23,7 @@ LONG = {
     # These fetch helm and docker-compose, and restart whole clusters.
     "containers-chart", "containers-compose",
     # These measure memory or need a fast broker.
-    "churn", "events", "flights", "flights-cluster", "flights-secured", "growth", "hostile",
+    "churn", "events", "flights", "flights-cluster", "flights-secured", "growth", "hostile", "operations-memory_sweep",
     # These are variants of suites that `ci` runs.
     "connect-exactly-once", "connect-exactly-once-cluster", "karapace", "monitors", "platformatic", "rolling-restart",
     "schema-registry", "share-groups-cluster", "streams-cluster", "tokens-beside-kafka", "transactions-cluster",
