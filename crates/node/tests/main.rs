@@ -2,6 +2,7 @@
 
 // The test harnesses.
 mod broker_host;
+mod live_heap;
 mod test_client;
 
 // The tests.
@@ -17,6 +18,7 @@ mod format_migration;
 mod invalid_config_values;
 mod log_configs;
 mod log_dirs;
+mod memory_under_churn;
 mod network_configs;
 mod quorum_recovery;
 mod sasl_authentication;
