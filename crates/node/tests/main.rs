@@ -2,6 +2,7 @@
 
 // The test harnesses.
 mod broker_host;
+mod live_heap;
 mod test_client;
 
 // The tests.
@@ -18,6 +19,7 @@ mod invalid_config_values;
 mod log_configs;
 mod log_dirs;
 mod lost_wake_ups;
+mod memory_under_churn;
 mod network_configs;
 mod quorum_recovery;
 mod recreated_topics;
