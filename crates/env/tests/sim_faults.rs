@@ -244,3 +244,40 @@ fn a_frozen_disk_blocks_syncs_until_the_thaw_and_a_slow_one_delays_each_sync() {
         assert_eq!(syncs(), 5);
     });
 }
+
+#[test]
+fn a_frozen_directory_blocks_only_the_workers_that_use_it() {
+    for (frozen, is_blocked) in [("/file", true), ("/fil", false)] {
+        simulate(Settings::seed(10), |world| async move {
+            let host = world.host("m");
+            write(&host.env(), "/file");
+            let synced = Arc::<Mutex<Vec<Instant>>>::default();
+            let syncs = || synced.lock().unwrap().len();
+            host.freeze_directory(frozen);
+            host.env().spawn.worker("syncer", Box::new(Syncer(host.env(), synced.clone())));
+            world.sleep(ms(200)).await;
+            assert_eq!(syncs() == 1, is_blocked, "{frozen}");
+            host.thaw_disk();
+            world.sleep(ms(200)).await;
+            assert!(syncs() > 1);
+        });
+    }
+}
+
+#[test]
+fn the_hosts_of_one_machine_share_their_address_and_clock_but_not_their_process() {
+    simulate(Settings::seed(11), |world| async move {
+        let first = world.host("first");
+        let second = world.host_beside("second", &first);
+        serve(second.env());
+        first.jump_wall_ms(5_000);
+        assert_eq!(second.wall_ms(), world.env().clock.wall_ms() + 5_000);
+        first.kill();
+        let mut connection = world.env().net.connect(address(&first)).await.unwrap();
+        assert_eq!(round_trip(&mut connection, 1).await.unwrap(), 2);
+        first.boot();
+        second.kill();
+        let refused = world.env().net.connect(address(&second)).await.err().map(|error| error.kind());
+        assert_eq!(refused, Some(ErrorKind::ConnectionRefused));
+    });
+}

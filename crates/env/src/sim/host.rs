@@ -29,7 +29,9 @@ pub struct HostCore {
     core: Arc<SimCore>,
     pub id: usize,
     pub name: String,
-    wall_jump_ms: AtomicI64,
+    /// The id of the first host of the same machine. The hosts of a machine have one address and one wall clock.
+    machine: usize,
+    wall_jump_ms: Arc<AtomicI64>,
     disk_stalls_until: AtomicU64,
     /// How much longer than usual each sync takes.
     sync_delay_ns: AtomicU64,
@@ -76,7 +78,7 @@ const KILLED: u8 = 1;
 const WITHOUT_POWER: u8 = 2;
 
 impl HostCore {
-    pub fn new(core: &Arc<SimCore>, id: usize, name: &str, disk: Option<Disk>) -> Arc<Self> {
+    pub fn new(core: &Arc<SimCore>, id: usize, name: &str, disk: Option<Disk>, beside: Option<&Self>) -> Arc<Self> {
         let mut rng = core.fork_rng();
         let empty = Disk::new(rng.next_u64());
         let disk = disk.unwrap_or(empty);
@@ -86,7 +88,8 @@ impl HostCore {
             core: core.clone(),
             id,
             name: name.to_owned(),
-            wall_jump_ms: AtomicI64::new(0),
+            machine: beside.map_or(id, |other| other.machine),
+            wall_jump_ms: beside.map(|other| other.wall_jump_ms.clone()).unwrap_or_default(),
             disk_stalls_until: AtomicU64::new(0),
             sync_delay_ns: AtomicU64::new(0),
             frozen: Mutex::default(),
@@ -98,7 +101,7 @@ impl HostCore {
     }
 
     pub fn ip(&self) -> IpAddr {
-        let number = u16::try_from(self.id + 1).expect("fewer than 65,535 hosts");
+        let number = u16::try_from(self.machine + 1).expect("fewer than 65,535 hosts");
         let [high, low] = number.to_be_bytes();
         Ipv4Addr::new(10, 0, high, low).into()
     }
@@ -257,7 +260,14 @@ impl Host {
         lock(&self.core.frozen).get_or_insert_default();
     }
 
+    /// Like [`Host::freeze_disk`], but blocks only the workers that write to this directory or sync it.
+    pub fn freeze_directory(&self, path: &str) {
+        self.disk().set_frozen_directory(Some(path));
+        self.freeze_disk();
+    }
+
     pub fn thaw_disk(&self) {
+        self.disk().set_frozen_directory(None);
         let waiting = lock(&self.core.frozen).take();
         waiting.into_iter().flatten().for_each(|thread| thread.thaw());
     }
@@ -402,7 +412,7 @@ impl HostProcess {
             busy_ns += core.sync_ns() + self.host.sync_delay_ns.load(Ordering::Relaxed);
         }
         if work.writes + work.syncs > 0 {
-            if lock(&self.host.frozen).is_some() {
+            if lock(&self.host.frozen).is_some() && !work.avoids_frozen_directory {
                 return FROZEN;
             }
             busy_ns += self.host.disk_stalls_until.load(Ordering::Relaxed).saturating_sub(core.now());

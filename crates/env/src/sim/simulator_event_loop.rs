@@ -37,7 +37,7 @@ where
 {
     let core = SimCore::new(settings);
     let _end = TearDownGuard { core: &core };
-    let host = new_host(&core, "scenario", None);
+    let host = new_host(&core, "scenario", None, None);
     let world = World { core: core.clone(), scenario: host.clone() };
     let output = Arc::new(Mutex::new(None));
     let future = scenario(world);
@@ -78,9 +78,9 @@ fn waiting_threads(core: &Arc<SimCore>) -> String {
     format!("waiting threads: {}", threads.collect::<Vec<_>>().join(", "))
 }
 
-fn new_host(core: &Arc<SimCore>, name: &str, disk: Option<Disk>) -> Host {
+fn new_host(core: &Arc<SimCore>, name: &str, disk: Option<Disk>, beside: Option<&Host>) -> Host {
     let mut hosts = lock(&core.hosts);
-    let host = Host { core: HostCore::new(core, hosts.len(), name, disk) };
+    let host = Host { core: HostCore::new(core, hosts.len(), name, disk, beside.map(|other| &*other.core)) };
     hosts.push(host.core.clone());
     drop(hosts);
     host.boot();
@@ -90,12 +90,18 @@ fn new_host(core: &Arc<SimCore>, name: &str, disk: Option<Disk>) -> Host {
 impl World {
     /// Creates and boots a host with an empty disk.
     pub fn host(&self, name: &str) -> Host {
-        new_host(&self.core, name, None)
+        new_host(&self.core, name, None, None)
+    }
+
+    /// Creates and boots a host for a second process on the machine of `other`, whose address and wall clock it shares. It
+    /// has a disk of its own, and a power loss or a network fault of the machine must be applied to both hosts.
+    pub fn host_beside(&self, name: &str, other: &Host) -> Host {
+        new_host(&self.core, name, None, Some(other))
     }
 
     /// Creates and boots a host with the given disk.
     pub fn host_with_disk(&self, name: &str, disk: Disk) -> Host {
-        new_host(&self.core, name, Some(disk))
+        new_host(&self.core, name, Some(disk), None)
     }
 
     /// Kills a host that is no longer needed, and frees its disk's memory.

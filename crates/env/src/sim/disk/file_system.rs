@@ -36,6 +36,9 @@ pub struct DiskState {
     pub faults: Faults,
     pub rng: SeededRng,
     pub work: DiskWork,
+    /// The only directory to which the freeze of the host's disk applies, and whether the present step has changed it.
+    pub frozen_directory: Option<Arc<Path>>,
+    pub is_frozen_directory_used: bool,
     pub wall_ms: i64,
     locks: BTreeSet<(InodeId, String)>,
     open: BTreeMap<InodeId, u32>,
@@ -144,6 +147,8 @@ impl DiskState {
             faults: Faults::default(),
             rng: SeededRng::new(seed),
             work: DiskWork::default(),
+            frozen_directory: None,
+            is_frozen_directory_used: false,
             wall_ms: 0,
             locks: BTreeSet::new(),
             open: BTreeMap::new(),
@@ -183,6 +188,8 @@ impl DiskState {
         self.check_power()?;
         let number = self.operations;
         self.operations += 1;
+        self.is_frozen_directory_used |=
+            self.frozen_directory.as_ref().is_some_and(|it| Path::new(path).starts_with(it));
         if let Some(journal) = &mut self.journal {
             journal.push(Operation { number, call, path: path.to_owned() });
         }

@@ -51,6 +51,8 @@ pub struct DiskWork {
     pub writes: u64,
     pub written_bytes: u64,
     pub syncs: u64,
+    /// Whether one directory is frozen, and no call has changed it.
+    pub avoids_frozen_directory: bool,
 }
 
 impl Default for Disk {
@@ -288,10 +290,16 @@ impl Disk {
         std::mem::take(&mut self.state().work)
     }
 
+    pub(super) fn set_frozen_directory(&self, path: Option<&str>) {
+        self.state().frozen_directory = path.map(|path| Path::new(path).into());
+    }
+
     /// Returns the I/O of the simulation step that has just ended, and whether the power failed during it.
     pub(super) fn step_ended(&self, wall_ms: i64) -> (DiskWork, bool) {
         let mut state = self.state();
         state.wall_ms = wall_ms;
+        let is_used = std::mem::take(&mut state.is_frozen_directory_used);
+        state.work.avoids_frozen_directory = state.frozen_directory.is_some() && !is_used;
         (std::mem::take(&mut state.work), state.power == Power::Off)
     }
 }

@@ -155,7 +155,7 @@ impl Network {
     fn try_connect(&self, boot: &Arc<HostProcess>, to: SocketAddr) -> io::Result<Option<Connection>> {
         let core = boot.core();
         let own = boot.host.id;
-        let target = if to.ip().is_loopback() { Some(boot.host.clone()) } else { host_at(core, to.ip()) };
+        let target = if to.ip().is_loopback() { Some(boot.host.clone()) } else { host_at(core, to) };
         let target = target.ok_or(io::ErrorKind::HostUnreachable)?;
         let Some(peer) = target.boot().filter(|peer| peer.can_act()) else { return Ok(None) };
         let mut state = lock(&self.state);
@@ -213,8 +213,13 @@ fn covers(bound: IpAddr, ip: IpAddr) -> bool {
     bound == ip || bound.is_unspecified() && (bound.is_ipv6() || ip.is_ipv4())
 }
 
-fn host_at(core: &SimCore, ip: IpAddr) -> Option<Arc<HostCore>> {
-    lock(&core.hosts).iter().find(|host| host.ip() == ip).cloned()
+/// The host that gets a connection to this address. Among the hosts of one machine that is the one that listens on the
+/// port, or else one that is up and so refuses it.
+fn host_at(core: &SimCore, to: SocketAddr) -> Option<Arc<HostCore>> {
+    let mut hosts: Vec<_> = lock(&core.hosts).iter().filter(|host| host.ip() == to.ip()).cloned().collect();
+    let listens = |host: &HostCore| lock(&core.network.state).listeners_at(host.id, to.port()).next().is_some();
+    hosts.sort_by_key(|host| (listens(host), host.boot().is_some()));
+    hosts.pop()
 }
 
 impl Backlog {
@@ -244,7 +249,7 @@ impl crate::Net for Net {
         let boot = self.boot.clone();
         Box::pin(async move {
             let core = boot.core().clone();
-            let target = host_at(&core, to.ip());
+            let target = host_at(&core, to);
             let there = target.map(|target| Route { from: boot.host.id, to: target.id });
             let give_up = core.now() + CONNECT_TIMEOUT_NS;
             while core.now() < give_up {
