@@ -3,7 +3,7 @@
 //! survive, nothing else may appear, and recovered data must survive a later power loss.
 //!
 //! By default sequences of three operations are sampled. `OTTLA_ENUMERATION=10` runs ten times as much, including all
-//! of them.
+//! of them. `OTTLA_SEED` draws other samples.
 
 use crate::crash_model::{self, Bounds, Op, Report, enumerate, sample};
 
@@ -11,6 +11,10 @@ const OPS: &[Op] = &Op::ALL;
 
 fn factor() -> u64 {
     std::env::var("OTTLA_ENUMERATION").ok().and_then(|text| text.parse().ok()).unwrap_or(1)
+}
+
+fn seed(number: u64) -> u64 {
+    number + std::env::var("OTTLA_SEED").ok().and_then(|text| text.parse::<u64>().ok()).unwrap_or(0)
 }
 
 fn print(name: &str, report: &Report) {
@@ -21,7 +25,7 @@ fn print(name: &str, report: &Report) {
 #[test]
 fn every_sequence_of_one_and_two_operations_survives() {
     let mut report = Report::default();
-    let bounds = Bounds { outcomes_max: 8 * factor() as usize, second_crashes: 1, seed: 1 };
+    let bounds = Bounds { outcomes_max: 8 * factor() as usize, second_crashes: 1, seed: seed(1) };
     for length in 1..=2 {
         enumerate(OPS, length, &bounds, &mut report);
     }
@@ -31,7 +35,7 @@ fn every_sequence_of_one_and_two_operations_survives() {
 #[test]
 fn every_sequence_of_three_operations_survives() {
     let mut report = Report::default();
-    let bounds = Bounds { outcomes_max: 2 * factor() as usize, second_crashes: 0, seed: 2 };
+    let bounds = Bounds { outcomes_max: 2 * factor() as usize, second_crashes: 0, seed: seed(2) };
     if factor() < 10 {
         sample(OPS, 3, 300 * factor(), &bounds, &mut report);
     } else {
@@ -43,7 +47,7 @@ fn every_sequence_of_three_operations_survives() {
 #[test]
 fn sampled_sequences_of_four_and_five_operations_survive() {
     let mut report = Report::default();
-    let bounds = Bounds { outcomes_max: 3, second_crashes: 1, seed: 3 };
+    let bounds = Bounds { outcomes_max: 3, second_crashes: 1, seed: seed(3) };
     sample(OPS, 4, 60 * factor(), &bounds, &mut report);
     sample(OPS, 5, 60 * factor(), &bounds, &mut report);
     print("four and five", &report);
@@ -53,7 +57,7 @@ fn sampled_sequences_of_four_and_five_operations_survive() {
 fn sampled_sequences_survive_with_syncs_of_the_whole_file_system() {
     crash_model::FILE_SYSTEM_SYNC_MIN.set(1);
     let mut report = Report::default();
-    sample(OPS, 4, 60 * factor(), &Bounds { outcomes_max: 3, second_crashes: 0, seed: 4 }, &mut report);
+    sample(OPS, 4, 60 * factor(), &Bounds { outcomes_max: 3, second_crashes: 0, seed: seed(4) }, &mut report);
     print("the whole file system", &report);
 }
 
@@ -64,7 +68,7 @@ fn one_sequence_survives_many_crashes() {
     let find = |name: &str| *OPS.iter().find(|op| format!("{op:?}") == name).unwrap_or_else(|| panic!("no {name}"));
     let sequence: Vec<Op> = asked.split_whitespace().map(find).collect();
     let mut report = Report::default();
-    let bounds = Bounds { outcomes_max: 20, second_crashes: 2, seed: 3 };
+    let bounds = Bounds { outcomes_max: 20, second_crashes: 2, seed: seed(3) };
     crash_model::run_one(&sequence, &bounds, &mut report);
     print(&asked, &report);
 }

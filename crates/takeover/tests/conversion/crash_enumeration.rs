@@ -3,6 +3,7 @@
 //! uninterrupted run. Some of the repairs crash too.
 //!
 //! `OTTLA_ENUMERATION=10` tries ten times as many outcomes of each power loss, and ten times as many second crashes.
+//! `OTTLA_SEED` draws others.
 use std::collections::BTreeSet;
 
 use env::sim::SeededRng;
@@ -57,7 +58,8 @@ impl Enumeration {
         node.give_back().unwrap();
         let factor = std::env::var("OTTLA_ENUMERATION").ok().and_then(|text| text.parse().ok()).unwrap_or(1);
         let (original, given_back) = (kafka.files(), node.files());
-        let (rng, seen) = (SeededRng::new(1), BTreeSet::new());
+        let seed = std::env::var("OTTLA_SEED").ok().and_then(|text| text.parse().ok()).unwrap_or(1);
+        let (rng, seen) = (SeededRng::new(seed), BTreeSet::new());
         Enumeration { original, given_back, factor, rng, seen, states: 0, half_converted: 0 }
     }
 
