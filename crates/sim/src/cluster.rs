@@ -1,8 +1,9 @@
-//! A simulated cluster, in which each broker has its own host, disk and process.
-mod faults;
+//! A simulated cluster, in which each node has its own host, disk and process.
+pub(crate) mod faults;
 pub mod nodes;
 pub mod scenario;
 
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -16,6 +17,7 @@ use crate::clients::shared_client_state::ClientContext;
 use crate::cluster::nodes::Nodes;
 use crate::invariant_checks::broker_restart_history::BrokerHistory;
 use crate::invariant_checks::record_invariants::{MARK_PREFIX, RecordChecker};
+use crate::shape::Controllers;
 
 pub const PORT: u16 = 9092;
 
@@ -27,7 +29,7 @@ pub struct NodeIdentity {
     pub addresses: Arc<[SocketAddr]>,
 }
 
-/// A simulated broker with its host, whether it is running or not.
+/// A simulated broker or separate controller with its host, whether it is running or not.
 pub struct Broker {
     pub seat: NodeIdentity,
     pub machine: Host,
@@ -41,6 +43,10 @@ pub struct Cluster {
     pub shared: ClientContext,
     pub nodes: Nodes,
     brokers: Vec<Broker>,
+    /// The controllers that are no brokers.
+    controllers: Vec<Broker>,
+    /// The brokers that have a failed log directory until their next start.
+    impaired: BTreeSet<BrokerId>,
 }
 
 /// With `durability=relaxed`, simultaneous power losses may destroy records acknowledged up to this long before.
@@ -87,17 +93,35 @@ impl Cluster {
         let broker_history = BrokerHistory::new(brokers, MIN_IN_SYNC.min(brokers), Some(isr_of));
         let shared =
             ClientContext::new(world.env(), addresses.clone(), RecordChecker::new(broker_history, RELAXED_WINDOW));
-        let broker = |(place, machine)| {
-            let seat = NodeIdentity { id: id_of(place), addresses: addresses.clone() };
-            Broker { seat, machine, process: Process::default() }
+        let node = |id, machine| Broker {
+            seat: NodeIdentity { id, addresses: addresses.clone() },
+            machine,
+            process: Process::default(),
         };
-        let brokers = machines.into_iter().enumerate().map(broker).collect();
-        let mut cluster = Self { world: world.clone(), shared, nodes, brokers };
-        for place in 0..cluster.brokers.len() {
-            cluster.brokers[place].machine.disk().watch_marks(MARK_PREFIX);
-            cluster.begin(place);
+        let controller = |(id, broker): (BrokerId, &Host)| match nodes.shape().controllers {
+            Some(Controllers::Separate) => Some(node(id, world.host(&format!("controller-{id}")))),
+            Some(Controllers::Colocated) => Some(node(id, world.host_beside(&format!("controller-{id}"), broker))),
+            Some(Controllers::Combined) | None => None,
+        };
+        let controllers = nodes.voters().into_iter().zip(&machines).filter_map(controller).collect();
+        let brokers = machines.into_iter().enumerate().map(|(place, machine)| node(id_of(place), machine)).collect();
+        let mut cluster = Self { world: world.clone(), shared, nodes, brokers, controllers, impaired: BTreeSet::new() };
+        for node in cluster.all_nodes() {
+            cluster.machine(node).disk().watch_marks(MARK_PREFIX);
+            cluster.begin(node);
         }
         cluster
+    }
+
+    /// The brokers, and then the separate controllers.
+    pub fn all_nodes(&self) -> Vec<BrokerId> {
+        self.brokers.iter().chain(&self.controllers).map(|node| node.seat.id).collect()
+    }
+
+    /// The nodes that share the machine of this one, itself included.
+    pub fn on_machine_of(&self, node: BrokerId) -> Vec<BrokerId> {
+        let (ip, nodes) = (self.machine(node).ip(), self.brokers.iter().chain(&self.controllers));
+        nodes.filter(|other| other.machine.ip() == ip).map(|other| other.seat.id).collect()
     }
 
     pub fn ids(&self) -> Vec<BrokerId> {
@@ -108,14 +132,28 @@ impl Cluster {
         &self.of(broker).machine
     }
 
-    fn of(&self, broker: BrokerId) -> &Broker {
-        self.brokers.iter().find(|there| there.seat.id == broker).expect("a broker of this cluster")
+    fn of(&self, node: BrokerId) -> &Broker {
+        self.brokers
+            .iter()
+            .chain(&self.controllers)
+            .find(|there| there.seat.id == node)
+            .expect("a node of this cluster")
     }
 
-    fn begin(&mut self, place: usize) {
-        let broker = &mut self.brokers[place];
-        broker.process = self.nodes.start(&broker.machine, &broker.seat);
-        self.shared.checker().broker_history.booted(place, broker.machine.disk());
+    /// The index of a broker. A separate controller has none.
+    pub fn place_of(&self, node: BrokerId) -> Option<usize> {
+        self.brokers.iter().position(|broker| broker.seat.id == node)
+    }
+
+    fn begin(&mut self, node: BrokerId) {
+        let ip_of = |voter| self.machine(voter).ip();
+        let voters: Vec<_> = self.nodes.voters().into_iter().map(|voter| (voter, ip_of(voter))).collect();
+        let process = self.nodes.start(self.machine(node), &self.of(node).seat, &voters);
+        if let Some(place) = self.place_of(node) {
+            self.shared.checker().broker_history.booted(place, self.machine(node).disk());
+        }
+        let mut nodes = self.brokers.iter_mut().chain(&mut self.controllers);
+        nodes.find(|there| there.seat.id == node).expect("a node of this cluster").process = process;
     }
 
     /// All partitions that the record checker tracks, except those of topics that are being deleted.
@@ -129,6 +167,10 @@ impl Process {
     pub fn set_started(&self, starts: bool) {
         *self.starts.lock().unwrap_or_else(PoisonError::into_inner) = Some(starts);
         self.is_known.notify_one();
+    }
+
+    pub fn has_started(&self) -> bool {
+        *self.starts.lock().unwrap_or_else(PoisonError::into_inner) == Some(true)
     }
 
     /// Waits until a shutdown is requested. The process calls [`Process::has_stopped`] once it has shut down.

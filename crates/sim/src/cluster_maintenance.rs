@@ -1,10 +1,11 @@
 //! Simulates a cluster whose operator, a human administrator, stops nodes, swaps their disks and moves them to other
 //! addresses, while clients write. Each seed has a few incidents (sets of faults with their recovery), which begin and
-//! end with a healthy cluster. Two guarantees are checked:
+//! end with a healthy cluster. Three guarantees are checked:
 //!
 //! 1. No acknowledged record is lost if a replica that has it returns before the controller stops waiting for it.
 //! 2. Once a majority of the controllers and one replica run, the partition has a leader, or `ottla cluster health`
 //!    names the command that elects one.
+//! 3. In the end all in-sync replicas have the same committed records.
 //!
 //! The scenarios of [`balancing`] use the same hosts, clients and checks.
 pub mod balancing;
@@ -15,6 +16,7 @@ mod hosts;
 mod incident_fault_selection;
 mod move_monitor;
 mod service_manager;
+mod shape_faults;
 mod workload;
 mod write_history;
 
@@ -26,7 +28,10 @@ use self::client::Client;
 pub use self::event_log::{EventLog, Failure};
 use self::hosts::{Hosts, Layout};
 use self::incident_fault_selection::{Backup, DiskFault, Incident, NodeOutage, Outage, ReturnDisk, StopMethod};
+use self::shape_faults::DirectoryMove;
 use self::write_history::{ExpectedData, PartitionName, Verdict, WriteHistory};
+use crate::invariant_checks::replica_comparison::{self, ReplicaRecords};
+use crate::shape::{Controllers, Shape};
 
 /// The cluster must be healthy within this time once all nodes run and all faults have ended.
 const HEALTHY_MAX: Duration = Duration::from_secs(90);
@@ -64,29 +69,40 @@ struct Operator {
     client: Client,
     history: WriteHistory,
     event_log: EventLog,
+    /// The brokers that have come back in time, if the metadata has gone back by itself in the last incident.
+    in_time_at_rollback: Option<Vec<i32>>,
+    directory_moves: Vec<DirectoryMove>,
 }
 
 /// Runs one seed, and writes what happens into `event_log`. `with_moves` adds a fourth broker, and lets replicas move
 /// during each incident.
-pub async fn run(world: World, seed: u64, with_moves: bool, event_log: EventLog) -> Result<(), Failure> {
+pub async fn run(world: World, seed: u64, shape: Shape, with_moves: bool, event_log: EventLog) -> Result<(), Failure> {
     let mut chance = SeededRng::new(seed ^ 0x5eed_0005);
     let layout = *chance.pick(&[Layout::Combined, Layout::Combined, Layout::Grown, Layout::Separate]);
-    let mut operator = Operator::new(world, layout, chance, event_log);
+    let layout = match (shape.controllers, layout) {
+        (Some(Controllers::Colocated), _) => Layout::Colocated,
+        (Some(Controllers::Separate), _) => Layout::Separate,
+        (Some(Controllers::Combined), Layout::Separate) => Layout::Combined,
+        (Some(Controllers::Combined) | None, layout) => layout,
+    };
+    shape.words().into_iter().for_each(|word| event_log.note(&world, format!("shape: {word}"), ""));
+    let mut operator = Operator::new(world, layout, shape, chance, event_log);
     let monitor = operator.hosts.monitor.clone();
     let result = match with_moves {
-        true => monitor.guard(Box::pin(operator.run_with_moves())).await,
-        false => monitor.guard(Box::pin(operator.run())).await,
+        true => monitor.guard(Box::pin(operator.run_with_moves(seed))).await,
+        false => monitor.guard(Box::pin(operator.run(seed))).await,
     };
     // Nodes with different cluster ids would explain any other failure, so that check is reported first.
     operator.hosts.check_cluster_ids().and(result)
 }
 
 impl Operator {
-    fn new(world: World, layout: Layout, mut chance: SeededRng, event_log: EventLog) -> Self {
+    fn new(world: World, layout: Layout, shape: Shape, mut chance: SeededRng, event_log: EventLog) -> Self {
         event_log.note(&world, format!("layout: {layout:?}"), "");
-        let hosts = Hosts::new(&world, layout, &event_log, &mut chance);
+        let hosts = Hosts::new(&world, layout, shape, &event_log, &mut chance);
         let client = Client::new(&world, &hosts, chance.fork());
-        Self { world, chance, hosts, client, history: WriteHistory::default(), event_log }
+        let (history, directory_moves) = Default::default();
+        Self { world, chance, hosts, client, history, event_log, in_time_at_rollback: None, directory_moves }
     }
 
     async fn start_workload(&mut self) -> Result<(), Failure> {
@@ -96,7 +112,8 @@ impl Operator {
         Ok(())
     }
 
-    async fn run(&mut self) -> Result<(), Failure> {
+    async fn run(&mut self, seed: u64) -> Result<(), Failure> {
+        self.mix_configs(seed, true);
         self.hosts.all().into_iter().for_each(|node| self.hosts.start(node));
         self.start_workload().await?;
         for _ in 0..INCIDENTS {
@@ -130,9 +147,13 @@ impl Operator {
             self.pause(1_000..8_000).await;
         }
         if let Some((node, fault)) = incident.disk_fault {
-            self.break_disk(node, fault, incident.outage.is_none()).await?;
+            let is_alone = incident.outage.is_none() || matches!(fault, DiskFault::FailedDirectory(_));
+            self.break_disk(node, fault, is_alone).await?;
         }
         self.pause(0..3_000).await;
+        if incident.moves_directories {
+            self.directory_moves = self.begin_directory_moves(incident).await;
+        }
         if let Some(outage) = &incident.outage {
             self.stop_nodes(outage).await;
         }
@@ -171,11 +192,18 @@ impl Operator {
     /// Injects a disk fault. If it is the only fault, the other brokers must keep accepting writes.
     async fn break_disk(&mut self, node: i32, fault: DiskFault, is_alone: bool) -> Result<(), Failure> {
         self.note(format!("fault: disk {fault:?}"), format!("node {node}"));
+        let in_other_directories = match fault {
+            DiskFault::FrozenDirectory(path) | DiskFault::FailedDirectory(path) => self.replicas_outside(node, path),
+            DiskFault::Frozen | DiskFault::Full | DiskFault::Slow => Vec::new(),
+        };
         self.hosts.break_disk(node, fault);
         self.pause(1_000..8_000).await;
         if is_alone {
             within!(self, TAKEOVER_MAX, self.write_everywhere().await)
                 .map_err(|why| self.failure("no writes beside a faulty disk", &why))?;
+            if !in_other_directories.is_empty() {
+                self.check_other_directories(node, &in_other_directories).await?;
+            }
         }
         Ok(())
     }
@@ -200,6 +228,10 @@ impl Operator {
         }
         // Let responses that are in flight arrive.
         self.pause(50..2_000).await;
+        if !outage.extra_time.is_zero() {
+            self.note("fault: only the machine with the wrong clock runs", "");
+            self.world.sleep(outage.extra_time).await;
+        }
     }
 
     async fn bring_back(&mut self, outage: &Outage) -> Result<(), Failure> {
@@ -237,8 +269,14 @@ impl Operator {
         if !keeps_metadata {
             self.hosts.monitor.expect_rollback();
         }
+        // After `ottla quorum recover` every election waits for all replicas, also for those that must rejoin first.
+        self.hosts.take_rejoined();
+        self.in_time_at_rollback = (!keeps_metadata && !is_majority_lost).then_some(brokers);
 
         self.start_nodes(&prompt).await;
+        if outage.changes_config && (wait_runs_out || late.is_empty()) {
+            self.change_config().await;
+        }
         if wait_runs_out {
             self.check_leaders(is_intact).await?;
             self.pause(0..4_000).await;
@@ -329,6 +367,9 @@ impl Operator {
         if is_intact {
             return Err(self.failure("no leader beside two intact replicas", &names(&leaderless)));
         }
+        if !self.hosts.shape.is_plain() {
+            self.check_config_elects_nobody(&leaderless).await?;
+        }
         let command = cli_commands::advised_election(&self.world, &self.hosts).await;
         let command = command.map_err(|health| self.failure("health names no command", &health))?;
         let output = cli_commands::run(&self.world, &self.hosts, &format!("{command} --yes"))
@@ -350,12 +391,39 @@ impl Operator {
     /// Checks that no acknowledged write is lost. It retries, since a new high watermark or transaction marker may take
     /// a moment.
     async fn check_data(&mut self) -> Result<(), Failure> {
+        // A broker that knows newer metadata than the restored controllers serves only after `ottla quorum rejoin`, so
+        // elections may take place without it (docs/durability.md).
+        if let Some(in_time) = self.in_time_at_rollback.take() {
+            self.history.excuse_rejoined(&in_time, &self.hosts.take_rejoined());
+        }
         let expected = self.history.expected();
         let mut verdict = within!(self, EFFECT_MAX, self.verify(&expected).await);
         if verdict.as_ref().is_err_and(|failure| failure.kind == write_history::WRONG_OUTCOME) {
             verdict = within!(self, MARKER_TIMEOUT, self.verify(&expected).await);
         }
         self.history.settle(verdict?, &self.event_log);
+        self.check_directory_moves().await?;
+        self.compare_replicas()
+    }
+
+    /// Compares the logs of all in-sync replicas, which clients never see unless they lead. What a replica has set aside is
+    /// no part of its log.
+    fn compare_replicas(&self) -> Result<(), Failure> {
+        let (image, serving) = (self.hosts.image(), self.hosts.serving());
+        for (place, _, partition) in move_monitor::partitions(&image) {
+            let running = partition.isr.iter().filter(|broker| serving.contains(&broker.0));
+            let logs: Vec<_> =
+                running.filter_map(|broker| Some((*broker, self.hosts.monitor.log(*broker, place)?))).collect();
+            let Some(end) = logs.iter().map(|(_, log)| log.high_watermark_learned()).max() else { continue };
+            let replicas: Result<Vec<_>, _> =
+                logs.iter().map(|(broker, log)| ReplicaRecords::read(*broker, log, end)).collect();
+            let replicas =
+                replicas.map_err(|error| self.failure("unreadable", &format!("a replica of {place}: {error:?}")))?;
+            let is_compacted = place == write_history::COMPACTED || metadata::is_internal(place.0);
+            replica_comparison::compare(&replicas, is_compacted)
+                .map_err(|violation| self.failure("replicas differ", &format!("{place}: {violation}")))?;
+            self.event_log.count("replicas compared", replicas.len() as u64);
+        }
         Ok(())
     }
 

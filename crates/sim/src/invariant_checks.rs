@@ -7,6 +7,7 @@ pub mod group_epochs;
 pub mod partition_snapshots;
 pub mod periodic_invariant_checker;
 pub mod record_invariants;
+pub mod replica_comparison;
 mod replication_invariants;
 #[cfg(test)]
 mod test_fixtures;

@@ -5,4 +5,5 @@ pub mod cluster;
 pub mod cluster_maintenance;
 pub mod invariant_checks;
 pub mod planted_bugs;
+pub mod shape;
 pub mod single_broker;

@@ -4,10 +4,11 @@ mod seed_runner;
 
 use std::path::PathBuf;
 
-use clap::{Parser, Subcommand, ValueEnum};
+use clap::{Args, Parser, Subcommand, ValueEnum};
 use coordinator::Mutant;
 use sim::cluster_maintenance::balancing::Scenario;
 use sim::planted_bugs::{self, Bug, ClusterBug};
+use sim::shape::Shape;
 use sim::single_broker::Plan;
 
 use self::seed_runner::cluster_seeds;
@@ -85,6 +86,8 @@ enum Command {
         /// Adds a fourth broker, and lets replicas move and heal during the faults.
         #[arg(long)]
         moves: bool,
+        #[command(flatten)]
+        shape: ShapeOption,
     },
     /// Runs one seed of a cluster with a simulated administrator, and prints what the administrator did.
     Operator {
@@ -100,6 +103,8 @@ enum Command {
         /// Adds a fourth broker, and lets replicas move and heal during the faults.
         #[arg(long)]
         moves: bool,
+        #[command(flatten)]
+        shape: ShapeOption,
     },
     /// Runs many seeds of each scenario in which a cluster grows, shrinks or heals itself.
     Balancing {
@@ -136,6 +141,23 @@ enum Command {
     },
 }
 
+#[derive(Args, Clone, Copy)]
+struct ShapeOption {
+    /// Forces the shape of the cluster, which each seed otherwise draws.
+    ///
+    /// The words are separated by commas. The controllers are `combined` with brokers, `separate`, or `colocated` as
+    /// processes of their own on the brokers' machines. Brokers have `1-dir`, `2-dirs` or `3-dirs`, and may have `racks`.
+    /// With `mixed-configs` the nodes' files differ. `plain` has none of this, and none of the faults that shapes add.
+    #[arg(long)]
+    shape: Option<Shape>,
+}
+
+impl ShapeOption {
+    fn of_seed(self, seed: u64) -> Shape {
+        self.shape.unwrap_or_else(|| Shape::of_seed(seed))
+    }
+}
+
 fn parse_bug(name: &str) -> Result<Bug, String> {
     let names = || planted_bugs::ALL.map(Bug::name).join(", ");
     Bug::by_name(name).ok_or_else(|| format!("the bugs are {}", names()))
@@ -163,11 +185,11 @@ fn main() {
         }
         Command::Clusters { count, from, options } => cluster_seeds::many(from..from + count, &options),
         Command::Cluster { seed, trace, log, options } => cluster_seeds::one(seed, &options, trace, log),
-        Command::Operators { count, from, bug, moves } => {
-            maintenance_seeds::many(from..from + count, &[Mode::Incidents { with_moves: moves }], bug)
+        Command::Operators { count, from, bug, moves, shape } => {
+            maintenance_seeds::many(from..from + count, &[Mode::Incidents { with_moves: moves, shape }], bug)
         }
-        Command::Operator { seed, trace, log, bug, moves } => {
-            let mode = Mode::Incidents { with_moves: moves };
+        Command::Operator { seed, trace, log, bug, moves, shape } => {
+            let mode = Mode::Incidents { with_moves: moves, shape };
             maintenance_seeds::one(maintenance_seeds::Plan { mode, seed, bug }, trace, log)
         }
         Command::Balancing { count, from, scenario, bug } => {

@@ -1,14 +1,14 @@
-//! Configures and starts the nodes of a simulated cluster, whose first brokers are also controllers, and inspects their
+//! Configures and starts the nodes of a simulated cluster, as its shape says, and inspects their
 //! metadata and replicas for the invariant checks.
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 use controller::ControllerHandle;
 use env::sim::{Host, SeededRng};
 use metadata::Image;
 
-use node::{Node, Tuning};
+use node::{ControllerOnlyNode, Node, Tuning};
 use node_config::{Config, Profile, Sources};
 use record::{BrokerId, Offset, TopicId};
 use replication::{Partition, Replicas};
@@ -21,17 +21,23 @@ use crate::cluster::{MIN_IN_SYNC, NodeIdentity, PORT, Process, id_of};
 use crate::invariant_checks::partition_snapshots::{
     BatchKind, BatchSummary, PartitionMetadata, PartitionSnapshot, Replica, TopicIdPartition,
 };
+use crate::shape::{Controllers, Shape, override_keys};
 use crate::single_broker::broker::{DATA, RESOURCES};
 
 /// The port of the controller listener.
 const CONTROLLER_PORT: u16 = 9093;
+/// Separate controllers have ids above this one.
+const BROKER_ID_MAX: i32 = 1000;
 
 /// The nodes of one cluster. Clones share their state.
 #[derive(Clone)]
 pub struct Nodes {
     settings: Settings,
-    /// How many brokers are also KRaft voters.
+    /// The number of KRaft voters. Unless the shape has separate controllers, they are the first brokers.
     controllers: usize,
+    shape: Shape,
+    /// The seed from which each node's own keys are drawn.
+    seed: u64,
     /// The randomly chosen timeouts of all nodes, as `KEY=VALUE`.
     times: Arc<[String]>,
     has_history: bool,
@@ -65,7 +71,15 @@ impl Nodes {
             ("group.share.record.lock.duration.ms", *chance.pick(&[1_000, 3_000])),
         ];
         let times = times.iter().map(|(key, ms)| format!("{key}={ms}")).collect();
-        Self { settings, controllers, times, has_history: false, state: Arc::default() }
+        Self { settings, controllers, shape: Shape::PLAIN, seed: 0, times, has_history: false, state: Arc::default() }
+    }
+
+    pub fn with_shape(self, shape: Shape, seed: u64) -> Self {
+        Self { shape, seed, ..self }
+    }
+
+    pub fn shape(&self) -> Shape {
+        self.shape
     }
 
     /// Gives each broker a rack of its own, and lets consumers read from followers.
@@ -111,7 +125,9 @@ impl Nodes {
     }
 
     pub fn voters(&self) -> Vec<BrokerId> {
-        (0..self.controllers).map(id_of).collect()
+        let are_separate = matches!(self.shape.controllers, Some(Controllers::Separate | Controllers::Colocated));
+        let before_first = if are_separate { BROKER_ID_MAX } else { 0 };
+        (0..self.controllers).map(|place| BrokerId(before_first + id_of(place).0)).collect()
     }
 
     /// The running voter that has load reports, which only the active controller keeps.
@@ -124,34 +140,33 @@ impl Nodes {
         })
     }
 
-    fn config(&self, seat: &NodeIdentity) -> Arc<Config> {
-        self.state()
-            .configs
-            .entry(seat.id)
-            .or_insert_with(|| Arc::new(config(seat, self.controllers, &self.times)))
-            .clone()
+    fn config(&self, seat: &NodeIdentity, voters: &[(BrokerId, IpAddr)]) -> Arc<Config> {
+        self.state().configs.entry(seat.id).or_insert_with(|| Arc::new(config(self, seat, voters))).clone()
     }
 }
 
-fn config(seat: &NodeIdentity, controllers: usize, times: &[String]) -> Config {
-    let is_controller = seat.place() < controllers;
-    let at = |address: SocketAddr, port| SocketAddr::new(address.ip(), port);
-    let own = seat.addresses[seat.place()];
-    let voter = |place: usize| format!("{}@{}", id_of(place), at(seat.addresses[place], CONTROLLER_PORT));
-    let voters: Vec<String> = (0..controllers).map(voter).collect();
-    let mut listeners = format!("PLAINTEXT://{}", at(own, PORT));
-    if is_controller {
-        listeners += &format!(",CONTROLLER://{}", at(own, CONTROLLER_PORT));
+fn config(nodes: &Nodes, seat: &NodeIdentity, voters: &[(BrokerId, IpAddr)]) -> Config {
+    let (mut roles, mut listeners, mut log_dirs) = (Vec::new(), Vec::new(), DATA.to_owned());
+    if let Some(own) = seat.addresses.get(seat.place()) {
+        roles.push("broker");
+        listeners.push(format!("PLAINTEXT://{}", SocketAddr::new(own.ip(), PORT)));
+        log_dirs = nodes.shape.log_dirs().join(",");
     }
+    if let Some((_, ip)) = voters.iter().find(|(voter, _)| *voter == seat.id) {
+        roles.push("controller");
+        listeners.push(format!("CONTROLLER://{}", SocketAddr::new(*ip, CONTROLLER_PORT)));
+    }
+    let voters: Vec<String> =
+        voters.iter().map(|(voter, ip)| format!("{voter}@{}", SocketAddr::new(*ip, CONTROLLER_PORT))).collect();
     let replicas = seat.addresses.len().min(REPLICAS_MAX);
     let keys = [
         ("node.id", seat.id.to_string()),
-        ("process.roles", if is_controller { "broker,controller" } else { "broker" }.to_owned()),
+        ("process.roles", roles.join(",")),
         ("controller.quorum.voters", voters.join(",")),
         ("controller.listener.names", "CONTROLLER".to_owned()),
         ("listener.security.protocol.map", "CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT".to_owned()),
-        ("listeners", listeners),
-        ("log.dirs", DATA.to_owned()),
+        ("listeners", listeners.join(",")),
+        ("log.dirs", log_dirs),
         ("offsets.topic.num.partitions", INTERNAL_PARTITIONS.to_string()),
         ("offsets.topic.replication.factor", replicas.to_string()),
         ("transaction.abort.timed.out.transaction.cleanup.interval.ms", "1000".to_owned()),
@@ -176,8 +191,9 @@ fn config(seat: &NodeIdentity, controllers: usize, times: &[String]) -> Config {
         ("share.coordinator.state.topic.replication.factor", replicas.to_string()),
     ];
     let keys = keys.iter().map(|(key, value)| format!("{key}={value}"));
-    let overrides: Vec<String> =
-        keys.chain(times.iter().map(|key| key.replace("{rack}", &Nodes::rack_of(seat.id)))).collect();
+    let mut overrides: Vec<String> =
+        keys.chain(nodes.times.iter().map(|key| key.replace("{rack}", &Nodes::rack_of(seat.id)))).collect();
+    override_keys(&mut overrides, nodes.shape.own_keys(nodes.seed, seat.id.0));
     let sources = Sources {
         profile: Profile::Server,
         file: None,
@@ -190,15 +206,23 @@ fn config(seat: &NodeIdentity, controllers: usize, times: &[String]) -> Config {
 }
 
 impl Nodes {
-    pub fn start(&self, machine: &Host, seat: &NodeIdentity) -> Process {
+    pub fn start(&self, machine: &Host, seat: &NodeIdentity, voters: &[(BrokerId, IpAddr)]) -> Process {
         let process = Process::default();
         let (env, machine, nodes, ours) = (machine.env(), machine.clone(), self.clone(), process.clone());
-        let (config, id) = (self.config(seat), seat.id);
+        let (config, id) = (self.config(seat, voters), seat.id);
         self.state().replicas.remove(&id);
         self.state().logs.retain(|(broker, _), _| *broker != id);
         env.clone().spawn.task(
             "node",
             Box::pin(async move {
+                if !config.cluster.is_broker {
+                    let node = ControllerOnlyNode::start(env, &config, RESOURCES).await;
+                    let node = node.unwrap_or_else(|error| panic!("controller {id} does not start: {error}"));
+                    ours.set_started(true);
+                    ours.is_to_stop().await;
+                    node.stop().await;
+                    return ours.has_stopped();
+                }
                 let tuning = Tuning {
                     storage: Some(nodes.settings.clone()),
                     without_history: !nodes.has_history,
@@ -247,6 +271,35 @@ impl Nodes {
     /// The epoch of the broker's registration in the newest metadata.
     pub fn broker_epoch(&self, broker: BrokerId) -> Option<i64> {
         Some(self.image()?.brokers.find(broker)?.epoch)
+    }
+
+    /// Whether some broker limits the rate of catch-up now.
+    pub fn is_catch_up_paced(&self) -> bool {
+        let state = self.state();
+        let running = state.replicas.values().filter(|(machine, _)| machine.is_up());
+        running.filter_map(|(_, replicas)| replicas.upgrade()).any(|it| it.limits().catch_up_status().rate.is_some())
+    }
+
+    /// How many offsets the replicas outside the ISR lack in all.
+    pub fn lag_outside_isr(&self) -> i64 {
+        let (image, mut lag) = (self.image().unwrap_or_default(), 0);
+        let state = self.state();
+        for topic in image.topics.iter() {
+            for (index, partition) in topic.partitions.iter() {
+                let log_end = |broker: &BrokerId| {
+                    Some(state.replicas.get(broker)?.1.upgrade()?.partition(&topic.name, index)?.log().ends().log_end.0)
+                };
+                let leader_end = partition.leader.as_ref().and_then(log_end).unwrap_or(0);
+                let behind = partition.replicas.iter().filter(|broker| !partition.isr.contains(broker));
+                lag += behind.map(|broker| (leader_end - log_end(broker).unwrap_or(0)).max(0)).sum::<i64>();
+            }
+        }
+        lag
+    }
+
+    /// The name of a topic in the newest metadata.
+    pub fn topic_name(&self, (topic, _): TopicIdPartition) -> Option<String> {
+        Some(self.image()?.topics.by_id(TopicId(topic.0))?.name.to_string())
     }
 
     pub fn images(&self) -> Vec<(BrokerId, Arc<Image>)> {

@@ -1,8 +1,10 @@
 //! One cluster simulation. First clients run while faults are injected, and every response is checked. Then all faults
 //! end, and the cluster must recover within a time limit.
+mod catch_up_allowance;
 mod idle_partitions;
 mod large_cluster;
 mod random_faults;
+mod shape_faults;
 
 use std::collections::BTreeMap;
 
@@ -12,6 +14,7 @@ use env::sim::{SeededRng, World};
 use env::{Env, Instant};
 use record::BrokerId;
 
+use self::catch_up_allowance::CatchUpAllowance;
 pub use self::large_cluster::AcceptedConnections;
 use self::large_cluster::{BROKERS_PER_CONSUMER, LEADERS_PER_BROKER, SMALL_BROKERS_MAX};
 use self::random_faults::{ClusterFault, FaultEnd};
@@ -29,6 +32,7 @@ use crate::cluster::{Cluster, MIN_IN_SYNC};
 use crate::invariant_checks::partition_snapshots::TopicIdPartition;
 use crate::invariant_checks::periodic_invariant_checker::InvariantMonitor;
 use crate::invariant_checks::record_invariants::{Guarantee, RecordCounts};
+use crate::shape::{Controllers, Shape};
 
 #[derive(Clone, Copy)]
 pub struct ClusterPlan {
@@ -39,6 +43,17 @@ pub struct ClusterPlan {
     /// faults, and its controller is an extra broker that hosts no replicas.
     pub failovers: bool,
     pub extra_clients: ExtraClients,
+    pub shape: Shape,
+}
+
+impl ClusterPlan {
+    /// Leaves the controllers in the brokers where the run depends on that, or has too few machines for three of them.
+    pub fn with_possible_shape(mut self) -> Self {
+        if self.failovers || !(3..=SMALL_BROKERS_MAX).contains(&self.brokers) {
+            self.shape.controllers = self.shape.controllers.and(Some(Controllers::Combined));
+        }
+        self
+    }
 }
 
 /// The workloads that run in addition to the plain producers and consumers.
@@ -63,6 +78,8 @@ pub struct ClusterSummary {
     pub elections: u64,
     /// The time from the end of all faults until all replicas were in the ISR.
     pub healed_in: Duration,
+    /// How much of that time did not count, because catch-up was paced and made progress.
+    pub granted_to_catch_up: Duration,
     pub connections: AcceptedConnections,
     pub simulated: Duration,
 }
@@ -74,9 +91,6 @@ const LARGE_INSPECTION_INTERVAL: Duration = Duration::from_millis(250);
 const FAULT_INTERVAL_MS: std::ops::Range<u64> = 20..1_500;
 /// Within this time after the last fault, all ISRs must be full, all partitions writable, and all requests answered.
 const HEALED_MAX: Duration = Duration::from_secs(30);
-/// Under a heavy load, followers may catch up at the floor, which gains only a quarter of the write rate. They then get
-/// this much longer.
-const PACED_CATCH_UP_MAX: Duration = Duration::from_secs(120);
 /// How long after the last fault an operator steps in.
 const OPERATOR_AFTER: Duration = Duration::from_secs(20);
 
@@ -85,7 +99,7 @@ struct ClusterRun {
     failovers: bool,
     /// Whether each broker has a rack of its own, and consumers read from followers.
     has_racks: bool,
-    /// The brokers that faults may hit. If the cluster has only one controller, that node is not among them.
+    /// The nodes that faults may hit. If the cluster has only one controller, that node is not among them.
     targets: Vec<BrokerId>,
     /// The voters, whose disks are not replaced: a voter with a new disk would have to be added to the quorum again.
     voters: Vec<BrokerId>,
@@ -116,10 +130,13 @@ pub async fn run(world: World, plan: ClusterPlan) -> ClusterSummary {
     let mut chance = SeededRng::new(plan.seed ^ 0x0057_0a51_b00c_0002);
     let is_large = plan.brokers > SMALL_BROKERS_MAX;
     assert!(!(is_large && plan.failovers), "--failovers takes at most {SMALL_BROKERS_MAX} brokers");
-    let has_quorum = is_large || plan.brokers >= 3 && plan.seed.is_multiple_of(2) && !plan.failovers;
+    let are_controllers_apart = matches!(plan.shape.controllers, Some(Controllers::Separate | Controllers::Colocated));
+    let has_quorum =
+        is_large || are_controllers_apart || plan.brokers >= 3 && plan.seed.is_multiple_of(2) && !plan.failovers;
     let controllers = if has_quorum { 3 } else { 1 };
     let nodes = Nodes::new(controllers, plan.failovers, &mut SeededRng::new(plan.seed ^ 0x5eed_0004));
-    let has_racks = plan.seed.is_multiple_of(3) && !plan.failovers;
+    let nodes = nodes.with_shape(plan.shape, plan.seed);
+    let has_racks = plan.shape.has_racks || plan.shape.is_plain() && plan.seed.is_multiple_of(3) && !plan.failovers;
     let nodes = if has_racks { nodes.with_racks() } else { nodes };
     let nodes = if plan.extra_clients.transactions { nodes.with_history() } else { nodes };
     let nodes = if plan.extra_clients.idle_partitions { nodes.with_default_lag_time() } else { nodes };
@@ -152,7 +169,7 @@ pub async fn run(world: World, plan: ClusterPlan) -> ClusterSummary {
     }
     let interval = if is_large { LARGE_INSPECTION_INTERVAL } else { INSPECTION_INTERVAL };
     world.env().spawn.task("watch", Box::pin(watch.clone().run(interval)));
-    let targets = cluster.ids().into_iter().skip(usize::from(controllers == 1)).collect();
+    let targets = cluster.all_nodes().into_iter().skip(usize::from(controllers == 1)).collect();
     let (voters, done, ends) = (nodes.voters(), ClusterSummary::default(), Vec::new());
     let mut storm = ClusterRun {
         last_wiped: None,
@@ -180,10 +197,11 @@ pub async fn run(world: World, plan: ClusterPlan) -> ClusterSummary {
     if let Some(topic) = idle_topic {
         storm.check_idle_partitions(topic).await;
     }
+    storm.until_directory_moves_end().await;
     storm.done.connections = storm.accepted_connections();
     storm.verify().await;
     // All records must also survive a power loss of the whole cluster.
-    let all = storm.cluster.ids();
+    let all = storm.cluster.all_nodes();
     storm.cluster.power_loss(all.iter().copied());
     storm.cluster.boot(all);
     storm.verify().await;
@@ -283,19 +301,23 @@ impl ClusterRun {
         let ends: Vec<i64> = places.iter().map(|place| self.known_end(*place)).collect();
         // If a relaxed topic has lost a disk and its other replicas have crashed, only an operator may elect a leader.
         let mut may_need_operator = self.done.strikes.contains_key(&ClusterFault::DiskWiped);
-        let catch_up_max = if self.failovers { Duration::ZERO } else { PACED_CATCH_UP_MAX };
+        let nodes = self.cluster.nodes.clone();
+        let mut allowance = CatchUpAllowance::new(began, nodes.lag_outside_isr());
         while !self.have_all_records() {
             if may_need_operator && self.now() - began > OPERATOR_AFTER {
                 may_need_operator = false;
                 let mut admin = Admin::new(self.env(), self.cluster.shared.clone(), self.chance.fork());
-                for topic in topics(self.targets.len()).iter().filter(|topic| topic.promise == Guarantee::Relaxed) {
+                for topic in topics(self.cluster.ids().len()).iter().filter(|topic| topic.promise == Guarantee::Relaxed)
+                {
                     admin.elect_uncleanly(topic.name, topic.partitions).await;
                 }
             }
-            self.wait_up_to(HEALED_MAX + catch_up_max, began, "an ISR is still not full").await;
+            allowance.observe(self.now(), nodes.is_catch_up_paced(), || nodes.lag_outside_isr());
+            self.wait_up_to(HEALED_MAX + allowance.granted(), began, "an ISR is still not full").await;
         }
         self.done.healed_in = self.now() - began;
-        let began = began + self.done.healed_in.min(catch_up_max);
+        self.done.granted_to_catch_up = allowance.granted();
+        let began = began + allowance.granted();
         while places.iter().zip(&ends).any(|(place, end)| self.known_end(*place) <= *end) {
             self.wait(began, "a partition accepts no new records").await;
         }

@@ -22,10 +22,11 @@ use clap::ValueEnum;
 use env::BoxFuture;
 use env::sim::{SeededRng, Settings, World};
 
-pub(super) use self::cluster_setup::VOLUMES;
+pub(super) use self::cluster_setup::{HEAL_AFTER, VOLUMES};
 use self::interrupted_moves::Victim;
 use super::hosts::Layout;
 use super::{EventLog, Failure, Operator};
+use crate::shape::Shape;
 
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd, ValueEnum)]
 pub enum Scenario {
@@ -125,7 +126,7 @@ pub fn run(world: World, scenario: Scenario, seed: u64, event_log: EventLog) -> 
     let mut chance = SeededRng::new(seed ^ 0x5eed_0006 ^ (scenario as u64) << 40);
     let layout = scenario.layout(&mut chance);
     Box::pin(async move {
-        let mut operator = Operator::new(world, layout, chance, event_log);
+        let mut operator = Operator::new(world, layout, Shape::PLAIN, chance, event_log);
         let monitor = operator.hosts.monitor.clone();
         monitor.guard(operator.run_scenario(scenario, seed)).await
     })

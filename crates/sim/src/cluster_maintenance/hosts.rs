@@ -20,6 +20,8 @@ use super::service_manager::{LaunchConfig, Service};
 use super::write_history::MARK_PREFIX;
 use super::{EventLog, Failure};
 use crate::cluster::PORT;
+use crate::cluster::faults::fail_directory;
+use crate::shape::Shape;
 use crate::single_broker::broker::DATA;
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -31,6 +33,14 @@ pub enum Layout {
     Grown,
     /// Three brokers and three controllers.
     Separate,
+    /// Three machines, each with a broker and a controller in processes of their own.
+    Colocated,
+}
+
+impl Layout {
+    fn has_separate_controllers(self) -> bool {
+        matches!(self, Self::Separate | Self::Colocated)
+    }
 }
 
 /// The hosts of one cluster. Clones share their state.
@@ -38,7 +48,8 @@ pub enum Layout {
 pub struct Hosts {
     world: World,
     event_log: EventLog,
-    layout: Layout,
+    pub layout: Layout,
+    pub shape: Shape,
     storage: storage::Settings,
     pub monitor: MoveMonitor,
     state: Arc<Mutex<HostsState>>,
@@ -62,6 +73,8 @@ struct NodeHost {
     service: Service,
     /// The parsed configuration file, cached because parsing takes longer than many simulated startups.
     config: Option<Arc<Config>>,
+    /// The lines that only this node's configuration file has, in place of the usual ones with the same keys.
+    own_keys: Vec<String>,
     backup: Option<Disk>,
     clock_error_ms: i64,
 }
@@ -73,18 +86,29 @@ const SLOW_SYNC: Duration = Duration::from_millis(700);
 
 impl NodeHost {
     fn new(world: &World, node: i32) -> Self {
-        let machine = world.host(&format!("node-{node}"));
+        Self::on(world.host(&format!("node-{node}")))
+    }
+
+    fn on(machine: Host) -> Self {
         machine.disk().watch_marks(MARK_PREFIX);
-        let (hardware, service) = Default::default();
-        Self { machine, hardware, service, config: None, backup: None, clock_error_ms: 0 }
+        let (hardware, service, own_keys) = Default::default();
+        Self { machine, hardware, service, config: None, own_keys, backup: None, clock_error_ms: 0 }
     }
 }
 
 impl Hosts {
-    pub fn new(world: &World, layout: Layout, event_log: &EventLog, chance: &mut SeededRng) -> Self {
-        let controllers = SEPARATE_CONTROLLERS.into_iter().filter(|_| layout == Layout::Separate);
+    pub fn new(world: &World, layout: Layout, shape: Shape, event_log: &EventLog, chance: &mut SeededRng) -> Self {
+        let mut hosts: BTreeMap<_, _> = BROKERS.into_iter().map(|node| (node, NodeHost::new(world, node))).collect();
+        for (node, broker) in SEPARATE_CONTROLLERS.into_iter().zip(BROKERS) {
+            let host = match layout {
+                Layout::Combined | Layout::Grown => continue,
+                Layout::Separate => NodeHost::new(world, node),
+                Layout::Colocated => NodeHost::on(world.host_beside(&format!("node-{node}"), &hosts[&broker].machine)),
+            };
+            hosts.insert(node, host);
+        }
         let state = HostsState {
-            hosts: BROKERS.into_iter().chain(controllers).map(|node| (node, NodeHost::new(world, node))).collect(),
+            hosts,
             lists_all: layout != Layout::Grown,
             snapshot_after_bytes: *chance.pick(&[4 << 10, 20 << 20]),
             keys: Vec::new(),
@@ -108,7 +132,7 @@ impl Hosts {
             ..storage::Settings::default()
         };
         let (monitor, state) = (MoveMonitor::new(world, event_log), Arc::new(Mutex::new(state)));
-        Self { world: world.clone(), event_log: event_log.clone(), layout, storage, monitor, state }
+        Self { world: world.clone(), event_log: event_log.clone(), layout, shape, storage, monitor, state }
     }
 
     /// Adds a line to all configuration files, which takes effect at each node's next start.
@@ -116,6 +140,11 @@ impl Hosts {
         let mut state = self.state();
         state.keys.push(format!("{key}={value}"));
         state.hosts.values_mut().for_each(|host| host.config = None);
+    }
+
+    /// Changes the configuration file of one node, which takes effect at its next start.
+    pub fn configure_node(&self, node: i32, keys: Vec<String>) {
+        self.with(node, |host| (host.own_keys, host.config) = (keys, None));
     }
 
     /// Gives a broker this hardware. A broker that does not exist yet gets a host, and is not started.
@@ -151,7 +180,17 @@ impl Hosts {
     }
 
     pub fn voters(&self) -> Vec<i32> {
-        if self.layout == Layout::Separate { SEPARATE_CONTROLLERS } else { BROKERS }.to_vec()
+        if self.layout.has_separate_controllers() { SEPARATE_CONTROLLERS } else { BROKERS }.to_vec()
+    }
+
+    /// The nodes that share the machine of this one, itself included.
+    pub fn on_machine_of(&self, node: i32) -> Vec<i32> {
+        self.all().into_iter().filter(|other| self.machine(*other).ip() == self.machine(node).ip()).collect()
+    }
+
+    /// The nodes on which `ottla quorum rejoin` was run, as a log had advised, since the last call.
+    pub fn take_rejoined(&self) -> Vec<i32> {
+        self.all().into_iter().filter(|node| std::mem::take(&mut self.service(*node).state().has_rejoined)).collect()
     }
 
     pub fn has_started(&self, node: i32) -> bool {
@@ -277,9 +316,12 @@ impl Hosts {
             DiskFault::Frozen => machine.freeze_disk(),
             DiskFault::Full => machine.disk().set_free_bytes(0),
             DiskFault::Slow => machine.slow_down_disk(SLOW_SYNC),
+            DiskFault::FrozenDirectory(path) => machine.freeze_directory(path),
+            DiskFault::FailedDirectory(path) => fail_directory(&machine.disk(), path),
         }
     }
 
+    /// A failed log directory also needs a restart of its node.
     pub fn repair_disk(&self, node: i32) {
         let machine = self.machine(node);
         machine.thaw_disk();
@@ -307,12 +349,12 @@ impl Hosts {
         self.correct_files();
     }
 
-    /// Sets the node's clock this far ahead of the true time, and returns the previous offset.
+    /// Sets the clock of the node's machine this far ahead of the true time, and returns the previous offset.
     pub fn set_clock(&self, node: i32, error_ms: i64) -> i64 {
-        self.with(node, |host| {
-            host.machine.jump_wall_ms(error_ms - host.clock_error_ms);
-            std::mem::replace(&mut host.clock_error_ms, error_ms)
-        })
+        let before_ms = self.with(node, |host| host.clock_error_ms);
+        self.machine(node).jump_wall_ms(error_ms - before_ms);
+        self.on_machine_of(node).into_iter().for_each(|node| self.with(node, |host| host.clock_error_ms = error_ms));
+        before_ms
     }
 
     // Checks that all nodes have only ever started with the same cluster id.

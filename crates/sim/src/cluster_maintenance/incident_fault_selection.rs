@@ -1,16 +1,18 @@
 //! Chooses the random faults of one incident, which the simulated administrator then repairs. They are always
-//! survivable: at most one node has a wrong clock and one a faulty disk, and one controller keeps its disk.
+//! survivable: at most one machine has a wrong clock and one node a faulty disk, and one controller keeps its disk.
 use std::time::Duration;
 
 use env::sim::SeededRng;
 
-use super::hosts::Hosts;
+use super::hosts::{Hosts, Layout};
 
 pub struct Incident {
     /// A node with a wrong clock, and how many milliseconds that clock is ahead.
     pub wrong_clock: Option<(i32, i64)>,
     pub disk_fault: Option<(i32, DiskFault)>,
     pub outage: Option<Outage>,
+    /// Whether replicas begin to move between log directories just before the outage.
+    pub moves_directories: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -18,8 +20,12 @@ pub enum DiskFault {
     Frozen,
     Full,
     Slow,
+    /// One of several log directories, which does not have the metadata log.
+    FrozenDirectory(&'static str),
+    FailedDirectory(&'static str),
 }
 
+#[derive(Default)]
 pub struct Outage {
     /// The nodes that stop, in the order in which they do.
     pub absences: Vec<NodeOutage>,
@@ -27,6 +33,10 @@ pub struct Outage {
     pub moved: Vec<i32>,
     /// Whether the moved nodes take each other's addresses instead of new ones.
     pub swaps_addresses: bool,
+    /// How much longer than usual all of these nodes stay down.
+    pub extra_time: Duration,
+    /// Whether a config is changed as soon as the first nodes are back.
+    pub changes_config: bool,
 }
 
 pub struct NodeOutage {
@@ -70,6 +80,7 @@ pub enum Backup {
 /// for replicas.
 const VOTERS_START_WITHIN_MS: u64 = 8_000;
 const BROKERS_START_WITHIN_MS: u64 = 13_000;
+const STOP_METHODS: [StopMethod; 3] = [StopMethod::Kill, StopMethod::PowerLoss, StopMethod::Sigterm];
 const DAY_MS: i64 = 86_400_000;
 const CLOCK_ERRORS_MS: [i64; 7] = [5_000, -5_000, 40_000, 2 * DAY_MS, 30 * DAY_MS, 30 * DAY_MS, -30 * DAY_MS];
 
@@ -82,11 +93,51 @@ impl Incident {
             _ => (chance.happens(0.2), chance.happens(0.15), true),
         };
         let faults = [DiskFault::Frozen, DiskFault::Full, DiskFault::Slow];
-        Self {
+        let mut incident = Self {
             wrong_clock: has_wrong_clock.then(|| (*chance.pick(&nodes), *chance.pick(&CLOCK_ERRORS_MS))),
             disk_fault: has_disk_fault.then(|| (*chance.pick(&nodes), *chance.pick(&faults))),
             outage: has_outage.then(|| Outage::random(hosts, chance)),
+            moves_directories: false,
+        };
+        if !hosts.shape.is_plain() {
+            incident.add_faults_of_shape(hosts, chance);
         }
+        incident
+    }
+
+    fn add_faults_of_shape(&mut self, hosts: &Hosts, chance: &mut SeededRng) {
+        let (broker, log_dirs) = (*chance.pick(&hosts.brokers()), hosts.shape.log_dirs());
+        if chance.happens(if hosts.layout == Layout::Colocated { 0.25 } else { 0.05 }) {
+            // The machine with the wrong clock is the only one that runs.
+            let others = hosts.all().into_iter().filter(|node| !hosts.on_machine_of(broker).contains(node));
+            let absences = others.map(|node| NodeOutage::restart(node, *chance.pick(&STOP_METHODS))).collect();
+            let extra_time = Duration::from_millis(chance.in_range(8_000..16_000));
+            self.outage = Some(Outage { absences, extra_time, ..Outage::default() });
+            (self.wrong_clock, self.disk_fault) = (Some((broker, 30 * DAY_MS)), None);
+        } else if log_dirs.len() > 1 && chance.happens(0.35) {
+            let path = *chance.pick(&log_dirs[1..]);
+            let fault = *chance.pick(&[DiskFault::FrozenDirectory(path), DiskFault::FailedDirectory(path)]);
+            self.disk_fault = Some((broker, fault));
+            self.outage.take_if(|_| chance.happens(0.5));
+            if let DiskFault::FailedDirectory(_) = fault {
+                self.outage.get_or_insert_default().include(broker, *chance.pick(&STOP_METHODS));
+            }
+        }
+        self.moves_directories = log_dirs.len() > 1 && chance.happens(0.6);
+        if let Some(outage) = &mut self.outage {
+            outage.changes_config = chance.happens(0.3);
+            if hosts.layout == Layout::Colocated {
+                outage.share_machines(hosts);
+            }
+        }
+    }
+}
+
+impl NodeOutage {
+    /// A stop after which the node returns at once, with its own disk.
+    fn restart(node: i32, stop: StopMethod) -> Self {
+        let (pause_after_stop, starts_after) = (Duration::ZERO, Duration::ZERO);
+        Self { node, stop, pause_after_stop, disk: ReturnDisk::Own, is_late: false, starts_after }
     }
 }
 
@@ -113,7 +164,7 @@ impl Outage {
             };
             absences.push(NodeOutage {
                 node,
-                stop: *chance.pick(&[StopMethod::Kill, StopMethod::PowerLoss, StopMethod::Sigterm]),
+                stop: *chance.pick(&STOP_METHODS),
                 pause_after_stop: Duration::from_millis(chance.in_range(0..pause_max_ms)),
                 disk: match chance.index(20) {
                     0..12 => ReturnDisk::Own,
@@ -134,16 +185,10 @@ impl Outage {
         // restart.
         let running_voters = voters.iter().filter(|voter| !nodes.contains(voter)).count();
         if running_voters < 2 && moved.iter().any(|node| voters.contains(node)) {
-            absences.extend(hosts.all().into_iter().filter(|node| !nodes.contains(node)).map(|node| NodeOutage {
-                node,
-                stop: StopMethod::Sigterm,
-                pause_after_stop: Duration::ZERO,
-                disk: ReturnDisk::Own,
-                is_late: false,
-                starts_after: Duration::ZERO,
-            }));
+            let running = hosts.all().into_iter().filter(|node| !nodes.contains(node));
+            absences.extend(running.map(|node| NodeOutage::restart(node, StopMethod::Sigterm)));
         }
-        let mut outage = Self { absences, moved, swaps_addresses };
+        let mut outage = Self { absences, moved, swaps_addresses, ..Self::default() };
         outage.keep_one_controller(&voters, chance);
         outage
     }
@@ -157,6 +202,36 @@ impl Outage {
             for absence in self.absences.iter_mut().filter(|absence| absence.node == kept) {
                 (absence.disk, absence.is_late) = (ReturnDisk::Own, false);
             }
+        }
+    }
+
+    /// Restarts this node too. No address changes then, since the quorum may no longer be running.
+    fn include(&mut self, node: i32, stop: StopMethod) {
+        if !self.absences.iter().any(|absence| absence.node == node) {
+            self.absences.push(NodeOutage::restart(node, stop));
+            self.moved.clear();
+        }
+    }
+
+    /// Lets the nodes of one machine lose power at the same moment, and keep their common address.
+    fn share_machines(&mut self, hosts: &Hosts) {
+        self.moved.clear();
+        let without_power = self.absences.iter().filter(|absence| absence.stop == StopMethod::PowerLoss);
+        let without_power: Vec<i32> = without_power.flat_map(|absence| hosts.on_machine_of(absence.node)).collect();
+        without_power.iter().for_each(|node| self.include(*node, StopMethod::PowerLoss));
+        let mut others = std::mem::take(&mut self.absences);
+        while !others.is_empty() {
+            let mut next = others.remove(0);
+            if without_power.contains(&next.node) {
+                next.stop = StopMethod::PowerLoss;
+                let neighbours = others.extract_if(.., |other| hosts.on_machine_of(next.node).contains(&other.node));
+                self.absences.extend(neighbours.map(|it| NodeOutage {
+                    stop: next.stop,
+                    pause_after_stop: Duration::ZERO,
+                    ..it
+                }));
+            }
+            self.absences.push(next);
         }
     }
 

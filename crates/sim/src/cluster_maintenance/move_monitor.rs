@@ -1,18 +1,22 @@
 //! Watches every metadata update on every broker. It checks the rules that each reassignment must keep, and counts what
 //! was copied.
+mod move_rules;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
-use env::Disk as _;
 use env::sim::{Host, World};
-use metadata::{Image, Partition, Topic};
+use env::{Disk as _, Instant};
+use metadata::{Drain, Image, Partition, Topic};
 use node::Node;
 use record::BrokerId;
 use replication::Replicas;
 use storage::Log;
 use tokio::sync::Notify;
 
+use self::move_rules::check_change;
+use super::balancing::HEAL_AFTER;
 use super::write_history::{PartitionName, known_topic};
 use super::{EventLog, Failure};
 
@@ -48,6 +52,12 @@ struct MonitorState {
     moves: Moves,
     /// The replicas that have ever been added or removed.
     moved: BTreeSet<(PartitionName, i32)>,
+    /// The brokers whose processes have started and not stopped.
+    running: BTreeSet<i32>,
+    /// Since when each broker has been stopped or fenced. Healing counts from the fencing, which is no earlier.
+    absent_since: BTreeMap<i32, Instant>,
+    /// The brokers that healing may have given up at some time, with the broker epochs that they had then.
+    given_up: BTreeSet<(BrokerId, i64)>,
     violation: Option<Failure>,
 }
 
@@ -74,11 +84,18 @@ impl MoveMonitor {
     pub fn watch(&self, node: &Node, machine: Host) {
         let broker = node.broker();
         self.state().brokers.insert(broker.node_id.0, (machine, Arc::downgrade(&broker.replicas)));
+        self.state().running.insert(broker.node_id.0);
         let (monitor, mut previous, rollbacks) = (self.clone(), Arc::<Image>::default(), self.state().rollbacks);
         node.observe_metadata(move |update| {
             let before = std::mem::replace(&mut previous, update.image.clone());
             monitor.on_update(&before, &update.image, rollbacks);
         });
+    }
+
+    pub fn note_stop(&self, node: i32) {
+        let mut state = self.state();
+        state.running.remove(&node);
+        state.absent_since.entry(node).or_insert(self.world.now());
     }
 
     /// Runs a scenario until it ends, or until the metadata breaks a rule.
@@ -148,6 +165,10 @@ impl MoveMonitor {
 
     fn on_update(&self, before: &Image, after: &Arc<Image>, rollbacks: u32) {
         let mut state = self.state();
+        let is_newer = (rollbacks, after.position.offset) > (state.newest_rollbacks, state.newest.position.offset);
+        if is_newer {
+            state.note_absences(after, self.world.now());
+        }
         let mut result = partitions(after).try_for_each(|(place, topic, partition)| {
             let old = before.topics.partition((topic.id, place.1));
             if old.is_none_or(|old| old.partition_epoch != partition.partition_epoch) {
@@ -155,9 +176,20 @@ impl MoveMonitor {
             }
             // A node that catches up applies many changes at once, and their sum need not keep the rules.
             let old = old.filter(|old| (1..=2).contains(&(partition.partition_epoch - old.partition_epoch)));
-            old.map_or(Ok(()), |old| check_change(place, old, partition))
+            let Some(old) = old else { return Ok(()) };
+            let is_given_up =
+                |broker: &BrokerId| [before, after].iter().any(|image| state.is_given_up(image, old, *broker));
+            let has_given_up = check_change(old, partition, &is_given_up).map_err(|kind| {
+                Failure::new(
+                    kind,
+                    format!("{place} had {}, and has {}", describe_partition(old), describe_partition(partition)),
+                )
+            })?;
+            if has_given_up && is_newer {
+                self.event_log.count("move drops an ELR member that healing has given up", 1);
+            }
+            Ok(())
         });
-        let is_newer = (rollbacks, after.position.offset) > (state.newest_rollbacks, state.newest.position.offset);
         if is_newer || before.position == state.newest.position {
             state.newest_rollbacks = state.newest_rollbacks.max(rollbacks);
             let before = std::mem::replace(&mut state.newest, after.clone());
@@ -216,6 +248,27 @@ impl MoveMonitor {
 }
 
 impl MonitorState {
+    fn note_absences(&mut self, image: &Image, now: Instant) {
+        for broker in image.brokers.iter() {
+            if self.absent_since.get(&broker.id.0).is_some_and(|since| now - *since >= HEAL_AFTER) && broker.fenced {
+                self.given_up.insert((broker.id, broker.epoch));
+            }
+            if broker.fenced {
+                self.absent_since.entry(broker.id.0).or_insert(now);
+            } else if self.running.contains(&broker.id.0) {
+                self.absent_since.remove(&broker.id.0);
+            }
+        }
+    }
+
+    /// Whether healing may have given a replica up: its directory is offline, or its broker is fenced for long or for good.
+    fn is_given_up(&self, image: &Image, partition: &Partition, id: BrokerId) -> bool {
+        image.brokers.find(id).is_none_or(|broker| match broker.fenced {
+            true => self.given_up.contains(&(id, broker.epoch)) || image.operations.drain_of(id) == Some(Drain::Remove),
+            false => partition.directory_of(id).is_some_and(|directory| !broker.has_online_directory(directory)),
+        })
+    }
+
     fn log(&self, broker: BrokerId, place: PartitionName) -> Option<Arc<Log>> {
         let partition = self.brokers.get(&broker.0)?.1.upgrade()?.partition(place.0, place.1)?;
         (!partition.is_offline()).then(|| partition.log())
@@ -240,34 +293,6 @@ fn check_partition(
         () if state.requires_min_isr && partition.isr.len() < min_isr(partition) => fail("an ISR is below its minimum"),
         () => Ok(()),
     }
-}
-
-fn check_change(place: PartitionName, old: &Partition, new: &Partition) -> Result<(), Failure> {
-    let (before, after) = (settled(old), settled(new));
-    let was_in_sync = |broker: &&BrokerId| old.isr.contains(broker) || new.isr.contains(broker);
-    // A newcomer that is in the ELR has joined the ISR and left it again.
-    let has_records =
-        |broker: &&BrokerId| was_in_sync(broker) || old.adding.contains(broker) && new.elr.contains(broker);
-    // An unclean election gives up the eligible replicas.
-    let is_unclean = old.leader.is_none() && new.leader.is_some_and(|leader| !old.elr.contains(&leader));
-    let has_lost_copy = !is_unclean && old.isr.iter().chain(&old.elr).any(|broker| !new.replicas.contains(broker));
-    // In two changes a newcomer may join the ISR and leave it again.
-    let is_incomplete = |broker: &BrokerId| !was_in_sync(&broker) && new.partition_epoch == old.partition_epoch + 1;
-    let kind = match () {
-        () if before.len() != after.len() => "a move changes the replication factor",
-        () if after.difference(&before).any(is_incomplete) => "a replica is removed before its successor is in sync",
-        () if has_lost_copy && new.replicas.iter().filter(has_records).count() < min_isr(new) => {
-            "a move takes an ISR below its minimum"
-        }
-        () if old.leader.is_none()
-            && new.leader.is_none()
-            && new.replicas.iter().any(|it| !old.replicas.contains(it)) =>
-        {
-            "a partition without a leader is reassigned"
-        }
-        () => return Ok(()),
-    };
-    Err(Failure::new(kind, format!("{place} had {}, and has {}", describe_partition(old), describe_partition(new))))
 }
 
 /// The replicas that a partition keeps if its reassignment is cancelled.

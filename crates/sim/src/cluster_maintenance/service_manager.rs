@@ -39,6 +39,8 @@ pub struct ServiceState {
     pub last_error: Option<String>,
     /// What was synced when the power failed, until the next start or the next disk.
     pub synced_at_power_loss: Option<Disk>,
+    /// Whether `ottla quorum rejoin` was run, as a log had advised.
+    pub has_rejoined: bool,
     stop: Option<StopMethod>,
 }
 
@@ -111,6 +113,7 @@ impl Service {
                     None
                 }
             };
+            launch.monitor.note_stop(launch.config.node_id);
             let had_started = std::mem::take(&mut self.state().has_started);
             if stop == Some(StopMethod::Sigterm) && had_started {
                 sigterm.notify_one();
@@ -131,6 +134,7 @@ impl Service {
                 let outcome = launch.rejoin().await.map_or_else(|error| error.0, |()| "done".to_owned());
                 let details = format!("node {}: {outcome}", launch.config.node_id);
                 event_log.note(&world, "command: quorum rejoin, as a log has advised", &details);
+                self.state().has_rejoined = true;
             }
             tokio::select! { biased;
                 _ = self.until_stop_requested() => break,

@@ -57,6 +57,8 @@ struct HistoryState {
     transactions: BTreeMap<WriteId, TransactionOutcome>,
     /// Whether the current faults are allowed to destroy transaction state, which the simulated disks cannot track.
     excuses_transactions: bool,
+    /// The transactions whose state earlier faults may have destroyed before they had their markers.
+    excused_transactions: BTreeSet<WriteId>,
 }
 
 #[derive(Clone)]
@@ -97,6 +99,8 @@ pub struct ReadBack {
 #[derive(Default)]
 pub struct Verdict {
     excused: Vec<WriteId>,
+    /// The transactions whose markers were found.
+    ended: BTreeSet<WriteId>,
     counts: BTreeMap<&'static str, u64>,
 }
 
@@ -157,6 +161,16 @@ impl WriteHistory {
         }
     }
 
+    /// Treats the brokers that have needed `ottla quorum rejoin` as late. They must still set aside what they drop.
+    pub fn excuse_rejoined(&self, in_time: &[i32], rejoined: &[i32]) {
+        for write in self.state().acknowledged.values_mut() {
+            let mut prompt = write.holders.iter().filter(|holder| in_time.contains(holder)).peekable();
+            if prompt.peek().is_some() && prompt.all(|holder| rejoined.contains(holder)) {
+                write.excuse = Some("writes excused: their replicas needed `ottla quorum rejoin`");
+            }
+        }
+    }
+
     pub fn expected(&self) -> ExpectedData {
         let state = self.state();
         ExpectedData { writes: state.acknowledged.clone(), transactions: state.transactions.clone() }
@@ -210,9 +224,17 @@ impl WriteHistory {
 
         for (mark, ending) in expected.transactions.iter().filter(|(_, ending)| **ending != TransactionOutcome::Pending)
         {
+            // Lost state may leave a transaction without its marker, or refuse its end. It never reverses a decision.
+            let may_be_lost = state.excuses_transactions || state.excused_transactions.contains(mark);
+            let is_refused = matches!(ending, TransactionOutcome::Refused(_));
             match found.endings.get(mark) {
-                Some(marker) if marker == ending => count("transactions found as they ended"),
-                _ if state.excuses_transactions => count("transactions excused: fewer than two intact nodes"),
+                Some(marker) if marker == ending => {
+                    count("transactions found as they ended");
+                    verdict.ended.insert(*mark);
+                }
+                marker if may_be_lost && (marker.is_none() || is_refused) => {
+                    count("transactions excused: fewer than two intact nodes");
+                }
                 marker => lost.push(format!("the transaction of {mark} was {ending:?}, and has the marker {marker:?}")),
             }
         }
@@ -228,7 +250,8 @@ impl WriteHistory {
         verdict.excused.iter().for_each(|mark| drop(state.acknowledged.remove(mark)));
         state.acknowledged.values_mut().for_each(|write| (write.holders, write.excuse) = (Vec::new(), None));
         if std::mem::take(&mut state.excuses_transactions) {
-            state.transactions.clear();
+            state.excused_transactions =
+                state.transactions.keys().copied().filter(|mark| !verdict.ended.contains(mark)).collect();
         }
     }
 }
@@ -339,5 +362,37 @@ mod tests {
         assert_eq!(verify_loss(&[1, 2], "set-aside"), Err("acknowledged writes are lost"));
         assert_eq!(verify_loss(&[2], "log"), Err("dropped writes are not set aside"));
         assert_eq!(verify_loss(&[2], "set-aside"), Ok(()));
+    }
+
+    #[test]
+    fn a_rejoin_excuses_a_write_only_if_no_other_broker_brought_it_back_in_time() {
+        let is_excused = |in_time: &[i32], rejoined: &[i32]| {
+            let history = WriteHistory::default();
+            let mark = history.next_mark(IDLE);
+            history.acknowledged(mark, 0);
+            let disks = [(1, disk_with("log", &[mark])), (2, disk_with("log", &[mark])), (3, disk_with("log", &[]))];
+            history.note_holders(&disks, &|_, _| true, in_time, false);
+            history.excuse_rejoined(in_time, rejoined);
+            history.expected().writes[&mark].excuse.is_some()
+        };
+        assert!(is_excused(&[1, 2, 3], &[1, 2]) && is_excused(&[1, 3], &[1]));
+        assert!(!is_excused(&[1, 2, 3], &[1, 3]) && !is_excused(&[1, 3], &[]));
+    }
+
+    #[test]
+    fn lost_state_excuses_a_missing_marker_but_never_the_opposite_one() {
+        use TransactionOutcome::{Aborted, Committed};
+        let passes = |ending, marker: Option<TransactionOutcome>, is_intact| {
+            let history = WriteHistory::default();
+            let mark = history.next_mark(TRANSACTIONAL);
+            history.transaction_began(mark);
+            history.transaction_ended(mark, ending);
+            history.note_holders(&[], &|_, _| true, &[], is_intact);
+            let found = ReadBack { endings: marker.map(|it| (mark, it)).into_iter().collect(), ..ReadBack::default() };
+            history.verify(&history.expected(), &found, &|_| Disk::new(0), &|_, _| false).is_ok()
+        };
+        assert!(passes(Committed, Some(Committed), true) && passes(Committed, None, false));
+        assert!(!passes(Committed, None, true));
+        assert!(!passes(Committed, Some(Aborted), false) && !passes(Aborted, Some(Committed), false));
     }
 }

@@ -11,6 +11,7 @@ use sim::clients::{share_groups, streams_groups, transactions};
 use sim::cluster::scenario::{self, ClusterPlan, ClusterSummary, ExtraClients};
 use sim::planted_bugs::ClusterBug;
 
+use crate::ShapeOption;
 use crate::seed_runner::{capture_panic_messages, caught, on_all_cores, show};
 
 const BROKERS: u64 = 3;
@@ -39,6 +40,8 @@ pub struct Options {
     /// Adds transactional producers to the clients.
     #[arg(long)]
     transactions: bool,
+    #[command(flatten)]
+    shape: ShapeOption,
 
     /// Plants a bug of share groups or of streams groups.
     #[arg(long, value_parser = crate::parse_group_bug)]
@@ -54,7 +57,7 @@ impl Options {
     fn command(&self, seed: u64) -> String {
         let Options { brokers, strikes, failovers, share_groups, streams_groups, transactions, group_bug, bug, .. } =
             self;
-        let mut options = format!("--brokers {brokers} --strikes {strikes}");
+        let mut options = format!("--brokers {brokers} --strikes {strikes} --shape {}", self.plan(seed).shape);
         for (is_set, option) in [
             (*failovers, " --failovers"),
             (self.idle_partitions, " --idle-partitions"),
@@ -69,11 +72,15 @@ impl Options {
         format!("cargo run --profile sim -p sim -- cluster {seed} {options}")
     }
 
-    fn outcome(&self, settings: env::sim::Settings) -> Outcome {
+    fn plan(&self, seed: u64) -> ClusterPlan {
         let Options { idle_partitions, share_groups, streams_groups, transactions, strikes, failovers, .. } = *self;
         let extra_clients = ExtraClients { idle_partitions, share_groups, streams_groups, transactions };
-        let plan =
-            ClusterPlan { seed: settings.seed, brokers: self.brokers as usize, strikes, failovers, extra_clients };
+        let (brokers, shape) = (self.brokers as usize, self.shape.of_seed(seed));
+        ClusterPlan { seed, brokers, strikes, failovers, extra_clients, shape }.with_possible_shape()
+    }
+
+    fn outcome(&self, settings: env::sim::Settings) -> Outcome {
+        let plan = self.plan(settings.seed);
         coordinator::plant(self.group_bug);
         ClusterBug::plant(self.bug);
         caught(|| simulate(settings, |world| scenario::run(world, plan)))
@@ -84,6 +91,7 @@ pub fn one(seed: u64, options: &Options, trace: bool, log: bool) -> bool {
     let mut settings = scenario::world_settings(seed);
     show(&mut settings, trace, log);
     capture_panic_messages();
+    println!("shape: {}", options.plan(seed).shape);
     let outcome = options.outcome(settings);
     match &outcome {
         Ok((done, report)) => println!("seed {seed} passed: {report:?}\n{done:#?}"),
@@ -104,13 +112,14 @@ pub fn many(seeds: Range<u64>, options: &Options) -> bool {
         |(_, options), outcome| outcome.is_err() && (options.bug.is_some() || options.group_bug.is_some()),
     );
     let took = env.clock.now() - began;
-    let (mut failed, mut strikes) = (Vec::new(), BTreeMap::new());
+    let (mut failed, mut strikes, mut shapes) = (Vec::new(), BTreeMap::new(), BTreeMap::new());
     let (mut acknowledged, mut elections, mut events, mut idle_removals) = (0, 0, 0, 0);
     let mut share_groups = share_groups::ShareGroupCounts::default();
     let mut streams_groups = streams_groups::StreamsGroupCounts::default();
     let mut transactions = transactions::TransactionCounts::default();
-    let (mut simulated, mut healed_in) = (Duration::ZERO, Duration::ZERO);
+    let (mut simulated, mut healed_in, mut granted) = (Duration::ZERO, Duration::ZERO, Duration::ZERO);
     for ((seed, _), outcome) in &outcomes {
+        options.plan(*seed).shape.words().into_iter().for_each(|word| *shapes.entry(word).or_insert(0) += 1);
         match outcome {
             Ok((done, report)) => {
                 done.strikes.iter().for_each(|(strike, times)| *strikes.entry(*strike).or_insert(0) += times);
@@ -122,6 +131,7 @@ pub fn many(seeds: Range<u64>, options: &Options) -> bool {
                 streams_groups += done.streams_groups;
                 transactions += done.transactions;
                 simulated += done.simulated;
+                granted += done.granted_to_catch_up;
                 healed_in = healed_in.max(done.healed_in);
             }
             Err(why) => {
@@ -132,6 +142,7 @@ pub fn many(seeds: Range<u64>, options: &Options) -> bool {
             }
         }
     }
+    println!("shapes: {shapes:?}");
     println!("strikes: {strikes:?}");
     println!("{acknowledged} batches acknowledged, {elections} elections, {events} events, {simulated:?} simulated");
     if options.idle_partitions {
@@ -146,7 +157,7 @@ pub fn many(seeds: Range<u64>, options: &Options) -> bool {
     if options.transactions {
         println!("transactions: {transactions:?}");
     }
-    println!("in sync again after {healed_in:?} at most");
+    println!("in sync again after {healed_in:?} at most; paced catch-up was granted {granted:?} in all");
     let passed = outcomes.len() - failed.len();
     println!("{passed} of {} clusters passed in {:.1} s", outcomes.len(), took.as_secs_f64());
     if !failed.is_empty() {

@@ -12,6 +12,7 @@ use sim::planted_bugs::ClusterBug;
 use tracing_subscriber::filter::LevelFilter;
 use tracing_subscriber::prelude::*;
 
+use crate::ShapeOption;
 use crate::seed_runner::{capture_panic_messages, caught, log_layer, on_all_cores, show};
 
 const FAILURES_SHOWN_MAX: usize = 10;
@@ -26,7 +27,7 @@ pub struct Plan {
 
 #[derive(Clone, Copy)]
 pub enum Mode {
-    Incidents { with_moves: bool },
+    Incidents { with_moves: bool, shape: ShapeOption },
     Balancing(Scenario),
 }
 
@@ -48,7 +49,9 @@ impl Plan {
     fn command(self) -> String {
         let Plan { mode, seed, bug } = self;
         let arguments = match mode {
-            Mode::Incidents { with_moves } => format!("operator {seed}{}", if with_moves { " --moves" } else { "" }),
+            Mode::Incidents { with_moves, shape } => {
+                format!("operator {seed}{} --shape {}", if with_moves { " --moves" } else { "" }, shape.of_seed(seed))
+            }
             Mode::Balancing(scenario) => format!("balancing-seed {seed} --scenario {scenario}"),
         };
         let option = bug.map(|bug| format!(" --bug {}", bug.name())).unwrap_or_default();
@@ -62,8 +65,8 @@ fn outcome(Plan { mode, seed, bug }: Plan, settings: Settings, log: bool) -> (Ev
     let errors = event_log.clone().with_filter(LevelFilter::ERROR);
     let _log = tracing_subscriber::registry().with(log.then(log_layer)).with(errors).set_default();
     let run = |world| match mode {
-        Mode::Incidents { with_moves } => {
-            Box::pin(cluster_maintenance::run(world, seed, with_moves, event_log.clone()))
+        Mode::Incidents { with_moves, shape } => {
+            Box::pin(cluster_maintenance::run(world, seed, shape.of_seed(seed), with_moves, event_log.clone()))
         }
         Mode::Balancing(scenario) => balancing::run(world, scenario, seed, event_log.clone()),
     };

@@ -59,7 +59,7 @@ impl ClusterRun {
             (of_busy.in_sync.len() > 2 && of_idle.in_sync.len() > 2).then_some((busy, idle, leader, follower))
         });
         let Some((busy, idle, leader, follower)) = candidates.next() else { return };
-        self.cluster.part(leader, follower);
+        self.cluster.world.partition(self.cluster.machine(leader), self.cluster.machine(follower));
         self.write_idle(topic, busy, 1).await;
         self.advance_time(REMOVAL_MAX).await;
         let in_sync = self.idle_metadata(topic, idle).in_sync;

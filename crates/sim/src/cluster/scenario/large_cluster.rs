@@ -34,7 +34,7 @@ pub struct AcceptedConnections {
 
 impl ClusterRun {
     pub(super) fn is_large(&self) -> bool {
-        self.targets.len() > SMALL_BROKERS_MAX
+        self.targets.iter().filter_map(|node| self.cluster.place_of(*node)).count() > SMALL_BROKERS_MAX
     }
 
     /// Every tenth broker, counted from `first`, as if they shared a rack.

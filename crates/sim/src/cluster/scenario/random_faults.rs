@@ -9,6 +9,10 @@ use super::{ClusterRun, large_cluster};
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub enum ClusterFault {
     ClockJump,
+    ConfigChange,
+    DirectoryFailure,
+    DirectoryMove,
+    DirectoryStall,
     OneWayPartition,
     DiskStall,
     DiskWiped,
@@ -66,8 +70,9 @@ pub enum FaultEnd {
     Boot(BrokerId),
     /// Ends all network faults.
     Heal,
-
+    RepairDirectories(BrokerId),
     Resume(BrokerId),
+    Thaw(BrokerId),
 }
 
 /// How long most faults last.
@@ -79,10 +84,11 @@ const CLOCK_JUMP_MAX_MS: i64 = 3_600_000;
 impl ClusterRun {
     /// Injects the fault with this number, counted from 0.
     pub async fn strike(&mut self, number: usize) {
-        let strike = match self.is_large() {
+        let shape_fault = self.shape_fault();
+        let strike = shape_fault.unwrap_or_else(|| match self.is_large() {
             true => large_cluster::FAULTS[number % large_cluster::FAULTS.len()],
             false => *self.chance.pick(if self.failovers { &FAILOVER_FAULTS[..] } else { &FAULTS }),
-        };
+        });
         let all = self.targets.clone();
         if all.is_empty() {
             return;
@@ -93,12 +99,17 @@ impl ClusterRun {
             one = self.cluster.nodes.partition_metadata(place).and_then(|partition| partition.leader).unwrap_or(one);
         }
         let different = |ids: &[BrokerId]| ids.iter().copied().filter(|other| *other != one).collect::<Vec<_>>();
-        let (others, peers) = (different(&all), different(&self.cluster.ids()));
+        let (others, peers) = (different(&all), different(&self.cluster.all_nodes()));
         let other = if others.is_empty() { one } else { *self.chance.pick(&others) };
         let is_alone = peers.is_empty();
         // Network faults may also hit the link to a cluster's only controller, which is spared all other faults.
         let peer = if is_alone { one } else { *self.chance.pick(&peers) };
         match strike {
+            _ if shape_fault.is_some() => {
+                if !self.strike_shape(strike, one).await {
+                    return;
+                }
+            }
             ClusterFault::ClockJump => {
                 let by_ms = self.chance.in_range(0..2 * CLOCK_JUMP_MAX_MS as u64) as i64 - CLOCK_JUMP_MAX_MS;
                 self.cluster.jump_clock(one, by_ms);
@@ -189,7 +200,7 @@ impl ClusterRun {
         Duration::from_millis(self.chance.in_range(range))
     }
 
-    fn ends_later(&mut self, end: FaultEnd) {
+    pub(super) fn ends_later(&mut self, end: FaultEnd) {
         // `Heal` ends all network faults at once, so a second scheduled `Heal` would often end an earlier fault before
         // that has caused a failover.
         if self.failovers
@@ -211,8 +222,9 @@ impl ClusterRun {
         match end {
             FaultEnd::Boot(broker) => self.cluster.boot([broker]),
             FaultEnd::Heal => self.cluster.heal(),
-
+            FaultEnd::RepairDirectories(broker) => self.cluster.repair_directories(broker),
             FaultEnd::Resume(broker) => self.cluster.resume([broker]),
+            FaultEnd::Thaw(broker) => self.cluster.machine(broker).thaw_disk(),
         }
     }
 }

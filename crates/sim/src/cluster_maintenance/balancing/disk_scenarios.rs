@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use balancer::plan::Cause;
 use env::Disk as _;
-use env::sim::disk::{Call, Fault};
 use record::BrokerId;
 
 use super::cluster_setup::{Archive, DIRECTORIES, FEW_LARGE, MANY_SMALL, MIB, broker, broker_with_volumes};
@@ -38,9 +37,7 @@ impl Operator {
         let (broker, directory) = (self.broker_with_archive(), *self.chance.pick(&DIRECTORIES));
         let bytes = self.bytes_in(broker, directory);
         self.note("fault: a log directory fails", format!("{directory} of node {broker}"));
-        for call in [Call::CreateDir, Call::CreateFile, Call::SyncData, Call::SyncDir, Call::Write] {
-            self.hosts.disk(broker).inject(Fault::input_output(call).on_path(directory).times(u64::MAX));
-        }
+        self.hosts.break_disk(broker, DiskFault::FailedDirectory(directory));
         // Only a write shows the failure, and the directory may have no busy partition.
         self.check_writable_within(TAKEOVER_MAX).await?;
         let is_offline =

@@ -7,12 +7,16 @@ use crate::cluster_maintenance::incident_fault_selection::Incident;
 use crate::cluster_maintenance::{Failure, Operator};
 
 impl Operator {
-    pub async fn run_with_moves(&mut self) -> Result<(), Failure> {
+    pub async fn run_with_moves(&mut self, seed: u64) -> Result<(), Failure> {
         // The moves take a few seconds, as long as it takes to stop the nodes.
         let hardware = Hardware { network_bytes_per_second: MIB / 2, ..broker() };
+        self.mix_configs(seed, false);
         self.start_with_short_waits(vec![broker(); 3], Archive(6, MIB / 2)).await?;
         (1..=3).for_each(|broker| self.hosts.install(broker, hardware.clone()));
-        self.add_broker(hardware);
+        self.hosts.install(4, hardware);
+        self.mix_configs(seed, false);
+        self.note("new broker", "node 4");
+        self.hosts.start(4);
         // The new broker must not get its share while the backups are taken.
         self.command("ottla config set broker default ottla.balance.after.ms=-1").await?;
         self.until_healthy().await?;

@@ -7,9 +7,10 @@ use node_config::{Config, Profile, Sources};
 
 use super::{Hosts, Layout};
 use crate::cluster::PORT;
+use crate::shape::override_keys;
 use crate::single_broker::broker::DATA;
 
-/// The machine of a broker. By default it has no limits, no rack and one log directory.
+/// The machine of a broker. By default it has no limits, and the rack and log directories of the cluster's shape.
 #[derive(Clone, Debug, Default)]
 pub struct Hardware {
     pub rack: Option<String>,
@@ -61,10 +62,10 @@ impl Hardware {
         }
     }
 
-    fn keys(&self) -> Vec<String> {
+    fn keys(&self, log_dirs: &[&str]) -> Vec<String> {
         let paths: Vec<&str> = self.volumes.iter().map(|volume| volume.path).collect();
         let mut keys = match paths.is_empty() {
-            true => vec![format!("log.dirs={DATA}")],
+            true => vec![format!("log.dirs={}", log_dirs.join(","))],
             false => vec![format!("log.dirs={}", paths.join(",")), format!("metadata.log.dir={DATA}")],
         };
         keys.extend(self.rack.iter().map(|rack| format!("broker.rack={rack}")));
@@ -89,8 +90,13 @@ impl Hosts {
             format!("listeners={}", listeners.join(",")),
             format!("metadata.log.max.record.bytes.between.snapshots={}", self.state().snapshot_after_bytes),
         ]);
-        keys.extend(self.with(node, |host| host.hardware.keys()));
+        let is_broker = roles.contains(&"broker");
+        let log_dirs = if is_broker { self.shape.log_dirs() } else { &[DATA] };
+        keys.extend(self.with(node, |host| host.hardware.keys(log_dirs)));
+        // Two racks, so that some brokers share one.
+        keys.extend((is_broker && self.shape.has_racks).then(|| format!("broker.rack=rack-{}", node % 2)));
         keys.extend(self.state().keys.iter().cloned());
+        override_keys(&mut keys, self.with(node, |host| host.own_keys.clone()));
         let listed = if self.state().lists_all { self.voters() } else { vec![1] };
         let list = |entry: &dyn Fn(i32) -> String| listed.iter().map(|id| entry(*id)).collect::<Vec<_>>().join(",");
         if self.layout == Layout::Grown {
