@@ -10,8 +10,10 @@ mod console_files;
 mod import_cycles;
 mod licences;
 mod message_schemas;
+mod part_history;
 mod python_steps;
 mod rust_tests;
+mod simulation_steps;
 mod step_runner;
 mod test_results;
 mod tidy;
@@ -23,7 +25,8 @@ cargo xtask COMMAND
 
   test           format, tidy, Rust tests, some seeds, and a real client against one and three brokers
   ci             what .ci/run runs after `test`: linters, Kafka as the oracle, planted bugs, each client family
-  long           everything else: the optimised builds, new seeds, the clients' own test suites
+  long           everything else: the optimised builds, new seeds, the clients' own test suites. It runs in
+                 parts of at most 30 minutes, and leaves out those that have passed at this commit until all have
   package        write the packages into target/dist; `package --help` has its options
   schema JAR..   rewrite crates/protocol/schema from Kafka's jars
   tidy           check layers, import cycles, banned names, file headers, that every test file is compiled, and that every key has a test
@@ -31,8 +34,8 @@ cargo xtask COMMAND
 
 Options of test, ci and long:
 
-  --list              name the steps, and run none
-  --only STEP,..      run only these steps
+  --list              name the steps, and run none; for long, also say when each part last passed
+  --only STEP,..      run only these steps; `clusters` stands for all parts `clusters/..`
   --tests WORD,..     of the Rust tests, run only those whose names contain one of these words
   --suites NAME,..    run these client suites instead of those of the step
   --complete          fail if a test is skipped, as OTTLA_TEST_COMPLETE=1 does
@@ -42,6 +45,7 @@ Options of long:
   --seeds COUNT       simulate this many seeds of one broker and of operators (1000), and a fifth as many other clusters
   --from SEED         begin with this seed instead of a new one
   --progress FILE     keep the progress of the step `seeds` in this file, and resume from it
+  --restart           also run the parts that have passed already
 ";
 
 fn main() -> ExitCode {

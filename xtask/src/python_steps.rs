@@ -50,6 +50,13 @@ pub fn check_tiers(root: &Path) -> Result<String, String> {
     Ok(format!("{} client suites, each in one tier", list.lines().count()))
 }
 
+/// The tier and the name of each client suite.
+pub fn suites(root: &Path) -> Result<Vec<(String, String)>, String> {
+    let list = output_of(harness(root).arg("--list"))?;
+    let names = list.lines().filter_map(|line| line.split(':').next()?.split_once(' '));
+    Ok(names.map(|(tier, name)| (tier.to_owned(), name.trim().to_owned())).collect())
+}
+
 /// Runs `tests-clients/run.py` with these arguments. `suites`, if given, replaces the suites that they select.
 pub fn clients(root: &Path, arguments: &str, suites: Option<&str>, broker: &Path) -> Result<Outcome, String> {
     let file = target_directory(root).join(format!("clients-{}.json", std::process::id()));

@@ -13,6 +13,8 @@ use crate::{command, output_of, target_directory};
 pub const PROFILE: &str = "ci";
 /// A test that takes longer is killed, and fails.
 const TIMEOUT: Duration = Duration::from_secs(900);
+/// The same for a test that variables have made longer.
+const LONGER_TIMEOUT: Duration = Duration::from_secs(1800);
 /// The summary names the tests that take at least this long.
 const SLOW_SECONDS: u64 = 10;
 const TESTS_PER_PROGRESS_LINE: usize = 100;
@@ -60,7 +62,7 @@ pub fn check_groups(tests: &[Test]) -> Result<String, String> {
     }
 }
 
-pub fn run(root: &Path, tests: &[&Test], variable: Option<(&str, &str)>) -> Result<Outcome, String> {
+pub fn run(root: &Path, tests: &[&Test], variables: &[(&str, String)]) -> Result<Outcome, String> {
     let logs = target_directory(root).join("test-logs");
     fs::create_dir_all(&logs).map_err(|error| format!("{}: {error}", logs.display()))?;
     let (queue, finished) = (Mutex::new(tests.iter()), Mutex::new((0, Outcome::default())));
@@ -68,7 +70,7 @@ pub fn run(root: &Path, tests: &[&Test], variable: Option<(&str, &str)>) -> Resu
     let work = || {
         while let Some(test) = next() {
             let log = logs.join(format!("{}.log", test.name.replace("::", "-").replace(' ', "-")));
-            let outcome = run_one(test, variable, &log);
+            let outcome = run_one(test, variables, &log);
             let (count, total) = &mut *finished.lock().expect("no worker panics");
             total.add(outcome);
             *count += 1;
@@ -83,9 +85,9 @@ pub fn run(root: &Path, tests: &[&Test], variable: Option<(&str, &str)>) -> Resu
     Ok(finished.into_inner().expect("no worker panics").1)
 }
 
-fn run_one(test: &Test, variable: Option<(&str, &str)>, log: &Path) -> Outcome {
+fn run_one(test: &Test, variables: &[(&str, String)], log: &Path) -> Outcome {
     let began = Instant::now();
-    let status = execute(test, variable, log).map_err(|error| error.to_string());
+    let status = execute(test, variables, log).map_err(|error| error.to_string());
     let output = String::from_utf8_lossy(&fs::read(log).unwrap_or_default()).into_owned();
     let mut outcome = judge(&test.name, status, &output);
     if let [failure] = &outcome.failed[..] {
@@ -103,15 +105,16 @@ fn run_one(test: &Test, variable: Option<(&str, &str)>, log: &Path) -> Outcome {
     outcome
 }
 
-fn execute(test: &Test, variable: Option<(&str, &str)>, log: &Path) -> std::io::Result<ExitStatus> {
+fn execute(test: &Test, variables: &[(&str, String)], log: &Path) -> std::io::Result<ExitStatus> {
     let (_, function) = test.name.split_once(' ').expect("the name begins with the crate");
     let log = File::create(log)?;
     let mut command = command(&test.crate_directory, &test.program);
     command.args(["--exact", function, "--nocapture"]).stdout(log.try_clone()?).stderr(log);
     // Planted bugs panic thousands of times, and this build has no line numbers for a backtrace.
-    command.env("RUST_BACKTRACE", "0").env("CARGO_MANIFEST_DIR", &test.crate_directory).envs(variable);
+    command.env("RUST_BACKTRACE", "0").env("CARGO_MANIFEST_DIR", &test.crate_directory).envs(variables.iter().cloned());
+    let timeout = if variables.is_empty() { TIMEOUT } else { LONGER_TIMEOUT };
     let (mut child, began) = (command.spawn()?, Instant::now());
-    while began.elapsed() < TIMEOUT {
+    while began.elapsed() < timeout {
         if let Some(status) = child.try_wait()? {
             return Ok(status);
         }
@@ -119,7 +122,7 @@ fn execute(test: &Test, variable: Option<(&str, &str)>, log: &Path) -> std::io::
     }
     child.kill()?;
     child.wait()?;
-    Err(std::io::Error::other(format!("killed after {} s", TIMEOUT.as_secs())))
+    Err(std::io::Error::other(format!("killed after {} s", timeout.as_secs())))
 }
 
 /// A test that lacks a program prints `not run: REASON` and returns.

@@ -10,7 +10,7 @@ pub enum Tier {
     Test,
     /// What `.ci/run` runs after `Test`, with the same build. Both together take at most 40 minutes.
     Ci,
-    /// All slower tests. They use the optimised builds.
+    /// All slower tests. They use the optimised builds, and each step is a part of at most 30 minutes on two cores.
     Long,
 }
 
@@ -32,23 +32,73 @@ impl Tier {
     }
 }
 
-/// A name, a description, and what the step does.
+/// A name, a description, and what the step does. The parts of a divided step are named `FAMILY/PART`.
 pub struct Step(pub &'static str, pub &'static str, pub &'static [Action]);
+
+impl Step {
+    pub fn family(&self) -> &'static str {
+        self.0.split_once('/').map_or(self.0, |(family, _)| family)
+    }
+
+    pub fn is_named(&self, name: &str) -> bool {
+        self.0 == name || self.family() == name
+    }
+}
+
+/// A set of client suites that `long` divides into parts.
+#[derive(Clone, Copy, PartialEq)]
+pub enum Suites {
+    /// The suites of the tier `long`.
+    Long,
+    /// All suites of `operations/`, in their long variants.
+    FullOperations,
+}
+
+impl Suites {
+    /// Selects the suites of the part with these prefixes from `all`, which has tiers and names. A suite is in the first
+    /// part that has a prefix of its name.
+    pub fn of_part<'a>(self, prefixes: &[&str], all: &'a [(String, String)]) -> Vec<&'a str> {
+        let part_of = |name: &str| {
+            LONG.iter().flat_map(|step| step.2).find_map(|action| match action {
+                SomeClients(suites, part) if *suites == self && part.iter().any(|it| name.starts_with(it)) => {
+                    Some(*part)
+                }
+                _ => None,
+            })
+        };
+        let is_member = |(tier, name): &&(String, String)| match self {
+            Suites::Long => tier == "long",
+            Suites::FullOperations => name.starts_with("operations-"),
+        };
+        all.iter()
+            .filter(is_member)
+            .map(|(_, name)| name.as_str())
+            .filter(|name| part_of(name) == Some(prefixes))
+            .collect()
+    }
+}
 
 pub enum Action {
     Check(fn(&Path) -> Result<String, String>),
     Cargo(&'static str),
     /// Builds the tests, the broker and the simulator. Every action that needs them builds them too.
     Build,
+    BuildBroker,
+    BuildSimulator,
     RustTests(Group),
-    /// Runs once more the Rust tests whose names contain one of the words, with a variable that makes them longer.
-    LongerRustTests(&'static [&'static str], (&'static str, &'static str)),
+    /// Runs once more the Rust tests whose names contain the word, with variables that make them longer or give them new
+    /// seeds. `{from}` stands for the first seed of the run, and `{eighth}` for a number from 1 to 8 that depends on it.
+    LongerRustTests(&'static str, &'static [(&'static str, &'static str)]),
     /// Arguments of `sim`. `{seeds}`, `{clusters}`, `{from}` and `{progress}` stand for the options of `long`.
     Simulate(&'static str),
-    /// Arguments of `sim` that plant a bug. At least one seed must fail.
+    /// Arguments of `sim` that plant a bug. Some seed must fail with the bug, and pass without it.
     FindBug(&'static str),
+    /// Repeats this tier's lines of `xtask/failed-seeds.txt`.
+    FailedSeeds,
     /// Arguments of `tests-clients/run.py`.
     Clients(&'static str),
+    /// The client suites whose names begin with one of these prefixes, unless an earlier part has them.
+    SomeClients(Suites, &'static [&'static str]),
     /// Compares the instructions of the hot paths with the agreed figures.
     Instructions,
     /// Compares the instructions of a replicated produce beside few and beside many idle partitions.
@@ -56,7 +106,8 @@ pub enum Action {
 }
 
 use Action::{
-    Build, Cargo, Check, Clients, FindBug, IdleInstructions, Instructions, LongerRustTests, RustTests, Simulate,
+    Build, BuildBroker, BuildSimulator, Cargo, Check, Clients, FailedSeeds, FindBug, IdleInstructions, Instructions,
+    LongerRustTests, RustTests, Simulate, SomeClients,
 };
 
 #[rustfmt::skip]
@@ -90,16 +141,16 @@ const CI: &[Step] = &[
     ]),
     Step("bugs", "the tests find every planted bug", &[RustTests(Group::PlantedBugs)]),
     Step("cluster-bugs", "the simulation of clusters finds the quickest planted bugs of replication", &[
-        FindBug("clusters --count 40 --failovers --bug FetchBeforeSync"),
-        FindBug("clusters --count 40 --failovers --bug IgnoreFollowerWithoutFetch"),
-        FindBug("clusters --count 40 --failovers --bug IgnoreLeaderSync"),
-        FindBug("clusters --count 40 --failovers --bug IgnoreLeavingFollower"),
-        FindBug("clusters --count 40 --failovers --bug IgnoreMinIsr"),
-        FindBug("clusters --count 40 --failovers --bug SkipDivergenceCheck"),
-        FindBug("clusters --count 40 --failovers --bug TruncateToHighWatermark"),
-        FindBug("clusters --count 4 --failovers --idle-partitions --strikes 0 --bug LoseIdleWakeup"),
-        FindBug("clusters --count 4 --failovers --idle-partitions --strikes 0 --bug LosePartitionAtSync"),
-        FindBug("clusters --count 4 --failovers --idle-partitions --strikes 0 --bug TrustSilentSession"),
+        FindBug("clusters --count 40 --failovers --shape plain --bug FetchBeforeSync"),
+        FindBug("clusters --count 40 --failovers --shape plain --bug IgnoreFollowerWithoutFetch"),
+        FindBug("clusters --count 40 --failovers --shape plain --bug IgnoreLeaderSync"),
+        FindBug("clusters --count 40 --failovers --shape plain --bug IgnoreLeavingFollower"),
+        FindBug("clusters --count 40 --failovers --shape plain --bug IgnoreMinIsr"),
+        FindBug("clusters --count 40 --failovers --shape plain --bug SkipDivergenceCheck"),
+        FindBug("clusters --count 40 --failovers --shape plain --bug TruncateToHighWatermark"),
+        FindBug("clusters --count 4 --failovers --idle-partitions --strikes 0 --shape plain --bug LoseIdleWakeup"),
+        FindBug("clusters --count 4 --failovers --idle-partitions --strikes 0 --shape plain --bug LosePartitionAtSync"),
+        FindBug("clusters --count 4 --failovers --idle-partitions --strikes 0 --shape plain --bug TrustSilentSession"),
     ]),
     Step("simulation", "more brokers and clusters", &[
         Simulate("seeds --from 5 --count 6"),
@@ -109,15 +160,11 @@ const CI: &[Step] = &[
         Simulate("clusters --from 3 --count 2 --failovers --idle-partitions --strikes 5"),
         Simulate("clusters --count 1 --brokers 20 --strikes 8"),
         Simulate("operators --from 100 --count 40"),
-        // In these two seeds, the controllers come back with older metadata than the brokers have.
-        Simulate("operators --from 431 --count 1"),
-        Simulate("operators --from 618 --count 1"),
+        FailedSeeds,
     ]),
     Step("balancing", "clusters that grow, shrink and heal, and the quickest planted bugs of that", &[
         Simulate("balancing --count 1"),
         Simulate("operators --count 4 --moves"),
-        // In this seed, the quorum is recovered while replicas move.
-        Simulate("operators --from 217 --count 1 --moves"),
         FindBug("balancing --count 4 --scenario followers-die --bug CompleteBelowMinIsr"),
         FindBug("balancing --count 4 --scenario wrong-clock --bug HealByWallClock"),
         FindBug("balancing --count 4 --scenario one-way-split --bug HealInSplit"),
@@ -133,19 +180,23 @@ const CI: &[Step] = &[
 
 #[rustfmt::skip]
 const LONG: &[Step] = &[
+    Step("build/simulator", "the optimised simulator", &[BuildSimulator]),
+    Step("build/broker", "the release binary and the load generator", &[BuildBroker]),
+    Step("build/tests", "the Rust tests", &[Build]),
+    Step("failed-seeds", "the seeds that have failed before", &[FailedSeeds]),
     Step("seeds", "new seeds of one broker", &[Simulate("seeds --from {from} --count {seeds} {progress}")]),
-    Step("clusters", "new seeds of clusters", &[
-        Simulate("clusters --from {from} --count {clusters}"),
+    Step("clusters/records", "new seeds of clusters", &[Simulate("clusters --from {from} --count {clusters}")]),
+    Step("clusters/groups", "the same with share groups and streams groups", &[
         Simulate("clusters --from {from} --count {clusters} --share-groups --streams-groups"),
-        Simulate("clusters --from {from} --count {clusters} --transactions"),
+    ]),
+    Step("clusters/transactions", "the same with transactions", &[Simulate("clusters --from {from} --count {clusters} --transactions")]),
+    Step("clusters/failovers", "the same with many changes of leaders and ISRs", &[
         Simulate("clusters --from {from} --count {clusters} --failovers"),
         Simulate("clusters --from {from} --count {clusters} --failovers --idle-partitions"),
-        Simulate("clusters --from {from} --count 6 --brokers 100 --strikes 16"),
     ]),
-    Step("operators", "new seeds of clusters with an operator", &[
-        Simulate("operators --from {from} --count {seeds}"),
-        Simulate("operators --from {from} --count {clusters} --moves"),
-    ]),
+    Step("clusters/large", "the same with 100 brokers", &[Simulate("clusters --from {from} --count 6 --brokers 100 --strikes 16")]),
+    Step("operators/incidents", "new seeds of clusters with an operator", &[Simulate("operators --from {from} --count {seeds}")]),
+    Step("operators/moves", "the same while replicas move", &[Simulate("operators --from {from} --count {clusters} --moves")]),
     Step("balancing", "new seeds of clusters that grow, shrink and heal", &[Simulate("balancing --from {from} --count 40")]),
     Step("balancing-bugs", "these scenarios find every planted bug of healing, balancing and catch-up", &[
         FindBug("balancing --count 20 --scenario steady-producers --bug BaselineDuringCatchUp"),
@@ -171,34 +222,73 @@ const LONG: &[Step] = &[
     ]),
     Step("bugs", "the simulation of one broker finds every planted bug", &[Simulate("bugs --count 20")]),
     Step("group-bugs", "the simulation of clusters finds every planted bug of groups", &[
-        FindBug("clusters --count 40 --share-groups --group-bug AcknowledgedUnwritten"),
-        FindBug("clusters --count 40 --share-groups --group-bug AcquiredIsFree"),
-        FindBug("clusters --count 40 --share-groups --group-bug HolesArePassed"),
-        FindBug("clusters --count 40 --share-groups --group-bug ReleaseForgetsDelivery"),
-        FindBug("clusters --count 40 --streams-groups --group-bug TargetFreesTasks"),
+        FindBug("clusters --count 40 --share-groups --shape plain --group-bug AcknowledgedUnwritten"),
+        FindBug("clusters --count 40 --share-groups --shape plain --group-bug AcquiredIsFree"),
+        FindBug("clusters --count 40 --share-groups --shape plain --group-bug HolesArePassed"),
+        FindBug("clusters --count 40 --share-groups --shape plain --group-bug ReleaseForgetsDelivery"),
+        FindBug("clusters --count 40 --streams-groups --shape plain --group-bug TargetFreesTasks"),
     ]),
     // The other bugs of `sim clusters --bug` need rare timing, and no seed is known to find them.
-    Step("cluster-bugs", "the simulation of clusters finds the planted bugs of replication", &[
-        FindBug("clusters --count 200 --failovers --bug FetchBeforeSync"),
-        FindBug("clusters --count 200 --failovers --bug IgnoreFollowerWithoutFetch"),
-        FindBug("clusters --count 200 --failovers --bug IgnoreJoiningFollower"),
-        FindBug("clusters --count 200 --failovers --bug IgnoreLeaderSync"),
-        FindBug("clusters --count 200 --failovers --bug IgnoreLeavingFollower"),
-        FindBug("clusters --count 200 --failovers --bug IgnoreMinIsr"),
-        FindBug("clusters --count 200 --failovers --bug KeepEmptyEpochs"),
-        FindBug("clusters --count 200 --failovers --bug KeepLeadershipOverRestart"),
-        FindBug("clusters --count 200 --failovers --bug KeepPendingIsr"),
-        FindBug("clusters --count 200 --failovers --bug OmitLastFetchedEpoch"),
-        FindBug("clusters --count 200 --bug ServeFollowerLogEnd"),
-        FindBug("clusters --count 200 --failovers --bug SkipDivergenceCheck"),
-        FindBug("clusters --count 200 --failovers --bug TruncateToHighWatermark"),
+    Step("cluster-bugs/leaders", "the simulation of clusters finds the planted bugs of leaders", &[
+        FindBug("clusters --count 200 --failovers --shape plain --bug IgnoreFollowerWithoutFetch"),
+        FindBug("clusters --count 200 --failovers --shape plain --bug IgnoreJoiningFollower"),
+        FindBug("clusters --count 200 --failovers --shape plain --bug IgnoreLeaderSync"),
+        FindBug("clusters --count 200 --failovers --shape plain --bug IgnoreLeavingFollower"),
+        FindBug("clusters --count 200 --failovers --shape plain --bug IgnoreMinIsr"),
+        FindBug("clusters --count 200 --failovers --shape plain --bug KeepLeadershipOverRestart"),
+        FindBug("clusters --count 200 --failovers --shape plain --bug KeepPendingIsr"),
+    ]),
+    Step("cluster-bugs/followers", "the same for the planted bugs of followers", &[
+        FindBug("clusters --count 200 --failovers --shape plain --bug FetchBeforeSync"),
+        FindBug("clusters --count 200 --failovers --shape plain --bug KeepEmptyEpochs"),
+        FindBug("clusters --count 200 --failovers --shape plain --bug OmitLastFetchedEpoch"),
+        FindBug("clusters --count 200 --shape plain --bug ServeFollowerLogEnd"),
+        FindBug("clusters --count 200 --failovers --shape plain --bug SkipDivergenceCheck"),
+        FindBug("clusters --count 200 --failovers --shape plain --bug TruncateToHighWatermark"),
     ]),
     Step("fuzz", "half a minute for each parser of files, SASL and TLS", &[
-        LongerRustTests(&[" fuzz::"], ("OTTLA_FUZZ_SECONDS", "30")),
+        LongerRustTests(" fuzz::", &[("OTTLA_FUZZ_SECONDS", "30"), ("OTTLA_FUZZ_SEED", "{from}")]),
     ]),
+    Step("quorum", "more seeds of the metadata quorum", &[
+        LongerRustTests("quorum kraft::state_machine::tests::", &[("OTTLA_QUORUM_SEEDS", "2000"), ("OTTLA_SEED", "{from}")]),
+        LongerRustTests("quorum kraft::random_faults::", &[("OTTLA_QUORUM_SEEDS", "400"), ("OTTLA_SEED", "{from}")]),
+    ]),
+    Step("corruption", "a new sample of flipped bits and truncated files, and an eighth of all of them", &[
+        LongerRustTests("storage corruption::", &[("OTTLA_DAMAGE_SEED", "{from}")]),
+        LongerRustTests("storage corruption::", &[("OTTLA_DAMAGE", "{eighth}/8"), ("OTTLA_DAMAGE_SEED", "{from}")]),
+    ]),
+    Step("crashes/storage", "more and new crashes of the log engine", &[
+        LongerRustTests("storage crash_enumeration::", &[("OTTLA_ENUMERATION", "4"), ("OTTLA_SEED", "{from}")]),
+        LongerRustTests("storage compacted_transactions::", &[("OTTLA_ENUMERATION", "10")]),
+    ]),
+    Step("crashes/takeover", "more and new crashes of an adoption and a give-back", &[
+        LongerRustTests("takeover conversion::crash_enumeration::", &[("OTTLA_ENUMERATION", "10"), ("OTTLA_SEED", "{from}")]),
+    ]),
+    Step("threads", "more rounds of the log engine on real threads", &[LongerRustTests("storage concurrency::", &[("OTTLA_THREADS", "100")])]),
     Step("instructions", "a request costs no more than bench/instructions.toml says", &[Instructions]),
-    Step("clients", "the remaining suites, against the release binary", &[Clients("--broker ottla --tier long")]),
-    Step("operations", "the long variants of the operations", &[Clients("--broker ottla --only operations --full")]),
+    Step("clients/librdkafka", "librdkafka's own tests, against the release binary", &[SomeClients(Suites::Long, &["librdkafka-own"])]),
+    Step("clients/own-tests", "the own tests of other clients", &[SomeClients(Suites::Long, &["kafka-python-own", "rdkafka-own", "rskafka-own"])]),
+    Step("clients/frameworks", "Connect, Streams, Flink, Spark and schema registries", &[
+        SomeClients(Suites::Long, &["connect-", "streams-", "flink", "spark", "schema-registry", "karapace"]),
+    ]),
+    Step("clients/flights", "real data through four clients", &[SomeClients(Suites::Long, &["flights"])]),
+    Step("clients/load", "memory and speed under load", &[SomeClients(Suites::Long, &["churn", "events", "growth", "hostile"])]),
+    Step("clients/handover", "handovers to and from Kafka, and new feature levels", &[SomeClients(Suites::Long, &["handover", "new-levels"])]),
+    Step("clients/upgrade", "the upgrade from an earlier release", &[SomeClients(Suites::Long, &["operations-upgrade"])]),
+    Step("clients/containers", "the compose file, the chart and the Debian package", &[SomeClients(Suites::Long, &["containers-", "packages-debian"])]),
+    Step("clients/portable", "the portable binary", &[SomeClients(Suites::Long, &["packages-portable"])]),
+    Step("clients/cargo", "`cargo install`", &[SomeClients(Suites::Long, &["packages-cargo"])]),
+    Step("clients/takeover-releases", "takeovers from Kafka 4.0, 4.1 and 4.4", &[SomeClients(Suites::Long, &["takeover-4."])]),
+    Step("clients/takeover-faults", "takeovers with security, and with killed controllers", &[
+        SomeClients(Suites::Long, &["takeover-secured", "takeover-killed"]),
+    ]),
+    Step("clients/takeover-variants", "takeovers with empty directories, their end, and Kafka alone", &[
+        SomeClients(Suites::Long, &["takeover-empty", "takeover-finish", "takeover-baseline"]),
+    ]),
+    Step("clients/takeover-others", "the other suites of takeovers", &[SomeClients(Suites::Long, &["takeover-"])]),
+    Step("clients/others", "all other suites of this tier", &[SomeClients(Suites::Long, &[""])]),
+    Step("operations/http", "the long variants of the HTTP API's suites", &[SomeClients(Suites::FullOperations, &["operations-http"])]),
+    Step("operations/others", "the long variants of the other operations", &[SomeClients(Suites::FullOperations, &[""])]),
 ];
 
 /// Each Rust test is in one group, and one step runs each group.
@@ -234,10 +324,27 @@ mod tests {
             let runs = actions().filter(|action| matches!(action, RustTests(run) if *run == group));
             assert_eq!(runs.count(), 1, "{group:?}");
         }
-        for tier in [Tier::Test, Tier::Ci, Tier::Long] {
+        for tier in [Tier::Test, Tier::Ci] {
             let wanted = format!("--broker ottla --tier {}", tier.name());
             let runs = actions().filter(|action| matches!(action, Clients(arguments) if *arguments == wanted));
             assert_eq!(runs.count(), 1, "{wanted}");
         }
+    }
+
+    #[test]
+    fn each_long_suite_is_in_exactly_one_part_and_no_part_is_empty() {
+        let mut all = python_steps::suites(&crate::root()).unwrap();
+        all.push(("long".to_owned(), "a-new-suite".to_owned()));
+        let mut run = Vec::new();
+        for action in LONG.iter().flat_map(|step| step.2) {
+            let SomeClients(suites, prefixes) = action else { continue };
+            let part = suites.of_part(prefixes, &all);
+            assert!(!part.is_empty(), "{prefixes:?}");
+            run.extend(part.into_iter().filter(|_| *suites == Suites::Long));
+        }
+        let mut listed: Vec<&str> = all.iter().filter(|(tier, _)| tier == "long").map(|(_, name)| &name[..]).collect();
+        run.sort_unstable();
+        listed.sort_unstable();
+        assert_eq!(run, listed);
     }
 }
