@@ -235,6 +235,28 @@ def a_node_says_whether_it_may_be_restarted(cluster):
     wait_for_verdict(4, 503, "active controller")
 
 
+def the_notices_and_the_wrong_address_of_a_separate_controller_are_shown(cluster):
+    for node in (cluster[node_id] for node_id in cluster.voters):
+        node.keys = {"process.roles": "controller", "listeners": f"CONTROLLER://{node.controller_address}"}
+    cluster.start(1, 2, 3, 4)
+    cluster[4].wait_until_ready()
+    cluster.create_topic("letters", [[4], [4]], via=[4])
+    moved, other = [node for node in cluster.running() if node.id not in (4, cluster.active_controller())][:2]
+    wrong = f"{moved.host}:{CONTROLLER_PORT + 100}"
+    moved.stop()
+    moved.start({"advertised.listeners": f"CONTROLLER://{wrong}"})
+    wait_until(lambda: f"controller address {wrong}" in moved.get(IN_SYNC)[1], "the controller names its address")
+    wait_until(lambda: wrong in other.get("/health/restartable")[1], "no other controller may be restarted")
+    unreachable = [(it["node"], it["role"], it["address"]) for it in cluster.health([4])["nodes_unreachable"]]
+    expect_equal(unreachable, [(moved.id, "controller", wrong)], "the nodes that cannot be reached")
+
+    moved.stop()
+    moved.start({"advertised.listeners": None, "ottla.cluster.partitions.max": 1}).wait_until_ready(IN_SYNC)
+    wait_until(lambda: cluster.health([4])["healthy"], "the cluster is healthy")
+    table = cluster.ottla("cluster", "health", via=[4])
+    expect(table.returncode == 0 and f"Node {moved.id}: the cluster has 2 partitions" in table.stdout, f"cluster health gave {table}")
+
+
 if __name__ == "__main__":
     run(a_node_without_a_majority_responds_and_stops_cleanly,
         a_silent_heartbeat_connection_is_replaced_and_a_fenced_broker_is_not_ready,
@@ -244,4 +266,5 @@ if __name__ == "__main__":
         a_broker_serves_under_a_controller_with_the_heartbeats_of_kafka_4_2,
         a_stopped_broker_is_not_waited_for,
         a_node_says_whether_it_may_be_restarted,
+        the_notices_and_the_wrong_address_of_a_separate_controller_are_shown,
         a_broker_says_that_it_catches_up)

@@ -296,7 +296,7 @@ class Cluster:
         """
         def is_healthy():
             health = self.health()
-            problems = [key for key, value in health.items() if value and key != "moves"]
+            problems = [key for key, value in health.items() if value and key not in ("moves", "node_advice")]
             return health.get("healthy") or problems == ["brokers_with_records_set_aside"]
 
         for node in self.running():

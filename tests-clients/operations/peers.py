@@ -74,8 +74,9 @@ def one_address_for_all_brokers_is_reported(cluster):
     cluster.voters, shared = [1], f"{cluster[1].host}:{BROKER_PORT}"
     with_broker_listener(cluster, (1, 2))
     cluster[2].keys["advertised.listeners"] = f"PLAINTEXT://{cluster[2].address},BROKERS://{shared}"
-    cluster.start(2)
-    cluster.start_all()
+    cluster.start(2, 1)
+    for node in cluster.running():
+        node.wait_until_ready()
     cluster.create_topic("letters", [[2, 1]])
     wait_for_report(cluster[1], 200, shared, "to node 2", "an address of its own")
 
@@ -92,12 +93,30 @@ def another_password_a_missing_scram_user_and_a_missing_acl_are_reported(cluster
     cluster[2].start({jaas: f'{PLAIN} username="node" password="hunter2" {users}'})
     cluster[3].start({"sasl.mechanism.inter.broker.protocol": "SCRAM-SHA-256"})
     cluster[4].start({jaas: f'{PLAIN} username="stranger" password="right" {users}'})
-    cluster.start_all()
+    cluster.start(1)
+    for node in cluster.running():
+        node.wait_until_ready()
     cluster.create_topic("letters", [[1, 4]])
     wait_for_report(cluster[4], 200, first, "replica-fetcher", "AUTHORIZATION_FAILED", "super.users")
     for node in (cluster[2], cluster[3]):
         wait_for_report(node, 200, first, "sasl.jaas.config", "SCRAM must be created")
         expect("hunter2" not in node.log() + node.get()[1], f"node {node.id} shows its password")
+    wait_until(lambda: "requests of User:stranger" in cluster[1].get()[1], "node 1 names the principal that it refuses")
+    health = cluster.ottla("cluster", "health")
+    expect(health.returncode == 10 and "Node 2: requests to node 1" in health.stdout and "sasl.jaas.config" in health.stdout,
+           f"cluster health gave {health}")
+
+
+def controllers_that_are_no_super_users_are_named_on_both_sides(cluster):
+    cluster.keys |= {"authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users": "User:admin"}
+    cluster.start(1, 2, 3)
+    refused = f"{cluster[2].controller_address} refuses this node"
+    wait_for_report(cluster[1], 503, cluster[2].controller_address, refused, "principal User:ANONYMOUS to super.users")
+    wait_until(lambda: re.search("requests of User:ANONYMOUS from .* is not in super.users", cluster[2].get()[1]),
+               "/health/ready of node 2 names the principal that it refuses")
+    wait_until(lambda: re.search("WARN.*requests of User:ANONYMOUS", cluster[2].log()), "node 2 warns of the refusals")
+    hosts = re.findall(r"WARN.*requests of User:ANONYMOUS from (\S+):", cluster[2].log())
+    expect_equal(len(hosts), len(set(hosts)), "the number of warnings, which is one for each host")
 
 
 def a_certificate_for_another_host_is_reported_during_a_start_that_does_not_finish(cluster):
@@ -298,5 +317,6 @@ if __name__ == "__main__":
         an_empty_controller_is_told_apart_from_one_of_another_cluster,
         one_address_for_all_brokers_is_reported,
         another_password_a_missing_scram_user_and_a_missing_acl_are_reported,
+        controllers_that_are_no_super_users_are_named_on_both_sides,
         the_setup_of_a_connection_times_out_as_configured,
         side_by_side=10)

@@ -1,5 +1,7 @@
 //! Authorizes requests by ACLs, like Kafka's `StandardAuthorizer`. Decisions are not cached, so an ACL change applies
 //! from the next request on. The `permissions` module lists what each API requires.
+mod refused_nodes;
+
 use std::collections::BTreeSet;
 use std::fmt;
 use std::net::IpAddr;
@@ -15,8 +17,10 @@ use protocol::access_control_entry_record::AccessControlEntryRecord;
 use protocol::{ApiKey, ErrorCode};
 use security::Principal;
 
+pub use self::refused_nodes::RefusedNodes;
+use self::refused_nodes::RefusedRequest;
 use crate::recent_denials::RecentDenials;
-use crate::required_acl_permissions::{self, On, RequiredPermission};
+use crate::required_acl_permissions::{self, On, OnDenial, RequiredPermission};
 
 /// The logger name that Kafka also uses: denied operations are logged at INFO, allowed ones at DEBUG.
 const LOGGER: &str = "kafka.authorizer.logger";
@@ -30,6 +34,7 @@ pub struct Authorizer {
     pub counts: DecisionCounts,
     pub audit: Option<Arc<dyn Audit>>,
     pub denials: Option<RecentDenials>,
+    pub refused_nodes: Option<RefusedNodes>,
 }
 
 /// The number of authorization decisions since the node started.
@@ -108,6 +113,16 @@ impl Authorizer {
             None if is_covered => Decision::NoMatchingAcl,
             None => Decision::NoAclForResource { is_allowed: self.allows_without_acls },
         }
+    }
+
+    /// Describes the nodes that are being refused, for the health check. A notice ends as soon as an ACL allows the node.
+    pub fn refusal_notices(&self, image: &Image) -> Vec<String> {
+        let is_refused = |request: &RefusedRequest| {
+            let who = AclSubject::new(&request.principal, request.host);
+            !self.rule(image, &who, request.operation, On::Cluster.resource()).is_allowed()
+        };
+        let refused = self.refused_nodes.iter().flat_map(RefusedNodes::current);
+        refused.filter(is_refused).map(|request| request.to_string()).collect()
     }
 
     /// Whether the client may use the operation on any resource of this type (`Authorizer.authorizeByResourceType`).
@@ -193,6 +208,9 @@ impl AuthorizationContext<'_> {
         };
         let decision = self.authorizer.rule(&self.image, &self.who, right.operation, resource);
         self.log_decision(right.operation, resource, decision, is_named);
+        if is_named && !decision.is_allowed() && on == On::Cluster {
+            self.note_refused_node(right, decision);
+        }
         match decision {
             Decision::Unknown => Err(ErrorCode::UnknownServerError),
             decision if decision.is_allowed() => Ok(()),
@@ -203,6 +221,16 @@ impl AuthorizationContext<'_> {
     /// Whether the client may write to at least one topic.
     pub fn writes_somewhere(&self) -> bool {
         self.authorizer.allows_some(&self.image, &self.who, Operation::Write, ResourceType::Topic)
+    }
+
+    /// Only nodes need ClusterAction, and until the ACLs are loaded only the controller listeners are open.
+    fn note_refused_node(&self, permission: &RequiredPermission, decision: Decision<'_>) {
+        let (operation, has_acls) = (permission.operation, decision != Decision::Unknown);
+        let is_of_node = operation == Operation::ClusterAction && permission.on_denial != OnDenial::FallsBack;
+        if let Some(refused) = self.authorizer.refused_nodes.as_ref().filter(|_| is_of_node || !has_acls) {
+            let (principal, host) = (self.who.principal.clone(), self.who.host.address());
+            refused.record(RefusedRequest { principal, host, api: self.request.0, operation, has_acls });
+        }
     }
 
     fn log_decision(

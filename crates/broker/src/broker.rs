@@ -24,6 +24,7 @@ use crate::client_telemetry::Telemetry;
 use crate::fetch_session::FetchSessions;
 use crate::group_coordinator::GroupCoordinators;
 use crate::group_lag::state::LagMonitor;
+use crate::health_queries::HealthQueriesRef;
 use crate::producer_ids::ProducerIds;
 use crate::record_search::SearchQueue;
 use crate::request_sender::Peer;
@@ -57,6 +58,7 @@ pub struct Broker {
     pub share_sessions: ShareSessions<Peer>,
     pub share_coordinators: ShareCoordinators,
     pub latest_offsets: LatestOffsets,
+    pub health: Arc<HealthQueriesRef>,
     pub loggers: Arc<Loggers>,
     pub fetch_sessions: FetchSessions,
     pub searches: SearchQueue,

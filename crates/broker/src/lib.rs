@@ -13,6 +13,7 @@ pub mod fetch_session;
 pub mod future_combinators;
 pub mod group_coordinator;
 pub mod group_lag;
+pub mod health_queries;
 pub mod logging_rate_limit;
 pub mod producer_ids;
 pub mod recent_denials;

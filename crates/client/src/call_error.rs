@@ -31,6 +31,8 @@ pub enum CallError {
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum ConnectFailure {
     Authentication,
+    /// The peer responds, but does not serve this kind of client. Only the network of the console reports that.
+    Declined,
     /// The TLS handshake failed, or the peer uses another security protocol.
     Handshake,
     Lookup,

@@ -89,6 +89,7 @@ fn kind_of(error: &io::Error) -> ConnectFailure {
     use io::ErrorKind::*;
     match error.kind() {
         ConnectionRefused => ConnectFailure::Refused,
+        Unsupported if error.raw_os_error().is_none() => ConnectFailure::Declined,
         // An EACCES or EPERM from the kernel means that a local firewall blocks the connection, not that SASL failed.
         PermissionDenied if error.raw_os_error().is_none() => ConnectFailure::Authentication,
         BrokenPipe | ConnectionAborted | ConnectionReset | InvalidData | UnexpectedEof => ConnectFailure::Handshake,

@@ -3,6 +3,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
+use inspection::advertised_addresses::IdentifyEndpoint;
 use inspection::{Query, QueryError, Request, TAG};
 use protocol::describe_cluster_request::DescribeClusterRequest;
 use protocol::describe_cluster_response::DescribeClusterResponse;
@@ -26,6 +27,11 @@ pub async fn ask_on<Q: Query>(
     timeout: Duration,
 ) -> Result<Q::Result, Error> {
     decode::<Q>(broker, exchange(connection, broker, encode(query)?, timeout).await)
+}
+
+/// Returns the principal as which the node at the other end knows this connection. Kafka and older releases do not tell.
+pub async fn own_principal(connection: &Connection, timeout: Duration) -> Option<String> {
+    Some(ask_on(connection, -1, &IdentifyEndpoint {}, timeout).await.ok()?.principal)
 }
 
 /// Asks all unfenced brokers at once, and returns the outcome of each by its id.

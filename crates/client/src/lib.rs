@@ -33,7 +33,7 @@ pub use connection::{Connection, Pending, Response};
 pub use connector::reach;
 pub use error::{Error, ErrorKind, Hint};
 pub use metadata_cache::{Broker, Client, Cluster, Partition, Purpose, Topic, Topics};
-pub use node_link_health::{Attempt, LASTING_AFTER, Links, SetupTimeout};
+pub use node_link_health::{Attempt, FailingPeer, LASTING_AFTER, Links, SetupTimeout};
 pub use request_routing::{Session, partition_name};
 pub use socket::ConnectionOptions;
 pub use tls_sasl::{Credentials, SecuritySettings, TokenSupplier, call_during_setup};

@@ -24,7 +24,9 @@ pub fn of_failure(error: &CallError) -> String {
         CallError::Connect { kind: ConnectFailure::Refused, .. } => {
             &format!("start that node, or if it runs, correct its address in {ADDRESS_KEYS}")
         }
-        CallError::Closed { .. } | CallError::NoSuchBroker { .. } => {
+        CallError::Closed { .. }
+        | CallError::Connect { kind: ConnectFailure::Declined, .. }
+        | CallError::NoSuchBroker { .. } => {
             "see the log of that node, and check that the listener has the same security protocol on both nodes"
         }
         CallError::Timeout { .. } => "check that the node is neither frozen nor overloaded, and the network to it",
@@ -41,10 +43,7 @@ pub fn of_failure(error: &CallError) -> String {
 /// Explains the error code in another node's response, and suggests a remedy.
 pub fn of_refusal(error: ErrorCode) -> String {
     let remedy = match error {
-        _ if is_denial(error) => {
-            "add this node's principal to super.users on all nodes, or give it the ACLs that it lacks: most requests \
-             between nodes need ClusterAction on the cluster"
-        }
+        _ if is_denial(error) => return of_denial(error, None),
         ErrorCode::InvalidRequest => "check that each node has a node.id of its own, and see the log of that node",
         ErrorCode::MismatchedEndpointType => {
             "this is the port of a broker: correct it in the list of controllers or in advertised.listeners"
@@ -55,6 +54,26 @@ pub fn of_refusal(error: ErrorCode) -> String {
         _ => "see the log of that node",
     };
     format!("it responds with {error}; {remedy}")
+}
+
+/// Explains a response that the other node's authorizer has caused, or may have. `principal` is that of this node, if the
+/// other one has told it.
+pub fn of_denial(error: ErrorCode, principal: Option<&str>) -> String {
+    let principal = match principal {
+        Some(principal) => format!("this node's principal {principal}"),
+        None => "this node's principal, which the log of that node names,".to_owned(),
+    };
+    match is_denial(error) {
+        true => format!(
+            "it responds with {error}; add {principal} to super.users on all nodes, or give it the ACLs that it lacks: \
+             most requests between nodes need ClusterAction on the cluster"
+        ),
+        // Kafka too responds with UNKNOWN_SERVER_ERROR while its authorizer is not ready.
+        false => format!(
+            "it responds with {error}, as a controller with an authorizer does until it has loaded the ACLs; add \
+             {principal} to super.users on all nodes, or if it is there, see the log of that node"
+        ),
+    }
 }
 
 /// Whether the error code is an authorization failure.

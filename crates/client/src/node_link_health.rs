@@ -44,6 +44,18 @@ pub struct Attempt {
     began: Instant,
 }
 
+/// A peer with a persistent failure.
+pub struct FailingPeer {
+    /// It is `None` for a broker that does not advertise this node's inter-broker listener.
+    pub address: Option<Address>,
+    /// The peer, the cause and the remedy, as a message for the operator.
+    pub problem: String,
+    /// Whether a request is still being retried, or has failed in a way that no retry can help.
+    pub is_ongoing: bool,
+    /// Whether a connection could not be set up.
+    pub is_of_setup: bool,
+}
+
 #[derive(Clone, Debug, Eq, Ord, PartialEq, PartialOrd)]
 enum PeerKey {
     Address(Address),
@@ -96,6 +108,8 @@ enum FailureKind {
 pub const LASTING_AFTER: Duration = Duration::from_secs(5);
 /// A failure is forgotten if the request has not been attempted again for this long.
 const UNUSED_AFTER: Duration = Duration::from_secs(10);
+/// The longest backoff of any request that a node keeps retrying is below this.
+const RETRIED_WITHIN: Duration = Duration::from_secs(3);
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 /// The most peers that [`Links::problem`] describes. The log reports all failing peers.
 const PEERS_SHOWN_MAX: usize = 3;
@@ -130,6 +144,17 @@ impl Links {
         problems.truncate(PEERS_SHOWN_MAX);
         problems.extend((more > 0).then(|| format!("the log names {more} more addresses that fail")));
         (!problems.is_empty()).then(|| problems.join("; "))
+    }
+
+    pub fn failing(&self, now: Instant) -> Vec<FailingPeer> {
+        self.peers.lock().values().filter_map(|peer| peer.lock().failing(now)).collect()
+    }
+
+    /// Records that a connection to this address has been set up outside of any link.
+    pub fn reached(&self, address: &Address, now: Instant) {
+        if let Some(peer) = self.peers.lock().get(&PeerKey::Address(address.clone())) {
+            peer.lock().connected(now);
+        }
     }
 
     fn begin(&self, env: &Env, node: Option<i32>, key: PeerKey, purpose: &'static str) -> Attempt {
@@ -214,8 +239,13 @@ impl Attempt {
 
     /// Records that the peer has responded with an error code.
     pub fn refused(&self, error: ErrorCode) {
+        self.refused_because(error, node_error_messages::of_refusal(error));
+    }
+
+    /// Like [`Self::refused`], for a caller that explains the error code. `cause` must end with the remedy.
+    pub fn refused_because(&self, error: ErrorCode, cause: String) {
         let kind = if node_error_messages::is_denial(error) { FailureKind::Permanent } else { FailureKind::Request };
-        self.note(kind, node_error_messages::of_refusal(error));
+        self.note(kind, cause);
     }
 
     /// Records a failure that the caller explains. `cause` must end with the remedy.
@@ -231,12 +261,7 @@ impl Attempt {
     fn set_up<T>(&self, outcome: Result<T, CallError>) -> Result<T, CallError> {
         let mut peer = self.peer.lock();
         match &outcome {
-            Ok(_) => {
-                (peer.connected_at, peer.timeouts) = (self.clock.now(), 0);
-                for link in peer.links.values_mut() {
-                    link.failure.take_if(|failure| failure.kind == FailureKind::Setup);
-                }
-            }
+            Ok(_) => peer.connected(self.clock.now()),
             // Ignore the failure, because a newer attempt has connected in the meantime.
             Err(CallError::Connect { .. }) if self.began < peer.connected_at => {}
             Err(error) => {
@@ -284,6 +309,29 @@ impl Peer {
 
     fn link(&mut self, purpose: &'static str) -> &mut Link {
         self.links.get_mut(purpose).expect("an attempt has made its link")
+    }
+
+    fn connected(&mut self, now: Instant) {
+        (self.connected_at, self.timeouts) = (now, 0);
+        for link in self.links.values_mut() {
+            link.failure.take_if(|failure| failure.kind == FailureKind::Setup);
+        }
+    }
+
+    fn failing(&self, now: Instant) -> Option<FailingPeer> {
+        let failures = self.links.values().filter_map(|link| Some((link, link.current_failure(now)?)));
+        let mut lasting = failures.filter(|(_, failure)| failure.is_lasting());
+        Some(FailingPeer {
+            problem: self.problem(now)?,
+            address: match &self.key {
+                PeerKey::Address(address) => Some(address.clone()),
+                PeerKey::Unlisted(_) => None,
+            },
+            is_of_setup: lasting.clone().any(|(_, failure)| failure.kind == FailureKind::Setup),
+            is_ongoing: lasting.any(|(link, failure)| {
+                link.attempts > 0 || failure.kind == FailureKind::Permanent || now < failure.last_at + RETRIED_WITHIN
+            }),
+        })
     }
 
     fn name(&self, node: Option<i32>) -> String {

@@ -19,6 +19,7 @@ pub struct BrokerSessions {
     pub max: Duration,
     /// The health of the brokers' disks, as reported in heartbeats.
     pub disks: DiskHealth,
+    pub addresses: crate::maintenance::AddressReports,
     pub loads: BrokerLoads,
     pub moves: MoveMetrics,
     /// The last heartbeat of each broker, or `None` while this node is not the active controller.
@@ -37,7 +38,14 @@ struct LastHeartbeat {
 impl BrokerSessions {
     pub fn new(max: Duration) -> Self {
         let (loads, moves) = Default::default();
-        Self { max, disks: DiskHealth::default(), loads, moves, contacts: Mutex::default() }
+        Self {
+            max,
+            addresses: Default::default(),
+            disks: DiskHealth::default(),
+            loads,
+            moves,
+            contacts: Mutex::default(),
+        }
     }
 
     fn contacts(&self) -> MutexGuard<'_, Option<BTreeMap<BrokerId, LastHeartbeat>>> {

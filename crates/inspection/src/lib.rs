@@ -1,8 +1,10 @@
 //! What a broker knows beyond Kafka's protocol, as queries and their results. The commands and the HTTP API both use
 //! them. A broker checks the caller's ACLs for each query, as for a Kafka request.
 pub mod access;
+pub mod advertised_addresses;
 pub mod clients;
 pub mod groups;
+pub mod health;
 pub mod history;
 mod int64;
 mod query;

@@ -66,7 +66,7 @@ fn at_runtime(key: &ConfigKey) -> &'static str {
     match key.update_mode {
         UpdateMode::ReadOnly => "no",
         _ if key.at_start || matches!(key.effect, Effect::Refused(_)) => "no, unlike Kafka",
-        _ if key.runtime_only => "accepted, and only then",
+        _ if key.runtime_only => "yes, and only at runtime",
         _ if key.effect != Effect::Served => "accepted",
         UpdateMode::PerBroker => "per broker",
         UpdateMode::ClusterWide => "yes",

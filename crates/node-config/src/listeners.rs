@@ -159,16 +159,31 @@ impl Listeners {
 }
 
 impl Listeners {
-    /// Whether this address is one of this node's own controller listeners, judged without resolving names.
-    pub fn is_own_controller(&self, address: &Address) -> bool {
+    /// Whether this address is one of this node's own controller listeners, judged without resolving names. `joins` is
+    /// `controller.quorum.auto.join.enable`.
+    pub fn is_own_controller(&self, address: &Address, joins: bool) -> bool {
         let bound = self.controllers.iter().map(|listener| &listener.host);
         let mut hosts = bound.chain(self.controllers_advertised.iter().map(|endpoint| &endpoint.host)).flatten();
-        self.controllers.iter().any(|listener| listener.port == address.port)
-            && (LOCAL.contains(&address.host.as_str()) || hosts.any(|host| *host == address.host))
+        let mut on_port = self.controllers.iter().filter(|listener| listener.port == address.port).peekable();
+        on_port.peek().is_some()
+            && (on_port.any(|listener| listener.is_meant_by(&address.host, joins))
+                || hosts.any(|host| *host == address.host))
     }
 }
 
 impl Listener {
+    /// Whether `host` is a name of the local host that stands for this listener. One that is bound to another address,
+    /// such as 127.0.0.2, leaves the same port of 127.0.0.1 to another node. Kafka's example of a single node lists
+    /// `localhost`, and keeps working if only its listener is moved to a public address, unless it asks to join.
+    fn is_meant_by(&self, host: &str, joins: bool) -> bool {
+        let is_meant = |bound: &str| match bound.parse::<std::net::IpAddr>() {
+            _ if LOCAL.contains(&bound) => bound == host || [bound, host].contains(&"localhost"),
+            Ok(address) if address.is_loopback() => false,
+            _ => !joins,
+        };
+        LOCAL.contains(&host) && self.host.as_deref().is_none_or(is_meant)
+    }
+
     /// The address to advertise for this listener if `advertised.listeners` does not name one.
     fn endpoint(&self) -> Endpoint {
         Endpoint { name: self.name.clone(), host: self.host.clone(), port: self.port }

@@ -74,7 +74,8 @@ impl ClusterConfig {
         let voters = collect(settings, "controller.quorum.voters", "id@host:port", voter, &mut problems);
         let mut bootstrap_servers =
             collect(settings, "controller.quorum.bootstrap.servers", "host:port", address, &mut problems);
-        bootstrap_servers.retain(|address| !listeners.is_own_controller(address));
+        let joins = settings.boolean("controller.quorum.auto.join.enable");
+        bootstrap_servers.retain(|address| !listeners.is_own_controller(address, joins));
         let mut config = ClusterConfig {
             is_broker: roles.contains(&"broker"),
             is_controller: roles.contains(&"controller"),

@@ -139,6 +139,7 @@ pub(crate) fn build_broker(shared: &SharedServer, cluster_id: String, logs: &Log
         fetch_sessions: FetchSessions::new(config.fetch.session_slots, memory.session_partitions_max),
         searches: broker::record_search::SearchQueue::default(),
         response_memory: ResponseMemory::new(memory.responses_bytes),
+        health: socket_server.health.clone(),
         loggers: socket_server.loggers.clone(),
         quotas: socket_server.quotas.clone(),
         telemetry,

@@ -1,11 +1,20 @@
 //! The HTTP listener of a node and its health checks, during startup and afterwards. Metrics come from `metrics`.
+mod address_check;
+mod peer_queries;
+mod queries;
+
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 
-use client::Links;
+use broker::authorizer::Authorizer;
+use broker::health_queries::HealthQueries;
+use client::{Address, Links};
+use controller::ControllerHandle;
 use env::tls::CertificateLifetime;
 use env::{Clock, Env};
 use http_server::{AskRestartable, Health, Status, WriteMetrics};
+use inspection::advertised_addresses::EndpointType;
+use inspection::health::{FAULTY_RANGES_MAX, FaultyRange};
 use metadata::{Image, PartitionId};
 use metrics::{BrokerMetrics, ControllerMetrics, DiskSample, NodeProbe};
 use network::connection_quotas::ListenerCounts;
@@ -14,13 +23,18 @@ use quorum::kraft::Quorum;
 use record::BrokerId;
 use storage::LogDir;
 
+use self::address_check::AddressCheck;
+use self::peer_queries::PeerQueries;
+use self::queries::NodeQueries;
 use crate::auth::certificates::Certificates;
+use crate::auth::connection_security::OutboundEnvs;
 use crate::cluster::broker_lifecycle::BrokerLifecycle;
 use crate::cluster::cluster_metadata::{AwaitedNodes, ClusterMetadata};
 use crate::cluster::restart_verdict::RestartVerdict;
 use crate::cluster_time::clock;
 use crate::disks::disk_monitor::{DiskHealth, DiskStatus};
 use crate::listeners::client_listeners::ListenerStatus;
+use crate::listeners::socket_server::SocketServer;
 use crate::listeners::sockets::listen_for_http;
 use crate::settings::partition_limits::LimitNotice;
 use crate::start_error::StartError;
@@ -31,13 +45,42 @@ pub(crate) struct HttpEndpoints {
     status: Arc<StartingStatus>,
 }
 
+/// What a node says about itself, in `/health/ready` and to `ottla cluster health`.
+#[derive(Default)]
+pub(crate) struct NodeReport {
+    /// Whether the process should be restarted.
+    is_dead: bool,
+    not_ready: Option<String>,
+    /// The notices that make the cluster unhealthy: records are damaged, or work has stopped. Each must end as soon as
+    /// its cause has, since scripts wait for a healthy cluster.
+    problems: Vec<String>,
+    /// The notices that leave the cluster healthy.
+    advice: Vec<String>,
+    /// The notices about partitions that `ottla cluster health` finds by other requests, also on older releases.
+    of_partitions: Vec<String>,
+    out_of_sync: Option<String>,
+}
+
+/// The health and the metrics of a node that has started.
+pub(crate) trait RunningStatus: Send + Sync {
+    fn health(&self) -> NodeReport;
+    fn metrics(self: Arc<Self>, query: &[(String, String)]) -> Result<WriteMetrics, String>;
+
+    fn faulty_ranges(&self) -> Vec<FaultyRange> {
+        Vec::new()
+    }
+}
+
 /// Reports the progress of the startup, and delegates to the status of the running node once that is set.
 struct StartingStatus {
     clock: Arc<dyn Clock>,
     quorum: Quorum,
+    controller: ControllerHandle,
     links: Links,
+    addresses: Arc<AddressCheck>,
+    authorizer: Option<Arc<Authorizer>>,
     lifecycle: OnceLock<Arc<BrokerLifecycle>>,
-    started: OnceLock<Arc<dyn Status>>,
+    started: OnceLock<Arc<dyn RunningStatus>>,
     restart_verdict: OnceLock<RestartVerdict>,
     unsupported_classes: Option<String>,
     limit_notice: Arc<LimitNotice>,
@@ -59,29 +102,62 @@ impl HttpEndpoints {
         drop(self.status.restart_verdict.set(verdict));
     }
 
+    /// Starts to check the inter-broker address, once its listener accepts connections.
+    pub fn check_broker_address(&self) {
+        self.status.addresses.begin(EndpointType::Broker);
+    }
+
     /// Ends the startup phase: from now on `status` provides the health and the metrics.
-    pub fn show(&self, status: Arc<dyn Status>) {
+    pub fn show(&self, status: Arc<dyn RunningStatus>) {
         drop(self.status.started.set(status));
     }
 }
 
-impl Status for StartingStatus {
-    fn health(&self) -> Health {
-        // A failing peer does not make this node unready: one node that is down must not take the others out of service.
-        let of_links = self.links.problem(self.clock.now());
-        if let Some(started) = self.started.get() {
-            let notices = [self.quorum.notice(), of_links, self.unsupported_classes.clone(), self.limit_notice.text()];
-            return notices.into_iter().fold(started.health(), with_notice);
+impl StartingStatus {
+    /// Returns all but the notices about failing peers and this node's addresses, which each caller adds in its own way.
+    fn report(&self) -> NodeReport {
+        let mut report = match self.started.get() {
+            Some(started) => {
+                let mut report = started.health();
+                report.problems.extend(self.quorum.notice());
+                report.advice.extend(self.unsupported_classes.clone().into_iter().chain(self.limit_notice.text()));
+                report
+            }
+            None => NodeReport { not_ready: Some(self.waits_for()), ..NodeReport::default() },
+        };
+        if let Some(reason) = &report.not_ready {
+            report.problems.retain(|problem| !reason.contains(problem));
         }
-        let waits = match self.quorum.cluster_id() {
+        // Any client can cause a refusal. If it is that of a member of the cluster, the member reports a problem.
+        report.advice.extend(self.authorizer.iter().flat_map(|it| it.refusal_notices(&self.controller.image())));
+        report
+    }
+
+    fn waits_for(&self) -> String {
+        match self.quorum.cluster_id() {
             _ if let Some(notice) = self.quorum.notice() => format!("the node waits for its cluster: {notice}"),
             Some(_) => match self.lifecycle.get().and_then(|lifecycle| lifecycle.contact_problem()) {
                 Some(problem) => format!("the node is starting; {problem}"),
                 None => "the node is starting".to_owned(),
             },
             None => format!("the node waits for its cluster: {}", AwaitedNodes(self.quorum.waiting())),
-        };
-        with_notice(Health { live: true, not_ready: Some(waits), notice: None, out_of_sync: None }, of_links)
+        }
+    }
+}
+
+impl Status for StartingStatus {
+    fn health(&self) -> Health {
+        let NodeReport { is_dead, not_ready, problems, advice, of_partitions, out_of_sync } = self.report();
+        // A failing peer does not make this node unready: one node that is down must not take the others out of service.
+        let of_links = self.links.problem(self.clock.now());
+        let mut notices: Vec<String> =
+            problems.into_iter().chain(of_partitions).chain(advice).chain(of_links).collect();
+        let unreachable = self.addresses.problems();
+        // A not-ready response shows no notices, so there they are appended to the reason.
+        let not_ready = not_ready
+            .and_then(|reason| joined([reason].into_iter().chain(notices.drain(..)).chain(unreachable.clone())));
+        let out_of_sync = joined(unreachable.into_iter().chain(out_of_sync)).or_else(|| self.addresses.pending());
+        Health { live: !is_dead, not_ready, notice: joined(notices), out_of_sync }
     }
 
     fn metrics(self: Arc<Self>, query: &[(String, String)]) -> Result<WriteMetrics, String> {
@@ -92,32 +168,46 @@ impl Status for StartingStatus {
     }
 }
 
-/// Adds a notice to the health. A not-ready response shows no notices, so there it is appended to the reason.
-fn with_notice(mut health: Health, notice: Option<String>) -> Health {
-    if let Some(notice) = notice {
-        let text = if health.not_ready.is_some() { &mut health.not_ready } else { &mut health.notice };
-        *text = Some(text.take().map_or(notice.clone(), |before| format!("{before}; {notice}")));
-    }
-    health
+fn joined(notices: impl IntoIterator<Item = String>) -> Option<String> {
+    notices.into_iter().reduce(|all, next| format!("{all}; {next}"))
 }
 
-/// Binds the HTTP listener, if one is configured, and starts serving it.
+/// Starts to serve the health queries, and the HTTP listener if one is configured. `controller_endpoints` are this
+/// node's advertised controller listeners.
 pub(crate) async fn begin(
     env: &Env,
     config: &Config,
     metadata: &ClusterMetadata,
+    outbound: &OutboundEnvs,
+    socket_server: &SocketServer,
+    controller_endpoints: &[metadata::Endpoint],
     limit_notice: Arc<LimitNotice>,
 ) -> Result<HttpEndpoints, StartError> {
+    let peers = Arc::new(PeerQueries::new(outbound, config, metadata));
+    let own = controller_endpoints.iter().find(|endpoint| endpoint.listener == peers.controller_listener);
+    let own = own.map(|endpoint| Address::new(endpoint.host.clone(), endpoint.port));
     let status = Arc::new(StartingStatus {
         clock: env.clock.clone(),
         quorum: metadata.quorum.clone(),
+        controller: metadata.controller.clone(),
         links: metadata.links.clone(),
+        addresses: AddressCheck::start(env, peers.clone(), own),
+        authorizer: socket_server.authorizer.clone(),
         lifecycle: OnceLock::new(),
         started: OnceLock::new(),
         restart_verdict: OnceLock::new(),
         unsupported_classes: crate::settings::unsupported_classes::notice(config),
         limit_notice,
     });
+    let queries: Arc<dyn HealthQueries> = Arc::new(NodeQueries { status: status.clone(), peers });
+    socket_server.health.set(&queries);
+    // The request handlers have only a weak reference, so this task owns the queries until the node stops.
+    let controller = metadata.controller.clone();
+    let own_queries = async move {
+        controller.ended().await;
+        drop(queries);
+    };
+    env.spawn.task("health queries", Box::pin(own_queries));
     let Some(wanted) = &config.http else { return Ok(HttpEndpoints { address: None, status }) };
     let Some(listener) =
         listen_for_http(env, wanted, "ottla.http.listener", "neither /metrics nor /health", false).await?
@@ -168,15 +258,14 @@ pub(crate) struct ControllerStatus {
     pub monitors: Arc<Monitors>,
 }
 
-impl Status for ControllerStatus {
-    fn health(&self) -> Health {
+impl RunningStatus for ControllerStatus {
+    fn health(&self) -> NodeReport {
         let Monitors { clock, disks, certificates, .. } = &*self.monitors;
         let has_leader = self.metrics.quorum.role().leader_id.is_some();
         let not_ready = (!has_leader).then(|| "the controller quorum has no leader".to_owned());
         let mut notices: Vec<String> = disks.notice().into_iter().chain(clock::notice(&**clock)).collect();
         notices.extend(certificates.notices(clock.wall_ms()));
-        let notice = (!notices.is_empty()).then(|| notices.join("; "));
-        Health { live: true, not_ready: disks.not_ready().or(not_ready), notice, out_of_sync: None }
+        NodeReport { not_ready: disks.not_ready().or(not_ready), advice: notices, ..NodeReport::default() }
     }
 
     fn metrics(self: Arc<Self>, query: &[(String, String)]) -> Result<WriteMetrics, String> {
@@ -191,8 +280,8 @@ pub(crate) struct BrokerStatus {
     pub lifecycle: Arc<BrokerLifecycle>,
 }
 
-impl Status for BrokerStatus {
-    fn health(&self) -> Health {
+impl RunningStatus for BrokerStatus {
+    fn health(&self) -> NodeReport {
         let (source, monitors) = (self.metrics.source(), &self.monitors);
         let directories = source.broker.replicas.directories();
         let has_none = directories.online().next().is_none();
@@ -223,22 +312,40 @@ impl Status for BrokerStatus {
                 Some(format!("{count} partitions have no leader: their log directory is not in log.dirs any more"))
             }
         };
-        let mut notices: Vec<String> =
-            monitors.disks.notice().into_iter().chain(faulty).chain(strays).chain(lost).collect();
+        // Each of `notices` makes `ottla cluster health` fail. What should not do so belongs in `advice`.
+        let mut notices: Vec<String> = faulty.into_iter().chain(lost).collect();
         notices.extend(self.lifecycle.contact_problem());
         notices.extend(monitors.listeners.problems());
-        notices.extend(source.broker.replicas.throttle_notices());
         notices.extend(source.broker.replicas.old_format_notice());
-        notices.extend(directories.online().filter_map(storage::set_aside_backups::notice));
-        notices.extend(match source.broker.replicas.leaderless_count() {
+
+        let mut of_partitions: Vec<String> = strays.into_iter().collect();
+        of_partitions.extend(directories.online().filter_map(storage::set_aside_backups::notice));
+        of_partitions.extend(match source.broker.replicas.leaderless_count() {
             0 => None,
             count => Some(format!("{count} partitions of this broker have no leader; `ottla cluster health` says why")),
         });
-        notices.extend(monitors.certificates.notices(monitors.clock.wall_ms()));
-        notices.extend(clock::notice(&*monitors.clock));
-        let notice = (!notices.is_empty()).then(|| notices.join("; "));
+
+        // The active controller judges whether a disk is failing, and whether a throttle has stalled a move.
+        let mut advice: Vec<String> = monitors.disks.notice().into_iter().collect();
+        advice.extend(source.broker.replicas.throttle_notices());
+        advice.extend(monitors.certificates.notices(monitors.clock.wall_ms()));
+        advice.extend(clock::notice(&*monitors.clock));
         let out_of_sync = out_of_sync(&source.broker.image(), source.broker.node_id);
-        Health { live: !has_none, not_ready, notice, out_of_sync }
+        NodeReport { is_dead: has_none, not_ready, problems: notices, advice, of_partitions, out_of_sync }
+    }
+
+    fn faulty_ranges(&self) -> Vec<FaultyRange> {
+        let directories = self.metrics.source().broker.replicas.directories();
+        let logs = directories.online().filter(|directory| directory.faulty_ranges() > 0).flat_map(LogDir::logs);
+        let ranges = logs.flat_map(|log| {
+            log.faulty_ranges().into_iter().map(move |range| FaultyRange {
+                topic: log.name().topic.to_string(),
+                partition: log.name().partition,
+                start: range.start.0,
+                end: Some(range.end.0).filter(|end| *end < i64::MAX),
+            })
+        });
+        ranges.take(FAULTY_RANGES_MAX).collect()
     }
 
     fn metrics(self: Arc<Self>, query: &[(String, String)]) -> Result<WriteMetrics, String> {

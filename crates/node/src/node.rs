@@ -284,5 +284,6 @@ fn show_status(
         started_ms: shared.env.clock.wall_ms(),
     };
     let metrics = BrokerMetrics::start(source, component_settings::metrics(shared.config()));
+    shared.http_endpoints.check_broker_address();
     shared.http_endpoints.show(Arc::new(BrokerStatus { metrics, monitors, lifecycle: lifecycle.clone() }));
 }

@@ -77,13 +77,14 @@ impl SharedServer {
         metadata.subscribers.subscribe(Box::new(move |update: &Update| renewing.renew_certificates(update)));
         let (node_id, limits) = (BrokerId(config.node_id), memory.partition_limits(config));
         let limit_notice = limits.watch(node_id, &metadata.subscribers);
-        let http_endpoints = match health::begin(env, config, &metadata, limit_notice).await {
-            Ok(http_endpoints) => http_endpoints,
-            Err(error) => {
-                metadata.controller.close().await;
-                return Err(error);
-            }
-        };
+        let http_endpoints =
+            match health::begin(env, config, &metadata, &outbound, &socket_server, &endpoints, limit_notice).await {
+                Ok(http_endpoints) => http_endpoints,
+                Err(error) => {
+                    metadata.controller.close().await;
+                    return Err(error);
+                }
+            };
         let here = socket_server.serve_controllers(node_id, &metadata, listeners);
         let here = config.cluster.is_controller.then_some(here);
         let to_controller = Arc::new(controller_channel(&outbound.to_controllers, config, &metadata, here));

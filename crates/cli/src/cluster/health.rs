@@ -12,7 +12,7 @@ use crate::command_error::{Exit, Failure};
 use crate::connection_args::ConnectionArgs;
 use crate::operation::remaining_and_blocked;
 use crate::standard_streams::Console;
-use crate::table_output::{Output, Table, counted, to_json};
+use crate::table_output::{Output, Table, counted, printable, to_json};
 
 #[derive(Args, Debug)]
 pub struct Health {
@@ -43,6 +43,10 @@ impl Health {
             }
             Output::Table => print(&report, console)?,
         }
+        let advice = health_problems::advice(&report);
+        if self.output == Output::Table && !advice.is_empty() {
+            console.print(&format!("\n{}", printable_lines(&advice.join("\n"))))?;
+        }
         if let Some(moves) = report.moves.as_ref().filter(|_| self.output == Output::Table) {
             print_moves(moves, console)?;
         }
@@ -59,7 +63,15 @@ impl Health {
 fn print(report: &HealthReport, console: &mut Console) -> Result<(), Failure> {
     let problems = health_problems::list(report);
     Table::of(&["COUNT", "PROBLEM=title", "WHICH"], &problems).print(Output::Table, console)?;
-    problems.into_iter().filter_map(|it| it.remedy).try_for_each(|remedy| console.print(&format!("\n{remedy}")))
+    problems
+        .into_iter()
+        .filter_map(|it| it.remedy)
+        .try_for_each(|remedy| console.print(&format!("\n{}", printable_lines(&remedy))))
+}
+
+/// Notices contain names that clients have chosen, such as principals.
+fn printable_lines(text: &str) -> String {
+    text.lines().map(printable).collect::<Vec<_>>().join("\n")
 }
 
 /// Prints what moves, and why something does not. A cluster at rest has no such lines.

@@ -1,7 +1,8 @@
 //! One sample of a cluster's brokers, topics, groups and clients, each sorted by rate or lag.
 use std::time::Duration;
 
-use client::admin::{clients, group_lag, traffic};
+use client::admin::{clients, group_lag, node_health, traffic};
+use client::inspect::BROKER_TIMEOUT;
 use client::{Error, Session};
 use env::Env;
 use inspection::clients::{ClientIdentity, ClientKind};
@@ -25,6 +26,8 @@ pub(super) struct Sample {
     pub clients: Vec<ClientRow>,
     /// Why rows or values are missing.
     pub problems: Vec<String>,
+    /// What `ottla cluster health` says about the nodes, with the problems before the advice.
+    pub notices: Vec<String>,
 }
 
 #[derive(Serialize)]
@@ -71,10 +74,11 @@ pub(super) struct ClientRow {
 impl Sample {
     pub async fn take(session: &Session, env: &Env) -> Result<Sample, Failure> {
         let all_groups = group_lag::ListGroupLag::default();
-        let (traffic, groups, clients) = tokio::join!(biased;
+        let (traffic, groups, clients, nodes) = tokio::join!(biased;
             traffic::current(session, Topics::Rates),
             group_lag::list(session, &all_groups),
             clients::list(session, None),
+            Box::pin(node_health::describe(session, session.timeout().min(BROKER_TIMEOUT))),
         );
         let (traffic, groups) = (traffic?, groups?);
         // No broker has answered the query for clients, and none has refused it for another reason.
@@ -123,6 +127,13 @@ impl Sample {
             if !sample.problems.contains(&problem) {
                 sample.problems.push(problem);
             }
+        }
+        // Without Describe on the cluster, `problems` has said so already.
+        if let Some(nodes) = nodes.ok().filter(|_| sample.cluster.is_some()) {
+            sample.notices.extend(nodes.nodes_unreachable.iter().map(ToString::to_string));
+            sample.notices.extend(nodes.node_problems.iter().map(ToString::to_string));
+            sample.notices.extend(nodes.faulty_ranges.iter().map(ToString::to_string));
+            sample.notices.extend(nodes.node_advice.iter().map(ToString::to_string));
         }
         Ok(sample)
     }

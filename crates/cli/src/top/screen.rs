@@ -30,7 +30,9 @@ pub(super) enum Style {
 /// The lines of a printed sample, with at most `limit` topics, groups and clients.
 pub(super) fn printed(sample: &Sample, view: View, limit: usize) -> Vec<String> {
     let mut lines = vec![summary(sample)];
-    lines.extend(sample.problems.iter().map(|problem| format!("warning: {}", printable(problem))));
+    lines.extend(
+        sample.problems.iter().chain(&sample.notices).map(|problem| format!("warning: {}", printable(problem))),
+    );
     for table in TABLES.into_iter().filter(|table| view.shows(*table)) {
         lines.push(String::new());
         lines.extend(table_lines(sample, table, if table == View::Brokers { usize::MAX } else { limit }, usize::MAX));
@@ -42,7 +44,7 @@ pub(super) fn printed(sample: &Sample, view: View, limit: usize) -> Vec<String> 
 pub(super) fn fitted(sample: &Sample, view: View, (columns, rows): (usize, usize)) -> Vec<Line> {
     let line = |text: &str, style| Line { text: text.chars().take(columns).collect(), style };
     let mut lines = vec![line(&summary(sample), Style::Strong)];
-    let problems = sample.problems.iter().take((rows / 8).max(1));
+    let problems = sample.problems.iter().chain(&sample.notices).take((rows / 8).max(1));
     lines.extend(problems.map(|problem| line(&format!("warning: {}", printable(problem)), Style::Strong)));
     let tables: Vec<View> = TABLES.into_iter().filter(|table| view.shows(*table)).collect();
     // Each table has an empty line and a heading above its rows, and the last line names the keys.

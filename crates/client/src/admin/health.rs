@@ -1,5 +1,5 @@
 //! Checks the health of a cluster's controllers, brokers, disks and replicas. Without an active controller nobody fences
-//! dead brokers and the metadata is stale, so the check then connects to each broker itself.
+//! dead brokers, and with one that takes seconds, so the check does not trust the metadata and asks each node itself.
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -12,11 +12,12 @@ use record::TopicPartition;
 use serde::Serialize;
 
 use super::move_health::{self, MoveHealth};
+use super::node_health::NodeFindings;
 use super::takeover::{self, TakeoverState};
 use super::{cluster, quorum};
 use crate::{Cluster, Connection, Error, ErrorKind, Partition, Session, Topics, voters_tagged_field};
 
-/// How long to wait for the active controller, and then for the brokers. A controller election ends within this time.
+/// How long to wait for the active controller, and for each node. A controller election ends within this time.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Default, Serialize)]
@@ -32,6 +33,8 @@ pub struct HealthReport {
     /// The replicas on running brokers that cannot become leader, each as `topic-partition@broker`.
     pub replicas_unelectable: Vec<String>,
     pub elections_waiting: Option<WaitingElections>,
+    #[serde(flatten)]
+    pub nodes: NodeFindings,
     /// What moves, and why something does not. It is `None` if no controller tells.
     pub moves: Option<MoveHealth>,
     /// The state of a takeover from Kafka that is open or finishing, which is no problem.
@@ -83,8 +86,25 @@ pub async fn check(session: &Session, decoders: TaggedFieldDecoders) -> Result<H
         partition_count: cluster.partitions().count(),
         ..Default::default()
     };
-    let mut running: Vec<i32> = brokers.iter().filter(|broker| broker.state == "active").map(|it| it.id).collect();
-    let unreachable = check_controllers(session, &running, &mut report).await?;
+    let unfenced = brokers.iter().filter(|broker| broker.state == "active");
+    let unfenced: Vec<(i32, String)> = unfenced.map(|broker| (broker.id, broker.address.clone())).collect();
+    let timeout = session.timeout.min(RESPONSE_TIMEOUT);
+    let (observers, mut nodes) = tokio::join!(biased;
+        check_controllers(session, timeout, &mut report),
+        NodeFindings::of_brokers(session, &unfenced, timeout),
+    );
+    let silent: Vec<i32> = nodes.nodes_unreachable.iter().map(|it| it.node).collect();
+    nodes.add_controllers(session, &observers?, timeout).await;
+    report.nodes = nodes;
+    // While a controller is active, its word on which brokers are away counts: others may reach one that this client
+    // does not.
+    let unreachable = if report.majority_missing { silent.clone() } else { Vec::new() };
+    if report.majority_missing {
+        report.voters = voters_tagged_field::find(&tagged_fields(session, vec![voters_tagged_field::request()]).await?);
+        let is_away = |id: &i32| report.nodes.nodes_unreachable.iter().any(|it| it.node == *id);
+        report.controllers_away = report.voters.iter().flatten().copied().filter(is_away).collect();
+    }
+    let mut running: Vec<i32> = unfenced.iter().map(|(id, _)| *id).collect();
     running.retain(|id| !unreachable.contains(id));
     report.brokers_away = brokers.iter().map(|broker| broker.id).filter(|id| !running.contains(id)).collect();
     let mut out_of_sync = Vec::new();
@@ -102,11 +122,13 @@ pub async fn check(session: &Session, decoders: TaggedFieldDecoders) -> Result<H
     check_elections(session, &cluster, &mut report).await;
     report.disks_failing = (decoders.failing_disks)(&tagged_fields(session, Vec::new()).await?);
     report.takeover = takeover::unfinished(session).await;
+    running.retain(|id| !silent.contains(id));
     let notices = set_aside_notices(session, &running, decoders.set_aside).await;
     (report.brokers_with_records_set_aside, report.set_aside_notices) = notices.into_iter().unzip();
     let nodes = [&report.brokers_away, &report.controllers_away, &report.brokers_with_records_set_aside];
     let partitions = [&report.partitions_leaderless, &report.partitions_out_of_sync, &report.replicas_unelectable];
     report.healthy = !report.majority_missing
+        && report.nodes.is_healthy()
         && report.disks_failing.is_empty()
         && report.moves.as_ref().is_none_or(|moves| moves.stalled().next().is_none())
         && nodes.into_iter().all(Vec::is_empty)
@@ -114,9 +136,9 @@ pub async fn check(session: &Session, decoders: TaggedFieldDecoders) -> Result<H
     Ok(report)
 }
 
-/// Checks the metadata quorum. If it has no leader, returns those `unfenced` brokers that accept no connection.
-async fn check_controllers(session: &Session, unfenced: &[i32], report: &mut HealthReport) -> Result<Vec<i32>, Error> {
-    let (clock, timeout) = (&session.env.clock, session.timeout.min(RESPONSE_TIMEOUT));
+/// Checks the metadata quorum, and returns its observers.
+async fn check_controllers(session: &Session, timeout: Duration, report: &mut HealthReport) -> Result<Vec<i32>, Error> {
+    let clock = &session.env.clock;
     // A DescribeQuorum request without a response blocks its connection, so it must not share one with the other checks.
     let detached = Session { client: session.client.detached(), ..session.clone() };
     tokio::select! { biased;
@@ -127,17 +149,14 @@ async fn check_controllers(session: &Session, unfenced: &[i32], report: &mut Hea
                 let quorum = quorum?;
                 let voters = quorum.iter().flat_map(|quorum| &quorum.voter_states);
                 report.controllers_away = voters.filter(|voter| voter.state == "away").map(|voter| voter.id).collect();
-                report.voters = quorum.map(|quorum| quorum.voters);
-                return Ok(Vec::new());
+                let (voters, observers) = quorum.map(|quorum| (quorum.voters, quorum.observers)).unzip();
+                report.voters = voters;
+                return Ok(observers.unwrap_or_default());
             }
         },
     }
-    let reachable = session.call_each(unfenced.iter().map(|id| (*id, |_| async { Some(()) })), timeout).await;
-    let unreachable: Vec<i32> = unfenced.iter().copied().filter(|id| !reachable.contains_key(id)).collect();
     report.majority_missing = true;
-    report.voters = voters_tagged_field::find(&tagged_fields(session, vec![voters_tagged_field::request()]).await?);
-    report.controllers_away = report.voters.iter().flatten().copied().filter(|id| unreachable.contains(id)).collect();
-    Ok(unreachable)
+    Ok(Vec::new())
 }
 
 /// Sends DescribeCluster with these tagged fields and returns those of the response, if the broker serves the request.

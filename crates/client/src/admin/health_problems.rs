@@ -1,9 +1,14 @@
 //! The problems that a health check has found, each with its remedy, for the command and for the console.
+use std::collections::BTreeSet;
+
 use super::health::{HealthReport, WaitingElections};
 use super::move_health::MoveHealth;
+use super::node_health::NodeFindings;
 
 /// A problem names at most this many brokers or partitions, but counts all of them.
 const NAMED_MAX: usize = 5;
+/// The most lines of notices of one kind. The JSON of the report has all of them.
+const LINES_MAX: usize = 20;
 
 /// One kind of problem, with the brokers, disks or partitions that have it.
 #[derive(serde::Serialize)]
@@ -100,6 +105,7 @@ pub fn list(report: &HealthReport) -> Vec<HealthProblem> {
             Some(unelectable_remedy),
         ),
     ]);
+    problems.extend(of_nodes(&report.nodes));
     problems.extend(report.elections_waiting.as_ref().map(waiting_elections));
     let stalled = || report.moves.iter().flat_map(MoveHealth::stalled);
     let count = stalled().map(|it| it.partitions.max(1) as usize).sum();
@@ -110,6 +116,47 @@ pub fn list(report: &HealthReport) -> Vec<HealthProblem> {
     });
     problems.retain(|problem| problem.count > 0);
     problems
+}
+
+/// Returns the notices that leave the cluster healthy, each as a sentence.
+pub fn advice(report: &HealthReport) -> Vec<String> {
+    lines(&report.nodes.node_advice)
+}
+
+fn of_nodes(nodes: &NodeFindings) -> [HealthProblem; 3] {
+    let NodeFindings { nodes_unreachable, node_problems, faulty_ranges, .. } = nodes;
+    let damaged = faulty_ranges.iter().map(|it| format!("{}-{}@{}", it.range.topic, it.range.partition, it.broker));
+    [
+        HealthProblem::list(
+            "nodes that cannot be reached",
+            ["Node {} cannot be reached.", "Nodes {} cannot be reached."],
+            &distinct(nodes_unreachable.iter().map(|it| it.node)),
+            Some(&lines(nodes_unreachable).join("\n")),
+        ),
+        HealthProblem::list(
+            "nodes that report a problem",
+            ["Node {} reports a problem.", "Nodes {} report problems."],
+            &distinct(node_problems.iter().map(|it| it.node)),
+            Some(&lines(node_problems).join("\n")),
+        ),
+        HealthProblem::list(
+            "replicas with damaged records",
+            ["The replica {} has damaged records.", "The replicas {} have damaged records."],
+            &distinct(damaged),
+            Some(&lines(faulty_ranges).join("\n")),
+        )
+        .outage(),
+    ]
+}
+
+fn distinct<T: Ord>(items: impl Iterator<Item = T>) -> Vec<T> {
+    items.collect::<BTreeSet<T>>().into_iter().collect()
+}
+
+fn lines(findings: &[impl ToString]) -> Vec<String> {
+    let more = findings.len().saturating_sub(LINES_MAX);
+    let rest = (more > 0).then(|| format!("`ottla cluster health -o json` shows {more} more."));
+    findings.iter().take(LINES_MAX).map(ToString::to_string).chain(rest).collect()
 }
 
 fn missing_majority(voters: &[i32]) -> HealthProblem {

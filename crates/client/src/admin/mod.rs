@@ -22,6 +22,7 @@ pub mod log_dirs;
 mod log_end_offsets;
 pub mod maintenance;
 pub mod move_health;
+pub mod node_health;
 pub mod offset_reset;
 pub mod open_transactions;
 pub mod operation_progress;

@@ -9,7 +9,7 @@ use super::{cluster, takeover};
 use crate::inspect::BROKER_TIMEOUT;
 use crate::{Error, ErrorKind, Session, Topics};
 
-/// The health check waits this long for the controller, and then as long for the brokers.
+/// The health check waits this long for the active controller and the brokers, and then as long for the other controllers.
 const HEALTH_STEP_TIMEOUT: Duration = Duration::from_millis(1500);
 
 pub struct Overview {

@@ -12,6 +12,9 @@ use super::configs::{self, Resource, ResourceKind};
 use super::{PartialResult, log_end_offsets};
 use crate::{Cluster, Error, Partition, Session, Topic, Topics};
 
+/// The most partitions that one request may create. Like Kafka's controller, Ottla's has no key for that.
+const REQUEST_PARTITIONS_MAX: usize = 10_000;
+
 /// The settings of new topics. `None` stands for the broker's default.
 pub struct TopicSettings {
     pub partitions: Option<i32>,
@@ -65,6 +68,14 @@ pub struct PartitionIncrease {
 pub type TopicResults = Vec<(String, Result<(), Error>)>;
 
 fn topic_result(name: String, code: i16, message: Option<String>) -> (String, Result<(), Error>) {
+    // Kafka's message, which Ottla's controller shares, does not say how many partitions are too many.
+    let message = message.map(|message| match message.starts_with("Excessively large number of") {
+        true => format!(
+            "{message} The limit is {REQUEST_PARTITIONS_MAX} new partitions in one request, so create fewer at a time, \
+             and add partitions afterwards."
+        ),
+        false => message,
+    });
     let result = Error::check(&name, code, message.as_deref());
     (name, result)
 }
@@ -76,6 +87,15 @@ pub async fn create(
     validate_only: bool,
 ) -> Result<TopicResults, Error> {
     create_each(session, &names.iter().map(|name| (name, settings)).collect::<Vec<_>>(), validate_only).await
+}
+
+/// Returns why the controller would not create this topic with the default settings, if a limit of the cluster is the
+/// reason. A Metadata response does not say why a topic was not created automatically.
+pub(crate) async fn limit_against(session: &Session, name: &str) -> Option<String> {
+    let defaults = TopicSettings { partitions: None, replicas: None, configs: Vec::new() };
+    let results = create(&session.for_optional_request(), &[name.to_owned()], &defaults, true).await.ok()?;
+    let error = results.into_iter().next()?.1.err()?;
+    matches!(error.code?, ErrorCode::PolicyViolation | ErrorCode::InvalidReplicationFactor).then_some(error.message)
 }
 
 /// Creates topics that differ in their settings, with one request.

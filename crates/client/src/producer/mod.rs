@@ -517,7 +517,12 @@ async fn partition_count(session: &Session, topic: &str) -> Result<i32, Error> {
         if !may_come || !session.backoff(deadline).await {
             let failure = Error::from_code(topic, error.code(), None);
             return Err(match error {
-                ErrorCode::UnknownTopicOrPartition => failure.hint(Hint::CreateTopic(topic.to_owned())),
+                ErrorCode::UnknownTopicOrPartition => {
+                    match Box::pin(crate::admin::topics::limit_against(session, topic)).await {
+                        Some(limit) => failure.hint(format!("it cannot be created either: {limit}")),
+                        None => failure.hint(Hint::CreateTopic(topic.to_owned())),
+                    }
+                }
                 _ => failure,
             });
         }

@@ -72,6 +72,8 @@ async fn describe(caller: Caller, _: NoArguments) -> Result<Overview, ApiError> 
         Box::pin(overview::describe(&caller.session, DECODERS)).await?;
     let mut findings: Vec<Finding> = health_problems::list(&health).into_iter().map(finding).collect();
     let healthy = (health_failure.is_none() || !findings.is_empty()).then_some(health.healthy);
+    let advice = health_problems::advice(&health).into_iter();
+    findings.extend(advice.map(|text| Finding { severity: Severity::Info, text, command: None }));
     if let Some(moves) = &health.moves {
         let info = |text, command: &str| Finding { severity: Severity::Info, text, command: Some(command.to_owned()) };
         if moves.moving > 0 {

@@ -1,10 +1,11 @@
 //! The cluster's one maintenance lease, which permits an operator to stop a node. Kafka has no equivalent: its
 //! controlled shutdown does not look at min ISR. The lease is in the metadata log, so a failover cannot grant a second.
 //!
-//! A grant always refers to the node's present process. The lease ends once a later process has caught up, on request,
-//! or when the node has been stopped for an hour without a renewal. It never expires while the present process runs,
+//! A grant always refers to the node's present process. The lease ends once a later process has caught up and others
+//! reach it, on request, or when the node has been stopped for an hour without a renewal. It never expires while the present process runs,
 //! since its operator may still stop it at any moment.
 
+mod address_reports;
 mod restart_safety;
 
 use std::time::Duration;
@@ -15,6 +16,7 @@ use metadata::{Image, MaintenanceLease, OperationState};
 use protocol::Uuid;
 use record::BrokerId;
 
+pub use self::address_reports::AddressReports;
 pub use self::restart_safety::has_contact;
 use self::restart_safety::{broker_in_use, is_voter_ready};
 use crate::admin_requests::refused;
@@ -59,13 +61,20 @@ pub fn judge(state: &ControllerState, node: BrokerId, force: bool, alive_since: 
     let lease = state.image.operations.maintenance();
     let fenced = state.image.brokers.find(node).filter(|broker| broker.fenced);
     let is_down = fenced.is_some_and(|broker| !state.sessions.is_live(node, broker.epoch, state.now));
+    let addresses = state.sessions.addresses.current(state.now);
+    let unreachable = |node| addresses.get(&node).and_then(address_reports::unreachable);
     match lease {
-        Some(MaintenanceLease { broker: holder, .. }) if holder != node => later(format!(
-            "Node {holder} is in maintenance. Wait until it has restarted and caught up, or end its maintenance with \
-             `ottla broker maintenance {holder} --end`."
-        )),
-        // This lease is about to end by itself, so it cannot cover another stop.
-        Some(lease) if has_restarted(&state.image, lease) && !is_down => {
+        Some(MaintenanceLease { broker: holder, .. }) if holder != node => {
+            let reason = format!(
+                "Node {holder} is in maintenance. Wait until it has restarted and caught up, or end its maintenance \
+                 with `ottla broker maintenance {holder} --end`."
+            );
+            let reasons = [reason].into_iter().chain(unreachable(holder)).collect();
+            Response::Refused { reasons, is_retriable: true }
+        }
+        // This lease is about to end by itself, so it cannot cover another stop. That of a holder with a wrong address
+        // stays, and the repair needs another stop.
+        Some(lease) if has_restarted(&state.image, lease) && !is_down && unreachable(node).is_none() => {
             later(format!("Node {node} has restarted and is still catching up. Wait until its maintenance has ended."))
         }
         // The holder's partitions lose nothing more once it is down, and its operator may need more time.
@@ -124,6 +133,9 @@ pub fn supervise(state: &ControllerState) -> Decision<TaskOutcome> {
     }
     let mut elections_left = RETURNED_LEADERS_MAX;
     for broker in draft.image().operations.returning().collect::<Vec<_>>() {
+        if state.sessions.addresses.current(state.now).contains_key(&broker) {
+            continue;
+        }
         elections_left -= partitions::return_leaders(state, &mut draft, broker, elections_left);
         if broker_in_use(&state.image, broker).is_none() || elections_left > 0 && is_in_all_isrs(&state.image, broker) {
             draft.push(OperationState::returning_record(broker, false));
@@ -167,7 +179,8 @@ fn has_restarted(image: &Image, lease: MaintenanceLease) -> bool {
 
 fn has_caught_up(state: &ControllerState, node: BrokerId, timer: LeaseTimer) -> bool {
     let Some(restarted_at) = timer.restarted_at else { return false };
-    (!timer.was_voter || state.quorum.voters.contains(&node) && is_voter_ready(state, node, Some(restarted_at)))
+    !state.sessions.addresses.current(state.now).contains_key(&node)
+        && (!timer.was_voter || state.quorum.voters.contains(&node) && is_voter_ready(state, node, Some(restarted_at)))
         && (broker_in_use(&state.image, node).is_none() || is_in_all_isrs(&state.image, node))
 }
 

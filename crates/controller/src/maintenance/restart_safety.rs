@@ -1,12 +1,17 @@
 //! Checks that every partition keeps its min ISR, and the quorum its majority, while one node is stopped.
+//!
+//! A node that nobody reaches at its advertised address does not count, and no other node may be stopped beside it, since
+//! a rolling restart is about to give that one the same mistake. The unreachable node itself may be stopped for its repair.
 
 use std::collections::BTreeSet;
 
 use balancer::admin_messages::{Preview, Response};
 use env::Instant;
+use inspection::advertised_addresses::AddressState;
 use metadata::{Broker, Image, Partition, Replicas};
 use record::BrokerId;
 
+use super::address_reports;
 use crate::admin_requests::PartitionList;
 use crate::controller_state::{ControllerState, TopicRulesCache};
 use crate::partitions::can_lead;
@@ -30,8 +35,15 @@ pub fn check(
     skips_partitions: bool,
 ) -> Response {
     let (mut waits, mut lasting) = (Vec::new(), Vec::new());
+    let (unreachable, mut warnings) = (UnreachableNodes::beside(state, node, alive_since), Vec::new());
     if !skips_partitions {
-        let (not_yet, never) = unsafe_partitions(state, node, alive_since);
+        let [not_yet, never, cut_off] = unsafe_partitions(state, node, alive_since, &unreachable);
+        warnings.extend(cut_off.text().map(|partitions| {
+            format!(
+                "The followers of these partitions cannot reach broker {node}, so they are offline while it is stopped: \
+                 {partitions}. With --force, the command does not wait for other leaders."
+            )
+        }));
         waits.extend(not_yet.text().map(|partitions| {
             format!(
                 "Without broker {node}, these partitions have fewer live in-sync replicas than min.insync.replicas: \
@@ -47,10 +59,11 @@ pub fn check(
         }));
     }
     let voters = &state.quorum.voters;
-    match quorum_safety(state, node, alive_since) {
+    match quorum_safety(state, node, alive_since, &unreachable) {
         Safety::Safe => {}
         Safety::NotYet => {
-            let behind = voters.iter().filter(|id| **id != node && !is_voter_ready(state, **id, alive_since));
+            let behind =
+                voters.iter().filter(|id| **id != node && !counts_as_voter(state, **id, alive_since, &unreachable));
             waits.push(format!(
                 "Without node {node}, the controller quorum has no caught-up majority. Wait until these voters are up \
                  and have caught up: {}.",
@@ -63,8 +76,12 @@ pub fn check(
             lasting.push((risk, "Run at least three controllers"));
         }
     }
+    match waits.is_empty() && (force || unreachable.is_repair) {
+        true => warnings.extend(unreachable.reasons),
+        false => waits.extend(unreachable.reasons),
+    }
     if waits.is_empty() && (force || lasting.is_empty()) {
-        let warnings = lasting.into_iter().map(|(risk, _)| risk).collect();
+        warnings.extend(lasting.into_iter().map(|(risk, _)| risk));
         return Response::Accepted(Preview { warnings, ..Preview::default() });
     }
     lasting.retain(|_| !force);
@@ -74,12 +91,55 @@ pub fn check(
     Response::Refused { reasons: lasting.chain(waits).collect(), is_retriable }
 }
 
+/// The other nodes that have reported an address at which they are not reached, as they bear on the stop of one node.
+#[derive(Default)]
+struct UnreachableNodes {
+    brokers: BTreeSet<BrokerId>,
+    voters: BTreeSet<BrokerId>,
+    reasons: Vec<String>,
+    /// Whether the stopping node is unreachable itself.
+    is_repair: bool,
+    /// Whether followers cannot fetch from the stopping node.
+    is_cut_off: bool,
+}
+
+impl UnreachableNodes {
+    /// An address that is still being checked counts only in the final verdict, which has waited for that check.
+    fn beside(state: &ControllerState, stopping: BrokerId, alive_since: Option<Instant>) -> Self {
+        let mut reports = state.sessions.addresses.current(state.now);
+        let own = reports.remove(&stopping);
+        let mut nodes = UnreachableNodes {
+            is_repair: own.as_ref().and_then(address_reports::unreachable).is_some(),
+            is_cut_off: own.as_ref().is_some_and(|own| own.broker.problem().is_some()),
+            ..Self::default()
+        };
+        let fails = |address: &AddressState| match address {
+            AddressState::Accepted => false,
+            AddressState::Pending => alive_since.is_some(),
+            AddressState::Unreachable(_) => true,
+        };
+        // Nodes with the same mistake must not block each other's repair. They still serve as followers, which is
+        // enough unless the stop causes an election.
+        let voters_count = nodes.is_repair && stopping != state.options.node_id;
+        for (id, report) in reports.iter().filter(|(_, it)| fails(&it.broker) || fails(&it.controller)) {
+            nodes.brokers.extend((fails(&report.broker) && !nodes.is_repair).then_some(*id));
+            nodes.voters.extend((fails(&report.controller) && !voters_count).then_some(*id));
+            let pending = || format!("Node {id} has not been reached at its advertised address yet.");
+            nodes.reasons.push(address_reports::unreachable(report).unwrap_or_else(pending));
+        }
+        nodes
+    }
+}
+
 /// Whether waiting longer could not improve the verdict on `stopping`: all other active brokers, and enough voters, were
-/// heard from at `since` or later.
+/// heard from at `since` or later, and no other node is still checking its addresses.
 pub fn has_contact(state: &ControllerState, stopping: BrokerId, since: Instant) -> bool {
     let mut others = state.image.brokers.iter().filter(|broker| broker.id != stopping && broker.is_active());
     others.all(|broker| is_broker_alive(state, broker.id, Some(since)))
-        && quorum_safety(state, stopping, Some(since)) != Safety::NotYet
+        && quorum_safety(state, stopping, Some(since), &UnreachableNodes::default()) != Safety::NotYet
+        && state.sessions.addresses.current(state.now).iter().all(|(id, report)| {
+            *id == stopping || report.broker != AddressState::Pending && report.controller != AddressState::Pending
+        })
 }
 
 /// Whether a voter has had the whole metadata log at `since` or later, or else within a session. A combined node whose
@@ -102,10 +162,24 @@ fn is_broker_alive(state: &ControllerState, broker: BrokerId, since: Option<Inst
     state.sessions.last_heartbeat_at(broker).is_some_and(|at| since.is_none_or(|since| at >= since))
 }
 
-fn quorum_safety(state: &ControllerState, node: BrokerId, alive_since: Option<Instant>) -> Safety {
+fn counts_as_voter(
+    state: &ControllerState,
+    voter: BrokerId,
+    since: Option<Instant>,
+    unreachable: &UnreachableNodes,
+) -> bool {
+    is_voter_ready(state, voter, since) && !unreachable.voters.contains(&voter)
+}
+
+fn quorum_safety(
+    state: &ControllerState,
+    node: BrokerId,
+    alive_since: Option<Instant>,
+    unreachable: &UnreachableNodes,
+) -> Safety {
     let voters = &state.quorum.voters;
     let majority = voters.len() / 2 + 1;
-    let ready = voters.iter().filter(|id| **id != node && is_voter_ready(state, **id, alive_since));
+    let ready = voters.iter().filter(|id| **id != node && counts_as_voter(state, **id, alive_since, unreachable));
     match voters.contains(&node) {
         true if voters.len() - 1 < majority => Safety::Never,
         _ if ready.count() < majority => Safety::NotYet,
@@ -113,16 +187,19 @@ fn quorum_safety(state: &ControllerState, node: BrokerId, alive_since: Option<In
     }
 }
 
-/// The partitions of a broker that are not safe yet, and those that never are.
+/// The partitions of a broker that are not safe yet, those that never are, and those whose followers cannot catch up
+/// before this broker has been stopped and repaired.
 fn unsafe_partitions(
     state: &ControllerState,
     node: BrokerId,
     alive_since: Option<Instant>,
-) -> (PartitionList, PartitionList) {
+    unreachable: &UnreachableNodes,
+) -> [PartitionList; 3] {
     let image = &state.image;
-    let others = image.brokers.iter().map(|broker| broker.id).filter(|id| *id != node);
+    let others =
+        image.brokers.iter().map(|broker| broker.id).filter(|id| *id != node && !unreachable.brokers.contains(id));
     let alive: BTreeSet<BrokerId> = others.filter(|id| is_broker_alive(state, *id, alive_since)).collect();
-    let (mut not_yet, mut never) = (PartitionList::default(), PartitionList::default());
+    let [mut not_yet, mut never, mut cut_off]: [PartitionList; 3] = Default::default();
     let hosted = image.topics.hosted_by(node).filter_map(|(topic, index)| Some((image.topics.by_id(topic)?, index)));
     let mut hosted: Vec<_> = hosted.collect();
     hosted.sort_by_key(|&(topic, index)| (&topic.name, index));
@@ -140,11 +217,18 @@ fn unsafe_partitions(
         let staying = partition.isr.iter().copied().filter(stays_in_sync).collect();
         match partition_safety(partition, node, min_isr, &staying) {
             Safety::Safe => {}
+            Safety::NotYet
+                if unreachable.is_cut_off
+                    && partition.leader == Some(node)
+                    && partition.isr.len() < partition.replicas.len() =>
+            {
+                cut_off.push(&topic.name, index)
+            }
             Safety::NotYet => not_yet.push(&topic.name, index),
             Safety::Never => never.push(&topic.name, index),
         }
     }
-    (not_yet, never)
+    [not_yet, never, cut_off]
 }
 
 /// Judges a partition whose ISR would be `staying`. A reassignment may go on, complete or be cancelled while the node is

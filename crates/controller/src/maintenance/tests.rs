@@ -1,4 +1,5 @@
 use balancer::admin_messages::Operation;
+use inspection::advertised_addresses::{AddressState, ReportAddresses};
 use protocol::create_topics_request::CreatableTopic;
 
 use super::*;
@@ -179,6 +180,57 @@ fn a_caught_up_majority_of_the_voters_remains() {
     world.state.quorum.caught_up_at.insert(0, (BrokerId(3), world.state.now));
     supervise_after(&mut world, SUPERVISE_INTERVAL);
     assert!(!needs_supervision(&world.state.image));
+}
+
+fn report(world: &TestController, node: i32, broker: AddressState, controller: AddressState) {
+    world.state.sessions.addresses.record(ReportAddresses { node, broker, controller }, world.state.now);
+}
+
+fn wrong_address() -> AddressState {
+    AddressState::Unreachable("its address is wrong".to_owned())
+}
+
+#[test]
+fn no_node_is_stopped_beside_an_unreachable_voter_but_such_voters_are_repaired() {
+    let mut world = cluster();
+    (2..=5).for_each(|voter| world.start_voter(voter, 2));
+    let forced = |broker| Operation::BeginMaintenance { broker, force: true };
+    report(&world, 2, AddressState::Accepted, AddressState::Pending);
+    assert!(!has_contact(&world.state, BrokerId(3), world.state.now));
+    report(&world, 2, AddressState::Accepted, wrong_address());
+    assert_refused(world.operate(begin(3)), true, "Node 2 reports that its address is wrong.");
+    assert!(accepted(world.preview_of(forced(3))).contains("Node 2 reports"), "three of five voters remain");
+
+    // Node 1 is the active controller, so its stop needs an election.
+    [1, 3].into_iter().for_each(|voter| report(&world, voter, AddressState::Accepted, wrong_address()));
+    assert_refused(world.operate(forced(4)), true, "no caught-up majority");
+    assert_refused(world.operate(begin(1)), true, "no caught-up majority");
+    accepted(world.preview_of(begin(2)));
+
+    world.pass_with_heartbeats(MINUTE);
+    (2..=5).for_each(|voter| world.start_voter(voter, 2));
+    accepted(world.preview_of(begin(4)));
+}
+
+#[test]
+fn an_unreachable_broker_keeps_its_lease_and_may_stop_although_its_followers_are_out_of_sync() {
+    let mut world = cluster();
+    world.set_isr("t", 0, &[11]);
+    assert_refused(world.operate(begin(11)), true, "t-0");
+    report(&world, 11, wrong_address(), AddressState::Accepted);
+    assert!(accepted(world.preview_of(begin(11))).contains("cannot reach broker 11"));
+
+    world.set_isr("t", 0, &[11, 12, 13]);
+    accepted(world.operate(begin(11)));
+    world.kill_broker(11);
+    world.start_broker(11);
+    world.set_isr("t", 0, &[11, 12, 13]);
+    supervise_after(&mut world, SUPERVISE_INTERVAL);
+    assert_eq!((holder(&world), leader(&world, "t")), (Some(11), Some(12)));
+    accepted(world.preview_of(begin(11)));
+    report(&world, 11, AddressState::Accepted, AddressState::Accepted);
+    supervise_after(&mut world, SUPERVISE_INTERVAL);
+    assert_eq!((holder(&world), leader(&world, "t")), (None, Some(11)));
 }
 
 #[test]

@@ -4,7 +4,7 @@ use broker::authorizer::{AclSubject, AuthorizationContext, cluster_operations};
 use broker::required_acl_permissions::{OF_CONTROLLERS, On, UNFORWARDED};
 use controller::ControllerHandle;
 use metadata::Operation;
-use protocol::ErrorCode;
+use protocol::{ApiKey, ErrorCode};
 
 use super::request_context::ControllerCall;
 
@@ -26,6 +26,13 @@ impl ControllerCall {
 
     pub fn may_to(&self, operation: Operation, on: On<'_>) -> bool {
         self.authorization().is_none_or(|authorization| authorization.finds(Some(operation), on))
+    }
+
+    /// Like `may`, for a query that needs the permission of `api`.
+    pub fn may_as(&self, api: ApiKey, on: On<'_>) -> bool {
+        self.authorization().is_none_or(|authorization| {
+            AuthorizationContext { request: (api, i16::MAX), ..authorization }.finds(None, on)
+        })
     }
 
     /// Like `check`, for a request that brokers never forward and that has its own permission table.

@@ -28,6 +28,10 @@ pub async fn unregister_controller(call: ControllerCall) -> ControllerResult {
 /// Describes the controllers, with their addresses on the request's listener (KIP-919).
 pub async fn describe(call: ControllerCall) -> ControllerResult {
     let request: DescribeClusterRequestView<'_> = call.request()?;
+    let fields = request.unknown_tagged_fields.to_fields(&[]);
+    if let Some(query) = fields.iter().find(|field| field.tag == inspection::TAG) {
+        return Box::pin(super::node_queries::handle(&call, &query.value)).await;
+    }
     if let Err(error) = call.check(On::Cluster) {
         let (error_code, error_message) = (error.code(), Some(required_acl_permissions::message(error).to_owned()));
         return call.reply(&DescribeClusterResponse { error_code, error_message, ..Default::default() });

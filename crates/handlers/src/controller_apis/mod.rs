@@ -10,6 +10,7 @@ mod connection;
 mod describe_requests;
 mod dispatch;
 pub(crate) mod envelope;
+mod node_queries;
 mod partitions;
 mod quotas_and_credentials;
 mod raft;

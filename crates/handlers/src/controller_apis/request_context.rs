@@ -6,6 +6,7 @@ use std::time::Duration;
 use broker::authorizer::Authorizer;
 use broker::channels::local_controller::ControllerResponse;
 pub use broker::channels::local_controller::ControllerResult;
+use broker::health_queries::HealthQueriesRef;
 use broker::request_sender::Requester;
 use broker::runtime_log_levels::Loggers;
 use bytes::Bytes;
@@ -31,6 +32,7 @@ pub struct ControllerNode {
     /// Enforces the controller mutation quota on topic creation, topic deletion and new partitions.
     pub quotas: Arc<Quotas>,
     pub loggers: Arc<Loggers>,
+    pub health: Arc<HealthQueriesRef>,
 }
 
 impl ControllerNode {

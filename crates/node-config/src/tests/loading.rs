@@ -54,6 +54,29 @@ impl TestSources {
 }
 
 #[test]
+fn a_bootstrap_server_on_loopback_is_this_node_only_if_it_is_bound_there() {
+    for (bound, listed, joins, is_alone) in [
+        ("127.0.0.2", "127.0.0.1", true, false),
+        ("127.0.0.2", "localhost", false, false),
+        ("10.0.0.1", "127.0.0.1", true, false),
+        ("10.0.0.1", "localhost", false, true),
+        ("[::1]", "127.0.0.1", true, false),
+        ("127.0.0.2", "127.0.0.2", true, true),
+        ("127.0.0.1", "localhost", true, true),
+        ("localhost", "127.0.0.1", true, true),
+        ("0.0.0.0", "127.0.0.1", true, true),
+        ("", "localhost", true, true),
+    ] {
+        let config = server("process.roles=broker,controller\nnode.id=2\ncontroller.listener.names=CONTROLLER")
+            .overridden(&format!("listeners=PLAINTEXT://{bound}:9092,CONTROLLER://{bound}:9093"))
+            .overridden(&format!("controller.quorum.bootstrap.servers={listed}:9093"))
+            .overridden(&format!("controller.quorum.auto.join.enable={joins}"))
+            .config();
+        assert_eq!(config.cluster.is_alone(2), is_alone, "bound to {bound}, with {listed} in the list");
+    }
+}
+
+#[test]
 fn later_sources_win_and_are_named() {
     let written = server("num.partitions=2\nlog.retention.hours=1\nnum.partitions=3\n");
     let setting = |written: &TestSources| {

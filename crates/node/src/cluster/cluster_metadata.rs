@@ -242,6 +242,7 @@ impl std::fmt::Display for AwaitedNodes {
             write!(f, "{comma}{}:{} ", address.host, address.port)?;
             match reason {
                 BlockerReason::NoResponse => write!(f, "does not respond")?,
+                BlockerReason::Refuses { error } => write!(f, "refuses this node with {error}")?,
                 BlockerReason::OtherNode { replica: answers } => {
                     write!(f, "is node {} and should be another one", answers.id)?
                 }

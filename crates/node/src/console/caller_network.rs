@@ -95,11 +95,14 @@ impl CallerNetwork {
             && self.caller.principal.is_anonymous()
             && self.caller.listener == self.access.inter_broker_listener
             && self.access.broker.authorizer.is_none();
+        let declined = |reason: &str| io::Error::new(io::ErrorKind::Unsupported, format!("broker {id} {reason}"));
         match &response.error_message {
             _ if impersonation::is_acknowledged(&response) => Ok(connection),
-            Some(reason) if response.error_code != 0 => Err(failed(format!("refuses the console's users: {reason}"))),
+            Some(reason) if response.error_code != 0 => {
+                Err(declined(&format!("refuses the console's users: {reason}")))
+            }
             _ if is_callers_own => Ok(connection),
-            _ => Err(failed("runs Kafka or an older release of Ottla, which cannot serve the console's users".into())),
+            _ => Err(declined("runs Kafka or an older release of Ottla, which cannot serve the console's users")),
         }
     }
 }

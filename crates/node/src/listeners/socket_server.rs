@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use broker::Broker;
 use broker::authorizer::Authorizer;
+use broker::health_queries::HealthQueriesRef;
 use broker::request_sender::Peer;
 use broker::request_sender::Requester;
 use broker::runtime_log_levels::Loggers;
@@ -41,6 +42,7 @@ pub(crate) struct SocketServer {
     pub counts: Arc<ConnectionCounts>,
     pub quotas: Arc<Quotas>,
     pub loggers: Arc<Loggers>,
+    pub health: Arc<HealthQueriesRef>,
     pub limits: ConnectionSettings,
     /// The limits of the controller listeners, which stay open until this node has left the quorum.
     pub of_controllers: ConnectionSettings,
@@ -87,6 +89,7 @@ impl SocketServer {
             counts,
             quotas: Arc::new(Quotas::new(windows, mutations)),
             loggers: Arc::default(),
+            health: Arc::default(),
             of_controllers: ConnectionSettings { closing: Arc::new(Semaphore::new(0)), ..limits.clone() },
             limits,
             windows,
@@ -111,6 +114,7 @@ impl SocketServer {
             audit: self.audit.clone(),
             quotas: self.quotas.clone(),
             loggers: self.loggers.clone(),
+            health: self.health.clone(),
         });
         let counts = ConnectionCounts::new(self.windows);
         for (name, listener) in listeners {

@@ -67,7 +67,8 @@ pub(crate) fn broker_configs(config: &Config) -> BrokerConfigs {
 pub(crate) fn authorizer(access: AuthorizerConfig, audit: Option<Arc<dyn Audit>>, env: &env::Env) -> Authorizer {
     let AuthorizerConfig { allows_without_acls, super_users } = access;
     let denials = Some(RecentDenials::new(env.clock.clone()));
-    Authorizer { super_users, allows_without_acls, audit, denials, ..Authorizer::default() }
+    let refused_nodes = Some(broker::authorizer::RefusedNodes::new(env.clock.clone()));
+    Authorizer { super_users, allows_without_acls, audit, denials, refused_nodes, ..Authorizer::default() }
 }
 
 pub(crate) fn topic_defaults(config: &Config) -> TopicDefaults {

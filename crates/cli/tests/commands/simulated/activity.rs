@@ -47,7 +47,7 @@ fn top_shows_rates_lag_and_throttling_and_goes_on_without_a_broker() {
                 cluster.json("top -n 1").await
             },
         );
-        assert_eq!(keys(&sample), "brokers clients cluster groups problems time_ms topics");
+        assert_eq!(keys(&sample), "brokers clients cluster groups notices problems time_ms topics");
         assert_eq!(sample["topics"].as_array().unwrap().len(), 1, "{sample}");
         for rates in [&sample["cluster"], &row(&sample["topics"], "topic", "busy"), &sample["clients"][0]] {
             assert_near(rates["records_in"].as_f64(), 20.0);

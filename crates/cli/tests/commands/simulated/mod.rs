@@ -3,6 +3,7 @@ mod activity;
 mod brokers;
 mod cluster;
 mod groups;
+mod health;
 mod partitions;
 mod plans;
 mod search;

@@ -2,6 +2,7 @@
 mod access;
 mod activity;
 mod groups;
+mod health;
 mod refusal;
 mod search;
 mod takeover;
@@ -41,6 +42,10 @@ handlers! {
     groups::log_bounds,
     groups::rebalances,
     groups::record_times,
+    health::describe,
+    health::identify,
+    health::of_controllers,
+    health::probe,
     takeover::describe,
 }
 

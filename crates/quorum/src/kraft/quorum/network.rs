@@ -136,6 +136,10 @@ async fn note_outcome(
             attempt.failed_because(cause_of_other_cluster(connection, request, within).await);
         }
         Ok(QuorumResponse::Error(ErrorCode::BrokerNotAvailable)) => attempt.failed_because(NO_METADATA.to_owned()),
+        Ok(QuorumResponse::Error(error @ (ErrorCode::ClusterAuthorizationFailed | ErrorCode::UnknownServerError))) => {
+            let principal = client::inspect::own_principal(connection, within).await;
+            attempt.refused_because(*error, client::node_error_messages::of_denial(*error, principal.as_deref()));
+        }
         Ok(QuorumResponse::Error(error)) => attempt.refused(*error),
         Ok(QuorumResponse::VoterChanged { error, message }) => match (error, message) {
             (ErrorCode::None | ErrorCode::DuplicateVoter | ErrorCode::VoterNotFound, _) => attempt.succeeded(),

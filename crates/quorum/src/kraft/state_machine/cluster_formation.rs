@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use client::Address;
 use env::Instant;
-use protocol::Uuid;
+use protocol::{ErrorCode, Uuid};
 use record::{BrokerId, Offset};
 use sha2::{Digest, Sha256};
 
@@ -37,6 +37,10 @@ pub struct FormationBlocker {
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum BlockerReason {
     NoResponse,
+    /// The node at this address responds with an error, such as that of its authorizer.
+    Refuses {
+        error: ErrorCode,
+    },
     /// The node at this address does not have the node id that the configuration gives for it.
     OtherNode {
         replica: ReplicaKey,
@@ -65,6 +69,8 @@ struct DiscoveryTarget {
     id: Option<BrokerId>,
     address: Address,
     identity: Option<Identity>,
+    /// The error in the last response, if it had one.
+    refusal: Option<ErrorCode>,
 }
 
 /// The factor by which the discovery interval grows once this node knows its cluster id.
@@ -74,12 +80,21 @@ impl Discovery {
     pub fn new(config: &Config) -> Self {
         let listed = config.initial_voters.iter().map(|voter| (Some(voter.id), &voter.address));
         let others = config.bootstrap.iter().filter(|_| config.initial_voters.is_empty()).map(|at| (None, at));
-        let targets = listed.chain(others).map(|(id, at)| DiscoveryTarget { id, address: at.clone(), identity: None });
+        let targets = listed.chain(others).map(|(id, at)| DiscoveryTarget {
+            id,
+            address: at.clone(),
+            identity: None,
+            refusal: None,
+        });
         Self { targets: targets.collect(), next_at: Instant::default() }
     }
 
     pub fn address(&self, target: usize) -> Option<&Address> {
         self.targets.get(target).map(|target| &target.address)
+    }
+
+    pub fn refused(&mut self, target: usize, error: ErrorCode) {
+        self.targets[target].refusal = Some(error);
     }
 
     fn named(&self) -> impl Iterator<Item = &Arc<str>> {
@@ -216,7 +231,8 @@ impl RaftStateMachine {
             }
             return NextRequest::Now;
         };
-        self.discovery.targets[index].identity = identity;
+        let target = &mut self.discovery.targets[index];
+        (target.identity, target.refusal) = (identity, None);
         if self.has_no_reachable_leader() && !self.is_forming() {
             self.evaluate_discovery(now);
         }
@@ -352,7 +368,7 @@ impl RaftStateMachine {
         }
         let seen = self.discovery.seen(self.config.own.key);
         let reason = |target: &DiscoveryTarget| match &target.identity {
-            None => Some(BlockerReason::NoResponse),
+            None => Some(target.refusal.map_or(BlockerReason::NoResponse, |error| BlockerReason::Refuses { error })),
             Some(Identity { cluster_id: Some(id), .. }) => Some(BlockerReason::OtherCluster { cluster_id: id.clone() }),
             Some(_) if target.id.is_none() => Some(BlockerReason::NoCluster),
             Some(Identity { own: Some(key), .. }) if Some(key.id) != target.id => {

@@ -98,6 +98,9 @@ impl RaftStateMachine {
     }
 
     fn handle_error_response(&mut self, peer: Peer, kind: RequestKind, error: ErrorCode) -> NextRequest {
+        if let (Peer::Discovery(target), RequestKind::Identify) = (peer, kind) {
+            self.discovery.refused(target, error);
+        }
         if kind == RequestKind::FetchSnapshot && error == ErrorCode::UnknownServerError {
             // The leader can no longer serve this snapshot. The next Fetch response names the one that it has.
             self.drop_download();

@@ -1,0 +1,156 @@
+//! Tests that `ottla cluster health`, `/health` and the maintenance lease show nodes that are dead, damaged or unreachable.
+use std::net::SocketAddr;
+
+use serde_json::{Value, json};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+use super::cluster::{Cluster, with_brokers};
+
+const HTTP: &str = "ottla.http.listener=0.0.0.0:9644";
+
+async fn restart_with(cluster: &Cluster, id: i32, settings: &[&str]) {
+    cluster.kill(id).await;
+    cluster.overrides.replace(settings.iter().chain([&HTTP]).map(|setting| (*setting).to_owned()).collect());
+    cluster.start([id]).await;
+}
+
+async fn get(cluster: &Cluster, id: i32, path: &str) -> String {
+    let mut http = cluster.env.net.connect(SocketAddr::new(cluster.hosts[&id].ip(), 9644)).await.unwrap();
+    let request = format!("GET {path} HTTP/1.1\r\nHost: ottla\r\nConnection: close\r\n\r\n");
+    http.sender.write_all(request.as_bytes()).await.unwrap();
+    let mut response = String::new();
+    http.receiver.read_to_string(&mut response).await.unwrap();
+    response
+}
+
+async fn unhealthy(cluster: &Cluster) -> Value {
+    cluster.expect("cluster health -o json", 10, "").await.json()
+}
+
+/// Returns the active controller and the two other voters.
+async fn voters(cluster: &Cluster) -> [i32; 3] {
+    let active = cluster.active_controller().await;
+    cluster.bootstrap.set(active);
+    [active, active % 3 + 1, (active + 1) % 3 + 1]
+}
+
+#[test]
+fn brokers_that_the_command_cannot_reach_are_named_before_they_are_fenced() {
+    with_brokers(4, &[], async |cluster| {
+        let [_, one, other] = voters(&cluster).await;
+        cluster.hosts[&4].pause();
+        let frozen = format!("broker 4 cannot be reached at {}:9092: no response within", cluster.hosts[&4].ip());
+        cluster.expect("cluster health --timeout 2s", 10, &frozen).await;
+        cluster.hosts[&4].resume();
+        cluster.expect("cluster health", 0, "healthy: 4 brokers").await;
+
+        cluster.kill(one).await;
+        cluster.kill(other).await;
+        let health = unhealthy(&cluster).await;
+        for id in [one, other] {
+            let address = json!(format!("{}:9092", cluster.hosts[&id].ip()));
+            assert!(
+                health["nodes_unreachable"].as_array().unwrap().iter().any(|it| it["address"] == address),
+                "{health}"
+            );
+        }
+    });
+}
+
+#[test]
+fn advice_is_shown_and_leaves_the_cluster_healthy_and_a_failure_ends_with_its_cause() {
+    with_brokers(3, &[], async |cluster| {
+        let [_, follower, other] = voters(&cluster).await;
+        cluster.hosts[&follower].jump_wall_ms(3_600_000);
+        cluster.sleep(10).await;
+        let advice = format!("Node {follower}: the clock of this machine is 3600 s ahead");
+        assert!(cluster.expect("cluster health", 0, &advice).await.out.starts_with("healthy: 3 brokers"));
+        cluster.expect("top -n 1", 0, &advice).await;
+
+        cluster.world.refuse(&cluster.hosts[&follower], &cluster.hosts[&other]);
+        cluster.world.reset_connections(&cluster.hosts[&other]);
+        cluster.sleep(20).await;
+        cluster.expect("cluster health", 10, &format!("Node {follower}: requests to node {other} at")).await;
+        cluster.world.heal();
+        cluster.sleep(2).await;
+        cluster.expect("cluster health", 0, "healthy: 3 brokers").await;
+    });
+}
+
+#[test]
+fn damaged_records_make_the_cluster_unhealthy() {
+    with_brokers(3, &[], async |cluster| {
+        cluster.fill("orders", "-p 1 -r 1", 1024).await;
+        cluster.sleep(120).await;
+        let id = cluster.replicas("orders").await[0][0].as_i64().unwrap() as i32;
+        let disk = cluster.hosts[&id].disk();
+        let segments = disk.files().into_iter().filter(|(path, _)| path.contains("orders-0"));
+        let (path, bytes) = segments.max_by_key(|(_, bytes)| *bytes).unwrap();
+        disk.rot(&path, bytes / 2, 1);
+        restart_with(&cluster, id, &[]).await;
+        cluster.run("consume orders --offset start:end").await;
+        cluster.expect("cluster health", 10, &format!("On broker {id}, orders-0 is damaged from offset")).await;
+        assert_eq!(unhealthy(&cluster).await["faulty_ranges"][0]["topic"], "orders");
+    });
+}
+
+#[test]
+fn a_voter_with_a_wrong_address_stops_a_rolling_restart_and_may_be_repaired() {
+    with_brokers(3, &[], async |cluster| {
+        cluster.fill("orders", "-p 3 -r 3 -c min.insync.replicas=2", 64).await;
+        let [active, first, second] = voters(&cluster).await;
+        let [ip, other_ip] = [first, second].map(|id| cluster.hosts[&id].ip());
+        for (wrong, cause) in [
+            (format!("{ip}:9193"), "refused".to_owned()),
+            (format!("{other_ip}:9093"), format!("node {second} responds there")),
+            (format!("{ip}:9092"), "mixed up".to_owned()),
+        ] {
+            cluster.expect(&format!("broker maintenance {first}"), 0, "may be stopped now").await;
+            let advertised = format!("advertised.listeners=PLAINTEXT://{ip}:9092,CONTROLLER://{wrong}");
+            restart_with(&cluster, first, &[&advertised]).await;
+            cluster.sleep(15).await;
+            let problem = format!("no other node reaches this one at its controller address {wrong}");
+            for (path, status) in [("/health/ready", " 200 "), ("/health/ready?in-sync", " 503 ")] {
+                let response = get(&cluster, first, path).await;
+                assert!([status, &problem, &cause].iter().all(|text| response.contains(text)), "{response}");
+            }
+            cluster.expect("cluster health", 10, &format!("Node {first}: {problem}")).await;
+            cluster.expect(&format!("broker maintenance {second}"), 11, &problem).await;
+        }
+        cluster.expect(&format!("broker maintenance {first} --end"), 0, "").await;
+        cluster.expect(&format!("broker maintenance {active} --force"), 11, "no caught-up majority").await;
+        assert!(get(&cluster, first, "/health/restartable").await.contains(" 200 "));
+
+        restart_with(&cluster, first, &[]).await;
+        assert!(get(&cluster, first, "/health/ready?in-sync").await.contains(" 200 "));
+        cluster.expect("cluster health", 0, "healthy: 3 brokers").await;
+        cluster.expect(&format!("broker maintenance {second}"), 0, "may be stopped now").await;
+    });
+}
+
+#[test]
+fn a_broker_with_a_wrong_inter_broker_address_stops_a_rolling_restart() {
+    with_brokers(4, &[], async |cluster| {
+        cluster.fill("orders", "-p 4 -r 3", 64).await;
+        let wrong = format!("{}:9192", cluster.hosts[&4].ip());
+        restart_with(&cluster, 4, &[&format!("advertised.listeners=PLAINTEXT://{wrong}")]).await;
+        let problem = format!("no other node reaches this one at its inter-broker address {wrong}");
+        let response = get(&cluster, 4, "/health/ready?in-sync").await;
+        assert!(response.contains(" 503 ") && response.contains(&problem), "{response}");
+        cluster.expect("cluster health", 10, &format!("The broker 4 cannot be reached at {wrong}")).await;
+        cluster.expect("broker maintenance 2", 11, &problem).await;
+        assert!(get(&cluster, 4, "/health/restartable").await.contains(" 200 "));
+    });
+}
+
+#[test]
+fn a_refused_topic_names_the_limit_that_it_is_above() {
+    with_brokers(0, &[], async |cluster| {
+        cluster.overrides.replace(vec!["ottla.replicas.max=2".to_owned()]);
+        cluster.start(1..=3).await;
+        cluster.expect("topic create huge -p 10001", 1, "The limit is 10000 new partitions in one request").await;
+        cluster.expect("topic create full -p 2 -r 3", 0, "").await;
+        let refused = cluster.expect("bench produce new -n 1", 3, "ottla.replicas.max").await;
+        assert!(!refused.err.contains("auto.create.topics.enable"), "{}", refused.err);
+    });
+}

@@ -1,0 +1,158 @@
+//! Asks every node for the notices of its `/health/ready`: the brokers directly, and the controllers through a broker.
+//! A node that cannot be reached is a finding, never an error. Kafka and older releases respond, but have no notices.
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use inspection::health::{ControllerHealth, DescribeControllerHealth, DescribeHealth, FaultyRange, NodeHealth};
+use protocol::ErrorCode;
+use serde::Serialize;
+
+use crate::{CallError, ConnectFailure, Connection, Error, ErrorKind, Session, Topics, inspect};
+
+#[derive(Default, Serialize)]
+pub struct NodeFindings {
+    pub nodes_unreachable: Vec<UnreachableNode>,
+    /// The notices that make the cluster unhealthy.
+    pub node_problems: Vec<NodeNotice>,
+    /// The notices that leave the cluster healthy.
+    pub node_advice: Vec<NodeNotice>,
+    pub faulty_ranges: Vec<FaultyReplicaRange>,
+    /// The nodes that have told their notices, in the order of their responses.
+    #[serde(skip)]
+    described: Vec<i32>,
+    /// The voters as the first of those nodes knows them.
+    #[serde(skip)]
+    voters: Vec<i32>,
+}
+
+#[derive(Serialize)]
+pub struct UnreachableNode {
+    pub node: i32,
+    /// The listener that does not respond: that of the `broker` to this client, or that of the `controller` to a broker.
+    pub role: &'static str,
+    pub address: String,
+    pub cause: String,
+}
+
+#[derive(Serialize)]
+pub struct NodeNotice {
+    pub node: i32,
+    pub text: String,
+}
+
+#[derive(Serialize)]
+pub struct FaultyReplicaRange {
+    pub broker: i32,
+    #[serde(flatten)]
+    pub range: FaultyRange,
+}
+
+/// Asks the unfenced brokers and the voters, and waits for each of the two groups for at most `timeout`.
+pub async fn describe(session: &Session, timeout: Duration) -> Result<NodeFindings, Error> {
+    let cluster = session.client.metadata(Topics::None).await?;
+    let brokers: Vec<_> = cluster.brokers.iter().map(|(id, broker)| (*id, broker.address.to_string())).collect();
+    let mut findings = NodeFindings::of_brokers(session, &brokers, timeout).await;
+    findings.add_controllers(session, &[], timeout).await;
+    Ok(findings)
+}
+
+impl NodeFindings {
+    /// Asks all `brokers` at once. Each is given with its id and its address.
+    pub(super) async fn of_brokers(session: &Session, brokers: &[(i32, String)], timeout: Duration) -> NodeFindings {
+        let calls = brokers.iter().map(|&(id, _)| {
+            let call = move |connection: Connection| async move {
+                Some(inspect::ask_on(&connection, id, &DescribeHealth {}, timeout).await)
+            };
+            (id, call)
+        });
+        let mut outcomes = session.try_call_each(calls.collect::<Vec<_>>(), timeout).await;
+        let mut findings = NodeFindings::default();
+        for &(node, ref address) in brokers {
+            let cause = match outcomes.remove(&node) {
+                Some(Ok(Ok(health))) if health.node == node => {
+                    findings.add(health);
+                    continue;
+                }
+                Some(Ok(Ok(other))) => format!("broker {} responds there; correct advertised.listeners", other.node),
+                Some(Ok(Err(error))) if error.kind == ErrorKind::Unreachable => error.message,
+                Some(Ok(Err(error))) => {
+                    findings.add_refusal(node, &error);
+                    continue;
+                }
+                Some(Err(CallError::Connect { kind: ConnectFailure::Declined, .. })) => continue,
+                Some(Err(CallError::Connect { reason, .. })) => reason,
+                Some(Err(error)) => error.to_string(),
+                None => format!("no response within {} ms", timeout.as_millis()),
+            };
+            findings.nodes_unreachable.push(UnreachableNode { node, role: "broker", address: address.clone(), cause });
+        }
+        findings
+    }
+
+    /// Adds the voters, and those `observers` that are controllers, unless they have responded as brokers. The cluster
+    /// does not need an observer, so one that cannot be reached is no finding.
+    pub(super) async fn add_controllers(&mut self, session: &Session, observers: &[i32], timeout: Duration) {
+        let ids = self.voters.iter().chain(observers).copied().filter(|id| !self.described.contains(id));
+        let ids: Vec<i32> = ids.collect::<BTreeSet<i32>>().into_iter().collect();
+        let Some(&broker) = self.described.first().filter(|_| !ids.is_empty()) else { return };
+        // The broker gives up sooner than this client, so that its response arrives in time.
+        let query = DescribeControllerHealth { ids, timeout_ms: (timeout * 2 / 3).as_millis() as u64 };
+        let controllers = match inspect::ask(&session.with_timeout_max(timeout), broker, &query).await {
+            Ok(controllers) => controllers,
+            Err(error) => {
+                let text = format!("it could not ask the controllers for their notices: {error}");
+                return self.node_problems.push(NodeNotice { node: broker, text });
+            }
+        };
+        for ControllerHealth { id: node, address, health } in controllers {
+            match health {
+                Ok(Some(health)) => self.add(health),
+                Err(cause) if self.voters.contains(&node) => {
+                    let cause = format!("broker {broker} reports: {cause}");
+                    self.nodes_unreachable.push(UnreachableNode { node, role: "controller", address, cause });
+                }
+                Ok(None) | Err(_) => {}
+            }
+        }
+    }
+
+    pub fn is_healthy(&self) -> bool {
+        self.nodes_unreachable.is_empty() && self.node_problems.is_empty() && self.faulty_ranges.is_empty()
+    }
+
+    fn add(&mut self, NodeHealth { node, voters, problems, advice, faulty_ranges }: NodeHealth) {
+        if self.described.is_empty() {
+            self.voters = voters;
+        }
+        self.described.push(node);
+        self.node_problems.extend(problems.into_iter().map(|text| NodeNotice { node, text }));
+        self.node_advice.extend(advice.into_iter().map(|text| NodeNotice { node, text }));
+        self.faulty_ranges.extend(faulty_ranges.into_iter().map(|range| FaultyReplicaRange { broker: node, range }));
+    }
+
+    fn add_refusal(&mut self, node: i32, error: &Error) {
+        if error.code != Some(ErrorCode::UnsupportedVersion) {
+            self.node_advice.push(NodeNotice { node, text: format!("its notices cannot be read: {error}") });
+        }
+    }
+}
+
+impl std::fmt::Display for UnreachableNode {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "The {} {} cannot be reached at {}: {}.", self.role, self.node, self.address, self.cause)
+    }
+}
+
+impl std::fmt::Display for NodeNotice {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "Node {}: {}.", self.node, self.text.trim_end_matches('.'))
+    }
+}
+
+impl std::fmt::Display for FaultyReplicaRange {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let FaultyRange { topic, partition, start, end } = &self.range;
+        let last = end.map_or("its end".to_owned(), |end| end.saturating_sub(1).to_string());
+        write!(f, "On broker {}, {topic}-{partition} is damaged from offset {start} to {last}.", self.broker)
+    }
+}
