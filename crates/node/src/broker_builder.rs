@@ -141,6 +141,7 @@ pub(crate) fn build_broker(shared: &SharedServer, cluster_id: String, logs: &Log
         searches: broker::record_search::SearchQueue::default(),
         handler_memory: HandlerMemory::new(memory.handler_limits(), env.clock.clone()),
         response_memory: ResponseMemory::new(memory.responses_bytes),
+        health: socket_server.health.clone(),
         loggers: socket_server.loggers.clone(),
         quotas: socket_server.quotas.clone(),
         telemetry,

@@ -6,6 +6,7 @@ use std::time::Duration;
 use broker::authorizer::Authorizer;
 use broker::channels::local_controller::ControllerResponse;
 pub use broker::channels::local_controller::ControllerResult;
+use broker::health_queries::HealthQueriesRef;
 use broker::request_sender::Requester;
 use broker::runtime_log_levels::Loggers;
 use bytes::Bytes;
@@ -36,6 +37,7 @@ pub struct ControllerNode {
     pub loggers: Arc<Loggers>,
     /// It is apart from a broker's, whose forwarded requests hold their memory while they wait for a controller.
     pub handler_memory: Arc<HandlerMemory>,
+    pub health: Arc<HealthQueriesRef>,
 }
 
 impl ControllerNode {

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use broker::Broker;
 use broker::authorizer::Authorizer;
+use broker::health_queries::HealthQueriesRef;
 use broker::request_sender::Peer;
 use broker::request_sender::Requester;
 use broker::runtime_log_levels::Loggers;
@@ -44,6 +45,7 @@ pub(crate) struct SocketServer {
     pub controller_counts: Arc<ConnectionCounts>,
     pub quotas: Arc<Quotas>,
     pub loggers: Arc<Loggers>,
+    pub health: Arc<HealthQueriesRef>,
     pub limits: ConnectionSettings,
     /// The limits of the controller listeners, which stay open until this node has left the quorum.
     pub of_controllers: ConnectionSettings,
@@ -92,6 +94,7 @@ impl SocketServer {
             controller_counts: ConnectionCounts::new(windows),
             quotas: Arc::new(Quotas::new(windows, mutations)),
             loggers: Arc::default(),
+            health: Arc::default(),
             of_controllers: ConnectionSettings { closing: Arc::new(Semaphore::new(0)), ..limits.clone() },
             limits,
             handler_limits: memory.handler_limits(),
@@ -122,6 +125,7 @@ impl SocketServer {
             quotas: self.quotas.clone(),
             loggers: self.loggers.clone(),
             handler_memory: HandlerMemory::new(self.handler_limits, self.env.clock.clone()),
+            health: self.health.clone(),
         });
         for (name, listener) in listeners {
             let (node, listener_name): (_, Arc<str>) = (node.clone(), name.into());

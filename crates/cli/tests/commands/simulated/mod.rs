@@ -3,6 +3,7 @@ mod activity;
 mod brokers;
 mod cluster;
 mod groups;
+mod health;
 mod misconfigured_brokers;
 mod partitions;
 mod plans;

@@ -2,6 +2,7 @@
 mod access;
 mod activity;
 mod groups;
+mod health;
 mod refusal;
 mod search;
 mod takeover;
@@ -44,6 +45,10 @@ handlers! {
     groups::log_bounds,
     groups::rebalances,
     groups::record_times,
+    health::describe,
+    health::identify,
+    health::of_controllers,
+    health::probe,
     takeover::describe,
 }
 
