@@ -870,6 +870,7 @@ SUITES += [
     Operations("scaling", "three brokers become five, one dies, and three remain; a rolling restart by three scripts at once"),
     Operations("set_aside", "records that a replica must keep when its leader lacks them; topics deleted while a broker is away"),
     Upgrade("upgrade", "a cluster of an earlier release is upgraded node by node, and all at once, under producers, a group and transactions"),
+    Upgrade("upgrade_671052f8", "the same upgrades from a release that heals and moves replicas between log directories", release="671052f8"),
 ]
 SUITES += PACKAGE_SUITES
 SUITES += TAKEOVER_SUITES

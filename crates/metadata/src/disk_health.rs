@@ -62,8 +62,15 @@ pub enum DiskState {
 }
 
 impl DiskState {
-    pub const FAILING: [DiskState; 7] =
-        [Self::Slow, Self::Stuck, Self::OutOfDescriptors, Self::OutOfInodes, Self::OverQuota, Self::Full, Self::Offline];
+    pub const FAILING: [DiskState; 7] = [
+        Self::Slow,
+        Self::Stuck,
+        Self::OutOfDescriptors,
+        Self::OutOfInodes,
+        Self::OverQuota,
+        Self::Full,
+        Self::Offline,
+    ];
 
     pub fn is_failing(self) -> bool {
         self >= Self::Slow

@@ -61,7 +61,8 @@ impl SharedServer {
         let configs = Arc::new(NodeConfigs::new(config));
         let securities = ListenerSecurities::open(env, config, &configs.certificates).await?;
         let audit = audit_log(env, config)?;
-        let socket_server = SocketServer::new(env, config, &configs, memory, descriptors.connections_max(), securities, audit);
+        let socket_server =
+            SocketServer::new(env, config, &configs, memory, descriptors.connections_max(), securities, audit);
         let outbound = OutboundEnvs::open(env, config, &configs.certificates).await?;
         let listeners = listen(env, config, &config.controller_listeners).await?;
         let (endpoints, addresses) = (
@@ -139,7 +140,13 @@ impl SharedServer {
 
     pub fn monitors(&self, listeners: Arc<ListenerStatus>) -> Arc<Monitors> {
         let (clock, certificates) = (self.env.clock.clone(), self.configs.certificates.clone());
-        Arc::new(Monitors { clock, disks: self.disks.clone(), certificates, listeners, sockets: self.socket_server.clone() })
+        Arc::new(Monitors {
+            clock,
+            disks: self.disks.clone(),
+            certificates,
+            listeners,
+            sockets: self.socket_server.clone(),
+        })
     }
 }
 

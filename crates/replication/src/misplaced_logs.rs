@@ -27,7 +27,8 @@ pub(crate) fn find(image: &Image, node: BrokerId, placement: &Placement) -> Misp
     }
     let mut misplaced = MisplacedLogs::new();
     for ((topic_id, index), assigned) in suspects {
-        let of = |directory: &LogDir| Some(Location { log: directory.log(topic_id, index)?, directory: directory.clone() });
+        let of =
+            |directory: &LogDir| Some(Location { log: directory.log(topic_id, index)?, directory: directory.clone() });
         let mut logs: Vec<Location> = directories.online().filter_map(of).collect();
         if !directory_id::is_reserved(assigned) && !placement.is_gone(assigned) {
             let known = directories.by_id(TopicId(assigned.0));

@@ -143,9 +143,7 @@ pub(crate) fn settle(
         let (kept_before, mut kept) = (read_kept(directory), BTreeSet::new());
         for (found, log) in logs {
             let fate = match judge.fate(&found) {
-                Some(StrayAction::Deleted(_))
-                    if !found.is_copy && diverges_from_replica(&judge, directories, &log) =>
-                {
+                Some(StrayAction::Deleted(_)) if !found.is_copy && diverges_from_replica(&judge, directories, &log) => {
                     Some(StrayAction::Kept("its replica is in another log directory, and has other records"))
                 }
                 fate => fate,

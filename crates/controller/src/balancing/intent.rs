@@ -139,7 +139,8 @@ impl<'a> Assessor<'a> {
     /// Treats a disk that stays stuck like an offline directory, except that its replicas may still be in the ISR.
     fn assess_stuck_disk(&mut self, disk: &StuckDisk) {
         let (image, id) = (&self.state.image, disk.broker);
-        if !image.brokers.find(id).is_some_and(|broker| !broker.fenced && broker.directories.contains(&disk.directory)) {
+        if !image.brokers.find(id).is_some_and(|broker| !broker.fenced && broker.directories.contains(&disk.directory))
+        {
             return;
         }
         let is_here = |partition: &PartitionId| {

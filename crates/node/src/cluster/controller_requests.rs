@@ -71,7 +71,12 @@ pub(crate) async fn assign(
     };
     // The assignment of a deleted topic is not retried (KAFKA-17190), nor that of a replica that has left this broker.
     let is_done = |code: i16| {
-        let done = [ErrorCode::None, ErrorCode::UnknownTopicId, ErrorCode::UnknownTopicOrPartition, ErrorCode::NotLeaderOrFollower];
+        let done = [
+            ErrorCode::None,
+            ErrorCode::UnknownTopicId,
+            ErrorCode::UnknownTopicOrPartition,
+            ErrorCode::NotLeaderOrFollower,
+        ];
         done.iter().any(|error| error.code() == code)
     };
     let mut taken = BTreeSet::new();

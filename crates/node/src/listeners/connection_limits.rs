@@ -46,7 +46,12 @@ const HOSTS_MAX: usize = 100;
 
 impl DynamicConnectionLimits {
     /// Starts with only the limit on descriptors. The first `refresh` sets the others.
-    pub fn new(env: Env, configs: Arc<NodeConfigs>, counts: Arc<ConnectionCounts>, descriptors_max: usize) -> Arc<Self> {
+    pub fn new(
+        env: Env,
+        configs: Arc<NodeConfigs>,
+        counts: Arc<ConnectionCounts>,
+        descriptors_max: usize,
+    ) -> Arc<Self> {
         let wanted = ConfiguredLimits {
             of_broker: ConnectionQuota::NONE,
             of_listeners: BTreeMap::new(),

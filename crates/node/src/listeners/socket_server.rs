@@ -89,7 +89,12 @@ impl SocketServer {
                 .clone()
                 .map(|access| Arc::new(component_settings::authorizer(access, audit.clone(), env))),
             audit,
-            connection_limits: DynamicConnectionLimits::new(env.clone(), configs.clone(), counts.clone(), descriptors_max),
+            connection_limits: DynamicConnectionLimits::new(
+                env.clone(),
+                configs.clone(),
+                counts.clone(),
+                descriptors_max,
+            ),
             counts,
             controller_counts: ConnectionCounts::new(windows),
             quotas: Arc::new(Quotas::new(windows, mutations)),

@@ -43,7 +43,8 @@ fn with_partitions<F: Future<Output = ()> + Send + 'static>(
 async fn request_move(cluster: &Cluster, broker: i32, index: i32, path: &str) -> ErrorCode {
     let topic = AlterReplicaLogDirTopic { name: TOPIC.to_owned(), partitions: vec![index], ..Default::default() };
     let dirs = vec![AlterReplicaLogDir { path: path.to_owned(), topics: vec![topic], ..Default::default() }];
-    let response = cluster.connect(broker).await.ask(&AlterReplicaLogDirsRequest { dirs, ..Default::default() }, 2).await;
+    let response =
+        cluster.connect(broker).await.ask(&AlterReplicaLogDirsRequest { dirs, ..Default::default() }, 2).await;
     crate::test_client::records::code(response.expect("a response").results[0].partitions[0].error_code)
 }
 
@@ -68,7 +69,10 @@ fn is_only_in(cluster: &Cluster, broker: i32, index: i32, path: &str) -> bool {
     let (node, wanted, topic) = (&cluster.running[&broker], directory(cluster, broker, path).id(), topic_id(cluster));
     node.broker().replica(TOPIC, index).is_ok_and(|replica| replica.directory().id() == wanted)
         && cluster.image().replica_directory(topic, index, BrokerId(broker)) == Ok(Uuid(wanted.0))
-        && node.directories().online().all(|it| it.strays_count() == 0 && it.log(topic, index).is_some() == (it.id() == wanted))
+        && node
+            .directories()
+            .online()
+            .all(|it| it.strays_count() == 0 && it.log(topic, index).is_some() == (it.id() == wanted))
 }
 
 /// Waits until broker 2 leads the partition from this directory, and checks that it has all records and takes one more.

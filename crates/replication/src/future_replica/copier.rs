@@ -107,7 +107,8 @@ impl Copier<'_> {
             return self.until(Obstacle::disk(&copy.directory), copy, || copy.log.is_recorded()).await;
         }
         let source = self.source.clone();
-        let changes = [(copy, copy.directory.mark_copy(&copy.log)), (&*source, source.directory.unmark_copy(&source.log))];
+        let changes =
+            [(copy, copy.directory.mark_copy(&copy.log)), (&*source, source.directory.unmark_copy(&source.log))];
         for (location, changed) in changes {
             let changed = self.wait_for(Obstacle::disk(&location.directory), changed).await?;
             changed.map_err(|_| offline())?.map_err(|_| offline())?;
@@ -142,11 +143,12 @@ impl Copier<'_> {
             return self.until(Obstacle::disk(&copy.directory), &copy, || copy.directory.admits(bytes_max)).await;
         }
         let read = source.directory.read_cold(&source.log, from, bytes_max, end, true);
-        let read = match self.wait_for(Obstacle::disk(&source.directory), read).await?.unwrap_or(Err(ReadError::Offline)) {
-            Err(ReadError::OutOfRange { .. }) => return Ok(()), // Retention has deleted the records.
-            _ if source.log.rewrites() != future.rewrites => return Ok(()),
-            read => read.map_err(|error| Stop::Failed(error.to_string()))?,
-        };
+        let read =
+            match self.wait_for(Obstacle::disk(&source.directory), read).await?.unwrap_or(Err(ReadError::Offline)) {
+                Err(ReadError::OutOfRange { .. }) => return Ok(()), // Retention has deleted the records.
+                _ if source.log.rewrites() != future.rewrites => return Ok(()),
+                read => read.map_err(|error| Stop::Failed(error.to_string()))?,
+            };
         if read.slices.is_empty() {
             return Err(Stop::Failed(format!("nothing can be read at offset {from}")));
         }

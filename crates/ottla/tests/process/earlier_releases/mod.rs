@@ -14,7 +14,7 @@ use crate::raw_client::RawClient;
 use workload::{GROUPS, HOUR, Producer, YEAR_2100};
 
 /// The commits from which the releases were built.
-const RELEASES: [&str; 3] = ["5e9f589", "9153469", "4d88a18"];
+const RELEASES: [&str; 4] = ["5e9f589", "9153469", "4d88a18", "671052f8"];
 const TIMES: [i64; 3] = [YEAR_2100, YEAR_2100 + 3 * HOUR, YEAR_2100 + 9 * HOUR];
 /// Settings for a small `__consumer_offsets`, in which the offsets of empty groups do not expire.
 const SMALL: [&str; 8] = [

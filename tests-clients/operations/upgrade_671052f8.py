@@ -1,0 +1,84 @@
+"""Clusters of commit 671052f8 are upgraded under load, like those of `upgrade.py`. That release also heals, and has log directories.
+
+The variable OTTLA_OLD is the path of its binary.
+"""
+
+import socket
+import struct
+import time
+
+import upgrade
+from nodes import CLIENT_PORT, expect_equal, run, wait_until
+from upgrade import OLD, make_active, restart, start_old_cluster
+from workload import TOPICS
+
+
+def a_mixed_cluster_heals_onto_an_old_broker_and_can_be_rolled_back(cluster):
+    def isrs():
+        return [isr for topic in TOPICS for _, isr in cluster.partitions(topic)]
+
+    clients = start_old_cluster(cluster)
+    cluster[4].binary = OLD
+    cluster.start(4)
+    for node_id in cluster.voters:
+        restart(cluster, clients, cluster[node_id], cluster.binary)
+    lost = next(node_id for node_id in cluster.voters if node_id != make_active(cluster, clients, cluster.binary).id)
+    cluster.ottla("config", "set", "broker", "default", "ottla.heal.after.ms=5000")
+    cluster.kill(lost)
+    healed = sorted({1, 2, 3, 4} - {lost})
+    wait_until(lambda: (found := isrs()) and all(isr == healed for isr in found), "broker 4 has replaced the lost broker", 240)
+    cluster.ottla("config", "set", "broker", "default", "ottla.heal.after.ms=-1")
+    cluster.start(lost)
+    for node_id in cluster.voters:
+        restart(cluster, clients, cluster[node_id], OLD)
+    clients.finish_and_check()
+
+
+def move_to_directory(node, topic, directory):
+    """Sends AlterReplicaLogDirs for partition 0, and waits for the response."""
+    def string(text):
+        return struct.pack(">h", len(text)) + text.encode()
+
+    one = struct.pack(">i", 1)
+    request = struct.pack(">hhih", 34, 1, 0, -1) + one + string(str(directory)) + one + string(topic) + one + struct.pack(">i", 0)
+    with socket.create_connection((node.host, CLIENT_PORT), 30) as connection, connection.makefile("rb") as responses:
+        connection.sendall(struct.pack(">i", len(request)) + request)
+        responses.read(4)
+
+
+def a_log_that_a_dropped_move_has_left_in_its_old_directory_is_served(cluster):
+    """On a broker without the active controller, the old release changes the metadata and then deletes the copy."""
+    cluster.voters = [1]
+    broker = cluster[2]
+    directories = [broker.home / "first", broker.home / "second"]
+    cluster[1].binary = broker.binary = OLD
+    broker.start({"log.dirs": ",".join(map(str, directories))})
+    cluster.start_all()
+    cluster.create_topic("letters", [[2]])
+    written = cluster.produce("letters", 1000)
+    (target,) = (directory for directory in directories if not any(directory.glob("letters-0*")))
+
+    def is_leaderless_after_a_move_and_a_restart():
+        move_to_directory(broker, "letters", target)
+        time.sleep(3)  # The old release logs nothing about the move. If it has not ended by now, it is tried again.
+        broker.stop()
+        broker.start().wait_until_ready()
+        return [leader for leader, _ in cluster.partitions("letters")] == [-1]
+
+    wait_until(is_leaderless_after_a_move_and_a_restart, "the old release has lost sight of the log")
+    for node in (broker, cluster[1]):
+        node.stop()
+        node.binary = cluster.binary
+        node.start().wait_until_ready()
+    expect_equal(cluster.consume("letters"), written, "the records")
+    cluster.wait_until_healthy()
+
+
+if __name__ == "__main__":
+    run(a_log_that_a_dropped_move_has_left_in_its_old_directory_is_served,
+        a_mixed_cluster_heals_onto_an_old_broker_and_can_be_rolled_back,
+        upgrade.node_by_node_under_an_old_controller,
+        upgrade.node_by_node_under_a_new_controller,
+        upgrade.all_nodes_are_stopped_and_then_upgraded,
+        upgrade.all_nodes_are_killed_and_then_upgraded,
+        side_by_side=2)
