@@ -28,7 +28,6 @@ use crate::tests::test_controller::{TestController, directories, heartbeat, regi
 use crate::topics;
 
 const WAIT: Duration = Duration::from_secs(15);
-const NEW_DISK: Uuid = Uuid([200; 16]);
 
 struct Cluster {
     world: TestController,
@@ -59,6 +58,10 @@ fn log(epochs: &[(i32, i64)], end: i64, high_watermark: i64) -> ReplicaLog {
 /// A log with one leader epoch, whose high watermark was lost in a crash.
 fn up_to(end: i64) -> ReplicaLog {
     log(&[(0, 0)], end, 0)
+}
+
+fn new_disk(broker: i32) -> Uuid {
+    Uuid([200 + broker as u8; 16])
 }
 
 fn positions(broker: i32, position: i64) -> JournalPositions {
@@ -133,7 +136,7 @@ impl Cluster {
             if matches!(disk, Disk::Unknown | Disk::New) { -1 } else { heartbeat(&self.world, id).broker_epoch };
         let mut request = registration(id, self.starts, epoch);
         if disk == Disk::New {
-            request.log_dirs = vec![NEW_DISK];
+            request.log_dirs = vec![new_disk(broker)];
         }
         if disk != Disk::Kafka {
             request.features.push(Feature { name: FEATURE.into(), max_supported_version: 1, ..Default::default() });
@@ -309,7 +312,7 @@ fn an_unclean_election_can_choose_a_log_on_a_new_disk() {
     cluster.start(1, Disk::Stopped, up_to(100));
     cluster.start(3, Disk::New, up_to(150));
     assert_eq!(cluster.elect_uncleanly(), ErrorCode::None);
-    assert_eq!((cluster.leader(), cluster.partition().directory_of(BrokerId(3))), (Some(3), Some(NEW_DISK)));
+    assert_eq!((cluster.leader(), cluster.partition().directory_of(BrokerId(3))), (Some(3), Some(new_disk(3))));
 }
 
 #[test]
