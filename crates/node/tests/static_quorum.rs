@@ -19,6 +19,9 @@ async fn start_static(cluster: &mut Cluster) {
     cluster.keys.push("metadata.log.max.record.bytes.between.snapshots=500");
     cluster.start(&NODES).await;
     let broker = cluster.running[&1].broker();
+    cluster
+        .until("all controllers have registered", |_| broker.image().controllers.iter().count() == NODES.len())
+        .await;
     let (image, cluster_id) = (broker.image().as_ref().clone(), broker.quorum.cluster_id().expect("it has started"));
     cluster.kill(&NODES).await;
     for id in NODES {

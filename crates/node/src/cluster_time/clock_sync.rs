@@ -8,7 +8,7 @@ use client::{Address, Connection, ConnectionOptions, Links};
 use env::sync::Mutex;
 use env::{Clock, ClusterTime, Env, Instant};
 use handlers::wall_clock_exchange::ClockReport;
-use metadata::{Broker, Image, Update, ottla_version};
+use metadata::{Broker, Image, MetadataVersion, Update, ottla_version};
 use node_config::Config;
 use quorum::kraft::Quorum;
 use record::BrokerId;
@@ -405,6 +405,8 @@ fn may_report_clock(image: &Image, id: BrokerId) -> bool {
     match (image.brokers.find(id), image.controllers.find(id)) {
         (Some(broker), _) => broker.features.contains_key(ottla_version::FEATURE),
         (None, Some(controller)) => controller.features.iter().any(|feature| feature.name == ottla_version::FEATURE),
+        // An image without a metadata version is still empty, and shows nothing about the other nodes.
+        (None, None) if image.features.level(MetadataVersion::FEATURE).is_none() => true,
         (None, None) => image.metadata_version().has_controller_registration(),
     }
 }
