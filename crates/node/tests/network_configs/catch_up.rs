@@ -94,7 +94,8 @@ fn a_returning_follower_is_paced_only_if_it_is_far_behind_and_neither_awaited_no
             let (_, states) = cluster.produce_until(has_joined).await;
             let case = format!("{replicas} replicas, {batches} batches, {absence} s, min ISR {min_isr}");
             assert_eq!(states != ["idle"] && !states.is_empty(), is_paced, "{case}");
-            assert_eq!(cluster.catch_up_bytes(2) > 0, is_paced);
+            // The catch-up fetcher also makes the second copy, but without a limit.
+            assert_eq!(cluster.catch_up_bytes(2) > 0, is_paced || replicas == 2, "{case}");
         });
     }
 }

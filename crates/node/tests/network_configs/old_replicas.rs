@@ -131,19 +131,19 @@ fn a_replica_that_has_missed_a_tombstone_and_a_marker_is_copied_again() {
     });
 }
 
-/// Broker 2 leads in the end. It has never seen the tombstone and the marker, and has restarted since it copied the
+/// Broker 1 leads in the end. It has never seen the tombstone and the marker, and has restarted since it copied the
 /// log.
 #[test]
 fn a_leader_knows_what_its_source_had_removed_and_the_only_other_copy_is_set_aside() {
     with_nodes(3, &COMPACTED, |mut cluster| async move {
-        cluster.create(&[1, 3]).await;
+        cluster.create(&[2, 3]).await;
         cluster.outdate_broker_3().await;
-        cluster.reassign(1, &[1, 3, 2]).await;
+        cluster.reassign(1, &[2, 3, 1]).await;
         cluster.until(|cluster| cluster.partition().isr.len() == 2).await;
-        cluster.restart_with(2, None).await;
+        cluster.restart_with(1, None).await;
         cluster.until(|cluster| cluster.partition().isr.len() == 2).await;
-        cluster.reassign(1, &[2, 3]).await;
-        cluster.until(|cluster| cluster.partition().replicas.len() == 2).await;
+        cluster.stop(2).await;
+        cluster.until(|cluster| cluster.partition().leader == Some(record::BrokerId(1))).await;
         assert!(cluster.bring_back_broker_3().await);
     });
 }
