@@ -21,6 +21,7 @@ pub struct Nodes {
     /// The client port and the controller port of each node.
     ports: [(u16, u16); NODES],
     processes: Vec<Child>,
+    has_passed: bool,
 }
 
 pub fn rack_of(node: usize) -> String {
@@ -30,7 +31,7 @@ pub fn rack_of(node: usize) -> String {
 impl Nodes {
     pub fn start() -> Self {
         let ports = [(); NODES].map(|()| (free_port(), free_port()));
-        let mut nodes = Self { home: Some(TestDir::new("races")), ports, processes: Vec::new() };
+        let mut nodes = Self { home: Some(TestDir::new("races")), ports, processes: Vec::new(), has_passed: false };
         nodes.processes = (0..NODES).map(|node| nodes.spawn(node)).collect();
         nodes
     }
@@ -59,6 +60,7 @@ impl Nodes {
         let logs: String = (0..NODES).map(|node| self.log(node)).collect();
         let is_wrong = |line: &&str| line.contains("panicked") || line.contains(" is stalled for ");
         assert_eq!(logs.lines().find(is_wrong), None);
+        self.has_passed = true;
         logs
     }
 
@@ -127,7 +129,7 @@ impl Drop for Nodes {
             let _ = process.kill();
             let _ = process.wait();
         }
-        if std::thread::panicking() {
+        if !self.has_passed {
             for node in 0..NODES {
                 let log = self.log(node);
                 let is_problem = |line: &&str| ["WARN", "ERROR", "panicked"].iter().any(|word| line.contains(word));

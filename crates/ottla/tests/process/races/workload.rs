@@ -68,6 +68,8 @@ impl Workload {
             .to_vec();
         plans[0].configs.push(("segment.ms", "500".to_owned()));
         let mut admin = Admin::new(env.clone(), shared.clone(), chance.fork());
+        // The controller itself would place no replica on a broker that is shutting down, and so refuse the topic.
+        admin.replicas = (1..=NODES as i32).collect();
         let (mut transactions, mut groups) = in_time("the topics are not created", async {
             for plan in &plans {
                 admin.create(plan).await;
