@@ -139,9 +139,11 @@ impl Workload {
         let checker = self.shared.checker();
         let ends = (0..PARTITIONS)
             .map(|index| (format!("records in {LASTING_TOPIC}-{index}"), checker.known_end(topic, index)));
+        let transactions = self.transactions.counts();
         let others = [
             ("new topics", checker.topics.len() as u64),
-            ("committed transactions", self.transactions.counts().committed),
+            // Two producers compete for each transactional id, so on a busy machine most transactions end by fencing.
+            ("ended transactions", transactions.committed + transactions.aborted + transactions.fenced),
             ("offset commits", self.groups.counts().commits),
         ];
         ends.chain(others.map(|(name, count)| (name.to_owned(), count as i64))).collect()
