@@ -68,7 +68,7 @@ impl Replica {
     }
 
     async fn acknowledged(&self, partition: &Arc<Partition>, acks: Acks, end: Offset, within: Duration) -> Outcome {
-        let epoch = partition.epoch_before(end);
+        let epoch = partition.log().epoch_at(end - 1).unwrap_or(LeaderEpoch::NONE);
         let mut waits = [PendingAppend { partition: partition.clone(), end, epoch, outcome: Outcome::Pending }];
         acknowledged(&mut waits, acks, &*self.env.clock, self.env.clock.now() + within).await;
         let [appended] = waits;
@@ -166,6 +166,7 @@ fn a_duplicate_waits_for_what_its_original_waits_for() {
         append(&partition, &batch(1), Acks::All).expect("it leads");
         let again = append(&partition, &batch(0), Acks::All).expect("a duplicate is no error");
         assert!(again.is_duplicate);
+        assert_eq!(again.epoch, LeaderEpoch(0));
         assert_eq!((again.base_offset, again.end), (original.base_offset, original.end));
         assert!(!partition.is_acknowledged(Acks::All, again.end, LeaderEpoch(0)).expect("it leads"));
         let outcome = replica.acknowledged(&partition, Acks::All, again.end, Duration::from_secs(5)).await;
@@ -205,8 +206,8 @@ fn a_truncated_record_is_not_acknowledged_when_the_node_leads_again() {
         assert_eq!(other.end, cut.end);
         let outcome = replica.acknowledged(&partition, Acks::All, other.end, Duration::from_secs(5)).await;
         assert!(matches!(outcome, Outcome::Acknowledged), "{outcome:?}");
-        assert!(partition.is_acknowledged(Acks::All, other.end, LeaderEpoch(2)).expect("it leads"));
-        let lost = partition.is_acknowledged(Acks::All, cut.end, LeaderEpoch(0));
+        assert!(partition.is_acknowledged(Acks::All, other.end, other.epoch).expect("it leads"));
+        let lost = partition.is_acknowledged(Acks::All, cut.end, cut.epoch);
         assert!(matches!(lost, Err(AppendError::NotLeader)), "{lost:?}");
     });
 }

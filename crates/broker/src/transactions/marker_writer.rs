@@ -183,8 +183,8 @@ impl MarkerWriter {
         let now = Timestamp(self.context.env.clock.wall_ms());
         let bytes = Bytes::from(marker.batch(now));
         let appended = partition.append(&bytes, marker.origin(), Acks::All, now, &mut Decompressor::default());
-        let end = appended.map_err(|error| error_codes::of_append(&error))?.end;
-        Ok(PendingAppend { epoch: partition.epoch_before(end), partition, end, outcome: Outcome::Pending })
+        let appended = appended.map_err(|error| error_codes::of_append(&error))?;
+        Ok(PendingAppend { partition, end: appended.end, epoch: appended.epoch, outcome: Outcome::Pending })
     }
 }
 

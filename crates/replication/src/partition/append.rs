@@ -219,7 +219,7 @@ impl Partition {
             return Err(AppendError::Log(storage::AppendError::Offline));
         }
         let Role::Leader(leader) = &*role else { return Err(AppendError::NotLeader) };
-        if leader.epoch() != epoch && Self::epoch_in(&location.log, end) != epoch {
+        if leader.epoch() != epoch && location.log.epoch_at(end - 1).unwrap_or(LeaderEpoch::NONE) != epoch {
             // This broker has lost and regained leadership. The record was truncated, and another may have its offset.
             return Err(AppendError::NotLeader);
         }
@@ -230,15 +230,5 @@ impl Partition {
             Acks::All if leader.was_enough_in_sync() => Ok(true),
             Acks::All => Err(AppendError::NotEnoughReplicasAfterAppend),
         }
-    }
-
-    /// The leader epoch of the record before `end`, for [`Self::is_acknowledged`]. It is -1 if the record has been
-    /// deleted, which can happen when a producer retries an old batch.
-    pub fn epoch_before(&self, end: Offset) -> LeaderEpoch {
-        Self::epoch_in(&self.log(), end)
-    }
-
-    fn epoch_in(log: &storage::Log, end: Offset) -> LeaderEpoch {
-        log.epoch_at(end - 1).unwrap_or(LeaderEpoch::NONE)
     }
 }

@@ -24,6 +24,9 @@ pub struct AppendedBatch {
     /// The produce response waits until the log is acknowledged up to here: the batch's end or, for a duplicate, the
     /// end of the original.
     pub end: Offset,
+    /// The leader epoch of the record before `end`, which tells it from a later record at that offset after a
+    /// truncation. It is -1 for the duplicate of a batch that has been deleted.
+    pub epoch: LeaderEpoch,
     /// Whether the log already had this batch, so that nothing was appended.
     pub is_duplicate: bool,
 }
@@ -71,7 +74,7 @@ impl Log {
                 self.shared.settings.reached(RareState::DuplicateInFlight);
             }
             if self.shared.settings.has(Mutant::AnswerDuplicateEarly) {
-                original.end = Offset::ZERO;
+                (original.end, original.epoch) = (Offset::ZERO, LeaderEpoch::NONE);
             }
             return Ok(original);
         }
@@ -113,6 +116,7 @@ impl Log {
             log_append_time: batch.log_append_time,
             log_start,
             end: last_offset.next(),
+            epoch: leader_epoch,
             is_duplicate: false,
         })
     }
@@ -140,6 +144,7 @@ impl Log {
             self.shared.counters.appended_bytes.add(batch.size_bytes() as u64);
         }
         let (log_start, end) = (state.ends().log_start, state.ends().log_end);
+        let epoch = state.epochs.latest().map_or(LeaderEpoch::NONE, |latest| latest.epoch);
         assert!(state.producers.end() >= end, "the producers' state covers the whole log");
         self.leave(state);
         Ok(AppendedBatch {
@@ -148,6 +153,7 @@ impl Log {
             log_append_time: None,
             log_start,
             end,
+            epoch,
             is_duplicate: false,
         })
     }
@@ -244,6 +250,7 @@ fn check_producer(state: &LogState, batch: &Validated, offset: Offset) -> Result
             log_append_time: Some(original.timestamp),
             log_start: state.ends().log_start,
             end: original.last_offset.next(),
+            epoch: state.epochs.epoch_for(original.last_offset).unwrap_or(LeaderEpoch::NONE),
             is_duplicate: true,
         })),
     }

@@ -108,7 +108,7 @@ async fn append(call: &Call, request: &ProduceRequestView<'_>, produced: &mut Pr
                     response.log_append_time_ms = appended.log_append_time.unwrap_or(Timestamp::NONE).0;
                     response.log_start_offset = appended.log_start.0;
                     produced.places.push((produced.response.responses.len(), place));
-                    let (end, epoch) = (appended.end, partition.epoch_before(appended.end));
+                    let storage::AppendedBatch { end, epoch, .. } = appended;
                     produced.waits.push(PendingAppend { partition, end, epoch, outcome: Acknowledgement::Pending });
                 }
                 Err(refused) => refused.fill(call, response, &mut produced.response.node_endpoints),

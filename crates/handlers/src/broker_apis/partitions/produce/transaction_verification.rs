@@ -68,7 +68,7 @@ pub async fn verify(
             }
             asked = Some(producer);
             // If this broker does not lead the partition, the append will return the error.
-            let replica = call.broker.replica(&known.name, partition.index);
+            let replica = call.broker.replica_of(&known, partition.index);
             let Some(replica) = replica.ok().filter(|replica| replica.is_leader()) else { continue };
             let guard = match replica.log().begin_verification(&batch, adds) {
                 Ok(Some(guard)) => {
