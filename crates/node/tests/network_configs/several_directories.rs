@@ -7,7 +7,6 @@ use protocol::alter_replica_log_dirs_request::{
 };
 use protocol::assign_replicas_to_dirs_request::{AssignReplicasToDirsRequest, DirectoryData, PartitionData, TopicData};
 use protocol::delete_topics_request::{DeleteTopicState, DeleteTopicsRequest};
-use protocol::produce_request::ProduceRequest;
 use protocol::{ErrorCode, Uuid};
 use record::{BrokerId, TopicId};
 use storage::LogDir;
@@ -290,12 +289,20 @@ fn produce_requests_stop_waiting_for_the_write_buffer_of_a_stuck_disk() {
     with_nodes(1, &["ottla.memory.bytes=16777216"], |cluster| async move {
         cluster.create(&[1]).await;
         cluster.machines[&1].freeze_disk();
-        let request = ProduceRequest { timeout_ms: 10, ..produce_request(TOPIC, 0, batch_of(&"v".repeat(900_000))) };
-        let mut wire = cluster.connect(1).await;
-        let fill = async { while wire.produce(&request).await != Err(ErrorCode::KafkaStorageError) {} };
+        let request = produce_request(TOPIC, 0, batch_of(&"v".repeat(900_000)));
+        let frame = protocol::encode_request(&request, 9, 7, None).expect("a request that can be sent");
+        let mut connections = Vec::new();
+        for _ in 0..10 {
+            let mut wire = cluster.connect(1).await;
+            wire.send(&frame).await;
+            connections.push(wire);
+        }
+        cluster.world.sleep(seconds(1.0)).await;
+        let (mut wire, began) = (cluster.connect(1).await, cluster.world.now());
         tokio::select! { biased;
-            () = fill => {}
+            refused = wire.produce(&request) => assert_eq!(refused, Err(ErrorCode::KafkaStorageError)),
             () = cluster.world.sleep(seconds(40.0)) => panic!("a request holds its memory for ever"),
         }
+        assert_seconds(cluster.world.now().since(began), 25.0..40.0);
     });
 }
