@@ -264,10 +264,10 @@ impl RunningStatus for ControllerStatus {
         let Monitors { clock, disks, certificates, .. } = &*self.monitors;
         let has_leader = self.metrics.quorum.role().leader_id.is_some();
         let not_ready = (!has_leader).then(|| "the controller quorum has no leader".to_owned());
-        let mut notices: Vec<String> = disks.notice().into_iter().chain(clock::notice(&**clock)).collect();
-        notices.extend(certificates.notices(clock.wall_ms()));
-        notices.extend(self.monitors.sockets.notice());
-        NodeReport { not_ready: disks.not_ready().or(not_ready), advice: notices, ..NodeReport::default() }
+        let mut advice: Vec<String> = disks.notice().into_iter().chain(clock::notice(&**clock)).collect();
+        advice.extend(certificates.notices(clock.wall_ms()));
+        advice.extend(self.monitors.sockets.notice());
+        NodeReport { not_ready: disks.not_ready().or(not_ready), advice, ..NodeReport::default() }
     }
 
     fn metrics(self: Arc<Self>, query: &[(String, String)]) -> Result<WriteMetrics, String> {
@@ -319,10 +319,8 @@ impl RunningStatus for BrokerStatus {
         notices.extend(self.lifecycle.contact_problem());
         notices.extend(monitors.listeners.problems());
         notices.extend(source.broker.coordinator_notices());
-        notices.extend(monitors.sockets.notice());
         notices.extend(source.broker.replicas.old_format_notice());
         notices.extend(source.broker.replicas.follower_notices());
-        notices.extend(source.broker.replicas.deletion_hold_notices());
 
         let mut of_partitions: Vec<String> = strays.into_iter().collect();
         of_partitions.extend(directories.online().filter_map(storage::set_aside_backups::notice));
@@ -334,6 +332,9 @@ impl RunningStatus for BrokerStatus {
         // The active controller judges whether a disk is failing, and whether a throttle has stalled a move.
         let mut advice: Vec<String> = monitors.disks.notice().into_iter().collect();
         advice.extend(source.broker.replicas.throttle_notices());
+        // A rolling change of the retention has this notice until most brokers are done, and must not wait for its end.
+        advice.extend(source.broker.replicas.deletion_hold_notices());
+        advice.extend(monitors.sockets.notice());
         advice.extend(monitors.certificates.notices(monitors.clock.wall_ms()));
         advice.extend(clock::notice(&*monitors.clock));
         let out_of_sync = out_of_sync(&source.broker.image(), source.broker.node_id);

@@ -91,7 +91,8 @@ fn history_adds_up_over_brokers_with_a_wrong_clock_and_has_a_gap_after_a_restart
         cluster.expect("topic create spread -p 3 -r 3", 0, "").await;
         cluster.expect("topic create alone -p 1 -r 1", 0, "").await;
         cluster.expect("partition move alone -p 0 --to 3", 0, "").await;
-        cluster.expect("bench produce spread -n 300 -r 30 -s 100", 0, "").await;
+        // A full batch makes the producer change the partition, so with small ones each broker gets records.
+        cluster.expect("bench produce spread -n 300 -r 30 -s 100 --batch-bytes 256 --linger 200ms", 0, "").await;
         cluster.hosts[&2].jump_wall_ms(-7_777_777);
         cluster.expect("bench produce spread -n 300 -r 30 -s 100", 0, "").await;
         cluster.expect("bench produce alone -n 50 -s 100", 0, "").await;

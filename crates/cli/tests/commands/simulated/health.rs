@@ -80,15 +80,16 @@ fn advice_is_shown_and_leaves_the_cluster_healthy_and_a_failure_ends_with_its_ca
 #[test]
 fn damaged_records_make_the_cluster_unhealthy() {
     with_brokers(3, &[], async |cluster| {
-        cluster.fill("orders", "-p 1 -r 1", 1024).await;
-        cluster.sleep(120).await;
+        cluster.fill("orders", "-p 1 -r 1", 48).await;
         let id = cluster.replicas("orders").await[0][0].as_i64().unwrap() as i32;
-        let disk = cluster.hosts[&id].disk();
-        let segments = disk.files().into_iter().filter(|(path, _)| path.contains("orders-0"));
-        let (path, bytes) = segments.max_by_key(|(_, bytes)| *bytes).unwrap();
-        disk.rot(&path, bytes / 2, 1);
+        // After a restart the records are in their segment, and not in memory.
         restart_with(&cluster, id, &[]).await;
-        cluster.run("consume orders --offset start:end").await;
+        let disk = cluster.hosts[&id].disk();
+        let is_segment = |path: &str| path.contains("/orders-0") && path.ends_with(".log");
+        let (path, _) = disk.files().into_iter().find(|(path, _)| is_segment(path)).unwrap();
+        disk.rot(&path, 20_000, 1);
+        disk.evict(&path);
+        cluster.expect("consume orders --offset start:end -f %o", 1, "damaged").await;
         cluster.expect("cluster health", 10, &format!("On broker {id}, orders-0 is damaged from offset")).await;
         assert_eq!(unhealthy(&cluster).await["faulty_ranges"][0]["topic"], "orders");
     });
