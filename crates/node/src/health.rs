@@ -1,35 +1,34 @@
 //! The HTTP listener of a node and its health checks, during startup and afterwards. Metrics come from `metrics`.
 mod address_check;
+mod node_status;
 mod peer_queries;
 mod queries;
 
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 
-use broker::authorizer::Authorizer;
 use broker::health_queries::HealthQueries;
-use client::{Address, Links};
-use controller::ControllerHandle;
+use client::Address;
 use env::tls::CertificateLifetime;
 use env::{Clock, Env};
-use http_server::{AskRestartable, Health, Status, WriteMetrics};
+use http_server::{AskRestartable, WriteMetrics};
 use inspection::advertised_addresses::EndpointType;
 use inspection::health::{FAULTY_RANGES_MAX, FaultyRange};
 use metadata::{Image, PartitionId};
 use metrics::{BrokerMetrics, ControllerMetrics, DiskSample, NodeProbe};
 use network::connection_quotas::ListenerCounts;
 use node_config::Config;
-use quorum::kraft::Quorum;
 use record::BrokerId;
 use storage::LogDir;
 
 use self::address_check::AddressCheck;
+use self::node_status::{NodeReport, RunningStatus, StartingStatus};
 use self::peer_queries::PeerQueries;
 use self::queries::NodeQueries;
 use crate::auth::certificates::Certificates;
 use crate::auth::connection_security::OutboundEnvs;
 use crate::cluster::broker_lifecycle::BrokerLifecycle;
-use crate::cluster::cluster_metadata::{AwaitedNodes, ClusterMetadata};
+use crate::cluster::cluster_metadata::ClusterMetadata;
 use crate::cluster::restart_verdict::RestartVerdict;
 use crate::cluster_time::clock;
 use crate::disks::disk_monitor::{DiskHealth, DiskStatus};
@@ -43,47 +42,6 @@ use crate::start_error::StartError;
 pub(crate) struct HttpEndpoints {
     address: Option<SocketAddr>,
     status: Arc<StartingStatus>,
-}
-
-/// What a node says about itself, in `/health/ready` and to `ottla cluster health`.
-#[derive(Default)]
-pub(crate) struct NodeReport {
-    /// Whether the process should be restarted.
-    is_dead: bool,
-    not_ready: Option<String>,
-    /// The notices that make the cluster unhealthy: records are damaged, or work has stopped. Each must end as soon as
-    /// its cause has, since scripts wait for a healthy cluster.
-    problems: Vec<String>,
-    /// The notices that leave the cluster healthy.
-    advice: Vec<String>,
-    /// The notices about partitions that `ottla cluster health` finds by other requests, also on older releases.
-    of_partitions: Vec<String>,
-    out_of_sync: Option<String>,
-}
-
-/// The health and the metrics of a node that has started.
-pub(crate) trait RunningStatus: Send + Sync {
-    fn health(&self) -> NodeReport;
-    fn metrics(self: Arc<Self>, query: &[(String, String)]) -> Result<WriteMetrics, String>;
-
-    fn faulty_ranges(&self) -> Vec<FaultyRange> {
-        Vec::new()
-    }
-}
-
-/// Reports the progress of the startup, and delegates to the status of the running node once that is set.
-struct StartingStatus {
-    clock: Arc<dyn Clock>,
-    quorum: Quorum,
-    controller: ControllerHandle,
-    links: Links,
-    addresses: Arc<AddressCheck>,
-    authorizer: Option<Arc<Authorizer>>,
-    lifecycle: OnceLock<Arc<BrokerLifecycle>>,
-    started: OnceLock<Arc<dyn RunningStatus>>,
-    restart_verdict: OnceLock<RestartVerdict>,
-    unsupported_classes: Option<String>,
-    limit_notice: Arc<LimitNotice>,
 }
 
 impl HttpEndpoints {
@@ -111,65 +69,6 @@ impl HttpEndpoints {
     pub fn show(&self, status: Arc<dyn RunningStatus>) {
         drop(self.status.started.set(status));
     }
-}
-
-impl StartingStatus {
-    /// Returns all but the notices about failing peers and this node's addresses, which each caller adds in its own way.
-    fn report(&self) -> NodeReport {
-        let mut report = match self.started.get() {
-            Some(started) => {
-                let mut report = started.health();
-                report.problems.extend(self.quorum.notice());
-                report.advice.extend(self.unsupported_classes.clone().into_iter().chain(self.limit_notice.text()));
-                report
-            }
-            None => NodeReport { not_ready: Some(self.waits_for()), ..NodeReport::default() },
-        };
-        if let Some(reason) = &report.not_ready {
-            report.problems.retain(|problem| !reason.contains(problem));
-        }
-        // Any client can cause a refusal. If it is that of a member of the cluster, the member reports a problem.
-        report.advice.extend(self.authorizer.iter().flat_map(|it| it.refusal_notices(&self.controller.image())));
-        report
-    }
-
-    fn waits_for(&self) -> String {
-        match self.quorum.cluster_id() {
-            _ if let Some(notice) = self.quorum.notice() => format!("the node waits for its cluster: {notice}"),
-            Some(_) => match self.lifecycle.get().and_then(|lifecycle| lifecycle.contact_problem()) {
-                Some(problem) => format!("the node is starting; {problem}"),
-                None => "the node is starting".to_owned(),
-            },
-            None => format!("the node waits for its cluster: {}", AwaitedNodes(self.quorum.waiting())),
-        }
-    }
-}
-
-impl Status for StartingStatus {
-    fn health(&self) -> Health {
-        let NodeReport { is_dead, not_ready, problems, advice, of_partitions, out_of_sync } = self.report();
-        // A failing peer does not make this node unready: one node that is down must not take the others out of service.
-        let of_links = self.links.problem(self.clock.now());
-        let mut notices: Vec<String> =
-            problems.into_iter().chain(of_partitions).chain(advice).chain(of_links).collect();
-        let unreachable = self.addresses.problems();
-        // A not-ready response shows no notices, so there they are appended to the reason.
-        let not_ready = not_ready
-            .and_then(|reason| joined([reason].into_iter().chain(notices.drain(..)).chain(unreachable.clone())));
-        let out_of_sync = joined(unreachable.into_iter().chain(out_of_sync)).or_else(|| self.addresses.pending());
-        Health { live: !is_dead, not_ready, notice: joined(notices), out_of_sync }
-    }
-
-    fn metrics(self: Arc<Self>, query: &[(String, String)]) -> Result<WriteMetrics, String> {
-        match self.started.get() {
-            Some(started) => started.clone().metrics(query),
-            None => Err("the node is starting, and has no metrics yet".to_owned()),
-        }
-    }
-}
-
-fn joined(notices: impl IntoIterator<Item = String>) -> Option<String> {
-    notices.into_iter().reduce(|all, next| format!("{all}; {next}"))
 }
 
 /// Starts to serve the health queries, and the HTTP listener if one is configured. `controller_endpoints` are this

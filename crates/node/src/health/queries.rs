@@ -10,7 +10,7 @@ use inspection::health::{ControllerHealth, DescribeControllerHealth, DescribeHea
 use record::BrokerId;
 use security::Principal;
 
-use super::StartingStatus;
+use super::node_status::StartingStatus;
 use super::peer_queries::PeerQueries;
 
 /// The most controllers that one query makes this node connect to.

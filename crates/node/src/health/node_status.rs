@@ -1,0 +1,116 @@
+//! Collects a node's notices, during its startup and afterwards, and words them for `/health/ready`.
+use std::sync::{Arc, OnceLock};
+
+use broker::authorizer::Authorizer;
+use client::Links;
+use controller::ControllerHandle;
+use env::Clock;
+use http_server::{Health, Status, WriteMetrics};
+use inspection::health::FaultyRange;
+use quorum::kraft::Quorum;
+
+use super::address_check::AddressCheck;
+use crate::cluster::broker_lifecycle::BrokerLifecycle;
+use crate::cluster::cluster_metadata::AwaitedNodes;
+use crate::cluster::restart_verdict::RestartVerdict;
+use crate::settings::partition_limits::LimitNotice;
+
+/// What a node says about itself, in `/health/ready` and to `ottla cluster health`.
+#[derive(Default)]
+pub(crate) struct NodeReport {
+    /// Whether the process should be restarted.
+    pub is_dead: bool,
+    pub not_ready: Option<String>,
+    /// The notices that make the cluster unhealthy: records are damaged, or work has stopped. Each must end as soon as
+    /// its cause has, since scripts wait for a healthy cluster.
+    pub problems: Vec<String>,
+    /// The notices that leave the cluster healthy.
+    pub advice: Vec<String>,
+    /// The notices about partitions that `ottla cluster health` finds by other requests, also on older releases.
+    pub of_partitions: Vec<String>,
+    pub out_of_sync: Option<String>,
+}
+
+/// The health and the metrics of a node that has started.
+pub(crate) trait RunningStatus: Send + Sync {
+    fn health(&self) -> NodeReport;
+    fn metrics(self: Arc<Self>, query: &[(String, String)]) -> Result<WriteMetrics, String>;
+
+    fn faulty_ranges(&self) -> Vec<FaultyRange> {
+        Vec::new()
+    }
+}
+
+/// Reports the progress of the startup, and delegates to the status of the running node once that is set.
+pub(super) struct StartingStatus {
+    pub clock: Arc<dyn Clock>,
+    pub quorum: Quorum,
+    pub controller: ControllerHandle,
+    pub links: Links,
+    pub addresses: Arc<AddressCheck>,
+    pub authorizer: Option<Arc<Authorizer>>,
+    pub lifecycle: OnceLock<Arc<BrokerLifecycle>>,
+    pub started: OnceLock<Arc<dyn RunningStatus>>,
+    pub restart_verdict: OnceLock<RestartVerdict>,
+    pub unsupported_classes: Option<String>,
+    pub limit_notice: Arc<LimitNotice>,
+}
+
+impl StartingStatus {
+    /// Returns all but the notices about failing peers and this node's addresses, which each caller adds in its own way.
+    pub fn report(&self) -> NodeReport {
+        let mut report = match self.started.get() {
+            Some(started) => {
+                let mut report = started.health();
+                report.problems.extend(self.quorum.notice());
+                report.advice.extend(self.unsupported_classes.clone().into_iter().chain(self.limit_notice.text()));
+                report
+            }
+            None => NodeReport { not_ready: Some(self.waits_for()), ..NodeReport::default() },
+        };
+        if let Some(reason) = &report.not_ready {
+            report.problems.retain(|problem| !reason.contains(problem));
+        }
+        // Any client can cause a refusal. If it is that of a member of the cluster, the member reports a problem.
+        report.advice.extend(self.authorizer.iter().flat_map(|it| it.refusal_notices(&self.controller.image())));
+        report
+    }
+
+    fn waits_for(&self) -> String {
+        match self.quorum.cluster_id() {
+            _ if let Some(notice) = self.quorum.notice() => format!("the node waits for its cluster: {notice}"),
+            Some(_) => match self.lifecycle.get().and_then(|lifecycle| lifecycle.contact_problem()) {
+                Some(problem) => format!("the node is starting; {problem}"),
+                None => "the node is starting".to_owned(),
+            },
+            None => format!("the node waits for its cluster: {}", AwaitedNodes(self.quorum.waiting())),
+        }
+    }
+}
+
+impl Status for StartingStatus {
+    fn health(&self) -> Health {
+        let NodeReport { is_dead, not_ready, problems, advice, of_partitions, out_of_sync } = self.report();
+        // A failing peer does not make this node unready: one node that is down must not take the others out of service.
+        let of_links = self.links.problem(self.clock.now());
+        let mut notices: Vec<String> =
+            problems.into_iter().chain(of_partitions).chain(advice).chain(of_links).collect();
+        let unreachable = self.addresses.problems();
+        // A not-ready response shows no notices, so there they are appended to the reason.
+        let not_ready = not_ready
+            .and_then(|reason| joined([reason].into_iter().chain(notices.drain(..)).chain(unreachable.clone())));
+        let out_of_sync = joined(unreachable.into_iter().chain(out_of_sync)).or_else(|| self.addresses.pending());
+        Health { live: !is_dead, not_ready, notice: joined(notices), out_of_sync }
+    }
+
+    fn metrics(self: Arc<Self>, query: &[(String, String)]) -> Result<WriteMetrics, String> {
+        match self.started.get() {
+            Some(started) => started.clone().metrics(query),
+            None => Err("the node is starting, and has no metrics yet".to_owned()),
+        }
+    }
+}
+
+fn joined(notices: impl IntoIterator<Item = String>) -> Option<String> {
+    notices.into_iter().reduce(|all, next| format!("{all}; {next}"))
+}
