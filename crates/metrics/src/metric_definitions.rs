@@ -353,8 +353,10 @@ const ENGINE: &[Family] = &[
         "Directories in set-aside with records that may have been acknowledged, until the operator removes them"),
     own(Gauge, "ottla_log_strays", &["directory"],
         "Logs that the metadata does not assign to this broker: kept, but not served"),
-    own(Gauge, "ottla_log_directory_full", &["directory"], "1 while the file system has no space for Produce requests"),
-    own(Gauge, "ottla_disk_failing", &["directory", "problem"], "1 while the disk is slow, stuck, full or offline"),
+    own(Gauge, "ottla_log_directory_full", &["directory"],
+        "1 while the directory refuses Produce requests for lack of bytes, inodes, quota or file descriptors"),
+    own(Gauge, "ottla_disk_failing", &["directory", "problem"],
+        "1 while the directory is slow, stuck, full, out-of-inodes, over-quota, out-of-descriptors or offline"),
     own(Gauge, "ottla_disk_demoted", &["directory"],
         "1 while replicas on the disk are kept from leading and out of ISRs"),
     own(Gauge, "ottla_log_directory_free_bytes", &["directory"], "Free bytes in the directory's file system")

@@ -22,8 +22,8 @@ const COPY_BYTES_MAX: usize = 1 << 20;
 /// One read uses at most 1/16 of the destination directory's write buffer. A larger reservation could starve, since
 /// producers take freed memory in small amounts.
 const COPY_MEMORY_SHARE: usize = 16;
-/// A move that has waited this long for one thing counts as stalled. The timeout doubles each time that it ends a pause
-/// of appends, so that a move to a slow disk still ends.
+/// A move that has waited this long for one thing counts as stalled. The timeout doubles each time that it ends or
+/// prevents a pause of appends, so that a move to a slow disk still ends.
 const STALL_TIMEOUT_MIN: Duration = Duration::from_secs(2);
 const STALL_TIMEOUT_MAX: Duration = Duration::from_secs(64);
 
@@ -183,6 +183,7 @@ impl Copier<'_> {
         self.with_move(|_, _| assignments.tell(replica, id_of(&self.source.directory)))?;
         self.until(Obstacle::Controller, copy, || !assignments.is_pending(replica)).await?;
         if self.turn.is_none() {
+            self.stall_timeout = (self.stall_timeout * 2).min(STALL_TIMEOUT_MAX);
             return Ok(());
         }
         self.with_move(|_, _| self.partition.pause())

@@ -311,7 +311,7 @@ impl std::fmt::Display for FollowerError {
             Self::LaterEpoch(epoch) => write!(f, "a fetched batch has the later leader epoch {epoch}"),
             Self::OldMessageFormat { magic } => write!(f, "a fetched message has the format v{magic}"),
             Self::StaleResponse => f.write_str("the fetch response is stale"),
-            Self::OutOfSpace => f.write_str("the file system is full"),
+            Self::OutOfSpace => f.write_str("its log directory lacks space, inodes or file descriptors"),
             Self::SlowDirectory => f.write_str("its log directory is too slow to take the records"),
             Self::Truncate(error) => error.fmt(f),
         }
