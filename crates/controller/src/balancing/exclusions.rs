@@ -96,13 +96,16 @@ impl Exclusions {
                 let Endpoint { listener, host, port, .. } = endpoint;
                 // Of two brokers with one address, a new one is to blame rather than the other.
                 let is_rival = |id: &&BrokerId| **id != broker.id && (new.contains(&broker.id) || !new.contains(id));
-                let twin = || by_host[&(&**listener, *port, &**host)].iter().find(is_rival);
+                let sharing = &by_host[&(&**listener, *port, &**host)];
+                let twin = || sharing.iter().find(is_rival);
+                // A further listener that the established brokers share is on purpose, such as a load balancer's.
+                let is_common = broker.endpoints.len() > 1 && sharing.iter().filter(|id| !new.contains(id)).count() > 1;
                 let other = match is_loopback(endpoint) {
                     // Each broker may have a further listener for the tools on its own machine.
                     true => remote_ports
                         .get(&(&**listener, *port))
                         .or_else(|| twin().filter(|_| broker.endpoints.len() == 1)),
-                    false => twin(),
+                    false => twin().filter(|_| !is_common),
                 }?;
                 Some(format!(
                     "Broker {} advertises {listener}://{host}:{port}, which also leads to broker {other}. Correct \

@@ -114,3 +114,13 @@ fn an_address_that_leads_to_another_broker_is_wrong_although_it_accepts_connecti
         assert!(blocked[0].message.contains("also leads to broker 1"), "{blocked:?}");
     }
 }
+
+#[test]
+fn a_second_listener_that_all_brokers_share_excludes_nobody() {
+    let mut cluster = cluster();
+    cluster.load_balancer = Some("load-balancer");
+    (1..=4).for_each(|id| cluster.start_with_file(id, FOREVER));
+    cluster.pass(700);
+    assert_eq!(cluster.blocked(), []);
+    assert!(cluster.started > 0);
+}

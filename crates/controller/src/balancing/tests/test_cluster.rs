@@ -50,6 +50,8 @@ pub struct TestCluster {
     pub files: BTreeMap<i32, (&'static str, &'static str)>,
     /// The host that a broker advertises when it next starts, instead of its own.
     pub hosts: BTreeMap<i32, &'static str>,
+    /// The host of a second listener that brokers advertise when they next start.
+    pub load_balancer: Option<&'static str>,
     /// The brokers that the running ones report as unreached. With `None` they do not report that, as older releases.
     pub unreached: Option<Vec<BrokerId>>,
     /// The number of reassignments that the controller has started.
@@ -77,6 +79,7 @@ impl TestCluster {
             fetchers: Vec::new(),
             files: BTreeMap::new(),
             hosts: BTreeMap::new(),
+            load_balancer: None,
             unreached: None,
             started: 0,
             sequence: 0,
@@ -129,6 +132,11 @@ impl TestCluster {
         request.features.extend(stated.into_iter().flatten().map(|name| Feature { name, ..Default::default() }));
         if let Some(host) = self.hosts.get(&id.0) {
             request.listeners[0].host = (*host).to_owned();
+        }
+        if let Some(host) = self.load_balancer {
+            let mut second = request.listeners[0].clone();
+            (second.name, second.host, second.port) = ("BOOTSTRAP".to_owned(), host.to_owned(), 9094);
+            request.listeners.push(second);
         }
         request.rack = rack.map(str::to_owned);
         assert_eq!(self.world.execute(brokers::register(state, &request, OldProcess::Dead)).error_code, 0);
