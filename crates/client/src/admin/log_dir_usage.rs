@@ -17,6 +17,7 @@ pub struct BrokerUsage {
     /// The use of its fullest directory. Brokers before Kafka 3.3 report neither this nor their free space.
     pub disk_percent: Option<u8>,
     pub free_bytes: Option<u64>,
+    pub total_bytes: u64,
 }
 
 /// The usage of each broker that has responded.
@@ -50,6 +51,7 @@ impl BrokerUsage {
                 let percent = u128::from(total.saturating_sub(free)) * 100 / u128::from(total);
                 usage.disk_percent = usage.disk_percent.max(Some(percent as u8));
                 usage.free_bytes = Some(usage.free_bytes.unwrap_or(0).saturating_add(free));
+                usage.total_bytes = usage.total_bytes.saturating_add(total);
             }
             for topic in directory.topics {
                 for replica in topic.partitions.iter().filter(|replica| !replica.is_future_key) {

@@ -9,11 +9,14 @@ use record::TopicPartition;
 
 use super::balancing::{self, Refusal, Verdict, no_such_broker};
 use super::cluster::{self, BrokerDescription};
-use super::log_dir_usage::LogDirUsage;
+use super::log_dir_usage::{BrokerUsage, LogDirUsage};
 use super::partitions::{self, requested_move};
 use super::reassignments;
 use super::topics::no_such_partition;
 use crate::{Cluster, Error, Partition, Session, Topics};
+
+/// The use of a disk above which a move is a risk, as for a controller with the default configuration.
+const FILL_PERCENT_MAX: u64 = 80;
 
 /// Plans to replace broker `from` by broker `to` in the partitions of `topics` with the `indexes`; empty lists stand for
 /// all. Also returns how many partitions stay on `from`, because they have a replica on `to` already.
@@ -216,9 +219,14 @@ pub(super) async fn preview_by_kafka_apis(
     for (broker, bytes) in incoming_bytes {
         if !cluster.brokers.contains_key(&broker) {
             plan.warnings.push(format!("Broker {broker} is fenced, so the moves to it cannot end before it is back."));
-        } else if let Some(free) = usage.0.get(&broker).and_then(|it| it.free_bytes).filter(|free| *free < bytes) {
-            reasons
-                .push(format!("Broker {broker} has no space for {bytes} bytes: {free} are free. Choose another one."));
+        } else if let Some(BrokerUsage { free_bytes: Some(free), total_bytes, .. }) = usage.0.get(&broker) {
+            if *free < bytes {
+                let reason = format!("Broker {broker} has no space for {bytes} bytes: {free} are free.");
+                reasons.push(reason + " Choose another one.");
+            } else if bytes > 0 && free - bytes < total_bytes / 100 * (100 - FILL_PERCENT_MAX) {
+                let warning = format!("With {bytes} bytes more, broker {broker} would be over {FILL_PERCENT_MAX} %");
+                plan.warnings.push(warning + " full.");
+            }
         }
     }
     if !force && !plan.warnings.is_empty() {

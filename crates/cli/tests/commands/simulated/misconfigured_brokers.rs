@@ -23,7 +23,7 @@ fn a_leader_does_not_delete_by_a_default_that_only_it_has_until_the_operator_cho
         cluster.fill("ledger", "-p 1 -r 3", 16).await;
         cluster.start_with([4], &[CHECK, "log.retention.ms=1000"]).await;
         let difference = "Broker 4 has log.retention.ms=1000, but broker 1 has log.retention.ms=-1.";
-        cluster.expect("cluster health", 0, difference).await;
+        cluster.expect("cluster health", 10, difference).await.expect(10, "keeps the records");
         cluster.expect("broker drain 1", 1, difference).await;
 
         cluster.expect("partition move ledger --to 4,1,2", 0, difference).await;
@@ -48,7 +48,9 @@ fn a_leader_does_not_delete_by_a_default_that_only_it_has_until_the_operator_cho
 #[test]
 fn the_hold_ends_when_most_files_have_the_shorter_retention() {
     with_brokers(0, &[], async |cluster| {
-        cluster.start_with(2..=3, &[CHECK, "log.retention.ms=-1"]).await;
+        cluster.start_with(1..=3, &[CHECK, "log.retention.ms=-1"]).await;
+        cluster.kill(1).await;
+        cluster.sleep(15).await;
         cluster.start_with([1], &[CHECK, "log.retention.ms=1000"]).await;
         cluster.expect("topic create ledger -p 1 -r 1", 0, "").await;
         cluster.expect("partition move ledger --to 1", 0, "").await;
