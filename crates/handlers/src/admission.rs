@@ -7,12 +7,14 @@ use env::BoxFuture;
 use metadata::Image;
 use network::connection::{Close, Handled, RequestResult};
 use network::handler_memory::{Grant, HandlerMemory, SMALL_BYTES};
+use protocol::add_partitions_to_txn_request::AddPartitionsToTxnRequestView;
 use protocol::create_topics_request::CreateTopicsRequestView;
 use protocol::delete_acls_request::{DeleteAclsFilterView, DeleteAclsRequestView};
 use protocol::describe_producers_request::DescribeProducersRequestView;
 use protocol::envelope_request::EnvelopeRequestView;
 use protocol::metadata_request::MetadataRequestView;
 use protocol::offset_fetch_request::OffsetFetchRequestView;
+use protocol::write_txn_markers_request::WriteTxnMarkersRequestView;
 use protocol::{ApiKey, RequestFrame, RequestSize, View};
 use record::{BrokerId, TopicId};
 
@@ -53,7 +55,7 @@ enum Urgency {
     Replicas,
     /// It has up to this many entries for each partition of the cluster.
     Partitions(usize),
-    /// A broker sends it for up to a thousand transactions or share groups at once.
+    /// A broker sends it for up to a thousand transactions at once.
     Batch,
 }
 
@@ -129,7 +131,7 @@ impl Admission {
     }
 }
 
-/// A request that cannot be decoded needs nothing, since its handler closes the connection.
+/// A request that cannot be decoded is refused here or by its handler.
 fn estimate(
     request: &RequestFrame<'_>,
     memory: &HandlerMemory,
@@ -137,7 +139,13 @@ fn estimate(
     node_id: BrokerId,
 ) -> Result<usize, Close> {
     let RequestFrame { api_key, api_version, body, .. } = *request;
-    let explained_entries = urgency(api_key).map(|urgency| match urgency {
+    // Each transaction of a batch is handled like a request of its own.
+    let transactions = match api_key {
+        ApiKey::AddPartitionsToTxn => decode::<AddPartitionsToTxnRequestView<'_>>(request)?.transactions.len(),
+        ApiKey::WriteTxnMarkers => decode::<WriteTxnMarkersRequestView<'_>>(request)?.markers.len(),
+        _ => 0,
+    };
+    let explained_entries = urgency(api_key).filter(|_| transactions <= SPARE_ENTRIES).map(|urgency| match urgency {
         Urgency::Replicas => SPARE_ENTRIES + image.topics.replica_count(node_id),
         Urgency::Partitions(entries) => SPARE_ENTRIES + entries * image.topics.partitions_count(),
         Urgency::Batch => 8 * SPARE_ENTRIES + image.topics.partitions_count(),
@@ -160,6 +168,7 @@ fn estimate(
             .saturating_mul(COPIES)
             .saturating_add(size.entries * ENTRY_BYTES),
     };
+    of_request = of_request.saturating_add(transactions * ENTRY_BYTES);
     memory.check(of_request)?;
     let of_cluster = match api_key {
         ApiKey::CreateTopics => {

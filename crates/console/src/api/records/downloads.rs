@@ -2,9 +2,10 @@
 //! takes it for complete.
 use std::pin::Pin;
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 use axum::body::{Body, BodyDataStream};
-use axum::http::header;
+use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use client::record_text::{CSV_HEADER, csv_row};
@@ -23,6 +24,8 @@ use crate::{ApiError, Caller, Int64};
 const RECORD_BYTES_MAX: usize = 4 << 20;
 /// While they are formatted, records take up to this many times their size: as bytes, as values and as text.
 const FORMATTING_FACTOR: usize = 16;
+/// How long an export waits for a scan, which may have to wait its turn to decompress a large batch.
+const SCAN_WAIT_MAX: Duration = Duration::from_secs(60);
 
 /// Formats a record of a topic's partition.
 type Row = fn(&str, i32, &FoundRecord) -> String;
@@ -76,8 +79,21 @@ struct Export {
 }
 
 impl Export {
+    async fn next_scan(&mut self) -> Result<Option<Found>, ApiError> {
+        let clock = &self.caller.env.clock;
+        let timeout = clock.sleep_until(clock.now() + SCAN_WAIT_MAX);
+        tokio::select! { biased;
+            found = self.search.next(self.left) => Ok(found?),
+            () = timeout => {
+                let message = format!("{} could not be read for {} s", self.topic, SCAN_WAIT_MAX.as_secs());
+                let remedy = "try again when fewer large records are being exported, or use `ottla topic search`";
+                Err(ApiError::new(StatusCode::SERVICE_UNAVAILABLE, message).remedy(remedy))
+            }
+        }
+    }
+
     async fn next_rows(&mut self) -> Result<Option<Bytes>, ApiError> {
-        let found = if self.left > 0 { self.search.next(self.left).await? } else { None };
+        let found = if self.left > 0 { self.next_scan().await? } else { None };
         let _fetch_permit = self.search.take_fetch_permit();
         if let Some(failure) = self.search.take_failures().pop() {
             return Err(failure.into());

@@ -7,7 +7,9 @@ mod refusal;
 mod search;
 mod takeover;
 
+use inspection::advertised_addresses::{IdentifyEndpoint, ProbeAddresses};
 use inspection::groups::{ReadLogBounds, ReadRecordTimes};
+use inspection::health::{DescribeControllerHealth, DescribeHealth};
 use inspection::search::ScanRecords;
 use inspection::{Query, REQUEST_BYTES_MAX, Request, TAG};
 use network::connection::Handled;
@@ -52,13 +54,23 @@ handlers! {
     takeover::describe,
 }
 
+/// These queries do not wait for handler memory. A coordinator holds memory while it asks for logs, scans have the budget
+/// of fetched records, and a busy node must not look unreachable.
+const URGENT: [&str; 7] = [
+    ReadLogBounds::NAME,
+    ReadRecordTimes::NAME,
+    ScanRecords::NAME,
+    DescribeControllerHealth::NAME,
+    DescribeHealth::NAME,
+    IdentifyEndpoint::NAME,
+    ProbeAddresses::NAME,
+];
+
 /// Responds to a DescribeCluster request that carries this query.
 pub(super) async fn handle(call: &Call, json: &[u8]) -> RequestResult {
     let request = parse(json);
-    let is = |name: &str| request.as_ref().is_ok_and(|request| request.query == name);
-    let is_scan = is(ScanRecords::NAME);
-    // A coordinator's queries never wait, since it holds memory meanwhile. Scans have the budget of fetched records.
-    let may_wait = !is_scan && !is(ReadLogBounds::NAME) && !is(ReadRecordTimes::NAME);
+    let name = request.as_ref().ok().map(|request| &*request.query);
+    let (is_scan, may_wait) = (name == Some(ScanRecords::NAME), name.is_some_and(|name| !URGENT.contains(&name)));
     if let Some(admission) = call.admission.as_ref().filter(|_| may_wait) {
         admission.grant.grow_to(admission.bytes().max(UNKNOWN_RESPONSE_BYTES)).await?;
     }
