@@ -97,14 +97,19 @@ def queries(topics, groups):
     }
 
 
+# These list nodes, their addresses and their notices.
+QUERIES_NOT_GROWING = {"DescribeControllerHealth", "DescribeHealth", "IdentifyEndpoint", "ProbeAddresses", "ReportAddresses"}
+
+
 def query_body(name, arguments):
     """A DescribeCluster request of version 0 that carries the query."""
     query = json.dumps({"query": name, "arguments": arguments}).encode()
     return b"\0\1" + unsigned_varint(QUERY_TAG) + unsigned_varint(len(query)) + query
 
 
-# The values of the arguments that GET routes require.
-ARGUMENTS = {"group": GROUP, "offset": 0, "part": "value", "partition": 0, "principal": "User:0", "resource": "topic", "topic": TOPIC}
+# The values of the arguments of GET routes.
+ARGUMENTS = {"group": GROUP, "limit": 1000, "name": TOPIC, "offset": 0, "part": "value", "partition": 0, "principal": "User:0",
+             "resource": "topic", "topic": TOPIC}
 ROUTES_NOT_TRIED = {
     "/session/login": "its body has at most 32 KiB, and its response is one cookie",
     "/session/logout": "it takes and returns nothing",

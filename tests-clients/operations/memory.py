@@ -12,7 +12,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 from http.client import HTTPException
 from pathlib import Path
-from time import monotonic
+from time import monotonic, time
 from urllib.parse import urlencode
 
 import large_requests
@@ -26,8 +26,10 @@ from connection import Closed, Connection
 
 MIB = 1 << 20
 LIMIT_MIB, REPLICAS_MAX, AT_ONCE = 256, 4864, 16
-# A request with so many entries is just within what one may take. The other has the most that the protocol allows.
-ENTRIES_SERVED, ENTRIES_MAX = 50_000, 1_000_000
+# The first number of entries is just within what one request may take. Sixteen requests with the second would end the node.
+ENTRIES_SERVED, ENTRIES_REFUSED = 50_000, 250_000
+# A Produce, a Fetch or a heartbeat with so many entries is just small enough not to wait for memory.
+ENTRIES_URGENT = REPLICAS_MAX + 1000
 SCHEMAS = large_requests.Schemas()
 
 
@@ -83,7 +85,7 @@ class FullNode:
         expect("ottla.replicas.max" in (create(["too-many"])[0]["errorMessage"] or ""), "the node is not at its limit")
         self.topic_id = wire.ask("Metadata", 12, {"topics": [{"name": TOPIC}]})["topics"][0]["topicId"]
         for index, size in enumerate((30 * MIB, 4 * MIB - 1000, MIB - 1000)):
-            partition = {"index": index, "records": batch([record(value=b"\1" * size)], codec="zstd")}
+            partition = {"index": index, "records": batch([record(value=b"\1" * size)], codec="zstd", first_time=int(time() * 1000))}
             request = {"acks": 1, "timeoutMs": 90_000, "topicData": [{"name": BLOBS, "partitionData": [partition]}]}
             wait_until(lambda request=request: not wire.ask("Produce", 9, request)["responses"][0]["partitionResponses"][0]["errorCode"],
                        "a large record is written")
@@ -124,13 +126,13 @@ class FullNode:
         if peak_mib > LIMIT_MIB * 7 // 8:
             self.too_high.append(f"{what}: {peak_mib} MiB")
 
-    def burst(self, what, attempt, must_serve):
+    def burst(self, what, attempt, must_serve, at_once=AT_ONCE):
         """`attempt` returns the size of its response, or 0 if it was refused."""
-        with self.measured(what) as sizes, ThreadPoolExecutor(AT_ONCE) as pool:
-            sizes += pool.map(lambda _: attempt(), range(AT_ONCE))
+        with self.measured(what) as sizes, ThreadPoolExecutor(at_once) as pool:
+            sizes += pool.map(lambda _: attempt(), range(at_once))
         expect(any(sizes) or not must_serve, f"{what} is never served")
 
-    def try_api(self, what, address, api, version, body, must_serve=True):
+    def try_api(self, what, address, api, version, body, must_serve=True, at_once=AT_ONCE):
         with self.connect(address) as wire:
             frame = wire.frame(api, version, body)
 
@@ -143,14 +145,13 @@ class FullNode:
                 return size
             return 0
 
-        self.burst(what, attempt, must_serve)
+        self.burst(what, attempt, must_serve, at_once)
 
-    def try_long_lists(self, address, api, version, counts):
+    def try_long_lists(self, address, api, version, count, at_once=AT_ONCE):
         lists = LongLists(SCHEMAS.request(api), version, self.topic_id)
         for path in lists.paths():
-            for count in counts:
-                what = f"{api} with {count} {'.'.join(field.name for field in path)}" + " at the controller" * (address != self.node.address)
-                self.try_api(what, address, api, version, lists.body(path, count), must_serve=False)
+            what = f"{api} with {count} {'.'.join(field.name for field in path)}" + " at the controller" * (address != self.node.address)
+            self.try_api(what, address, api, version, lists.body(path, count), must_serve=False, at_once=at_once)
 
     def try_route(self, path, body=None, port=None, must_serve=True, **arguments):
         api = Api(self.node, port=port) if port else self.api
@@ -171,7 +172,8 @@ class FullNode:
         expect_equal(served ^ listed, set(), "the APIs that large_requests.py lacks, or that do not exist")
         sources = "".join(path.read_text() for path in (ROOT / "crates/inspection/src").rglob("*.rs"))
         named = set(re.findall(r'const NAME: &\'static str = "(.+)";', sources))
-        expect_equal(named ^ set(large_requests.queries([], [])), set(), "the queries that large_requests.py lacks")
+        listed = {*large_requests.queries([], []), *large_requests.QUERIES_NOT_GROWING}
+        expect_equal(named ^ listed, set(), "the queries that large_requests.py lacks")
         writes = {path for path, methods in self.routes.items() if "post" in methods}
         expect_equal(writes ^ {*large_requests.bodies(), *large_requests.ROUTES_NOT_TRIED}, set(), "the POST routes that it lacks")
         for path in self.routes.keys() - writes:
@@ -182,8 +184,8 @@ class FullNode:
         parameters = self.routes[path]["get"].get("parameters", [])
         required = {parameter["name"] for parameter in parameters if parameter.get("required")}
         expect_equal(required - large_requests.ARGUMENTS.keys(), set(), f"the arguments of {path} that large_requests.py lacks")
-        limit = {"limit": 1000} if any(parameter["name"] == "limit" for parameter in parameters) else {}
-        return {name: large_requests.ARGUMENTS[name] for name in sorted(required)} | limit
+        optional = {parameter["name"] for parameter in parameters} & {"limit", "name"}
+        return {name: large_requests.ARGUMENTS[name] for name in sorted(required | optional)}
 
     def try_operator_routes(self):
         source = (ROOT / "crates/http-server/src/http.rs").read_text()
@@ -199,11 +201,10 @@ def the_largest_requests_fit_into_a_small_container(cluster):
     full = FullNode(cluster, others=10)
     full.expect_nothing_is_forgotten()
     address = full.node.address
-    version, request = full.whole_cluster["DescribeConfigs"]
-    # With synonyms and documentation this takes too long for a build without optimisation.
-    full.try_api("DescribeConfigs", address, "DescribeConfigs", version, {"resources": request["resources"]})
+    # Sixteen of these take too long in a build without optimisation.
+    full.try_api("DescribeConfigs", address, "DescribeConfigs", *full.whole_cluster["DescribeConfigs"], at_once=4)
     full.try_api("Metadata", address, "Metadata", *full.whole_cluster["Metadata"])
-    full.try_long_lists(address, "Produce", 9, [ENTRIES_MAX // 4])
+    full.try_long_lists(address, "Produce", 9, ENTRIES_REFUSED)
     full.try_route("/records/payload", topic=BLOBS, partition=0, offset=0, part="value")
     full.expect_within_limit()
 

@@ -2,7 +2,7 @@
 
 import large_requests
 from large_requests import BLOBS
-from memory import ENTRIES_MAX, ENTRIES_SERVED, ContainedCluster, FullNode
+from memory import ENTRIES_SERVED, ENTRIES_URGENT, ContainedCluster, FullNode
 from nodes import run
 
 
@@ -22,7 +22,8 @@ def requests_with_long_lists_fit(cluster):
     full = FullNode(cluster, others=10)
     for address in (full.node.address, full.node.controller_address):
         for api, version in full.served_apis(address).items():
-            full.try_long_lists(address, api, version, [ENTRIES_SERVED, ENTRIES_MAX // 4])
+            for count in (ENTRIES_URGENT, ENTRIES_SERVED):
+                full.try_long_lists(address, api, version, count)
     full.expect_within_limit()
 
 

@@ -88,6 +88,8 @@ fn creating(topic: &str) -> MetadataRequest {
 struct Client {
     id: String,
     wires: Vec<TestConnection>,
+    /// The node that is asked next. It changes only after an error.
+    current: usize,
     world: World,
 }
 
@@ -96,14 +98,15 @@ impl Client {
     async fn ask<R: Request>(&mut self, request: &R, version: i16) -> R::Response {
         let frame = protocol::encode_request(request, version, 7, Some(&self.id)).expect("a valid request");
         let mut errors = Vec::new();
-        for attempt in 0..300 {
-            let body = self.wires[attempt % NODES.len()].exchange(&frame, R::KEY, version).await.expect("a response");
+        for _ in 0..300 {
+            let body = self.wires[self.current].exchange(&frame, R::KEY, version).await.expect("a response");
             let response = R::Response::decode(version, &body).expect("a valid response");
             errors.clear();
             response.each_error_code(version, &mut |code| errors.extend((code != 0).then_some(code)));
             if errors.is_empty() {
                 return response;
             }
+            self.current = (self.current + 1) % NODES.len();
             self.world.sleep(Duration::from_millis(20)).await;
         }
         panic!("{:?} of {} fails with {errors:?}", R::KEY, self.id);
@@ -111,7 +114,8 @@ impl Client {
 }
 
 async fn churn(cluster: &Cluster, round: usize) {
-    let mut client = Client { id: format!("client-{round}"), wires: Vec::new(), world: cluster.world.clone() };
+    let mut client =
+        Client { id: format!("client-{round}"), wires: Vec::new(), current: 0, world: cluster.world.clone() };
     for machine in cluster.machines.values() {
         let connection = machine.env().net.connect(SocketAddr::new(machine.ip(), 9092)).await;
         client.wires.push(TestConnection::new(connection.expect("it listens")));
@@ -149,7 +153,8 @@ async fn transact(client: &mut Client, topic: &str, round: usize) {
         v3_and_below_topics: vec![added(topic), added(KEPT_TOPIC)],
         ..Default::default()
     };
-    client.ask(&add, 3).await;
+    let results = client.ask(&add, 3).await.results_by_topic_v3_and_below;
+    assert!(results.iter().all(|topic| topic.results_by_partition[0].partition_error_code == 0), "{results:?}");
     if round.is_multiple_of(2) {
         let end =
             EndTxnRequest { transactional_id, producer_id, producer_epoch, committed: true, ..Default::default() };
