@@ -31,6 +31,8 @@ struct OpenSegments {
 /// How many other segments may be asked to close their files when one is opened. A segment with unsynced writes or a
 /// reader stays open.
 const ASKED_MAX: usize = 16;
+/// A shorter queue keeps its deleted segments.
+const SWEPT_MIN: usize = 256;
 
 impl OpenFiles {
     pub fn new(disk: Arc<dyn Disk>, files_max: usize) -> Arc<Self> {
@@ -70,12 +72,12 @@ impl OpenFiles {
     }
 
     pub(super) fn note_log(&self, segment: &Weak<Segment>) {
-        self.opened.lock().with_log.push_back(segment.clone());
+        enqueue(&mut self.opened.lock().with_log, segment);
         self.close_idle(self.files_max(), ASKED_MAX);
     }
 
     pub(super) fn note_indexes(&self, segment: &Weak<Segment>) {
-        self.opened.lock().with_indexes.push_back(segment.clone());
+        enqueue(&mut self.opened.lock().with_indexes, segment);
         self.close_idle(self.files_max(), ASKED_MAX);
     }
 
@@ -98,10 +100,37 @@ impl OpenFiles {
     }
 }
 
+/// The entry of a deleted segment keeps that segment's allocation, and with a high limit on files no entry is ever
+/// closed. So these entries are removed before the queue grows.
+fn enqueue<T>(queue: &mut VecDeque<Weak<T>>, segment: &Weak<T>) {
+    if queue.len() >= queue.capacity().max(SWEPT_MIN) {
+        queue.retain(|entry| entry.strong_count() > 0);
+        // The next sweep comes only after as many new entries, which pay for it.
+        queue.reserve(queue.len());
+    }
+    queue.push_back(segment.clone());
+}
+
 fn close_oldest(queue: &mut VecDeque<Weak<Segment>>, close: fn(&Segment) -> bool) {
     if let Some(oldest) = queue.pop_front()
         && oldest.upgrade().is_some_and(|segment| !close(&segment))
     {
         queue.push_back(oldest);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn deleted_segments_leave_the_queue() {
+        let (mut queue, kept) = (VecDeque::new(), Arc::new(0));
+        enqueue(&mut queue, &Arc::downgrade(&kept));
+        for deleted in 1..10_000 {
+            enqueue(&mut queue, &Arc::downgrade(&Arc::new(deleted)));
+        }
+        assert!(queue.len() <= 2 * SWEPT_MIN);
+        assert_eq!(queue[0].upgrade(), Some(kept));
     }
 }
