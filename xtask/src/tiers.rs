@@ -246,6 +246,7 @@ const LONG: &[Step] = &[
         FindBug("clusters --count 200 --failovers --shape plain --bug SkipDivergenceCheck"),
         FindBug("clusters --count 200 --failovers --shape plain --bug TruncateToHighWatermark"),
     ]),
+    Step("churn", "the live heap of three nodes while clients, groups and topics come and go", &[RustTests(Group::Churn)]),
     Step("fuzz", "half a minute for each parser of files, SASL and TLS", &[
         LongerRustTests(" fuzz::", &[("OTTLA_FUZZ_SECONDS", "30"), ("OTTLA_FUZZ_SEED", "{from}")]),
     ]),
@@ -301,6 +302,7 @@ pub enum Group {
     System,
     Oracle,
     PlantedBugs,
+    Churn,
 }
 
 /// A test, named `CRATE MODULE::FUNCTION`, is in the group of the first of these words that its name contains, and otherwise
@@ -315,6 +317,7 @@ pub const GROUPS: &[(&str, Group)] = &[
     ("storage dump_log_segments::", Group::Oracle),
     ("storage kafka_", Group::Oracle),
     ("planted_bug", Group::PlantedBugs),
+    ("node memory_under_churn::", Group::Churn),
 ];
 
 #[cfg(test)]

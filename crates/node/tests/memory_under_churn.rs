@@ -36,13 +36,13 @@ const KEYS: &[&str] = &[
 ];
 /// By this time, all that a round has left behind has expired.
 const EXPIRY: Duration = Duration::from_secs(150);
-/// What a round may leave on a node: the id of its deleted topic, of which the last 10,000 are kept, and index entries
-/// for its records in the logs that stay.
-const BYTES_PER_ROUND_MAX: isize = 300;
+/// What a round may leave on a node. About half of that is the simulated disk's record of deleted directories. The rest
+/// is the id of its deleted topic, index entries in the logs that stay, and tables that are swept only when they are full.
+const BYTES_PER_ROUND_MAX: isize = 1400;
 
 #[test]
 fn the_live_heap_levels_off() {
-    let rounds = std::env::var("OTTLA_CHURN_ROUNDS").map_or(60, |text| text.parse().expect("a number"));
+    let rounds = std::env::var("OTTLA_CHURN_ROUNDS").map_or(150, |text| text.parse().expect("a number"));
     let heaps = with_cluster(move |mut cluster| async move {
         cluster.keys = KEYS.to_vec();
         cluster.start(&NODES).await;
