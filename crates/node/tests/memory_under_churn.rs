@@ -36,13 +36,13 @@ const KEYS: &[&str] = &[
 ];
 /// By this time, all that a round has left behind has expired.
 const EXPIRY: Duration = Duration::from_secs(150);
-/// What a round may leave on a node: the id of its deleted topic, of which the last 10,000 are kept, and index entries
-/// for its records in the logs that stay.
-const BYTES_PER_ROUND_MAX: isize = 300;
+/// What a round may leave on a node. About half of that is the simulated disk's record of deleted directories. The rest
+/// is the id of its deleted topic, index entries in the logs that stay, and tables that are swept only when they are full.
+const BYTES_PER_ROUND_MAX: isize = 1400;
 
 #[test]
 fn the_live_heap_levels_off() {
-    let rounds = std::env::var("OTTLA_CHURN_ROUNDS").map_or(60, |text| text.parse().expect("a number"));
+    let rounds = std::env::var("OTTLA_CHURN_ROUNDS").map_or(150, |text| text.parse().expect("a number"));
     let heaps = with_cluster(move |mut cluster| async move {
         cluster.keys = KEYS.to_vec();
         cluster.start(&NODES).await;
@@ -88,6 +88,8 @@ fn creating(topic: &str) -> MetadataRequest {
 struct Client {
     id: String,
     wires: Vec<TestConnection>,
+    /// The node that is asked next. It changes only after an error.
+    current: usize,
     world: World,
 }
 
@@ -96,14 +98,15 @@ impl Client {
     async fn ask<R: Request>(&mut self, request: &R, version: i16) -> R::Response {
         let frame = protocol::encode_request(request, version, 7, Some(&self.id)).expect("a valid request");
         let mut errors = Vec::new();
-        for attempt in 0..300 {
-            let body = self.wires[attempt % NODES.len()].exchange(&frame, R::KEY, version).await.expect("a response");
+        for _ in 0..300 {
+            let body = self.wires[self.current].exchange(&frame, R::KEY, version).await.expect("a response");
             let response = R::Response::decode(version, &body).expect("a valid response");
             errors.clear();
             response.each_error_code(version, &mut |code| errors.extend((code != 0).then_some(code)));
             if errors.is_empty() {
                 return response;
             }
+            self.current = (self.current + 1) % NODES.len();
             self.world.sleep(Duration::from_millis(20)).await;
         }
         panic!("{:?} of {} fails with {errors:?}", R::KEY, self.id);
@@ -111,7 +114,8 @@ impl Client {
 }
 
 async fn churn(cluster: &Cluster, round: usize) {
-    let mut client = Client { id: format!("client-{round}"), wires: Vec::new(), world: cluster.world.clone() };
+    let mut client =
+        Client { id: format!("client-{round}"), wires: Vec::new(), current: 0, world: cluster.world.clone() };
     for machine in cluster.machines.values() {
         let connection = machine.env().net.connect(SocketAddr::new(machine.ip(), 9092)).await;
         client.wires.push(TestConnection::new(connection.expect("it listens")));
@@ -149,7 +153,8 @@ async fn transact(client: &mut Client, topic: &str, round: usize) {
         v3_and_below_topics: vec![added(topic), added(KEPT_TOPIC)],
         ..Default::default()
     };
-    client.ask(&add, 3).await;
+    let results = client.ask(&add, 3).await.results_by_topic_v3_and_below;
+    assert!(results.iter().all(|topic| topic.results_by_partition[0].partition_error_code == 0), "{results:?}");
     if round.is_multiple_of(2) {
         let end =
             EndTxnRequest { transactional_id, producer_id, producer_epoch, committed: true, ..Default::default() };
