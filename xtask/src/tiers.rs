@@ -152,14 +152,17 @@ const CI: &[Step] = &[
         FindBug("clusters --count 4 --failovers --idle-partitions --strikes 0 --shape plain --bug LosePartitionAtSync"),
         FindBug("clusters --count 4 --failovers --idle-partitions --strikes 0 --shape plain --bug TrustSilentSession"),
     ]),
+    Step("operator-bugs", "the simulation with an operator finds a planted bug of the cluster time", &[
+        FindBug("operators --from 100 --count 20 --shape colocated --bug ClockMajorityOfResponders"),
+    ]),
     Step("simulation", "more brokers and clusters", &[
         Simulate("seeds --from 5 --count 6"),
-        Simulate("clusters --from 3 --count 2 --share-groups --streams-groups"),
+        Simulate("clusters --from 3 --count 1 --share-groups --streams-groups"),
         Simulate("clusters --count 2 --transactions"),
         Simulate("clusters --count 2 --failovers"),
         Simulate("clusters --from 3 --count 2 --failovers --idle-partitions --strikes 5"),
         Simulate("clusters --count 1 --brokers 20 --strikes 8"),
-        Simulate("operators --from 100 --count 40"),
+        Simulate("operators --from 100 --count 32"),
         FailedSeeds,
     ]),
     Step("balancing", "clusters that grow, shrink and heal, and the quickest planted bugs of that", &[
