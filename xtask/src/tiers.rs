@@ -152,7 +152,8 @@ const CI: &[Step] = &[
         FindBug("clusters --count 4 --failovers --idle-partitions --strikes 0 --shape plain --bug LosePartitionAtSync"),
         FindBug("clusters --count 4 --failovers --idle-partitions --strikes 0 --shape plain --bug TrustSilentSession"),
     ]),
-    Step("operator-bugs", "the simulation with an operator finds a planted bug of the cluster time", &[
+    Step("operator-bugs", "the simulation with an operator finds planted bugs of elections and the cluster time", &[
+        FindBug("operators --from 100 --count 20 --shape combined --bug ClearElrInOutage"),
         FindBug("operators --from 100 --count 20 --shape colocated --bug ClockMajorityOfResponders"),
     ]),
     Step("simulation", "more brokers and clusters", &[
