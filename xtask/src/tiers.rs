@@ -158,7 +158,7 @@ const CI: &[Step] = &[
     ]),
     Step("simulation", "more brokers and clusters", &[
         Simulate("seeds --from 5 --count 6"),
-        Simulate("clusters --from 3 --count 1 --share-groups --streams-groups"),
+        Simulate("clusters --from 3 --count 2 --share-groups --streams-groups"),
         Simulate("clusters --count 2 --transactions"),
         Simulate("clusters --count 2 --failovers"),
         Simulate("clusters --from 3 --count 2 --failovers --idle-partitions --strikes 5"),

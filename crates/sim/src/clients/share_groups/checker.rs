@@ -77,6 +77,8 @@ struct RecordState {
     last: Option<Delivery>,
     /// Whether the session of the last delivery has acknowledged the record in any way.
     acknowledgement_sent: bool,
+    /// The newest session that had begun at the last delivery.
+    newest_session: SessionId,
     /// How often the record was accepted or rejected, not counting acknowledgements that the leader refused.
     final_acknowledgements: u32,
     /// The successful accept or reject after which the record must not be delivered again.
@@ -183,7 +185,7 @@ impl DeliveryChecker {
     /// Checks and records the delivery of these records, given as offsets and values.
     pub fn record_delivery(&mut self, share: SharePartitionId, records: &[(i64, u64)], delivery: Delivery) {
         let deliveries_max = self.deliveries_max[share.0];
-        let mut overlaps = Vec::new();
+        let (mut overlaps, newest_session) = (Vec::new(), self.sessions);
         for &(offset, value) in records {
             self.counts.delivered += 1;
             let record = self
@@ -208,11 +210,15 @@ impl DeliveryChecker {
             );
             if let Some(last) = record.last.filter(|last| last.exchange.is_of_same_leader(&delivery.exchange)) {
                 let is_later = delivery.exchange.sent >= last.exchange.received;
-                assert!(
-                    delivery.deliveries > last.deliveries || !is_later && delivery.deliveries != last.deliveries,
-                    "{}: the count does not rise, {last:?}",
-                    place()
-                );
+                let rises =
+                    delivery.deliveries > last.deliveries || !is_later && delivery.deliveries != last.deliveries;
+                if !rises {
+                    // A broker drops the state of a group that has no session left, also if it could not persist the
+                    // release of its records. It then loads an older count. So neither session may span that time.
+                    let why = format!("{}: the count does not rise, {last:?}", place());
+                    assert!(delivery.session > record.newest_session, "{why}");
+                    overlaps.push(SuspectedOverlap { session: last.session, since: delivery.exchange.received, why });
+                }
                 let is_locked = delivery.exchange.received < last.exchange.sent + last.lock;
                 if is_later && is_locked && !record.acknowledgement_sent {
                     let why = format!("{}: another member has acquired it, {last:?}", place());
@@ -223,6 +229,7 @@ impl DeliveryChecker {
             // A delivery by a leader that was replaced meanwhile does not change the state of the record.
             if record.last.is_none_or(|last| delivery.exchange.epochs.most >= last.exchange.epochs.least) {
                 (record.last, record.acknowledgement_sent) = (Some(delivery), false);
+                record.newest_session = newest_session;
             }
             self.counts.delivered_again += u64::from(is_again);
         }
@@ -390,6 +397,15 @@ mod tests {
         checker.record_delivery(SHARE, &[(0, 7)], delivery(2, 2, exchange(1, 20)));
         checker.ends_session(1);
         checker.session_alive(1, exchange(1, 40).sent);
+    }
+
+    #[test]
+    #[should_panic(expected = "the count does not rise")]
+    fn a_repeated_delivery_count_is_noticed_once_the_first_session_proves_to_be_alive() {
+        let mut checker = checker();
+        let later = checker.begins_session();
+        checker.record_delivery(SHARE, &[(0, 7)], delivery(later, 1, exchange(1, 2_000)));
+        checker.session_alive(1, exchange(1, 2_040).sent);
     }
 
     #[test]
