@@ -241,6 +241,7 @@ const LONG: &[Step] = &[
         FindBug("clusters --count 200 --failovers --shape plain --bug IgnoreMinIsr"),
         FindBug("clusters --count 200 --failovers --shape plain --bug KeepLeadershipOverRestart"),
         FindBug("clusters --count 200 --failovers --shape plain --bug KeepPendingIsr"),
+        FindBug("clusters --count 200 --failovers --shape plain --bug TrustRestoredDisk"),
     ]),
     Step("cluster-bugs/followers", "the same for the planted bugs of followers", &[
         FindBug("clusters --count 200 --failovers --shape plain --bug FetchBeforeSync"),
