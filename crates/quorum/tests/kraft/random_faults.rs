@@ -81,7 +81,8 @@ async fn run_scenario(world: World, seed: u64) {
 #[test]
 fn what_was_acknowledged_is_there_once_and_in_order() {
     let seeds = std::env::var("OTTLA_QUORUM_SEEDS").ok().map_or(20, |seeds| seeds.parse().expect("a number"));
-    for seed in 0..seeds {
+    let first: u64 = std::env::var("OTTLA_SEED").ok().map_or(0, |seed| seed.parse().expect("a seed"));
+    for seed in first..first + seeds {
         let told = std::panic::catch_unwind(|| simulate(Settings::seed(seed), |world| run_scenario(world, seed)));
         assert!(told.is_ok(), "seed {seed}");
     }

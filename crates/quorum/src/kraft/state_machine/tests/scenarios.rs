@@ -8,9 +8,11 @@ use crate::kraft::Timing;
 use crate::kraft::state_machine::Anomaly;
 
 /// The seeds that a test runs: `usual` many, unless `OTTLA_QUORUM_SEEDS` overrides the count.
+/// They begin at `OTTLA_SEED`, or at 0.
 pub fn seeds(usual: u64) -> std::ops::Range<u64> {
     let wanted = std::env::var("OTTLA_QUORUM_SEEDS").ok();
-    0..wanted.map_or(usual, |seeds| seeds.parse().expect("a number of seeds"))
+    let first: u64 = std::env::var("OTTLA_SEED").ok().map_or(0, |seed| seed.parse().expect("a seed"));
+    first..first + wanted.map_or(usual, |seeds| seeds.parse().expect("a number of seeds"))
 }
 
 fn cluster(seed: u64, bug: Option<Bug>) -> World {
