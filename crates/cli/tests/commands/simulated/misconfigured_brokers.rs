@@ -23,7 +23,8 @@ fn a_leader_does_not_delete_by_a_default_that_only_it_has_until_the_operator_cho
         cluster.fill("ledger", "-p 1 -r 3", 16).await;
         cluster.start_with([4], &[CHECK, "log.retention.ms=1000"]).await;
         let difference = "Broker 4 has log.retention.ms=1000, but broker 1 has log.retention.ms=-1.";
-        cluster.expect("cluster health", 10, difference).await.expect(10, "keeps the records");
+        // The exit code stays 0, or a script that changes the files one by one would stop after the first.
+        cluster.expect("cluster health", 0, difference).await.expect(0, "keeps the records");
         cluster.expect("broker drain 1", 1, difference).await;
 
         cluster.expect("partition move ledger --to 4,1,2", 0, difference).await;
