@@ -32,7 +32,7 @@ def move(broker, topic, partition, directory):
 
 
 def directories_with(broker, topic, partition):
-    return [directory for directory in broker.directories if any(directory.glob(f"{topic}-{partition}.*"))]
+    return [directory for directory in broker.log_dirs if any(directory.glob(f"{topic}-{partition}.*"))]
 
 
 def throttle(cluster, brokers, rate):
@@ -58,7 +58,7 @@ def moves_go_on_after_restarts_and_the_records_stay(cluster):
     for broker, ending in zip(brokers, (signal.SIGTERM, signal.SIGKILL, None)):
         for partition in [partition for partition, ids in partitions.items() if broker.id in ids]:
             [source] = wait_until(lambda: directories_with(broker, *partition), "the replica has a directory")  # noqa: B023 - It is called at once.
-            targets[broker, partition] = broker.directories[broker.directories.index(source) - 1]
+            targets[broker, partition] = broker.log_dirs[broker.log_dirs.index(source) - 1]
             move(broker, *partition, targets[broker, partition])
         if ending:
             broker.stop(ending)

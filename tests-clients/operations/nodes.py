@@ -104,8 +104,8 @@ class Node:
         self.keys, self.environment = {}, {}
         self.home = cluster.home / f"node-{node_id}"
         self.data = self.home / "data"
-        # The directories of `log.dirs`.
-        self.directories = [self.data]
+        # The directories of `log.dirs`, if they are not just `data`.
+        self.log_dirs = []
         self.config = self.home / "server.properties"
         self.process = None
         self._log_file, self._log_start = self.home / "node.log", 0
@@ -127,7 +127,7 @@ class Node:
             "listeners": f"PLAINTEXT://{self.address},CONTROLLER://{self.controller_address}",
             "controller.listener.names": "CONTROLLER",
             "controller.quorum.voters": ",".join(f"{i}@{self.cluster[i].controller_address}" for i in self.cluster.voters),
-            "log.dirs": ",".join(map(str, self.directories)),
+            "log.dirs": ",".join(map(str, self.log_dirs or [self.data])),
             "default.replication.factor": 3,
             "min.insync.replicas": 2,
             "ottla.http.listener": f"{self.host}:{HTTP_PORT}",
@@ -277,9 +277,9 @@ class Cluster:
         racks = draw.choice([None, "aab", "abc"])
         for index, broker in enumerate(brokers):
             # All are below `data`, so that they are copied, restored and wiped together.
-            broker.directories = [broker.data / f"disk-{number}" for number in range(draw.choice(directories))]
+            broker.log_dirs = [broker.data / f"disk-{number}" for number in range(draw.choice(directories))]
             broker.keys |= {"broker.rack": racks and racks[index]} | {key: draw.choice(values) for key, values in HARMLESS_KEYS.items()}
-        counts = [len(broker.directories) for broker in brokers]
+        counts = [len(broker.log_dirs) for broker in brokers]
         print(f"# --seed {self.seed}: voters {self.voters}, racks {racks}, log directories {counts}\n", end="", flush=True)
         return brokers
 
