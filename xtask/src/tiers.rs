@@ -147,7 +147,6 @@ const CI: &[Step] = &[
         FindBug("clusters --count 40 --failovers --shape plain --bug IgnoreLeavingFollower"),
         FindBug("clusters --count 40 --failovers --shape plain --bug IgnoreMinIsr"),
         FindBug("clusters --count 40 --failovers --shape plain --bug SkipDivergenceCheck"),
-        FindBug("clusters --count 40 --failovers --shape plain --bug TruncateToHighWatermark"),
         FindBug("clusters --count 4 --failovers --idle-partitions --strikes 0 --shape plain --bug LoseIdleWakeup"),
         FindBug("clusters --count 4 --failovers --idle-partitions --strikes 0 --shape plain --bug LosePartitionAtSync"),
         FindBug("clusters --count 4 --failovers --idle-partitions --strikes 0 --shape plain --bug TrustSilentSession"),
@@ -249,7 +248,6 @@ const LONG: &[Step] = &[
         FindBug("clusters --count 200 --failovers --shape plain --bug OmitLastFetchedEpoch"),
         FindBug("clusters --count 200 --shape plain --bug ServeFollowerLogEnd"),
         FindBug("clusters --count 200 --failovers --shape plain --bug SkipDivergenceCheck"),
-        FindBug("clusters --count 200 --failovers --shape plain --bug TruncateToHighWatermark"),
     ]),
     Step("churn", "the live heap of three nodes while clients, groups and topics come and go", &[RustTests(Group::Churn)]),
     Step("fuzz", "half a minute for each parser of files, SASL and TLS", &[

@@ -279,3 +279,29 @@ fn the_requests_of_a_follower_can_be_encoded_at_every_metadata_version() {
         assert_eq!(encoded, Ok(()), "ListOffsets at level {level}");
     }
 }
+
+/// Returns the log end offset of a follower that had three records and knew the first to be committed, after it has
+/// learned that its leader has two of them.
+async fn end_after_divergence(follower: &Follower) -> Offset {
+    let partition = follower.create(0, Durability::Flush, IN_ISR).await;
+    for _ in 0..3 {
+        follower.append(&partition).await;
+    }
+    partition.log().learn_high_watermark(Offset(1));
+    partition.truncate_to_leader(&partition.position(EPOCH).unwrap(), EPOCH, Offset(2)).await.unwrap();
+    partition.log().ends().log_end
+}
+
+/// The second record may be committed, since a follower learns the high watermark late (KIP-101).
+#[test]
+fn a_diverging_follower_keeps_what_its_leader_has_above_the_high_watermark() {
+    with_follower(|follower| async move { assert_eq!(end_after_divergence(&follower).await, Offset(2)) });
+}
+
+#[cfg(feature = "mutants")]
+#[test]
+fn the_planted_bug_that_truncates_to_the_high_watermark_is_found() {
+    use crate::planted_bugs::{Mutant, plant};
+    plant(Some(Mutant::TruncateToHighWatermark));
+    with_follower(|follower| async move { assert_eq!(end_after_divergence(&follower).await, Offset(1)) });
+}
