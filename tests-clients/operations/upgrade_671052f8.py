@@ -55,8 +55,9 @@ def a_log_that_a_dropped_move_has_left_in_its_old_directory_is_served(cluster):
     broker.start({"log.dirs": ",".join(map(str, directories))})
     cluster.start_all()
     cluster.create_topic("letters", [[2]])
-    written = cluster.produce("letters", 1000)
-    (target,) = (directory for directory in directories if not any(directory.glob("letters-0*")))
+    written = cluster.produce("letters", 1000, size=1000)
+    (source,) = wait_until(lambda: [directory for directory in directories if any(directory.glob("letters-0*"))], "the log has a file")
+    (target,) = set(directories) - {source}
 
     def is_leaderless_after_a_move_and_a_restart():
         move_to_directory(broker, "letters", target)
