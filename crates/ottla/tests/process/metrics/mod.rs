@@ -115,6 +115,9 @@ fn make_traffic(wire: &mut RawClient) {
     wire.ask(&MetadataRequest { topics: None, ..Default::default() }, 9).unwrap();
     commit(wire);
     join(wire);
+    // A request is counted after its response has left, so a scrape on another thread could miss the last one. This
+    // request adds no series, and begins only once the earlier ones of its connection are counted.
+    wire.ask(&MetadataRequest { topics: None, ..Default::default() }, 9).unwrap();
 }
 
 /// CRC-32C, computed bit by bit.
