@@ -3,12 +3,11 @@
 The variable OTTLA_OLD is the path of its binary.
 """
 
-import socket
-import struct
 import time
 
 import upgrade
-from nodes import CLIENT_PORT, expect_equal, run, wait_until
+from directories import directories_with, move
+from nodes import expect_equal, run, wait_until
 from upgrade import OLD, make_active, restart, start_old_cluster
 from workload import TOPICS
 
@@ -34,33 +33,21 @@ def a_mixed_cluster_heals_onto_an_old_broker_and_can_be_rolled_back(cluster):
     clients.finish_and_check()
 
 
-def move_to_directory(node, topic, directory):
-    """Sends AlterReplicaLogDirs for partition 0, and waits for the response."""
-    def string(text):
-        return struct.pack(">h", len(text)) + text.encode()
-
-    one = struct.pack(">i", 1)
-    request = struct.pack(">hhih", 34, 1, 0, -1) + one + string(str(directory)) + one + string(topic) + one + struct.pack(">i", 0)
-    with socket.create_connection((node.host, CLIENT_PORT), 30) as connection, connection.makefile("rb") as responses:
-        connection.sendall(struct.pack(">i", len(request)) + request)
-        responses.read(4)
-
-
 def a_log_that_a_dropped_move_has_left_in_its_old_directory_is_served(cluster):
     """On a broker without the active controller, the old release changes the metadata and then deletes the copy."""
     cluster.voters = [1]
     broker = cluster[2]
-    directories = [broker.home / "first", broker.home / "second"]
+    broker.log_dirs = [broker.home / "first", broker.home / "second"]
     cluster[1].binary = broker.binary = OLD
-    broker.start({"log.dirs": ",".join(map(str, directories))})
+    broker.start()
     cluster.start_all()
     cluster.create_topic("letters", [[2]])
     written = cluster.produce("letters", 1000, size=1000)
-    (source,) = wait_until(lambda: [directory for directory in directories if any(directory.glob("letters-0*"))], "the log has a file")
-    (target,) = set(directories) - {source}
+    (source,) = wait_until(lambda: directories_with(broker, "letters", 0), "the log has a file")
+    (target,) = set(broker.log_dirs) - {source}
 
     def is_leaderless_after_a_move_and_a_restart():
-        move_to_directory(broker, "letters", target)
+        move(broker, "letters", 0, target)
         time.sleep(3)  # The old release logs nothing about the move. If it has not ended by now, it is tried again.
         broker.stop()
         broker.start().wait_until_ready()
