@@ -33,6 +33,7 @@ impl LogCleaner {
         if let Some(check_at) = check_at.filter(|at| self.now() < *at && !is_wanted) {
             return Next::At(check_at);
         }
+        self.forget_deleted_logs();
         let mut logs = self.registry.among(&self.shared.cleanable);
         self.unswept = logs.iter().rev().filter(|log| self.wants_sweep(log)).cloned().collect();
         if let Some(log) = self.unswept.pop() {

@@ -221,6 +221,17 @@ impl LogCleaner {
         if pause < PAUSE_MIN { Next::Again } else { Next::At(self.now() + pause) }
     }
 
+    /// Forgets the ids of deleted logs. All ids are visited only once there are more of them than logs.
+    fn forget_deleted_logs(&mut self) {
+        let registry = &self.registry;
+        if self.swept.len() > registry.len() + registry.strays_count() {
+            let exists = |log_id: &u64| registry.by_id(*log_id).is_some();
+            self.swept.retain(exists);
+            self.uncleanable_logs.retain(exists);
+            self.forgotten_at.retain(|log_id, _| exists(log_id));
+        }
+    }
+
     fn settings(&self) -> CompactionSettings {
         *self.shared.compaction.lock()
     }
@@ -241,5 +252,29 @@ impl Worker for LogCleaner {
             return Next::Stop;
         }
         self.advance()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+
+    use env::sim::{World, simulate};
+
+    use super::*;
+    use crate::settings::Settings;
+
+    #[test]
+    fn the_ids_of_deleted_logs_are_forgotten() {
+        simulate(env::sim::Settings::seed(1), |world: World| async move {
+            let shared = LogDirContext::new(&world.host("node").env(), Path::new("/data").into(), Settings::default());
+            let mut cleaner = LogCleaner::new(Arc::new(shared), Arc::new(LogRegistry::new(2)));
+            cleaner.swept.insert(1);
+            cleaner.uncleanable_logs.insert(1);
+            cleaner.forgotten_at.insert(1, Offset::ZERO);
+            cleaner.shared.want_compaction();
+            cleaner.step();
+            assert!(cleaner.swept.is_empty() && cleaner.uncleanable_logs.is_empty() && cleaner.forgotten_at.is_empty());
+        });
     }
 }
