@@ -170,7 +170,8 @@ impl Partition {
             return false;
         };
         let copy = running.future.location.clone();
-        if id_of(&copy.directory) != assigned {
+        // If the copy's directory has failed, the copier takes the assignment back, and the source stays the replica.
+        if id_of(&copy.directory) != assigned || copy.directory.is_offline() {
             return false;
         }
         state.running = None;

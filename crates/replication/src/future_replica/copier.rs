@@ -213,13 +213,24 @@ impl Copier<'_> {
     }
 
     /// Reports the new directory until the move has ended. The controller's response decides nothing, since it may come
-    /// before the metadata, and a request without one may have been applied all the same.
+    /// before the metadata, and a request without one may have been applied all the same. If the new directory fails,
+    /// the source is reported instead, and takes no appends until the controller has accepted that.
     async fn commit(&self, directory: &LogDir) -> Result<Infallible, Stop> {
         let (clock, mut stall) = (&self.moves.env.clock, None);
+        let (assignments, replica) = (&self.moves.assignments, self.replica());
         while !directory.is_closed() && !self.source.directory.is_closed() {
-            self.with_move(|_, _| self.moves.assignments.tell(self.replica(), id_of(directory)))?;
-            clock.sleep_until(clock.now() + STALL_TIMEOUT_MIN).await;
-            stall.get_or_insert_with(|| self.moves.stall(Obstacle::Commit(self.partition.name().to_string())));
+            let (has_failed, repeat_at) = (directory.is_offline(), clock.now() + STALL_TIMEOUT_MIN);
+            let reported = if has_failed { &self.source.directory } else { directory };
+            self.with_move(|_, _| assignments.tell(replica, id_of(reported)))?;
+            let is_taken_back = || has_failed && !assignments.is_pending(replica);
+            let is_due = || clock.now() >= repeat_at;
+            self.moves.until(|| is_taken_back() || directory.is_offline() != has_failed || is_due()).await;
+            if is_taken_back() {
+                return Err(offline());
+            }
+            if is_due() {
+                stall.get_or_insert_with(|| self.moves.stall(Obstacle::Commit(self.partition.name().to_string())));
+            }
         }
         Err(Stop::Ended)
     }
