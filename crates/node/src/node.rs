@@ -21,6 +21,7 @@ use crate::cluster_time::clock::ClusterClock;
 use crate::console::listener::{ConsoleContext, ConsoleListener};
 use crate::disks::failure_handler::FatalFailure;
 use crate::disks::log_dirs::{self, MetadataDir, OpenedLogDirs};
+use crate::disks::startup_timeout::STARTUP_TIMEOUT;
 use crate::health::BrokerStatus;
 use crate::listeners::client_listeners::{ClientListeners, ListenerStatus};
 use crate::listeners::socket_server::SocketServer;
@@ -85,22 +86,23 @@ impl Node {
         let memory = MemoryBudget::of(config, resources.memory_bytes);
         let config = &memory.fit(config);
         Box::pin(crate::takeover_check::before_start(&env, config)).await?;
+        let responsive = Box::pin(log_dirs::without_stuck(&env, config)).await;
         let settings = || {
             let settings = component_settings::settings(config, &memory, resources.open_files_max);
-            settings.on_volume(log_dirs::smallest_volume_bytes(&env, config))
+            settings.on_volume(log_dirs::smallest_volume_bytes(&env, &responsive))
         };
         let settings = tuning.storage.take().unwrap_or_else(settings);
         adoption::adopt(&env, config, &settings).await?;
-        let place = MetadataDir::find(&env, config).await?;
+        let place = MetadataDir::find(&env, &responsive).await?;
         if place.has_lost_its_log() && config.cluster.is_alone(config.node_id) {
-            log_dirs::check_without_metadata(&env, config, &place, settings.clone()).await?;
+            log_dirs::check_without_metadata(&env, &responsive, &place, settings.clone()).await?;
         }
         let descriptors = DescriptorBudget::new(resources.open_files_max, config.log_dirs.len());
         let shared = SharedServer::start(&env, clock, config, &place, &memory, descriptors).await?;
         let controller = shared.metadata.controller.clone();
         let started = async {
             let cluster_id = shared.metadata.cluster_id(&env).await?;
-            let directories = log_dirs::open(&env, config, &place, &cluster_id, settings).await?;
+            let directories = log_dirs::open(&env, config, &responsive.log_dirs, &place, &cluster_id, settings).await?;
             let logs = directories.logs.clone();
             let counts = [shared.socket_server.counts.clone(), shared.socket_server.controller_counts.clone()];
             let adjust = descriptors.adjust_segment_files(env.clock.clone(), counts, logs.clone());
@@ -261,7 +263,12 @@ async fn join_cluster(shared: &SharedServer, lifecycle: &Arc<BrokerLifecycle>) -
     let joined = async {
         lifecycle.register(&shared.to_controller).await?;
         if let Some(written) = lifecycle.log_reports.note_epoch(lifecycle.epoch()) {
-            written.await;
+            // If a directory is stuck, the disk monitor reports it once the broker runs.
+            let clock = &shared.env.clock;
+            tokio::select! { biased;
+                () = written => {}
+                () = clock.sleep_until(clock.now() + STARTUP_TIMEOUT) => {}
+            }
         }
         shared.env.spawn.task("heartbeats", Box::pin(lifecycle.clone().run(shared.to_controller.clone())));
         shared.clock_sync.wait_for_time().await;

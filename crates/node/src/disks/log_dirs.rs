@@ -1,5 +1,5 @@
 //! Opens a node's log and metadata directories, by the rules of Kafka's `MetaPropertiesEnsemble` and `KafkaRaftServer`.
-//! An unreadable directory is taken offline, unless it is the last one or holds the metadata log. A directory that
+//! An unreadable or stuck directory is taken offline, unless it is the last one or holds the metadata log. One that
 //! belongs to another node or cluster stops the startup.
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -17,10 +17,11 @@ use storage::{ConfiguredDir, Identity, LogDir, LogDirs, MetaError, OpenError};
 
 use crate::blocking_disk_tasks::on_worker;
 use crate::cluster::bootstrap_metadata::BootstrapMetadata;
+use crate::disks::startup_timeout::{DirectoryWork, Outcome, await_all};
 use crate::settings::component_settings;
 use crate::start_error::StartError;
 
-/// How often a log directory that keeps the node from starting or stopping is named in the log.
+/// How often a log directory that keeps the node from stopping is named in the log.
 const REMIND_EVERY: Duration = Duration::from_secs(15);
 
 pub(crate) struct OpenedLogDirs {
@@ -119,6 +120,33 @@ async fn migrate(env: &Env, config: &Config, directory: &Path) -> Result<(), Sta
     Ok(())
 }
 
+/// Reads each log directory on a thread of its own, and returns the configuration without those that are stuck. Only
+/// the others may be read by the task that starts the node.
+pub(crate) async fn without_stuck(env: &Env, config: &Config) -> Box<Config> {
+    let mut responsive = Box::new(config.clone());
+    // A takeover converts all directories or none.
+    if config.log_dirs.len() == 1 || config.is_takeover {
+        return responsive;
+    }
+    let probe = |env: Env, path: PathBuf| async move {
+        let disk = env.disk.clone();
+        // Errors occur again, and are reported, when the directory is opened.
+        let read = move || {
+            drop((disk.space(&path), disk.read_dir(&path), DirectoryState::read(&*disk, &path)));
+            Ok(())
+        };
+        drop(on_worker(&env, "probe", read).await);
+    };
+    let mut probes = Vec::new();
+    for path in &config.log_dirs {
+        probes.push(DirectoryWork::start(env, path, |env| Box::pin(probe(env, path.clone()))));
+    }
+    let metadata = config.metadata_log_dir.as_ref().unwrap_or(&config.log_dirs[0]);
+    await_all(&*env.clock, &mut probes, metadata, |()| true).await;
+    responsive.log_dirs = probes.iter().filter(|it| !it.is_pending()).map(|it| it.path.to_owned()).collect();
+    responsive
+}
+
 /// The size of the smallest volume that holds, or will hold, a log directory. 0 if no volume reports its size.
 pub(crate) fn smallest_volume_bytes(env: &Env, config: &Config) -> u64 {
     let volume = |path: &PathBuf| path.ancestors().find_map(|path| env.disk.space(path).ok());
@@ -126,15 +154,16 @@ pub(crate) fn smallest_volume_bytes(env: &Env, config: &Config) -> u64 {
     sizes.filter(|bytes| *bytes > 0).min().unwrap_or(0)
 }
 
-/// Opens the log directories, and formats new ones for this cluster.
+/// Opens the log directories, and formats new ones for this cluster. Those that are not `responsive` stay offline.
 pub(crate) async fn open(
     env: &Env,
     config: &Config,
+    responsive: &[PathBuf],
     metadata: &MetadataDir,
     cluster_id: &str,
     settings: storage::Settings,
 ) -> Result<OpenedLogDirs, StartError> {
-    let directories = open_without_migration(env, config, metadata, cluster_id, settings).await?;
+    let directories = open_without_migration(env, config, responsive, metadata, cluster_id, settings).await?;
     for directory in directories.logs.online() {
         keep_kafka_out(env, directory.path());
         // A directory still has format 1 if it was offline during the migration, or there was no metadata log to migrate.
@@ -148,6 +177,7 @@ pub(crate) async fn open(
 async fn open_without_migration(
     env: &Env,
     config: &Config,
+    responsive: &[PathBuf],
     metadata: &MetadataDir,
     cluster_id: &str,
     mut settings: storage::Settings,
@@ -159,10 +189,10 @@ async fn open_without_migration(
         true => None,
     };
     settings.memory_bytes_max /= config.log_dirs.len();
-    for directory in &config.log_dirs {
+    for directory in responsive {
         format_if_new(env, metadata, directory, &identity, Some(&settings));
     }
-    let logs = open_all(env, config, path, &identity, &settings).await?;
+    let logs = open_all(env, config, responsive, path, &identity, &settings).await?;
     Ok(OpenedLogDirs { logs, _lock: lock })
 }
 
@@ -201,7 +231,8 @@ pub(crate) async fn check_without_metadata(
     settings: storage::Settings,
 ) -> Result<(), StartError> {
     let Some(cluster_id) = metadata.cluster_id() else { return Ok(()) };
-    let OpenedLogDirs { logs, _lock } = open_without_migration(env, config, metadata, cluster_id, settings).await?;
+    let OpenedLogDirs { logs, _lock } =
+        open_without_migration(env, config, &config.log_dirs, metadata, cluster_id, settings).await?;
     let has_logs = logs.online().any(|directory| directory.logs_count() > 0);
     close(&*env.clock, &logs).await;
     match has_logs {
@@ -249,19 +280,36 @@ fn is_foreign(error: &MetaError) -> bool {
 async fn open_all(
     env: &Env,
     config: &Config,
+    responsive: &[PathBuf],
     metadata: &Path,
     identity: &Identity,
     settings: &storage::Settings,
 ) -> Result<LogDirs, StartError> {
-    let opening: Vec<_> = config
-        .log_dirs
-        .iter()
-        .map(|path| (path, LogDir::open_in_background(env, path.clone(), identity.clone(), settings.clone())))
-        .collect();
+    let mut opening = Vec::new();
+    for path in responsive {
+        opening.push(DirectoryWork::start(env, path, |env| {
+            Box::pin(LogDir::open_in_background(&env, path.clone(), identity.clone(), settings.clone()))
+        }));
+    }
+    await_all(&*env.clock, &mut opening, metadata, |opened| matches!(opened, Ok(Ok(_)))).await;
     let (mut all, mut fatal, mut last) = (Vec::new(), None, None);
-    for (path, ticket) in opening {
-        let opened = await_directory(&*env.clock, path, "open", ticket).await;
-        let opened = opened.map_err(|_| StartError("the process is exiting".to_owned()))?;
+    for path in &config.log_dirs {
+        let work = opening.iter().position(|work| work.path == path).map(|index| opening.remove(index));
+        let opened = match work.map(|work| work.outcome) {
+            Some(Outcome::Done(opened)) => opened.map_err(|_| StartError("the process is exiting".to_owned()))?,
+            stuck => {
+                if let Some(Outcome::Pending(late)) = stuck {
+                    let close = async move {
+                        if let Ok(Ok(directory)) = late.await {
+                            drop(directory.close());
+                        }
+                    };
+                    env.spawn.task("stuck log directory", Box::pin(close));
+                }
+                all.push(ConfiguredDir::new(path.clone(), None));
+                continue;
+            }
+        };
         if let Err(error) = &opened {
             let is_fatal = match error {
                 OpenError::Locked { .. } => true,
@@ -292,22 +340,22 @@ async fn open_all(
 pub(crate) async fn close(clock: &dyn Clock, logs: &LogDirs) {
     let closing: Vec<_> = logs.online().map(|directory| (directory, directory.close())).collect();
     for (directory, closed) in closing {
-        if !matches!(await_directory(clock, directory.path(), "closed", closed).await, Ok(Ok(()))) {
+        if !matches!(await_closed(clock, directory.path(), closed).await, Ok(Ok(()))) {
             let path = directory.path().display();
             tracing::error!(directory = %path, "the log directory could not be closed cleanly; the next start recovers it");
         }
     }
 }
 
-/// Waits until a log directory is in the state `goal`, and names the directory while that takes long.
-async fn await_directory<T>(clock: &dyn Clock, path: &Path, goal: &str, reached: impl Future<Output = T>) -> T {
-    let mut reached = pin!(reached);
+/// Waits until a log directory is closed, and names the directory while that takes long.
+async fn await_closed<T>(clock: &dyn Clock, path: &Path, closed: impl Future<Output = T>) -> T {
+    let mut closed = pin!(closed);
     loop {
         tokio::select! { biased;
-            result = &mut reached => return result,
+            result = &mut closed => return result,
             () = clock.sleep_until(clock.now() + REMIND_EVERY) => tracing::info!(
                 directory = %path.display(),
-                "the node waits until this log directory is {goal}; if that lasts, check its disk"
+                "the node waits until this log directory is closed; if that lasts, check its disk"
             ),
         }
     }
