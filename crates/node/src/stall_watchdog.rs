@@ -7,7 +7,7 @@ use std::time::Duration;
 use broker::Broker;
 use controller::ControllerHandle;
 use env::Env;
-use storage::{DiskActivity, LogDir};
+use storage::{CommitterWait, DiskActivity, LogDir};
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -54,7 +54,8 @@ impl WatchedCommitter {
             self.is_logged = false;
             return;
         }
-        if self.directory.has_unnoticed_appends() && !std::mem::replace(&mut self.is_logged, true) {
+        let has_missed_wake_up = self.directory.committer_wait() == Some(CommitterWait::WakeUp);
+        if has_missed_wake_up && !std::mem::replace(&mut self.is_logged, true) {
             tracing::warn!(
                 directory = %self.directory.path().display(),
                 "appends have waited for a second while the committer thread did not run; it is woken again"

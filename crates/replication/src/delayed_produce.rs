@@ -1,6 +1,7 @@
 //! Delayed Produce: waits until appended records satisfy the producer's `acks`. The condition is checked again at each
 //! wake-up, since a partition also wakes its waiters when it loses its leadership or its disk.
 use std::sync::Arc;
+use std::time::Duration;
 
 use env::{Clock, Instant};
 use record::{LeaderEpoch, Offset};
@@ -8,6 +9,9 @@ use smallvec::SmallVec;
 
 use crate::partition::{Acks, AppendError, Partition};
 use crate::purgatory::{DelayedRequest, Registration, WaitCondition};
+
+/// How often a waiting Produce looks whether its log directories are stuck.
+const STUCK_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// An append that may have to wait, and its outcome.
 pub struct PendingAppend {
@@ -25,6 +29,20 @@ pub enum Outcome {
     /// The append is not acknowledged yet. At the deadline the response is REQUEST_TIMED_OUT, and the records stay in
     /// the log.
     Pending,
+}
+
+/// Like [`acknowledged`], but also returns once all pending appends are in stuck log directories, since the later
+/// responses of the connection wait for this one.
+pub async fn acknowledged_or_stuck(appended: &mut [PendingAppend], acks: Acks, clock: &dyn Clock, deadline: Instant) {
+    let is_awaited = |one: &PendingAppend| matches!(one.outcome, Outcome::Pending) && !one.partition.is_stuck();
+    while appended.iter().any(is_awaited) {
+        let until = deadline.min(clock.now() + STUCK_CHECK_INTERVAL);
+        acknowledged(appended, acks, clock, until).await;
+        if until == deadline {
+            break;
+        }
+    }
+    update_outcomes(appended, acks);
 }
 
 /// Returns when no outcome is [`Outcome::Pending`] any more, or at the deadline.

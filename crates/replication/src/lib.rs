@@ -26,6 +26,7 @@ mod new_leaderships;
 pub mod partition;
 mod planted_bugs;
 pub mod purgatory;
+pub mod read_timeout;
 mod reassigned_logs;
 pub mod replica_manager;
 mod stalled_followers;

@@ -32,6 +32,7 @@ use crate::log_dir_placement::{Placement, Replica};
 use crate::misplaced_logs;
 use crate::new_leaderships::NewLeaderships;
 use crate::partition::{FetchEffects, Location, Partition};
+use crate::read_timeout::ReadTimeout;
 use crate::reassigned_logs::ReassignedLogs;
 use crate::stalled_followers;
 use crate::stray_logs;
@@ -46,6 +47,7 @@ pub struct Replicas {
     placement: Placement,
     fetchers: Fetchers,
     limits: Arc<ReplicationLimits>,
+    read_timeout: ReadTimeout,
     /// The newest metadata image that was applied.
     image: ArcSwap<Image>,
     brokers: ArcSwap<LiveBrokers>,
@@ -114,6 +116,7 @@ impl Replicas {
         Self {
             fetchers: Fetchers::new(env.clone(), node_id, &settings, directories.clone(), limits.clone()),
             limits,
+            read_timeout: ReadTimeout::new(env.clock.clone(), &directories),
             env,
             node_id,
             settings,
@@ -174,6 +177,10 @@ impl Replicas {
     /// none.
     pub fn is_current_broker_epoch(&self, follower: BrokerId, broker_epoch: i64) -> bool {
         broker_epoch == -1 || broker_epoch >= self.brokers.load().epoch_of(follower)
+    }
+
+    pub fn read_timeout(&self) -> &ReadTimeout {
+        &self.read_timeout
     }
 
     /// The broker's epoch in the metadata that the replicas have applied, or -1.

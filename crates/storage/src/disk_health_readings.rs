@@ -18,10 +18,20 @@ pub struct DiskActivity {
     pub has_work: bool,
 }
 
+/// What keeps the committer thread from its work, other than a disk call of its own.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum CommitterWait {
+    /// The journal is full until the flusher has written a checkpoint or created a journal file.
+    JournalSpace,
+    /// Appends wait while the thread knows of no work. That should last for an instant.
+    WakeUp,
+}
+
 #[derive(Default)]
 pub(crate) struct DiskObservations {
     /// Whether the committer thread has unfinished work.
     pub is_committing: AtomicBool,
+    pub awaits_journal_space: AtomicBool,
     is_stuck: AtomicBool,
     /// The last reading of the free space, and when the next one is due.
     space: Mutex<Option<(Space, Instant)>>,
@@ -34,10 +44,18 @@ impl LogDir {
         DiskActivity { commits: shared.counters.commits.value(), has_work: has_work && shared.takes_appends() }
     }
 
-    /// Whether appends wait for a commit while the committer thread knows of no work. That should last for an instant.
-    pub fn has_unnoticed_appends(&self) -> bool {
+    pub fn committer_wait(&self) -> Option<CommitterWait> {
         let shared = self.shared();
-        !shared.queue.lock().touched.is_empty() && !shared.observed.is_committing.load(Ordering::Relaxed)
+        if shared.observed.awaits_journal_space.load(Ordering::Relaxed) {
+            return Some(CommitterWait::JournalSpace);
+        }
+        let has_appends = !shared.queue.lock().touched.is_empty();
+        (has_appends && !shared.observed.is_committing.load(Ordering::Relaxed)).then_some(CommitterWait::WakeUp)
+    }
+
+    /// When the disk reader thread began the read that it is busy with.
+    pub fn reading_since(&self) -> Option<Instant> {
+        self.shared().readers.busy_since()
     }
 
     /// Makes the threads that commit and read look for work again, which repairs a lost wake-up and is otherwise harmless.

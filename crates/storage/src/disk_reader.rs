@@ -23,6 +23,14 @@ pub(crate) struct ReadJobs {
 struct ReadQueue {
     jobs: VecDeque<Job>,
     has_stopped: bool,
+    /// When the running job began.
+    busy_since: Option<Instant>,
+}
+
+impl ReadJobs {
+    pub fn busy_since(&self) -> Option<Instant> {
+        self.queue.lock().busy_since
+    }
 }
 
 type Job = Box<dyn FnOnce() + Send>;
@@ -64,11 +72,13 @@ impl Reader {
 impl Worker for Reader {
     fn step(&mut self) -> Next {
         let began = self.shared.env.clock.now();
-        if began < self.paused_until && !self.shared.has_stopped() {
-            return Next::At(self.paused_until);
-        }
         let job = {
             let mut queue = self.shared.readers.queue.lock();
+            let is_paused = began < self.paused_until && !self.shared.has_stopped();
+            queue.busy_since = (!is_paused && !queue.jobs.is_empty()).then_some(began);
+            if is_paused {
+                return Next::At(self.paused_until);
+            }
             queue.has_stopped = queue.jobs.is_empty() && self.shared.has_stopped();
             match queue.jobs.pop_front() {
                 Some(job) => job,

@@ -163,6 +163,7 @@ impl Committer {
         let CommitStage::Place { kind } = self.stage else { unreachable!("only a complete commit batch is placed") };
         let bytes = (self.builder.size_bytes() as u64).next_multiple_of(BLOCK as u64);
         let room = self.journal.reserve(&mut self.shared.journal.lock(), bytes);
+        self.shared.observed.awaits_journal_space.store(matches!(room, Placement::NoSpace), Ordering::Relaxed);
         match room {
             Placement::Here => {
                 self.stage = CommitStage::Write { kind };

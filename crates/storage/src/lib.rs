@@ -72,7 +72,7 @@ mod shortage;
 pub use broker_epoch::BrokerEpoch;
 #[cfg(feature = "mutants")]
 pub use coverage_counters::{RareState, RareStateCounts};
-pub use disk_health_readings::DiskActivity;
+pub use disk_health_readings::{CommitterWait, DiskActivity};
 pub use initial_log::InitialLog;
 pub use log::{
     AppendError, AppendedBatch, FileSlice, Log, LogListener, LogOffsets, LogStartError, Read, ReadError, Slice,

@@ -39,7 +39,10 @@ pub async fn record_times(broker: &Broker, query: &ReadRecordTimes) -> Vec<Optio
             break;
         }
         times.push(match broker.replicas.partition(topic, *index) {
-            Some(partition) => record_time(&partition, Offset(*offset)).await,
+            Some(partition) => {
+                let read = record_time(&partition, Offset(*offset));
+                broker.replicas.read_timeout().run(&partition.directory(), read).await.flatten()
+            }
             None => None,
         });
         yield_now().await;

@@ -15,7 +15,7 @@ use protocol::Uuid;
 use quorum::kraft::Quorum;
 use record::BrokerId;
 use replication::Replicas;
-use storage::{LogDir, Shortage};
+use storage::{CommitterWait, LogDir, Shortage};
 
 use crate::cluster::broker_lifecycle::BrokerLifecycle;
 use crate::disks::disk_stall_detector::{CommitWindows, Commits, StallGauge};
@@ -27,9 +27,11 @@ const TIMEOUT_FOR_HEALTH: Duration = Duration::from_secs(2);
 const READINGS: u32 = 8;
 /// Commit times are averaged over windows of this length.
 const WINDOW: Duration = Duration::from_secs(5);
-/// After a disk has been stuck for this long, Produce requests no longer wait for its write buffer. They hold request
-/// memory that the other directories need, and their clients have given up (`request.timeout.ms`).
+/// After a disk has been stuck for this long, Produce requests no longer wait for it, even if they hold up no other
+/// directory. They hold request memory, and their clients have given up (`request.timeout.ms`).
 const PRODUCE_WAIT_MAX: Duration = Duration::from_secs(30);
+/// A read is reported once it has not returned for this long.
+const READ_TIME_MAX: Duration = Duration::from_secs(10);
 /// A lasting disk problem is logged again after this time.
 const REMIND_EVERY: Duration = Duration::from_secs(60);
 
@@ -43,6 +45,8 @@ pub(crate) struct DiskStatus {
     pub state: DiskState,
     pub is_demoted: bool,
     low_space: Option<Space>,
+    committer_wait: Option<CommitterWait>,
+    has_stalled_read: bool,
 }
 
 /// The broker components that the disk monitor reports to. A controller-only node has none.
@@ -160,6 +164,9 @@ impl DiskMonitor {
         }
         let may_demote = self.stall_timeout.is_some();
         let reports = self.disks.iter_mut().map(|disk| disk.read(interval, timeout, may_demote)).collect();
+        let has_several = self.disks.iter().filter(|disk| disk.data.is_some()).count() > 1;
+        let produce_wait = self.stall_timeout.filter(|_| has_several).unwrap_or(PRODUCE_WAIT_MAX);
+        self.disks.iter().for_each(|disk| disk.release_producers_after(produce_wait));
         // With a shorter timeout, voters that all have slow disks would never report their progress to the leader.
         let is_stuck = |log: &Journal| log.gauge.stuck_for() >= TIMEOUT_FOR_HEALTH;
         self.quorum.set_disk_stuck(may_demote && self.disks.iter().flat_map(|disk| &disk.metadata).any(is_stuck));
@@ -177,6 +184,8 @@ impl DiskMonitor {
                 state: if is_slow { report.state.max(DiskState::Slow) } else { report.state },
                 is_demoted: verdict.is_some_and(|verdict| verdict.is_demoted),
                 low_space: disk.low_space(self.warning_free_bytes),
+                committer_wait: disk.committer_wait(),
+                has_stalled_read: disk.has_stalled_read(now),
             };
             disk.log(&status, now);
             status
@@ -205,6 +214,24 @@ impl Disk {
             commit_ms_low: self.windows.low_ms(),
             commit_ms_high: self.windows.high_ms(),
         }
+    }
+
+    /// Makes Produce requests fail once the topic logs have been stuck for `wait`. On a slow disk that is extended to
+    /// twice the time of its last commit, or no request would ever see its commit complete.
+    fn release_producers_after(&self, wait: Duration) {
+        let Some(log) = &self.data else { return };
+        let commit_time = log.gauge.last_stall();
+        log.directory.set_stuck(log.gauge.stuck_for() >= wait.max(2 * commit_time).min(PRODUCE_WAIT_MAX));
+    }
+
+    /// What the committer that has been stalled longest waits for, if that is no disk call of its own.
+    fn committer_wait(&self) -> Option<CommitterWait> {
+        self.data.iter().chain(&self.metadata).max_by_key(|log| log.gauge.stuck_for())?.directory.committer_wait()
+    }
+
+    fn has_stalled_read(&self, now: Instant) -> bool {
+        let mut reads = self.data.iter().chain(&self.metadata).filter_map(|log| log.directory.reading_since());
+        reads.any(|began| now.since(began) >= READ_TIME_MAX)
     }
 
     /// The disk's space, if it was nearly full when it was last written to.
@@ -252,7 +279,6 @@ impl Journal {
         }
         let shortage = self.directory.shortage();
         let state = self.gauge.read(self.directory.activity(), shortage.is_some(), interval, timeout);
-        self.directory.set_stuck(self.gauge.stuck_for() >= PRODUCE_WAIT_MAX);
         match (state, shortage) {
             (DiskState::Full, Some(Shortage::Descriptors)) => DiskState::OutOfDescriptors,
             (DiskState::Full, Some(Shortage::Inodes)) => DiskState::OutOfInodes,
@@ -278,13 +304,29 @@ impl DiskStatus {
     /// Returns the kind of the disk's problem and a message with advice, or `None` if the disk is healthy.
     fn problem(&self) -> Option<(&'static str, String)> {
         let lacks = |shortage: Shortage| Some((self.state.name(), shortage.describe(&self.path)));
+        let stalls = |cause: &str| {
+            Some(("stalled", format!("the committer of {} has work and makes no progress: {cause}", self.path)))
+        };
         let (kind, remedy) = match (self.state, self.low_space) {
             (DiskState::Offline, _) => ("offline", "repair or replace it, and restart the node".to_owned()),
             (DiskState::Full, _) => return lacks(Shortage::Bytes),
             (DiskState::OverQuota, _) => return lacks(Shortage::Quota),
             (DiskState::OutOfInodes, _) => return lacks(Shortage::Inodes),
             (DiskState::OutOfDescriptors, _) => return lacks(Shortage::Descriptors),
-            (DiskState::Stuck, _) => ("stuck", "a write does not return; check the device or its volume".to_owned()),
+            (DiskState::Stuck, _) => match self.committer_wait {
+                Some(CommitterWait::JournalSpace) => {
+                    return stalls("the journal is full, and no checkpoint frees it; check the device or its volume");
+                }
+                Some(CommitterWait::WakeUp) => {
+                    return stalls(
+                        "its thread does not run, although no write is pending; restart the node if that lasts",
+                    );
+                }
+                None => ("stuck", "a write does not return; check the device or its volume".to_owned()),
+            },
+            _ if self.has_stalled_read => {
+                ("stuck for reads", "a read does not return; check the device or its volume".to_owned())
+            }
             (DiskState::Slow, _) => {
                 ("slow", "commits take much longer than on other brokers; check the device or its volume".to_owned())
             }

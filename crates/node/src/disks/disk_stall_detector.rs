@@ -15,6 +15,8 @@ const BYTES_PER_SECOND_MIN: f64 = (20 << 20) as f64;
 pub struct StallGauge {
     last: Option<DiskActivity>,
     stuck_for: Duration,
+    /// How long the disk was stuck before its last commit.
+    last_stall: Duration,
     full_for: Duration,
     /// How much longer the disk is reported as stalling, so that a stall of all disks shows until each has recovered.
     stalling_for: Duration,
@@ -23,6 +25,9 @@ pub struct StallGauge {
 impl StallGauge {
     /// Takes a reading. `interval` is the planned time since the last one, so a process pause is no disk stall.
     pub fn read(&mut self, activity: DiskActivity, is_full: bool, interval: Duration, timeout: Duration) -> DiskState {
+        if self.last.is_some_and(|last| last.commits != activity.commits) {
+            self.last_stall = self.stuck_for;
+        }
         let has_stalled = self.last.replace(activity) == Some(activity) && activity.has_work;
         self.stuck_for = if has_stalled { self.stuck_for + interval } else { Duration::ZERO };
         self.full_for = if is_full { self.full_for + interval } else { Duration::ZERO };
@@ -41,6 +46,10 @@ impl StallGauge {
 
     pub fn stuck_for(&self) -> Duration {
         self.stuck_for
+    }
+
+    pub fn last_stall(&self) -> Duration {
+        self.last_stall
     }
 }
 

@@ -3,9 +3,10 @@ use std::pin::{Pin, pin};
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
-use record::{Decompressor, LeaderEpoch, Offset, Timestamp};
+use record::{BatchView, Decompressor, LeaderEpoch, Offset, Timestamp};
 use storage::AppendedBatch;
 use storage::batch_validation::{self, Origin, ValidateError, Validated};
+use storage::producer_state::ProducerBatch;
 
 use super::{Partition, Role};
 use crate::batch_validation::{ValidationProgress, validated};
@@ -28,7 +29,7 @@ pub enum AppendError {
     /// The records were appended, but the ISR has shrunk below `min.insync.replicas`.
     NotEnoughReplicasAfterAppend,
     NotLeader,
-    /// The log directory has a shortage, or its write buffer is full and its disk is stuck. Appends are rejected for now.
+    /// The log directory has a shortage, or its disk is stuck. Appends are rejected for now.
     OutOfSpace,
 }
 
@@ -48,11 +49,28 @@ impl Partition {
         }
     }
 
-    /// Like [`Self::wait_for_space`], but returns `NotLeader` if leadership moves away while the disk is full or stuck.
-    pub async fn wait_for_space_to_produce(&self, bytes: usize) -> Result<(), AppendError> {
-        match self.has_capacity_for(bytes) {
-            Ok(true) => Ok(()),
-            _ => Box::pin(self.wait_for_capacity(bytes, || self.is_offline() || self.is_leader())).await,
+    /// Like [`Self::wait_for_space`], but refuses the batch while the disk is stuck, and returns `NotLeader` if
+    /// leadership moves away while the disk is full or stuck.
+    pub async fn wait_for_space_to_produce(&self, batch: &[u8]) -> Result<(), AppendError> {
+        if matches!(self.has_capacity_for(batch.len()), Ok(true)) && !self.is_stuck() {
+            return Ok(());
+        }
+        let waited = Box::pin(self.wait_for_capacity(batch.len(), || self.is_offline() || self.is_leader())).await;
+        if let Err(AppendError::OutOfSpace) = waited {
+            self.note_refused(batch);
+        }
+        waited
+    }
+
+    /// Whether the disk monitor has found the log directory stuck, so that producers should not wait for it.
+    pub fn is_stuck(&self) -> bool {
+        self.location.load().directory.is_stuck()
+    }
+
+    /// Keeps the later batches of this batch's producer from being appended before its retry.
+    fn note_refused(&self, batch: &[u8]) {
+        if let Some(producer) = BatchView::parse(batch).ok().and_then(|batch| ProducerBatch::of(&batch)) {
+            self.log().note_refused(&producer);
         }
     }
 
@@ -75,11 +93,11 @@ impl Partition {
             if !may_append() {
                 return Err(AppendError::NotLeader);
             }
-            if self.has_capacity_for(bytes)? {
-                return Ok(());
-            }
             if directory.is_stuck() && self.is_leader() {
                 return Err(AppendError::OutOfSpace);
+            }
+            if self.has_capacity_for(bytes)? {
+                return Ok(());
             }
             room.await;
         }
@@ -139,6 +157,10 @@ impl Partition {
             let mut room = pin!(directory.capacity_changed().notified());
             room.as_mut().enable();
             match self.append_validated(&batch, bytes, acks, None, now) {
+                Err(AppendError::Log(storage::AppendError::Paused)) if directory.is_stuck() => {
+                    self.note_refused(bytes);
+                    return Err(AppendError::OutOfSpace);
+                }
                 Err(AppendError::Log(storage::AppendError::Paused)) => room.await,
                 appended => return appended,
             }

@@ -4,11 +4,12 @@ use std::sync::Arc;
 use bytes::Bytes;
 use record::{BrokerId, LeaderEpoch, Offset, Timestamp};
 use storage::producer_state::AbortedTransaction;
-use storage::{FileSlice, Log, RemovalHorizon, Slice, TimestampOffset};
+use storage::{FileSlice, Log, Read, RemovalHorizon, Slice, TimestampOffset};
 
 use super::{Location, Partition, Role};
 use crate::leader::{EpochError, FollowerFetch};
 use crate::planted_bugs::{Mutant, has};
+use crate::read_timeout::ReadTimeout;
 
 /// The reason why a read of records or offsets fails.
 #[derive(Debug)]
@@ -71,6 +72,8 @@ pub struct Fetched {
     pub diverging: Option<(LeaderEpoch, Offset)>,
     /// The log's removal horizon, if a follower has read records from below it.
     pub removal_horizon: Option<RemovalHorizon>,
+    /// Whether there are no slices because the [`ReadTimeout`] has expired. Nothing announces when a read works again.
+    pub has_timed_out: bool,
 }
 
 /// A consistent snapshot of a replica's offsets.
@@ -108,15 +111,20 @@ impl ReplicaEnds {
 }
 
 impl Partition {
-    /// Reads records on the leader.
+    /// Reads records on the leader, however long its disk takes.
     pub fn read(&self, fetch: &Fetch) -> impl Future<Output = Result<Fetched, ReadError>> {
-        self.read_as(ReadRole::Leader, fetch)
+        self.read_as(ReadRole::Leader, fetch, None)
     }
 
-    pub async fn read_as(&self, role: ReadRole, fetch: &Fetch) -> Result<Fetched, ReadError> {
+    pub async fn read_as(
+        &self,
+        role: ReadRole,
+        fetch: &Fetch,
+        timeout: Option<&ReadTimeout>,
+    ) -> Result<Fetched, ReadError> {
         loop {
             let location = self.location();
-            match self.read_at(&location, role, fetch).await {
+            match self.read_at(&location, role, fetch, timeout).await {
                 // The replica has moved to another directory during the read.
                 Err(ReadError::Log(storage::ReadError::Deleted)) if !Arc::ptr_eq(&location, &self.location.load()) => {}
                 read => return read,
@@ -124,7 +132,13 @@ impl Partition {
         }
     }
 
-    async fn read_at(&self, location: &Location, role: ReadRole, fetch: &Fetch) -> Result<Fetched, ReadError> {
+    async fn read_at(
+        &self,
+        location: &Location,
+        role: ReadRole,
+        fetch: &Fetch,
+        timeout: Option<&ReadTimeout>,
+    ) -> Result<Fetched, ReadError> {
         let ends = self.ends_as(role, fetch.leader_epoch)?;
         let mut fetched = Fetched {
             high_watermark: ends.high_watermark,
@@ -177,12 +191,12 @@ impl Partition {
                 _ => None,
             };
             let read = match location.log.read(fetch.from, fetch.bytes_max, up_to, fetch.minimum_one) {
-                Err(storage::ReadError::Cold) => {
-                    let Fetch { from, bytes_max, minimum_one, .. } = *fetch;
-                    ticket(location.directory.find_cold(&location.log, from, bytes_max, up_to, minimum_one)).await?
-                }
-                read => read.map_err(ReadError::Log)?,
+                // This rare path is boxed to keep the future of a Fetch small.
+                Err(storage::ReadError::Cold) => Box::pin(find_cold(location, fetch, up_to, timeout)).await,
+                Ok(read) if timeout.is_some_and(|timeout| cannot_be_loaded(&read, location, timeout)) => None,
+                read => Some(read.map_err(ReadError::Log)),
             };
+            let Some(read) = read.transpose()? else { return Ok(Fetched { has_timed_out: true, ..fetched }) };
             // In an empty read, `end` is only the next offset after a gap, and may exceed the last visible offset.
             assert!(read.size_bytes == 0 || read.end <= up_to, "a read stays below the fetch isolation's limit");
             if let Some((follower, before)) = before {
@@ -275,6 +289,27 @@ impl Partition {
         let read = self.location.load().directory.read_slice_cold(slice);
         read.await.unwrap_or(Err(storage::ReadError::Offline))
     }
+}
+
+/// Reads on the disk reader thread. Returns `None` if the timeout expires.
+async fn find_cold(
+    location: &Location,
+    fetch: &Fetch,
+    up_to: Offset,
+    timeout: Option<&ReadTimeout>,
+) -> Option<Result<Read, ReadError>> {
+    let (Location { directory, log }, &Fetch { from, bytes_max, minimum_one, .. }) = (location, fetch);
+    let found = async { ticket(directory.find_cold(log, from, bytes_max, up_to, minimum_one)).await };
+    match timeout {
+        Some(timeout) => timeout.run(directory, found).await,
+        None => Some(found.await),
+    }
+}
+
+/// Whether the batches that were found need the disk reader, and its timeout has expired. A Fetch that counted them
+/// towards `min_bytes` would return at once and without records, again and again.
+fn cannot_be_loaded(read: &Read, location: &Location, timeout: &ReadTimeout) -> bool {
+    matches!(read.slices.first(), Some(Slice::File(slice)) if timeout.has_expired(&location.directory) && !slice.may_be_sent())
 }
 
 fn out_of_range(ends: &ReplicaEnds) -> ReadError {

@@ -98,9 +98,7 @@ impl Log {
             }
             (Some(producer), None) => {
                 state.producers.apply_batch(producer, base_offset, last_offset, batch.max_timestamp);
-                if producer.transactional {
-                    state.verifications.end(producer.id);
-                }
+                state.verifications.appended(producer);
             }
             (None, _) => state.producers.apply_nothing(last_offset.next()),
         }

@@ -1,6 +1,7 @@
 //! Transaction verification (KIP-890). The request to the transaction coordinator is sent without the log's lock, so a
 //! marker may arrive before the response and make it stale. Each verification therefore gets a guard, and the first
-//! batch of a transaction is appended only if its guard is still valid.
+//! batch of a transaction is appended only if its guard is still valid. The lowest sequence number that is noted
+//! meanwhile also keeps the batches of an idempotent producer in order after its first one was refused.
 use std::collections::BTreeMap;
 
 use record::{ProducerEpoch, ProducerId, Sequence};
@@ -29,6 +30,7 @@ struct VerificationEntry {
     epoch: ProducerEpoch,
     lowest_sequence: Sequence,
     supports_epoch_bump: bool,
+    is_transactional: bool,
 }
 
 /// The limit on pending verifications. The oldest are evicted, and their producers must retry.
@@ -44,7 +46,8 @@ impl Verifications {
         let entry = self.entries.entry(batch.id).or_insert_with(|| {
             *last += 1;
             let (epoch, lowest_sequence) = (batch.epoch, batch.first_sequence);
-            VerificationEntry { guard: VerificationGuard(*last), epoch, lowest_sequence, supports_epoch_bump }
+            let (guard, is_transactional) = (VerificationGuard(*last), batch.transactional);
+            VerificationEntry { guard, epoch, lowest_sequence, supports_epoch_bump, is_transactional }
         });
         if batch.epoch > entry.epoch {
             (entry.epoch, entry.lowest_sequence) = (batch.epoch, batch.first_sequence);
@@ -63,7 +66,14 @@ impl Verifications {
         Some(Verification { lowest_sequence, supports_epoch_bump })
     }
 
-    /// Discards the producer's verification, because its transaction is now open or has ended.
+    /// Discards the producer's entry, because the log has appended the batch that it was kept for.
+    pub fn appended(&mut self, batch: &ProducerBatch) {
+        if self.entries.get(&batch.id).is_some_and(|entry| batch.transactional || !entry.is_transactional) {
+            self.entries.remove(&batch.id);
+        }
+    }
+
+    /// Discards the producer's verification, because its transaction has ended.
     pub fn end(&mut self, id: ProducerId) {
         self.entries.remove(&id);
     }
@@ -83,6 +93,15 @@ impl Verifications {
 }
 
 impl Log {
+    /// Notes a batch that was refused with a retriable error. A producer that the log does not know may begin at any
+    /// sequence number, so its next batch could otherwise be appended before the retry of this one.
+    pub fn note_refused(&self, batch: &ProducerBatch) {
+        let mut state = self.state();
+        if !batch.transactional && !batch.first_sequence.is_none() && state.producers.producer(batch.id).is_none() {
+            state.verifications.begin(batch, false);
+        }
+    }
+
     /// Returns the guard for a verification request to the transaction coordinator, or `None` if the transaction is
     /// already open on this partition and needs no verification.
     pub fn begin_verification(

@@ -36,7 +36,7 @@ impl OriginalRecords {
             last_fetched_epoch: None,
         };
         let Ok(fetched) = partition.read(&fetch).await else { return originals };
-        let Ok(read) = ReadRecords::of(partition, fetched).await else { return originals };
+        let Ok(read) = ReadRecords::of(partition, fetched, None).await else { return originals };
         for chunk in read.chunks() {
             for batch in Batches::new(chunk).map_while(Result::ok) {
                 originals.add(&batch, offsets);

@@ -10,6 +10,7 @@ use record::control_records::EndTxnMarker;
 use record::{BatchView, Batches};
 use replication::Partition;
 use replication::partition::{Fetched, ReadError};
+use replication::read_timeout::ReadTimeout;
 use storage::producer_state::AbortedTransaction;
 use storage::{FileSlice, Slice};
 
@@ -29,12 +30,16 @@ pub struct ReadRecords {
 
 impl ReadRecords {
     /// Loads the fetched slices into memory, because the batch headers determine which records can be acquired.
-    pub async fn of(partition: &Partition, fetched: Fetched) -> Result<ReadRecords, ErrorCode> {
+    pub async fn of(
+        partition: &Partition,
+        fetched: Fetched,
+        timeout: Option<&ReadTimeout>,
+    ) -> Result<ReadRecords, ErrorCode> {
         let mut read = ReadRecords::default();
         for slice in fetched.slices {
             let chunk = match slice {
                 Slice::Memory(bytes) => bytes,
-                Slice::File(slice) => from_file(partition, slice).await?,
+                Slice::File(slice) => from_file(partition, slice, timeout).await?,
             };
             let is_whole = read.add(chunk);
             if !is_whole {
@@ -108,13 +113,18 @@ fn is_abort(batch: &BatchView<'_>) -> bool {
     matches!(marker, Some(Ok(record)) if EndTxnMarker::parse(&record).is_ok_and(|marker| !marker.committed))
 }
 
-async fn from_file(partition: &Partition, slice: FileSlice) -> Result<Bytes, ErrorCode> {
+async fn from_file(partition: &Partition, slice: FileSlice, timeout: Option<&ReadTimeout>) -> Result<Bytes, ErrorCode> {
     if slice.size_bytes <= READ_HERE_BYTES_MAX
         && let Ok(Some(bytes)) = slice.read_cached()
     {
         return Ok(bytes);
     }
-    partition.read_cold(slice).await.map_err(|error| {
+    let read = partition.read_cold(slice);
+    let read = match timeout {
+        Some(timeout) => timeout.run(&partition.directory(), read).await.ok_or(ErrorCode::KafkaStorageError)?,
+        None => read.await,
+    };
+    read.map_err(|error| {
         tracing::error!(partition = %partition.name(), %error, "records of a share group cannot be read");
         error_codes::of_read(&ReadError::Log(error))
     })

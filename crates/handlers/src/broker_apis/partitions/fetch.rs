@@ -34,6 +34,8 @@ const COPIED_BYTES_MAX: usize = 4 << 20;
 /// After this time, a Fetch on a slow disk returns what it has read. Otherwise the client could reach its
 /// `request.timeout.ms` and repeat the same request.
 const READ_MAX: Duration = Duration::from_secs(5);
+/// A waiting Fetch reads a partition again this long after its read has timed out.
+const READ_BACKOFF: Duration = Duration::from_millis(100);
 /// A Fetch lets the other tasks of its thread run after reading this many partitions.
 const READS_PER_TURN: usize = 256;
 /// A request of this size names some 500 partitions. It lets the other tasks run before its decoding and its encoding.
@@ -146,12 +148,16 @@ async fn wait_for_enough(
     let (mut missed, mut is_missed, mut woken) = (pin!(until_missed(call, reader)), false, None);
     while let Some(bytes) = bytes_if_too_few(reader, targets).filter(|_| !is_missed && clock.now() < deadline) {
         // If nothing was read, nothing is available. This rare path is boxed to keep the future of a Fetch small.
-        if bytes > 0 && Box::pin(has_enough_available(reader, targets)).await {
+        if bytes > 0 && Box::pin(has_enough_available(call, reader, targets)).await {
             break;
         }
         // A waiting Fetch must not pin the memory of the logs.
         targets.iter_mut().for_each(PartitionFetch::leave_for_later);
-        let wake_at = targets.iter().filter_map(|target| target.held_until).fold(deadline, Instant::min);
+        let read_at = |target: &PartitionFetch| match target.has_timed_out() {
+            true => Some(clock.now() + READ_BACKOFF),
+            false => target.held_until,
+        };
+        let wake_at = targets.iter().filter_map(read_at).fold(deadline, Instant::min);
         tokio::select! { biased;
             () = context.until_news(clock, wake_at) => {}
             () = &mut missed => is_missed = true,
@@ -253,7 +259,7 @@ async fn find_chunks(call: &Call, targets: &mut [PartitionFetch], reservation: &
             target.leave_for_later();
             lacks_memory = true;
         }
-        copied_bytes += target.find_chunks(reservation).await;
+        copied_bytes += target.find_chunks(reservation, call.broker.replicas.read_timeout()).await;
         has_any |= !target.chunks.is_empty();
     }
     let says_nothing = |target: &PartitionFetch| target.read.as_ref().is_ok_and(|fetched| fetched.diverging.is_none());
@@ -291,10 +297,10 @@ fn bytes_if_too_few(reader: &Reader, targets: &[PartitionFetch]) -> Option<usize
 }
 
 /// Whether `min_bytes` are there, although a limit or the end of a segment has kept the reads below that.
-async fn has_enough_available(reader: &Reader, targets: &[PartitionFetch]) -> bool {
-    let mut missing = reader.bytes_min;
+async fn has_enough_available(call: &Call, reader: &Reader, targets: &[PartitionFetch]) -> bool {
+    let (mut missing, timeout) = (reader.bytes_min, call.broker.replicas.read_timeout());
     for target in targets {
-        missing = missing.saturating_sub(target.available_bytes(reader, missing).await);
+        missing = missing.saturating_sub(target.available_bytes(reader, missing, timeout).await);
         if missing == 0 {
             return true;
         }

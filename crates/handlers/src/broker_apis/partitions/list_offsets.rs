@@ -106,8 +106,8 @@ async fn find(
         }
         // There is no tiered storage, so these offsets do not exist.
         LATEST_TIERED | EARLIEST_PENDING_UPLOAD => return Ok(None),
-        MAX_TIMESTAMP => by_time(partition.offset_of_max_timestamp(up_to).await, &partition)?,
-        _ => by_time(partition.offset_for_timestamp(Timestamp(timestamp), up_to).await, &partition)?,
+        MAX_TIMESTAMP => by_time(call, &partition, partition.offset_of_max_timestamp(up_to)).await?,
+        _ => by_time(call, &partition, partition.offset_for_timestamp(Timestamp(timestamp), up_to)).await?,
     };
     match (found, unsettled) {
         (None, Some(error)) => Err(error), // The record may be above a new leader's stale high watermark.
@@ -136,11 +136,13 @@ fn find_on_follower(
     Ok(TimestampOffset { timestamp: Timestamp::NONE, offset, leader_epoch })
 }
 
-fn by_time(
-    found: Result<Option<TimestampOffset>, replication::partition::ReadError>,
+async fn by_time(
+    call: &Call,
     partition: &Partition,
+    lookup: impl Future<Output = Result<Option<TimestampOffset>, replication::partition::ReadError>>,
 ) -> Result<Option<TimestampOffset>, ErrorCode> {
-    found.map_err(|error| {
+    let found = call.broker.replicas.read_timeout().run(&partition.directory(), lookup).await;
+    found.ok_or(ErrorCode::KafkaStorageError)?.map_err(|error| {
         tracing::warn!(partition = %partition.name(), ?error, "no offset could be found by time");
         error_codes::of_read(&error)
     })

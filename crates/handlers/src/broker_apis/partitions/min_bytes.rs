@@ -2,6 +2,7 @@
 //! not those that a read has returned, which are whole batches of one segment, but those that are available.
 use record::Offset;
 use replication::partition::{Fetch, Fetched, Partition, ReadRole};
+use replication::read_timeout::ReadTimeout;
 
 /// Returns how many bytes the reader of `fetch` could get, up to its `bytes_max`, or `usize::MAX` if it must not wait.
 /// `fetched` is what it has read. The log is looked at again only if that read has left records behind.
@@ -11,9 +12,10 @@ pub async fn available_bytes(
     fetch: &Fetch,
     fetched: &Fetched,
     visible_end: Offset,
+    timeout: &ReadTimeout,
 ) -> usize {
     let (mut bytes, mut from) = (fetched.size_bytes, if fetched.size_bytes > 0 { fetched.end } else { fetch.from });
-    if from >= visible_end {
+    if from >= visible_end || fetched.has_timed_out {
         return bytes;
     }
     // Waiting would add nothing to a segment that has been rolled.
@@ -25,7 +27,7 @@ pub async fn available_bytes(
     while from < visible_end {
         let bytes_max = fetch.bytes_max.saturating_sub(bytes);
         let rest = Fetch { from, bytes_max, minimum_one: false, last_fetched_epoch: None, ..*fetch };
-        match partition.read_as(role, &rest).await {
+        match partition.read_as(role, &rest, Some(timeout)).await {
             Ok(read) if read.size_bytes == 0 => return bytes.max(fetch.bytes_max),
             Ok(read) => (bytes, from) = (bytes + read.size_bytes, read.end),
             Err(_) => return usize::MAX,

@@ -17,7 +17,7 @@ use protocol::produce_response::{
     TopicProduceResponse,
 };
 use record::{BatchView, Decompressor, Timestamp};
-use replication::delayed_produce::{Outcome as Acknowledgement, PendingAppend, acknowledged};
+use replication::delayed_produce::{Outcome as Acknowledgement, PendingAppend, acknowledged_or_stuck};
 use replication::partition::{Acks, AppendError, Partition};
 use smallvec::SmallVec;
 use storage::batch_validation::ValidateError;
@@ -169,7 +169,7 @@ impl Appender<'_> {
         let partition = broker.replica_of(topic, index).map_err(Refused::Code)?;
         if !records.is_empty() {
             partition
-                .wait_for_space_to_produce(records.len())
+                .wait_for_space_to_produce(records)
                 .await
                 .map_err(|error| Refused::Append(partition.clone(), error))?;
         }
@@ -288,12 +288,13 @@ fn silent(call: &Call, response: &ProduceResponse) -> RequestResult {
     }
 }
 
-/// Waits until all batches meet the `acks` condition or time out, and writes any errors into the response.
+/// Waits until all batches meet the `acks` condition or time out, and writes any errors into the response. A batch in a
+/// stuck directory times out early, since clients take KAFKA_STORAGE_ERROR to mean that it was not written.
 async fn acknowledge(call: &Call, produced: &mut Produced) {
     let clock = &*call.broker.env.clock;
     let acks = produced.acks.expect("nothing is appended with invalid acks");
     let began = clock.now();
-    acknowledged(&mut produced.waits, acks, clock, began + produced.timeout).await;
+    acknowledged_or_stuck(&mut produced.waits, acks, clock, began + produced.timeout).await;
     call.broker.replicas.limits().producer_waited(began);
     for (&(topic, partition), appended) in produced.places.iter().zip(&produced.waits) {
         let response = &mut produced.response.responses[topic].partition_responses[partition];

@@ -15,6 +15,7 @@ use record::{BrokerId, LeaderEpoch, Offset, TopicId};
 use replication::catch_up::{FollowerRead, tagged_field};
 use replication::fetch_watch::WatchId;
 use replication::partition::{Fetch, Fetched, Partition, ReadError, ReadRole, Visibility};
+use replication::read_timeout::ReadTimeout;
 use storage::{FileSlice, Slice};
 
 use super::reader::Reader;
@@ -114,7 +115,8 @@ impl PartitionFetch {
                 (fetch.bytes_max, fetch.minimum_one) = (0, false);
             }
         }
-        let fetched = partition.read_as(self.role, &fetch).await.map_err(|error| {
+        let timeout = call.broker.replicas.read_timeout();
+        let fetched = partition.read_as(self.role, &fetch, Some(timeout)).await.map_err(|error| {
             // A range that is already known to be corrupt (`Faulty`) was logged when it was found.
             if let ReadError::Log(error @ (storage::ReadError::Corrupt { .. } | storage::ReadError::Io(_))) = &error {
                 tracing::error!(partition = %partition.name(), %error, "records cannot be read");
@@ -156,10 +158,10 @@ impl PartitionFetch {
 
     /// Counts this partition's bytes towards `min_bytes`, of which `missing` are left. As in Kafka, a partition counts up
     /// to its own limit, and one that is throttled does not count.
-    pub async fn available_bytes(&self, reader: &Reader, missing: usize) -> usize {
+    pub async fn available_bytes(&self, reader: &Reader, missing: usize, timeout: &ReadTimeout) -> usize {
         let (Ok(partition), Ok(fetched), None) = (&self.partition, &self.read, self.held_until) else { return 0 };
         let fetch = self.to_fetch(reader, missing, false);
-        min_bytes::available_bytes(partition, self.role, &fetch, fetched, reader.visible_end(fetched)).await
+        min_bytes::available_bytes(partition, self.role, &fetch, fetched, reader.visible_end(fetched), timeout).await
     }
 
     /// Records the high watermark that the response tells a follower which serves consumers.
@@ -292,6 +294,10 @@ impl PartitionFetch {
         data
     }
 
+    pub fn has_timed_out(&self) -> bool {
+        self.read.as_ref().is_ok_and(|fetched| fetched.has_timed_out)
+    }
+
     pub fn is_in_file(&self) -> bool {
         self.read.as_ref().is_ok_and(|fetched| fetched.slices.iter().any(|slice| matches!(slice, Slice::File(_))))
     }
@@ -311,14 +317,16 @@ impl PartitionFetch {
     }
 
     /// Turns the fetched slices into response chunks, and returns the number of bytes copied from files into memory.
-    pub async fn find_chunks(&mut self, reservation: &mut Reservation) -> usize {
+    pub async fn find_chunks(&mut self, reservation: &mut Reservation, timeout: &ReadTimeout) -> usize {
         let Ok(fetched) = &mut self.read else { return 0 };
         let mut copied_bytes = 0;
         for slice in std::mem::take(&mut fetched.slices) {
             let chunk = match slice {
                 Slice::Memory(bytes) => Ok(Chunk::Memory(bytes)),
                 Slice::File(slice) => {
-                    let chunk = from_file(&self.partition, slice, reservation).await;
+                    let Some(chunk) = from_file(&self.partition, slice, reservation, timeout).await.transpose() else {
+                        break;
+                    };
                     copied_bytes += chunk.as_ref().map_or(0, Chunk::memory_bytes);
                     chunk
                 }
@@ -358,24 +366,31 @@ pub fn idle_data(partition_index: i32, offsets: PartitionOffsets, reader: &Reade
 }
 
 /// Prepares a segment range for sending. A large, verified range in the page cache goes by `sendfile`, and a small
-/// cached one is verified and copied here. Any other range is read and verified on a reader thread.
+/// cached one is verified and copied here. Any other range is read and verified on a reader thread. If that
+/// times out, the result is `None`, and the client gets the records with a later Fetch.
 async fn from_file(
     partition: &Result<Arc<Partition>, ErrorCode>,
     slice: FileSlice,
     reservation: &mut Reservation,
-) -> Result<Chunk, ErrorCode> {
+    timeout: &ReadTimeout,
+) -> Result<Option<Chunk>, ErrorCode> {
     let is_large = slice.size_bytes >= SEND_FILE_BYTES_MIN;
     if is_large && (slice.is_checked || slice.may_be_sent()) {
-        return Ok(as_it_is(slice));
+        return Ok(Some(as_it_is(slice)));
     }
     if !is_large && let Ok(Some(bytes)) = slice.read_cached() {
-        return Ok(if reservation.take(bytes.len()) { Chunk::Memory(bytes) } else { as_it_is(slice) });
+        return Ok(Some(if reservation.take(bytes.len()) { Chunk::Memory(bytes) } else { as_it_is(slice) }));
     }
     if slice.is_checked {
-        return Ok(as_it_is(slice)); // Some file systems, such as overlayfs, cannot report what is cached.
+        return Ok(Some(as_it_is(slice))); // Some file systems, such as overlayfs, cannot report what is cached.
     }
     let partition = partition.as_ref().map_err(|&error| error)?;
-    let read = partition.read_cold(slice.clone()).await.map_err(|error| {
+    // This rare path is boxed to keep the future of a Fetch small.
+    let directory = partition.directory();
+    let Some(read) = Box::pin(timeout.run(&directory, partition.read_cold(slice.clone()))).await else {
+        return Ok(None);
+    };
+    let read = read.map_err(|error| {
         if !matches!(error, storage::ReadError::Faulty { .. }) {
             tracing::error!(partition = %partition.name(), %error, "a segment cannot be read");
         }
@@ -384,7 +399,8 @@ async fn from_file(
     // The range is now verified and cached, so sending the file avoids pinning memory for a slow client. If the range
     // is corrupt, only its intact beginning was read, and that is sent from memory.
     let is_whole = read.len() == slice.size_bytes;
-    Ok(if is_whole && (is_large || !reservation.take(read.len())) { as_it_is(slice) } else { Chunk::Memory(read) })
+    let is_sent_as_file = is_whole && (is_large || !reservation.take(read.len()));
+    Ok(Some(if is_sent_as_file { as_it_is(slice) } else { Chunk::Memory(read) }))
 }
 
 fn as_it_is(slice: FileSlice) -> Chunk {

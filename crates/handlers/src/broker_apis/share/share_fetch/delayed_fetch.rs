@@ -15,6 +15,7 @@ use record::Offset;
 use replication::Partition;
 use replication::partition::{Fetch, Fetched, ReadError, ReadRole, Visibility};
 use replication::purgatory::{DelayedRequest, Registration, WaitCondition};
+use replication::read_timeout::ReadTimeout;
 
 use crate::broker_apis::partitions::min_bytes::available_bytes;
 use crate::broker_apis::request_context::Call;
@@ -99,7 +100,7 @@ pub async fn fetch(
     if targets.is_empty() || limits.bytes_max == 0 || limits.records_max <= 0 {
         return answers;
     }
-    let clock = &*call.broker.env.clock;
+    let (clock, timeout) = (&*call.broker.env.clock, call.broker.replicas.read_timeout());
     loop {
         let is_late = clock.now() >= deadline;
         let image = call.broker.image();
@@ -107,12 +108,13 @@ pub async fn fetch(
         let visibility = partitions::visibility(&image, &session.group_id);
         // Without response memory a fetch still gets one batch.
         let bytes_max = limits.bytes_max.min(READ_BYTES_MAX).min(call.broker.response_memory.free_bytes());
-        let readings = read_all(&mut targets, bytes_max, &rules, visibility).await;
+        let readings = read_all(&mut targets, bytes_max, &rules, visibility, timeout).await;
         let bytes: usize =
             readings.iter().filter_map(|reading| reading.fetched.as_ref().ok()).map(|fetched| fetched.size_bytes).sum();
         let is_any_wrong = readings.iter().any(|reading| reading.fetched.is_err());
         let is_due = is_late || is_any_wrong || (!readings.is_empty() && bytes >= limits.bytes_min);
-        if is_due || bytes > 0 && Box::pin(has_enough_available(&targets, &readings, limits, visibility)).await {
+        if is_due || bytes > 0 && Box::pin(has_enough_available(&targets, &readings, limits, visibility, timeout)).await
+        {
             let taking = RecordAcquirer { call, session, limits, rules: &rules };
             answers.extend(taking.all(&targets, readings).await);
             answers.extend(targets.iter().filter_map(PartitionFetch::failure));
@@ -150,6 +152,7 @@ async fn read_all(
     bytes_max: usize,
     rules: &SharePartitionConfig,
     visibility: Visibility,
+    timeout: &ReadTimeout,
 ) -> Vec<Reading> {
     let mut fetch_locks = Vec::new();
     for (index, target) in targets.iter_mut().enumerate() {
@@ -168,7 +171,8 @@ async fn read_all(
     let (mut readings, mut minimum_one) = (Vec::with_capacity(fetch_locks.len()), true);
     for (index, fetch_lock) in fetch_locks {
         let target = &mut targets[index];
-        let fetched = target.led.partition.read(&fetch_of(&fetch_lock, bytes_max, minimum_one, visibility)).await;
+        let fetch = fetch_of(&fetch_lock, bytes_max, minimum_one, visibility);
+        let fetched = target.led.partition.read_as(ReadRole::Leader, &fetch, Some(timeout)).await;
         if let (Ok(fetched), LastAttempt::Read { high_watermark, .. }) = (&fetched, &mut target.seen) {
             *high_watermark = fetched.high_watermark;
             minimum_one &= fetched.size_bytes == 0;
@@ -189,13 +193,15 @@ async fn has_enough_available(
     readings: &[Reading],
     limits: &FetchLimits,
     visibility: Visibility,
+    timeout: &ReadTimeout,
 ) -> bool {
     let (share_bytes, mut missing) = (limits.bytes_max.div_ceil(readings.len()), limits.bytes_min);
     for Reading { target, fetch_lock, fetched } in readings {
         let (partition, Ok(fetched)) = (&targets[*target].led.partition, fetched) else { continue };
         let fetch = fetch_of(fetch_lock, share_bytes.min(missing), false, visibility);
         let end = if visibility == Visibility::Committed { fetched.last_stable_offset } else { fetched.high_watermark };
-        missing = missing.saturating_sub(available_bytes(partition, ReadRole::Leader, &fetch, fetched, end).await);
+        let available = available_bytes(partition, ReadRole::Leader, &fetch, fetched, end, timeout).await;
+        missing = missing.saturating_sub(available);
         if missing == 0 {
             return true;
         }
@@ -249,10 +255,11 @@ struct RecordAcquirer<'a> {
 impl RecordAcquirer<'_> {
     async fn all(&self, targets: &[PartitionFetch], readings: Vec<Reading>) -> Vec<PartitionResult> {
         let (mut answers, mut records_left) = (Vec::with_capacity(readings.len()), self.limits.records_max);
+        let timeout = self.call.broker.replicas.read_timeout();
         for Reading { target, fetch_lock, fetched } in readings {
             let target = &targets[target];
             let read = match fetched {
-                Ok(fetched) => ReadRecords::of(&target.led.partition, fetched).await,
+                Ok(fetched) => ReadRecords::of(&target.led.partition, fetched, Some(timeout)).await,
                 Err(ReadError::Log(storage::ReadError::OutOfRange { log_start, .. })) => {
                     target.led.with(|machine| machine.log_start_moved(log_start));
                     Ok(ReadRecords::default())
